@@ -11,6 +11,7 @@
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod clock;
+mod duel;
 mod failover;
 mod honest;
 mod http;
@@ -18,6 +19,7 @@ mod leader;
 mod memory;
 mod peers;
 mod process;
+mod protocols;
 mod scripts;
 mod start;
 
@@ -34,6 +36,15 @@ pub(crate) enum Effort {
     Full,
 }
 
+impl Effort {
+    pub(crate) const fn choose(self, quick: u32, full: u32) -> u32 {
+        match self {
+            Self::Quick => quick,
+            Self::Full => full,
+        }
+    }
+}
+
 type Bench = fn(Effort) -> anyhow::Result<()>;
 
 const BENCHES: &[(&str, &str, Bench)] = &[
@@ -42,6 +53,9 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("tls", "the same over TLS 1.3", peers::tls),
     ("body", "CPU of a gigabyte in bodies of 100 KiB", peers::body),
     ("scenario", "CPU of a request of a test with checks, captures and data", peers::scenario),
+    ("http2", "CPU of an HTTP/2 request over TLS, beside h2load", protocols::http2),
+    ("grpc", "CPU of a unary gRPC call, beside k6", protocols::grpc),
+    ("websocket", "CPU of a WebSocket round trip, beside k6", protocols::websocket),
     ("start", "from exec to the first request", start::start),
     ("memory", "memory of users", memory::users),
     ("growth", "memory after ten times as many requests", memory::growth),

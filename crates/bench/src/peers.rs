@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use serde_json::Value;
 
 use crate::Effort;
-use crate::process::{Core, Target, Used, hyperscale, run};
+use crate::process::{Core, Target, Used, hyperscale, is_installed, run};
 
 /// Connections, as in `PEERS` of every tool.
 const CONNECTIONS: u32 = 64;
@@ -36,9 +36,7 @@ impl Tool {
     }
 
     fn is_installed(self) -> bool {
-        let Some(path) = std::env::var_os("PATH") else { return self == Self::Hyperscale };
-        self == Self::Hyperscale
-            || std::env::split_paths(&path).any(|directory| directory.join(self.name()).is_file())
+        self == Self::Hyperscale || is_installed(self.name())
     }
 
     fn command(self, url: &str, seconds: u32, json: &Path) -> anyhow::Result<Command> {

@@ -45,6 +45,11 @@ pub(crate) fn hyperscale() -> anyhow::Result<Command> {
     Ok(command)
 }
 
+pub(crate) fn is_installed(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
+}
+
 /// Starts a process on a core.
 pub(crate) fn spawn(command: &mut Command, core: Core) -> anyhow::Result<Child> {
     let this = Pid::from_raw(0);
@@ -75,8 +80,8 @@ pub(crate) fn run(command: &mut Command, core: Core) -> anyhow::Result<(String, 
     let after = children()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     anyhow::ensure!(
-        output.status.success() || output.status.code() == Some(99),
-        "{} ended with {}: {}",
+        output.status.success(),
+        "{} ended with {}: {text}{}",
         command.get_program().display(),
         output.status,
         String::from_utf8_lossy(&output.stderr)
@@ -108,10 +113,10 @@ pub(crate) fn resident_kib(child: &Child) -> anyhow::Result<u64> {
 /// The built-in target, which ends with this value.
 #[derive(Debug)]
 pub(crate) struct Target {
-    child: Child,
+    child: Running,
     /// `scheme://address`.
     pub(crate) url: String,
-    address: String,
+    pub(crate) address: String,
     is_tls: bool,
 }
 
@@ -131,7 +136,7 @@ impl Target {
         let url = line.trim().rsplit(' ').next().unwrap_or_default().to_owned();
         let (_, address) = url.split_once("://").context("the target's address")?;
         let address = address.to_owned();
-        Ok(Self { child, url, address, is_tls })
+        Ok(Self { child: Running(child), url, address, is_tls })
     }
 
     /// What it has counted. Only of one without TLS.
@@ -143,16 +148,20 @@ impl Target {
 
     /// Stops it for a while.
     pub(crate) fn freeze(&self, time: Duration) -> anyhow::Result<()> {
-        let pid = Pid::from_raw(i32::try_from(self.child.id()).context("a process id")?);
+        let pid = Pid::from_raw(i32::try_from(self.child.0.id()).context("a process id")?);
         kill(pid, Signal::SIGSTOP).context("freezing the target")?;
         crate::clock::sleep(time);
         kill(pid, Signal::SIGCONT).context("thawing the target")
     }
 }
 
-impl Drop for Target {
+/// A process that ends with this value.
+#[derive(Debug)]
+pub(crate) struct Running(pub(crate) Child);
+
+impl Drop for Running {
     fn drop(&mut self) {
-        let ended = self.child.kill().and_then(|()| self.child.wait());
+        let ended = self.0.kill().and_then(|()| self.0.wait());
         debug_assert!(ended.is_ok(), "a child can be killed and waited for");
     }
 }

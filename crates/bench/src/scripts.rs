@@ -10,8 +10,9 @@ use std::time::Duration;
 use anyhow::Context as _;
 
 use crate::Effort;
-use crate::clock::sleep;
-use crate::process::{Core, Target, hyperscale, resident_kib, run, spawn};
+use crate::clock::{now, sleep, until};
+use crate::duel::{Side, duel};
+use crate::process::{Core, Running, Target, hyperscale, resident_kib, spawn};
 
 const GET: &str = "import http from 'k6/http'; import { check } from 'k6';\n\
     export default function () { const res = http.get(`${__ENV.TARGET}/json`); check(res, { ok: (r) => r.status === 200 }); }\n";
@@ -30,10 +31,6 @@ const WAIT: &str = "import http from 'k6/http'; import { sleep } from 'k6';\n\
 /// Time for one script of others.
 const SCRIPT_SECONDS: &str = "20";
 
-fn has_k6() -> bool {
-    Command::new("k6").arg("version").output().is_ok_and(|output| output.status.success())
-}
-
 /// CPU of an iteration, and memory of a VU, beside k6.
 pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
     let target = Target::start(false)?;
@@ -44,41 +41,45 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
         Ok(path)
     };
     let variable = format!("TARGET={}", target.url);
-    let count: u32 = if effort == Effort::Quick { 2_000 } else { 60_000 };
+    let count = effort.choose(2_000, 60_000);
     for (name, code, count) in [("get", GET, count), ("journey", JOURNEY, count / 6)] {
         let script = write(&format!("{name}.js"), code)?;
-        let cost = |mut command: Command, more: &[&str]| -> anyhow::Result<f64> {
-            let (count_text, quiet) = (count.to_string(), ["--quiet", "--no-summary"]);
-            command.args(["run", "--vus", "50", "--iterations", &count_text, "-e", &variable]);
-            let (_, used) = run(command.args(quiet).args(more).arg(&script), Core::Last)?;
-            Ok(used.total().as_secs_f64() * 1e6 / f64::from(count))
+        let side = |mut command: Command, more: &str| {
+            command.args(["run", "--quiet", more, "--vus", "50", "-e", &variable]);
+            command.args(["--iterations", &count.to_string()]).arg(&script);
+            Side { command, count }
         };
-        let own = cost(hyperscale()?, &["--cores", "1"])?;
-        println!("figure script_{name}_cpu {own:.1} us");
-        if has_k6() {
-            let theirs = cost(Command::new("k6"), &[])?;
-            println!("figure script_{name}_cpu_k6 {theirs:.1} us");
-            println!("ratio script_{name}_cpu {:.2}", theirs / own);
-        }
+        let ours = side(hyperscale()?, "--cores=1");
+        let theirs = side(Command::new("k6"), "--no-usage-report");
+        duel(&format!("script_{name}"), effort, ours, theirs)?;
     }
     let script = write("wait.js", WAIT)?;
-    let most = if effort == Effort::Quick { 1_000 } else { 10_000 };
-    let memory = |vus: u32| -> anyhow::Result<u64> {
-        let mut command = hyperscale()?;
-        let vus = vus.to_string();
-        command.args(["run", "--quiet", "--cores", "1", "-d", "60s", "-e", &variable]);
-        command.args(["--vus", &vus]).arg(&script).stdout(Stdio::null()).stderr(Stdio::null());
-        let mut child = spawn(&mut command, Core::Last)?;
-        sleep(Duration::from_secs(if effort == Effort::Quick { 3 } else { 8 }));
-        let used = resident_kib(&child);
-        child.kill().and_then(|()| child.wait()).context("ending a run")?;
-        used
-    };
-    let (few, many) = (memory(10)?, memory(most)?);
-    #[expect(clippy::cast_precision_loss, reason = "a few digits are shown")]
-    let each = many.saturating_sub(few) as f64 / f64::from(most - 10);
-    println!("figure script_vu_memory {each:.1} KiB");
+    let (few, _) = waiting(&script, 10)?;
+    for vus in [1_000, 10_000].into_iter().filter(|vus| *vus <= effort.choose(1_000, 10_000)) {
+        let (many, started) = waiting(&script, vus)?;
+        #[expect(clippy::cast_precision_loss, reason = "a few digits are shown")]
+        let each = many.saturating_sub(few) as f64 / f64::from(vus - 10);
+        println!("figure script_{vus}_vus.each {each:.1} KiB");
+        println!("figure script_{vus}_vus.started {} ms", started.as_millis());
+    }
     Ok(())
+}
+
+/// Resident memory in KiB once all VUs have a connection, and the time from exec until then.
+fn waiting(script: &Path, vus: u32) -> anyhow::Result<(u64, Duration)> {
+    let target = Target::start(false)?;
+    let mut command = hyperscale()?;
+    command.args(["run", "--quiet", "--cores", "1", "-d", "60s", "--vus", &vus.to_string()]);
+    command.args(["-e", &format!("TARGET={}", target.url)]).arg(script);
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    let start = now();
+    let generator = Running(spawn(&mut command, Core::Last)?);
+    until("a request of each VU", Duration::from_secs(50), || {
+        Ok(target.stats()?.requests >= u64::from(vus))
+    })?;
+    let started = start.elapsed();
+    sleep(Duration::from_secs(2)); // The first reports take memory, too.
+    Ok((resident_kib(&generator.0)?, started))
 }
 
 /// Runs each script once against a server that answers everything, and says by cause what does not run.

@@ -1,0 +1,51 @@
+//! The same work by Hyperscale and by one other tool, in alternating rounds.
+
+use std::process::Command;
+
+use crate::Effort;
+use crate::process::{Core, is_installed, run};
+
+/// A command that completes a known number of operations.
+#[derive(Debug)]
+pub(crate) struct Side {
+    pub(crate) command: Command,
+    pub(crate) count: u32,
+}
+
+impl Side {
+    /// Total and user CPU time per operation in microseconds, including the start of the process.
+    fn round(&mut self) -> anyhow::Result<(f64, f64)> {
+        let (_, used) = run(&mut self.command, Core::Last)?;
+        let scale = 1e6 / f64::from(self.count);
+        Ok((used.total().as_secs_f64() * scale, used.user.as_secs_f64() * scale))
+    }
+}
+
+/// Prints the median cost of each side, and their ratio.
+pub(crate) fn duel(
+    name: &str,
+    effort: Effort,
+    mut ours: Side,
+    mut theirs: Side,
+) -> anyhow::Result<()> {
+    let peer = theirs.command.get_program().display().to_string();
+    let (mut our_costs, mut their_costs) = (Vec::new(), Vec::new());
+    for _ in 0..effort.choose(1, 5) {
+        our_costs.push(ours.round()?);
+        if is_installed(&peer) {
+            their_costs.push(theirs.round()?);
+        }
+    }
+    let median = |tool: &str, mut costs: Vec<(f64, f64)>| {
+        costs.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let (total, user) = *costs.get(costs.len() / 2)?;
+        println!("figure {name}.{tool}.cpu {total:.2} us");
+        println!("figure {name}.{tool}.user {user:.2} us");
+        Some(total)
+    };
+    match median("hyperscale", our_costs).zip(median(&peer, their_costs)) {
+        Some((ours, theirs)) => println!("ratio {name}.cpu_{peer} {:.2}", theirs / ours),
+        None => println!("# {peer} is not installed"),
+    }
+    Ok(())
+}
