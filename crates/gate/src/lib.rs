@@ -135,6 +135,8 @@ pub struct Gate {
     blobs: Blobs,
     /// What the plans of jobs name, each read once.
     named: BTreeMap<BlobHash, BTreeSet<BlobHash>>,
+    /// Jobs were forgotten. The next timed review drops the blobs of all of them in one pass.
+    has_forgotten: bool,
     copies: HeldCopies,
     live: BTreeMap<JobId, OwnedJob>,
     /// Parts of jobs that this gate does not know: what their managers are told if nobody does.
@@ -170,6 +172,7 @@ impl Gate {
             places,
             blobs: Blobs::new(),
             named: BTreeMap::new(),
+            has_forgotten: false,
             copies: HeldCopies::default(),
             live: BTreeMap::new(),
             sought: BTreeMap::new(),
@@ -519,7 +522,7 @@ impl Gate {
                 self.live.remove(job);
                 self.copies.forget(*job);
                 self.stored.remove(job);
-                self.drop_blobs(now);
+                self.has_forgotten = true;
             }
             Entry::NodeRemoved { node, by, .. } => {
                 if applied == Applied::Changed {

@@ -429,6 +429,7 @@ impl Gate {
     pub(crate) fn has_work(&self) -> bool {
         !self.live.is_empty()
             || !self.state.jobs.is_empty()
+            || self.has_forgotten
             || !self.pending.is_empty()
             || !self.waiting.is_empty()
             || (self.proposals.leader().is_some() && !self.takes_part())
@@ -455,7 +456,8 @@ impl Gate {
         self.keep_results();
         self.drop_ended_jobs(now);
         self.forget_old_jobs(now);
-        if self.peers.has_expired(now) {
+        let has_forgotten = self.next_review <= now && std::mem::take(&mut self.has_forgotten);
+        if has_forgotten || self.peers.has_expired(now) {
             self.drop_blobs(now);
         }
         self.blobs.tick(now);

@@ -76,7 +76,7 @@ struct Desk {
     log: Vec<Vec<u8>>,
     blobs: Vec<Bytes>,
     /// What was not to be dropped, the last time that anything was.
-    needed: Option<BTreeSet<hyperscale_model::BlobHash>>,
+    needed: Vec<BTreeSet<hyperscale_model::BlobHash>>,
     checkpoints: BTreeMap<JobId, StoredMetrics>,
     /// Bytes of checkpoints that were written whole, and of changes.
     written: [Vec<usize>; 2],
@@ -106,7 +106,7 @@ impl Desk {
             gate: Gate::new(config, 1),
             log: Vec::new(),
             blobs: Vec::new(),
-            needed: None,
+            needed: Vec::new(),
             checkpoints: BTreeMap::new(),
             written: Default::default(),
             sent: Vec::new(),
@@ -162,7 +162,7 @@ impl Desk {
                     Output::Send { message, .. } => self.sent.push(message),
                     Output::Reply { reply, .. } => self.replies.push(reply),
                     Output::StoreBlob { bytes, .. } => self.blobs.push(bytes),
-                    Output::DropBlobs { needed } => self.needed = Some(needed),
+                    Output::DropBlobs { needed } => self.needed.push(needed),
                     Output::StoreCheckpoint { job, checkpoint } => {
                         self.written[0].push(checkpoint.len());
                         self.checkpoints.insert(job, (checkpoint, Vec::new()));
@@ -888,13 +888,13 @@ fn syn_05_what_an_earlier_life_has_promised_to_keep_is_kept_until_an_entry_may_h
     let mut desk = Desk::new();
     let promised: Bytes = b"the result of a job whose end is on its way".as_slice().into();
     desk.blobs.push(promised.clone());
-    desk.needed = None;
+    desk.needed.clear();
 
     desk.restart();
     desk.lead();
     desk.connect(2);
 
-    let needed = desk.needed.expect("a session drops what nothing names");
+    let needed = desk.needed.last().expect("a session drops what nothing names");
     assert!(needed.contains(&hyperscale_blobs::hash_of(&promised)));
 }
 
@@ -922,6 +922,24 @@ fn chs_06_nothing_is_left_of_thousands_of_jobs() {
 
     let [_, second, .., last] = sizes[..] else { panic!("it was measured four times") };
     assert!(last < second + 100, "numbers get longer, but nothing is added: {sizes:?} bytes");
+}
+
+#[test]
+fn chs_06_jobs_that_expire_together_cost_one_pass_over_the_blobs() {
+    let mut desk = Desk::new();
+    for number in 0..50 {
+        let part = desk.submit_as(&number.to_string(), &plan(vec![workflow("a")]));
+        desk.report(part, 1, 1, WorkflowState::Running);
+        let attempt = desk.delta(part, 1);
+        desk.end(part, 2, vec![(attempt, DeltaSeq(1))]);
+    }
+    desk.needed.clear();
+
+    desk.gate.config.retention = Duration::ZERO;
+    desk.wait(Duration::from_secs(2));
+
+    assert!(desk.gate.state.jobs.is_empty());
+    assert_eq!(desk.needed.len(), 1);
 }
 
 #[test]
