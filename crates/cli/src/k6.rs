@@ -139,12 +139,14 @@ pub(crate) fn is_script(source: &str) -> bool {
 pub(crate) fn own_flags(line: Vec<OsString>) -> Vec<OsString> {
     let word = |at: usize| line.get(at).and_then(|word| word.to_str()).unwrap_or_default();
     let is_load = ["run", "submit"].contains(&word(1));
-    if !is_load || !(2..line.len()).any(|at| is_script(word(at))) {
+    if !is_load {
         return line;
     }
+    let has_script = (2..line.len()).any(|at| is_script(word(at)));
     let own = |at: usize| match word(at) {
         // wrk, hey and oha have a rate or a number of connections there.
         "-q" if crate::args::rate_text(word(at + 1)).is_err() => Some("--quiet"),
+        _ if !has_script => None,
         "-c" | "--config" if word(at + 1).ends_with(".json") => Some("--k6-config"),
         "-v" | "--verbose" => Some("--log=info"),
         "-w" => Some("--throw"),
