@@ -145,20 +145,23 @@ pub(crate) fn parse(
     variables: Variables<'_>,
 ) -> Result<Parsed, ParseError> {
     let line: Vec<OsString> = line.into_iter().collect();
-    let plain = with_defaults(Args::command(), None, variables);
-    let first = plain.try_get_matches_from(&line).map_err(ParseError::Usage)?;
-    // What the file is called must be known before it can be read.
-    let path = first.get_one::<PathBuf>("config").cloned();
+    let mut root = with_defaults(Args::command(), None, variables);
+    let mut matches = root.try_get_matches_from_mut(&line).map_err(ParseError::Usage)?;
+    // The command line names the file, whose values are defaults for the command line.
+    let path = matches.get_one::<PathBuf>("config").cloned();
     let path = path.or_else(|| variables("HYPERSCALE_CONFIG").map(PathBuf::from));
     let file = path.map(|path| File::read(&path)).transpose().map_err(ParseError::File)?;
-    let command = with_defaults(Args::command(), file.as_ref(), variables);
-    let matches = command.clone().try_get_matches_from(&line);
-    let matches = matches.map_err(|error| match at_place(&error, &command, file.as_ref()) {
-        Some(failure) => ParseError::File(failure),
-        None => ParseError::Usage(error),
-    })?;
+    if file.is_some() {
+        root = with_defaults(Args::command(), file.as_ref(), variables);
+        matches = root.try_get_matches_from_mut(&line).map_err(|error| {
+            match at_place(&error, &root, file.as_ref()) {
+                Some(failure) => ParseError::File(failure),
+                None => ParseError::Usage(error),
+            }
+        })?;
+    }
     let args = Args::from_arg_matches(&matches).map_err(ParseError::Usage)?;
-    let (path, command, matches) = innermost(&command, &matches);
+    let (path, command, matches) = innermost(&root, &matches);
     let effective = effective(command, matches, file.as_ref(), variables);
     Ok(Parsed { args, command: path, effective })
 }
@@ -179,12 +182,7 @@ fn with_defaults(mut command: Command, file: Option<&File>, variables: Variables
             if arg.is_required_set() { arg } else { arg.default_values(value) }
         });
     }
-    let names: Vec<String> =
-        command.get_subcommands().map(|command| command.get_name().to_owned()).collect();
-    for name in names {
-        command = command.mut_subcommand(name, |command| with_defaults(command, file, variables));
-    }
-    command
+    command.mut_subcommands(|command| with_defaults(command, file, variables))
 }
 
 fn has(command: &Command, key: &str) -> bool {
@@ -246,13 +244,10 @@ fn effective(
     file: Option<&File>,
     variables: Variables<'_>,
 ) -> Vec<Effective> {
-    let root = Args::command();
     let mut effective = Vec::new();
     for &setting in SETTINGS {
         let key = setting.key;
-        // Flags of every command are known to the root only.
-        let arg = command.get_arguments().chain(root.get_arguments());
-        let Some(arg) = arg.into_iter().find(|arg| arg.get_id() == key) else { continue };
+        let Some(arg) = command.get_arguments().find(|arg| arg.get_id() == key) else { continue };
         let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned());
         let place = file.and_then(|file| file.place(key));
         let is_variable = variable.as_deref().is_some_and(|name| variables(name).is_some());

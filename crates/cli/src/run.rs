@@ -241,6 +241,8 @@ async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
 }
 
 async fn ready(api: &Api, cores: u32) -> Result<(), Failure> {
+    // It is usually ready sooner than a timer can fire.
+    let mut eager_tries = 0..20;
     loop {
         match api.get::<Vec<DatacenterView>>("/datacenters").await {
             Ok(views) if views.iter().any(|view| view.is_fresh && view.free_cores >= cores) => {
@@ -250,7 +252,9 @@ async fn ready(api: &Api, cores: u32) -> Result<(), Failure> {
             Err(error) if error.is_transient() => {}
             Err(error) => return Err(refused(&error)),
         }
-        tokio::time::sleep(Duration::from_millis(2)).await;
+        if eager_tries.next().is_none() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
     }
 }
 

@@ -97,10 +97,13 @@ impl History {
         drop(std::fs::OpenOptions::new().create_new(true).write(true).mode(0o600).open(path));
         let db = Connection::open(path)?;
         db.busy_timeout(BUSY_MAX)?;
-        // Removed runs give their room back; whoever reads does not wait for whoever writes.
-        db.execute_batch(
-            "PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = 1048576;",
-        )?;
+        db.execute_batch("PRAGMA journal_size_limit = 1048576")?;
+        // What follows waits for the disk three times, which would delay the start of each test.
+        if db.query_row("PRAGMA user_version", [], |row| row.get::<_, i64>(0))? == VERSION {
+            return Ok(Self(Arc::new(Mutex::new(db))));
+        }
+        // Removed runs free their space, and readers do not wait for writers.
+        db.execute_batch("PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL;")?;
         Self::prepare(db)
     }
 
