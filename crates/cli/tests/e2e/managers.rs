@@ -157,11 +157,16 @@ fn orp_02_the_leading_manager_is_killed_and_nothing_restarts() {
 
 #[test]
 fn reg_04_one_follower_is_enough_to_join_and_the_leader_may_die() {
-    let world = World::new();
+    let world = World::alone();
     let target = world.target();
+    let mut joined = now();
     let mut datacenter = Datacenter::joined_by(&world, 1, |managers, addresses| {
-        addresses[(leader(managers, &[]) + 1) % MANAGERS].clone()
+        let follower = (leader(managers, &[]) + 1) % MANAGERS;
+        joined = now();
+        addresses[follower].clone()
     });
+    let listed = now() - joined;
+    assert!(listed < Duration::from_secs(5), "the gate listed the workers after {listed:?}");
     let all = format!("hyperscale_link_peers_linked{{role=\"manager\"}} {MANAGERS}\n");
     until("links to all managers", WITHIN, || {
         let (_, metrics) = try_http(&datacenter.control.api, "GET", "/metrics", &[], "").ok()?;
