@@ -2,8 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::future::{Future as _, poll_fn};
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,8 +11,8 @@ use std::time::Duration;
 use hyperscale_model::AttemptId;
 use hyperscale_net::{SCRATCH_BYTES, Targets};
 use hyperscale_protocols::{BodyBudget, PluginRule};
+use tokio::runtime::LocalOptions;
 use tokio::sync::mpsc;
-use tokio::task::LocalSet;
 
 use crate::lease::Lease;
 use crate::run::Run;
@@ -22,7 +20,7 @@ use crate::{Command, CoreEvent, CoreNews, EngineConfig, Transcript};
 
 /// Commands that may wait for a core.
 const COMMANDS_MAX: usize = 256;
-/// How often an idle core shows that it gets to its tasks.
+/// How often a core shows that it gets to its tasks.
 const BEAT: Duration = Duration::from_millis(500);
 
 /// A core's thread that does not start.
@@ -75,27 +73,34 @@ pub(crate) fn spawn(
 ) -> Result<Core, CoreError> {
     let (config, bodies) = (config.clone(), Arc::clone(bodies));
     let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let shown = Arc::new(AtomicU64::new(0));
     let beats = Arc::clone(&shown);
+    let (started, has_started) = std::sync::mpsc::sync_channel(1);
     let thread = Builder::new().name(format!("load-{core}")).spawn(move || {
-        let tasks = LocalSet::new();
-        // An idle core has to wake up for a sign of life. On a busy one that task may wait behind
-        // thousands of others; `serve` is looked at between any few of them.
-        tasks.spawn_local(wake_up());
-        let mut serve = pin!(serve(core, config, bodies, receiver, events));
-        let serve = poll_fn(|cx| {
-            // Only this thread writes.
-            beats.store(beats.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
-            serve.as_mut().poll(cx)
+        // A `LocalSet` would be a second scheduler, and cost system calls whenever the core wakes up.
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = match builder.enable_all().build_local(LocalOptions::default()) {
+            Ok(runtime) => runtime,
+            Err(error) => return drop(started.send(error)),
+        };
+        drop(started);
+        // Neither is a task, which on a busy core could wait behind thousands of others.
+        runtime.block_on(async {
+            tokio::select! {
+                () = serve(core, config, bodies, receiver, events) => {}
+                () = beat(&beats) => {}
+            }
         });
-        tasks.block_on(&runtime, serve);
     })?;
+    if let Ok(error) = has_started.recv() {
+        return Err(error.into());
+    }
     Ok(Core { commands, thread, beats: shown, seen: 0, silence: Duration::ZERO, is_lost: false })
 }
 
-async fn wake_up() {
+async fn beat(beats: &AtomicU64) {
     loop {
+        beats.fetch_add(1, Ordering::Relaxed);
         tokio::time::sleep(BEAT).await;
     }
 }

@@ -5,10 +5,12 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use hyperscale_model::Outcome;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
@@ -243,8 +245,8 @@ impl Stream {
             Self::Tcp(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,
         };
-        let (mut byte, mut cx) = ([0], Context::from_waker(Waker::noop()));
-        stream.poll_peek(&mut cx, &mut ReadBuf::new(&mut byte)).is_ready()
+        // The runtime of a busy core learns of it late, so the kernel is asked.
+        recv(stream, &mut [0; 1], RecvFlags::PEEK).err() != Some(Errno::AGAIN)
     }
 
     /// Sends bytes.
@@ -288,20 +290,11 @@ impl Stream {
         scratch: &RefCell<Box<[u8]>>,
     ) -> Poll<io::Result<usize>> {
         let mut scratch = scratch.borrow_mut();
-        match self {
-            Self::Tcp(stream) => loop {
-                ready!(stream.poll_read_ready(cx))?;
-                match stream.try_read(&mut scratch) {
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                    result => return Poll::Ready(result),
-                }
-            },
-            Self::Tls(stream) => {
-                let mut buffer = ReadBuf::new(&mut scratch);
-                ready!(Pin::new(stream).poll_read(cx, &mut buffer))?;
-                Poll::Ready(Ok(buffer.filled().len()))
-            }
-        }
+        let mut buffer = ReadBuf::new(&mut scratch);
+        // Unlike `try_read`, this concludes from a short read that the socket is empty, which saves one of
+        // three system calls per request.
+        ready!(Pin::new(self).poll_read(cx, &mut buffer))?;
+        Poll::Ready(Ok(buffer.filled().len()))
     }
 }
 
