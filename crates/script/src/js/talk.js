@@ -29,8 +29,12 @@
     if (params && params.compression === 'deflate') keys.compression = true;
     const since = host.time();
     const [error, status, , , head] = talk('websocket', keys);
-    host.record(metrics().connecting, host.time() - since);
-    return { id, error, status: status || 0, since, headers: headersOf(head) };
+    const answered = headersOf(head);
+    const subproto = answered['Sec-Websocket-Protocol'] ?? '';
+    const tags = { url: keys.connect, name: keys.connect, status: status || 0, subproto, ...params?.tags };
+    host.record(metrics().connecting, host.time() - since, tags);
+    // `pings` are the times of those that were not answered yet.
+    return { own: { id, since, tags, pings: [] }, error, status: status || 0, headers: answered };
   };
   // Names are as Go writes them.
   const headersOf = (head) => {
@@ -44,38 +48,38 @@
     }
     return headers;
   };
-  const send = (id, data) => {
+  const send = ({ id, tags }, data) => {
     const message = bytes(data) ? { base64: host.b64encode(data, 'std') } : { send: String(data) };
     const [error] = talk('websocket', { socket: id, ...message });
-    if (!error) host.record(metrics().sent, 1);
+    if (!error) host.record(metrics().sent, 1, tags);
     return error;
   };
-  // `pings` are the times of those that were not answered yet.
-  const ping = (id, pings) => {
+  const ping = ({ id, pings }) => {
     pings.push(host.time());
     return talk('websocket', { socket: id, ping: true })[0];
   };
-  const ponged = (pings) => {
-    if (pings.length > 0) host.record(metrics().ping, host.time() - pings.shift());
+  const ponged = ({ pings, tags }) => {
+    if (pings.length > 0) host.record(metrics().ping, host.time() - pings.shift(), tags);
   };
   // Whatever comes first from any of these connections, or nothing within so many milliseconds.
-  const hear = (ids, within) => {
+  const hear = (connections, within) => {
+    const ids = connections.map(({ id }) => id);
     const [error, , data, isLate, head] = talk('websocket', { listen: ids }, Math.max(0, Math.min(within, 1e9)));
     if (isLate) return undefined;
     if (error) throw new Error(error);
     const fields = Object.fromEntries(head.trim().split('\n').map((line) => line.split(': ')));
-    if (fields.type === 'text' || fields.type === 'binary') host.record(metrics().received, 1);
-    return { type: fields.type, id: Number(fields.socket), code: Number(fields.code), data };
+    const { id, tags } = connections[ids.indexOf(Number(fields.socket))];
+    if (fields.type === 'text' || fields.type === 'binary') host.record(metrics().received, 1, tags);
+    return { type: fields.type, id, code: Number(fields.code), data };
   };
   const finish = (id, code, reason) => talk('websocket', { socket: id, close: true, code, reason }, 1000);
-  const finished = (since) => host.record(metrics().duration, host.time() - since);
+  const finished = ({ since, tags }) => host.record(metrics().duration, host.time() - since, tags);
   const isExpected = (code) => code === 1000 || code === 1001;
 
   // ---- k6/ws ----
   class Socket {
-    constructor(id) {
-      Object.defineProperty(this, 'id', { value: id });
-      Object.defineProperty(this, 'pings', { value: [] });
+    constructor(own) {
+      Object.defineProperty(this, 'own', { value: own });
       this.handlers = {};
       this.timers = [];
       this.isOpen = true;
@@ -84,13 +88,13 @@
     emit(event, ...values) { for (const work of this.handlers[event] || []) work(...values); }
     fail(error) { this.emit('error', { error: () => error, toString: () => error }); }
     write(data) {
-      const error = send(this.id, data);
+      const error = send(this.own, data);
       if (error) this.fail(error);
     }
     send(data) { this.write(String(data)); }
     sendBinary(data) { this.write(data); }
     ping() {
-      const error = ping(this.id, this.pings);
+      const error = ping(this.own);
       if (error) this.fail(error);
     }
     setTimeout(work, ms) { this.timers.push({ at: host.time() + Math.max(0, ms), work }); }
@@ -99,14 +103,14 @@
     close(code = 1001) {
       if (!this.isOpen) return;
       this.isOpen = false;
-      finish(this.id, code);
+      finish(this.own.id, code);
       this.emit('close', code);
     }
     hear(got) {
       if (got.type === 'text') this.emit('message', got.data);
       else if (got.type === 'binary') this.emit('binaryMessage', got.data);
       else if (got.type !== 'close') {
-        if (got.type === 'pong') ponged(this.pings);
+        if (got.type === 'pong') ponged(this.own);
         this.emit(got.type);
       } else {
         this.isOpen = false;
@@ -117,7 +121,7 @@
     run() {
       while (this.isOpen) {
         const next = this.timers.reduce((first, timer) => (first && first.at <= timer.at ? first : timer), undefined);
-        const got = hear([this.id], next ? next.at - host.time() : 1e9);
+        const got = hear([this.own], next ? next.at - host.time() : 1e9);
         if (got) this.hear(got);
         const now = host.time();
         for (const timer of [...this.timers]) {
@@ -132,18 +136,18 @@
   const ws = {
     connect(url, params, work) {
       if (typeof params === 'function') [params, work] = [undefined, params];
-      const { id, error, status, since, headers } = connect(url, params);
+      const { own, error, status, headers } = connect(url, params);
       const response = { url: String(url), status: error ? status : 101, headers, body: '', error: error || '' };
-      host.record(metrics().sessions, 1);
+      host.record(metrics().sessions, 1, own.tags);
       if (error) return response;
-      const socket = new Socket(id);
+      const socket = new Socket(own);
       try {
         work(socket);
         socket.emit('open');
         socket.run();
       } finally {
         socket.close();
-        finished(since);
+        finished(own);
       }
       return response;
     },
@@ -167,7 +171,7 @@
       this.listeners = {};
       const subprotocols = protocols === undefined || protocols === null ? [] : [].concat(protocols);
       Object.defineProperty(this, 'params', { value: { ...params, subprotocols } });
-      Object.defineProperty(this, 'own', { value: { pings: [] } });
+      Object.defineProperty(this, 'own', { value: {} });
       host.later();
       my().sockets.push(this);
     }
@@ -182,13 +186,13 @@
     }
     send(data) {
       this.ready('send');
-      const error = send(this.own.id, data instanceof Blob ? data.data : data);
+      const error = send(this.own, data instanceof Blob ? data.data : data);
       if (error) this.emit('error', { error });
     }
     ping() {
       this.ready('ping');
-      const error = ping(this.own.id, this.own.pings);
-      host.record(metrics().sent, 1); // As in k6.
+      const error = ping(this.own);
+      host.record(metrics().sent, 1, this.own.tags); // As in k6.
       if (error) this.emit('error', { error });
     }
     close(code, reason) {
@@ -200,7 +204,7 @@
       this.readyState = 3;
       const vu = my();
       vu.sockets = vu.sockets.filter((socket) => socket !== this);
-      if (this.own.since !== undefined) finished(this.own.since);
+      if (this.own.since !== undefined) finished(this.own);
       this.emit('close', event);
     }
     // Opens or closes the connection.
@@ -210,15 +214,15 @@
         this.end(this.own.closing);
         return;
       }
-      const { id, error, since, headers } = connect(this.url, this.params);
+      const { own, error, headers } = connect(this.url, this.params);
       if (error) {
         this.readyState = 3;
         this.emit('error', { error });
         this.end({ code: 1006, reason: error });
         return;
       }
-      host.record(metrics().sessions, 1);
-      Object.assign(this.own, { id, since });
+      host.record(metrics().sessions, 1, own.tags);
+      Object.assign(this.own, own);
       this.protocol = headers['Sec-Websocket-Protocol'] ?? '';
       this.readyState = 1;
       this.emit('open');
@@ -227,7 +231,7 @@
       if (got.type === 'text') this.emit('message', { data: got.data });
       else if (got.type === 'binary') this.emit('message', { data: this.binaryType === 'blob' ? new Blob([got.data]) : got.data });
       else if (got.type !== 'close') {
-        if (got.type === 'pong') ponged(this.own.pings);
+        if (got.type === 'pong') ponged(this.own);
         this.emit(got.type);
       } else {
         if (!isExpected(got.code)) this.emit('error', { error: got.data });
@@ -240,7 +244,7 @@
     const { sockets } = my();
     const waiting = sockets.find((socket) => socket.readyState !== 1);
     if (waiting) return waiting.proceed();
-    const got = hear(sockets.map((socket) => socket.own.id), within);
+    const got = hear(sockets.map((socket) => socket.own), within);
     if (got) sockets.find((socket) => socket.own.id === got.id).hear(got);
   };
 
@@ -287,6 +291,11 @@
       if (answer[5]) throw new Error(answer[0]);
       return answer;
     }
+    tagsOf(path) {
+      const [service, method] = String(path).replace(/^\//, '').split('/');
+      const name = `/${service}/${method}`;
+      return { service, method, name, url: this.url?.replace(/^\w+:\/\//, '') + name };
+    }
     invoke(method, message, params) {
       if (message === undefined || message === null) throw new Error('request cannot be nil');
       params = params ?? {};
@@ -294,8 +303,9 @@
       const since = host.time();
       const [error, status, body, isLate, head] = this.call(method, params, { message, defaults: true }, timeout);
       const [headers, trailers] = head.split('\r\n\r\n').map(fieldsOf);
-      host.record(host.metric('grpc_req_duration', 3, true), host.time() - since, params.tags);
       const code = isLate ? 4 : status ?? 14;
+      const tags = { ...this.tagsOf(method), status: code, ...params.tags };
+      host.record(host.metric('grpc_req_duration', 3, true), host.time() - since, tags);
       const parsed = body ? JSON.parse(body) : null;
       return { status: code, message: code === 0 && !params.discardResponseMessage ? parsed : null, error: problem(code, error), headers, trailers: trailers || {} };
     }
@@ -307,7 +317,8 @@
     constructor(client, method, params) {
       inRun();
       if (!(client instanceof Client)) throw new Error('the first argument of Stream must be a gRPC client');
-      const { timeout, tags } = (params = params ?? {});
+      const { timeout } = (params = params ?? {});
+      const tags = { ...client.tagsOf(method), ...params.tags };
       const vu = my();
       const own = { id: ++vu.lastSocket, method: String(method).replace(/^\//, ''), tags, since: host.time(), writes: true, until: Infinity };
       if (timeout !== undefined) own.until = own.since + milliseconds(timeout, 'timeout');
