@@ -49,12 +49,13 @@ fn main() {
     probe += &format!("const unsigned char load_quickjs_layout[] = {{ {bytes} }};\n");
     fs::write(out.join("layout.c"), probe).unwrap();
 
-    // The defines are those of rquickjs-sys' build.rs. Its feature `disable-assertions` would add NDEBUG, which moves
-    // fields: `Realm::new` checks the result against the running engine and refuses it then.
+    // The defines are those of rquickjs-sys' build.rs. Its feature `disable-assertions` adds NDEBUG, which moves
+    // fields: `Realm::new` checks the result against the running engine.
     let mut cc = cc::Build::new();
     cc.file(out.join("layout.c"))
         .include(&source)
         .define("_GNU_SOURCE", None)
+        .define("NDEBUG", None)
         .warnings(false)
         .opt_level(0)
         .debug(false);
