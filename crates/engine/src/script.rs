@@ -1071,6 +1071,8 @@ impl User {
             let opened =
                 trace.connect.get().unwrap_or_default() + trace.tls.get().unwrap_or_default();
             let first = trace.first_byte.get().unwrap_or(*end);
+            let connected = *start + opened;
+            let sent = trace.sent_at.get().unwrap_or(connected).min(first).max(connected);
             traffic = (trace.bytes_in.get(), trace.bytes_out.get());
             if let Some(peer) = trace.peer.take() {
                 (answer.remote, answer.tls) = (peer.address, peer.tls);
@@ -1079,8 +1081,8 @@ impl User {
                 blocked: opened,
                 connecting: trace.connect.get().unwrap_or_default(),
                 tls: trace.tls.get().unwrap_or_default(),
-                sending: Duration::ZERO,
-                waiting: first.saturating_duration_since(*start).saturating_sub(opened),
+                sending: sent - connected,
+                waiting: first.saturating_duration_since(sent),
                 receiving: end.saturating_duration_since(first),
             };
             if result.is_err() {

@@ -30,7 +30,12 @@ impl Fixed {
     #[must_use]
     #[expect(clippy::cast_possible_truncation, reason = "saturates")]
     pub fn new(value: f64) -> Self {
-        Self((value * BILLION).round() as i128)
+        let billionths = value * BILLION;
+        // Processors convert to 64 bits by themselves; rounding and 128 bits are calls.
+        if billionths.abs() < 1e15 {
+            return Self(i128::from((billionths + 0.5_f64.copysign(billionths)) as i64));
+        }
+        Self(billionths.round() as i128)
     }
 
     /// As a floating-point number.

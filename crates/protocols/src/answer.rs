@@ -18,6 +18,8 @@ pub const KEPT_BYTES_MAX: usize = 16 << 20;
 /// tells how far it got.
 #[derive(Debug, Default)]
 pub struct Trace {
+    /// When the request was completely sent. Only measured where it can matter.
+    pub sent_at: Cell<Option<Instant>>,
     /// When the first byte of the response came.
     pub first_byte: Cell<Option<Instant>>,
     /// The status of the last response.

@@ -120,6 +120,8 @@ struct Stream {
     reply: Reply,
     /// Whether the headers of the final response have come.
     has_head: bool,
+    /// When the windows of the server let the end of the body out, if it had to wait for them.
+    sent_at: Option<Instant>,
     first_byte: Option<Instant>,
     bytes_in: u64,
     done: Option<Result<(), Why>>,
@@ -293,6 +295,7 @@ impl State {
             kept,
             reply: Reply { response, grpc: None },
             has_head: false,
+            sent_at: None,
             first_byte: None,
             bytes_in: 0,
             done: None,
@@ -314,6 +317,7 @@ impl State {
     fn push(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some((body, sent)) = &mut stream.body else { return };
+        let has_waited = *sent > 0;
         while *sent < body.len() {
             let room = usize::try_from(stream.window.min(self.window)).unwrap_or(0);
             let now = room.min(self.frame_max).min(body.len() - *sent);
@@ -330,6 +334,7 @@ impl State {
             self.window -= now;
         }
         stream.body = None;
+        stream.sent_at = has_waited.then(clock::now);
         if stream.is_read {
             stream.wake();
         }
@@ -637,7 +642,8 @@ impl Head {
     fn line(&mut self, name: &[u8], value: &[u8]) {
         let parts: [&[u8]; 4] = [name, b": ", value, b"\r\n"];
         // The status comes first. Trailers have none, and belong to what is kept.
-        if self.response.status == 0 || self.keep.limit(self.response.status).is_some() {
+        let is_trailer = self.response.status == 0 && self.keep != Keep::Nothing;
+        if is_trailer || self.keep.limit(self.response.status).is_some() {
             parts.into_iter().for_each(|part| self.text.extend_from_slice(part));
         }
     }
@@ -942,6 +948,7 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
         };
         let bytes = usize::try_from(stream.bytes_in).unwrap_or(usize::MAX);
         answer.trace.received(bytes);
+        answer.trace.sent_at.set(stream.sent_at);
         match answer.keep {
             Keep::Nothing => {}
             Keep::Failed(_) => answer.kept.copy(&stream.kept),

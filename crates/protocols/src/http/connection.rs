@@ -14,7 +14,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, Peer, Stream, clock};
 use hyperscale_plan::HttpSettings;
 
-use crate::answer::{Answer, KeptResponse};
+use crate::answer::{Answer, Keep, KeptResponse};
 
 /// The largest head of a response.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -148,6 +148,9 @@ impl Connection {
         self.stream.write(request).await.map_err(|error| lost(&error, false))?;
         trace.peer.replace(Some(Rc::clone(&self.peer)));
         trace.sent(request.len());
+        if matches!(keep, Keep::All(_)) {
+            trace.sent_at.set(Some(clock::now()));
+        }
         kept.clear();
         let mut has_response = false;
         // Only a response whose head comes in pieces needs this.

@@ -320,6 +320,7 @@ async fn exchange_kept(
                 // Opening is rare and large: it must not make every user's task larger.
                 let (stream, opened) = Box::pin(http.dialer.dial(&prepared.origin, &[])).await?;
                 answer.trace.opened(opened);
+                connections.reserve_exact(1); // Most VUs never have a second one.
                 connections.push(Connection::new(stream, &prepared.origin));
                 connections.len() - 1
             }

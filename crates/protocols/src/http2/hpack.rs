@@ -45,6 +45,16 @@ impl Table {
         entry.map(|entry| self.at(entry)).ok_or(Malformed)
     }
 
+    fn index_of(&self, field: Field<'_>) -> Option<usize> {
+        // The other static entries have no values.
+        let mut fixed =
+            STATIC[..16].iter().map(|(name, value)| (name.as_bytes(), value.as_bytes()));
+        let added = self.entries.iter().position(|entry| self.at(entry) == field);
+        let at =
+            added.map(|at| STATIC.len() + at).or_else(|| fixed.position(|known| known == field));
+        at.map(|at| at + 1)
+    }
+
     /// Adds an entry, named as another or anew.
     fn add(&mut self, index: usize, name: &[u8], value: &[u8]) -> Result<(), Malformed> {
         self.changes += 1;
@@ -153,20 +163,12 @@ impl Encoder {
             put_int(out, 0x20, 5, max);
         }
         for (name, value) in fields {
-            let mut named = 0;
-            let fixed = STATIC.iter().map(|(n, v)| (n.as_bytes(), v.as_bytes()));
-            let known = self.table.entries.iter().map(|entry| self.table.at(entry));
-            let found = fixed.chain(known).enumerate().find_map(|(at, (n, v))| {
-                if n != name {
-                    return None;
-                }
-                named = if named == 0 { at + 1 } else { named };
-                (v == value).then_some(at + 1)
-            });
-            if let Some(index) = found {
+            if let Some(index) = self.table.index_of((name, value)) {
                 put_int(out, 0x80, 7, index);
                 continue;
             }
+            let named = STATIC.iter().position(|(known, _)| known.as_bytes() == name);
+            let named = named.map_or(0, |at| at + 1);
             // A path differs from request to request; remembering it would only push out the rest.
             let is_kept = name != b":path" && name != b"content-length";
             if is_kept {
@@ -259,7 +261,9 @@ fn unhuffman(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
         if step.is_bad {
             return Err(Malformed);
         }
-        out.extend_from_slice(&step.symbols[..step.count as usize]);
+        // A copy of constant length needs no call.
+        out.extend_from_slice(&step.symbols);
+        out.truncate(out.len() - step.symbols.len() + step.count as usize);
         node = step.node as usize;
     }
     if huffman.ends[node] { Ok(()) } else { Err(Malformed) }
