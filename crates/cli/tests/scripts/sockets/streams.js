@@ -7,7 +7,7 @@ client.load([], 'shop.proto');
 
 export const options = {
   scenarios: { shop: { executor: 'per-vu-iterations', vus: 3, iterations: 4 } },
-  thresholds: { checks: ['rate==1'], grpc_streams: ['count==60'], grpc_streams_msgs_received: ['count==84'] },
+  thresholds: { checks: ['rate==1'], grpc_streams: ['count==60'], 'grpc_streams{method:List}': ['count==12'], grpc_streams_msgs_received: ['count==84'] },
 };
 
 export default function () {

@@ -1,9 +1,10 @@
 import ws from 'k6/ws';
 import { check } from 'k6';
-export const options = { thresholds: { checks: ['rate==1'], ws_msgs_sent: ['count==2'], ws_msgs_received: ['count==2'], ws_sessions: ['count==2'] } };
+export const options = { thresholds: { checks: ['rate==1'], ws_msgs_sent: ['count==2'], ws_msgs_received: ['count==2'], ws_sessions: ['count==2'],
+  'ws_msgs_sent{room:a}': ['count==2'], 'ws_msgs_received{room:a}': ['count==2'], 'ws_sessions{status:101}': ['count==1'] } };
 export default function () {
   const seen = [];
-  const response = ws.connect(`${__ENV.TARGET}/a`, { headers: { 'X-A': 'b' } }, (socket) => {
+  const response = ws.connect(`${__ENV.TARGET}/a`, { headers: { 'X-A': 'b' }, tags: { room: 'a' } }, (socket) => {
     socket.on('open', () => { seen.push('open'); socket.ping(); });
     socket.on('pong', () => { seen.push('pong'); socket.send('text'); });
     socket.on('message', (text) => { seen.push(text); socket.sendBinary(new Uint8Array([1, 2]).buffer); });
