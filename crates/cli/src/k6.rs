@@ -1,6 +1,5 @@
 //! k6 scripts on the command line: their flags and variables, and what k6 shows at the end.
 
-use std::cell::RefCell;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{IsTerminal as _, Write as _};
@@ -12,11 +11,11 @@ use hyperscale_k6::{
     CompileError, HttpAnswer, HttpOptions, HttpRequest, Outside, Script, ScriptOptions, Shown,
     SummaryOptions,
 };
-use hyperscale_net::{Dialer, SCRATCH_BYTES, Targets};
-use hyperscale_plan::{HttpSettings, Secrets, units};
+use hyperscale_plan::{NetSettings, Secrets, units};
+use hyperscale_protocols::http::HttpSettings;
 use hyperscale_protocols::{
-    Address, Answer, Context, KEPT_BYTES_MAX, Keep, KeptResponse, PlainRequest, Protocols, Ready,
-    Sessions, Shared, Trace, readable_body,
+    Address, Answer, Files, KEPT_BYTES_MAX, Keep, KeptResponse, PlainRequest, Protocols, Ready,
+    Sessions, Trace, readable_body,
 };
 use hyperscale_report::{JobResult, plain};
 use hyperscale_testfile::{Compiled, ScriptCode};
@@ -198,7 +197,7 @@ pub(crate) fn compile(
         };
         Failure::new(exit, format!("the script is invalid\n\n{error}"))
     })?;
-    hyperscale_net::check_client_certificate(&compiled.plan.http.tls, &compiled.secrets)
+    hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
         .map_err(|why| invalid(format!("the script is invalid\n\n{why}")))?;
     script.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
     Ok((compiled, script))
@@ -352,14 +351,11 @@ fn send(request: HttpRequest, is_insecure: bool) -> HttpAnswer {
 }
 
 async fn exchange(request: &HttpRequest, is_insecure: bool) -> Result<HttpAnswer, String> {
-    let (mut settings, secrets) = (HttpSettings::default(), Secrets::default());
+    let (mut settings, secrets) = (NetSettings::default(), Secrets::default());
     settings.tls.insecure = is_insecure;
-    let targets = Rc::new(Targets::default());
-    let dialer = Rc::new(Dialer::new("fetch".to_owned(), &settings, &secrets, &targets));
-    let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
-    let protocols = Protocols::new(Shared { dialer, scratch }, &settings, &secrets);
-    let blobs = std::collections::BTreeMap::new();
-    let context = Context { blobs: &blobs, compression: false, is_proxied: false, plugins: &[] };
+    let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &secrets);
+    let blobs = Files::new();
+    let context = protocols.context(&blobs, &[]);
     let more = request.more.as_deref();
     let plain = PlainRequest {
         method: &request.method,

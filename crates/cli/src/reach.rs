@@ -4,18 +4,15 @@
 //! So a connection is opened, with its TLS handshake. Before a long test its first request is sent as well, as the
 //! engine sends it, if it only reads.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Dialer, Failure as Lost, Origin, SCRATCH_BYTES, Targets};
-use hyperscale_plan::{Action, HttpVersion, Plan, RequestStep, Step};
-use hyperscale_plan::{Call, expr::Piece};
-use hyperscale_protocols::{
-    Answer, Context, Keep, KeptResponse, Protocols, Ready, Sessions, Shared, Trace,
-};
+use hyperscale_net::{Failure as Lost, Origin};
+use hyperscale_plan::expr::Piece;
+use hyperscale_plan::{Action, Plan, RequestStep, Step};
+use hyperscale_protocols::http::{HttpCall, HttpSettings, HttpVersion};
+use hyperscale_protocols::{Answer, Keep, KeptResponse, Planned, Protocols, Sessions, Trace};
 use hyperscale_testfile::Compiled;
 use tokio::task::LocalSet;
 use url::Url;
@@ -49,7 +46,7 @@ pub(crate) async fn check(compiled: &Compiled) -> Result<(), Failure> {
     let is_here = matches!(ip, Some(Ok(ip)) if ip.is_loopback());
     let (what, hint) = match lost.outcome {
         Outcome::Tls => {
-            let hint = ping::tls_hint(why, compiled.plan.http.tls.insecure);
+            let hint = ping::tls_hint(why, compiled.plan.net.tls.insecure);
             (format!("cannot open a TLS connection to {origin}"), hint)
         }
         _ => (format!("the target {origin} does not respond"), ""),
@@ -66,36 +63,30 @@ pub(crate) async fn check(compiled: &Compiled) -> Result<(), Failure> {
 }
 
 async fn ask(compiled: &Compiled, request: &RequestStep, url: &Url) -> Result<(), Lost> {
-    let Compiled { plan: Plan { http: settings, .. }, secrets, .. } = compiled;
+    let Compiled { plan: Plan { net: settings, .. }, secrets, .. } = compiled;
     let mut settings = settings.clone();
     settings.connect_timeout = settings.connect_timeout.min(CONNECTED_WITHIN);
     settings.tls_timeout = settings.tls_timeout.min(CONNECTED_WITHIN);
-    let targets = Rc::new(Targets::default());
-    let dialer = Rc::new(Dialer::new("check".to_owned(), &settings, secrets, &targets));
-    let (blobs, is_proxied) = (BTreeMap::new(), settings.proxy.is_some());
-    let compression = settings.compression;
-    let context = Context { blobs: &blobs, compression, is_proxied, plugins: &[] };
+    let invalid = |problem: String| Lost::new(Outcome::Protocol, problem);
+    let http = HttpSettings::read(&compiled.plan.protocols).map_err(invalid)?;
+    let protocols = Protocols::of_client(&settings, &http, secrets);
     let mut loads = compiled.plan.workflows.iter().map(|workflow| &workflow.load);
     let is_long = loads.any(|load| load.iterations().is_none() && load.duration() > LONG);
-    let ready = match &request.call {
-        // One that cannot be built fails in the test, with its reason.
-        Call::Http(http) if is_long && ["GET", "HEAD"].contains(&&*http.method) => {
-            Ready::constant(&request.call, context).ok().flatten()
-        }
-        Call::Http(_) | Call::Other(_) => None,
-    };
-    let Some(ready) = ready else {
+    let call = HttpCall::read(&request.call).map_err(invalid)?;
+    let only_reads = call.is_some_and(|call| ["GET", "HEAD"].contains(&&*call.method));
+    let planned = (is_long && only_reads)
+        .then(|| Planned::new(&request.call, protocols.context(&BTreeMap::new(), &[])));
+    // One that cannot be built fails in the test, with its reason.
+    let Some(Ok(Planned::Constant(ready))) = planned else {
         // HTTP/3 opens no TCP connection.
-        if settings.version == HttpVersion::V3 {
+        if http.version == HttpVersion::V3 {
             return Ok(());
         }
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let port = url.port_or_known_default().unwrap_or(80);
         let origin = Origin { is_tls: url.scheme() == "https", host, port };
-        return dialer.dial(&origin, &[b"h2", b"http/1.1"]).await.map(drop);
+        return protocols.dialer().dial(&origin, &[b"h2", b"http/1.1"]).await.map(drop);
     };
-    let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
-    let protocols = Protocols::new(Shared { dialer, scratch }, &settings, secrets);
     let (trace, mut kept, mut sessions) =
         (Trace::default(), KeptResponse::default(), Sessions::default());
     let mut answer = Answer::new(&trace, Keep::All(0), &mut kept, None);
@@ -124,7 +115,7 @@ async fn ask(compiled: &Compiled, request: &RequestStep, url: &Url) -> Result<()
 
 /// Where a request goes, if its host is known before the test runs.
 fn url_of(request: &RequestStep) -> Option<Url> {
-    let Call::Http(request) = &request.call else { return None };
+    let request = HttpCall::read(&request.call).ok()??;
     let Some(Piece::Text(start)) = request.url.0.first() else { return None };
     let is_whole = request.url.0.len() == 1;
     // What follows a host may belong to it, until there is a path.

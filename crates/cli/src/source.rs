@@ -516,7 +516,7 @@ fn compiled(
         read_script: &|path| k6::code(&directory.join(path)),
     };
     let compiled = compile(text, &options).map_err(|errors| refused(&errors))?;
-    hyperscale_net::check_client_certificate(&compiled.plan.http.tls, &compiled.secrets).map_err(
+    hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets).map_err(
         |error| Failure::new(Exit::Invalid, format!("the test is invalid\n\nerror: {error}")),
     )?;
     Ok(compiled)
@@ -661,7 +661,7 @@ mod tests {
             let workflow = plan.workflows.last().unwrap();
             assert!(matches!(workflow.load, Load::RampingVus { start_vus: 0, .. }), "{workflow:?}");
             assert_eq!(workflow.load.duration().as_secs(), 6);
-            assert_eq!(plan.http.max_requests, Some(1));
+            assert_eq!(plan.protocols["http"]["max_requests"], 1);
             let text = serde_json::to_string(&plan).unwrap();
             for part in ["probe", "\"redirects\":0", "[\"team\",\"shop\"]"] {
                 assert!(text.contains(part), "{part}: {text}");
@@ -738,7 +738,7 @@ mod tests {
 
         let plan = compiled(TWO, &flags).unwrap().plan;
 
-        assert!(plan.http.tls.insecure);
+        assert!(plan.net.tls.insecure);
         let text = serde_json::to_string(&plan.workflows).unwrap();
         assert!(text.contains("x-team") && text.contains("a: \\\"b\\\""), "{text}");
     }

@@ -13,9 +13,10 @@ use hyperscale_plan::{Amount, Arrivals, Distribution, Load, LoadKind, Slice, Wor
 use tokio::task::JoinSet;
 
 use crate::alarm::Alarm;
+use crate::control::{Control, Start};
 use crate::draws::NoRows;
 use crate::run::{Run, Stopping};
-use crate::user::{Control, Quota, Start, User};
+use crate::user::{Quota, User};
 use crate::{Stop, Work};
 use hyperscale_net::clock;
 

@@ -10,17 +10,19 @@
 //! used up.
 
 mod alarm;
+mod control;
 mod core;
 mod draws;
 mod executor;
+mod flight;
 mod lease;
-mod meters;
 mod program;
 mod run;
 mod scope;
 mod script;
 mod transcript;
 mod user;
+mod watchdog;
 mod windows;
 
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@ use hyperscale_plan::{
     Action, LocalIndex, Pause, Plan, RequestStep, Step, StepIndex, StopScope, Workflow,
 };
 use hyperscale_protocols::spec::MetricSpec;
-use hyperscale_protocols::{Context, KEPT_BYTES_MAX, Keep, Ready, metrics_of};
+use hyperscale_protocols::{Context, KEPT_BYTES_MAX, Keep, Planned, metrics_of};
 use hyperscale_script::SharedArrays;
 
 use crate::Work;
@@ -61,8 +61,7 @@ pub(crate) enum OpKind {
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) step: RequestStep,
-    /// What is sent, if it is always the same.
-    pub(crate) constant: Option<Ready>,
+    pub(crate) call: Planned,
     /// Metrics of its protocol.
     pub(crate) series: Vec<SeriesIndex>,
     pub(crate) captures: Vec<CompiledCapture>,
@@ -157,8 +156,8 @@ impl Maker<'_> {
         Ok(match action {
             Action::Request(request) => OpKind::Request(Box::new(self.request(request)?)),
             Action::Script(step) => {
-                let (work, arrays) = (self.work, self.arrays);
-                OpKind::Script(Box::new(self.sources.op(step, work, arrays)?))
+                let source = self.sources.of(step, self.work, self.arrays)?;
+                OpKind::Script(Box::new(ScriptOp::new(step, source)))
             }
             Action::Pause(pause) => OpKind::Pause(*pause),
             Action::Log(text) => OpKind::Log(text.clone()),
@@ -215,7 +214,7 @@ impl Maker<'_> {
         };
         let series = self.series_of(step.step, metrics_of(&step.call));
         Ok(Request {
-            constant: Ready::constant(&step.call, self.context)?,
+            call: Planned::new(&step.call, self.context)?,
             series,
             checks_status: step.checks_status(),
             step: step.clone(),

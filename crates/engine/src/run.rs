@@ -10,21 +10,18 @@ use hyperscale_metrics::{Exchange, Recorder, WindowFigures};
 use hyperscale_model::{Outcome, SplitMix};
 use hyperscale_net::{Dialer, clock};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{
-    Amount, Cookies, DataIndex, LoadKind, LoadSteering, Plan, Slice, StepIndex, Workflow,
-};
+use hyperscale_plan::{Amount, DataIndex, LoadSteering, Plan, Slice, StepIndex, Workflow};
 use hyperscale_protocols::{self as protocols, BodyBudget, Context, PluginRule, Protocols};
 use tokio::sync::{Notify, mpsc};
 
+use crate::control::Control;
 use crate::core::Common;
 use crate::draws::NoRows;
 use crate::executor;
 use crate::lease::Lease;
-use crate::meters::{Known, Meters};
 use crate::program::Program;
 use crate::scope::Rows;
-use crate::script::is_scenario;
-use crate::user::Control;
+use crate::script::{Known, Meters, is_scenario};
 use crate::{CoreEvent, CoreNews, RunEnd, Shared, Stop, Transcript, Work};
 
 /// Lines that a test may log in a second on a core.
@@ -126,9 +123,13 @@ impl Run {
     ) -> Result<Self, String> {
         let plan = &work.plan;
         let workflow = plan.workflow(work.workflow()).ok_or("unknown workflow")?;
-        let context = context(&work, &common.plugins);
+        let owner = work.attempt.to_string();
+        let dialer = Rc::new(Dialer::new(owner, &plan.net, &work.secrets, &common.targets));
+        let shared_by_all = protocols::Shared { dialer, scratch: Rc::clone(&common.scratch) };
+        let protocols = Protocols::new(shared_by_all, &plan.protocols, &work.secrets)?;
+        let context = protocols.context(&work.blobs, &common.plugins);
         // One byte more than is shown: it tells that there is more.
-        let sample_bytes = if plan.http.samples > 0 { Exchange::TEXT_BYTES_MAX + 1 } else { 0 };
+        let sample_bytes = if plan.run.samples > 0 { Exchange::TEXT_BYTES_MAX + 1 } else { 0 };
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
         let program =
             Program::new((&work, &shared.arrays), workflow, context, sample_bytes, &mut recorder)?;
@@ -137,15 +138,7 @@ impl Run {
             return Err(message.clone());
         }
         let iterations_done = executor::done_before(&work, &slice, workflow);
-        let owner = work.attempt.to_string();
-        let dialer = Rc::new(Dialer::new(owner, &plan.http, &work.secrets, &common.targets));
-        let shared_by_all = protocols::Shared { dialer, scratch: Rc::clone(&common.scratch) };
-        let protocols = Protocols::new(shared_by_all, &plan.http, &work.secrets);
-        let renews_cookies = match plan.http.cookies {
-            Cookies::Off | Cookies::PerVu => false,
-            Cookies::PerIteration => true,
-            Cookies::ByLoad => workflow.load.kind() == LoadKind::Arrivals,
-        };
+        let renews_cookies = protocols.renews_cookies(workflow.load.kind());
         Ok(Self {
             core,
             slice,
@@ -189,7 +182,7 @@ impl Run {
 
     /// What requests are made with.
     pub(crate) fn context(&self) -> Context<'_> {
-        context(&self.work, &self.plugins)
+        self.protocols.context(&self.work.blobs, &self.plugins)
     }
 
     /// The rows of the plan's data.
@@ -443,7 +436,7 @@ impl Run {
         let samples = self.samples.borrow();
         outcome != Outcome::Ok
             && samples.waiting.len() < Exchange::PER_DELTA_MAX
-            && samples.kept.get(&(step, outcome)).copied().unwrap_or(0) < self.plan().http.samples
+            && samples.kept.get(&(step, outcome)).copied().unwrap_or(0) < self.plan().run.samples
     }
 
     pub(crate) fn keep_sample(&self, mut exchange: Exchange, start: Instant) {
@@ -512,12 +505,6 @@ impl Run {
             self.set_stopping(Stop::Silent, clock::now());
         }
     }
-}
-
-fn context<'a>(work: &'a Work, plugins: &'a [PluginRule]) -> Context<'a> {
-    let settings = &work.plan.http;
-    let (compression, is_proxied) = (settings.compression, settings.proxy.is_some());
-    Context { blobs: &work.blobs, compression, is_proxied, plugins }
 }
 
 /// The clock of an attempt's windows on one core.

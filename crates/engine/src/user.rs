@@ -1,33 +1,30 @@
 //! A virtual user: a task that runs iterations, one after the other, over its own connections.
 
-use std::cell::{Cell, RefCell};
-use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
+use std::future::Future;
+use std::pin::pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use hyperscale_expr::{EvalError, Evaluate as _, Render as _, ResponseFields as _, Scope};
-use hyperscale_metrics::{Exchange, Sample};
+use hyperscale_metrics::Exchange;
 use hyperscale_model::{Outcome, SplitMix};
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Capture, CaptureFrom, LocalIndex, OnError, Pause, StepIndex, StopScope};
-use hyperscale_protocols::{
-    Answer, KeptResponse, Notes, Ready, ResponseView, Sessions, Trace, as_spoken, readable_body,
-    without_credentials,
-};
-use tokio::task::coop::{consume_budget, has_budget_remaining};
+use hyperscale_protocols::{Answer, KeptResponse, Notes, Planned, ResponseView, Sessions, Trace};
+use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
-use tokio::time::Sleep;
 
 use crate::Stop;
+use crate::control::Control;
 use crate::draws::NoRows;
+use crate::flight::{Flight, example};
 use crate::program::{Op, OpKind, Request};
 use crate::run::Run;
 use crate::scope::{Place, UserScope};
 use crate::script::ScriptVu;
 use crate::transcript::{self, RequestEntry, Transcript};
+use crate::watchdog::Watchdog;
 
 /// Pause of a VU after a request that could not be made.
 const UNSENT_PAUSE: Duration = Duration::from_millis(10);
@@ -49,118 +46,6 @@ pub(crate) enum Quota {
     Shared,
     /// Those that it is given.
     Assigned,
-}
-
-/// The start of an iteration.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Start {
-    /// When it should happen.
-    pub(crate) intended: Instant,
-    /// Its number over the whole load.
-    pub(crate) number: u64,
-    /// Its draw of unique rows, if it needs one.
-    pub(crate) draw: Option<u64>,
-}
-
-/// What a user is told.
-#[derive(Debug, Default)]
-pub(crate) struct Control {
-    leave: Cell<Leave>,
-    start: Cell<Option<Start>>,
-    waker: RefCell<Option<Waker>>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Leave {
-    #[default]
-    No,
-    AfterIteration,
-    Now,
-}
-
-impl Control {
-    /// No further iteration.
-    pub(crate) fn leave(&self) {
-        if self.leave.get() == Leave::No {
-            self.leave.set(Leave::AfterIteration);
-            self.wake();
-        }
-    }
-
-    /// Takes [`Self::leave`] back; false if it is too late.
-    pub(crate) fn keep(&self) -> bool {
-        let is_cut = self.leave.get() == Leave::Now;
-        if !is_cut {
-            self.leave.set(Leave::No);
-        }
-        !is_cut
-    }
-
-    /// Whatever the user is doing is dropped.
-    pub(crate) fn cut(&self) {
-        self.leave.set(Leave::Now);
-        self.wake();
-    }
-
-    pub(crate) fn assign(&self, start: Start) {
-        self.start.set(Some(start));
-        self.wake();
-    }
-
-    fn is_leaving(&self) -> bool {
-        self.leave.get() != Leave::No
-    }
-
-    /// Waits until nothing holds it up any more, or the user shall leave.
-    async fn until_free(&self, is_held: impl Fn() -> bool) {
-        poll_fn(|cx| {
-            if self.is_leaving() || !is_held() {
-                return Poll::Ready(());
-            }
-            self.remember(cx);
-            Poll::Pending
-        })
-        .await;
-    }
-
-    pub(crate) fn wake(&self) {
-        if let Some(waker) = &*self.waker.borrow() {
-            waker.wake_by_ref();
-        }
-    }
-
-    fn remember(&self, cx: &Context<'_>) {
-        let mut waker = self.waker.borrow_mut();
-        if waker.as_ref().is_none_or(|known| !known.will_wake(cx.waker())) {
-            *waker = Some(cx.waker().clone());
-        }
-    }
-
-    async fn next_start(&self) -> Option<Start> {
-        poll_fn(|cx| {
-            if let Some(start) = self.start.take() {
-                return Poll::Ready(Some(start));
-            }
-            if self.is_leaving() {
-                return Poll::Ready(None);
-            }
-            self.remember(cx);
-            Poll::Pending
-        })
-        .await
-    }
-
-    /// Runs a future unless it is cut. It is pinned by the caller, or its memory would be taken twice.
-    async fn until_cut<T>(&self, mut work: Pin<&mut impl Future<Output = T>>) -> Option<T> {
-        poll_fn(|cx| {
-            if self.leave.get() == Leave::Now {
-                return Poll::Ready(None);
-            }
-            self.remember(cx);
-            work.as_mut().poll(cx).map(Some)
-        })
-        .await
-    }
 }
 
 /// What follows a step.
@@ -560,8 +445,8 @@ impl User {
         })
     }
 
-    /// Runs steps at once, each over connections of its own but those of HTTP/2. What they set is seen after all have
-    /// ended; of two that set the same, the later step in the file wins.
+    /// Runs steps at once, sharing only multiplexed connections. Variables that they set are visible after all
+    /// have ended; if two set the same one, the later step in the file wins.
     async fn parallel(&mut self, ops: &[Op]) -> Flow {
         let before = self.locals.clone();
         let mut helpers = self.lend_helpers(ops.len());
@@ -645,20 +530,20 @@ impl User {
         let run = Rc::clone(&self.run);
         let step = request.step.step;
         let made;
-        let prepared = match &request.constant {
-            Some(prepared) => prepared,
-            None => match self
-                .evaluate(|scope| Ready::render(&request.step.call, run.context(), scope))
-            {
-                Ok(prepared) => {
-                    made = prepared;
-                    &made
+        let prepared = match &request.call {
+            Planned::Constant(prepared) => prepared,
+            Planned::Variable(call) => {
+                match self.evaluate(|scope| call.render(run.context(), scope)) {
+                    Ok(prepared) => {
+                        made = prepared;
+                        &made
+                    }
+                    Err(error) => {
+                        Box::pin(self.count_unsent(step, error.0)).await;
+                        return Sent::Stuck;
+                    }
                 }
-                Err(error) => {
-                    Box::pin(self.count_unsent(step, error.0)).await;
-                    return Sent::Stuck;
-                }
-            },
+            }
         };
         let mut start = clock::now();
         if !run.lease.holds(start) {
@@ -679,7 +564,7 @@ impl User {
             let Net { sessions, kept, notes } = net;
             let mut answer = Answer::new(&flight.trace, keep, kept, notes.as_deref_mut());
             let exchange = prepared.call(&run.protocols, sessions, &mut answer);
-            let early = run.plan().http.first_byte_timeout.map(|limit| (limit, &flight.trace));
+            let early = run.plan().net.first_byte_timeout.map(|limit| (limit, &flight.trace));
             let result = watchdog.limit(start, request.step.timeout, early, pin!(exchange)).await;
             let without_own = |at: Instant| {
                 at.checked_sub(answer.own_time).map_or(start, |earlier| earlier.max(start))
@@ -935,89 +820,6 @@ fn is_retried(
         })
 }
 
-/// A request on its way. If its user is cut, it is counted as cancelled.
-pub(crate) struct Flight<'a> {
-    pub(crate) run: &'a Run,
-    pub(crate) step: StepIndex,
-    pub(crate) from: Instant,
-    pub(crate) start: Instant,
-    pub(crate) trace: Trace,
-}
-
-impl Flight<'_> {
-    pub(crate) fn land(self, outcome: Outcome, end: Instant) {
-        self.count(outcome, end);
-        std::mem::forget(self);
-    }
-
-    /// The same with a sample that was made before.
-    pub(crate) fn land_as(self, sample: &Sample, resent: u32) {
-        let mut recorder = self.run.recorder.borrow_mut();
-        (0..resent).for_each(|_| recorder.retry(self.step));
-        recorder.request(self.step, sample);
-        drop(recorder);
-        std::mem::forget(self);
-    }
-
-    fn count(&self, outcome: Outcome, end: Instant) {
-        let sample = self.sample(outcome, end);
-        let mut recorder = self.run.recorder.borrow_mut();
-        (0..self.trace.resent.get()).for_each(|_| recorder.retry(self.step));
-        recorder.request(self.step, &sample);
-    }
-
-    pub(crate) fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
-        let trace = &self.trace;
-        Sample {
-            outcome,
-            status: trace.status.get(),
-            latency: end.saturating_duration_since(self.from),
-            service_time: end.saturating_duration_since(self.start),
-            first_byte: trace.first_byte.get().map(|at| at.saturating_duration_since(self.start)),
-            connect: trace.connect.get(),
-            tls: trace.tls.get(),
-            bytes_in: trace.bytes_in.get(),
-            bytes_out: trace.bytes_out.get(),
-        }
-    }
-}
-
-impl Drop for Flight<'_> {
-    fn drop(&mut self) {
-        self.count(Outcome::Cancelled, clock::now());
-    }
-}
-
-pub(crate) fn example(
-    run: &Run,
-    step: StepIndex,
-    prepared: &Ready,
-    outcome: Outcome,
-    message: &str,
-    kept: &KeptResponse,
-    start: Instant,
-) -> Exchange {
-    let text = |bytes: &[u8]| run.work.secrets.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
-    let (head, body) = prepared.head_and_body();
-    let mut request = without_credentials(&as_spoken(head, &kept.head));
-    // One byte more than is shown: it tells that there is more.
-    request.extend_from_slice(&body[..body.len().min(Exchange::TEXT_BYTES_MAX + 1)]);
-    let mut response = text(&without_credentials(&kept.head));
-    let (body, is_whole) = readable_body(kept);
-    // The last byte of a cut body goes: masking then knows that a secret may be cut there.
-    let shown = if is_whole { usize::MAX } else { body.len().saturating_sub(1) };
-    response.push_str(&run.work.secrets.mask_cut(&body, shown.min(Exchange::TEXT_BYTES_MAX)));
-    Exchange {
-        step,
-        outcome,
-        at: Duration::ZERO,
-        latency: clock::now().saturating_duration_since(start),
-        request: text(&request),
-        answer: response,
-        error: text(message.as_bytes()),
-    }
-}
-
 fn drawn(pause: Pause, random: &mut SplitMix) -> Duration {
     let seconds = |seconds: f64| {
         Duration::try_from_secs_f64(seconds.clamp(0.0, 86_400.0)).unwrap_or_default()
@@ -1032,59 +834,6 @@ fn drawn(pause: Pause, random: &mut SplitMix) -> Duration {
             seconds(mean.as_secs_f64() + sd.as_secs_f64() * normal)
         }
         Pause::Exponential { mean } => seconds(-mean.as_secs_f64() * (1.0 - random.unit()).ln()),
-    }
-}
-
-/// The time limit of a user's requests. Its timer is set anew only when it fires too early or
-/// would fire too late: thousands of requests that are answered in time cost it nothing.
-#[derive(Debug, Default)]
-pub(crate) struct Watchdog {
-    sleep: Option<Pin<Box<Sleep>>>,
-    /// When the timer fires.
-    armed: Option<Instant>,
-}
-
-impl Watchdog {
-    /// Runs a future until `limit` after `start`, or until the earlier limit for the first byte;
-    /// `None` if it takes longer. The caller pins it, as above.
-    pub(crate) async fn limit<T>(
-        &mut self,
-        start: Instant,
-        limit: Duration,
-        early: Option<(Duration, &Trace)>,
-        mut work: Pin<&mut impl Future<Output = T>>,
-    ) -> Option<T> {
-        let deadline = || match early {
-            Some((early, trace)) if trace.first_byte.get().is_none() => start + limit.min(early),
-            Some(_) | None => start + limit,
-        };
-        poll_fn(|cx| {
-            if let Poll::Ready(result) = work.as_mut().poll(cx) {
-                return Poll::Ready(Some(result));
-            }
-            let due = deadline();
-            // Work that always has more to do (a response without end) spends all that its task may
-            // do at once, and then timers do not answer it either.
-            if !has_budget_remaining() && clock::now() >= due {
-                return Poll::Ready(None);
-            }
-            let sleep =
-                self.sleep.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due.into())));
-            if self.armed.is_none_or(|armed| armed > due) {
-                sleep.as_mut().reset(due.into());
-                self.armed = Some(due);
-            }
-            while sleep.as_mut().poll(cx).is_ready() {
-                if self.armed.is_some_and(|armed| armed >= due) {
-                    self.armed = None;
-                    return Poll::Ready(None);
-                }
-                sleep.as_mut().reset(due.into());
-                self.armed = Some(due);
-            }
-            Poll::Pending
-        })
-        .await
     }
 }
 

@@ -17,10 +17,11 @@ use hyperscale_model::{
 };
 use hyperscale_plan::expr::{Template, Value};
 use hyperscale_plan::{
-    Action, Amount, Body, Call, Choice, Context, Distribution, HttpCall, HttpSettings, Load,
-    LoadSteering, PLAN_FORMAT, Pause, Pauses, Plan, RequestStep, RowLease, RunSettings, Secrets,
-    Slice, Stage, Step, StepIndex, StepName, Workflow,
+    Action, Amount, Call, Choice, Context, Distribution, Load, LoadSteering, NetSettings,
+    PLAN_FORMAT, Pause, Pauses, Plan, RequestStep, RowLease, RunSettings, Secrets, Slice, Stage,
+    Step, StepIndex, StepName, Workflow,
 };
+use hyperscale_protocols::http::HttpCall;
 use hyperscale_target::{Handle, Stats, Target};
 use hyperscale_testfile::{CompileOptions, compile};
 
@@ -60,6 +61,11 @@ struct Seen {
     published: BTreeMap<String, Value>,
 }
 
+fn call(method: &str, url: &str) -> Call {
+    let (method, url) = (method.to_owned(), Template::literal(url));
+    HttpCall { method, url, redirects: 3, ..HttpCall::default() }.to_call()
+}
+
 impl World {
     fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -78,17 +84,7 @@ impl World {
     fn get(&self, step: u16, path: &str) -> Step {
         let request = RequestStep {
             step: StepIndex(step),
-            call: Call::Http(HttpCall {
-                method: "GET".to_owned(),
-                url: Template::literal(&format!("{}{path}", self.url)),
-                base: None,
-                headers: Vec::new(),
-                query: Vec::new(),
-                body: Body::Empty,
-                auth: None,
-                redirects: 3,
-                events: None,
-            }),
+            call: call("GET", &format!("{}{path}", self.url)),
             checks: Vec::new(),
             captures: Vec::new(),
             timeout: Duration::from_secs(5),
@@ -184,7 +180,8 @@ fn plan(load: Load, steps: Vec<Step>) -> Plan {
         vars: BTreeMap::new(),
         env: BTreeMap::new(),
         secrets: Vec::new(),
-        http: HttpSettings::default(),
+        net: NetSettings::default(),
+        protocols: BTreeMap::new(),
         data: Vec::new(),
         workflows: vec![Workflow {
             name: "main".to_owned(),
@@ -338,8 +335,7 @@ fn each_way_to_fail_is_an_outcome_of_its_own() {
     let mut refused = world.get(3, "/");
     if let Action::Request(request) = &mut refused.action {
         // Nobody listens on port 1.
-        let Call::Http(http) = &mut request.call else { panic!("it is HTTP") };
-        http.url = Template::literal("http://127.0.0.1:1/");
+        request.call = call("GET", "http://127.0.0.1:1/");
     }
     let mut stalled = world.get(2, "/stall");
     if let Action::Request(request) = &mut stalled.action {

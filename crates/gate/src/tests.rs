@@ -9,7 +9,7 @@ use hyperscale_model::{
     PartIndex, Role, ShardId, Verdict,
 };
 use hyperscale_plan::{
-    After, Aggregate, BuiltIn, Comparison, HttpSettings, Load, PLAN_FORMAT, Plan, RunSettings,
+    After, Aggregate, BuiltIn, Comparison, Load, NetSettings, PLAN_FORMAT, Plan, RunSettings,
     Secrets, StepIndex, StepName, Threshold, Workflow,
 };
 use hyperscale_report::{EventRecord, Remark};
@@ -50,7 +50,8 @@ pub(crate) fn plan(workflows: Vec<Workflow>) -> Plan {
         vars: BTreeMap::new(),
         env: BTreeMap::new(),
         secrets: Vec::new(),
-        http: HttpSettings::default(),
+        net: NetSettings::default(),
+        protocols: BTreeMap::new(),
         data: Vec::new(),
         workflows,
         steps: vec![StepName {

@@ -366,7 +366,7 @@ impl History {
 /// What is the same for runs of the same test.
 fn test_of(result: &JobResult) -> Result<String> {
     let (plan, name) = (&result.plan, &result.summary.name);
-    let whole = serde_json::to_vec(&(name, &plan.workflows, &plan.http))?;
+    let whole = serde_json::to_vec(&(name, &plan.workflows, &plan.net, &plan.protocols))?;
     Ok(hash_of(&whole).to_string())
 }
 

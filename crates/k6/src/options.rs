@@ -10,10 +10,10 @@ use hyperscale_model::{BlobHash, WorkflowIndex};
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::limits::METRICS_MAX;
 use hyperscale_plan::{
-    Action, Address, After, Cookies, Dns, DnsFamily, DnsSelect, HttpSettings, JsonTemplate, Load,
-    LocalIndex, OnError, Plan, Publish, ScriptIndex, ScriptPart, ScriptStep, Secrets, Step,
-    TlsVersion, Workflow,
+    Action, Address, After, Dns, DnsFamily, DnsSelect, JsonTemplate, Load, LocalIndex, OnError,
+    Plan, Publish, ScriptIndex, ScriptPart, ScriptStep, Secrets, Step, TlsVersion, Workflow,
 };
+use hyperscale_protocols::http::{Cookies, HttpSettings};
 use hyperscale_script::Bundle;
 use hyperscale_testfile::{
     CompileOptions, Compiled, ScriptCode, compile as compile_test, no_scripts,
@@ -267,7 +267,7 @@ pub fn compile(
         teardown: has("teardown") && !is_set("noTeardown"),
     };
     add_workflows(&mut plan, &scenarios, parts, &options)?;
-    http_settings(&mut plan.http, &options)?;
+    connection_settings(&mut plan, &options)?;
 
     let mut secrets = Secrets::default();
     if let Some(Value::Array(certificates)) = client_certificates
@@ -283,8 +283,8 @@ pub fn compile(
                 .to_owned()
                 .into());
         }
-        plan.http.tls.cert = text("cert");
-        plan.http.tls.key_secret = Some(CLIENT_KEY.to_owned());
+        plan.net.tls.cert = text("cert");
+        plan.net.tls.key_secret = Some(CLIENT_KEY.to_owned());
         secrets.0.insert(CLIENT_KEY.to_owned(), text("key").unwrap_or_default());
     }
     secrets.0.extend(given.secrets);
@@ -523,14 +523,16 @@ fn dns_settings(dns: &Map<String, Value>) -> Result<Dns, String> {
 }
 
 /// What k6's options say about connections.
-fn http_settings(http: &mut HttpSettings, options: &Map<String, Value>) -> Result<(), String> {
+fn connection_settings(plan: &mut Plan, options: &Map<String, Value>) -> Result<(), String> {
     let is_set = |name: &str| options.get(name) == Some(&Value::Bool(true));
+    let (mut http, net) = (HttpSettings::read(&plan.protocols)?, &mut plan.net);
     http.compression = false;
     http.cookies = if is_set("noCookiesReset") { Cookies::PerVu } else { Cookies::PerIteration };
-    http.tls.insecure |= is_set("insecureSkipTLSVerify");
+    net.tls.insecure |= is_set("insecureSkipTLSVerify");
     if is_set("noConnectionReuse") {
         http.max_requests = Some(1);
     }
+    http.write(&mut plan.protocols);
     let hosts = options.get("hosts").and_then(Value::as_object).into_iter().flatten();
     for (name, address) in hosts {
         let address: Address = address
@@ -538,16 +540,16 @@ fn http_settings(http: &mut HttpSettings, options: &Map<String, Value>) -> Resul
             .unwrap_or_default()
             .parse()
             .map_err(|error| format!("`hosts`: {name}: {error}"))?;
-        http.resolve.insert(name.clone(), vec![address]);
+        net.resolve.insert(name.clone(), vec![address]);
     }
     for name in ["blockHostnames", "blacklistIPs"] {
         for rule in options.get(name).and_then(Value::as_array).into_iter().flatten() {
             let rule = rule.as_str().unwrap_or_default().parse();
-            http.blocked.push(rule.map_err(|error| format!("`{name}`: {error}"))?);
+            net.blocked.push(rule.map_err(|error| format!("`{name}`: {error}"))?);
         }
     }
     if let Some(dns) = options.get("dns").and_then(Value::as_object) {
-        http.dns = dns_settings(dns)?;
+        net.dns = dns_settings(dns)?;
     }
     let version = |text: Option<&Value>| match text.and_then(Value::as_str) {
         Some("tls1.2") => Some(TlsVersion::V1_2),
@@ -556,9 +558,9 @@ fn http_settings(http: &mut HttpSettings, options: &Map<String, Value>) -> Resul
     };
     match options.get("tlsVersion") {
         Some(range @ Value::Object(_)) => {
-            (http.tls.min, http.tls.max) = (version(range.get("min")), version(range.get("max")));
+            (net.tls.min, net.tls.max) = (version(range.get("min")), version(range.get("max")));
         }
-        one => (http.tls.min, http.tls.max) = (version(one), version(one)),
+        one => (net.tls.min, net.tls.max) = (version(one), version(one)),
     }
     Ok(())
 }

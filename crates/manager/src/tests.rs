@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hyperscale_model::{DeltaSeq, JobId, PartIndex, Pressure};
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{
-    Action, After, DataIndex, DataSource, HttpSettings, Load, LoadSteering, OnEnd, PLAN_FORMAT,
+    Action, After, DataIndex, DataSource, Load, LoadSteering, NetSettings, OnEnd, PLAN_FORMAT,
     Pause, Pick, RunSettings, Slice, Step, StepName, Workflow,
 };
 use hyperscale_wire::{
@@ -56,7 +56,8 @@ pub(crate) fn plan(workflows: Vec<Workflow>) -> Plan {
         vars: BTreeMap::new(),
         env: BTreeMap::new(),
         secrets: Vec::new(),
-        http: HttpSettings::default(),
+        net: NetSettings::default(),
+        protocols: BTreeMap::new(),
         data: Vec::new(),
         workflows,
         steps: vec![StepName {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hyperscale_model::Outcome;
-use hyperscale_plan::{HttpSettings, Secrets};
+use hyperscale_plan::{NetSettings, Secrets};
 use rustls::ClientConfig;
 use tokio::net::UdpSocket;
 use tokio_rustls::TlsConnector;
@@ -25,7 +25,7 @@ pub type Offer = &'static [&'static [u8]];
 pub struct Dialer {
     /// For whom, as logs call it.
     owner: String,
-    pub(crate) settings: HttpSettings,
+    pub(crate) settings: NetSettings,
     secrets: Secrets,
     pub(crate) resolver: Resolver,
     pub(crate) targets: Rc<Targets>,
@@ -49,7 +49,7 @@ impl Dialer {
     #[must_use]
     pub fn new(
         owner: String,
-        settings: &HttpSettings,
+        settings: &NetSettings,
         secrets: &Secrets,
         targets: &Rc<Targets>,
     ) -> Self {
@@ -64,6 +64,12 @@ impl Dialer {
             #[cfg(feature = "http3")]
             endpoints: RefCell::default(),
         }
+    }
+
+    /// Whether connections go through a proxy.
+    #[must_use]
+    pub const fn is_proxied(&self) -> bool {
+        self.settings.proxy.is_some()
     }
 
     /// Opens a connection, and offers protocols in its TLS handshake.

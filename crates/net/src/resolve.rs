@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::{Outcome, SplitMix};
-use hyperscale_plan::{DnsFamily, DnsSelect, HttpSettings};
+use hyperscale_plan::{DnsFamily, DnsSelect, NetSettings};
 use tokio::sync::Mutex;
 
 use crate::clock;
@@ -19,7 +19,7 @@ const FAILURE_TTL: Duration = Duration::from_secs(1);
 /// The names that a core has looked up.
 #[derive(Debug)]
 pub(crate) struct Resolver {
-    settings: HttpSettings,
+    settings: NetSettings,
     /// The lock makes users wait for a lookup that is under way instead of starting another.
     names: RefCell<BTreeMap<String, Rc<Mutex<Option<Found>>>>>,
     turn: RefCell<usize>,
@@ -34,7 +34,7 @@ struct Found {
 }
 
 impl Resolver {
-    pub(crate) fn new(settings: &HttpSettings) -> Self {
+    pub(crate) fn new(settings: &NetSettings) -> Self {
         Self {
             settings: settings.clone(),
             names: RefCell::default(),

@@ -15,7 +15,7 @@ use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, HeaderValue, USE
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use hyperscale_net::{Dialer, Origin, Targets};
-use hyperscale_plan::{HttpSettings, Secrets};
+use hyperscale_plan::{NetSettings, Secrets};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
@@ -198,7 +198,7 @@ pub(crate) async fn run(
     stats: Arc<Stats>,
     end: watch::Receiver<Option<End>>,
 ) {
-    let settings = HttpSettings::default();
+    let settings = NetSettings::default();
     let targets = Rc::new(Targets::default());
     let dialer = Dialer::new(name.clone(), &settings, &Secrets::default(), &targets);
     let mut line = Line { way, dialer, tcp: None, file: None };

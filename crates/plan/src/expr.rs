@@ -195,7 +195,7 @@ pub enum Function {
 }
 
 /// Text with placeholders.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Template(pub Vec<Piece>);
 

@@ -17,13 +17,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::expr::{Expr, Template, Value};
 use crate::load::Load;
-use crate::target::{Address, TargetRule};
+use crate::net::NetSettings;
 
 /// The format of [`Plan`] that this version reads and writes.
-pub const PLAN_FORMAT: u32 = 1;
+pub const PLAN_FORMAT: u32 = 2;
 
 /// The largest plan, in bytes, that travels.
 pub const PLAN_BYTES_MAX: usize = 1 << 20;
+
+/// Settings by the name of their protocol, whose module alone knows what they mean.
+pub type ProtocolSettings = BTreeMap<String, serde_json::Value>;
 
 /// A compiled test.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -47,8 +50,12 @@ pub struct Plan {
     /// The names of the declared secrets. Their values never stand in a plan.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
-    /// Where requests go and how.
-    pub http: HttpSettings,
+    /// Network settings.
+    #[serde(default)]
+    pub net: NetSettings,
+    /// Settings of protocols.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub protocols: ProtocolSettings,
     /// Data sources, in the order of their indices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataSource>,
@@ -121,7 +128,8 @@ impl Plan {
             vars: BTreeMap::new(),
             env: BTreeMap::new(),
             secrets: Vec::new(),
-            http: HttpSettings::default(),
+            net: NetSettings::default(),
+            protocols: BTreeMap::new(),
             data: Vec::new(),
             workflows: vec![workflow; workflows],
             steps: Vec::new(),
@@ -180,7 +188,7 @@ impl Plan {
         for workflow in &self.workflows {
             crate::walk::steps(workflow, &mut |step| {
                 if let Action::Request(request) = &step.action {
-                    found.extend(request.call.files());
+                    found.extend(&request.call.files);
                 }
             });
         }
@@ -584,7 +592,7 @@ pub enum Pause {
 pub struct RequestStep {
     /// Index of its metrics.
     pub step: StepIndex,
-    /// What is said.
+    /// The protocol, and what it sends.
     pub call: Call,
     /// Conditions over the response. Without any, its protocol decides whether it failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -599,146 +607,23 @@ pub struct RequestStep {
     pub retry: Option<Retry>,
 }
 
-/// What is said in an exchange.
+/// A call of a protocol. Only the protocol's module knows what its keys mean.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Call {
-    /// An HTTP request.
-    Http(HttpCall),
-    /// A call of any other protocol.
-    Other(ProtocolCall),
-}
-
-/// A call of a protocol of which plans know only the name.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct ProtocolCall {
+#[serde(default)] // Stored results of format 1 stay readable.
+pub struct Call {
     /// Name of the protocol.
     pub protocol: String,
-    /// Its keys as they stand in the test file, with placeholders.
+    /// Its keys, with placeholders.
     pub keys: JsonTemplate,
     /// Files that the keys name by their hashes.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<BlobHash>,
 }
 
-/// An HTTP request.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct HttpCall {
-    /// The method.
-    pub method: String,
-    /// The URL: absolute, or relative to `base`.
-    pub url: Template,
-    /// The test's target, if the URL begins with a placeholder: its value may be a link of a response.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub base: Option<String>,
-    /// Headers, those of `defaults` included.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub headers: Vec<(String, Template)>,
-    /// Query parameters; encoded when they are sent.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub query: Vec<(String, Template)>,
-    /// The body.
-    #[serde(default, skip_serializing_if = "Body::is_empty")]
-    pub body: Body,
-    /// Credentials.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub auth: Option<Auth>,
-    /// Maximum number of redirects.
-    pub redirects: u32,
-    /// Set if the response is a stream of server-sent events.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub events: Option<EventLimit>,
-}
-
-/// How far a stream of events is read: to its end, unless something is set.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct EventLimit {
-    /// Until an event contains this text.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub until: Option<String>,
-    /// Until there were so many.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub count: Option<u64>,
-}
-
-impl Call {
-    /// Files that travel with the plan.
-    pub(crate) fn files(&self) -> Vec<BlobHash> {
-        match self {
-            Self::Http(http) => http.body.files(),
-            Self::Other(call) => call.files.clone(),
-        }
+impl Default for Call {
+    fn default() -> Self {
+        Self { protocol: String::new(), keys: JsonTemplate::Object(Vec::new()), files: Vec::new() }
     }
-}
-
-/// A request's body.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Body {
-    /// None.
-    #[default]
-    Empty,
-    /// JSON; the template renders to its text.
-    Json(JsonTemplate),
-    /// URL-encoded fields.
-    Form(Vec<(String, Template)>),
-    /// A form with files.
-    Multipart(Vec<Part>),
-    /// Text as it is.
-    Text(Template),
-    /// Bytes as they are, base64 in the test file.
-    Bytes(#[serde(with = "crate::hex_bytes")] Vec<u8>),
-    /// A file that travels with the plan.
-    File(BlobHash),
-}
-
-impl Body {
-    /// The files that it is made of.
-    pub(crate) fn files(&self) -> Vec<BlobHash> {
-        match self {
-            Self::File(hash) => vec![*hash],
-            Self::Multipart(parts) => (parts.iter())
-                .filter_map(|part| match part.content {
-                    PartContent::File(hash) => Some(hash),
-                    PartContent::Text(_) => None,
-                })
-                .collect(),
-            Self::Empty | Self::Json(_) | Self::Form(_) | Self::Text(_) | Self::Bytes(_) => {
-                Vec::new()
-            }
-        }
-    }
-
-    /// True if the body is empty.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        matches!(self, Self::Empty)
-    }
-}
-
-/// A part of a multipart body.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Part {
-    /// The field's name.
-    pub name: String,
-    /// The name of the uploaded file, if it is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub file_name: Option<Template>,
-    /// Its `content-type`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub content_type: Option<Template>,
-    /// What is sent.
-    pub content: PartContent,
-}
-
-/// The content of a part.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum PartContent {
-    /// Text.
-    Text(Template),
-    /// A file that travels with the plan.
-    File(BlobHash),
 }
 
 /// JSON template. A placeholder that is a whole value keeps its type.
@@ -755,28 +640,6 @@ pub enum JsonTemplate {
     List(Vec<JsonTemplate>),
     /// An object.
     Object(Vec<(String, JsonTemplate)>),
-}
-
-/// Credentials of a request.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Auth {
-    /// RFC 7617.
-    Basic {
-        /// The user.
-        user: Template,
-        /// The password.
-        password: Template,
-    },
-    /// RFC 6750.
-    Bearer(Template),
-    /// RFC 7616, with MD5 or SHA-256 as the server wants.
-    Digest {
-        /// The user.
-        user: Template,
-        /// The password.
-        password: Template,
-    },
 }
 
 /// A condition over a response.
@@ -910,223 +773,6 @@ pub struct Metric {
     pub unit: Unit,
 }
 
-/// Settings for connections and requests.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct HttpSettings {
-    /// Version of HTTP.
-    #[serde(default)]
-    pub version: HttpVersion,
-    /// Ownership of connections.
-    pub connections: Connections,
-    /// Maximum number of requests per connection.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max_requests: Option<u64>,
-    /// Maximum age of a connection.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max_age: Option<Duration>,
-    /// Maximum idle time of a connection.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub idle: Option<Duration>,
-    /// Lifetime of cookie jars.
-    pub cookies: Cookies,
-    /// Request compressed responses and decompress them.
-    pub compression: bool,
-    /// Maximum time to connect.
-    pub connect_timeout: Duration,
-    /// Maximum time for the TLS handshake.
-    pub tls_timeout: Duration,
-    /// Maximum time to first byte; the timeout of the request if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_byte_timeout: Option<Duration>,
-    /// Local addresses to send from, in turn.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub source_ips: Vec<std::net::IpAddr>,
-    /// Addresses of names, before any lookup: of `name`, of one port as `name:port`, or of all names below one as
-    /// `*.name`.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub resolve: BTreeMap<String, Vec<Address>>,
-    /// What requests must not reach.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub blocked: Vec<TargetRule>,
-    /// DNS settings.
-    pub dns: Dns,
-    /// The HTTP proxy that everything goes through.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proxy: Option<Proxy>,
-    /// TLS.
-    pub tls: Tls,
-    /// Number of failed requests kept as examples, per step and outcome.
-    pub samples: u32,
-}
-
-impl Default for HttpSettings {
-    fn default() -> Self {
-        Self {
-            version: HttpVersion::Auto,
-            connections: Connections::PerVu,
-            max_requests: None,
-            max_age: None,
-            idle: None,
-            cookies: Cookies::ByLoad,
-            compression: true,
-            connect_timeout: Duration::from_secs(10),
-            tls_timeout: Duration::from_secs(10),
-            first_byte_timeout: None,
-            source_ips: Vec::new(),
-            resolve: BTreeMap::new(),
-            blocked: Vec::new(),
-            dns: Dns::default(),
-            proxy: None,
-            tls: Tls::default(),
-            samples: 5,
-        }
-    }
-}
-
-impl HttpSettings {
-    /// The addresses that the test gives to a host. Of several entries, the most exact one counts.
-    #[must_use]
-    pub fn addresses_of(&self, host: &str, port: u16) -> Option<&[Address]> {
-        if self.resolve.is_empty() {
-            return None;
-        }
-        let exact =
-            || self.resolve.get(&format!("{host}:{port}")).or_else(|| self.resolve.get(host));
-        let mut parents = host.match_indices('.').map(|(dot, _)| format!("*{}", &host[dot..]));
-        let found = exact().or_else(|| parents.find_map(|parent| self.resolve.get(&parent)));
-        found.map(Vec::as_slice)
-    }
-}
-
-/// Version of HTTP.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub enum HttpVersion {
-    /// HTTP/2 if a TLS handshake agrees on it, else HTTP/1.1.
-    #[default]
-    #[serde(rename = "auto")]
-    Auto,
-    /// HTTP/1.1.
-    #[serde(rename = "1.1")]
-    V1,
-    /// HTTP/2, in clear text without asking (prior knowledge).
-    #[serde(rename = "2")]
-    V2,
-    /// HTTP/3.
-    #[serde(rename = "3")]
-    V3,
-}
-
-/// Lifetime of cookie jars.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Cookies {
-    /// None are.
-    Off,
-    /// Per iteration under arrival rates, whose iterations are independent visitors; else per VU.
-    ByLoad,
-    /// Each iteration starts with those of the VU's setup.
-    PerIteration,
-    /// As long as the VU.
-    PerVu,
-}
-
-/// Ownership of connections.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Connections {
-    /// Each VU has its own connections, like a browser.
-    PerVu,
-    /// VUs share a pool per core, like a service.
-    Pool {
-        /// Maximum number of connections per core and host.
-        size: u32,
-    },
-}
-
-/// An HTTP proxy.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proxy {
-    /// Its host, without brackets.
-    pub host: String,
-    /// Its port.
-    pub port: u16,
-}
-
-/// DNS settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Dns {
-    /// Which addresses count.
-    pub family: DnsFamily,
-    /// Which of several addresses a connection takes.
-    pub select: DnsSelect,
-    /// Time to cache DNS responses; the whole test if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ttl: Option<Duration>,
-}
-
-/// Which addresses count.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum DnsFamily {
-    /// All.
-    #[default]
-    Auto,
-    /// IPv4 only.
-    V4,
-    /// IPv6 only.
-    V6,
-}
-
-/// Which of several addresses a connection takes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum DnsSelect {
-    /// The first.
-    First,
-    /// Each in turn.
-    #[default]
-    RoundRobin,
-    /// Any.
-    Random,
-}
-
-/// TLS towards the target.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Tls {
-    /// Trusted certificates (PEM) instead of the system's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ca: Option<String>,
-    /// The client's certificate chain (PEM).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cert: Option<String>,
-    /// The name of the secret that holds the client's key (PEM).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key_secret: Option<String>,
-    /// The name to ask for and to check, instead of the URL's host.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub server_name: Option<String>,
-    /// The lowest version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub min: Option<TlsVersion>,
-    /// The highest version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max: Option<TlsVersion>,
-    /// Skip certificate verification.
-    #[serde(default)]
-    pub insecure: bool,
-}
-
-/// A version of TLS.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum TlsVersion {
-    /// TLS 1.2.
-    #[serde(rename = "1.2")]
-    V1_2,
-    /// TLS 1.3.
-    #[serde(rename = "1.3")]
-    V1_3,
-}
-
 /// Settings for a whole job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RunSettings {
@@ -1149,6 +795,9 @@ pub struct RunSettings {
     /// When it starts, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_at: Option<u64>,
+    /// Number of failed requests kept as examples, per step and outcome.
+    #[serde(default)]
+    pub samples: u32,
 }
 
 /// Default deadline of a job.
@@ -1178,6 +827,7 @@ impl Default for RunSettings {
             max_latency: None,
             seed: 0,
             start_at: None,
+            samples: 5,
         }
     }
 }

@@ -18,11 +18,11 @@
 
 mod context;
 pub mod expr;
-mod hex_bytes;
 mod ir;
 pub mod limits;
 mod load;
 mod mask;
+mod net;
 mod rows;
 mod slice;
 mod steering;
@@ -34,6 +34,7 @@ pub mod walk;
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
 pub use ir::*;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Stage};
+pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, Tls, TlsVersion};
 pub use rows::{RowLease, UniqueRows};
 pub use slice::Slice;
 pub use steering::{Amount, LoadSteering, Pauses, ScaleError, Steering};

@@ -4,8 +4,6 @@
 
 #![expect(missing_docs, reason = "most names say what is limited")]
 
-use std::ops::RangeInclusive;
-
 use hyperscale_metrics::{BuiltIn, Filter, SERIES_MAX, Source, Threshold};
 
 use crate::ir::Plan;
@@ -41,11 +39,8 @@ pub const VUS_MAX: u32 = 10_000_000;
 /// Stages of a ramp.
 pub const STAGES_MAX: usize = 1_000;
 pub const RETRIES_MAX: u32 = 100;
-pub const REDIRECTS_MAX: u32 = 100;
 /// Examples of failed requests, for each step and outcome.
 pub const SAMPLES_MAX: u32 = 100;
-/// Connections of a pool.
-pub const POOL_MAX: u32 = 1_000_000;
 pub const WHILE_MAX: u32 = 1_000_000_000;
 /// Repetitions by a constant.
 pub const REPEAT_MAX: i64 = 1_000_000_000;
@@ -55,33 +50,6 @@ pub const THRESHOLDS_MAX: usize = 500;
 /// Series that thresholds look at each time they are judged: 500 thresholds over 500 steps, each
 /// with one pattern. That takes a gate about 200 ms, during which it does nothing else.
 const THRESHOLD_COST_MAX: usize = 500_000;
-
-const METHOD_BYTES: RangeInclusive<usize> = 1..=32;
-const HEADER_NAME_BYTES: RangeInclusive<usize> = 1..=256;
-
-/// Headers that say where a message ends, or what becomes of the connection. Only the engine
-/// writes them, else one request could be read as two.
-const CONNECTION_HEADERS: [&str; 3] = ["content-length", "transfer-encoding", "connection"];
-
-/// Whether all characters are those of a token (RFC 9110, section 5.6.2).
-fn is_token(text: &str) -> bool {
-    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte))
-}
-
-/// Whether text can be a request's method.
-pub fn is_method(text: &str) -> bool {
-    METHOD_BYTES.contains(&text.len()) && is_token(text)
-}
-
-/// Whether text can be a header's name.
-pub fn is_header_name(text: &str) -> bool {
-    HEADER_NAME_BYTES.contains(&text.len()) && is_token(text)
-}
-
-/// Whether a header belongs to the connection, so that no test may set it.
-pub fn is_connection_header(name: &str) -> bool {
-    CONNECTION_HEADERS.iter().any(|fixed| fixed.eq_ignore_ascii_case(name))
-}
 
 /// Scripts of a plan.
 pub const SCRIPTS_MAX: usize = 100;

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use crate::Plan;
 use crate::expr::{EXPR_DEPTH_MAX, Expr, Function, Value, Var};
-use crate::ir::{Action, Call, CaptureFrom, Connections, Pause, RequestStep, Step, Workflow};
+use crate::ir::{Action, CaptureFrom, Pause, RequestStep, Step, Workflow};
 use crate::limits::{
     CHECKS_MAX, COLLECT_MAX, COLUMNS_MAX, JSON_PATHS_MAX, LOCALS_MAX, METRICS_MAX, NAMED_STEPS_MAX,
-    POOL_MAX, REDIRECTS_MAX, REGEXES_MAX, REPEAT_MAX, RETRIES_MAX, SAMPLES_MAX, SCRIPTS_MAX,
-    SOURCES_MAX, STAGES_MAX, STEPS_MAX, VUS_MAX, WEIGHT_MAX, WHILE_MAX, WORKFLOWS_MAX,
-    check_thresholds, is_connection_header, is_header_name, is_method, is_name,
+    REGEXES_MAX, REPEAT_MAX, RETRIES_MAX, SAMPLES_MAX, SCRIPTS_MAX, SOURCES_MAX, STAGES_MAX,
+    STEPS_MAX, VUS_MAX, WEIGHT_MAX, WHILE_MAX, WORKFLOWS_MAX, check_thresholds, is_name,
 };
 use crate::load::Load;
 use crate::units::DURATION_MAX;
@@ -18,7 +17,8 @@ use crate::walk;
 
 impl Plan {
     /// Checks all limits and references of the plan. The compiler, the API and every node that
-    /// receives a plan call this, so that no client has to be trusted.
+    /// receives a plan call this, so that no client has to be trusted. The keys of calls are
+    /// checked by their protocols.
     ///
     /// # Errors
     ///
@@ -26,7 +26,9 @@ impl Plan {
     pub fn validate(&self) -> Result<(), String> {
         self.check_sizes()?;
         self.check_names()?;
-        self.check_http()?;
+        if self.run.samples > SAMPLES_MAX {
+            return Err(format!("it keeps more than {SAMPLES_MAX} examples of a failure"));
+        }
         if !are_bounded(settings_of(self)) {
             return Err("a duration in its settings is longer than 365 days".to_owned());
         }
@@ -80,19 +82,6 @@ impl Plan {
         let is_good = own.into_iter().all(|name| is_name(name))
             && joined.into_iter().all(|name| !name.chars().any(char::is_control));
         if is_good { Ok(()) } else { Err("it contains a name that cannot be printed".to_owned()) }
-    }
-
-    fn check_http(&self) -> Result<(), String> {
-        let http = &self.http;
-        if http.samples > SAMPLES_MAX {
-            return Err(format!("it keeps more than {SAMPLES_MAX} examples of a failure"));
-        }
-        if let Connections::Pool { size } = http.connections
-            && !(1..=POOL_MAX).contains(&size)
-        {
-            return Err(format!("its connection pool must have 1 to {POOL_MAX} connections"));
-        }
-        Ok(())
     }
 
     fn check_workflow<'p>(
@@ -212,7 +201,9 @@ impl<'p> Patterns<'p> {
 /// What is wrong with an action by itself, if anything.
 fn problem_of(action: &Action) -> Option<String> {
     match action {
-        Action::Request(request) => problem_of_request(request),
+        Action::Request(request) => (request.retry.as_ref())
+            .filter(|retry| retry.times > RETRIES_MAX)
+            .map(|_| format!("retries a request more than {RETRIES_MAX} times")),
         Action::Repeat { times: Expr::Literal(times), .. }
             if !matches!(times, Value::Int(0..=REPEAT_MAX)) =>
         {
@@ -238,30 +229,6 @@ fn problem_of(action: &Action) -> Option<String> {
         | Action::Stop(_)
         | Action::Record { .. } => None,
     }
-}
-
-/// Everything of a request that is written to a connection as it stands. What follows from
-/// templates is checked when it is rendered.
-fn problem_of_request(request: &RequestStep) -> Option<String> {
-    if request.retry.as_ref().is_some_and(|retry| retry.times > RETRIES_MAX) {
-        return Some(format!("retries a request more than {RETRIES_MAX} times"));
-    }
-    let Call::Http(request) = &request.call else { return None };
-    if !is_method(&request.method) {
-        return Some(format!("has the invalid method {:?}", request.method));
-    }
-    for (name, _) in &request.headers {
-        if !is_header_name(name) {
-            return Some(format!("has a header with the invalid name {name:?}"));
-        }
-        if is_connection_header(name) {
-            return Some(format!("sets the header `{name}`, which only the connection can set"));
-        }
-    }
-    if request.redirects > REDIRECTS_MAX {
-        return Some(format!("follows more than {REDIRECTS_MAX} redirects"));
-    }
-    None
 }
 
 /// Whether the parts of a workflow refer to what the plan has.
@@ -310,13 +277,11 @@ fn are_bounded(mut times: impl Iterator<Item = Duration>) -> bool {
 }
 
 fn settings_of(plan: &Plan) -> impl Iterator<Item = Duration> {
-    let http = &plan.http;
-    let always = [plan.run.deadline, http.connect_timeout, http.tls_timeout];
+    let net = &plan.net;
+    let always = [plan.run.deadline, net.connect_timeout, net.tls_timeout];
     let maybe = [
-        http.max_age,
-        http.idle,
-        http.first_byte_timeout,
-        http.dns.ttl,
+        net.first_byte_timeout,
+        net.dns.ttl,
         plan.run.max_latency,
         plan.run.best_effort.map(|effort| effort.deadline),
     ];

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::expr::{Expr, Function, Var};
 use crate::ir::{
-    Action, Auth, Body, Call, CaptureFrom, DataIndex, HttpCall, JsonTemplate, LocalIndex,
-    PartContent, RequestStep, Step, Workflow,
+    Action, CaptureFrom, DataIndex, JsonTemplate, LocalIndex, RequestStep, Step, Workflow,
 };
 
 /// Looks at these steps and at all within them, inner ones after those around them.
@@ -130,46 +129,8 @@ pub fn roots<'p>(workflow: &'p Workflow, look: &mut impl FnMut(&'p Expr)) {
 }
 
 fn of_request<'p>(request: &'p RequestStep, look: &mut impl FnMut(&'p Expr)) {
-    match &request.call {
-        Call::Http(http) => of_http(http, look),
-        Call::Other(call) => of_json(&call.keys, look),
-    }
+    of_json(&request.call.keys, look);
     request.checks.iter().for_each(|check| look(&check.condition));
-}
-
-fn of_http<'p>(request: &'p HttpCall, look: &mut impl FnMut(&'p Expr)) {
-    request.url.placeholders().for_each(&mut *look);
-    for (_, template) in request.headers.iter().chain(&request.query) {
-        template.placeholders().for_each(&mut *look);
-    }
-    match &request.body {
-        Body::Empty | Body::Bytes(_) | Body::File(_) => {}
-        Body::Json(json) => of_json(json, look),
-        Body::Form(fields) => {
-            fields.iter().for_each(|(_, template)| template.placeholders().for_each(&mut *look))
-        }
-        Body::Multipart(parts) => {
-            for part in parts {
-                let content = match &part.content {
-                    PartContent::Text(text) => Some(text),
-                    PartContent::File(_) => None,
-                };
-                let templates = [&part.file_name, &part.content_type].into_iter().flatten();
-                for template in templates.chain(content) {
-                    template.placeholders().for_each(&mut *look);
-                }
-            }
-        }
-        Body::Text(template) => template.placeholders().for_each(&mut *look),
-    }
-    match &request.auth {
-        None => {}
-        Some(Auth::Basic { user, password } | Auth::Digest { user, password }) => {
-            user.placeholders().for_each(&mut *look);
-            password.placeholders().for_each(&mut *look);
-        }
-        Some(Auth::Bearer(token)) => token.placeholders().for_each(&mut *look),
-    }
 }
 
 fn of_json<'p>(json: &'p JsonTemplate, look: &mut impl FnMut(&'p Expr)) {

@@ -394,8 +394,8 @@ impl Method {
             field("user-agent", concat!("hyperscale/", env!("CARGO_PKG_VERSION"))),
         ];
         for (name, value) in named.pairs("metadata") {
-            let is_valid = hyperscale_plan::limits::is_header_name(name)
-                && !value.chars().any(|c| c.is_control());
+            let is_valid =
+                crate::http::is_header_name(name) && !value.chars().any(|c| c.is_control());
             if !is_valid {
                 return Err(format!("invalid metadata `{name}`"));
             }

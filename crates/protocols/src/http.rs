@@ -1,5 +1,6 @@
 //! HTTP: version 1.1 here, version 2 over [`crate::http2`].
 
+mod call;
 mod connection;
 mod digest;
 mod events;
@@ -9,10 +10,19 @@ mod pool;
 mod redirect;
 mod request;
 mod session;
+mod settings;
 
+pub use call::{
+    Auth, Body, EventLimit, HttpCall, Part, PartContent, REDIRECTS_MAX, is_connection_header,
+    is_header_name, is_method,
+};
 pub use connection::{Connection, Response};
 pub(crate) use events::Events;
 pub use events::METRICS;
 pub use redirect::Redirect;
 pub use request::{Address, PlainRequest, PreparedRequest};
 pub(crate) use session::{Http, Session, outcome_of};
+pub use settings::{Connections, Cookies, HttpSettings, HttpVersion, POOL_MAX};
+
+/// The name of the protocol in plans.
+const NAME: &str = "http";

@@ -19,10 +19,10 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Peer, Stream as Wire, clock};
-use hyperscale_plan::HttpSettings;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use crate::answer::{Answer, Keep, KeptResponse};
+use crate::http::HttpSettings;
 use crate::http::Response;
 use crate::protocol::Pump;
 use hpack::{Decoder, Encoder, Malformed};

@@ -9,9 +9,9 @@ use h3::client::SendRequest;
 use h3_quinn::OpenStreams;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, Opened, Origin, clock};
-use hyperscale_plan::HttpSettings;
 
 use crate::answer::Answer;
+use crate::http::HttpSettings;
 use crate::http2::{HEAD_BYTES_MAX, Head, Reply, Request};
 use crate::protocol::Pump;
 

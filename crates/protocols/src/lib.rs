@@ -1,6 +1,7 @@
 //! What load is made of: one module for each protocol.
 
 mod answer;
+mod context;
 mod decode;
 mod grpc;
 pub mod http;
@@ -19,6 +20,7 @@ mod view;
 mod websocket;
 
 pub use answer::{Answer, BodyBudget, Extent, KEPT_BYTES_MAX, Keep, KeptResponse, Trace};
+pub use context::{Context, ParsePluginRuleError, PluginRule};
 pub use decode::encode;
 pub use http::{Address, PlainRequest};
 pub use notes::{Notes, as_spoken, without_credentials};
@@ -26,5 +28,5 @@ pub use protocol::{
     ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, find, metrics,
     metrics_of, ping, prepare,
 };
-pub use step::{Context, ParsePluginRuleError, PluginRule, Ready};
+pub use step::{Planned, Ready, VariableCall, check};
 pub use view::{ResponseView, readable_body};

@@ -21,13 +21,14 @@ use std::rc::Rc;
 
 use cookie_store::CookieStore;
 use hyperscale_model::{BlobHash, Outcome};
-use hyperscale_net::{Dialer, Failure};
-use hyperscale_plan::{Call, HttpSettings, Secrets};
+use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES};
+use hyperscale_plan::{Call, LoadKind, NetSettings, ProtocolSettings, Secrets};
 use serde_json::Value;
 use url::Url;
 
 use crate::answer::Answer;
-use crate::http::Http;
+use crate::context::{Context, PluginRule};
+use crate::http::{Cookies, Http, HttpCall, HttpSettings};
 use crate::spec::{MetricSpec, Spec};
 use crate::{grpc, http, plugin, redis, tcp, udp, websocket};
 
@@ -150,10 +151,9 @@ pub fn find(name: &str) -> Option<usize> {
 /// Metrics that a call records beside those of all requests.
 #[must_use]
 pub fn metrics_of(call: &Call) -> &'static [MetricSpec] {
-    match call {
-        Call::Http(http) if http.events.is_some() => &http::METRICS,
-        Call::Http(_) => &[],
-        Call::Other(call) => find(&call.protocol).map_or(&[], |slot| ALL[slot].spec.metrics),
+    match HttpCall::read(call) {
+        Ok(Some(HttpCall { events: Some(_), .. })) => &http::METRICS,
+        _ => find(&call.protocol).map_or(&[], |slot| ALL[slot].spec.metrics),
     }
 }
 
@@ -194,10 +194,53 @@ pub struct Protocols {
 
 impl Protocols {
     /// With the settings of a test.
+    ///
+    /// # Errors
+    ///
+    /// If the settings are invalid.
+    pub fn new(
+        shared: Shared,
+        settings: &ProtocolSettings,
+        secrets: &Secrets,
+    ) -> Result<Self, String> {
+        Ok(Self::with(shared, &HttpSettings::read(settings)?, secrets))
+    }
+
+    /// For single requests of a client, to which no rules of a worker apply.
     #[must_use]
-    pub fn new(shared: Shared, settings: &HttpSettings, secrets: &Secrets) -> Self {
-        let http = Http::new(settings, secrets, &shared.dialer, &shared.scratch);
+    pub fn of_client(net: &NetSettings, http: &HttpSettings, secrets: &Secrets) -> Self {
+        let dialer = Rc::new(Dialer::new("client".to_owned(), net, secrets, &Rc::default()));
+        let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
+        Self::with(Shared { dialer, scratch }, http, secrets)
+    }
+
+    fn with(shared: Shared, http: &HttpSettings, secrets: &Secrets) -> Self {
+        let http = Http::new(http, secrets, &shared.dialer, &shared.scratch);
         Self { http, secrets: secrets.clone(), shared, cores: RefCell::default() }
+    }
+
+    /// Opens the connections of all protocols.
+    #[must_use]
+    pub fn dialer(&self) -> &Dialer {
+        &self.shared.dialer
+    }
+
+    /// The context for preparing steps.
+    #[must_use]
+    pub fn context<'a>(&self, blobs: &'a Files, plugins: &'a [PluginRule]) -> Context<'a> {
+        let (compression, is_proxied) =
+            (self.http.settings.compression, self.dialer().is_proxied());
+        Context { blobs, compression, is_proxied, plugins }
+    }
+
+    /// Whether each iteration of such a load has its own cookie jar.
+    #[must_use]
+    pub fn renews_cookies(&self, load: LoadKind) -> bool {
+        match self.http.settings.cookies {
+            Cookies::Off | Cookies::PerVu => false,
+            Cookies::PerIteration => true,
+            Cookies::ByLoad => load == LoadKind::Arrivals,
+        }
     }
 
     fn core<P: Protocol>(&self, slot: usize) -> Option<Rc<P::Core>> {

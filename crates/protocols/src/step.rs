@@ -1,66 +1,18 @@
 //! A step on its way from the plan to its protocol.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
-
 use hyperscale_expr::{EvalError, Render as _, Scope};
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_net::Failure;
-use hyperscale_plan::{Call, JsonTemplate, ProtocolCall, Secrets};
+use hyperscale_plan::{Action, Call, JsonTemplate, Plan, Secrets, walk};
 
 use crate::answer::{Answer, KeptResponse};
-use crate::http::{PlainRequest, PreparedRequest, Redirect, outcome_of};
+use crate::context::{Context, PluginRule};
+use crate::http::{HttpCall, HttpSettings, PlainRequest, PreparedRequest, Redirect, outcome_of};
 use crate::plugin;
 use crate::protocol::{AnyCall, Protocols, Sessions, find, prepare};
 
-/// What steps are made ready with.
-#[derive(Debug, Clone, Copy)]
-pub struct Context<'a> {
-    /// Files that travel with the plan.
-    pub blobs: &'a BTreeMap<BlobHash, bytes::Bytes>,
-    /// Whether compressed responses are asked for.
-    pub compression: bool,
-    /// Whether requests go through a proxy.
-    pub is_proxied: bool,
-    /// Programs of others that may run here.
-    pub plugins: &'a [PluginRule],
-}
-
-/// What an operator says of a plug-in: its SHA-256, or `all`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PluginRule {
-    /// Any may run.
-    All,
-    /// This one may.
-    One(BlobHash),
-}
-
-/// Text that is no [`PluginRule`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ParsePluginRuleError;
-
-impl fmt::Display for ParsePluginRuleError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("expected the SHA-256 of a program (`sha256sum FILE`), or `all`")
-    }
-}
-
-impl std::error::Error for ParsePluginRuleError {}
-
-impl FromStr for PluginRule {
-    type Err = ParsePluginRuleError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "all" => Ok(Self::All),
-            _ => text.parse().map(Self::One).map_err(|_error| ParsePluginRuleError),
-        }
-    }
-}
-
 /// Refuses programs that no rule allows with all their files.
-fn check_plugin(call: &ProtocolCall, rules: &[PluginRule]) -> Result<(), EvalError> {
+fn check_plugin(call: &Call, rules: &[PluginRule]) -> Result<(), EvalError> {
     let is_allowed = |file: &BlobHash| {
         rules.contains(&PluginRule::All) || rules.contains(&PluginRule::One(*file))
     };
@@ -74,6 +26,81 @@ fn check_plugin(call: &ProtocolCall, rules: &[PluginRule]) -> Result<(), EvalErr
     Err(EvalError(why))
 }
 
+/// Checks the parts of a plan that [`Plan::validate`] leaves to the protocols, as far as that is possible
+/// without its files. Workers check the same when they prepare its steps.
+///
+/// # Errors
+///
+/// The first problem.
+pub fn check(plan: &Plan) -> Result<(), String> {
+    let mut problem = HttpSettings::read(&plan.protocols).err();
+    for workflow in &plan.workflows {
+        walk::steps(workflow, &mut |step| {
+            if let (Action::Request(request), None) = (&step.action, &problem) {
+                problem = HttpCall::read(&request.call).err();
+            }
+        });
+    }
+    problem.map_or(Ok(()), Err)
+}
+
+/// A call of a plan, prepared as far as possible before the load starts.
+#[derive(Debug)]
+pub enum Planned {
+    /// It is always the same.
+    Constant(Ready),
+    /// It has placeholders.
+    Variable(VariableCall),
+}
+
+impl Planned {
+    /// Reads a call.
+    ///
+    /// # Errors
+    ///
+    /// If it can never be carried out here.
+    pub fn new(call: &Call, context: Context<'_>) -> Result<Self, EvalError> {
+        if let Some(http) = HttpCall::read(call).map_err(EvalError)? {
+            return Ok(match PreparedRequest::constant(&http, context) {
+                Some(request) => Self::Constant(Ready::Http(request)),
+                None => Self::Variable(VariableCall::Http(Box::new(http))),
+            });
+        }
+        check_plugin(call, context.plugins)?;
+        Ok(match &call.keys {
+            JsonTemplate::Constant(keys) => Self::Constant(ready(call, keys.clone(), context)?),
+            _ => Self::Variable(VariableCall::Other(call.clone())),
+        })
+    }
+}
+
+/// A call with placeholders.
+#[derive(Debug)]
+pub enum VariableCall {
+    /// An HTTP request, which is rendered straight to bytes.
+    Http(Box<HttpCall>),
+    /// A call of another protocol, whose keys are rendered to JSON.
+    Other(Call),
+}
+
+impl VariableCall {
+    /// Fills in the placeholders.
+    ///
+    /// # Errors
+    ///
+    /// If a placeholder has no value, or the result is not a valid call.
+    pub fn render(&self, context: Context<'_>, scope: &mut dyn Scope) -> Result<Ready, EvalError> {
+        match self {
+            Self::Http(http) => Ok(Ready::Http(PreparedRequest::render(http, context, scope)?)),
+            Self::Other(call) => {
+                let mut keys = String::new();
+                call.keys.render(scope, &mut keys)?;
+                ready(call, keys, context)
+            }
+        }
+    }
+}
+
 /// A step, ready to be carried out.
 #[derive(Debug)]
 pub enum Ready {
@@ -84,44 +111,6 @@ pub enum Ready {
 }
 
 impl Ready {
-    /// A step that is always the same; `None` for any other.
-    ///
-    /// # Errors
-    ///
-    /// If it can never be carried out here.
-    pub fn constant(call: &Call, context: Context<'_>) -> Result<Option<Self>, EvalError> {
-        Ok(match call {
-            Call::Http(http) => PreparedRequest::constant(http, context).map(Self::Http),
-            Call::Other(call) => {
-                check_plugin(call, context.plugins)?;
-                match &call.keys {
-                    JsonTemplate::Constant(keys) => Some(ready(call, keys.clone(), context)?),
-                    _ => None,
-                }
-            }
-        })
-    }
-
-    /// A step with the values of its placeholders.
-    ///
-    /// # Errors
-    ///
-    /// If a placeholder has no value, or what comes out cannot be carried out.
-    pub fn render(
-        call: &Call,
-        context: Context<'_>,
-        scope: &mut dyn Scope,
-    ) -> Result<Self, EvalError> {
-        match call {
-            Call::Http(http) => Ok(Self::Http(PreparedRequest::render(http, context, scope)?)),
-            Call::Other(call) => {
-                let mut keys = String::new();
-                call.keys.render(scope, &mut keys)?;
-                ready(call, keys, context)
-            }
-        }
-    }
-
     /// A request of HTTP whose parts are known. It follows no redirect.
     ///
     /// # Errors
@@ -194,7 +183,7 @@ impl Ready {
 }
 
 /// A call whose keys have their values.
-fn ready(call: &ProtocolCall, keys: String, context: Context<'_>) -> Result<Ready, EvalError> {
+fn ready(call: &Call, keys: String, context: Context<'_>) -> Result<Ready, EvalError> {
     let protocol = &call.protocol;
     let slot = find(protocol)
         .ok_or_else(|| EvalError(format!("this worker does not support `{protocol}`")))?;
@@ -221,8 +210,8 @@ mod tests {
             let keys = serde_json::json!({ "run": [["program", run.to_string()]] });
             let (protocol, keys) =
                 (plugin::NAME.to_owned(), JsonTemplate::Constant(keys.to_string()));
-            let call = Call::Other(ProtocolCall { protocol, keys, files: files.to_vec() });
-            Ready::constant(&call, context).is_ok()
+            let call = Call { protocol, keys, files: files.to_vec() };
+            Planned::new(&call, context).is_ok()
         };
 
         assert!(is_ready(&[allowed], allowed));
@@ -237,7 +226,7 @@ mod tests {
         let allowed = |rules: &[&str], files: &[BlobHash]| {
             let rules: Result<Vec<PluginRule>, _> = rules.iter().map(|rule| rule.parse()).collect();
             let (protocol, keys) = (plugin::NAME.to_owned(), JsonTemplate::Constant(String::new()));
-            let call = ProtocolCall { protocol, keys, files: files.to_vec() };
+            let call = Call { protocol, keys, files: files.to_vec() };
             check_plugin(&call, &rules.unwrap()).is_ok()
         };
         let (one, two) = (first.to_string(), second.to_string());

@@ -528,7 +528,7 @@ mod tests {
     use std::io::Write as _;
 
     use hyperscale_net::{Dialer, SCRATCH_BYTES, Targets};
-    use hyperscale_plan::{HttpSettings, Secrets};
+    use hyperscale_plan::{NetSettings, Secrets};
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
@@ -562,7 +562,7 @@ mod tests {
             server.shutdown(std::net::Shutdown::Write).unwrap();
             server
         });
-        let settings = HttpSettings::default();
+        let settings = NetSettings::default();
         let dialer = Dialer::new(
             "test".into(),
             &settings,

@@ -266,7 +266,8 @@ fn conditions(before: &JobResult, after: &JobResult, (a, b): &(Measured, Measure
         result.summary.datacenters.iter().map(|place| place.cores).sum()
     };
     let mut differ = Vec::new();
-    if before.plan.workflows != after.plan.workflows || before.plan.http != after.plan.http {
+    let (old, new) = (&before.plan, &after.plan);
+    if old.workflows != new.workflows || old.net != new.net || old.protocols != new.protocols {
         differ.push("the tests differ".to_owned());
     }
     let (first, second) = (&before.summary.labels, &after.summary.labels);

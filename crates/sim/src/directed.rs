@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Fence, NodeId, Role, Time, WorkflowIndex};
 use hyperscale_plan::{
-    After, Datacenters, Distribution, HttpSettings, Load, PLAN_FORMAT, Plan, RunSettings, Split,
+    After, Datacenters, Distribution, Load, NetSettings, PLAN_FORMAT, Plan, RunSettings, Split,
     StepName, Workflow,
 };
 use hyperscale_wire::{ManagerToWorker, Message, encode_frame};
@@ -56,7 +56,8 @@ fn test(number: usize, submit_at: u64, load: Load) -> Test {
         vars: BTreeMap::new(),
         env: BTreeMap::new(),
         secrets: Vec::new(),
-        http: HttpSettings::default(),
+        net: NetSettings::default(),
+        protocols: BTreeMap::new(),
         data: Vec::new(),
         workflows: vec![workflow],
         steps: vec![StepName {

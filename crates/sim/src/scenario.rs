@@ -9,7 +9,7 @@ use hyperscale_model::{NodeId, SplitMix, Time, WorkflowIndex};
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{
     Action, After, Aggregate, BuiltIn, Comparison, DataIndex, DataSource, Datacenters,
-    Distribution, HttpSettings, Load, LoadKind, LocalIndex, OnEnd, PLAN_FORMAT, Pause, Pick, Plan,
+    Distribution, Load, LoadKind, LocalIndex, NetSettings, OnEnd, PLAN_FORMAT, Pause, Pick, Plan,
     Priority, Publish, RunSettings, Split, Stage, Step, StepName, Threshold, Workflow,
 };
 use hyperscale_wire::StopMode;
@@ -364,7 +364,8 @@ impl Test {
             vars: BTreeMap::new(),
             env: BTreeMap::new(),
             secrets: if secret { vec!["token".to_owned()] } else { Vec::new() },
-            http: HttpSettings::default(),
+            net: NetSettings::default(),
+            protocols: BTreeMap::new(),
             data: Vec::new(),
             workflows,
             steps,

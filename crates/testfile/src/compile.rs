@@ -33,7 +33,7 @@ use hyperscale_plan::expr::Value;
 use hyperscale_plan::limits::{METRICS_MAX, NAME_CHARS_MAX, is_name};
 use hyperscale_plan::units::shorten;
 use hyperscale_plan::{
-    BuiltIn, CheckIndex, CheckName, DataSource, HttpSettings, Metric, MetricKind, PLAN_BYTES_MAX,
+    BuiltIn, CheckIndex, CheckName, DataSource, Metric, MetricKind, NetSettings, PLAN_BYTES_MAX,
     PLAN_FORMAT, Plan, StepIndex, StepName, Tags, Unit,
 };
 
@@ -387,7 +387,9 @@ impl<'n> Compiler<'n> {
         }
         self.target(file);
         self.secrets(file);
-        let http = self.http_settings(file);
+        let mut protocols = BTreeMap::new();
+        self.http_settings(file).write(&mut protocols);
+        let net = self.net_settings(file);
         self.defaults(file);
         self.metrics(file);
         self.file_tags = self.tags(file, &Tags::default());
@@ -403,7 +405,8 @@ impl<'n> Compiler<'n> {
             vars: self.consts.vars.clone(),
             env: self.consts.env.clone(),
             secrets: std::mem::take(&mut self.secret_names),
-            http,
+            net,
+            protocols,
             data: std::mem::take(&mut self.data),
             workflows,
             scripts: std::mem::take(&mut self.scripts),
@@ -430,7 +433,8 @@ impl<'n> Compiler<'n> {
             vars: BTreeMap::new(),
             env: BTreeMap::new(),
             secrets: Vec::new(),
-            http: HttpSettings::default(),
+            net: NetSettings::default(),
+            protocols: BTreeMap::new(),
             data: Vec::new(),
             workflows: Vec::new(),
             steps: Vec::new(),

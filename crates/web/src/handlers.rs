@@ -55,6 +55,11 @@ pub(crate) async fn submit(
         let message = "the body is empty; expected a submission in JSON";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message));
     };
+    // The gate checks the rest; it knows no protocol.
+    hyperscale_protocols::check(&submission.plan).map_err(|problem| {
+        let message = format!("the plan is invalid: {problem}");
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-plan", &message)
+    })?;
     // Each text is dropped as soon as it is decoded.
     let blobs = (submission.blobs.into_iter())
         .map(|text| base64::engine::general_purpose::STANDARD.decode(text).map(Into::into))

@@ -5,7 +5,7 @@ use hyperscale_model::{
     AttemptNumber, DatacenterId, DeltaSeq, JobId, Outcome, ShardId, WorkflowIndex,
 };
 use hyperscale_plan::{
-    Context, HttpSettings, Load, PLAN_FORMAT, RowLease, RunSettings, Secrets, Slice, StepIndex,
+    Context, Load, NetSettings, PLAN_FORMAT, RowLease, RunSettings, Secrets, Slice, StepIndex,
     Workflow,
 };
 use hyperscale_wire::{BlobTransfer, ManagerToWorker, Message, WorkerToManager};
@@ -31,7 +31,8 @@ fn plan() -> Plan {
         vars: BTreeMap::new(),
         env: BTreeMap::new(),
         secrets: Vec::new(),
-        http: HttpSettings::default(),
+        net: NetSettings::default(),
+        protocols: BTreeMap::new(),
         data: Vec::new(),
         workflows: vec![Workflow {
             name: "front".to_owned(),

@@ -1,14 +1,9 @@
 //! `ping` for servers of other protocols than HTTP: one step, as a test would send it.
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
 use hyperscale_model::Outcome;
-use hyperscale_net::{Dialer, SCRATCH_BYTES, Targets};
-use hyperscale_plan::{HttpSettings, Secrets, Tls};
-use hyperscale_protocols::{
-    Answer, AnyCall, Keep, KeptResponse, Protocols, Sessions, Shared, Trace,
-};
+use hyperscale_plan::{NetSettings, Secrets, Tls};
+use hyperscale_protocols::http::HttpSettings;
+use hyperscale_protocols::{Answer, AnyCall, Keep, KeptResponse, Protocols, Sessions, Trace};
 use hyperscale_report::duration;
 use tokio::task::LocalSet;
 use url::Url;
@@ -38,16 +33,13 @@ async fn exchange(
     args: &PingArgs,
     hop: &mut Hop,
 ) -> Result<(), Broken> {
-    let settings = HttpSettings {
+    let settings = NetSettings {
         connect_timeout: args.timeout,
         tls_timeout: args.timeout,
         tls: Tls { insecure: args.insecure, ..Tls::default() },
-        ..HttpSettings::default()
+        ..NetSettings::default()
     };
-    let targets = Rc::new(Targets::default());
-    let dialer = Rc::new(Dialer::new("ping".to_owned(), &settings, &Secrets::default(), &targets));
-    let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
-    let protocols = Protocols::new(Shared { dialer, scratch }, &settings, &Secrets::default());
+    let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &Secrets::default());
     let (trace, mut kept, mut sessions) =
         (Trace::default(), KeptResponse::default(), Sessions::default());
     let mut answer = Answer::new(&trace, Keep::All(SHOWN_BYTES), &mut kept, None);

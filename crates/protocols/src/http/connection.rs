@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, Peer, Stream, clock};
-use hyperscale_plan::HttpSettings;
 
+use super::HttpSettings;
 use crate::answer::{Answer, Keep, KeptResponse};
 
 /// The largest head of a response.

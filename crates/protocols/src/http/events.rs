@@ -6,8 +6,8 @@ use std::time::Instant;
 use hyperscale_metrics::{MetricKind, Unit};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_plan::EventLimit;
 
+use super::EventLimit;
 use crate::spec::MetricSpec;
 
 /// What a step with `events` records beside the metrics of all requests.

@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Offer, Origin};
-use hyperscale_plan::{HttpSettings, HttpVersion};
 use tokio::sync::Mutex;
 
 use super::connection::Connection;
 use super::session::Http;
+use super::{HttpSettings, HttpVersion};
 use crate::answer::Answer;
 use crate::http2;
 #[cfg(feature = "http3")]

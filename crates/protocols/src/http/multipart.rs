@@ -5,9 +5,9 @@ use std::hash::{DefaultHasher, Hasher as _};
 
 use hyperscale_expr::{EvalError, Scope};
 use hyperscale_model::BlobHash;
-use hyperscale_plan::{Part, PartContent};
 
 use super::request::{header_value, rendered};
+use super::{Part, PartContent};
 
 /// The `content-type` of the body, and its bytes.
 pub(crate) fn render(

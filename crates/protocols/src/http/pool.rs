@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use hyperscale_plan::Connections;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::Connections;
 use super::connection::Connection;
 use hyperscale_net::Origin;
 

@@ -8,14 +8,14 @@ use base64::Engine as _;
 use hyperscale_expr::{EvalError, Render as _, Scope};
 use hyperscale_model::SplitMix;
 use hyperscale_net::Origin;
+use hyperscale_plan::Secrets;
 use hyperscale_plan::expr::{Template, Value, Var};
-use hyperscale_plan::limits::{is_connection_header, is_header_name, is_method};
-use hyperscale_plan::{Auth, Body, EventLimit, HttpCall, Secrets};
 use url::Url;
 
 use super::digest::Credentials;
 use super::multipart;
 use super::redirect::Redirect;
+use super::{Auth, Body, EventLimit, HttpCall, is_connection_header, is_header_name, is_method};
 use crate::{Context, decode, http2};
 
 /// A request that is ready to be sent.

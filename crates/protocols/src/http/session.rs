@@ -6,7 +6,7 @@ use std::rc::Rc;
 use cookie_store::CookieStore;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, Origin};
-use hyperscale_plan::{Connections, Cookies, HttpSettings, HttpVersion, Secrets};
+use hyperscale_plan::Secrets;
 use url::Url;
 
 use super::connection::{Connection, Response};
@@ -16,12 +16,13 @@ use super::lanes::{Lanes, Opening};
 use super::pool::{Permit, Pools};
 use super::redirect::Redirect;
 use super::request::PreparedRequest;
+use super::{Connections, Cookies, HttpSettings, HttpVersion};
 use crate::answer::Answer;
 
 /// What the VUs of a core share.
 #[derive(Debug)]
 pub(crate) struct Http {
-    pub(super) settings: HttpSettings,
+    pub(crate) settings: HttpSettings,
     secrets: Secrets,
     pub(super) dialer: Rc<Dialer>,
     pools: Pools,

@@ -66,7 +66,7 @@ impl Opening {
             names.filter_map(Value::as_str).map(str::to_owned).collect();
         let mut has_host = false;
         for (name, value) in keys.pairs("headers") {
-            let is_valid = hyperscale_plan::limits::is_header_name(name)
+            let is_valid = crate::http::is_header_name(name)
                 && !value.chars().any(|c| c.is_control() && c != '\t');
             if !is_valid {
                 return Err(format!("invalid header `{name}`"));
@@ -82,9 +82,7 @@ impl Opening {
             let port = parsed.port().map(|port| format!(":{port}")).unwrap_or_default();
             head.push_str(&format!("host: {host}{port}\r\n"));
         }
-        if let Some(name) =
-            subprotocols.iter().find(|name| !hyperscale_plan::limits::is_header_name(name))
-        {
+        if let Some(name) = subprotocols.iter().find(|name| !crate::http::is_header_name(name)) {
             return Err(format!("invalid subprotocol `{name}`"));
         }
         if !subprotocols.is_empty() {

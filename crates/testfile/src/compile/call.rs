@@ -1,7 +1,7 @@
 //! Steps of protocols that have keys of their own.
 
 use hyperscale_plan::expr::Piece;
-use hyperscale_plan::{Call, JsonTemplate, Metric, ProtocolCall, RequestStep, StepIndex};
+use hyperscale_plan::{Call, JsonTemplate, Metric, RequestStep, StepIndex};
 use hyperscale_protocols::spec::{Kind, Section};
 use hyperscale_protocols::{ALL, Files, metrics_of, prepare};
 
@@ -51,12 +51,9 @@ impl<'n> Compiler<'n> {
         let checks = self.checks(step.unwrap_or(StepIndex(0)), fields.get("check"));
         let captures = self.captures(fields.get("capture"));
         let retry = fields.get("retry").map(|node| self.retry(node));
-        let call = ProtocolCall {
-            protocol: spec.key.name.to_owned(),
-            keys,
-            files: files.into_keys().collect(),
-        };
-        let (step, call) = (step?, Call::Other(call));
+        let call =
+            Call { protocol: spec.key.name.to_owned(), keys, files: files.into_keys().collect() };
+        let step = step?;
         self.metrics_of(&call);
         Some(RequestStep { step, call, checks, captures, timeout, retry })
     }

@@ -16,14 +16,15 @@ use hyperscale_expr::{PatternKind, compile_condition, compile_template, compile_
 use hyperscale_expr::{check_json_path, check_regex};
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Piece, Template, Value};
-use hyperscale_plan::limits::{
-    CHECKS_MAX, NAME_CHARS_MAX, NAMED_STEPS_MAX, REDIRECTS_MAX, RETRIES_MAX, is_connection_header,
-    is_header_name, is_method, is_name,
-};
+use hyperscale_plan::limits::{CHECKS_MAX, NAME_CHARS_MAX, NAMED_STEPS_MAX, RETRIES_MAX, is_name};
 use hyperscale_plan::units::shorten;
 use hyperscale_plan::{
-    Auth, Body, Call, Capture, CaptureFrom, CaptureIndex, Check, CheckIndex, CheckName, EventLimit,
-    HttpCall, JsonTemplate, Part, PartContent, RequestStep, Retry, StepIndex, StepName,
+    Capture, CaptureFrom, CaptureIndex, Check, CheckIndex, CheckName, JsonTemplate, RequestStep,
+    Retry, StepIndex, StepName,
+};
+use hyperscale_protocols::http::{
+    Auth, Body, EventLimit, HttpCall, Part, PartContent, REDIRECTS_MAX, is_connection_header,
+    is_header_name, is_method,
 };
 
 const BACKOFF_DEFAULT: Duration = Duration::from_millis(100);
@@ -79,7 +80,7 @@ impl<'n> Compiler<'n> {
         let captures = self.captures(fields.get("capture"));
         let retry = fields.get("retry").map(|node| self.retry(node));
         let events = fields.get("events").map(|node| self.events(Fields::of(node)));
-        let call = Call::Http(HttpCall {
+        let call = HttpCall {
             method,
             base: url.as_ref().and_then(|url| self.base_of(url)),
             url: url?,
@@ -89,7 +90,8 @@ impl<'n> Compiler<'n> {
             auth,
             redirects,
             events,
-        });
+        }
+        .to_call();
         self.metrics_of(&call);
         Some(RequestStep { step: step?, call, checks, captures, timeout, retry })
     }

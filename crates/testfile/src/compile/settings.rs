@@ -9,14 +9,17 @@ use crate::diagnostics::Draft;
 use crate::shape::{Consts, expected, place};
 use crate::yaml::{Kind, Node};
 use hyperscale_expr::compile_template;
+use hyperscale_plan::Load;
 use hyperscale_plan::expr::{Expr, Piece, Var};
-use hyperscale_plan::limits::{POOL_MAX, REDIRECTS_MAX, SAMPLES_MAX};
+use hyperscale_plan::limits::SAMPLES_MAX;
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{
-    BestEffort, Connections, Cookies, DEADLINE_DEFAULT, Datacenters, Dns, DnsFamily, DnsSelect,
-    HttpSettings, Plan, Priority, Proxy, RunSettings, Split, Tls, TlsVersion,
+    BestEffort, DEADLINE_DEFAULT, Datacenters, Dns, DnsFamily, DnsSelect, NetSettings, Plan,
+    Priority, Proxy, RunSettings, Split, Tls, TlsVersion,
 };
-use hyperscale_plan::{HttpVersion, Load};
+use hyperscale_protocols::http::{
+    Connections, Cookies, HttpSettings, HttpVersion, POOL_MAX, REDIRECTS_MAX,
+};
 
 /// How long requests may take unless the test says otherwise.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
@@ -42,9 +45,7 @@ impl<'n> Compiler<'n> {
 
     pub(super) fn http_settings(&mut self, file: Fields<'n>) -> HttpSettings {
         let basis = HttpSettings::default();
-        let fields = file.below("defaults");
-        let http = fields.below("http");
-        let net = fields.below("net");
+        let http = file.below("defaults").below("http");
         let version = match self.word(http.get("version")).as_deref() {
             Some("1.1") => HttpVersion::V1,
             Some("2") => HttpVersion::V2,
@@ -60,7 +61,6 @@ impl<'n> Compiler<'n> {
                 Draft::error(key.span, "`pool_size` requires `connections: pool`").link("http"),
             );
         }
-        let tls_fields = fields.below("tls");
         HttpSettings {
             version,
             connections: if is_pool {
@@ -80,6 +80,14 @@ impl<'n> Compiler<'n> {
             },
             compression: (self.read(http.get("compression"), Consts::bool))
                 .unwrap_or(basis.compression),
+        }
+    }
+
+    pub(super) fn net_settings(&mut self, file: Fields<'n>) -> NetSettings {
+        let basis = NetSettings::default();
+        let [http, net, tls_fields] =
+            ["http", "net", "tls"].map(|key| file.below("defaults").below(key));
+        NetSettings {
             connect_timeout: (self.read(http.get("connect_timeout"), Consts::positive))
                 .unwrap_or(basis.connect_timeout),
             tls_timeout: (self.read(tls_fields.get("handshake_timeout"), Consts::positive))
@@ -93,9 +101,6 @@ impl<'n> Compiler<'n> {
             dns: self.dns(net.below("dns")),
             proxy: net.get("proxy").and_then(|node| self.proxy(node)),
             tls: self.tls(tls_fields),
-            samples: (self
-                .read(fields.get("samples"), |c, node| c.count_u32(node, 0, SAMPLES_MAX)))
-            .unwrap_or(basis.samples),
         }
     }
 
@@ -226,7 +231,10 @@ impl<'n> Compiler<'n> {
         let fields = file.below("run");
         let is_each = self.read(fields.get("each"), Consts::bool).unwrap_or(false);
         let split = self.split(fields, is_each);
+        let samples = file.below("defaults").get("samples");
+        let samples = self.read(samples, |consts, node| consts.count_u32(node, 0, SAMPLES_MAX));
         let mut settings = RunSettings {
+            samples: samples.unwrap_or(plan.run.samples),
             datacenters: self.datacenters(fields, &split),
             split,
             deadline: Duration::MAX,

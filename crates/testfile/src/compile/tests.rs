@@ -6,6 +6,7 @@ use super::*;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::*;
 use hyperscale_plan::{Load, Stage};
+use hyperscale_protocols::http::{Body, Connections, Cookies, HttpCall, HttpSettings};
 
 fn with_sets(text: &[u8], sets: &[(&str, &str)]) -> Result<Compiled, Diagnostics> {
     let sets: Vec<(String, String)> =
@@ -111,15 +112,13 @@ thresholds:
 run: { datacenters: [ eu, us ], split: weighted, deadline: 20m, priority: normal, seed: 42 }
 "#;
 
-fn http_of(step: &Step) -> &HttpCall {
+fn http_of(step: &Step) -> HttpCall {
     let Action::Request(request) = &step.action else { panic!("no request") };
-    let Call::Http(http) = &request.call else { panic!("another protocol") };
-    http
+    HttpCall::read(&request.call).unwrap().unwrap()
 }
 
-fn http(request: &mut RequestStep) -> &mut HttpCall {
-    let Call::Http(http) = &mut request.call else { panic!("another protocol") };
-    http
+fn http(plan: &Plan) -> HttpSettings {
+    HttpSettings::read(&plan.protocols).unwrap()
 }
 
 #[test]
@@ -324,11 +323,9 @@ fn bodies_and_captures_compile() {
     assert!(matches!(entries[1].1, JsonTemplate::Placeholder(_)));
     assert!(matches!(entries[2].1, JsonTemplate::Text(_)));
     let kind_of = |at: usize| {
-        let kind = http_of(&plan.workflows[0].steps[at])
-            .headers
-            .iter()
-            .find(|(name, _)| name == "content-type");
-        kind.and_then(|(_, value)| value.as_literal())
+        let call = http_of(&plan.workflows[0].steps[at]);
+        let kind = call.headers.iter().find(|(name, _)| name == "content-type");
+        kind.and_then(|(_, value)| value.as_literal()).map(str::to_owned)
     };
     assert_eq!(kind_of(0), Some("application/json"));
     assert_eq!(kind_of(2), None);
@@ -365,19 +362,19 @@ blocks: { b: [ { get: / } ] }
     let Load::RampingVus { start_vus, graceful_ramp_down, .. } = &ramp.load else {
         panic!("no ramp")
     };
-    let Connections::Pool { size } = plan.http.connections else { panic!("no pool") };
+    let Connections::Pool { size } = http(&plan).connections else { panic!("no pool") };
     let time = hyperscale_plan::units::show_duration;
 
     let rows: &[(&str, &str, String)] = &[
         ("defaults", "timeout", time(step.timeout)),
-        ("defaults", "samples", plan.http.samples.to_string()),
+        ("defaults", "samples", plan.run.samples.to_string()),
         ("http", "redirects", request.redirects.to_string()),
-        ("http", "cookies", (plan.http.cookies == Cookies::ByLoad).to_string()),
-        ("http", "compression", plan.http.compression.to_string()),
-        ("http", "connect_timeout", time(plan.http.connect_timeout)),
+        ("http", "cookies", (http(&plan).cookies == Cookies::ByLoad).to_string()),
+        ("http", "compression", http(&plan).compression.to_string()),
+        ("http", "connect_timeout", time(plan.net.connect_timeout)),
         ("http", "pool_size", size.to_string()),
-        ("tls", "handshake_timeout", time(plan.http.tls_timeout)),
-        ("tls", "insecure", plan.http.tls.insecure.to_string()),
+        ("tls", "handshake_timeout", time(plan.net.tls_timeout)),
+        ("tls", "insecure", plan.net.tls.insecure.to_string()),
         ("workflow", "start_after", time(once.start_after)),
         ("workflow", "graceful_stop", time(once.graceful_stop)),
         ("load", "max_duration", time(once.load.duration())),
@@ -415,15 +412,16 @@ run:
   max_latency: 50ms
   start_at: 2026-05-01T12:00:00+02:00
 ";
-    let Plan { http, run, workflows, .. } = plan(text);
+    let Plan { net, protocols, run, workflows, .. } = plan(text);
+    let http = HttpSettings::read(&protocols).unwrap();
 
     assert_eq!(http.connections, Connections::Pool { size: 7 });
-    assert_eq!((http.max_requests, http.samples, http.cookies), (Some(100), 0, Cookies::Off));
-    assert_eq!(http.source_ips.len(), 2);
-    assert_eq!(http.resolve["shop.test"][0].to_string(), "127.0.0.1");
-    assert_eq!(http.dns.ttl, Some(Duration::from_secs(30)));
-    assert_eq!(http.tls.key_secret.as_deref(), Some("KEY"));
-    assert_eq!((http.tls.min, http.tls.max), (Some(TlsVersion::V1_2), Some(TlsVersion::V1_3)));
+    assert_eq!((http.max_requests, run.samples, http.cookies), (Some(100), 0, Cookies::Off));
+    assert_eq!(net.source_ips.len(), 2);
+    assert_eq!(net.resolve["shop.test"][0].to_string(), "127.0.0.1");
+    assert_eq!(net.dns.ttl, Some(Duration::from_secs(30)));
+    assert_eq!(net.tls.key_secret.as_deref(), Some("KEY"));
+    assert_eq!((net.tls.min, net.tls.max), (Some(TlsVersion::V1_2), Some(TlsVersion::V1_3)));
     assert_eq!(run.datacenters, Datacenters::Named(vec!["us".to_owned(), "eu".to_owned()]));
     let shares = [("eu".to_owned(), 3_330), ("us".to_owned(), 6_670)];
     assert_eq!(run.split, Split::Shares(shares.into()));
@@ -472,8 +470,8 @@ run: { priority: \"${env.P}\", datacenters: \"${env.D}\", split: \"${env.S}\" }
 
     assert_eq!(plan.run.priority, Priority::High);
     assert_eq!((&plan.run.datacenters, &plan.run.split), (&Datacenters::All, &Split::Even));
-    assert_eq!(plan.http.dns.family, DnsFamily::V6);
-    assert!(matches!(plan.http.connections, Connections::Pool { .. }));
+    assert_eq!(plan.net.dns.family, DnsFamily::V6);
+    assert!(matches!(http(&plan).connections, Connections::Pool { .. }));
     assert_eq!((plan.metrics[0].kind, plan.data[0].pick), (MetricKind::Counter, Pick::Random));
     assert!(matches!(plan.workflows[0].load, Load::Once { .. }));
     assert_eq!(plan.workflows[0].on_error, OnError::Abort);
@@ -519,7 +517,7 @@ fn a_plan_that_refers_to_nothing_is_refused() {
     ] {
         let mut plan = good.clone();
         if let Action::Request(request) = &mut plan.workflows[0].steps[0].action {
-            http(request).body = body(expr.clone());
+            request.call = HttpCall { body: body(expr.clone()), ..HttpCall::default() }.to_call();
         }
         assert!(plan.validate().is_err(), "{expr:?} was taken");
     }
@@ -528,10 +526,12 @@ fn a_plan_that_refers_to_nothing_is_refused() {
 #[test]
 fn a_plan_that_no_compiler_made_is_held_to_all_limits() {
     let good = plan(&steps("- { get: /, headers: { x-a: b } }"));
-    let request = |change: fn(&mut RequestStep)| {
+    let request = |change: fn(&mut HttpCall)| {
         move |plan: &mut Plan| {
             if let Action::Request(request) = &mut plan.workflows[0].steps[0].action {
-                change(request);
+                let mut call = HttpCall::read(&request.call).unwrap().unwrap();
+                change(&mut call);
+                request.call = call.to_call();
             }
         }
     };
@@ -541,17 +541,14 @@ fn a_plan_that_no_compiler_made_is_held_to_all_limits() {
     };
     type Change = Box<dyn Fn(&mut Plan)>;
     let rows: Vec<(&str, Change)> = vec![
-        ("method", Box::new(request(|r| http(r).method = "GET / HTTP/1.1\r\nx: y\r\n".to_owned()))),
-        ("method", Box::new(request(|r| http(r).method = "FLUSHALL\r\nGET".to_owned()))),
-        ("method", Box::new(request(|r| http(r).method.clear()))),
-        ("header", Box::new(request(|r| http(r).headers[0].0 = "a: b\r\nc".to_owned()))),
-        ("header", Box::new(request(|r| http(r).headers[0].0 = "a b".to_owned()))),
-        ("connection", Box::new(request(|r| http(r).headers[0].0 = "Content-Length".to_owned()))),
-        (
-            "connection",
-            Box::new(request(|r| http(r).headers[0].0 = "transfer-encoding".to_owned())),
-        ),
-        ("redirects", Box::new(request(|r| http(r).redirects = 101))),
+        ("method", Box::new(request(|r| r.method = "GET / HTTP/1.1\r\nx: y\r\n".to_owned()))),
+        ("method", Box::new(request(|r| r.method = "FLUSHALL\r\nGET".to_owned()))),
+        ("method", Box::new(request(|r| r.method.clear()))),
+        ("header", Box::new(request(|r| r.headers[0].0 = "a: b\r\nc".to_owned()))),
+        ("header", Box::new(request(|r| r.headers[0].0 = "a b".to_owned()))),
+        ("connection", Box::new(request(|r| r.headers[0].0 = "Content-Length".to_owned()))),
+        ("connection", Box::new(request(|r| r.headers[0].0 = "transfer-encoding".to_owned()))),
+        ("redirects", Box::new(request(|r| r.redirects = 101))),
         ("500 thresholds", Box::new(move |plan| plan.thresholds = vec![threshold(); 501])),
         (
             "steps",
@@ -563,14 +560,15 @@ fn a_plan_that_no_compiler_made_is_held_to_all_limits() {
             }),
         ),
         ("name", Box::new(|plan| plan.name = "\u{1b}]0;owned\u{7}".to_owned())),
-        ("examples", Box::new(|plan| plan.http.samples = 1_000_000)),
+        ("examples", Box::new(|plan| plan.run.samples = 1_000_000)),
     ];
     assert!(good.validate().is_ok());
     for (what, change) in rows {
         let mut plan = good.clone();
 
         change(&mut plan);
-        let error = Plan::from_bytes(&plan.to_bytes()).unwrap_err().to_string();
+        let read = Plan::from_bytes(&plan.to_bytes()).map_err(|error| error.to_string());
+        let error = read.and_then(|plan| hyperscale_protocols::check(&plan)).unwrap_err();
 
         assert!(error.contains(what), "{what}: {error}");
     }
@@ -598,7 +596,7 @@ workflows: { w: { load: once, steps: [ { get: https://h/ } ] } }
 ";
     let Compiled { plan, secrets, .. } = good(text);
 
-    let name = plan.http.tls.key_secret.as_deref().unwrap();
+    let name = plan.net.tls.key_secret.as_deref().unwrap();
     assert!(secrets.0[name].starts_with("-----BEGIN"));
     assert_eq!(plan.secrets, [name]);
 }
@@ -865,7 +863,7 @@ fn outputs_and_a_proxy_are_read() {
     let outputs = [("json", "out/a.json"), ("html", "b.html")];
     assert_eq!(compiled.outputs, outputs.map(|(kind, path)| (kind.to_owned(), path.to_owned())));
     let proxy = hyperscale_plan::Proxy { host: "::1".to_owned(), port: 3128 };
-    assert_eq!(compiled.plan.http.proxy, Some(proxy));
+    assert_eq!(compiled.plan.net.proxy, Some(proxy));
 }
 
 #[test]

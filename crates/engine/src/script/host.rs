@@ -1,0 +1,219 @@
+//! The services that a script uses without waiting: metrics, logs, files, and its position in the test.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use hyperscale_metrics::MetricKind;
+use hyperscale_model::BlobHash;
+use hyperscale_net::clock;
+use hyperscale_plan::Load;
+use hyperscale_script::{Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags, Thrown, Vu};
+
+use crate::Stop;
+use crate::run::Run;
+
+use super::meters::Known;
+use super::source::Source;
+
+/// Metric that counts exceptions.
+const ERRORS: &str = "script_errors";
+/// Metric that counts calls of `exec.test.fail()`.
+const FAILS: &str = "test_failed";
+
+/// What a VU has of its script.
+pub(crate) struct ScriptVu {
+    pub(super) vu: Vu,
+    pub(super) host: Rc<VuHost>,
+    pub(super) source: Rc<Source>,
+}
+
+/// The script's view of its VU and of the load.
+pub(super) struct VuHost {
+    pub(super) run: Rc<Run>,
+    pub(super) place: Cell<Place>,
+    pub(super) source: Rc<Source>,
+    pub(super) tags: Vec<(String, String)>,
+}
+
+impl VuHost {
+    /// Whether a value has a tag, by what came with it, and the scenario.
+    fn has_tag(&self, tags: &Tags<'_>, name: &str, wanted: &str) -> bool {
+        let found = tags.get(name);
+        match name {
+            _ if found.is_some() => found == Some(wanted),
+            "scenario" => self.run.workflow().name == wanted,
+            _ => wanted.is_empty(),
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.run.job_time(clock::now()).unwrap_or_default()
+    }
+
+    /// Counts values that have the same tags. `has` knows more of them, or says nothing.
+    pub(super) fn count(
+        &self,
+        values: &[(usize, f64)],
+        tags: &Tags<'_>,
+        has: impl Fn(&str, &str) -> Option<bool>,
+    ) {
+        let (mut recorder, meters) = (self.run.recorder.borrow_mut(), self.run.meters.borrow());
+        let now = self.now();
+        let has = |name: &str, wanted: &str| {
+            let own = if tags.get(name).is_none() { has(name, wanted) } else { None };
+            own.unwrap_or_else(|| self.has_tag(tags, name, wanted))
+        };
+        for &value in values {
+            meters.record(&mut recorder, value, now, has);
+        }
+    }
+
+    pub(super) fn count_one(&self, metric: Known, value: f64, tags: &Tags<'_>) {
+        self.count(&[(metric as usize, value)], tags, |_, _| None);
+    }
+
+    /// Shows each line of a text.
+    fn say(&self, text: &str) {
+        if !text.contains('\n') {
+            return self.run.log(text);
+        }
+        // A secret may have several lines, too.
+        self.run.work.secrets.mask(text).split('\n').for_each(|line| self.run.log(line));
+    }
+
+    /// Counts an exception, and shows the first one of its kind.
+    pub(super) fn count_error(&self, thrown: &Thrown) {
+        let place = thrown.stack.first().map_or(String::new(), |call| format!(" at {call}"));
+        let text = self.run.work.secrets.mask(&format!("{}{place}", thrown.message));
+        let is_first = {
+            let mut recorder = self.run.recorder.borrow_mut();
+            let mut meters = self.run.meters.borrow_mut();
+            meters.error(&mut recorder, ERRORS, &text, self.now())
+        };
+        if is_first {
+            self.run.log(&format!("error: {thrown}"));
+        }
+    }
+}
+
+impl Host for VuHost {
+    fn place(&self) -> Place {
+        self.place.get()
+    }
+
+    fn scenario(&self) -> ScenarioInfo {
+        let (run, workflow) = (&self.run, self.run.workflow());
+        let now = clock::now();
+        let (elapsed, whole) = (run.load_time(now), workflow.load.duration());
+        let started = Duration::from_millis(clock::wall_millis()).saturating_sub(elapsed);
+        let executor = match workflow.load {
+            Load::Once { .. } => "shared-iterations", // What k6 runs once, it calls so.
+            _ => workflow.load.executor(),
+        };
+        ScenarioInfo {
+            name: workflow.name.clone(),
+            executor: executor.to_owned(),
+            started: (started.as_secs_f64() * 1e3).floor(),
+            progress: (elapsed.as_secs_f64() / whole.as_secs_f64().max(1e-9)).min(1.0),
+        }
+    }
+
+    fn tags(&self) -> Vec<(String, String)> {
+        self.tags.clone()
+    }
+
+    fn instance(&self) -> InstanceInfo {
+        let milliseconds = self.now().as_secs_f64() * 1e3;
+        let (completed, interrupted, active) = self.run.so_far();
+        let initialized = u64::from(self.run.workflow().load.vus_max());
+        InstanceInfo { completed, interrupted, active, initialized, milliseconds }
+    }
+
+    fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, String> {
+        let kind = match kind {
+            Kind::Counter => MetricKind::Counter,
+            Kind::Gauge => MetricKind::Gauge,
+            Kind::Rate => MetricKind::Rate,
+            Kind::Trend => MetricKind::Distribution,
+        };
+        let mut recorder = self.run.recorder.borrow_mut();
+        self.run.meters.borrow_mut().number(name, kind, is_time, &mut recorder)
+    }
+
+    fn record(&self, metric: usize, value: f64, tags: &Tags<'_>) {
+        // Times of scripts are milliseconds.
+        let is_time = self.run.meters.borrow().is_time(metric);
+        let value = if is_time { value / 1e3 } else { value };
+        self.count(&[(metric, value)], tags, |_, _| None);
+    }
+
+    fn check(&self, name: &str, passed: bool, tags: &Tags<'_>) {
+        let has_parts = {
+            let mut recorder = self.run.recorder.borrow_mut();
+            let mut meters = self.run.meters.borrow_mut();
+            meters.check(&mut recorder, (tags.group, name), passed, self.now());
+            meters.has_parts(Known::Checks as usize)
+        };
+        if has_parts {
+            let value = f64::from(u8::from(passed));
+            let is_it = |tag: &str, wanted: &str| (tag == "check").then(|| wanted == name);
+            self.count(&[(Known::Checks as usize, value)], tags, is_it);
+        }
+    }
+
+    fn group_ended(&self, milliseconds: f64, tags: &Tags<'_>) {
+        let seconds = milliseconds / 1e3;
+        {
+            let mut recorder = self.run.recorder.borrow_mut();
+            let mut meters = self.run.meters.borrow_mut();
+            meters.group(&mut recorder, tags.group, seconds, self.now());
+        }
+        self.count_one(Known::GroupDuration, seconds, tags);
+    }
+
+    fn log(&self, level: Level, text: &str) {
+        match level {
+            Level::Debug => {}
+            Level::Info => self.say(text),
+            Level::Warn => self.say(&format!("warning: {text}")),
+            Level::Error => self.say(&format!("error: {text}")),
+        }
+    }
+
+    fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, String> {
+        let files = &self.source.bundle.files;
+        let found = [format!("{module}\n{path}"), path.to_owned()]
+            .iter()
+            .find_map(|name| files.get(name))
+            .and_then(|hash| hash.parse::<BlobHash>().ok())
+            .and_then(|hash| self.run.work.blobs.get(&hash));
+        let why = || {
+            format!(
+                "cannot open {path:?}: only files that the script opens when it is first loaded travel with it"
+            )
+        };
+        found.map(|bytes| bytes.to_vec()).ok_or_else(why)
+    }
+
+    fn secret(&self, name: &str) -> Option<String> {
+        self.run.work.secrets.0.get(name).cloned()
+    }
+
+    fn options(&self) -> String {
+        self.source.bundle.options.to_string()
+    }
+
+    fn abort(&self, why: &str) {
+        self.run.abort(why.to_owned(), Stop::Now);
+    }
+
+    fn fail(&self, why: &str) {
+        let mut recorder = self.run.recorder.borrow_mut();
+        let is_first = self.run.meters.borrow_mut().error(&mut recorder, FAILS, why, self.now());
+        drop(recorder);
+        if is_first {
+            self.run.log(&format!("error: the script marked the test as failed: {why}"));
+        }
+    }
+}

@@ -1,0 +1,461 @@
+//! The requests of `k6/http`, with k6's redirects, cookies, error codes, and metrics.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, clock};
+use hyperscale_plan::{Load, Workflow};
+use hyperscale_protocols::{
+    Answer, KEPT_BYTES_MAX, Keep, PlainRequest, Ready, Trace, encode, readable_body,
+};
+use hyperscale_script::{
+    BodyAs, CookieAsk, Host, HttpAnswer, HttpOptions, HttpRequest, Level, Reply, Tags, Timings,
+};
+use tokio::task::yield_now;
+
+use crate::flight::{Flight, example};
+use crate::transcript::Transcript;
+use crate::user::User;
+
+use super::ScriptOp;
+use super::host::{ScriptVu, VuHost};
+use super::meters::Known;
+use super::source::Source;
+
+/// Requests of `http.asyncRequest()` that a VU has on their way.
+const ASYNC_MAX: usize = 1_000;
+
+impl User {
+    pub(super) fn cookies(&mut self, jar: u32, url: &str, what: CookieAsk) -> Reply {
+        let sessions = &mut self.net.sessions;
+        sessions.exchange_jar(jar);
+        let reply = match what {
+            CookieAsk::Get => Reply::Cookies(sessions.cookies_for(url)),
+            CookieAsk::Set(cookie) => match sessions.set_cookie(url, &cookie) {
+                Ok(()) => Reply::Done,
+                Err(why) => Reply::Refused(format!("invalid cookie: {why}")),
+            },
+            CookieAsk::Remove(name) => {
+                sessions.remove_cookies(url, name.as_deref());
+                Reply::Done
+            }
+        };
+        sessions.exchange_jar(jar);
+        reply
+    }
+
+    pub(super) async fn requests(
+        &mut self,
+        mut requests: Vec<HttpRequest>,
+        script: &ScriptVu,
+        op: &ScriptOp,
+    ) -> Reply {
+        let settings = &op.source.settings;
+        let throws = settings.throw == Some(true);
+        let answers = match requests.len() {
+            1 => match requests.pop() {
+                Some(request) => vec![Box::new(self.fetch(request, script, op).await)],
+                None => Vec::new(),
+            },
+            _ => self.batch(requests, script, op).await,
+        };
+        match answers.iter().find(|answer| throws && !answer.error.is_empty()) {
+            Some(failed) => Reply::Refused(failed.error.clone()),
+            None => Reply::Http(answers),
+        }
+    }
+
+    /// Sends requests at once, as many as the options allow. Those that promises stand for do not wait for
+    /// each other.
+    async fn batch(
+        &mut self,
+        requests: Vec<HttpRequest>,
+        script: &ScriptVu,
+        op: &ScriptOp,
+    ) -> Vec<Box<HttpAnswer>> {
+        let settings = &op.source.settings;
+        let host = |request: &HttpRequest| {
+            request.url.split('/').nth(2).map(str::to_owned).unwrap_or_default()
+        };
+        let mut hosts: Vec<String> = requests.iter().map(host).collect();
+        hosts.sort();
+        hosts.dedup();
+        let per_host = settings.batch_per_host.unwrap_or(6).max(1).saturating_mul(hosts.len());
+        let is_async = |one: &HttpRequest| one.more.as_ref().is_some_and(|more| more.is_async);
+        let most = match requests.iter().all(is_async) {
+            true => ASYNC_MAX,
+            false => settings.batch.unwrap_or(20).max(1).min(per_host),
+        };
+        let at_once = most.min(requests.len());
+        let mut helpers = self.lend_helpers(at_once);
+        let answers: RefCell<Vec<Option<Box<HttpAnswer>>>> =
+            RefCell::new(requests.iter().map(|_| None).collect());
+        let left = RefCell::new(requests.into_iter().enumerate());
+        let work = helpers[..at_once].iter_mut().map(|helper| {
+            let (left, answers) = (&left, &answers);
+            Box::pin(async move {
+                loop {
+                    let Some((at, request)) = left.borrow_mut().next() else { return };
+                    let answer = helper.fetch(request, script, op).await;
+                    answers.borrow_mut()[at] = Some(Box::new(answer));
+                }
+            })
+        });
+        futures_util::future::join_all(work).await;
+        self.take_helpers(helpers, at_once);
+        answers.into_inner().into_iter().flatten().collect()
+    }
+
+    /// Sends a request and those that it is redirected to. Each counts.
+    async fn fetch(
+        &mut self,
+        mut request: HttpRequest,
+        script: &ScriptVu,
+        op: &ScriptOp,
+    ) -> HttpAnswer {
+        self.has_requested = true;
+        let settings = &op.source.settings;
+        if let Some(rate) = settings.rps.filter(|rate| *rate > 0.0) {
+            Box::pin(self.wait_for_turn(rate, &op.source)).await;
+        }
+        let more = request.more.take().unwrap_or_default();
+        let jar = more.jar;
+        self.net.sessions.exchange_jar(jar);
+        let mut answer = self.fetch_with(&mut request, &more, script, op).await;
+        self.net.sessions.exchange_jar(jar);
+        request.more = Some(more);
+        answer.request = request;
+        let discards = settings.discard_response_bodies == Some(true);
+        let body_as = answer.request.more.as_ref().and_then(|more| more.body_as);
+        answer.body_as = body_as.unwrap_or(if discards { BodyAs::Nothing } else { BodyAs::Text });
+        answer
+    }
+
+    /// Waits until another request keeps the test's limit of so many per second. Scenarios have equal shares
+    /// of it, and cores their part.
+    async fn wait_for_turn(&self, rate: f64, source: &Source) {
+        let is_load = |workflow: &&Workflow| !matches!(workflow.load, Load::Once { .. });
+        let scenarios = self.run.plan().workflows.iter().filter(is_load).count().max(1);
+        #[expect(clippy::cast_precision_loss, reason = "there are few scenarios")]
+        let rate = rate * self.run.slice.share() / scenarios as f64;
+        let pause = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::from_secs(3_600));
+        let now = clock::now();
+        let turn = source.next_request.get().map_or(now, |next| next.max(now));
+        source.next_request.set(Some(turn + pause));
+        clock::sleep_until(turn).await;
+    }
+
+    async fn fetch_with(
+        &mut self,
+        request: &mut HttpRequest,
+        more: &HttpOptions,
+        script: &ScriptVu,
+        op: &ScriptOp,
+    ) -> HttpAnswer {
+        let (run, settings) = (Rc::clone(&self.run), &op.source.settings);
+        let mut headers = more.headers.clone();
+        let mut sent_cookies = String::new();
+        let of_jar = self.net.sessions.cookies_for(&request.url);
+        if !more.cookies.is_empty() || !of_jar.is_empty() {
+            let replaced = |name: &str| {
+                more.cookies.iter().any(|(known, _, replaces)| *replaces && known == name)
+            };
+            let own = more.cookies.iter().map(|(name, value, _)| (name, value));
+            let kept = of_jar.iter().filter(|(name, _)| !replaced(name)).map(|(n, v)| (n, v));
+            let pairs: Vec<String> =
+                own.chain(kept).map(|(name, value)| format!("{name}={value}")).collect();
+            sent_cookies = pairs.join("; ");
+            let given = headers.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case("cookie"));
+            match given {
+                Some((_, cookies)) => *cookies = format!("{cookies}; {sent_cookies}"),
+                None if more.cookies.is_empty() => {} // The jar goes with the request by itself.
+                None => headers.push(("Cookie".to_owned(), sent_cookies.clone())),
+            }
+        }
+        if let Some(agent) = &settings.user_agent
+            && !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("user-agent"))
+        {
+            headers.push(("User-Agent".to_owned(), agent.clone()));
+        }
+        let is_digest = more.auth.as_deref() == Some("digest");
+        let mut body = std::mem::take(&mut request.body);
+        let mut plain_body = None;
+        if let Some(encodings) = &more.compression {
+            plain_body = Some(body.clone());
+            match encode(encodings, &body) {
+                Some(encoded) => body = encoded,
+                None => script.host.log(Level::Warn, &format!("cannot compress with {encodings}")),
+            }
+            headers.push(("Content-Encoding".to_owned(), encodings.clone()));
+        }
+        let method = &request.method;
+        let ready = op.source.address(&request.url).and_then(|address| {
+            let plain = PlainRequest { method, address: &address, headers, body, is_digest };
+            Ready::plain(plain, run.context())
+        });
+        let mut ready = match ready {
+            Ok(ready) => ready,
+            Err(why) => {
+                let failure = Failure::new(Outcome::Protocol, why);
+                let hop = Hop { url: &request.url, method: &request.method, more, sent: None };
+                return self.count_hop(hop, Err(failure), script);
+            }
+        };
+        request.body = plain_body.unwrap_or_else(|| ready.head_and_body().1.to_vec());
+        let timeout = more.timeout.unwrap_or(Duration::from_secs(60));
+        let mut redirects = more.redirects.or(settings.max_redirects).unwrap_or(10);
+        let is_read = more.body_as != Some(BodyAs::Nothing)
+            && (more.body_as.is_some() || settings.discard_response_bodies != Some(true));
+        let keep = Keep::All(if is_read { KEPT_BYTES_MAX } else { 0 });
+        loop {
+            let mut start = clock::now();
+            if !run.lease.holds(start) {
+                start = run.lease.held().await;
+            }
+            let from = self.intended.take().unwrap_or(start);
+            let flight =
+                Flight { run: &run, step: op.step.step, from, start, trace: Trace::default() };
+            let User { net, watchdog, .. } = self;
+            net.kept.clear();
+            let keep = if net.notes.is_some() { Transcript::KEEP } else { keep };
+            let mut answer =
+                Answer::new(&flight.trace, keep, &mut net.kept, net.notes.as_deref_mut());
+            let call = ready.call(&run.protocols, &mut net.sessions, &mut answer);
+            let result = watchdog.limit(start, timeout, None, pin!(call)).await;
+            let end = clock::now();
+            let result = result.unwrap_or_else(|| {
+                Err(Failure::new(Outcome::Timeout, "request timeout".to_owned()))
+            });
+            let result = self.finish_hop(&ready, flight, end, result, more);
+            let (method, url) = ready.method_and_url().unwrap_or_default();
+            let next = match result.0 {
+                Ok(status) if redirects > 0 => ready.redirected(status, &self.net.kept),
+                Ok(_) | Err(_) => None,
+            };
+            let hop = Hop { url, method, more, sent: Some((result.1, start, end)) };
+            let mut answer = self.count_hop(hop, result.0, script);
+            match next {
+                Some(Ok(next)) => {
+                    redirects -= 1;
+                    ready = next;
+                    continue;
+                }
+                Some(Err(why)) => answer.error = format!("invalid redirect: {why}"),
+                None => {}
+            }
+            answer.sent_cookies = sent_cookies;
+            if !is_read {
+                answer.body.clear(); // A transcript has wanted it.
+            }
+            self.net.kept.free_large();
+            if answer.status == 0 {
+                // Requests that fail before they wait for anything must not keep the core from
+                // everything else.
+                yield_now().await;
+            }
+            return answer;
+        }
+    }
+
+    /// Counts a request among those of its step, and keeps an example of a failure.
+    fn finish_hop(
+        &mut self,
+        ready: &Ready,
+        flight: Flight<'_>,
+        end: Instant,
+        result: Result<Outcome, Failure>,
+        more: &HttpOptions,
+    ) -> (Result<u16, Failure>, Trace) {
+        let (run, step, start) = (Rc::clone(&self.run), flight.step, flight.start);
+        let status = flight.trace.status.get().unwrap_or(0);
+        let (outcome, message) = match &result {
+            Ok(outcome) => match is_expected(more, status) {
+                true => (Outcome::Ok, String::new()),
+                false if *outcome == Outcome::Ok => {
+                    (Outcome::CheckFailed, format!("the script does not expect status {status}"))
+                }
+                false => (*outcome, String::new()),
+            },
+            Err(failure) => (failure.outcome, failure.message.clone()),
+        };
+        if self.net.notes.is_some() {
+            self.transcribe(&flight, 0, (outcome, &message), end);
+        }
+        if outcome != Outcome::Ok {
+            self.net.sessions.drop_broken();
+            if run.wants_sample(step, outcome) {
+                let kept = &self.net.kept;
+                let example = example(&run, step, ready, outcome, &message, kept, start);
+                run.keep_sample(example, start);
+            }
+        }
+        let sample = flight.sample(outcome, end);
+        {
+            let mut recorder = run.recorder.borrow_mut();
+            let (method, url) = ready.method_and_url().unwrap_or_default();
+            let label = (method, url, more.name.as_deref());
+            let part = run.meters.borrow_mut().part(&mut recorder, step, label);
+            recorder.request_of_part(part, &sample);
+        }
+        let mut flight = flight;
+        let trace = std::mem::take(&mut flight.trace);
+        flight.land_as(&sample, trace.resent.get());
+        (result.map(|_| status), trace)
+    }
+
+    /// Counts a request among k6's metrics, and makes what the script sees of it.
+    fn count_hop(
+        &mut self,
+        hop: Hop<'_>,
+        result: Result<u16, Failure>,
+        script: &ScriptVu,
+    ) -> HttpAnswer {
+        let mut answer = HttpAnswer { url: hop.url.to_owned(), ..HttpAnswer::default() };
+        match &result {
+            Ok(status) => {
+                answer.status = *status;
+                answer.error_code = if *status >= 400 { 1_000 + status } else { 0 };
+                // The VU keeps nothing of what the script gets.
+                let kept = &mut self.net.kept;
+                answer.body = match readable_body(kept).0 {
+                    Cow::Owned(decoded) => decoded,
+                    Cow::Borrowed(_) => std::mem::take(&mut kept.body),
+                };
+                answer.head = std::mem::take(&mut kept.head);
+            }
+            Err(failure) => {
+                (answer.error_code, answer.error) = k6_error(failure);
+                if script.host.run.transcript.is_some() {
+                    let error =
+                        format!("request failed: {} {}: {}", hop.method, hop.url, failure.message);
+                    script.host.log(Level::Warn, &error);
+                }
+            }
+        }
+        let mut traffic = (0, 0);
+        if let Some((trace, start, end)) = &hop.sent {
+            let opened =
+                trace.connect.get().unwrap_or_default() + trace.tls.get().unwrap_or_default();
+            let first = trace.first_byte.get().unwrap_or(*end);
+            let connected = *start + opened;
+            let sent = trace.sent_at.get().unwrap_or(connected).min(first).max(connected);
+            traffic = (trace.bytes_in.get(), trace.bytes_out.get());
+            if let Some(peer) = trace.peer.take() {
+                (answer.remote, answer.tls) = (peer.address, peer.tls);
+            }
+            answer.timings = Timings {
+                blocked: opened,
+                connecting: trace.connect.get().unwrap_or_default(),
+                tls: trace.tls.get().unwrap_or_default(),
+                sending: sent - connected,
+                waiting: first.saturating_duration_since(sent),
+                receiving: end.saturating_duration_since(first),
+            };
+            if result.is_err() {
+                answer.timings = Timings::default();
+            }
+        }
+        script.vu.with_tags(&hop.more.tags, |tags| {
+            script.host.count_request(&hop, &answer, traffic, tags);
+        });
+        answer
+    }
+}
+
+/// A request that was made, or could not be made.
+struct Hop<'a> {
+    url: &'a str,
+    method: &'a str,
+    more: &'a HttpOptions,
+    sent: Option<(Trace, Instant, Instant)>,
+}
+
+fn is_expected(more: &HttpOptions, status: u16) -> bool {
+    match &more.expected {
+        None => (200..400).contains(&status),
+        Some(ranges) if ranges.is_empty() => true,
+        Some(ranges) => ranges.iter().any(|(from, to)| (*from..=*to).contains(&status)),
+    }
+}
+
+/// k6's number and words for a failure.
+fn k6_error(failure: &Failure) -> (u16, String) {
+    let message = failure.message.as_str();
+    let has = |part: &str| message.contains(part);
+    match failure.outcome {
+        Outcome::Timeout => (1_050, "request timeout".to_owned()),
+        Outcome::Dns => (1_101, "lookup: no such host".to_owned()),
+        Outcome::Connect if has("blocked by the test") => (1_110, message.to_owned()),
+        Outcome::Connect if has("refused") => (1_212, "dial: connection refused".to_owned()),
+        Outcome::Connect => (1_210, format!("dial: {message}")),
+        Outcome::Tls => (1_300, message.to_owned()),
+        Outcome::Reset => (1_220, "connection reset by peer".to_owned()),
+        _ if has("invalid URL") => (1_020, message.to_owned()),
+        _ => (1_000, message.to_owned()),
+    }
+}
+
+/// The version of HTTP as k6 writes it.
+fn proto(head: &[u8]) -> &str {
+    match head.split(u8::is_ascii_whitespace).next().unwrap_or_default() {
+        b"HTTP/2" => "HTTP/2.0",
+        version => std::str::from_utf8(version).unwrap_or_default(),
+    }
+}
+
+impl VuHost {
+    fn count_request(
+        &self,
+        hop: &Hop<'_>,
+        answer: &HttpAnswer,
+        (bytes_in, bytes_out): (u64, u64),
+        tags: &Tags<'_>,
+    ) {
+        let is_expected = answer.error.is_empty() && is_expected(hop.more, answer.status);
+        let counts_failures = hop.more.expected.as_ref().is_none_or(|ranges| !ranges.is_empty());
+        let is_number = |number: u16, wanted: &str| wanted.parse() == Ok(number);
+        let has = |name: &str, wanted: &str| {
+            if !self.source.settings.has_tag(name) {
+                return None;
+            }
+            Some(match name {
+                "proto" => wanted == proto(&answer.head),
+                "tls_version" => {
+                    let version = answer.tls.map_or("", |(version, _)| version);
+                    wanted == version.replace("TLSv1_", "tls1.")
+                }
+                "ip" => answer.remote.is_some_and(|remote| wanted == remote.ip().to_string()),
+                "expected_response" => wanted.parse() == Ok(is_expected),
+                "name" => wanted == hop.more.name.as_deref().unwrap_or(hop.url),
+                "url" => wanted == hop.url,
+                "method" => wanted == hop.method,
+                "status" => is_number(answer.status, wanted),
+                "error" => wanted == answer.error,
+                "error_code" if answer.error_code > 0 => is_number(answer.error_code, wanted),
+                _ => return None,
+            })
+        };
+        let timings = &answer.timings;
+        let time = |metric: Known, time: Duration| (metric as usize, time.as_secs_f64());
+        #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
+        let values = [
+            (Known::HttpReqs as usize, 1.0),
+            (Known::DataReceived as usize, bytes_in as f64),
+            (Known::DataSent as usize, bytes_out as f64),
+            time(Known::HttpReqDuration, timings.duration()),
+            time(Known::HttpReqBlocked, timings.blocked),
+            time(Known::HttpReqConnecting, timings.connecting),
+            time(Known::HttpReqTlsHandshaking, timings.tls),
+            time(Known::HttpReqSending, timings.sending),
+            time(Known::HttpReqWaiting, timings.waiting),
+            time(Known::HttpReqReceiving, timings.receiving),
+            (Known::HttpReqFailed as usize, f64::from(u8::from(!is_expected))),
+        ];
+        let counted = if counts_failures { &values[..] } else { &values[..values.len() - 1] };
+        self.count(counted, tags, has);
+    }
+}

@@ -1,0 +1,171 @@
+//! A script on one core: its code, its options, and the realms that its VUs share.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hyperscale_expr::EvalError;
+use hyperscale_plan::ScriptStep;
+use hyperscale_protocols::Address;
+use hyperscale_script::{Bundle, Host, Limits, Program, SharedArrays};
+use serde::Deserialize;
+
+use crate::Work;
+
+/// VUs that share a realm: with more, its memory takes long to tidy up.
+const VUS_PER_REALM: u64 = 1_000;
+/// URLs of a script that are read once, and the longest of them.
+const ADDRESSES_MAX: usize = 1_000;
+const ADDRESS_BYTES_MAX: usize = 1 << 10;
+/// Memory that a script can ask for, for each VU.
+const MEMORY_MIB_MAX: usize = 4 << 10;
+
+/// A script on one core.
+pub(crate) struct Source {
+    pub(super) bundle: Rc<Bundle>,
+    pub(super) settings: Settings,
+    pub(super) environment: Rc<str>,
+    shared: Arc<SharedArrays>,
+    /// Those that were read before.
+    addresses: RefCell<HashMap<String, Rc<Address>>>,
+    /// One program for each so many VUs.
+    programs: RefCell<BTreeMap<u64, Rc<Program>>>,
+    /// When the next request may go, if the script limits them.
+    pub(super) next_request: Cell<Option<Instant>>,
+}
+
+/// What the options of a script say about requests.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Settings {
+    pub(super) max_redirects: Option<u32>,
+    pub(super) user_agent: Option<String>,
+    pub(super) batch: Option<usize>,
+    pub(super) batch_per_host: Option<usize>,
+    pub(super) discard_response_bodies: Option<bool>,
+    pub(super) throw: Option<bool>,
+    /// Most requests per second of the whole test.
+    pub(super) rps: Option<f64>,
+    /// Milliseconds.
+    pub(super) min_iteration_duration: Option<f64>,
+    /// Milliseconds.
+    pub(super) setup_timeout: Option<f64>,
+    /// Milliseconds.
+    pub(super) teardown_timeout: Option<f64>,
+    pub(super) system_tags: Option<Vec<String>>,
+    pub(super) scenarios: serde_json::Value,
+    ext: Extensions,
+}
+
+impl Settings {
+    /// Whether requests have a tag without being given it.
+    pub(super) fn has_tag(&self, name: &str) -> bool {
+        match &self.system_tags {
+            Some(tags) => tags.iter().any(|tag| tag == name),
+            None => name != "ip",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+struct Extensions {
+    hyperscale: Own,
+}
+
+/// Limits that only this system has.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+struct Own {
+    /// MiB for the values of a VU.
+    memory: Option<usize>,
+    /// Seconds that a script may compute without a pause.
+    stretch: Option<f64>,
+}
+
+/// The scripts that the steps of a workflow call, each read once.
+#[derive(Default)]
+pub(crate) struct Sources(BTreeMap<usize, Rc<Source>>);
+
+impl Sources {
+    pub(crate) fn of(
+        &mut self,
+        step: &ScriptStep,
+        work: &Work,
+        shared: &Arc<SharedArrays>,
+    ) -> Result<Rc<Source>, EvalError> {
+        let Work { plan, blobs, secrets, .. } = work;
+        let at = step.script.get();
+        if let Some(source) = self.0.get(&at) {
+            return Ok(Rc::clone(source));
+        }
+        let script = plan.scripts.get(at).ok_or_else(|| unknown("script"))?;
+        let bytes = blobs.get(&script.bundle).ok_or_else(|| unknown("script's code"))?;
+        let bundle: Bundle = serde_json::from_slice(bytes)
+            .map_err(|error| EvalError(format!("invalid script: {error}")))?;
+        let settings = Settings::deserialize(&bundle.options)
+            .map_err(|error| EvalError(format!("invalid options: {error}")))?;
+        let mut variables = plan.env.clone();
+        let is_variable = |name: &String| Some(name) != plan.net.tls.key_secret.as_ref();
+        let secrets = secrets.0.iter().filter(|(name, _)| is_variable(name));
+        variables.extend(secrets.map(|(name, value)| (name.clone(), value.clone())));
+        variables.extend(step.env.clone());
+        let environment = serde_json::json!(variables).to_string();
+        let source = Source {
+            bundle: Rc::new(bundle),
+            settings,
+            environment: environment.into(),
+            shared: Arc::clone(shared),
+            addresses: RefCell::default(),
+            programs: RefCell::default(),
+            next_request: Cell::new(None),
+        };
+        // Whether its code can be read at all is known before the load begins.
+        source.program(0).map_err(EvalError)?;
+        let source = Rc::new(source);
+        self.0.insert(at, Rc::clone(&source));
+        Ok(source)
+    }
+}
+
+fn unknown(what: &str) -> EvalError {
+    EvalError(format!("the {what} is missing on this worker"))
+}
+
+impl Source {
+    pub(super) fn address(&self, url: &str) -> Result<Rc<Address>, String> {
+        let mut known = self.addresses.borrow_mut();
+        if let Some(address) = known.get(url) {
+            return Ok(Rc::clone(address));
+        }
+        let address = Rc::new(Address::parse(url)?);
+        if url.len() <= ADDRESS_BYTES_MAX {
+            if known.len() >= ADDRESSES_MAX {
+                known.clear(); // Each request has another one.
+            }
+            known.insert(url.to_owned(), Rc::clone(&address));
+        }
+        Ok(address)
+    }
+
+    pub(super) fn program(&self, vu: u64) -> Result<Rc<Program>, String> {
+        let number = vu / VUS_PER_REALM;
+        if let Some(program) = self.programs.borrow().get(&number) {
+            return Ok(Rc::clone(program));
+        }
+        let Own { memory, stretch } = self.settings.ext.hyperscale;
+        let usual = Limits::default();
+        let limits = Limits {
+            memory: memory.map_or(usual.memory, |mib| mib.min(MEMORY_MIB_MAX) << 20),
+            stretch: stretch.map_or(usual.stretch, |seconds| {
+                Duration::try_from_secs_f64(seconds).unwrap_or(usual.stretch)
+            }),
+        };
+        let program = Program::new(&self.bundle, limits, Arc::clone(&self.shared));
+        let program = Rc::new(program.map_err(|error| error.to_string())?);
+        self.programs.borrow_mut().insert(number, Rc::clone(&program));
+        Ok(program)
+    }
+}

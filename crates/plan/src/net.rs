@@ -1,0 +1,152 @@
+//! Settings for opening connections: timeouts, names, proxy, and TLS.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::target::{Address, TargetRule};
+
+/// Network settings, which apply to every protocol.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct NetSettings {
+    /// Maximum time to connect.
+    pub connect_timeout: Duration,
+    /// Maximum time for the TLS handshake.
+    pub tls_timeout: Duration,
+    /// Maximum time to first byte; the timeout of the request if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_byte_timeout: Option<Duration>,
+    /// Local addresses to send from, in turn.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub source_ips: Vec<std::net::IpAddr>,
+    /// Addresses of names, before any lookup: of `name`, of one port as `name:port`, or of all names below one as
+    /// `*.name`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub resolve: BTreeMap<String, Vec<Address>>,
+    /// What requests must not reach.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocked: Vec<TargetRule>,
+    /// DNS settings.
+    pub dns: Dns,
+    /// The proxy that everything goes through.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<Proxy>,
+    /// TLS.
+    pub tls: Tls,
+}
+
+impl Default for NetSettings {
+    fn default() -> Self {
+        Self {
+            connect_timeout: Duration::from_secs(10),
+            tls_timeout: Duration::from_secs(10),
+            first_byte_timeout: None,
+            source_ips: Vec::new(),
+            resolve: BTreeMap::new(),
+            blocked: Vec::new(),
+            dns: Dns::default(),
+            proxy: None,
+            tls: Tls::default(),
+        }
+    }
+}
+
+impl NetSettings {
+    /// The addresses that the test gives to a host. Of several entries, the most exact one counts.
+    #[must_use]
+    pub fn addresses_of(&self, host: &str, port: u16) -> Option<&[Address]> {
+        if self.resolve.is_empty() {
+            return None;
+        }
+        let exact =
+            || self.resolve.get(&format!("{host}:{port}")).or_else(|| self.resolve.get(host));
+        let mut parents = host.match_indices('.').map(|(dot, _)| format!("*{}", &host[dot..]));
+        let found = exact().or_else(|| parents.find_map(|parent| self.resolve.get(&parent)));
+        found.map(Vec::as_slice)
+    }
+}
+
+/// A forward proxy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Proxy {
+    /// Its host, without brackets.
+    pub host: String,
+    /// Its port.
+    pub port: u16,
+}
+
+/// DNS settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Dns {
+    /// Which addresses count.
+    pub family: DnsFamily,
+    /// Which of several addresses a connection takes.
+    pub select: DnsSelect,
+    /// Time to cache DNS responses; the whole test if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<Duration>,
+}
+
+/// Which addresses count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DnsFamily {
+    /// All.
+    #[default]
+    Auto,
+    /// IPv4 only.
+    V4,
+    /// IPv6 only.
+    V6,
+}
+
+/// Which of several addresses a connection takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DnsSelect {
+    /// The first.
+    First,
+    /// Each in turn.
+    #[default]
+    RoundRobin,
+    /// Any.
+    Random,
+}
+
+/// TLS towards the target.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Tls {
+    /// Trusted certificates (PEM) instead of the system's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
+    /// The client's certificate chain (PEM).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cert: Option<String>,
+    /// The name of the secret that holds the client's key (PEM).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_secret: Option<String>,
+    /// The name to ask for and to check, instead of the URL's host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_name: Option<String>,
+    /// The lowest version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min: Option<TlsVersion>,
+    /// The highest version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max: Option<TlsVersion>,
+    /// Skip certificate verification.
+    #[serde(default)]
+    pub insecure: bool,
+}
+
+/// A version of TLS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TlsVersion {
+    /// TLS 1.2.
+    #[serde(rename = "1.2")]
+    V1_2,
+    /// TLS 1.3.
+    #[serde(rename = "1.3")]
+    V1_3,
+}
