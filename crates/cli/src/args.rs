@@ -373,15 +373,15 @@ impl OutputArgs {
     pub(crate) fn display(&self) -> Display {
         if self.quiet {
             Display::Quiet
-        } else if terminal::is_there(self.is_colourless()) {
+        } else if terminal::is_there(self.is_colorless()) {
             Display::Screen
         } else {
             Display::Lines
         }
     }
 
-    /// Whether colours are unwanted, by <https://no-color.org>.
-    pub(crate) fn is_colourless(&self) -> bool {
+    /// Whether colors are unwanted, by <https://no-color.org>.
+    pub(crate) fn is_colorless(&self) -> bool {
         self.no_color || std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
     }
 }

@@ -29,8 +29,8 @@ pub(crate) async fn debug(
     outputs: &OutputArgs,
 ) -> Result<Exit, Failure> {
     run_each_once(&mut compiled.plan);
-    let is_coloured = !outputs.is_colourless() && std::io::stdout().is_terminal();
-    let mut printer = Printer::new(compiled.plan.clone(), step, is_coloured)?;
+    let is_colored = !outputs.is_colorless() && std::io::stdout().is_terminal();
+    let mut printer = Printer::new(compiled.plan.clone(), step, is_colored)?;
     let (entries, receiver) = sync_channel(ENTRIES_MAX);
     let printing = std::thread::spawn(move || -> std::io::Result<Printer> {
         let mut out = std::io::stdout();
@@ -85,7 +85,7 @@ struct Printer {
     plan: Plan,
     /// Steps that are shown; all if absent.
     only: Option<String>,
-    is_coloured: bool,
+    is_colored: bool,
     /// The variables of each workflow as they were shown last.
     variables: BTreeMap<WorkflowIndex, BTreeMap<String, String>>,
     requests: usize,
@@ -99,7 +99,7 @@ const BOLD: &str = "1";
 const DIM: &str = "2";
 
 impl Printer {
-    fn new(plan: Plan, only: Option<&str>, is_coloured: bool) -> Result<Self, Failure> {
+    fn new(plan: Plan, only: Option<&str>, is_colored: bool) -> Result<Self, Failure> {
         if let Some(only) = only
             && !plan.steps.iter().any(|step| is_named(&step.name, only))
         {
@@ -113,7 +113,7 @@ impl Printer {
         Ok(Self {
             plan,
             only: only.map(str::to_owned),
-            is_coloured,
+            is_colored,
             variables: BTreeMap::new(),
             requests: 0,
             failed: Vec::new(),
@@ -144,13 +144,13 @@ impl Printer {
         if self.only.as_ref().is_some_and(|only| !is_named(&name, only)) {
             return String::new();
         }
-        let (sign, colour) = if is_ok { ("✓", GREEN) } else { ("✗", RED) };
+        let (sign, color) = if is_ok { ("✓", GREEN) } else { ("✗", RED) };
         let attempt = match entry.attempt {
             0 | 1 => String::new(),
             attempt => format!("  (attempt {attempt})"),
         };
         let head = format!("{sign} {}  {}{attempt}", plain(&name), entry.outcome.as_str());
-        let mut text = format!("{}\n", self.painted(&format!("{BOLD};{colour}"), &head));
+        let mut text = format!("{}\n", self.painted(&format!("{BOLD};{color}"), &head));
         for (request, response) in &entry.exchanges {
             text.push_str(&self.message('>', CYAN, request));
             match response.as_str() {
@@ -192,16 +192,16 @@ impl Printer {
     }
 
     /// A request or a response, each line with its direction.
-    fn message(&self, direction: char, colour: &str, message: &str) -> String {
+    fn message(&self, direction: char, color: &str, message: &str) -> String {
         let text = for_terminal(&message.replace("\r\n", "\n"));
         let lines = text.trim_end().lines().map(|line| {
-            format!("  {}\n", self.painted(colour, format!("{direction} {line}").trim_end()))
+            format!("  {}\n", self.painted(color, format!("{direction} {line}").trim_end()))
         });
         lines.collect()
     }
 
-    fn painted(&self, colour: &str, text: &str) -> String {
-        if self.is_coloured { format!("\u{1b}[{colour}m{text}\u{1b}[0m") } else { text.to_owned() }
+    fn painted(&self, color: &str, text: &str) -> String {
+        if self.is_colored { format!("\u{1b}[{color}m{text}\u{1b}[0m") } else { text.to_owned() }
     }
 
     fn last_line(&self, cause: Option<&str>) -> String {

@@ -168,7 +168,7 @@ const FLAGS_OF_OTHERS: &[(&[&str], &str)] = &[
     (&["--paused", "-p"], "use `hyperscale serve`, whose jobs can be paused"),
     (
         &["--execution-segment", "--execution-segment-sequence"],
-        "leave it out, the load is divided by itself",
+        "leave it out, the load is divided automatically",
     ),
     (&["--traces-output"], "use --out"),
     (&["--compatibility-mode"], "leave it out, scripts have all of ECMAScript"),

@@ -152,7 +152,7 @@ async fn finish(
         false => None,
     };
     compare::note(&mut result, compared.as_ref().and_then(Option::as_ref));
-    let no_color = outputs.is_colourless();
+    let no_color = outputs.is_colorless();
     let is_taken = script.is_some_and(|(script, _)| script.has_summary());
     let exit = output::finish_beside(is_taken, &outs, &result, no_color, Some(&results_of(api)))?;
     let exit = match script {
@@ -182,7 +182,7 @@ pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
         let message = "figures only go to receivers while a test runs; results go to json, csv, html, and junit";
         return Err(Failure::new(Exit::Invalid, message));
     }
-    let (job, no_color) = (named(&args.job, &args.gate).await?, args.outputs.is_colourless());
+    let (job, no_color) = (named(&args.job, &args.gate).await?, args.outputs.is_colorless());
     let has_baseline = args.outputs.baseline;
     let (mut result, compared, again) = if let Some(result) = history::result(job)? {
         let compared = has_baseline.then(|| compare::with_baseline_here(job)).transpose()?;

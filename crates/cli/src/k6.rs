@@ -69,7 +69,7 @@ const IGNORED: &[(&str, &str)] = &[
     ("K6_HTTP_DEBUG", "use --debug"),
     ("K6_LOG_OUTPUT", "add `2> PATH`"),
     ("K6_LOCAL_IPS", "requests leave from the addresses that the system chooses"),
-    ("K6_EXECUTION_SEGMENT", "the load is divided by itself"),
+    ("K6_EXECUTION_SEGMENT", "the load is divided automatically"),
     ("K6_TRACES_OUTPUT", "use --out"),
 ];
 
@@ -426,7 +426,7 @@ pub(crate) fn finish(
     script: &Script,
     result: &JobResult,
     args: &ScriptArgs,
-    is_colourless: bool,
+    is_colorless: bool,
     exit: Exit,
 ) -> Result<Exit, Failure> {
     let failed = |why: String| Failure::new(Exit::ScriptFailed, why);
@@ -440,8 +440,8 @@ pub(crate) fn finish(
     let is_off = args.no_summary || is_yes(variable("K6_NO_SUMMARY"));
     let mode = if is_off { "disabled" } else { mode.as_deref().unwrap_or("compact") };
     if mode != "disabled" {
-        let has_colours = !is_colourless && std::io::stdout().is_terminal();
-        let options = SummaryOptions { is_full: mode == "full", has_colours };
+        let has_colors = !is_colorless && std::io::stdout().is_terminal();
+        let options = SummaryOptions { is_full: mode == "full", has_colors };
         let here = Here { is_insecure: script.is_insecure() };
         let handled = hyperscale_k6::handle_summary(script, result, Rc::new(here));
         let handled = handled.unwrap_or_else(|why| {

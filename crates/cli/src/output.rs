@@ -276,7 +276,7 @@ fn show(
         text.push_str(&format!(" charts:\n   {again} {} --out html=report.html\n", summary.job));
     }
     if !no_color && is_terminal {
-        text = coloured(&text, summary.verdict, summary.status == "completed");
+        text = colored(&text, summary.verdict, summary.status == "completed");
     }
     let written = if is_taken {
         std::io::stderr().write_all(text.as_bytes())
@@ -308,29 +308,29 @@ fn is_gone(error: &std::io::Error) -> bool {
     error.kind() == std::io::ErrorKind::BrokenPipe || error.raw_os_error() == Some(EIO)
 }
 
-/// The verdict in bold, and signs in colours that the words beside them repeat.
-fn coloured(text: &str, verdict: Verdict, is_completed: bool) -> String {
-    let colour = match (is_completed, verdict) {
+/// The verdict in bold, and signs in colors that the words beside them repeat.
+fn colored(text: &str, verdict: Verdict, is_completed: bool) -> String {
+    let color = match (is_completed, verdict) {
         (true, Verdict::Passed) => "32",
         (true, Verdict::NotJudged) => "1",
         (true, Verdict::Broken) | (false, _) => "31",
     };
-    let mut coloured = String::with_capacity(text.len() + 64);
+    let mut colored = String::with_capacity(text.len() + 64);
     for (number, line) in text.lines().enumerate() {
-        let colour = match (number, line.trim_start().chars().next()) {
-            (0, _) => format!("1;{colour}"),
+        let color = match (number, line.trim_start().chars().next()) {
+            (0, _) => format!("1;{color}"),
             (_, Some('✓')) => "32".to_owned(),
             (_, Some('✗')) => "31".to_owned(),
             (_, Some('!')) => "33".to_owned(),
             _ => {
-                coloured.push_str(line);
-                coloured.push('\n');
+                colored.push_str(line);
+                colored.push('\n');
                 continue;
             }
         };
-        coloured.push_str(&format!("\u{1b}[{colour}m{line}\u{1b}[0m\n"));
+        colored.push_str(&format!("\u{1b}[{color}m{line}\u{1b}[0m\n"));
     }
-    coloured
+    colored
 }
 
 #[cfg(test)]

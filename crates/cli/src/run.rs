@@ -98,7 +98,7 @@ pub(crate) async fn run_here(
         None => {}
     }
     let is_taken = script.as_ref().is_some_and(Script::has_summary);
-    let no_color = outputs.is_colourless();
+    let no_color = outputs.is_colorless();
     let exit = output::finish_beside(is_taken, outs, &result, no_color, again.as_deref());
     stopped?;
     let exit = match &script {

@@ -167,7 +167,7 @@ async fn owner_gone() {
     // A thread of its own: a runtime would wait for the read when it ends.
     std::thread::spawn(move || {
         let ended = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        tracing::debug!(?ended, "whoever started this node is gone");
+        tracing::debug!(?ended, "parent process ended");
         drop(sender);
     });
     // The sender says nothing: its end is the word.

@@ -35,10 +35,10 @@ const POLL: Duration = Duration::from_millis(50);
 const KEYS_MAX: usize = 64;
 
 /// Whether a person sits before a terminal that can show a screen.
-pub(crate) fn is_there(is_colourless: bool) -> bool {
+pub(crate) fn is_there(is_colorless: bool) -> bool {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb" || term.is_empty());
-    !is_colourless
+    !is_colorless
         && !is_dumb
         && !is_set("CI")
         && std::io::stderr().is_terminal()

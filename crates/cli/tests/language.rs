@@ -41,22 +41,6 @@ const PHRASES: &[(&str, &str)] = &[
 /// Uses of "is no" that are right.
 const FINE: [&str; 2] = ["there is no ", "is no longer"];
 
-/// Crates with messages for people.
-const SPEAKING: [&str; 12] = [
-    "gate",
-    "ledger",
-    "manager",
-    "membership",
-    "model",
-    "node",
-    "page",
-    "report",
-    "resilience",
-    "web",
-    "wire",
-    "worker",
-];
-
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
@@ -117,11 +101,13 @@ fn texts_for_people_use_no_phrase_that_puzzles_them() {
 
     // Doc comments of flags are their help.
     complain(&root().join("crates/cli/src/args.rs"), |line| line, &mut complaints);
-    let mut sources = vec![root().join("crates/testfile/src/keys.rs")];
-    for name in SPEAKING {
-        sources.extend(files(&root().join("crates").join(name).join("src"), "rs"));
-    }
-    sources.retain(|path| !path.to_string_lossy().contains("tests"));
+    let mut sources = files(&root().join("crates"), "rs");
+    // Only developers read what the simulator and the benchmarks print.
+    let is_internal = |path: &Path| {
+        let path = path.strip_prefix(root()).unwrap().to_string_lossy();
+        ["tests", "crates/sim/", "crates/bench/", "build.rs"].iter().any(|part| path.contains(part))
+    };
+    sources.retain(|path| !is_internal(path));
     for source in sources {
         complain(&source, without_comment, &mut complaints);
     }

@@ -119,7 +119,7 @@ pub(crate) fn scenarios(options: &Fields) -> Result<Vec<Scenario>, String> {
     };
     all.iter()
         .map(|(name, scenario)| {
-            let fields = scenario.as_object().ok_or("it is no object").map_err(str::to_owned);
+            let fields = scenario.as_object().ok_or("expected an object").map_err(str::to_owned);
             fields
                 .and_then(|fields| self::scenario(name, fields.clone()))
                 .map_err(|why| format!("scenario {name}: {why}"))

@@ -38,7 +38,7 @@ const SECRET_WORDS: &[&str] =
 const IGNORED: &[(&str, &str)] = &[
     ("noVUConnectionReuse", "use noConnectionReuse"),
     ("httpDebug", "use --debug"),
-    ("executionSegment", "the load is divided by itself"),
+    ("executionSegment", "the load is divided automatically"),
     ("paused", "use `hyperscale jobs pause`"),
     ("tlsCipherSuites", "use tlsVersion"),
 ];

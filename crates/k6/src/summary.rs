@@ -23,8 +23,8 @@ const TREND_STATS: &[&str] = &["avg", "min", "med", "max", "p(90)", "p(95)"];
 pub struct SummaryOptions {
     /// With the parts of requests.
     pub is_full: bool,
-    /// With colours.
-    pub has_colours: bool,
+    /// With colors.
+    pub has_colors: bool,
 }
 
 /// What a script said at the end of its test.
@@ -243,7 +243,7 @@ pub fn text_summary(
     }
     let argument = json!({
         "data": data,
-        "options": { "enableColors": options.has_colours, "isFull": options.is_full },
+        "options": { "enableColors": options.has_colors, "isFull": options.is_full },
     });
     let text = call(&Rc::new(bundle), &BTreeMap::new(), &BTreeMap::new(), "show", &argument, None)?;
     serde_json::from_str(&text.unwrap_or_default()).map_err(|error| error.to_string())

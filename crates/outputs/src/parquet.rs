@@ -49,12 +49,12 @@ struct Storage {
 /// these clouds read.
 fn open(place: &str) -> Result<Opened, String> {
     let url = if place.contains("://") {
-        Url::parse(place).map_err(|error| format!("`{place}` is no URL: {error}"))?
+        Url::parse(place).map_err(|error| format!("`{place}` is not a URL: {error}"))?
     } else {
         let path = std::path::absolute(place).map_err(|error| error.to_string())?;
         std::fs::create_dir_all(&path)
             .map_err(|error| format!("cannot create the directory {}: {error}", path.display()))?;
-        Url::from_directory_path(&path).map_err(|()| format!("`{place}` is no directory"))?
+        Url::from_directory_path(&path).map_err(|()| format!("`{place}` is not a directory"))?
     };
     // What is no text is no setting of a cloud.
     let own = std::env::vars_os().filter_map(|(name, value)| {

@@ -76,8 +76,8 @@ impl Way {
             Ok(url) if matches!(url.scheme(), "http" | "https") && url.host_str().is_some() => {
                 Ok(url)
             }
-            _ if place.contains("://") => Err(format!("`{place}` is no HTTP address")),
-            _ => Err(format!("`{place}` is no URL; write http://{place}")),
+            _ if place.contains("://") => Err(format!("`{place}` is not an HTTP address")),
+            _ => Err(format!("`{place}` is not a URL; write http://{place}")),
         }
     }
 

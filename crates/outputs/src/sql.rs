@@ -109,7 +109,7 @@ struct Database {
 fn open(place: &str, schemes: &[&str], dialect: &'static Dialect) -> Result<Opened, String> {
     let example = format!("{}://USER:PASSWORD@HOST/DATABASE", schemes[0]);
     let url = Url::parse(place)
-        .map_err(|error| format!("`{place}` is no URL ({error}); write {example}"))?;
+        .map_err(|error| format!("`{place}` is not a URL ({error}); write {example}"))?;
     if !schemes.contains(&url.scheme()) {
         return Err(format!("the URL begins with {}://; write {example}", url.scheme()));
     }

@@ -56,7 +56,7 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
                 Some((name, HeaderValue::from_str(value.trim()).ok()?))
             });
             let (name, value) =
-                parsed.ok_or_else(|| wrong("a line before the body is no header"))?;
+                parsed.ok_or_else(|| wrong("a line before the body is not a header"))?;
             headers.insert(name, value);
         }
     }
@@ -68,7 +68,7 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
         body.push('\n');
     }
     if let Some(name) = unset.union(&also_unset).next() {
-        return Err(format!("{place}: the environment variable {name} is not set, or is no text"));
+        return Err(format!("{place}: the environment variable {name} is not set, or is not valid UTF-8"));
     }
     let mut unknown = None;
     if !is_for_end {

@@ -32,7 +32,7 @@ pub enum Amount {
 pub enum ScaleError {
     /// It is written in no known form.
     #[error(
-        "`{text}` is no amount; expected users such as `50`, a rate such as `200/s` or a share \
+        "`{text}` is not an amount; expected VUs such as `50`, a rate such as `200/s` or a share \
          such as `40%`"
     )]
     Malformed {

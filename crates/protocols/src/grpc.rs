@@ -231,7 +231,7 @@ fn schema(keys: &Value, files: &Files) -> Result<DescriptorPool, String> {
     let mut sources = Vec::with_capacity(named.len());
     for (name, _, bytes) in named {
         let source =
-            std::str::from_utf8(&bytes).map_err(|_error| format!("`{name}` is no text"))?;
+            std::str::from_utf8(&bytes).map_err(|_error| format!("`{name}` is not valid UTF-8"))?;
         let source = source.to_owned();
         sources.push((name, source));
     }

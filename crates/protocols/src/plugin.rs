@@ -328,7 +328,7 @@ impl Pipe {
                 }
                 Err(error) => {
                     let shown = shown(&line);
-                    break format!("`{name}` wrote a line that is no answer ({error}): `{shown}`");
+                    break format!("`{name}` wrote an invalid response ({error}): `{shown}`");
                 }
             }
         };

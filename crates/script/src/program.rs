@@ -204,7 +204,7 @@ fn settle<'js>(
     let mut rejected = state.rejected.take();
     rejected.retain(|(promise, _)| *promise != realm::address(&value)); // That one is told below.
     for (_, why) in rejected {
-        state.host.log(Level::Error, &format!("a promise that nobody waited for: {why}"));
+        state.host.log(Level::Error, &format!("unhandled promise rejection: {why}"));
     }
     match value.as_promise().map(rquickjs::Promise::result::<Value<'js>>) {
         Some(None) => Err(Exception::throw_message(&ctx, "a promise was never settled")),

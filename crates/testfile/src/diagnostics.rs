@@ -91,20 +91,20 @@ impl Diagnostics {
     }
 }
 
-/// Whether text carries terminal colours.
+/// Whether text carries terminal colors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Paint {
     /// Letters only.
     Plain,
-    /// With ANSI colours.
-    Colour,
+    /// With ANSI colors.
+    Color,
 }
 
 impl Paint {
     fn wrap(self, code: &str, text: &str) -> String {
         match self {
             Self::Plain => text.to_owned(),
-            Self::Colour => format!("\x1b[{code}m{text}\x1b[0m"),
+            Self::Color => format!("\x1b[{code}m{text}\x1b[0m"),
         }
     }
 }

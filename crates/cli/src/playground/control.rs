@@ -71,7 +71,7 @@ async fn hear(listener: UnixListener, wishes: mpsc::Sender<(Wish, Asker)>) {
         let (stream, _) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "nobody can be heard");
+                tracing::warn!(%error, "accepting a connection failed");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -101,7 +101,7 @@ impl Asker {
             Err(error) => Err(error.into()),
         };
         if let Err(error) = sent {
-            tracing::debug!(%error, "nobody waits for the answer");
+            tracing::debug!(%error, "client disconnected before the response");
         }
     }
 }

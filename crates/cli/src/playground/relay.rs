@@ -162,7 +162,7 @@ async fn pass_datagrams(
                 tokio::time::sleep(weather.delay).await;
             }
             if let Err(error) = socket.send_to(&datagram, to).await {
-                tracing::debug!(%error, %to, "a relay reaches nobody");
+                tracing::debug!(%error, %to, "relay destination unreachable");
             }
             drop(room);
         });
@@ -210,7 +210,7 @@ async fn pass(caller: TcpStream, to: SocketAddr, pair: Pair, mut sky: watch::Rec
     let called = match connected.await {
         Ok(called) => called,
         // The caller's connection closes: to it the other node is gone, and so it is.
-        Err(error) => return tracing::debug!(%error, %to, "a relay reaches nobody"),
+        Err(error) => return tracing::debug!(%error, %to, "relay destination unreachable"),
     };
     let (from_caller, to_caller) = caller.into_split();
     let (from_called, to_called) = called.into_split();

@@ -1,6 +1,6 @@
 //! The picture: a pure function of the state and the size of the terminal.
 //!
-//! 80 columns and 24 rows show everything that matters; more room shows more, never less. A colour
+//! 80 columns and 24 rows show everything that matters; more room shows more, never less. A color
 //! only repeats what a sign or a word says.
 
 use std::time::Duration;

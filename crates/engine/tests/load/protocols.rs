@@ -239,7 +239,7 @@ fn a_plug_in_that_fails_says_how_and_is_started_again() {
             "{ say: x }",
             "must first write a line such as `{\"keys\":[\"say\"]}`, and wrote `hello`",
         ),
-        (&format!("{answers} echo; done"), "{ say: x }", "wrote a line that is no answer"),
+        (&format!("{answers} echo; done"), "{ say: x }", "wrote an invalid response"),
         (
             &format!("{answers} exit 0; done"),
             "{ say: x }",

@@ -327,7 +327,7 @@ fn bodies_and_captures_compile() {
         let kind = call.headers.iter().find(|(name, _)| name == "content-type");
         kind.and_then(|(_, value)| value.as_literal()).map(str::to_owned)
     };
-    assert_eq!(kind_of(0), Some("application/json"));
+    assert_eq!(kind_of(0).as_deref(), Some("application/json"));
     assert_eq!(kind_of(2), None);
     assert_eq!(request(0).captures.len(), 4);
     assert_eq!(http_of(&plan.workflows[0].steps[2]).body, Body::Bytes(vec![0, 1, 2]));
