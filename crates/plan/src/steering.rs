@@ -347,8 +347,8 @@ mod tests {
             ("501/s", &rate(), "at most its rate 500/s"),
             ("101%", &rate(), "at most 100%"),
             ("7", &rate(), "expected a rate"),
-            ("much", &rate(), "is no amount"),
-            ("-1", &external, "is no amount"),
+            ("much", &rate(), "is not an amount"),
+            ("-1", &external, "is not an amount"),
             ("1", &once, "can be paused, not scaled"),
         ] {
             let error = Amount::parse(text, load).unwrap_err().to_string();

@@ -221,6 +221,17 @@ mod tests {
     }
 
     #[test]
+    fn a_worker_does_not_rely_on_the_gate_to_check_a_request() {
+        let blobs = &crate::Files::new();
+        let context = Context { blobs, compression: false, is_proxied: false, plugins: &[] };
+        let forged = HttpCall { method: "QUIT\r\nGET".to_owned(), ..HttpCall::default() };
+
+        let error = Planned::new(&forged.to_call(), context).unwrap_err();
+
+        assert!(error.0.contains("invalid method"), "{error}");
+    }
+
+    #[test]
     fn programs_run_only_if_all_their_files_are_allowed() {
         let [first, second, other] = [1, 2, 3].map(|byte| BlobHash([byte; 32]));
         let allowed = |rules: &[&str], files: &[BlobHash]| {

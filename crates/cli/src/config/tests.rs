@@ -171,7 +171,7 @@ fn cfg_03_every_flag_of_a_node_is_a_setting() {
 fn cfg_04_what_is_wrong_in_a_file_is_told_with_its_place() {
     let rows = [
         ("\nwindwo = \"1s\"\n", ":2:1\n   = did you mean `window`?"),
-        ("color = 1\n", ":1:1\n   = expected one of: roles, name, listen"),
+        ("colour = 1\n", ":1:1\n   = expected one of: roles, name, listen"),
         ("cores = \"three\"\n", "`cores` is text"),
         ("cluster = 3\n", ":1:11\n   = expected text in quotes"),
         ("roles = [\"gate\", 1]\n", "`roles` is a list"),

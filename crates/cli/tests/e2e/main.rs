@@ -16,6 +16,7 @@ mod chaos;
 mod commands;
 mod conservation;
 mod faults;
+mod first_hour;
 mod gates;
 mod jobs;
 mod keys;

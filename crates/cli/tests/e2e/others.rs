@@ -12,7 +12,7 @@ use crate::system::{
 };
 
 /// Whether a program runs here; says so if it does not.
-fn has(world: &World, program: &str, arguments: &[&str]) -> bool {
+pub(crate) fn has(world: &World, program: &str, arguments: &[&str]) -> bool {
     let ended = world.of(program).args(arguments).output();
     let is_there = ended.is_ok_and(|output| output.status.success());
     if !is_there {
@@ -22,14 +22,28 @@ fn has(world: &World, program: &str, arguments: &[&str]) -> bool {
 }
 
 /// Writes `key.pem`, and `cert.pem` for 127.0.0.1.
-fn certify(world: &World) {
+pub(crate) fn certify(world: &World) {
     let request = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -days 2 -subj \
                    /CN=localhost -addext subjectAltName=IP:127.0.0.1 -addext \
                    basicConstraints=CA:FALSE";
     assert!(has(world, "openssl", &request.split_whitespace().collect::<Vec<_>>()));
 }
 
-fn lines(world: &World, log: &str) -> usize {
+/// Starts nginx, which writes `access.log`, and waits until it listens on an address.
+pub(crate) fn nginx(world: &World, servers: &str, address: &str) -> Process {
+    let config = format!(
+        "daemon off; master_process off; pid nginx.pid; error_log error.log; events {{}} http {{ \
+         access_log access.log; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; \
+         uwsgi_temp_path .; scgi_temp_path .; {servers} }}"
+    );
+    let config = world.write("nginx.conf", config);
+    let nginx =
+        Process::start(world.of("nginx").arg("-p").arg(world.path("")).arg("-c").arg(config));
+    until("nginx listens", Duration::from_secs(10), || std::net::TcpStream::connect(address).ok());
+    nginx
+}
+
+pub(crate) fn lines(world: &World, log: &str) -> usize {
     std::fs::read_to_string(world.path(log)).unwrap_or_default().lines().count()
 }
 
@@ -44,20 +58,12 @@ fn nginx_is_spoken_to_in_the_version_that_it_chooses_or_the_test() {
     let [plain, both, clear] = &addresses[..] else { panic!("three addresses") };
     let tls = "ssl_certificate cert.pem; ssl_certificate_key key.pem;";
     let answers = "location / { add_header x-protocol $server_protocol; return 200 ok; }";
-    let config = format!(
-        "daemon off; master_process off; pid nginx.pid; error_log error.log; events {{}} http {{ \
-         log_format version '$server_protocol'; access_log access.log version; client_body_temp_path .; \
-         proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .; \
-         server {{ listen {plain} ssl; {tls} {answers} }} \
+    let servers = format!(
+        "server {{ listen {plain} ssl; {tls} {answers} }} \
          server {{ listen {both} ssl http2; {tls} {answers} }} \
-         server {{ listen {clear} http2; {answers} }} }}"
+         server {{ listen {clear} http2; {answers} }}"
     );
-    world.write("nginx.conf", config);
-    let prefix = world.path("");
-    let mut command = world.of("nginx");
-    command.arg("-p").arg(&prefix).arg("-c").arg(world.path("nginx.conf"));
-    let _nginx = Process::start(&mut command);
-    until("nginx listens", Duration::from_secs(10), || std::net::TcpStream::connect(clear).ok());
+    let _nginx = nginx(&world, &servers, clear);
 
     let rows = [
         (format!("https://{plain}"), "auto", "HTTP/1.1"),

@@ -453,6 +453,10 @@ fn pro_03_plans_that_somebody_made_up_take_no_node_down() {
         let base64 = &base64::engine::general_purpose::STANDARD;
         compiled.blobs.iter().map(|(_, bytes)| base64.encode(bytes)).collect()
     };
+    let forged = serde_json::json!({ "key": "forged", "plan": plan, "blobs": blobs }).to_string();
+    let forged = forged.replace(r#"\"GET\""#, r#"\"QUIT\\r\\nGET\""#);
+    let (status, answer) = http(&control.api, "POST", "/api/v1/jobs", &[], &forged);
+    assert!(status == 422 && answer.contains("invalid method"), "{status} {answer}");
     let extremes = serde_json::json!([0, -1, 300, u64::MAX, 1e300, 0.5, "", null]);
     let mut places = Vec::new();
     scalars(&plan, String::new(), &mut places);
