@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::buckets::Buckets;
 use crate::{Aggregate, Fixed};
 
 /// Buckets in a page.
@@ -55,19 +56,19 @@ impl From<Histogram> for SparseHistogram {
 }
 
 /// The serialized form: buckets, sum, smallest, largest.
-type SparseParts = (Vec<(i16, u64)>, Fixed, Fixed, Fixed);
+type SparseParts = (Buckets, Fixed, Fixed, Fixed);
 
 impl TryFrom<SparseParts> for SparseHistogram {
     type Error = InvalidHistogram;
 
-    fn try_from((buckets, sum, min, max): SparseParts) -> Result<Self, Self::Error> {
+    fn try_from((Buckets(buckets), sum, min, max): SparseParts) -> Result<Self, Self::Error> {
         Self::from_parts(buckets, sum, min, max)
     }
 }
 
 impl From<SparseHistogram> for SparseParts {
     fn from(histogram: SparseHistogram) -> Self {
-        (histogram.buckets, histogram.sum, histogram.min, histogram.max)
+        (Buckets(histogram.buckets), histogram.sum, histogram.min, histogram.max)
     }
 }
 

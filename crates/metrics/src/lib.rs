@@ -19,6 +19,7 @@
 //! assert_eq!(a.percentile(100.0), Duration::from_millis(3));
 //! ```
 
+mod buckets;
 mod charts;
 mod delta;
 mod figures;

@@ -8,9 +8,9 @@ use hyperscale_model::{DatacenterId, Incarnation, NodeId, Role};
 use serde::{Deserialize, Serialize};
 
 /// The lowest protocol version that this node speaks.
-pub const PROTOCOL_MIN: u32 = 2;
+pub const PROTOCOL_MIN: u32 = 3;
 /// The highest protocol version that this node speaks.
-pub const PROTOCOL_MAX: u32 = 2;
+pub const PROTOCOL_MAX: u32 = 3;
 
 /// Who a node is. Cluster and environment come first: they are checked before anything else.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
