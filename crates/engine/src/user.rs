@@ -301,7 +301,11 @@ impl User {
                     clock::sleep_until(clock::now() + pause).await;
                     Flow::Next
                 }
-                // What is rare lives on the heap: it must not make every user's task larger.
+                // These live on the heap, so that they do not make the task of every VU larger.
+                OpKind::Script(call) => match Box::pin(self.script(call)).await {
+                    Ok(flow) => flow,
+                    Err(error) => Box::pin(self.on_missing_value(op, error.0)).await,
+                },
                 _ => Box::pin(self.rare(op)).await,
             };
             if flow != Flow::Next {
@@ -364,7 +368,7 @@ impl User {
     async fn try_rare(&mut self, op: &OpKind) -> Result<Flow, EvalError> {
         Ok(match op {
             // Handled where they are hot.
-            OpKind::Request(_) | OpKind::Pause(_) => Flow::Next,
+            OpKind::Request(_) | OpKind::Pause(_) | OpKind::Script(_) => Flow::Next,
             OpKind::Log(text) => {
                 let mut line = String::new();
                 self.evaluate(|scope| text.render(scope, &mut line))?;
@@ -423,7 +427,6 @@ impl User {
                 }
             }
             OpKind::Parallel(ops) => self.parallel(ops).await,
-            OpKind::Script(op) => self.script(op).await?,
             OpKind::Stop(StopScope::Iteration) => Flow::EndIteration,
             OpKind::Stop(StopScope::Vu) => Flow::EndVu,
             OpKind::Record { series, value } => {

@@ -182,7 +182,8 @@ impl Stream {
             let name = options.server_name.unwrap_or(&origin.host).to_owned();
             let name = ServerName::try_from(name)
                 .map_err(|error| Failure::new(Outcome::Tls, error.to_string()))?;
-            let handshake = connector.connect(name, stream);
+            // It is large, and thousands of VUs may connect at once.
+            let handshake = Box::pin(connector.connect(name, stream));
             let stream = match tokio::time::timeout(tls_timeout, handshake).await {
                 Ok(Ok(stream)) => stream,
                 Ok(Err(error)) => return Err(Failure::new(Outcome::Tls, tls::in_words(&error))),

@@ -11,7 +11,7 @@ use crate::digests;
 use crate::html;
 use crate::params::{milliseconds, ranges, request};
 use crate::realm::{Host, ask, bytes_of, seed, state, stop};
-use crate::response::Response;
+use crate::response::{Response, timings};
 use crate::state::{Kind, Level, State};
 use crate::subtle;
 
@@ -65,6 +65,7 @@ fn requests<'js>(host: &Maker<'_, 'js>) -> Result<()> {
         all.pop().ok_or_else(|| Exception::throw_message(&ctx, "there is no answer"))
     };
     host.add("fetch", fetch)?;
+    host.add("timings", timings)?;
     let batch = |ctx: Ctx<'js>, list: Vec<Array<'js>>| {
         let state = state(&ctx)?;
         let read = |one: &Array<'js>| {

@@ -9,7 +9,7 @@ use rquickjs::object::Accessor;
 use rquickjs::prelude::Opt;
 use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Value};
 
-use crate::ask::{BodyAs, HttpAnswer, HttpRequest};
+use crate::ask::{BodyAs, HttpAnswer, HttpRequest, Timings};
 use crate::realm::Host;
 
 /// A response with its request.
@@ -55,7 +55,6 @@ impl<'js> JsClass<'js> for Host<Response> {
             "headers" |ctx: &Ctx<'js>, me: &Response| headers(ctx, &me.answer.head);
             "cookies" |ctx: &Ctx<'js>, me: &Response| cookies(ctx, &me.answer.head);
             "body" body;
-            "timings" timings;
             "error" |_: &Ctx<'js>, me: &Response| Ok::<_, rquickjs::Error>(me.answer.error.clone());
             "error_code" |_: &Ctx<'js>, me: &Response| Ok::<_, rquickjs::Error>(me.answer.error_code);
             "remote_ip" |_: &Ctx<'js>, me: &Response| {
@@ -80,7 +79,7 @@ impl<'js> JsClass<'js> for Host<Response> {
             };
             "request" request;
         };
-        let names: Vec<&str> = names.to_vec();
+        let names: Vec<&str> = [names, &["timings"]].concat();
         object.set("json", Function::new(ctx.clone(), json)?)?;
         let to_json = move |ctx: Ctx<'js>, me: Me<'js>| {
             let all = Object::new(ctx)?;
@@ -242,23 +241,16 @@ fn body<'js>(ctx: &Ctx<'js>, me: &Response) -> Result<Value<'js>> {
     }
 }
 
-fn timings<'js>(ctx: &Ctx<'js>, me: &Response) -> Result<Object<'js>> {
-    let timings = &me.answer.timings;
-    let object = Object::new(ctx.clone())?;
-    let rows = [
-        ("duration", timings.duration()),
-        ("blocked", timings.blocked),
-        ("looking_up", std::time::Duration::ZERO),
-        ("connecting", timings.connecting),
-        ("tls_handshaking", timings.tls),
-        ("sending", timings.sending),
-        ("waiting", timings.waiting),
-        ("receiving", timings.receiving),
-    ];
-    for (name, time) in rows {
-        object.set(name, time.as_secs_f64() * 1e3)?;
-    }
-    Ok(object)
+/// Passes the timings to a function of `k6.js`: an object literal is much cheaper than setting eight
+/// properties by name from here.
+pub(crate) fn timings<'js>(
+    me: Class<'js, Host<Response>>,
+    make: Function<'js>,
+) -> Result<Value<'js>> {
+    let timings = me.borrow().0.answer.timings;
+    let Timings { blocked, connecting, tls, sending, waiting, receiving } = timings;
+    let all = [timings.duration(), blocked, connecting, tls, sending, waiting, receiving];
+    make.call(<(_, _, _, _, _, _, _)>::from(all.map(|time| time.as_secs_f64() * 1e3)))
 }
 
 fn request<'js>(ctx: &Ctx<'js>, me: &Response) -> Result<Object<'js>> {

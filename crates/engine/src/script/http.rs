@@ -58,10 +58,10 @@ impl User {
         let throws = settings.throw == Some(true);
         let answers = match requests.len() {
             1 => match requests.pop() {
-                Some(request) => vec![Box::new(self.fetch(request, script, op).await)],
+                Some(request) => vec![self.fetch(request, script, op).await],
                 None => Vec::new(),
             },
-            _ => self.batch(requests, script, op).await,
+            _ => Box::pin(self.batch(requests, script, op)).await,
         };
         match answers.iter().find(|answer| throws && !answer.error.is_empty()) {
             Some(failed) => Reply::Refused(failed.error.clone()),
@@ -101,7 +101,7 @@ impl User {
                 loop {
                     let Some((at, request)) = left.borrow_mut().next() else { return };
                     let answer = helper.fetch(request, script, op).await;
-                    answers.borrow_mut()[at] = Some(Box::new(answer));
+                    answers.borrow_mut()[at] = Some(answer);
                 }
             })
         });
@@ -116,7 +116,7 @@ impl User {
         mut request: HttpRequest,
         script: &ScriptVu,
         op: &ScriptOp,
-    ) -> HttpAnswer {
+    ) -> Box<HttpAnswer> {
         self.has_requested = true;
         let settings = &op.source.settings;
         if let Some(rate) = settings.rps.filter(|rate| *rate > 0.0) {
@@ -127,6 +127,11 @@ impl User {
         self.net.sessions.exchange_jar(jar);
         let mut answer = self.fetch_with(&mut request, &more, script, op).await;
         self.net.sessions.exchange_jar(jar);
+        if answer.status == 0 {
+            // Requests that fail before they wait for anything must not keep the core from
+            // everything else.
+            yield_now().await;
+        }
         request.more = Some(more);
         answer.request = request;
         let discards = settings.discard_response_bodies == Some(true);
@@ -155,7 +160,7 @@ impl User {
         more: &HttpOptions,
         script: &ScriptVu,
         op: &ScriptOp,
-    ) -> HttpAnswer {
+    ) -> Box<HttpAnswer> {
         let (run, settings) = (Rc::clone(&self.run), &op.source.settings);
         let mut headers = more.headers.clone();
         let mut sent_cookies = String::new();
@@ -252,11 +257,6 @@ impl User {
                 answer.body.clear(); // A transcript has wanted it.
             }
             self.net.kept.free_large();
-            if answer.status == 0 {
-                // Requests that fail before they wait for anything must not keep the core from
-                // everything else.
-                yield_now().await;
-            }
             return answer;
         }
     }
@@ -313,8 +313,8 @@ impl User {
         hop: Hop<'_>,
         result: Result<u16, Failure>,
         script: &ScriptVu,
-    ) -> HttpAnswer {
-        let mut answer = HttpAnswer { url: hop.url.to_owned(), ..HttpAnswer::default() };
+    ) -> Box<HttpAnswer> {
+        let mut answer = Box::new(HttpAnswer { url: hop.url.to_owned(), ..HttpAnswer::default() });
         match &result {
             Ok(status) => {
                 answer.status = *status;

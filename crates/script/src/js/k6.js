@@ -5,7 +5,7 @@
   const OWN = Symbol('vu');
   const my = () => globalThis[OWN];
   const AsyncFunction = (async () => {}).constructor;
-  const isAsync = (f) => f instanceof AsyncFunction;
+  const isAsync = (f) => f.constructor === AsyncFunction;
   const inRun = (what) => {
     if (!my().runs) throw new Error(`${what} is not available in the init context`);
   };
@@ -63,6 +63,15 @@
   const k6 = { check, group, fail, sleep, randomSeed: host.randomSeed };
 
   // ---- k6/http ----
+  const timings = (duration, blocked, connecting, tls_handshaking, sending, waiting, receiving) =>
+    ({ duration, blocked, looking_up: 0, connecting, tls_handshaking, sending, waiting, receiving });
+  Object.defineProperty(host.response, 'timings', {
+    enumerable: true,
+    configurable: true,
+    get() {
+      return host.timings(this, timings);
+    },
+  });
   class FileData {
     constructor(data, filename, type) {
       this.data = data;
