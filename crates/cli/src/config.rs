@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
+use hyperscale_outputs::without_login;
 
 use crate::args::Args;
 use crate::config::file::{File, Place};
@@ -23,6 +24,8 @@ enum Kind {
     Text,
     Count,
     List,
+    /// A list of `KIND=URL`, shown without credentials.
+    Outputs,
     /// Shown as asterisks.
     Secret,
     /// `NAME:ROLE:TOKEN`, with the token shown as asterisks.
@@ -52,7 +55,7 @@ const SETTINGS: &[Setting] = &[
     setting("api", Kind::Text),
     setting("metrics", Kind::Text),
     setting("otlp_endpoint", Kind::Text),
-    setting("out", Kind::List),
+    setting("out", Kind::Outputs),
     setting("tokens", Kind::Tokens),
     setting("certs", Kind::Text),
     setting("data_dir", Kind::Text),
@@ -170,8 +173,11 @@ pub(crate) fn parse(
 fn with_defaults(mut command: Command, file: Option<&File>, variables: Variables<'_>) -> Command {
     let settings: Vec<Setting> =
         SETTINGS.iter().filter(|setting| has(&command, setting.key)).copied().collect();
-    for Setting { key, .. } in settings {
-        command = command.mut_arg(key, |arg| {
+    for Setting { key, kind } in settings {
+        command = command.mut_arg(key, |mut arg| {
+            if matches!(kind, Kind::Secret | Kind::Tokens | Kind::Outputs) {
+                arg = arg.hide_env_values(true).hide_default_value(true);
+            }
             let variable = arg.get_env().and_then(|name| variables(&name.to_string_lossy()));
             let value = match (variable, file.and_then(|file| file.values(key))) {
                 (Some(value), _) => vec![value],
@@ -281,6 +287,7 @@ impl Parsed {
                 (Kind::Count, [first, ..]) => first.clone(),
                 (Kind::Secret, _) => quoted("********"),
                 (Kind::List, all) => list(all.iter().cloned()),
+                (Kind::Outputs, all) => list(all.iter().map(|out| without_login(out))),
                 (Kind::Tokens, all) => list(all.iter().map(|token| masked(token))),
             };
             text.push_str(&format!("{key} = {value} # {origin}\n"));

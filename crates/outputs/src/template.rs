@@ -68,7 +68,9 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
         body.push('\n');
     }
     if let Some(name) = unset.union(&also_unset).next() {
-        return Err(format!("{place}: the environment variable {name} is not set, or is not valid UTF-8"));
+        return Err(format!(
+            "{place}: the environment variable {name} is not set, or is not valid UTF-8"
+        ));
     }
     let mut unknown = None;
     if !is_for_end {

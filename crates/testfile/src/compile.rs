@@ -459,9 +459,10 @@ impl<'n> Compiler<'n> {
             );
             return;
         }
+        let text = self.secrets.mask(&without_passwords(text));
         // A character of the text takes at most six bytes in JSON.
         if counter.0 + 6 * text.len() + 64 <= PLAN_BYTES_MAX {
-            plan.source = Some(without_passwords(text));
+            plan.source = Some(text);
         }
         let problem = match Plan::from_bytes(&plan.to_bytes()) {
             Ok(decoded) if decoded == *plan => return,

@@ -81,7 +81,7 @@ impl File {
                         Err(expected) => {
                             let kind = kind_of(value.get_ref());
                             let message = format!(
-                                "error: `{key}` is {kind}\n  --> {at}\n   = expected {expected}"
+                                "error: invalid value for `{key}`: found {kind}\n  --> {at}\n   = expected {expected}"
                             );
                             errors.push((start, message));
                         }
@@ -115,14 +115,16 @@ fn texts(kind: Kind, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
         (Kind::Text | Kind::Secret, _) => Err("text in quotes"),
         (Kind::Count, DeValue::Integer(number)) => Ok(vec![number.to_string()]),
         (Kind::Count, _) => Err("a whole number"),
-        (Kind::List | Kind::Tokens, DeValue::Array(all)) => all
+        (Kind::List | Kind::Outputs | Kind::Tokens, DeValue::Array(all)) => all
             .iter()
             .map(|value| match value.get_ref() {
                 DeValue::String(text) => Ok(text.to_string()),
                 _ => Err("a list of texts in quotes"),
             })
             .collect(),
-        (Kind::List | Kind::Tokens, _) => Err("a list of texts, such as [\"a\", \"b\"]"),
+        (Kind::List | Kind::Outputs | Kind::Tokens, _) => {
+            Err("a list of texts, such as [\"a\", \"b\"]")
+        }
     }
 }
 

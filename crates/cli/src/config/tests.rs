@@ -172,9 +172,9 @@ fn cfg_04_what_is_wrong_in_a_file_is_told_with_its_place() {
     let rows = [
         ("\nwindwo = \"1s\"\n", ":2:1\n   = did you mean `window`?"),
         ("colour = 1\n", ":1:1\n   = expected one of: roles, name, listen"),
-        ("cores = \"three\"\n", "`cores` is text"),
+        ("cores = \"three\"\n", "`cores`: found text"),
         ("cluster = 3\n", ":1:11\n   = expected text in quotes"),
-        ("roles = [\"gate\", 1]\n", "`roles` is a list"),
+        ("roles = [\"gate\", 1]\n", "`roles`: found a list"),
         ("cluster = \"a\"\ncluster = \"b\"\n", "duplicate key"),
         ("cluster = \n", ":1:"),
         ("window = \"3\"\n", ":1:10\n   = `3` needs a unit"),
@@ -357,5 +357,25 @@ fn every_command_shows_examples() {
         for line in help.lines().skip(1) {
             assert!(line.contains("hyperscale"), "{line}");
         }
+    }
+}
+
+#[test]
+fn credentials_are_neither_in_the_help_nor_in_the_printed_settings() {
+    let variables = |name: &str| match name {
+        "HYPERSCALE_OUT" => {
+            Some("postgres=postgres://u:s3cret@h/d,influxdb=http://h/write?db=a&p=s3cret".into())
+        }
+        "HYPERSCALE_TOKENS" => Some("ann:admin:s3cret".into()),
+        "HYPERSCALE_TOKEN" => Some("s3cret".into()),
+        _ => None,
+    };
+    for line in ["hyperscale serve", "hyperscale serve --help", "hyperscale jobs --help"] {
+        let shown = match parse(line.split(' ').map(Into::into), &variables) {
+            Ok(parsed) => parsed.shown(),
+            Err(ParseError::Usage(help)) => help.to_string(),
+            Err(other) => panic!("{other:?}"),
+        };
+        assert!(shown.contains("HYPERSCALE_TOKEN") && !shown.contains("s3cret"), "{line}: {shown}");
     }
 }

@@ -928,3 +928,11 @@ fn passwords_in_urls_are_not_kept_with_the_results() {
         "a: http://me:***@db:8086/x?y=1\nb: 'https://me:${env.PASSWORD}@db' # http://x:***@y ://\nc: http://h:80/@"
     );
 }
+
+#[test]
+fn a_secret_that_is_also_in_a_comment_does_not_travel_with_the_source() {
+    let text = steps("- { get: /, auth: { bearer: '${secrets.A}' } }")
+        + "secrets: { A: { env: API_TOKEN } } # API_TOKEN=s3cret-token\n";
+
+    assert!(plan(&text).source.unwrap().ends_with("# API_TOKEN=***\n"));
+}
