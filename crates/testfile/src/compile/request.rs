@@ -64,12 +64,24 @@ impl<'n> Compiler<'n> {
         let mut headers = self.headers(fields.get("headers"));
         let query = self.templates(fields.get("query"));
         let body = self.body(fields).unwrap_or_default();
+        let has_own = |header: &str| {
+            fields.below("headers").iter().any(|(name, ..)| name.eq_ignore_ascii_case(header))
+        };
+        // A default type is usually that of JSON, under which no server reads a form.
+        if matches!(body, Body::Form(_)) && !has_own("content-type") {
+            headers.retain(|(name, _)| !name.eq_ignore_ascii_case("content-type"));
+        }
         if let Some(kind) = content_type(&body)
             && !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"))
         {
             headers.push(("content-type".to_owned(), Template::literal(kind)));
         }
-        let auth = fields.get("auth").or(self.defaults.auth).and_then(|node| self.auth(node));
+        // Servers reject two `authorization` headers: the step wins over `defaults`, then `auth` over `headers`.
+        let inherited = self.defaults.auth.filter(|_| !has_own("authorization"));
+        let auth = fields.get("auth").or(inherited).and_then(|node| self.auth(node));
+        if auth.is_some() {
+            headers.retain(|(name, _)| !name.eq_ignore_ascii_case("authorization"));
+        }
         let step_index = step.unwrap_or(StepIndex(0));
         let mut checks = self.checks(step_index, fields.get("check"));
         if let Some((key, _)) = fields.entry("graphql")

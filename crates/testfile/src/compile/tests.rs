@@ -936,3 +936,28 @@ fn a_secret_that_is_also_in_a_comment_does_not_travel_with_the_source() {
 
     assert!(plan(&text).source.unwrap().ends_with("# API_TOKEN=***\n"));
 }
+
+#[test]
+fn credentials_and_forms_of_a_step_replace_the_defaults() {
+    let (auth, header) = ("auth: { bearer: a }", "headers: { Authorization: h }");
+    let rows = [
+        (auth, header, false, vec!["h"]),
+        (header, auth, true, vec![]),
+        (
+            "headers: { Content-Type: application/json }",
+            "form: { a: b }",
+            false,
+            vec!["application/x-www-form-urlencoded"],
+        ),
+    ];
+    for (defaults, own, has_auth, headers) in rows {
+        let text =
+            steps(&format!("- {{ post: /, {own} }}")) + &format!("defaults: {{ {defaults} }}\n");
+
+        let call = http_of(&plan(&text).workflows[0].steps[0]);
+
+        let sent: Vec<_> =
+            call.headers.iter().filter_map(|(_, value)| value.as_literal()).collect();
+        assert_eq!((call.auth.is_some(), sent), (has_auth, headers), "{text}");
+    }
+}
