@@ -823,7 +823,6 @@ fn carry(
     let mut state = state.borrow_mut();
     let closed = |error: io::Error| Poll::Ready(Why::Closed(error.to_string()));
     loop {
-        let has_news = !state.out.is_empty();
         while state.written < state.out.len() {
             let written = state.written;
             match Pin::new(&mut *wire).poll_write(cx, &state.out[written..]) {
@@ -837,7 +836,8 @@ fn carry(
             state.out.clear();
             (state.written, state.answers) = (0, 0);
         }
-        if has_news && let Poll::Ready(Err(error)) = Pin::new(&mut *wire).poll_flush(cx) {
+        // Also without new frames: TLS may still hold the end of earlier ones.
+        if let Poll::Ready(Err(error)) = Pin::new(&mut *wire).poll_flush(cx) {
             return closed(error);
         }
         let mut scratch = scratch.borrow_mut();
@@ -1042,6 +1042,37 @@ mod tests {
         let why = state.streams[&second].done.clone().unwrap().unwrap_err();
         assert!(why.failure().is_stale);
         assert!(state.over.is_some(), "no other request begins");
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn the_end_of_an_upload_to_a_slow_server_does_not_stay_in_the_tls_buffer() {
+        use hyperscale_net::{Dialer, Origin};
+        use hyperscale_plan::{NetSettings, Secrets};
+        use tokio::io::AsyncReadExt as _;
+
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(4_096).unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let listener = socket.listen(1).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let (acceptor, _) = hyperscale_target::acceptor(vec!["localhost".to_owned()]).unwrap();
+        let mut settings = NetSettings::default();
+        settings.tls.insecure = true;
+        let dialer = Dialer::new(String::new(), &settings, &Secrets::default(), &Rc::default());
+        let origin = Origin { is_tls: true, host: "127.0.0.1".to_owned(), port };
+        let accepted = async { acceptor.accept(listener.accept().await.unwrap().0).await.unwrap() };
+        let (dialed, mut server) = tokio::join!(dialer.dial(&origin, &[]), accepted);
+        let (wire, _) = dialed.unwrap();
+        let Wire::Tls(tls) = &wire else { panic!("no TLS") };
+        rustix::net::sockopt::set_socket_send_buffer_size(tls.get_ref().0, 4_096).unwrap();
+        let connection = Connection::new(wire, &Rc::new(RefCell::new(vec![0; 1_024].into())));
+
+        let upload = request(None, &[7; 60_000]);
+        connection.state.borrow_mut().send(&upload, Keep::Nothing, KeptResponse::default());
+
+        let mut all = vec![0; connection.state.borrow().out.len()];
+        let read = tokio::time::timeout(Duration::from_secs(20), server.read_exact(&mut all)).await;
+        read.expect("the upload has stalled").unwrap();
     }
 
     #[test]

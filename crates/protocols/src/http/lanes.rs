@@ -143,6 +143,9 @@ impl Lane {
             return Ok(Opening::Multiplexed(connection));
         }
         let is_forced = http.settings.version == HttpVersion::V2;
+        if !origin.is_tls && http.dialer.is_proxied() {
+            return Err(Failure::new(Outcome::Protocol, "HTTP/2 through a proxy needs `https://`"));
+        }
         let offer = if is_forced { HTTP2 } else { BOTH };
         let (stream, opened) = http.dialer.dial(origin, offer).await?;
         answer.trace.opened(opened);

@@ -242,22 +242,23 @@ async fn exchange(
     if let Some(notes) = &mut answer.notes {
         notes.on_request(&http.secrets, bytes, answer.kept);
     }
-    let multiplexed = match http.may_multiplex(&prepared.origin) {
-        true => multiplexed(http, session, prepared, answer, &own).await?,
-        false => None,
-    };
-    let response = match settings.connections {
-        _ if let Some(response) = multiplexed => response,
-        Connections::PerVu => exchange_kept(http, session, prepared, bytes, answer).await?,
-        Connections::Pool { .. } => {
-            let permit = http.pools.permit(&prepared.origin).await;
-            session.connections.clear();
-            session.connections.extend(permit.as_ref().and_then(Permit::take));
-            let result = exchange_kept(http, session, prepared, bytes, answer).await;
-            if let Some(permit) = permit {
-                session.connections.drain(..).for_each(|connection| permit.give(connection));
+    let response = if http.may_multiplex(&prepared.origin)
+        && let Some(response) = multiplexed(http, session, prepared, answer, &own).await?
+    {
+        response
+    } else {
+        match settings.connections {
+            Connections::PerVu => exchange_kept(http, session, prepared, bytes, answer).await?,
+            Connections::Pool { .. } => {
+                let permit = http.pools.permit(&prepared.origin).await;
+                session.connections.clear();
+                session.connections.extend(permit.as_ref().and_then(Permit::take));
+                let result = exchange_kept(http, session, prepared, bytes, answer).await;
+                if let Some(permit) = permit {
+                    session.connections.drain(..).for_each(|connection| permit.give(connection));
+                }
+                result?
             }
-            result?
         }
     };
     if settings.cookies != Cookies::Off && !response.cookies.is_empty() {
