@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use hyperscale_expr::ResponseFields as _;
 use hyperscale_metrics::{Exchange, Sample};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;

@@ -61,6 +61,7 @@ pub(crate) struct Run {
     ended: Cell<(u64, u64)>,
     /// The most of them since the last window: short iterations are seldom running at its end.
     most_busy: Cell<u32>,
+    has_reported_vus: Cell<bool>,
     pub(crate) published: RefCell<BTreeMap<String, Value>>,
     /// Whether each iteration has a cookie jar of its own.
     pub(crate) renews_cookies: bool,
@@ -159,6 +160,7 @@ impl Run {
             busy: Cell::new(0),
             ended: Cell::default(),
             most_busy: Cell::new(0),
+            has_reported_vus: Cell::new(false),
             published: RefCell::default(),
             renews_cookies,
             log_budget: Cell::new((None, 0)),
@@ -273,6 +275,18 @@ impl Run {
         self.ended.set((ended + u64::from(!was_cut), cut + u64::from(was_cut)));
         self.recorder.borrow_mut().iteration(was_cut);
         self.busy.set(self.busy.get() - 1);
+    }
+
+    /// The VUs of a window. The last one has none, or they would add up with those of what follows in the
+    /// same window, unless nothing follows and they would never be seen.
+    fn take_vus(&self, is_last: bool) -> u32 {
+        let follows = |other: &Workflow| other.after.workflows.contains(&self.work.workflow());
+        if is_last && (self.has_reported_vus.get() || self.plan().workflows.iter().any(follows)) {
+            return 0;
+        }
+        let vus = self.most_busy.replace(self.busy.get());
+        self.has_reported_vus.set(self.has_reported_vus.get() || vus > 0);
+        vus
     }
 
     /// Counts a start that finds no free user.
@@ -562,7 +576,7 @@ impl Windows {
         (self.busy, self.since) = (busy, now);
         let figures = WindowFigures {
             figures: run.recorder.borrow_mut().take(),
-            vus: if is_last { 0 } else { run.most_busy.replace(run.busy.get()) },
+            vus: run.take_vus(is_last),
             busiest_core: share as u16,
             exchanges: std::mem::take(&mut run.samples.borrow_mut().waiting),
         };

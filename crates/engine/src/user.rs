@@ -1,6 +1,5 @@
 //! A virtual user: a task that runs iterations, one after the other, over its own connections.
 
-use std::future::Future;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -24,7 +23,7 @@ use crate::run::Run;
 use crate::scope::{Place, UserScope};
 use crate::script::ScriptVu;
 use crate::transcript::{self, RequestEntry, Transcript};
-use crate::watchdog::Watchdog;
+use crate::watchdog::{Watchdog, limit_of};
 
 /// Pause of a VU after a request that could not be made.
 const UNSENT_PAUSE: Duration = Duration::from_millis(10);
@@ -578,7 +577,8 @@ impl User {
                 run.recorder.borrow_mut().lag(late);
             }
             let result = result.unwrap_or_else(|| {
-                let message = format!("no response within {:?}", request.step.timeout);
+                let limit = limit_of(request.step.timeout, early);
+                let message = format!("no response within {limit:?}");
                 Err(Failure::new(Outcome::Timeout, message))
             });
             let reason = std::mem::take(&mut answer.reason);
@@ -605,7 +605,7 @@ impl User {
                     self.net.kept.free_large();
                     clock::sleep_until(end + backoff * 2u32.saturating_pow(tries - 1)).await;
                     // Each try has its own time.
-                    start = clock::now();
+                    start = run.lease.held().await;
                     flight.start = start;
                     continue;
                 }

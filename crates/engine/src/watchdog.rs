@@ -5,11 +5,18 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use hyperscale_expr::ResponseFields as _;
 use hyperscale_net::clock;
 use hyperscale_protocols::Trace;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::Sleep;
+
+/// The limit that applies now: that for the first byte, until it has arrived.
+pub(crate) fn limit_of(whole: Duration, early: Option<(Duration, &Trace)>) -> Duration {
+    match early {
+        Some((early, trace)) if trace.first_byte.get().is_none() => whole.min(early),
+        Some(_) | None => whole,
+    }
+}
 
 /// The time limit of a user's requests. Its timer is set anew only when it fires too early or
 /// would fire too late: thousands of requests that are answered in time cost it nothing.
@@ -22,7 +29,7 @@ pub(crate) struct Watchdog {
 
 impl Watchdog {
     /// Runs a future until `limit` after `start`, or until the earlier limit for the first byte;
-    /// `None` if it takes longer. The caller pins it, as above.
+    /// `None` if it takes longer. The caller pins it, or it would take its memory twice.
     pub(crate) async fn limit<T>(
         &mut self,
         start: Instant,
@@ -30,15 +37,11 @@ impl Watchdog {
         early: Option<(Duration, &Trace)>,
         mut work: Pin<&mut impl Future<Output = T>>,
     ) -> Option<T> {
-        let deadline = || match early {
-            Some((early, trace)) if trace.first_byte.get().is_none() => start + limit.min(early),
-            Some(_) | None => start + limit,
-        };
         poll_fn(|cx| {
             if let Poll::Ready(result) = work.as_mut().poll(cx) {
                 return Poll::Ready(Some(result));
             }
-            let due = deadline();
+            let due = start + limit_of(limit, early);
             // Work that always has more to do (a response without end) spends all that its task may
             // do at once, and then timers do not answer it either.
             if !has_budget_remaining() && clock::now() >= due {

@@ -45,6 +45,8 @@ const SECOND: Duration = Duration::from_secs(1);
 struct World {
     /// Settings of the engines that it starts, but for their cores.
     config: EngineConfig,
+    /// The first lease of these engines.
+    lease: Duration,
     url: String,
     target: Handle,
     runtime: tokio::runtime::Runtime,
@@ -78,7 +80,7 @@ impl World {
         let url = format!("http://{}", target.address().unwrap());
         let handle = target.handle();
         runtime.spawn(target.serve());
-        Self { config: EngineConfig::new(1), url, target: handle, runtime }
+        Self { config: EngineConfig::new(1), lease: 3_600 * SECOND, url, target: handle, runtime }
     }
 
     fn get(&self, step: u16, path: &str) -> Step {
@@ -107,7 +109,7 @@ impl World {
         let cores = u32::try_from(work.cores.len()).unwrap();
         let config = EngineConfig { cores, ..self.config.clone() };
         let (mut engine, mut events) = Engine::start(&config).unwrap();
-        engine.lease(Instant::now() + Duration::from_secs(3_600));
+        engine.lease(Instant::now() + self.lease);
         assert!(engine.prepare(work));
         let mut then = Some(then);
         let mut seen = Seen {

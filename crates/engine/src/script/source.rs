@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use hyperscale_expr::EvalError;
 use hyperscale_plan::ScriptStep;
 use hyperscale_protocols::Address;
-use hyperscale_script::{Bundle, Host, Limits, Program, SharedArrays};
+use hyperscale_script::{Bundle, Limits, Program, SharedArrays};
 use serde::Deserialize;
 
 use crate::Work;

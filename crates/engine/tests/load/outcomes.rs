@@ -167,6 +167,38 @@ fn a_retry_has_a_time_of_its_own() {
 }
 
 #[test]
+fn a_retry_waits_for_the_lease() {
+    let world = World { lease: Duration::ZERO, ..World::new() };
+    let text = "target: TARGET\nworkflows: { main: { load: once, steps: [ \
+                { get: /status/500, retry: { times: 1, backoff: 1s } } ] } }";
+
+    world.run_with(written(&world, text), |engine| {
+        while world.target.stats().requests == 0 {
+            engine.lease(Instant::now() + SECOND / 10);
+            std::thread::park_timeout(SECOND / 20);
+        }
+        std::thread::park_timeout(2 * SECOND);
+        assert_eq!(world.target.stats().requests, 1, "the lease has expired");
+        engine.lease(Instant::now() + 60 * SECOND);
+    });
+
+    assert_eq!(world.target.stats().requests, 2);
+}
+
+#[test]
+fn a_test_shorter_than_a_window_shows_its_vu_and_the_limit_that_it_hit() {
+    let world = World::new();
+    let text = "target: TARGET\ndefaults: { http: { first_byte_timeout: 5ms } }\n\
+                workflows: { main: { load: once, steps: [ get: /stall ] } }";
+
+    let seen = world.run_with(written(&world, text), |_| {});
+
+    assert_eq!(seen.windows.iter().map(|(_, window)| window.vus).max(), Some(1));
+    let example = seen.windows.iter().find_map(|(_, window)| window.exchanges.first());
+    assert_eq!(example.unwrap().error, "no response within 5ms");
+}
+
+#[test]
 fn a_vu_repeats_its_setup_until_it_succeeds() {
     let mut world = World::new();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
