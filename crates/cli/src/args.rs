@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::FalseyValueParser;
 use clap::{Parser, Subcommand};
 use hyperscale_model::NodeId;
 use hyperscale_node::{OtlpEndpoint, PluginRule, TargetRule};
@@ -187,6 +188,7 @@ pub(crate) struct LoadArgs {
         long,
         short = 'd',
         short_alias = 'z',
+        alias = "run-time",
         value_name = "DURATION",
         value_parser = duration_text,
         env = "HYPERSCALE_DURATION"
@@ -361,10 +363,10 @@ pub(crate) struct OutputArgs {
     #[arg(long)]
     pub(crate) baseline: bool,
     /// Show only the summary
-    #[arg(long, alias = "no-tui", env = "HYPERSCALE_QUIET")]
+    #[arg(long, alias = "no-tui", env = "HYPERSCALE_QUIET", value_parser = FalseyValueParser::new())]
     pub(crate) quiet: bool,
     /// Disable colors, as NO_COLOR does
-    #[arg(long, env = "HYPERSCALE_NO_COLOR")]
+    #[arg(long, env = "HYPERSCALE_NO_COLOR", value_parser = FalseyValueParser::new())]
     pub(crate) no_color: bool,
 }
 
@@ -647,6 +649,9 @@ fn local_address(text: &str) -> Result<SocketAddr, String> {
 
 /// A duration for a test file, checked; a number alone is seconds.
 fn duration_text(text: &str) -> Result<String, String> {
+    if text.starts_with(['{', '[', '@']) || text.contains('=') {
+        return Err("unlike in curl, -d is the duration; use --body for a body".to_owned());
+    }
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let text = if is_number { format!("{text}s") } else { text.to_owned() };
     duration(&text).map(|_checked| text)

@@ -144,6 +144,10 @@ const FLAGS_OF_OTHERS: &[(&[&str], &str)] = &[
         "write the URL alone, or beside a test file --set target=URL",
     ),
     (&["--spawn-rate", "-r"], "use --stage 30s:20 for a ramp, or --rate for iterations per second"),
+    (
+        &["-f", "--file", "--locustfile"],
+        "write the file without a flag: `hyperscale run test.yaml`",
+    ),
     (&["--json"], "use --out json=PATH"),
     (&["--html"], "use --out html=PATH"),
     (&["--csv"], "use --out csv=PATH"),
@@ -196,6 +200,7 @@ mod tests {
             ("hyperscale run http://x -a ann:pw", "--set defaults.auth.basic.user="),
             ("hyperscale run http://x -T application/json", "-H 'content-type: "),
             ("hyperscale run x.js --log-output=file=x", "2> PATH"),
+            ("hyperscale run -f test.yaml", "without a flag"),
             ("hyperscale run x.js --linger", "--open"),
             ("hyperscale run http://x --http2", "--set defaults.http.version=2"),
             ("hyperscale submit test.yaml --html r.html", "--out html=PATH"),

@@ -110,10 +110,10 @@ fn shown(outline: &Outline) -> String {
             after => format!(", after {}", after.join(" and ")),
         };
         lines.push(format!("{name}  ({}{after})", workflow.executor));
-        let latest = if workflow.after.is_empty() { "" } else { " at the latest" };
+        let latest = if workflow.after.is_empty() { "" } else { " at the latest," };
         let most = if workflow.ends_early { " at most" } else { "" };
         lines.push(format!(
-            "  when        +{} for {}{most}{latest}",
+            "  when        +{}{latest} for{most} {}",
             time(workflow.starts_at_ms),
             time(workflow.duration_ms)
         ));

@@ -663,7 +663,7 @@ mod tests {
             assert_eq!(workflow.load.duration().as_secs(), 6);
             assert_eq!(plan.protocols["http"]["max_requests"], 1);
             let text = serde_json::to_string(&plan).unwrap();
-            for part in ["probe", "\"redirects\":0", "[\"team\",\"shop\"]"] {
+            for part in ["probe", r#""redirects",{"constant":"0"}"#, "[\"team\",\"shop\"]"] {
                 assert!(text.contains(part), "{part}: {text}");
             }
             assert!(!text.contains("0.01"), "the file's threshold: {text}");

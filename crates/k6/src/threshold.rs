@@ -124,7 +124,8 @@ fn threshold(
     own: &[(String, Kind, bool)],
 ) -> Result<Threshold, String> {
     let text = condition.as_str().or_else(|| condition.get("threshold")?.as_str());
-    let text = text.ok_or_else(|| format!("threshold on {metric}: {condition} is not a condition"))?;
+    let text =
+        text.ok_or_else(|| format!("threshold on {metric}: {condition} is not a condition"))?;
     let base = metric.split('{').next().unwrap_or_default().trim();
     let (kind, is_time) = kind_of(metric, own)?;
     let (aggregate, op, value) = parse(text).ok_or_else(|| {

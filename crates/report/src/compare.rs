@@ -267,7 +267,14 @@ fn conditions(before: &JobResult, after: &JobResult, (a, b): &(Measured, Measure
     };
     let mut differ = Vec::new();
     let (old, new) = (&before.plan, &after.plan);
-    if old.workflows != new.workflows || old.net != new.net || old.protocols != new.protocols {
+    // The same test has different plans in different formats.
+    let is_same = match old.format == new.format {
+        true => {
+            old.workflows == new.workflows && old.net == new.net && old.protocols == new.protocols
+        }
+        false => old.source == new.source,
+    };
+    if !is_same {
         differ.push("the tests differ".to_owned());
     }
     let (first, second) = (&before.summary.labels, &after.summary.labels);

@@ -21,7 +21,11 @@ const KEYS: &[(&str, &[&str], &str)] = &[
         &["teardown"],
         "write a workflow with `load: once` and `after: { any: [ … ] }`, which names the others",
     ),
-    ("test", &["stages", "vus", "duration"], "write it in the `load` of a workflow"),
+    (
+        "test",
+        &["stages", "vus", "duration"],
+        "write it in the `load` of a workflow; on the command line, use --vus, --duration, or --stage",
+    ),
     (
         "test",
         &["load", "steps"],
@@ -42,10 +46,19 @@ const KEYS: &[(&str, &[&str], &str)] = &[
         &["body", "data", "payload"],
         "write the body with one of: `json`, `form`, `multipart`, `text`, `file`",
     ),
+    (
+        "step",
+        &["verify", "insecure", "tls"],
+        "write `defaults: { tls: { insecure: true } }` to skip the verification of certificates",
+    ),
     ("step", &["content"], "write `text`"),
     ("step", &["url", "request"], "write the method as the key, such as `get: /products`"),
     ("step", &["method"], "write the method as the key, such as `delete: /cart`"),
-    ("step", &["assert", "assertions", "expect", "checks", "validate"], "write `check`"),
+    (
+        "step",
+        &["assert", "assertions", "expect", "checks", "validate"],
+        "write `check`, such as `check: status == 200`",
+    ),
     ("step", &["extract", "extractors", "save"], "write `capture`"),
     ("step", &["params", "qs"], "write `query`"),
     ("step", &["print", "console"], "write `log`"),

@@ -108,7 +108,9 @@ impl Consts {
         if (min..=max).contains(&number) {
             return Ok(number);
         }
-        Err(Draft::error(node.span, format!("expected {min} to {max}, found {number}")))
+        let range =
+            if max == u64::MAX { format!("at least {min}") } else { format!("{min} to {max}") };
+        Err(Draft::error(node.span, format!("expected {range}, found {number}")))
     }
 
     pub(crate) fn count_u32(&self, node: &Node, min: u32, max: u32) -> Result<u32, Draft> {

@@ -291,7 +291,7 @@ fn page() -> String {
             let kind = match setting.kind {
                 Kind::Text | Kind::Secret => "text",
                 Kind::Count => "whole number",
-                Kind::List | Kind::Tokens => "list of texts",
+                Kind::List | Kind::Outputs | Kind::Tokens => "list of texts",
             };
             let default: Vec<_> =
                 arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect();

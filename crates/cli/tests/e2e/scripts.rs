@@ -284,7 +284,7 @@ fn sockets_of_scripts_do_here_what_they_do_in_k6() {
     let target = world.start(["target", "--listen", "127.0.0.1:0"]);
     let target = format!("TARGET=ws://{}", target.announced("listening on http://"));
     let has_k6 = world.of("k6").arg("version").output().is_ok_and(|output| output.status.success());
-    for name in ["ws.js", "websockets.js"] {
+    for name in ["ws.js", "websockets.js", "group.js"] {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sockets").join(name);
         for mut command in
             [Some(world.command()), has_k6.then(|| world.of("k6"))].into_iter().flatten()

@@ -170,7 +170,8 @@
       this.bufferedAmount = 0;
       this.listeners = {};
       const subprotocols = protocols === undefined || protocols === null ? [] : [].concat(protocols);
-      Object.defineProperty(this, 'params', { value: { ...params, subprotocols } });
+      const tags = { group: my().group, ...params?.tags }; // It connects after its group has ended.
+      Object.defineProperty(this, 'params', { value: { ...params, subprotocols, tags } });
       Object.defineProperty(this, 'own', { value: {} });
       host.later();
       my().sockets.push(this);
@@ -318,7 +319,7 @@
       inRun();
       if (!(client instanceof Client)) throw new Error('the first argument of Stream must be a gRPC client');
       const { timeout } = (params = params ?? {});
-      const tags = { ...client.tagsOf(method), ...params.tags };
+      const tags = { group: my().group, ...client.tagsOf(method), ...params.tags };
       const vu = my();
       const own = { id: ++vu.lastSocket, method: String(method).replace(/^\//, ''), tags, since: host.time(), writes: true, until: Infinity };
       if (timeout !== undefined) own.until = own.since + milliseconds(timeout, 'timeout');
