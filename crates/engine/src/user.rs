@@ -10,7 +10,9 @@ use hyperscale_model::{Outcome, SplitMix};
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Capture, CaptureFrom, LocalIndex, OnError, Pause, StepIndex, StopScope};
-use hyperscale_protocols::{Answer, KeptResponse, Notes, Planned, ResponseView, Sessions, Trace};
+use hyperscale_protocols::{
+    Answer, KeptResponse, Loan, Notes, Planned, ResponseView, Sessions, Trace,
+};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
@@ -83,6 +85,8 @@ pub(crate) struct User {
     pub(crate) place: Place,
     /// Its variables; those without a value yet are `None`.
     locals: Vec<Option<Value>>,
+    /// Memory for them: a capture can keep a whole body.
+    loan: Loan,
     pub(crate) net: Net,
     pub(crate) watchdog: Watchdog,
     random: SplitMix,
@@ -106,6 +110,7 @@ impl User {
         let notes = is_noted.then(Box::default);
         let net = Net { sessions: Sessions::default(), kept, notes };
         Self {
+            loan: Loan::new(&run.bodies),
             run,
             control,
             number,
@@ -122,7 +127,12 @@ impl User {
     }
 
     /// Runs iterations until there are none left for it; returns its number within the slice.
-    pub(crate) async fn work(mut self, quota: Quota) -> u64 {
+    #[expect(clippy::manual_async_fn, reason = "an async function would store the VU twice")]
+    pub(crate) fn work(mut self, quota: Quota) -> impl Future<Output = u64> {
+        async move { self.iterate(quota).await }
+    }
+
+    async fn iterate(&mut self, quota: Quota) -> u64 {
         let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
         let mut flow = Flow::Next;
         if !run.program.setup.is_empty() {
@@ -210,6 +220,7 @@ impl User {
         for &local in &run.program.iteration_locals {
             self.locals[local.get()] = None;
         }
+        self.loan.resize(weight(&self.locals));
         if run.renews_cookies {
             self.net.sessions.renew_cookies();
         }
@@ -703,7 +714,7 @@ impl User {
 
     /// Runs checks and captures over the response.
     fn look(&mut self, request: &Request, flight: &Flight<'_>, end: Instant) -> Findings {
-        let Self { run, place, locals, random, net, .. } = self;
+        let Self { run, place, locals, random, net, loan, .. } = self;
         let status = flight.trace.status.get().unwrap_or(0);
         let first_byte = flight.trace.first_byte.get().unwrap_or(end);
         let view = ResponseView::new(
@@ -763,6 +774,11 @@ impl User {
             }
             locals[capture.local.get()] = found;
         }
+        if !request.captures.is_empty() && !loan.resize(weight(locals)) {
+            request.step.captures.iter().for_each(|capture| locals[capture.local.get()] = None);
+            findings.lacks_value = true;
+            "the worker has no memory left for the captured values".clone_into(&mut findings.why);
+        }
         findings
     }
 
@@ -800,6 +816,12 @@ impl Findings {
     const fn has_failed(&self) -> bool {
         self.has_failed_check || self.lacks_value
     }
+}
+
+fn weight(locals: &[Option<Value>]) -> usize {
+    // Weighing a list takes too long for each request, and may count data that all VUs share.
+    let texts = locals.iter().flatten().filter(|value| matches!(value, Value::Text(_)));
+    texts.map(Value::weight).sum()
 }
 
 fn nothing_captured(run: &Run, capture: &Capture) -> String {

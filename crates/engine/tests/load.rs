@@ -518,6 +518,26 @@ fn a_body_takes_memory_only_if_a_check_or_a_capture_reads_it() {
 }
 
 #[test]
+fn captured_bodies_count_against_the_memory_for_bodies() {
+    let mut world = World::new();
+    world.config.body_bytes = 1_000_000;
+    let successes = |names: &[&str]| {
+        let step = |name| {
+            format!("{{ get: TARGET/bytes/200000, capture: {{ {name}: {{ body: true }} }} }},")
+        };
+        let steps: String = names.iter().map(step).collect();
+        let text = format!(
+            "workflows: {{ main: {{ load: {{ vus: 1, iterations: 3 }}, steps: [ {steps} ] }} }}"
+        );
+        let outcomes = world.run_with(written(&world, &text), |_| {}).figures.outcomes();
+        (outcomes[Outcome::Ok], outcomes.failed())
+    };
+
+    assert_eq!(successes(&["a", "b"]), (6, 0), "each iteration returns its memory");
+    assert_eq!(successes(&["a", "b", "c", "d", "e", "f"]).1, 3);
+}
+
+#[test]
 fn a_large_body_is_not_read_as_json_and_the_failure_says_so() {
     let world = World::new();
     let text = "workflows:\n  main:\n    load: { vus: 1, iterations: 1 }\n    steps:\n    - { get: \

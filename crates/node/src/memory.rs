@@ -58,6 +58,16 @@ impl Gauge {
     }
 }
 
+/// Returns freed memory to the system. glibc keeps it otherwise, and the worker would count as full for good.
+pub(crate) fn release() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    #[expect(unsafe_code, reason = "the standard library has no such function")]
+    // SAFETY: it has no preconditions, and takes the allocator's locks itself.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 impl Container {
     fn of_this_process() -> Option<Self> {
         let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;

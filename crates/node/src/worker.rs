@@ -14,7 +14,7 @@ use crate::JOINED;
 use crate::drive::{Host, NodeError, Progress};
 use crate::link::LinkEvent;
 use crate::links::{Change, Links};
-use crate::memory::{Gauge, Memory};
+use crate::memory::{Gauge, Memory, release};
 use crate::observe::{Count, Observer, Part};
 use crate::traces::{Traces, trace_of};
 
@@ -41,6 +41,8 @@ pub(crate) struct WorkerHost {
     next_check: Time,
     memory: Gauge,
     next_memory_check: Time,
+    /// Active attempts at the last check of memory.
+    attempts: usize,
     has_left: bool,
     pub(crate) traces: Traces,
 }
@@ -60,6 +62,7 @@ impl WorkerHost {
             next_check: Time::ZERO,
             memory,
             next_memory_check: Time::ZERO,
+            attempts: 0,
             has_left: false,
             traces: Traces::default(),
         }
@@ -279,9 +282,14 @@ impl Host for WorkerHost {
             }
         }
         if now >= self.next_memory_check {
-            let is_idle = self.worker.active().next().is_none();
-            self.next_memory_check = now + if is_idle { CHECK } else { MEMORY_CHECK };
-            if let Some(Memory { used, limit }) = self.memory.read() {
+            let attempts = self.worker.active().count();
+            self.next_memory_check = now + if attempts == 0 { CHECK } else { MEMORY_CHECK };
+            let has_freed = attempts < std::mem::replace(&mut self.attempts, attempts);
+            if let Some(memory @ Memory { used, limit }) = self.memory.read() {
+                // Not during steady load: cores that allocate would have to wait.
+                if memory.share() > 0.5 && (has_freed || attempts == 0) {
+                    release();
+                }
                 self.worker.handle(now, Input::Memory { used, limit });
             }
         }

@@ -74,32 +74,43 @@ impl BodyBudget {
     }
 }
 
-/// What a body has of the budget.
+/// A share of the budget, which returns to it when this is dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Loan {
+pub struct Loan {
     /// Without one there is no limit.
     budget: Option<Arc<BodyBudget>>,
     bytes: usize,
 }
 
 impl Loan {
-    /// Whether a body may grow to this size.
-    fn covers(&mut self, bytes: usize) -> bool {
-        let Some(budget) = self.budget.as_ref().filter(|_| bytes > SMALL_BODY_BYTES) else {
+    /// Nothing yet.
+    #[must_use]
+    pub fn new(budget: &Arc<BodyBudget>) -> Self {
+        Self { budget: Some(Arc::clone(budget)), bytes: 0 }
+    }
+
+    /// Covers exactly this size from now on; false, and no change, if the budget has too little.
+    pub fn resize(&mut self, bytes: usize) -> bool {
+        let bytes = if bytes > SMALL_BODY_BYTES { bytes } else { 0 };
+        let Some(budget) = self.budget.as_ref().filter(|_| bytes != self.bytes) else {
             return true;
         };
-        // A vector that grows doubles its memory.
-        let more = (2 * bytes).saturating_sub(self.bytes);
-        let take = |left: usize| left.checked_sub(more);
+        let take = |left: usize| (left + self.bytes).checked_sub(bytes);
         let is_there = budget.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok();
-        self.bytes += if is_there { more } else { 0 };
+        if is_there {
+            self.bytes = bytes;
+        }
         is_there
     }
 
+    /// Whether a body may grow to this size.
+    fn covers(&mut self, bytes: usize) -> bool {
+        // A vector that grows doubles its memory.
+        bytes <= SMALL_BODY_BYTES || self.resize(2 * bytes)
+    }
+
     fn give_back(&mut self) {
-        if let Some(budget) = &self.budget {
-            budget.0.fetch_add(std::mem::take(&mut self.bytes), Ordering::Relaxed);
-        }
+        self.resize(0);
     }
 }
 
@@ -235,8 +246,7 @@ impl KeptResponse {
     /// Nothing yet; what is kept later comes from the budget if it is large.
     #[must_use]
     pub fn new(budget: &Arc<BodyBudget>) -> Self {
-        let loan = Loan { budget: Some(Arc::clone(budget)), bytes: 0 };
-        Self { loan, ..Self::default() }
+        Self { loan: Loan::new(budget), ..Self::default() }
     }
 
     /// An empty one that shares the budget.

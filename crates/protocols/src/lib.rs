@@ -19,7 +19,7 @@ mod udp;
 mod view;
 mod websocket;
 
-pub use answer::{Answer, BodyBudget, Extent, KEPT_BYTES_MAX, Keep, KeptResponse, Trace};
+pub use answer::{Answer, BodyBudget, Extent, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Trace};
 pub use context::{Context, ParsePluginRuleError, PluginRule};
 pub use decode::encode;
 pub use http::{Address, PlainRequest};
