@@ -142,7 +142,11 @@ impl Api {
             };
             match retry.decide(error.class()) {
                 RetryDecision::After(pause) => {
-                    tracing::debug!(path, ?pause, %error, "the gate asks for a pause");
+                    if pause >= Duration::from_secs(3) {
+                        tracing::warn!(?pause, %error, "request refused, waiting to retry");
+                    } else {
+                        tracing::debug!(path, ?pause, %error, "request refused, waiting to retry");
+                    }
                     tokio::time::sleep(pause).await;
                 }
                 RetryDecision::GiveUp(_) => return Err(error),

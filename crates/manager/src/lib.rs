@@ -671,8 +671,10 @@ impl Manager {
                 }
             }
             WorkerToManager::AttemptRefused { attempt, why, .. } => {
-                // A plan that cannot be read says nothing of the worker.
-                let is_its_own = !matches!(why, RefuseAttempt::BadPlan { .. });
+                // An invalid or oversized job must not keep other jobs from the worker. One that is short
+                // of memory offers no cores anyway.
+                let is_its_own =
+                    !matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::NoMemory { .. });
                 if let Some(live) = self.live_of(from, attempt)
                     && live.refusal.is_none()
                 {

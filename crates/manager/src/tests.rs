@@ -833,7 +833,7 @@ fn a_test_that_asks_to_stop_while_its_part_stops_is_heard_once() {
 
 impl Desk {
     /// Lets time pass while the worker refuses whatever it is offered; counts that.
-    fn refuse_for(&mut self, seconds: u64) -> usize {
+    fn refuse_for(&mut self, seconds: u64, why: &RefuseAttempt) -> usize {
         let mut refused = 0;
         for _ in 0..seconds * 4 {
             for (to, message) in self.take() {
@@ -841,7 +841,7 @@ impl Desk {
                     continue;
                 };
                 let (attempt, fence) = (offer.attempt, offer.fence);
-                let why = RefuseAttempt::NoCores { free: 0 };
+                let why = why.clone();
                 self.message(
                     to,
                     Message::WorkerToManager(WorkerToManager::AttemptRefused {
@@ -867,10 +867,25 @@ fn mem_10_a_worker_that_refuses_again_and_again_is_left_alone_for_a_while() {
     desk.offer(&plan(vec![workflow("a", After::default()), workflow("b", After::default())]));
     desk.start();
 
-    let first = desk.refuse_for(8);
+    let why = RefuseAttempt::NoCores { free: 0 };
+    let first = desk.refuse_for(8, &why);
 
     assert!((3..=4).contains(&first), "two shards, of which one may be tried twice: {first}");
-    assert!(desk.refuse_for(6) > 0, "after ten seconds it is tried again");
+    assert!(desk.refuse_for(6, &why) > 0, "after ten seconds it is tried again");
+}
+
+#[test]
+fn a_job_that_is_too_large_keeps_no_other_job_from_the_worker() {
+    let mut desk = Desk::new();
+    desk.connect_gate();
+    desk.connect_worker(WORKER);
+    desk.offer(&plan(vec![workflow("a", After::default())]));
+    desk.start();
+
+    let refused = desk.refuse_for(8, &RefuseAttempt::NoMemory { message: String::new() });
+
+    assert!(refused >= 3, "{refused}");
+    assert_eq!(desk.manager.candidates(desk.now).len(), 1);
 }
 
 #[test]

@@ -73,7 +73,10 @@ pub(crate) async fn read_large<T: DeserializeOwned>(
     budget: &Budget,
 ) -> Result<(Option<T>, Held), Problem> {
     let mut held = Held(None);
-    let take = |bytes| budget.take(bytes, &mut held);
+    // Most tests are small, and must not wait for the uploads of other clients.
+    let is_small =
+        request.body().size_hint().upper().is_some_and(|size| size <= SMALL_BYTES_MAX as u64);
+    let take = |bytes| if is_small { Ok(()) } else { budget.take(bytes, &mut held) };
     let bytes = receive(request, limits.body_bytes, limits.body_time, take).await?;
     Ok((parse(&bytes)?, held))
 }

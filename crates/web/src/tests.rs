@@ -845,7 +845,7 @@ async fn a_body_that_will_be_refused_is_not_waited_for() {
 
 #[tokio::test]
 async fn submissions_that_are_being_received_share_their_memory() {
-    let (body_bytes, all_body_bytes) = (80_000, 100_000);
+    let (body_bytes, all_body_bytes) = (80_000, 70_001);
     let limits = Limits { rate: None, body_bytes, all_body_bytes, ..Limits::DEFAULT };
     let served = Served::with(Tokens::default(), limits).await;
     let known = served.job("known").await;
@@ -874,6 +874,7 @@ async fn submissions_that_are_being_received_share_their_memory() {
     assert_eq!((refused.status, refused.kind().as_str()), (503, "overloaded"));
     assert!(refused.head.contains("retry-after: "), "{}", refused.head);
     assert_eq!(cancelled.status, 200, "a stop needs none of that memory: {cancelled:?}");
+    served.job("small").await;
     drop(half_sent);
     free(all_body_bytes).await;
 }
