@@ -22,38 +22,40 @@
     }
   };
 
+  // As a closure of each VU it would refer to itself, and keep its memory until the next garbage collection.
+  const load = (name, loaded, cjs) => {
+    if (name in loaded) return loaded[name];
+    const module = modules[name];
+    if (!module) return (loaded[name] = builtin(name));
+    const { kind, run, imports } = module;
+    if (kind === 'json') return (loaded[name] = { default: run() });
+    const from = (text) => load(imports[text] || text, loaded, cjs);
+    const require = (text) => {
+      const found = from(text);
+      const name = imports[text] || text;
+      if (name in cjs) return cjs[name].exports;
+      return name in modules && modules[name].kind !== 'json' ? found : found.default;
+    };
+    const bound = run((path, mode) => open(name, path, mode), require);
+    if (kind === 'cjs') {
+      const own = (cjs[name] = { exports: {} });
+      loaded[name] = own.exports;
+      bound.call(own.exports, own.exports, own);
+      return (loaded[name] = spread(own.exports));
+    }
+    // What bundlers add to a module of CommonJS looks for the mark.
+    const exports = (loaded[name] = Object.defineProperty({}, '__esModule', { value: true }));
+    const url = 'file:///' + name;
+    const meta = { url, resolve: (text) => imports[text] || text };
+    const done = bound(from, exports, others(exports), meta, async (text) => from(text));
+    if (kind === 'async') settle(done, pump);
+    return exports;
+  };
+
   return function instantiate() {
     const loaded = Object.create(null);
     const cjs = Object.create(null); // What CommonJS modules export, as they are.
-    const load = (name) => {
-      if (name in loaded) return loaded[name];
-      const module = modules[name];
-      if (!module) return (loaded[name] = builtin(name));
-      const { kind, run, imports } = module;
-      if (kind === 'json') return (loaded[name] = { default: run() });
-      const from = (text) => load(imports[text] || text);
-      const require = (text) => {
-        const found = from(text);
-        const name = imports[text] || text;
-        if (name in cjs) return cjs[name].exports;
-        return name in modules && modules[name].kind !== 'json' ? found : found.default;
-      };
-      const bound = run((path, mode) => open(name, path, mode), require);
-      if (kind === 'cjs') {
-        const own = (cjs[name] = { exports: {} });
-        loaded[name] = own.exports;
-        bound.call(own.exports, own.exports, own);
-        return (loaded[name] = spread(own.exports));
-      }
-      // What bundlers add to a module of CommonJS looks for the mark.
-      const exports = (loaded[name] = Object.defineProperty({}, '__esModule', { value: true }));
-      const url = 'file:///' + name;
-      const meta = { url, resolve: (text) => imports[text] || text };
-      const done = bound(from, exports, others(exports), meta, async (text) => from(text));
-      if (kind === 'async') settle(done, pump);
-      return exports;
-    };
-    const exports = load(entry);
+    const exports = load(entry, loaded, cjs);
     return entry in cjs ? cjs[entry].exports : exports;
   };
 })
