@@ -118,10 +118,11 @@ fn roots(settings: &Tls) -> Result<RootCertStore, String> {
 pub(crate) fn in_words(error: &io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
-        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE"
-                .to_owned()
-        }
+        // The signature is bad if a trusted authority only has the same name, such as `localhost`.
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        )) => "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE"
+            .to_owned(),
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(why)))
             if why.to_string().contains("CaUsedAsEndEntity") =>
         {
