@@ -3,6 +3,7 @@
 (function (host, jslib, html, talk, subtle) {
   'use strict';
   const OWN = Symbol('vu');
+  const NONE = Object.freeze([]); // Most VUs never open a socket or a stream.
   const my = () => globalThis[OWN];
   const AsyncFunction = (async () => {}).constructor;
   const isAsync = (f) => f.constructor === AsyncFunction;
@@ -538,7 +539,7 @@
     },
     // Before the modules of a VU are made.
     enter(vu, env) {
-      const own = { runs: false, group: '', timers: [], lastTimer: 0, asked: [], sockets: [], streams: [], lastSocket: 0 };
+      const own = { runs: false, group: '', timers: [], lastTimer: 0, asked: [], sockets: NONE, streams: NONE, lastSocket: 0 };
       Object.defineProperty(globalThis, OWN, { value: own });
       Object.assign(globalThis, { global: globalThis, __VU: vu, __ENV: JSON.parse(env) });
     },

@@ -174,7 +174,7 @@
       Object.defineProperty(this, 'params', { value: { ...params, subprotocols, tags } });
       Object.defineProperty(this, 'own', { value: {} });
       host.later();
-      my().sockets.push(this);
+      my().sockets = [...my().sockets, this];
     }
     addEventListener(event, work) { (this.listeners[event] = this.listeners[event] || []).push(work); }
     emit(type, more) {
@@ -329,7 +329,7 @@
       if (error) throw new Error(`failed to create a new stream: ${error}`);
       this.count('grpc_streams');
       host.later();
-      vu.streams.push(this);
+      vu.streams = [...vu.streams, this];
     }
     count(name) { host.record(host.metric(name, 0, false), 1, this.own.tags); }
     on(event, work) {
