@@ -671,10 +671,9 @@ impl Manager {
                 }
             }
             WorkerToManager::AttemptRefused { attempt, why, .. } => {
-                // An invalid or oversized job must not keep other jobs from the worker. One that is short
-                // of memory offers no cores anyway.
+                // An invalid or oversized job must not keep other jobs from the worker.
                 let is_its_own =
-                    !matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::NoMemory { .. });
+                    !matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::TooLarge { .. });
                 if let Some(live) = self.live_of(from, attempt)
                     && live.refusal.is_none()
                 {

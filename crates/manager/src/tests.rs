@@ -882,7 +882,7 @@ fn a_job_that_is_too_large_keeps_no_other_job_from_the_worker() {
     desk.offer(&plan(vec![workflow("a", After::default())]));
     desk.start();
 
-    let refused = desk.refuse_for(8, &RefuseAttempt::NoMemory { message: String::new() });
+    let refused = desk.refuse_for(8, &RefuseAttempt::TooLarge { message: String::new() });
 
     assert!(refused >= 3, "{refused}");
     assert_eq!(desk.manager.candidates(desk.now).len(), 1);

@@ -516,7 +516,9 @@ fn refused(why: &RefuseAttempt) -> Failure {
             failure("no_cores", format_args!("the worker has only {free} free cores"))
         }
         RefuseAttempt::Draining => failure("draining", "the worker is draining"),
-        RefuseAttempt::NoMemory { message } => failure("no_memory", message),
+        RefuseAttempt::NoMemory { message } | RefuseAttempt::TooLarge { message } => {
+            failure("no_memory", message)
+        }
         RefuseAttempt::BadPlan { message } => failure("bad_plan", message),
     }
 }

@@ -1050,6 +1050,11 @@ pub enum RefuseAttempt {
         /// How much is needed and there.
         message: String,
     },
+    /// The attempt's VUs do not fit into the worker's memory, though smaller attempts would.
+    TooLarge {
+        /// The number of VUs that fit, in words.
+        message: String,
+    },
     /// The plan or its data cannot be read or be had.
     BadPlan {
         /// What is wrong.

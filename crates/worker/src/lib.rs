@@ -754,7 +754,7 @@ impl Worker {
         if workflow.load.kind() != LoadKind::Arrivals
             && let Some(message) = self.memory.refuses(vus)
         {
-            return self.give_up(id, RefuseAttempt::NoMemory { message });
+            return self.give_up(id, RefuseAttempt::TooLarge { message });
         }
         attempt.phase = Phase::Preparing;
         let draws = &attempt.assignment.rows.slice;

@@ -117,7 +117,9 @@ fn refusal_in_words(why: &RefuseAttempt) -> String {
     match why {
         RefuseAttempt::NoCores { free } => format!("a worker had only {free} free cores"),
         RefuseAttempt::Draining => "a worker was draining".to_owned(),
-        RefuseAttempt::NoMemory { message } | RefuseAttempt::BadPlan { message } => message.clone(),
+        RefuseAttempt::NoMemory { message }
+        | RefuseAttempt::TooLarge { message }
+        | RefuseAttempt::BadPlan { message } => message.clone(),
     }
 }
 

@@ -63,7 +63,7 @@ fn more_vus_than_memory_can_hold_are_refused_with_the_number_that_fits() {
 
     let outputs = bench.offer(1, 1, &plan);
 
-    let [RefuseAttempt::NoMemory { message }] = refusals(&outputs)[..] else {
+    let [RefuseAttempt::TooLarge { message }] = refusals(&outputs)[..] else {
         panic!("{outputs:?}")
     };
     assert!(
