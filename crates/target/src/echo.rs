@@ -1,6 +1,7 @@
 //! Protocols besides HTTP: each message goes back.
 
 use std::io;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -77,16 +78,20 @@ where
     let stream = tokio::io::join(io::Cursor::new(bytes).chain(read), write);
     let mut connection = h2::server::handshake(stream).await?;
     let mut exchanges = FuturesUnordered::new();
-    loop {
-        tokio::select! {
-            request = connection.accept() => match request {
+    // All requests that have arrived are answered before the connection is polled again: it then sends the
+    // responses in one write.
+    std::future::poll_fn(|cx| {
+        while let Poll::Ready(request) = connection.poll_accept(cx) {
+            match request {
                 Some(request) => exchanges.push(exchange(request?, counters)),
-                None => return Ok(()),
-            },
-            // A stream that was reset is no reason to end the others.
-            Some(_ended) = exchanges.next() => {}
+                None => return Poll::Ready(Ok(())),
+            }
         }
-    }
+        // A stream that was reset is no reason to end the others.
+        while let Poll::Ready(Some(_ended)) = exchanges.poll_next_unpin(cx) {}
+        Poll::Pending
+    })
+    .await
 }
 
 async fn exchange(
