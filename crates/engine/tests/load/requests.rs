@@ -123,3 +123,37 @@ workflows:
     assert_eq!(seen.figures.outcomes()[Outcome::Http4xx], 2, "{:?}", errors(&seen));
     assert!(authorizations.iter().count() <= 4);
 }
+
+#[test]
+fn a_body_waits_for_100_continue() {
+    const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+    let rows = [
+        ("HTTP/1.1 100 Continue\r\n\r\n", "hello", Outcome::Ok),
+        ("", "hello", Outcome::Ok),
+        ("HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\n\r\n", "", Outcome::Http4xx),
+    ];
+    for (reaction, expected_body, outcome) in rows {
+        let mut world = World::new();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        world.url = format!("http://{}", listener.local_addr().unwrap());
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut buffer = [0; 4_096];
+            let read = stream.read(&mut buffer).unwrap();
+            assert!(buffer[..read].ends_with(b"\r\n\r\n"), "the body came with the head");
+            stream.write_all(reaction.as_bytes()).unwrap();
+            let read = stream.read(&mut buffer).unwrap();
+            if read > 0 {
+                stream.write_all(OK.as_bytes()).unwrap();
+            }
+            buffer[..read].to_vec()
+        });
+        let text = "target: TARGET\nworkflows: { main: { load: once, steps: [ \
+                    { put: /, text: hello, headers: { Expect: 100-continue } } ] } }";
+
+        let seen = world.run_with(written(&world, text), |_| {});
+
+        assert_eq!(server.join().unwrap(), expected_body.as_bytes(), "{reaction:?}");
+        assert_eq!(seen.figures.outcomes()[outcome], 1, "{reaction:?}");
+    }
+}

@@ -14,12 +14,14 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, Peer, Stream, clock};
 
 use super::HttpSettings;
-use crate::answer::{Answer, Keep, KeptResponse};
+use crate::answer::{Answer, Keep, KeptResponse, Trace};
 
 /// The largest head of a response.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// Most headers of a response.
 const HEADERS_MAX: usize = 256;
+/// How long a body waits for `100 Continue`, as in curl.
+const CONTINUE_WAIT: Duration = Duration::from_secs(1);
 
 /// What came back.
 #[derive(Debug, Default)]
@@ -123,7 +125,8 @@ impl Connection {
             && is_within(self.last_used, settings.idle)
     }
 
-    /// Sends a request and reads its response to the end.
+    /// Sends a request and reads its response to the end. `held_back` is a body that is sent only after
+    /// the server has answered `expect: 100-continue`.
     ///
     /// # Errors
     ///
@@ -131,6 +134,7 @@ impl Connection {
     pub async fn exchange(
         &mut self,
         request: &[u8],
+        mut held_back: &[u8],
         is_head: bool,
         scratch: &RefCell<Box<[u8]>>,
         answer: &mut Answer<'_>,
@@ -152,12 +156,16 @@ impl Connection {
             trace.sent_at.set(Some(clock::now()));
         }
         kept.clear();
-        let mut has_response = false;
+        let (mut has_response, mut is_wanted) = (false, false);
         // Only a response whose head comes in pieces needs this.
         let mut pieces: Vec<u8> = Vec::new();
         let (head, mut framing, mut rest_len, limit) = loop {
-            let read =
-                self.stream.read(scratch).await.map_err(|error| lost(&error, has_response))?;
+            let read = if held_back.is_empty() {
+                self.stream.read(scratch).await
+            } else {
+                Box::pin(self.send_if_wanted(&mut held_back, is_wanted, scratch, trace)).await
+            };
+            let read = read.map_err(|error| lost(&error, has_response))?;
             if read == 0 {
                 return Err(Failure {
                     outcome: Outcome::Reset,
@@ -178,7 +186,10 @@ impl Connection {
             let mut begin = 0;
             let whole = loop {
                 match parse_head(&bytes[begin..], is_head)? {
-                    Some(head) if head.status < 200 => begin += head.len,
+                    Some(head) if head.status < 200 => {
+                        is_wanted |= head.status == 100;
+                        begin += head.len;
+                    }
                     other => break other,
                 }
             };
@@ -218,11 +229,32 @@ impl Connection {
             let message = "unexpected data after the response";
             return Err(Failure::new(Outcome::Protocol, message));
         }
-        self.is_reusable =
-            head.is_keep_alive && is_done(framing) && head.framing != Framing::UntilClose;
+        self.is_reusable = head.is_keep_alive
+            && is_done(framing)
+            && head.framing != Framing::UntilClose
+            && held_back.is_empty();
         self.last_used = trace.first_byte.get().unwrap_or(self.last_used);
         let Head { status, location, cookies, challenges, .. } = head;
         Ok(Response { status, location, cookies, challenges })
+    }
+
+    /// Sends the body if the server wants it or stays silent (RFC 9110, section 10.1.1), then reads.
+    async fn send_if_wanted(
+        &mut self,
+        body: &mut &[u8],
+        is_wanted: bool,
+        scratch: &RefCell<Box<[u8]>>,
+        trace: &Trace,
+    ) -> io::Result<usize> {
+        if !is_wanted
+            && let Ok(read) = tokio::time::timeout(CONTINUE_WAIT, self.stream.read(scratch)).await
+        {
+            return read;
+        }
+        self.stream.write(body).await?;
+        trace.sent(std::mem::take(body).len());
+        trace.first_byte.set(None); // The response is still to come.
+        self.stream.read(scratch).await
     }
 }
 

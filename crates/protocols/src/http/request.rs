@@ -281,6 +281,15 @@ impl PreparedRequest {
         self.method == "HEAD"
     }
 
+    /// How many of its last bytes wait for `100 Continue`. Scripts never wait, as in k6.
+    pub(crate) fn held_back(&self) -> usize {
+        let is_expectation = |(name, value): &(String, String)| {
+            name.eq_ignore_ascii_case("expect") && value.eq_ignore_ascii_case("100-continue")
+        };
+        let can_wait = !self.body.is_empty() && !self.is_of_script;
+        if can_wait && self.headers.iter().any(is_expectation) { self.body.len() } else { 0 }
+    }
+
     /// Whether it changes nothing at the server, so that it may go out twice.
     pub(crate) fn is_safe(&self) -> bool {
         matches!(&*self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE")

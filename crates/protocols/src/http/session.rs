@@ -329,7 +329,8 @@ async fn exchange_kept(
         };
         let connection = &mut connections[found];
         let is_head = prepared.is_head();
-        let result = connection.exchange(bytes, is_head, &http.scratch, answer).await;
+        let (first, held_back) = bytes.split_at(bytes.len() - prepared.held_back());
+        let result = connection.exchange(first, held_back, is_head, &http.scratch, answer).await;
         match result {
             Err(failure) if failure.is_stale && prepared.is_safe() && !is_retried => {
                 is_retried = true;
