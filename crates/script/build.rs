@@ -22,6 +22,7 @@ const FIELDS: &[(&str, &str, &str, &str)] = &[
     ("CTX_GLOBAL", "JSContext", "global_obj", "JSValue"),
     ("CTX_GLOBAL_VARS", "JSContext", "global_var_obj", "JSValue"),
     ("CTX_RANDOM", "JSContext", "random_state", "uint64_t"),
+    ("CTX_COUNTDOWN", "JSContext", "interrupt_counter", "int"),
     ("JOB_LINK", "JSJobEntry", "link", "struct list_head"),
     ("JOB_ARGC", "JSJobEntry", "argc", "int"),
     ("JOB_ARGV", "JSJobEntry", "argv[0]", "JSValue"),

@@ -9,8 +9,8 @@ use rquickjs::{Array, ArrayBuffer, Class, Ctx, Exception, Function, Object, Resu
 use crate::ask::{Ask, CallAnswer, CookieAsk, HttpRequest, ProtocolAsk, Reply};
 use crate::digests;
 use crate::html;
-use crate::params::{milliseconds, ranges, request};
-use crate::realm::{Host, ask, bytes_of, seed, state, stop};
+use crate::params::{each, milliseconds, ranges, request};
+use crate::realm::{Host, ask, bytes_of, checkpoint, seed, state, stop};
 use crate::response::{Response, timings};
 use crate::state::{Kind, Level, State};
 use crate::subtle;
@@ -19,6 +19,14 @@ type Pairs = Vec<(String, String)>;
 
 /// The longest text that becomes a tag or a name.
 const NAME_BYTES_MAX: usize = 1 << 10;
+/// Nesting of lists of bytes.
+const LISTS_DEEP_MAX: u32 = 4;
+/// The most random bytes at once.
+const RANDOM_BYTES_MAX: usize = 64 << 20;
+/// Longer times, such as `Infinity`, are shortened so that clocks can add them.
+const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
+/// Memory for the tags of a VU.
+const TAG_BYTES_MAX: usize = 1 << 20;
 
 /// All of them, as one object.
 pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
@@ -49,7 +57,7 @@ fn refused<T>(ctx: &Ctx<'_>, result: std::result::Result<T, String>) -> Result<T
 }
 
 pub(crate) fn seconds(seconds: f64) -> Duration {
-    Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX)
+    Duration::try_from_secs_f64(seconds.max(0.0)).map_or(TIME_MAX, |time| time.min(TIME_MAX))
 }
 
 fn requests<'js>(host: &Maker<'_, 'js>) -> Result<()> {
@@ -68,9 +76,12 @@ fn requests<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     host.add("timings", timings)?;
     let batch = |ctx: Ctx<'js>, list: Vec<Array<'js>>| {
         let state = state(&ctx)?;
+        let mut bytes = 0;
         let read = |one: &Array<'js>| {
             let what = (one.get(0)?, one.get(1)?);
-            request(&ctx, &state, what, &one.get(2)?, one.get(3)?, one.get(4)?)
+            let request = request(&ctx, &state, what, &one.get(2)?, one.get(3)?, one.get(4)?)?;
+            bytes += request.bytes();
+            check_size(&ctx, bytes).map(|()| request)
         };
         let requests = list.iter().map(read).collect::<Result<Vec<_>>>()?;
         if requests.is_empty() { Ok(Vec::new()) } else { send(&ctx, requests) }
@@ -105,13 +116,21 @@ fn requests<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     })
 }
 
-/// Text, bytes, or a list of both.
-fn add_bytes(value: &Value<'_>, out: &mut Vec<u8>) -> Result<()> {
+/// Text, bytes, or a list of both. A list can contain itself, or the same large value many times.
+fn add_bytes(value: &Value<'_>, depth: u32, out: &mut Vec<u8>) -> Result<()> {
     if let Some(text) = value.as_string() {
         out.extend_from_slice(text.to_string_lossy()?.as_bytes());
     } else if let Some(list) = value.as_array() {
-        for part in list.iter::<Value<'_>>() {
-            add_bytes(&part?, out)?;
+        let (ctx, list) = (value.ctx(), list.as_object());
+        if depth == LISTS_DEEP_MAX {
+            return Err(Exception::throw_type(
+                ctx,
+                "expected a string or bytes, found nested arrays",
+            ));
+        }
+        for at in 0..list.get::<_, u32>("length")? {
+            add_bytes(&list.get(at)?, depth + 1, out)?;
+            check_size(ctx, out.len())?;
         }
     } else if let Some(bytes) = bytes_of(value) {
         out.extend_from_slice(&bytes);
@@ -123,8 +142,18 @@ fn add_bytes(value: &Value<'_>, out: &mut Vec<u8>) -> Result<()> {
 
 pub(crate) fn all_bytes(value: &Value<'_>) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    add_bytes(value, &mut bytes)?;
+    add_bytes(value, 0, &mut bytes)?;
     Ok(bytes)
+}
+
+/// Applies the limits of the VU to a loop that has copied so many bytes out of its script.
+fn check_size(ctx: &Ctx<'_>, bytes: usize) -> Result<()> {
+    let most = state(ctx)?.held_max;
+    if bytes > most {
+        let why = format!("out of memory: the arguments have more than {} MiB", most >> 20);
+        return Err(Exception::throw_range(ctx, &why));
+    }
+    checkpoint(ctx)
 }
 
 fn send<'js>(
@@ -139,9 +168,10 @@ fn send<'js>(
     let state = state(ctx)?;
     let mut responses = Vec::with_capacity(answers.len());
     for answer in answers {
-        let held = state.held.get() + answer.body.len();
+        let bytes = answer.body.len() + answer.head.len() + answer.request.bytes();
+        let held = state.held.get() + bytes;
         state.held.set(held);
-        let response = Response { answer, held: Rc::clone(&state.held) };
+        let response = Response { answer, bytes, held: Rc::clone(&state.held) };
         if held > state.held_max {
             let most = state.held_max >> 20;
             let why = format!("out of memory: the script holds more than {most} MiB of responses");
@@ -155,9 +185,14 @@ fn send<'js>(
 /// Tags of a value: an object of a script.
 fn tags_of(tags: Option<Object<'_>>) -> Result<Pairs> {
     let Some(tags) = tags else { return Ok(Vec::new()) };
-    tags.props::<String, rquickjs::Coerced<String>>()
-        .map(|pair| pair.map(|(name, value)| (name, value.0)))
-        .collect()
+    let mut pairs = Vec::new();
+    each(&tags, |name, value| {
+        let value = value.get::<rquickjs::Coerced<String>>()?.0;
+        let bytes = value.len();
+        pairs.push((name, value));
+        Ok(bytes)
+    })?;
+    Ok(pairs)
 }
 
 fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
@@ -225,7 +260,12 @@ fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
         tags.retain(|(known, _)| *known != name);
         name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
         tags.extend(value.map(|value| (name, value)));
-        Ok::<_, rquickjs::Error>(())
+        if tags.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > TAG_BYTES_MAX
+        {
+            tags.pop();
+            return Err(Exception::throw_range(&ctx, "the tags of the VU are too large"));
+        }
+        Ok(())
     })
 }
 
@@ -310,7 +350,12 @@ fn bytes<'js>(host: &Maker<'_, 'js>) -> Result<()> {
         Ok::<_, rquickjs::Error>(String::from_utf8_lossy(&all_bytes(&value)?).into_owned())
     })?;
     let random = |ctx: &Ctx<'js>, size: usize| {
-        let mut bytes = vec![0; size.min(1 << 20)];
+        if size > RANDOM_BYTES_MAX {
+            let why =
+                format!("cannot make more than {} MiB of random bytes", RANDOM_BYTES_MAX >> 20);
+            return Err(Exception::throw_range(ctx, &why));
+        }
+        let mut bytes = vec![0; size];
         refused(ctx, getrandom::fill(&mut bytes).map_err(|error| error.to_string()))?;
         Ok::<_, rquickjs::Error>(bytes)
     };

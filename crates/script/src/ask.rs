@@ -96,6 +96,18 @@ pub struct HttpRequest {
     pub more: Option<Box<HttpOptions>>,
 }
 
+impl HttpRequest {
+    /// Roughly the memory that it takes.
+    pub(crate) fn bytes(&self) -> usize {
+        let options = self.more.as_ref().map_or(0, |more| {
+            let cookies = more.cookies.iter().map(|(name, value, _)| name.len() + value.len());
+            let pairs = more.headers.iter().chain(&more.tags);
+            pairs.map(|(name, value)| name.len() + value.len()).chain(cookies).sum()
+        });
+        self.method.len() + self.url.len() + self.body.len() + options
+    }
+}
+
 /// What only some requests have.
 #[derive(Debug, Clone, Default)]
 pub struct HttpOptions {

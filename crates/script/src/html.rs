@@ -11,11 +11,13 @@ use rquickjs::class::{JsClass, Readable};
 use rquickjs::function::Constructor;
 use rquickjs::{Array, Class, Ctx, Exception, Function, Object, Result};
 
-use crate::realm::{Host, state};
+use crate::realm::{Host, checkpoint, may_continue, state};
 use crate::selector::Selector;
 
 /// Larger documents are refused: as a tree they take several times as much.
 const HTML_BYTES_MAX: usize = 4 << 20;
+/// Bytes that are parsed without a pause. Deep nesting takes quadratic time.
+const PIECE_BYTES: usize = 1 << 10;
 /// Memory of a document relative to its text.
 const TREE_FACTOR: usize = 10;
 /// Elements without an end.
@@ -45,8 +47,15 @@ enum Part {
 }
 
 impl Tree {
-    pub(crate) fn parse(text: &str) -> Self {
-        parse_document(Builder::new(), ParseOpts::default()).one(text)
+    /// Parses a document, or as much of it as the VU has time for.
+    pub(crate) fn parse(mut text: &str) -> Self {
+        let mut parser = parse_document(Builder::new(), ParseOpts::default());
+        while !text.is_empty() && may_continue() {
+            let (piece, rest) = text.split_at(text.floor_char_boundary(PIECE_BYTES));
+            parser.process(piece.into());
+            text = rest;
+        }
+        parser.finish()
     }
 
     fn node(&self, element: usize) -> &Node {
@@ -407,23 +416,26 @@ pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
             return Err(Exception::throw_range(&ctx, why));
         }
         held.set(held.get() + bytes);
-        Class::instance(ctx, Host(Document { tree: Tree::parse(&text), held, bytes }))
+        let document = Document { tree: Tree::parse(&text), held, bytes };
+        checkpoint(&ctx)?;
+        Class::instance(ctx, Host(document))
     };
     host.set("parse", Function::new(ctx.clone(), parse)?)?;
-    let find = |ctx: Ctx<'js>, doc: Doc<'js>, below: Vec<usize>, text: String| {
+    let find = |ctx: Ctx<'js>, doc: Doc<'js>, mut below: Vec<usize>, text: String| {
         let (selector, doc) = (selector(&ctx, &text)?, doc.borrow());
         let tree = &doc.0.tree;
+        below.sort_unstable();
+        below.dedup_by(|inner, outer| *inner < tree.node(*outer).end);
         let all = below.iter().flat_map(|element| tree.below(*element));
-        let mut found: Vec<usize> = all.filter(|one| selector.matches(tree, *one)).collect();
-        found.sort_unstable();
-        found.dedup();
-        Ok::<_, rquickjs::Error>(found)
+        let found: Vec<usize> = all.filter(|one| selector.matches(tree, *one)).collect();
+        checkpoint(&ctx).map(|()| found)
     };
     host.set("find", Function::new(ctx.clone(), find)?)?;
     let filter = |ctx: Ctx<'js>, doc: Doc<'js>, elements: Vec<usize>, text: String| {
         let (selector, doc) = (selector(&ctx, &text)?, doc.borrow());
         let chosen = elements.into_iter().filter(|one| selector.matches(&doc.0.tree, *one));
-        Ok::<_, rquickjs::Error>(chosen.collect::<Vec<_>>())
+        let chosen: Vec<usize> = chosen.collect();
+        checkpoint(&ctx).map(|()| chosen)
     };
     host.set("filter", Function::new(ctx.clone(), filter)?)?;
     let parent = |doc: Doc<'js>, element: usize| doc.borrow().0.tree.parent(element);

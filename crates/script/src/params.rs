@@ -8,6 +8,9 @@ use crate::state::State;
 
 /// Encodings of bodies.
 const ENCODINGS: &[&str] = &["gzip", "deflate", "br", "zstd"];
+/// Limits for the headers, the cookies, or the tags of one call.
+const MEMBERS_MAX: usize = 1_000;
+const MEMBERS_MIB_MAX: usize = 4;
 
 /// Reads a request. `more` has what does not stand in its parameters: the type that the body implies, the
 /// name of the URL, and whether it waits for no other.
@@ -20,7 +23,8 @@ pub(crate) fn request<'js>(
     more: Option<Array<'js>>,
 ) -> Result<HttpRequest> {
     if !state.runs.get() {
-        let why = "making a request is not available in the init context";
+        let why = "making a request is not available in the init context; \
+                   move it into setup() or the default function";
         return Err(Exception::throw_message(ctx, why));
     }
     let body = if body.is_undefined() { Vec::new() } else { all_bytes(body)? };
@@ -79,16 +83,19 @@ fn read<'js>(
         "headers" => each(value, |name, value| {
             // Names that differ only in case are the same header.
             options.headers.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
-            options.headers.push((name, value.get::<Coerced<String>>()?.0));
-            Ok(())
+            let value = value.get::<Coerced<String>>()?.0;
+            let bytes = value.len();
+            options.headers.push((name, value));
+            Ok(bytes)
         })?,
         "tags" => each(value, |name, value| {
             let value = value.get::<Coerced<String>>()?.0;
+            let bytes = value.len();
             match name.as_str() {
                 "name" => options.name = Some(value),
                 _ => options.tags.push((name, value)),
             }
-            Ok(())
+            Ok(bytes)
         })?,
         "cookies" => each(value, |name, value| {
             let (value, replaces) = match value.as_object() {
@@ -97,8 +104,9 @@ fn read<'js>(
                 }
                 None => (value.get::<Coerced<String>>()?, false),
             };
+            let bytes = value.len();
             options.cookies.push((name, value.0, replaces));
-            Ok(())
+            Ok(bytes)
         })?,
         "timeout" => {
             let time = match value.as_number() {
@@ -118,6 +126,9 @@ fn read<'js>(
         "compression" => {
             options.compression = text()?.filter(|encodings| !encodings.is_empty());
             let mut encodings = options.compression.iter().flat_map(|all| all.split(','));
+            if encodings.clone().count() > ENCODINGS.len() {
+                return Err(Exception::throw_range(ctx, "too many compression algorithms"));
+            }
             if let Some(unknown) = encodings.find(|one| !ENCODINGS.contains(&one.trim())) {
                 let why = format!("unknown compression {unknown:?}: use {}", ENCODINGS.join(", "));
                 return Err(Exception::throw_message(ctx, &why));
@@ -148,16 +159,23 @@ fn read<'js>(
     Ok(())
 }
 
-/// The members of an object that have a value.
-fn each<'js>(
+/// The members of an object that have a value. `work` returns the size of what it has copied.
+pub(crate) fn each<'js>(
     object: &Value<'js>,
-    mut work: impl FnMut(String, Value<'js>) -> Result<()>,
+    mut work: impl FnMut(String, Value<'js>) -> Result<usize>,
 ) -> Result<()> {
     let Some(object) = object.as_object() else { return Ok(()) };
-    for pair in object.props::<String, Value<'js>>() {
+    let mut bytes = 0;
+    for (count, pair) in object.props::<String, Value<'js>>().enumerate() {
         let (name, value) = pair?;
         if !value.is_undefined() && !value.is_null() {
-            work(name, value)?;
+            bytes += name.len() + work(name, value)?;
+        }
+        if count == MEMBERS_MAX || bytes > MEMBERS_MIB_MAX << 20 {
+            let why = format!(
+                "headers, cookies and tags are limited to {MEMBERS_MAX} entries and {MEMBERS_MIB_MAX} MiB"
+            );
+            return Err(Exception::throw_range(object.ctx(), &why));
         }
     }
     Ok(())

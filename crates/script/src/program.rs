@@ -213,13 +213,28 @@ fn settle<'js>(
     }
 }
 
+/// The line that imports a well-known name of k6.
+fn import_of(name: &str) -> Option<String> {
+    let module = match name {
+        "http" | "ws" | "encoding" => return Some(format!("import {name} from 'k6/{name}'")),
+        "check" | "fail" | "group" | "sleep" => "k6",
+        "Counter" | "Gauge" | "Rate" | "Trend" => "k6/metrics",
+        "SharedArray" => "k6/data",
+        _ => return None,
+    };
+    Some(format!("import {{ {name} }} from '{module}'"))
+}
+
 /// What is known of an exception.
 fn thrown(error: CaughtError<'_>) -> Thrown {
     let (message, stack) = match &error {
         CaughtError::Exception(exception) => {
             // A script may give its error a name that is no text; the message still counts.
             let name = exception.get("name").unwrap_or_else(|_no_text| "Error".to_owned());
-            let message = exception.message().unwrap_or_default();
+            let mut message = exception.message().unwrap_or_default();
+            if let Some(import) = message.strip_suffix(" is not defined").and_then(import_of) {
+                message = format!("{message} (add `{import}`)");
+            }
             let stack = exception.stack().unwrap_or_default();
             let calls = stack.lines().filter_map(|line| line.trim().strip_prefix("at "));
             let message = if message.is_empty() { name } else { format!("{name}: {message}") };

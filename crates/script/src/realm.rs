@@ -28,6 +28,9 @@ const MARGIN_BYTES: usize = 64 << 10;
 const REJECTED_MAX: usize = 10;
 /// So long a script computes before others get their turn.
 const SLICE: Duration = Duration::from_millis(5);
+/// Calls and loop turns between two looks at the clock. With QuickJS' own 10,000, a loop that hashes or parses
+/// a megabyte would hold its core for many seconds.
+const TURNS: u8 = 100;
 
 type Turn = Coroutine<Reply, Ask, (), DefaultStack>;
 
@@ -339,19 +342,25 @@ fn uncatchable(ctx: &Ctx<'_>) -> rquickjs::Error {
     error
 }
 
-/// QuickJS calls this every 10,000 calls or loop turns: it ends users that are cut, and lets others run
-/// beside those that compute for long.
+/// QuickJS calls this every [`TURNS`] calls or loop turns.
 unsafe extern "C" fn interrupt(
-    _: *mut qjs::JSContext,
+    context: *mut qjs::JSContext,
     _: *mut std::ffi::c_void,
 ) -> std::ffi::c_int {
-    let Some(running) = running() else { return 0 };
+    // SAFETY: QuickJS passes the context that runs.
+    unsafe { swap::interrupt_after(context, TURNS) };
+    i32::from(!may_continue())
+}
+
+/// Lets other users run if this one has computed for long; false if it must end. Host functions call this in
+/// loops whose length a script or a server decides.
+pub(crate) fn may_continue() -> bool {
+    let Some(running) = running() else { return true };
     if running.cut.get() != Cut::No {
-        return 1;
+        return false;
     }
-    let slice = running.since.get().elapsed();
-    if slice < SLICE {
-        return 0;
+    if running.since.get().elapsed() < SLICE {
+        return true;
     }
     // A thread that stood still did not compute.
     let slice = running.busy.get().map_or(SLICE, |begun| thread_busy().saturating_sub(begun));
@@ -359,12 +368,17 @@ unsafe extern "C" fn interrupt(
     running.computed.set(computed);
     if computed >= running.stretch_max.get() {
         running.cut.set(Cut::Endless);
-        return 1;
+        return false;
     }
     // SAFETY: as in `ask`.
     unsafe { &*running.yielder.get() }.suspend(Ask::Turn);
     running.busy.set(Some(thread_busy()));
-    i32::from(running.cut.get() != Cut::No)
+    running.cut.get() == Cut::No
+}
+
+/// Ends the script unless it [may continue](may_continue).
+pub(crate) fn checkpoint(ctx: &Ctx<'_>) -> rquickjs::Result<()> {
+    if may_continue() { Ok(()) } else { Err(uncatchable(ctx)) }
 }
 
 /// A promise was rejected, or somebody looks at one that was.

@@ -12,16 +12,22 @@ use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Val
 use crate::ask::{BodyAs, HttpAnswer, HttpRequest, Timings};
 use crate::realm::Host;
 
+/// Steps of a path for `json()`, which the library follows by recursion, and how often it may copy the body.
+const PATH_STEPS_MAX: usize = 64;
+const PATH_COPIES_MAX: usize = 256;
+
 /// A response with its request.
 pub(crate) struct Response {
     pub(crate) answer: Box<HttpAnswer>,
+    /// Its part of `held`.
+    pub(crate) bytes: usize,
     /// What all responses of the VU take together.
     pub(crate) held: Rc<Cell<usize>>,
 }
 
 impl Drop for Response {
     fn drop(&mut self) {
-        self.held.set(self.held.get().saturating_sub(self.answer.body.len()));
+        self.held.set(self.held.get().saturating_sub(self.bytes));
     }
 }
 
@@ -315,6 +321,12 @@ fn look_up(text: &str, path: &str) -> Option<String> {
     }
 }
 
+fn is_simple(path: &str) -> bool {
+    let steps = path.matches(['.', '|', '[', '{', '(']).count();
+    let copies = path.split(['[', '{']).map(|list| list.matches(',').count() + 1);
+    steps <= PATH_STEPS_MAX && copies.fold(1, usize::saturating_mul) <= PATH_COPIES_MAX
+}
+
 /// The whole body as a value, or what a path finds in it.
 fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<Option<String>>) -> Result<Value<'js>> {
     let me = me.borrow();
@@ -327,6 +339,10 @@ fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<Option<String>>) -> Result<Va
         }
         return ctx.json_parse(answer.body.clone());
     };
+    if !is_simple(&path) {
+        let why = "the path is too complex; call json() without a path instead";
+        return Err(Exception::throw_range(&ctx, why));
+    }
     let Ok(text) = std::str::from_utf8(&answer.body) else {
         return Ok(Value::new_undefined(ctx));
     };

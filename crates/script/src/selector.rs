@@ -1,11 +1,14 @@
 //! CSS selectors, as far as pages of load tests need them.
 
 use crate::html::Tree;
+use crate::realm::may_continue;
 
 /// Longer selectors are refused.
 const SELECTOR_BYTES_MAX: usize = 4 << 10;
 /// Selectors within selectors.
 const NESTING_MAX: usize = 8;
+/// Combinators of a selector. Each takes room on the stack.
+const COMBINATORS_MAX: usize = 32;
 
 /// One of several ways to be chosen.
 #[derive(Debug, Clone, PartialEq)]
@@ -86,7 +89,8 @@ fn around(tree: &Tree, element: usize, wanted: &[(Around, Compound)]) -> bool {
 
 impl Compound {
     fn matches(&self, tree: &Tree, element: usize) -> bool {
-        self.0.iter().all(|test| test.holds(tree, element))
+        // Nested selectors can take exponential time.
+        may_continue() && self.0.iter().all(|test| test.holds(tree, element))
     }
 }
 
@@ -176,6 +180,9 @@ impl Reader<'_> {
                 Some(_) if has_space => Around::Ancestor,
                 Some(_) => return None,
             };
+            if around.len() == COMBINATORS_MAX {
+                return None;
+            }
             if way != Around::Ancestor {
                 self.rest = &self.rest[1..];
                 self.skip_spaces();

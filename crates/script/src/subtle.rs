@@ -32,9 +32,9 @@ pub(crate) struct Call<'a> {
 
 type Bytes = Result<Vec<u8>, String>;
 
-/// Most bits of a new RSA key, and most rounds of PBKDF2: both compute without a pause.
+/// Most bits of a new RSA key, and most rounds of PBKDF2 for all blocks of a key: both compute without a pause.
 const RSA_BITS_MAX: u32 = 4_096;
-const ROUNDS_MAX: u32 = 10_000_000;
+const ROUNDS_MAX: usize = 3_000_000;
 
 pub(crate) fn call(call: &Call<'_>) -> Bytes {
     match call.of {
@@ -156,8 +156,10 @@ where
 fn pbkdf2(call: &Call<'_>) -> Bytes {
     let mut bytes = vec![0; usize::try_from(call.size / 8).unwrap_or(0).min(1 << 16)];
     let (password, salt) = (call.part(0), call.part(1));
-    if !(1..=ROUNDS_MAX).contains(&call.rounds) {
-        return Err(format!("iterations are between 1 and {ROUNDS_MAX}"));
+    let blocks = bytes.len().div_ceil(if call.hash == "sha1" { 20 } else { 32 }).max(1);
+    let most = (ROUNDS_MAX / blocks).saturating_sub(salt.len() / 64);
+    if !(1..=most).contains(&(call.rounds as usize)) {
+        return Err(format!("with this length and salt, iterations must be between 1 and {most}"));
     }
     match call.hash {
         "sha1" => pbkdf2::pbkdf2_hmac::<Sha1>(password, salt, call.rounds, &mut bytes),

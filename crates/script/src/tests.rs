@@ -434,6 +434,10 @@ fn an_endless_loop_lets_others_run_and_is_stopped() {
         "/(a+)+$/.test('a'.repeat(40) + 'b')",
         "const f = () => { try { f() } finally { f() } }; f()",
         "for (;;) { try { for (;;) {} } catch {} }",
+        "const b = new ArrayBuffer(1e6); for (;;) require('k6/crypto').sha512(b)",
+        "require('k6/encoding').b64encode(new Array(2 ** 32 - 1))",
+        "require('k6/html').parseHTML('<div>'.repeat(5e5))",
+        "require('k6/html').parseHTML('<i>'.repeat(200)).find('i:has('.repeat(8) + 'p' + ')'.repeat(8))",
     ] {
         let code = format!("exports.default = () => {{ {endless} }}; exports.other = () => 7");
         let limits = Limits { stretch: Duration::from_millis(500), ..Limits::default() };
@@ -740,4 +744,42 @@ fn a_failed_expectation_ends_the_test_unless_it_is_soft() {
         run(&format!("{expect} try {{ expect(1).toBe(2) }} catch {{ console.log('caught') }}"));
     assert!(result.unwrap_err().is_stopped);
     assert_eq!(lines, ["abort: test aborted: expected 1 to be 2"]);
+}
+
+#[test]
+fn hostile_arguments_of_host_functions_are_exceptions() {
+    let values = "const U = 'http://h/', cycle = []; cycle.push(cycle); \
+                  const large = Array(2e4).fill('x'.repeat(1e6)), { sha256, randomBytes } = require('k6/crypto');";
+    for (code, expected) in [
+        ("sha256(cycle)", "nested arrays"),
+        ("http.post(U, { f: http.file(cycle) })", "nested arrays"),
+        ("randomBytes(1e12)", "64 MiB"),
+        ("http.get(U, { headers: { ...large } })", "limited to"),
+        ("http.get(U, { cookies: { ...large } })", "limited to"),
+        ("check(1, { a: true }, { ...large })", "limited to"),
+        ("large.forEach((x, at) => (require('k6/execution').vu.tags[at] = x))", "too large"),
+        ("http.post(U, '1').json('@this.'.repeat(1e5))", "too complex"),
+        ("http.post(U, '1').json('[@this,@this]|'.repeat(30))", "too complex"),
+        ("http.post(U, '1', { compression: 'gzip,'.repeat(1e5) + 'gzip' })", "too many"),
+    ] {
+        let error = run(&format!("{values} {code}")).0.unwrap_err();
+        assert!(error.message.contains(expected), "{code}: {error}");
+    }
+}
+
+#[test]
+fn copies_of_one_large_value_count_against_the_memory_of_a_vu() {
+    for code in [
+        "require('k6/crypto').sha256(large)",
+        "require('k6/http').batch(large.map((body) => ['POST', 'http://h/', body]))",
+    ] {
+        let code = format!(
+            "const large = Array(20).fill('x'.repeat(1e6)); exports.default = () => {code}"
+        );
+        let program = program(&code, Limits { memory: 8 << 20, ..Limits::default() }).unwrap();
+        let mut vu = vu(&program, 1, &Rc::default());
+        vu.call("default", None, false).unwrap();
+        let error = finish(&mut vu).unwrap_err();
+        assert!(error.message.contains("the arguments have more than 8 MiB"), "{code}: {error}");
+    }
 }

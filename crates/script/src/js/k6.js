@@ -60,7 +60,14 @@
   const fail = (why) => {
     throw why === undefined ? '' : why;
   };
-  const sleep = (seconds) => host.sleep(Number(seconds) || 0);
+  let hasWarnedOfSleep = false;
+  const sleep = (seconds) => {
+    if (typeof seconds === 'string' && Number.isNaN(Number(seconds)) && !hasWarnedOfSleep) {
+      hasWarnedOfSleep = true;
+      host.log(2, `sleep('${seconds}') does not wait: pass a number of seconds, as in sleep(1)`);
+    }
+    host.sleep(Number(seconds) || 0);
+  };
   const k6 = { check, group, fail, sleep, randomSeed: host.randomSeed };
 
   // ---- k6/http ----
