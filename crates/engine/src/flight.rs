@@ -19,31 +19,30 @@ pub(crate) struct Flight<'a> {
     pub(crate) from: Instant,
     pub(crate) start: Instant,
     pub(crate) trace: Trace,
+    is_counted: bool,
 }
 
-impl Flight<'_> {
-    pub(crate) fn land(self, outcome: Outcome, end: Instant) {
-        self.count(outcome, end);
-        std::mem::forget(self);
+impl<'a> Flight<'a> {
+    pub(crate) fn new(run: &'a Run, step: StepIndex, from: Instant, start: Instant) -> Self {
+        Self { run, step, from, start, trace: Trace::default(), is_counted: false }
     }
 
-    /// The same with a sample that was made before.
-    pub(crate) fn land_as(self, sample: &Sample, resent: u32) {
-        let mut recorder = self.run.recorder.borrow_mut();
-        (0..resent).for_each(|_| recorder.retry(self.step));
-        recorder.request(self.step, sample);
-        drop(recorder);
-        std::mem::forget(self);
-    }
-
-    fn count(&self, outcome: Outcome, end: Instant) {
+    /// Counts the request.
+    pub(crate) fn land(&mut self, outcome: Outcome, end: Instant) -> Sample {
+        self.is_counted = true;
         let sample = self.sample(outcome, end);
         let mut recorder = self.run.recorder.borrow_mut();
         (0..self.trace.resent.get()).for_each(|_| recorder.retry(self.step));
         recorder.request(self.step, &sample);
+        sample
     }
 
-    pub(crate) fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
+    /// Ends it without counting it, because it was not sent.
+    pub(crate) fn dismiss(mut self) {
+        self.is_counted = true;
+    }
+
+    fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
         let trace = &self.trace;
         Sample {
             outcome,
@@ -61,7 +60,9 @@ impl Flight<'_> {
 
 impl Drop for Flight<'_> {
     fn drop(&mut self) {
-        self.count(Outcome::Cancelled, clock::now());
+        if !self.is_counted {
+            self.land(Outcome::Cancelled, clock::now());
+        }
     }
 }
 

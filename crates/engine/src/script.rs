@@ -275,8 +275,7 @@ impl User {
                     Reply::Done
                 }
                 Next::Asks(Ask::Sleep(time)) => {
-                    clock::sleep_until(clock::now() + time.min(Duration::from_secs(86_400 * 365)))
-                        .await;
+                    clock::sleep_until(clock::now() + time).await;
                     Reply::Done
                 }
                 Next::Asks(Ask::Cookies { jar, url, what }) => self.cookies(jar, &url, what),

@@ -348,12 +348,12 @@ impl User {
     }
 
     /// Counts a request that could not be made, with an example.
-    async fn count_unsent(&mut self, step: StepIndex, error: String) {
+    pub(crate) async fn count_unsent(&mut self, step: StepIndex, error: String) {
         self.has_requested = true;
         let run = Rc::clone(&self.run);
         let start = clock::now();
         let from = self.intended.take().unwrap_or(start);
-        let flight = Flight { run: &run, step, from, start, trace: Trace::default() };
+        let flight = Flight::new(&run, step, from, start);
         let outcome = Outcome::CheckFailed;
         if run.wants_sample(step, outcome) {
             let example = Exchange {
@@ -370,7 +370,7 @@ impl User {
         let error = format!("request not sent: {error}");
         self.transcribe(&flight, 0, (outcome, &error), start);
         run.recorder.borrow_mut().unsent(step, outcome);
-        std::mem::forget(flight);
+        flight.dismiss();
         // A VU that sends nothing waits for nothing: it would take the whole core.
         clock::sleep_until(start + UNSENT_PAUSE).await;
     }
@@ -563,7 +563,7 @@ impl User {
             start = run.lease.held().await;
         }
         let from = self.intended.take().unwrap_or(start);
-        let mut flight = Flight { run: &run, step, from, start, trace: Trace::default() };
+        let mut flight = Flight::new(&run, step, from, start);
         let retries = request.step.retry.as_ref().map_or(0, |retry| retry.times);
         let mut tries = 0;
         loop {

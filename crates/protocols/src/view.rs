@@ -22,22 +22,30 @@ fn headers(head: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
+/// The first header of a name. This runs for each response of a script, so other lines are not decoded.
+fn header<'a>(head: &'a [u8], wanted: &str) -> Option<&'a str> {
+    head.split(|&byte| byte == b'\n').skip(1).find_map(|line| {
+        let (name, rest) = line.split_at_checked(wanted.len())?;
+        let value =
+            rest.strip_prefix(b":").filter(|_| name.eq_ignore_ascii_case(wanted.as_bytes()))?;
+        std::str::from_utf8(value).ok().map(str::trim)
+    })
+}
+
 impl KeptResponse {
     /// The first header of that name, whatever its case.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<String> {
-        let found = headers(&self.head).find(|(known, _)| known.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.to_owned())
+        header(&self.head, name).map(str::to_owned)
     }
 }
 
 /// What a person can read of a body of which perhaps only the beginning was kept, and whether
 /// decoding came to its end.
 pub fn readable_body(kept: &KeptResponse) -> (Cow<'_, [u8]>, bool) {
-    let mut encodings = headers(&kept.head)
-        .filter(|(name, _)| name.eq_ignore_ascii_case("content-encoding"))
-        .map(|(_, value)| value);
-    match encodings.next().and_then(|encoding| decode::decode(encoding, &kept.body)) {
+    match header(&kept.head, "content-encoding")
+        .and_then(|encoding| decode::decode(encoding, &kept.body))
+    {
         Some(decoded) if !decoded.bytes.is_empty() => (Cow::Owned(decoded.bytes), decoded.is_whole),
         Some(_) | None => (Cow::Borrowed(&kept.body), true),
     }

@@ -57,14 +57,13 @@ impl User {
                 Extent::Ended(since) => (since, since),
                 Extent::Whole | Extent::Begun => (from.unwrap_or(start), start),
             };
-            let mut flight = Flight { run: &run, step: op.step.step, from, start, trace };
-            let sample = flight.sample(outcome, clock::now());
+            let mut flight = Flight::new(&run, op.step.step, from, start);
+            flight.trace = trace;
+            let sample = flight.land(outcome, clock::now());
             let mut recorder = run.recorder.borrow_mut();
             let part = recorder.part(op.step.step, &label);
             recorder.request_of_part(part, &sample);
             drop(recorder);
-            let trace = std::mem::take(&mut flight.trace);
-            flight.land_as(&sample, trace.resent.get());
         }
         let kept = &mut self.net.kept;
         let body = (outcome == Outcome::Ok).then(|| kept.body.clone());

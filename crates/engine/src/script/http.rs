@@ -122,17 +122,18 @@ impl User {
         if let Some(rate) = settings.rps.filter(|rate| *rate > 0.0) {
             Box::pin(self.wait_for_turn(rate, &op.source)).await;
         }
-        let more = request.more.take().unwrap_or_default();
+        let given = request.more.take();
+        let more = given.as_deref().unwrap_or(&op.source.no_options);
         let jar = more.jar;
         self.net.sessions.exchange_jar(jar);
-        let mut answer = self.fetch_with(&mut request, &more, script, op).await;
+        let mut answer = self.fetch_with(&mut request, more, script, op).await;
         self.net.sessions.exchange_jar(jar);
         if answer.status == 0 {
             // Requests that fail before they wait for anything must not keep the core from
             // everything else.
             yield_now().await;
         }
-        request.more = Some(more);
+        request.more = given;
         answer.request = request;
         let discards = settings.discard_response_bodies == Some(true);
         let body_as = answer.request.more.as_ref().and_then(|more| more.body_as);
@@ -204,7 +205,11 @@ impl User {
         });
         let mut ready = match ready {
             Ok(ready) => ready,
-            Err(why) => {
+            Err(mut why) => {
+                if request.url.starts_with("undefined") {
+                    why.push_str("; if it comes from __ENV, set the variable with -e NAME=VALUE");
+                }
+                Box::pin(self.count_unsent(op.step.step, why.clone())).await;
                 let failure = Failure::new(Outcome::Protocol, why);
                 let hop = Hop { url: &request.url, method: &request.method, more, sent: None };
                 return self.count_hop(hop, Err(failure), script);
@@ -217,13 +222,13 @@ impl User {
             && (more.body_as.is_some() || settings.discard_response_bodies != Some(true));
         let keep = Keep::All(if is_read { KEPT_BYTES_MAX } else { 0 });
         loop {
+            let_others_go_first().await;
             let mut start = clock::now();
             if !run.lease.holds(start) {
                 start = run.lease.held().await;
             }
             let from = self.intended.take().unwrap_or(start);
-            let flight =
-                Flight { run: &run, step: op.step.step, from, start, trace: Trace::default() };
+            let flight = Flight::new(&run, op.step.step, from, start);
             let User { net, watchdog, .. } = self;
             net.kept.clear();
             let keep = if net.notes.is_some() { Transcript::KEEP } else { keep };
@@ -232,6 +237,7 @@ impl User {
             let call = ready.call(&run.protocols, &mut net.sessions, &mut answer);
             let result = watchdog.limit(start, timeout, None, pin!(call)).await;
             let end = clock::now();
+            let_others_go_first().await;
             let result = result.unwrap_or_else(|| {
                 Err(Failure::new(Outcome::Timeout, "request timeout".to_owned()))
             });
@@ -265,7 +271,7 @@ impl User {
     fn finish_hop(
         &mut self,
         ready: &Ready,
-        flight: Flight<'_>,
+        mut flight: Flight<'_>,
         end: Instant,
         result: Result<Outcome, Failure>,
         more: &HttpOptions,
@@ -293,7 +299,7 @@ impl User {
                 run.keep_sample(example, start);
             }
         }
-        let sample = flight.sample(outcome, end);
+        let sample = flight.land(outcome, end);
         {
             let mut recorder = run.recorder.borrow_mut();
             let (method, url) = ready.method_and_url().unwrap_or_default();
@@ -301,9 +307,7 @@ impl User {
             let part = run.meters.borrow_mut().part(&mut recorder, step, label);
             recorder.request_of_part(part, &sample);
         }
-        let mut flight = flight;
         let trace = std::mem::take(&mut flight.trace);
-        flight.land_as(&sample, trace.resent.get());
         (result.map(|_| status), trace)
     }
 
@@ -364,6 +368,23 @@ impl User {
         });
         answer
     }
+}
+
+/// Goes to the end of the core's queue; unlike `yield_now`, without polling the sockets first.
+///
+/// VUs do this before they send and after they have received, so a core takes all responses that are there,
+/// then runs their scripts, then sends their requests. The scripts of one round do not delay its time
+/// measurements, and the interpreter and the kernel do not push each other out of the caches for every
+/// request, which saves a third of the CPU time.
+fn let_others_go_first() -> impl Future<Output = ()> {
+    let mut has_waited = false;
+    std::future::poll_fn(move |cx| {
+        if std::mem::replace(&mut has_waited, true) {
+            return std::task::Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        std::task::Poll::Pending
+    })
 }
 
 /// A request that was made, or could not be made.

@@ -12,7 +12,7 @@ use hyperscale_metrics::{
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 use hyperscale_plan::{Plan, Secrets, Tags};
 
-/// Checks by name that a core tells apart in a group.
+/// Names of checks, of groups, and of errors that a core remembers.
 const CHECKS_MAX: usize = 1_000;
 /// Longer names are cut: they are kept, and travel with the figures.
 const NAME_BYTES_MAX: usize = 300;
@@ -240,8 +240,8 @@ impl Meters {
             let tags: Tags = tags.map(|(name, value)| (name, value.as_str())).into_iter().collect();
             let key = SeriesKey { metric: (*metric).to_owned(), tags, unit: unit.clone() };
             let series = recorder.series(key, *kind);
-            let checks = self.checks.entry(cut(group).to_owned()).or_default();
-            if checks.len() < CHECKS_MAX {
+            if self.checks.values().map(BTreeMap::len).sum::<usize>() < CHECKS_MAX {
+                let checks = self.checks.entry(cut(group).to_owned()).or_default();
                 checks.insert(cut(name).to_owned(), series);
             }
             series

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use hyperscale_expr::EvalError;
 use hyperscale_plan::ScriptStep;
 use hyperscale_protocols::Address;
-use hyperscale_script::{Bundle, Limits, Program, SharedArrays};
+use hyperscale_script::{Bundle, HttpOptions, Limits, Program, SharedArrays};
 use serde::Deserialize;
 
 use crate::Work;
@@ -27,6 +27,8 @@ pub(crate) struct Source {
     pub(super) bundle: Rc<Bundle>,
     pub(super) settings: Settings,
     pub(super) environment: Rc<str>,
+    /// The options of requests that have none of their own.
+    pub(super) no_options: HttpOptions,
     shared: Arc<SharedArrays>,
     /// Those that were read before.
     addresses: RefCell<HashMap<String, Rc<Address>>>,
@@ -117,6 +119,7 @@ impl Sources {
             bundle: Rc::new(bundle),
             settings,
             environment: environment.into(),
+            no_options: HttpOptions::default(),
             shared: Arc::clone(shared),
             addresses: RefCell::default(),
             programs: RefCell::default(),
