@@ -1,33 +1,37 @@
 //! The web pages, in a browser that was not written here.
 
 use std::ffi::OsStr;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use crate::system::{Process, WITHIN, World};
 
-/// What a page shows once its scripts have run.
-fn shown(world: &World, browser: &std::path::Path, page: &str) -> String {
-    let mut command = world.of(browser);
-    command.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"]);
-    command.args(["--disable-background-networking", "--disable-component-update"]);
-    command.args(["--disable-sync", "--virtual-time-budget=15000", "--dump-dom"]);
-    command.arg(format!("--user-data-dir={}", world.path("browser").display()));
-    // As root, Chromium only starts without its sandbox.
-    if std::fs::metadata(world.path("")).unwrap().uid() == 0 {
-        command.arg("--no-sandbox");
+/// Chromium, if it and the modules that drive it are installed.
+fn browser(world: &World) -> Option<PathBuf> {
+    let needed = "require('playwright-core'), require('axe-core')";
+    let has_modules =
+        node(world).args(["-e", needed]).output().is_ok_and(|output| output.status.success());
+    let browser = crate::conservation::found("chromium").filter(|_| has_modules);
+    if browser.is_none() {
+        println!("not tried: this needs chromium, and playwright-core and axe-core in NODE_PATH");
     }
-    let output = command.arg(page).output().unwrap();
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    browser
+}
+
+fn node(world: &World) -> Command {
+    let mut command = world.of("node");
+    command.env("NODE_PATH", std::env::var_os("NODE_PATH").unwrap_or_default());
+    command
+}
+
+fn script(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(name)
 }
 
 #[test]
 fn a_browser_shows_how_a_run_went() {
-    let Some(browser) = crate::conservation::found("chromium") else {
-        println!("not tried: there is no chromium");
-        return;
-    };
     let world = World::new();
+    let Some(browser) = browser(&world) else { return };
     let target = world.target();
     let (control, _workers) = world.system(1);
     let text = format!(
@@ -68,18 +72,9 @@ fn a_browser_shows_how_a_run_went() {
 
 #[track_caller]
 fn expect_shown(world: &World, browser: &Path, page: &str, parts: &[&str]) {
-    // The browser's clock runs ahead while a page still reads figures: then another look shows them.
-    let mut lacks = None;
-    for _ in 0..5 {
-        let shown = shown(world, browser, page);
-        lacks = parts.iter().find(|part| !shown.contains(**part)).map(|part| (part, shown));
-        if lacks.is_none() {
-            return;
-        }
-    }
-    if let Some((part, shown)) = lacks {
-        panic!("{page} lacks `{part}`: {shown}");
-    }
+    let mut command = node(world);
+    command.arg(script("shows.cjs")).arg(browser).arg(page).args(parts);
+    Process::start(&mut command).end(3 * WITHIN).expect(0);
 }
 
 /// Such failures are not among the thresholds of the test.
@@ -99,7 +94,7 @@ fn a_report_says_that_all_requests_failed_or_none_was_sent() {
         ]);
         run.expect(99);
         assert!(run.stdout.contains(expected[0]), "{run}");
-        if let Some(browser) = crate::conservation::found("chromium") {
+        if let Some(browser) = browser(&world) {
             let report = format!("file://{}", world.path("failing.html").display());
             expect_shown(&world, &browser, &report, &expected[1..]);
         }
@@ -120,27 +115,12 @@ fn a_report_says_that_all_requests_failed_or_none_was_sent() {
 
 #[test]
 fn the_main_ways_through_the_pages_work() {
-    let Some(browser) = crate::conservation::found("chromium") else {
-        println!("not tried: there is no chromium");
-        return;
-    };
     let world = World::new();
-    let modules = std::env::var_os("NODE_PATH").unwrap_or_default();
-    let node = || {
-        let mut command = world.of("node");
-        command.env("NODE_PATH", &modules);
-        command
-    };
-    let needed = "require('playwright-core'), require('axe-core')";
-    if !node().args(["-e", needed]).output().is_ok_and(|output| output.status.success()) {
-        println!("not tried: Node.js finds no playwright-core and axe-core in NODE_PATH");
-        return;
-    }
+    let Some(browser) = browser(&world) else { return };
     let target = world.target();
     let (control, _workers) = world.system(1);
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser/ways.cjs");
-    let mut command = node();
-    command.arg(script).args([&control.api, &target.url("")]).arg(browser);
+    let mut command = node(&world);
+    command.arg(script("ways.cjs")).args([&control.api, &target.url("")]).arg(browser);
 
     Process::start(&mut command).end(3 * WITHIN).expect(0);
 }
