@@ -205,7 +205,7 @@ pub(crate) struct LoadArgs {
     #[arg(long, short = 'n', short_alias = 'i', alias = "requests", value_name = "N",
           value_parser = clap::value_parser!(u64).range(1..), env = "HYPERSCALE_ITERATIONS")]
     pub(crate) iterations: Option<u64>,
-    /// Request method, for a URL [default: GET]
+    /// Request method, for a URL [default: GET, or POST with --body]
     #[arg(long, short = 'm', short_alias = 'X', value_name = "METHOD")]
     pub(crate) method: Option<String>,
     /// Request header, such as 'accept: text/html'; repeatable
@@ -375,8 +375,8 @@ impl OutputArgs {
     pub(crate) fn display(&self) -> Display {
         if self.quiet {
             Display::Quiet
-        } else if terminal::is_there(self.is_colorless()) {
-            Display::Screen
+        } else if terminal::is_there() {
+            Display::Screen { has_colors: !self.is_colorless() }
         } else {
             Display::Lines
         }

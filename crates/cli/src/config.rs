@@ -16,7 +16,7 @@ use hyperscale_outputs::without_login;
 
 use crate::args::Args;
 use crate::config::file::{File, Place};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, is_test};
 
 /// What a setting holds, as a file writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,8 +136,8 @@ pub(crate) struct Parsed {
 pub(crate) enum ParseError {
     /// The flags are wrong, or help was asked for.
     Usage(clap::Error),
-    /// The file is wrong.
-    File(Failure),
+    /// The file or a variable is wrong.
+    Setting(Failure),
 }
 
 type Variables<'a> = &'a dyn Fn(&str) -> Option<OsString>;
@@ -149,19 +149,14 @@ pub(crate) fn parse(
 ) -> Result<Parsed, ParseError> {
     let line: Vec<OsString> = line.into_iter().collect();
     let mut root = with_defaults(Args::command(), None, variables);
-    let mut matches = root.try_get_matches_from_mut(&line).map_err(ParseError::Usage)?;
+    let mut matches = read_line(&mut root, &line, None, variables)?;
     // The command line names the file, whose values are defaults for the command line.
     let path = matches.get_one::<PathBuf>("config").cloned();
     let path = path.or_else(|| variables("HYPERSCALE_CONFIG").map(PathBuf::from));
-    let file = path.map(|path| File::read(&path)).transpose().map_err(ParseError::File)?;
+    let file = path.map(|path| File::read(&path)).transpose().map_err(ParseError::Setting)?;
     if file.is_some() {
         root = with_defaults(Args::command(), file.as_ref(), variables);
-        matches = root.try_get_matches_from_mut(&line).map_err(|error| {
-            match at_place(&error, &root, file.as_ref()) {
-                Some(failure) => ParseError::File(failure),
-                None => ParseError::Usage(error),
-            }
-        })?;
+        matches = read_line(&mut root, &line, file.as_ref(), variables)?;
     }
     let args = Args::from_arg_matches(&matches).map_err(ParseError::Usage)?;
     let (path, command, matches) = innermost(&root, &matches);
@@ -195,30 +190,66 @@ fn has(command: &Command, key: &str) -> bool {
     command.get_arguments().any(|arg| arg.get_id() == key)
 }
 
-/// If a value of the file is what is wrong: where it stands.
-fn at_place(error: &clap::Error, command: &Command, file: Option<&File>) -> Option<Failure> {
+fn read_line(
+    root: &mut Command,
+    line: &[OsString],
+    file: Option<&File>,
+    variables: Variables<'_>,
+) -> Result<ArgMatches, ParseError> {
+    root.try_get_matches_from_mut(line).map_err(|mut error| {
+        if let Some(failure) = at_origin(&error, root, file, variables) {
+            return ParseError::Setting(failure);
+        }
+        if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
+            error.insert(ContextKind::InvalidValue, ContextValue::String(without_login(value)));
+        }
+        let config = line.iter().skip_while(|word| *word != "--config").nth(1);
+        if error.kind() == ErrorKind::MissingRequiredArgument
+            && let Some(test) = config.and_then(|path| path.to_str()).filter(|path| is_test(path))
+        {
+            let tip = format!("--config is for settings in TOML; pass {test} without it");
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        }
+        ParseError::Usage(error)
+    })
+}
+
+/// If the invalid value is that of a variable or of the file: a message that says so.
+fn at_origin(
+    error: &clap::Error,
+    command: &Command,
+    file: Option<&File>,
+    variables: Variables<'_>,
+) -> Option<Failure> {
     if !matches!(error.kind(), ErrorKind::ValueValidation | ErrorKind::InvalidValue) {
         return None;
     }
     let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else { return None };
-    let name = flag.trim_start_matches('-').split([' ', '=']).next()?;
-    let arg = all_args(command).into_iter().find(|arg| arg.get_long() == Some(name))?;
-    let file = file?;
-    let place = file.place(arg.get_id().as_str())?;
     let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) else {
         return None;
     };
-    file.values(arg.get_id().as_str())?.iter().find(|known| *known == value)?;
+    let name = flag.trim_start_matches('-').split([' ', '=']).next()?;
+    let mut args = all_args(command).into_iter().filter(|arg| arg.get_long() == Some(name));
+    let (key, origin) = args.find_map(|arg| {
+        let key = arg.get_id().as_str();
+        let has_value = |name: &&str| variables(name).is_some_and(|set| set == **value);
+        if let Some(variable) = arg.get_env().and_then(|name| name.to_str()).filter(has_value) {
+            return Some((key, Origin::Variable(variable.to_owned())));
+        }
+        let file = file.filter(|file| file.values(key).is_some_and(|all| all.contains(value)))?;
+        Some((key, Origin::File(file.place(key)?)))
+    })?;
     let why = match (std::error::Error::source(error), error.get(ContextKind::ValidValue)) {
+        _ if value.is_empty() => "it is empty; give it a value or remove it".to_owned(),
         (Some(source), _) => source.to_string(),
         (None, Some(ContextValue::Strings(words))) => {
             format!("expected one of: {}", words.join(", "))
         }
         (None, _) => "invalid value".to_owned(),
     };
-    let key = arg.get_id();
+    let value = without_login(value);
     let message = format!(
-        "the configuration is invalid\n\nerror: invalid value `{value}` for `{key}`\n  --> {place}\n   \
+        "the configuration is invalid\n\nerror: invalid value `{value}` for `{key}`\n  --> {origin}\n   \
          = {why}"
     );
     Some(Failure::new(Exit::Invalid, message))

@@ -113,6 +113,11 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     if error.use_stderr() { Exit::Invalid.into() } else { ExitCode::SUCCESS }
 }
 
+/// Whether a word looks like a URL or the name of a test file.
+pub(crate) fn is_test(word: &str) -> bool {
+    word.contains("://") || [".yaml", ".yml", ".js", ".ts"].iter().any(|end| word.ends_with(end))
+}
+
 /// What to write instead of a flag of another tool, or of a test file without `run`.
 fn habit(error: &clap::Error) -> Option<String> {
     use clap::error::{ContextKind, ContextValue};
@@ -121,9 +126,7 @@ fn habit(error: &clap::Error) -> Option<String> {
         _ => None,
     };
     if let Some(word) = text(ContextKind::InvalidSubcommand) {
-        let is_test =
-            word.contains("://") || [".yaml", ".yml", ".js"].iter().any(|end| word.ends_with(end));
-        return is_test.then(|| format!("did you mean `hyperscale run {word}`?"));
+        return is_test(word).then(|| format!("did you mean `hyperscale run {word}`?"));
     }
     let flag = text(ContextKind::InvalidArg)?;
     let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();

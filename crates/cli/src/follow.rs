@@ -38,7 +38,7 @@ pub(crate) enum Display {
     /// A line every few seconds, and one for every event.
     Lines,
     /// A screen, for a person before a terminal.
-    Screen,
+    Screen { has_colors: bool },
 }
 
 /// How following a job ended, if the gate did not refuse it.
@@ -175,10 +175,8 @@ impl Shown {
     fn open(display: Display, interrupt: Interrupt) -> Self {
         let is_quiet = display == Display::Quiet;
         let lines = Self::Lines(Lines::new(is_quiet, interrupt));
-        if display != Display::Screen {
-            return lines;
-        }
-        match Screen::open() {
+        let Display::Screen { has_colors } = display else { return lines };
+        match Screen::open(has_colors) {
             Ok(screen) => {
                 let state = Box::new(State::new(interrupt));
                 Self::Screen { screen: Box::new(screen), state, is_dirty: true }

@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     let parsed = match parsed {
         Ok(parsed) => parsed,
         Err(ParseError::Usage(error)) => return exit::usage(&error),
-        Err(ParseError::File(failure)) => return exit::report(&failure),
+        Err(ParseError::Setting(failure)) => return exit::report(&failure),
     };
     if parsed.args.config.print_config {
         return match jobs::print(parsed.shown().trim_end()) {

@@ -72,7 +72,7 @@ pub(crate) async fn run_here(
     let (log, logging) = match display {
         Display::Quiet if script.is_none() => (None, None),
         // What a script says belongs to its results, as in k6.
-        Display::Quiet | Display::Lines | Display::Screen => {
+        Display::Quiet | Display::Lines | Display::Screen { .. } => {
             let console = script.as_ref().map(|_| k6::console(&load.script)).transpose()?;
             let (log, logging) = log_steps(&compiled.plan, console.flatten());
             (Some(log), Some(logging))

@@ -78,7 +78,8 @@ pub(crate) fn of_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure>
             json!({ "vus": vus.unwrap_or(10), "duration": duration.unwrap_or("10s") })
         }
     };
-    let method = args.method.as_deref().unwrap_or("GET").to_ascii_uppercase();
+    let implied = if args.body.is_some() { "POST" } else { "GET" };
+    let method = args.method.as_deref().unwrap_or(implied).to_ascii_uppercase();
     let mut step = json!({ "http": { "method": method, "url": source } });
     if !source.contains("${") {
         // There is one target: its host stands in the test's name already.
@@ -93,6 +94,15 @@ pub(crate) fn of_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure>
         }
         Some((text, None)) => step["text"] = json!(text),
         None => {}
+    }
+    let is_json = |body: &str| {
+        serde_json::from_str(body)
+            .is_ok_and(|json: serde_json::Value| json.is_object() || json.is_array())
+    };
+    let has_type =
+        args.headers.iter().any(|header| header.to_ascii_lowercase().starts_with("content-type"));
+    if args.body.as_deref().is_some_and(is_json) && !has_type {
+        step["headers"] = json!({ "content-type": "application/json" });
     }
     let mut test = settings("a URL", args)?;
     test["name"] = json!(host);
@@ -463,7 +473,14 @@ impl TestFile {
             (source, Path::new(source).parent().unwrap_or(Path::new(".")), read)
         };
         read.map_err(|error| {
+            let endings = ["yaml", "yml", "js", "ts"];
+            let similar = endings.map(|ending| Path::new(source).with_extension(ending));
             let hint = match (error.kind(), url_without_scheme(source)) {
+                (std::io::ErrorKind::NotFound, _)
+                    if let Some(similar) = similar.iter().find(|path| path.is_file()) =>
+                {
+                    format!("; did you mean {}?", similar.display())
+                }
                 (std::io::ErrorKind::NotFound, Some(url)) => format!("; for the URL write {url}"),
                 (std::io::ErrorKind::NotFound, None) => {
                     "; for a URL write http://…, for a new test file `hyperscale new test.yaml`"

@@ -23,6 +23,7 @@ use ratatui::crossterm::execute;
 use ratatui::crossterm::terminal::{
     Clear, ClearType, EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode,
 };
+use ratatui::style::Color;
 use tokio::sync::mpsc;
 
 pub(crate) use draw::draw;
@@ -35,14 +36,10 @@ const POLL: Duration = Duration::from_millis(50);
 const KEYS_MAX: usize = 64;
 
 /// Whether a person sits before a terminal that can show a screen.
-pub(crate) fn is_there(is_colorless: bool) -> bool {
+pub(crate) fn is_there() -> bool {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb" || term.is_empty());
-    !is_colorless
-        && !is_dumb
-        && !is_set("CI")
-        && std::io::stderr().is_terminal()
-        && std::io::stdout().is_terminal()
+    !is_dumb && !is_set("CI") && std::io::stderr().is_terminal() && std::io::stdout().is_terminal()
 }
 
 /// What a person did.
@@ -58,6 +55,7 @@ pub(crate) struct Screen {
     /// Never dropped: its `Drop` prints, and so panics if the terminal is gone. [`give_back`] shows
     /// the cursor again.
     terminal: ManuallyDrop<Terminal<CrosstermBackend<Stderr>>>,
+    has_colors: bool,
     keys: mpsc::Receiver<Act>,
     stop: Arc<AtomicBool>,
     /// Disconnects when the keyboard's thread ends; nothing is ever sent.
@@ -65,18 +63,18 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
-    pub(crate) fn open() -> std::io::Result<Self> {
+    pub(crate) fn open(has_colors: bool) -> std::io::Result<Self> {
         restore_on_panic();
         enable_raw_mode()?;
         // From here on the terminal must be given back, also if the rest fails.
-        let opened = Self::on_raw_terminal();
+        let opened = Self::on_raw_terminal(has_colors);
         if opened.is_err() {
             give_back();
         }
         opened
     }
 
-    fn on_raw_terminal() -> std::io::Result<Self> {
+    fn on_raw_terminal(has_colors: bool) -> std::io::Result<Self> {
         // Not the backend's `clear`: it asks the terminal for its cursor, which not every one answers.
         log::hold();
         execute!(std::io::stderr(), EnterAlternateScreen, Clear(ClearType::All))?;
@@ -90,7 +88,7 @@ impl Screen {
             read_keys(&sender, &until);
             drop(alive);
         })?;
-        Ok(Self { terminal, keys, stop, ended })
+        Ok(Self { terminal, has_colors, keys, stop, ended })
     }
 
     /// The next act; never, once the keyboard is gone.
@@ -102,7 +100,15 @@ impl Screen {
     }
 
     pub(crate) fn show(&mut self, state: &State) -> std::io::Result<()> {
-        self.terminal.draw(|frame| draw(frame, state)).map(|_completed| ())
+        self.terminal
+            .draw(|frame| {
+                draw(frame, state);
+                if !self.has_colors {
+                    let area = frame.area();
+                    frame.buffer_mut().set_style(area, (Color::Reset, Color::Reset));
+                }
+            })
+            .map(|_completed| ())
     }
 }
 

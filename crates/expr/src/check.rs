@@ -597,6 +597,12 @@ fn instead_of(name: &str, names: &Names<'_>) -> Option<String> {
     if let Some(instead) = instead {
         return Some(format!("write `{instead}`"));
     }
+    let is_shouted = name.len() > 2 && !name.contains(char::is_lowercase);
+    if is_shouted && names.runtime.is_none_or(|runtime| !runtime.elsewhere.contains_key(name)) {
+        return Some(format!(
+            "for an environment variable, write `env.{name}` and declare it under `env`"
+        ));
+    }
     let runtime = names.runtime?;
     if let Some(source) = runtime.data.first().filter(|_| name == "data") {
         return Some(format!("write the name of the data source, as in `{}.…`", source.name));

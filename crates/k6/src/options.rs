@@ -187,6 +187,13 @@ pub fn compile(
         .into_iter()
         .map(|name| format!("the script has an unknown option `{name}`"))
         .collect();
+    if of_script.is_empty()
+        && made.modules.get(&made.entry).is_some_and(|entry| declares_options(&entry.code))
+    {
+        warnings.push(
+            "`options` is not exported and has no effect; write `export const options`".to_owned(),
+        );
+    }
     let sets_vus = given.options.contains_key("vus");
     let mut options = given.defaults;
     for higher in [of_script, given.options] {
@@ -211,8 +218,12 @@ pub fn compile(
     let scenarios = scenarios(&options)?;
     for scenario in &scenarios {
         if !inspected.functions.contains(&scenario.function) {
+            let start = match scenario.function.as_str() {
+                "default" => "export default function ()".to_owned(),
+                name => format!("export function {name}()"),
+            };
             return Err(format!(
-                "scenario {}: the script exports no function `{}`",
+                "scenario {}: the script exports no function `{}`; write `{start} {{ … }}`",
                 scenario.name, scenario.function
             )
             .into());
@@ -317,6 +328,13 @@ pub fn compile(
         options,
     };
     Ok((compiled, script))
+}
+
+/// Whether compiled code has a variable `options` that describes a load.
+fn declares_options(code: &str) -> bool {
+    code.split(" options = {").skip(1).filter_map(|rest| rest.split("};").next()).any(|options| {
+        ["vus:", "stages:", "scenarios:", "thresholds:"].iter().any(|key| options.contains(key))
+    })
 }
 
 /// Compiles a script whose functions are steps of a test file.

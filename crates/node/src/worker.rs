@@ -171,7 +171,7 @@ fn work(preparation: Preparation) -> Work {
 fn log(observer: &Observer, event: &Event) {
     match event {
         Event::LeaderChanged { leader, fence } => {
-            tracing::info!(target: JOINED, %leader, %fence, "connected to the datacenter's leader");
+            tracing::info!(target: JOINED, %leader, "connected to the datacenter's leader ({fence})");
         }
         Event::LeaseLost => {
             observer.count(Count::LeaseLost);

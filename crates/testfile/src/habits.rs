@@ -268,6 +268,16 @@ pub(crate) fn names_after_dollar(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// Whether `$name` is a segment of a path or the value of a parameter, and no keyword of OData.
+pub(crate) fn is_variable_in_url(text: &str, name: &str) -> bool {
+    const ODATA: [&str; 6] = ["batch", "count", "entity", "metadata", "ref", "value"];
+    let is_url = text.starts_with('/') || text.starts_with("http");
+    is_url
+        && name.starts_with(|c: char| c.is_ascii_alphabetic())
+        && !ODATA.contains(&name)
+        && text.split(['/', '?', '&', '=']).any(|part| part.strip_prefix('$') == Some(name))
+}
+
 /// A script or a plan of another tool, given as a test file.
 pub(crate) fn other_tool(text: &str) -> Option<Draft> {
     let has = |word: &str| text.contains(word);

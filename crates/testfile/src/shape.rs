@@ -304,6 +304,9 @@ impl Shape<'_> {
             (Kind::List(_) | Kind::Map(_), _) => {
                 let draft = expected(node, &words(kind)).link(link);
                 self.collector.push(match (kind, &node.kind) {
+                    (Kind::Map(Kind::Section(_)), yaml::Kind::List(_)) => {
+                        draft.note("the name is the key: write `main:` instead of `- name: main`")
+                    }
                     (Kind::Map(_), yaml::Kind::List(_)) => {
                         draft.note("write `name: value` lines, without `-`")
                     }

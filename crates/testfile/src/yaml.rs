@@ -203,7 +203,7 @@ impl<'a> Builder<'a> {
             let (event, at) = event.map_err(|error| {
                 let start = self.byte(error.marker().index());
                 let span = Span { source: self.source, start, end: start + 1 };
-                explain(span, error.info())
+                explain(span, error.info(), self.text.get(..start as usize).unwrap_or_default())
             })?;
             let span = Span {
                 source: self.source,
@@ -399,13 +399,15 @@ fn last_end(node: &Node) -> Option<u32> {
     }
 }
 
-fn explain(span: Span, info: &str) -> Draft {
+fn explain(span: Span, info: &str, before: &str) -> Draft {
     if info.contains("recursion limit") {
         return Draft::error(span, format!("nested more than {DEPTH_MAX} levels deep"))
             .link("limits");
     }
     let draft = Draft::error(span, format!("this is not valid YAML: {info}")).link("yaml");
-    let note = if info.contains("tab") {
+    let note = if before.ends_with('$') {
+        "inside `[…]` and `{…}`, put text that contains `${…}` in quotes"
+    } else if info.contains("tab") {
         "indent with spaces"
     } else if info.contains("mapping values") || info.contains("simple key") {
         "check the indentation of this line and the previous one; put text that contains `: ` in quotes"

@@ -62,6 +62,14 @@ impl File {
                     let Some(setting) = SETTINGS.iter().find(|setting| setting.key == key) else {
                         let known = SETTINGS.iter().map(|setting| setting.key);
                         let hint = match nearest(key, known.clone()) {
+                            _ if ["run", "vus", "rate", "duration", "target"].contains(&key) => {
+                                "the load belongs in the test file, or in flags such as --vus"
+                                    .to_owned()
+                            }
+                            _ if value.get_ref().is_table() => {
+                                "there are no sections; write all settings at the top level"
+                                    .to_owned()
+                            }
                             Some(near) => format!("did you mean `{near}`?"),
                             None => {
                                 let known: Vec<&str> = known.collect();

@@ -99,7 +99,7 @@ fn read(line: &[&str], variables: &[(&str, &str)]) -> Result<Parsed, String> {
     let line = ["hyperscale"].iter().chain(line).map(OsString::from);
     parse(line, &|name| variables.get(name).map(OsString::from)).map_err(|error| match error {
         ParseError::Usage(error) => error.to_string(),
-        ParseError::File(failure) => failure.message().to_owned(),
+        ParseError::Setting(failure) => failure.message().to_owned(),
     })
 }
 

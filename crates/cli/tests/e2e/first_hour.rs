@@ -84,3 +84,40 @@ fn a_login_test_is_written_debugged_and_run_on_a_cluster() {
         (lines(&world, "access.log") == before + 2 * 64).then_some(())
     });
 }
+
+/// Mistakes in test files have a gallery of their own, in `testfile`.
+#[test]
+fn typical_mistakes_get_the_line_to_write() {
+    let world = World::new();
+    let target = world.target();
+    let url = target.url("/");
+    let script = |name: &str, init: &str, body: &str| {
+        let imports = "import http from 'k6/http'; import { sleep } from 'k6';";
+        world.write(name, format!("{imports} {init}; export default function () {{ {body} }}"));
+    };
+    script("import.js", "", "check(1, {})");
+    script("variable.js", "", "http.get(`${__ENV.BASE}/a`)");
+    script("options.js", "const options = { vus: 5, duration: '1s' }", "");
+    script("sleep.js", "", "sleep('1s')");
+    script("patient.js", "", &format!("http.get('{url}', {{ timeout: Infinity }})"));
+    world.write("load.toml", "[run]\nvus = 1");
+    for (line, expected) in [
+        ("$0 run import.js", "add `import { check } from 'k6'`"),
+        ("$0 run variable.js", "-e NAME=VALUE"),
+        ("$0 run variable.js", "failed 100"),
+        ("$0 run options.js", "write `export const options`"),
+        ("$0 run sleep.js", "as in sleep(1)"),
+        ("$0 run patient.js", "requests 1 "),
+        ("$0 run sleep.ts", "did you mean sleep.js?"),
+        ("$0 run --config sleep.js", "pass sleep.js without it"),
+        ("$0 run --config load.toml sleep.js", "belongs in the test file"),
+        ("HYPERSCALE_CORES= $0 run sleep.js", "variable HYPERSCALE_CORES"),
+        ("HYPERSCALE_OTLP_ENDPOINT=http://ann:secret@host $0 serve", "`http://***@host`"),
+        (&format!("$0 run {url} --debug -b '[1]'"), "POST /"),
+        (&format!("$0 run {url} --debug -b '[1]'"), "content-type: application/json"),
+    ] {
+        let ended = Process::start(&mut world.shell(&line.replace("$0", "\"$0\""))).end(WITHIN);
+        ended.expect_no_panic();
+        assert!(ended.to_string().contains(expected), "{line}: no {expected:?} in {ended}");
+    }
+}

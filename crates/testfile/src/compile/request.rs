@@ -143,7 +143,10 @@ impl<'n> Compiler<'n> {
         let found = braces.or_else(|| {
             let mut names = habits::names_after_dollar(text);
             let known = self.names(false);
-            names.find_map(|name| Some((format!("${name}"), known.full_name(name)?)))
+            names.find_map(|name| {
+                let guessed = || habits::is_variable_in_url(text, name).then(|| name.to_owned());
+                Some((format!("${name}"), known.full_name(name).or_else(guessed)?))
+            })
         });
         if let Some((written, name)) = found {
             let message =

@@ -35,7 +35,8 @@ impl<'n> Compiler<'n> {
     pub(super) fn workflows(&mut self, file: Fields<'n>) -> Vec<Workflow> {
         let Some((section_key, section)) = file.entry("workflows") else { return Vec::new() };
         let entries: Vec<_> = Fields::of(section).iter().collect();
-        if entries.is_empty() {
+        // A list has an error of its own.
+        if entries.is_empty() && !matches!(section.kind, crate::yaml::Kind::List(_)) {
             self.collector.push_once(
                 Draft::error(section_key.span, "a test needs at least one workflow")
                     .link("workflows"),

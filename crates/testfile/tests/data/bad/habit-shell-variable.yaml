@@ -1,0 +1,6 @@
+target: http://127.0.0.1:8080
+workflows:
+  browse:
+    load: once
+    steps:
+      - get: /${API_KEY}

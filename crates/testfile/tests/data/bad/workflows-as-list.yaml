@@ -1,0 +1,5 @@
+target: http://127.0.0.1:8080
+workflows:
+  - name: browse
+    load: once
+    steps: [ get: / ]

@@ -1,0 +1,7 @@
+target: http://127.0.0.1:8080
+workflows:
+  browse:
+    load: once
+    steps:
+      - get: /users/$email
+      - get: /odata/$metadata
