@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use crate::Effort;
 use crate::clock::{now, sleep, until};
 use crate::duel::{Side, duel};
-use crate::process::{Core, Running, Target, hyperscale, resident_kib, spawn};
+use crate::process::{Core, Running, Target, hyperscale, resident_kib, run, spawn};
 
 const GET: &str = "import http from 'k6/http'; import { check } from 'k6';\n\
     export default function () { const res = http.get(`${__ENV.TARGET}/json`); check(res, { ok: (r) => r.status === 200 }); }\n";
@@ -27,6 +27,10 @@ const JOURNEY: &str = "import http from 'k6/http'; import { check, group } from 
     }\n";
 const WAIT: &str = "import http from 'k6/http'; import { sleep } from 'k6';\n\
     export default function () { http.get(`${__ENV.TARGET}/json`); sleep(60); }\n";
+const START: &str = "import exec from 'k6/execution'; import { sleep } from 'k6'; import { Trend } from 'k6/metrics';\n\
+    const late = new Trend('late');\n\
+    export default function () { late.add(Date.now() - exec.scenario.startTime); sleep(2); }\n\
+    export const handleSummary = (data) => ({ stdout: `latest ${data.metrics.late.values.max}\\n` });\n";
 
 /// Time for one script of others.
 const SCRIPT_SECONDS: &str = "20";
@@ -44,15 +48,17 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
     let count = effort.choose(2_000, 60_000);
     for (name, code, count) in [("get", GET, count), ("journey", JOURNEY, count / 6)] {
         let script = write(&format!("{name}.js"), code)?;
-        let side = |mut command: Command, more: &str| {
+        let side = |mut command: Command, more: &str, count: u32| {
             command.args(["run", "--quiet", more, "--vus", "50", "-e", &variable]);
             command.args(["--iterations", &count.to_string()]).arg(&script);
             Side { command, count }
         };
-        let ours = side(hyperscale()?, "--cores=1");
-        let theirs = side(Command::new("k6"), "--no-usage-report");
+        // Both run for about the same time, so that their starts weigh the same.
+        let ours = side(hyperscale()?, "--cores=1", count * effort.choose(1, 6));
+        let theirs = side(Command::new("k6"), "--no-usage-report", count);
         duel(&format!("script_{name}"), effort, ours, theirs)?;
     }
+    println!("figure script_1000_vus.started {} ms", start_time(&write("start.js", START)?)?);
     let script = write("wait.js", WAIT)?;
     let (few, _) = waiting(&script, 10)?;
     for vus in [1_000, 10_000].into_iter().filter(|vus| *vus <= effort.choose(1_000, 10_000)) {
@@ -60,9 +66,18 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
         #[expect(clippy::cast_precision_loss, reason = "a few digits are shown")]
         let each = many.saturating_sub(few) as f64 / f64::from(vus - 10);
         println!("figure script_{vus}_vus.each {each:.1} KiB");
-        println!("figure script_{vus}_vus.started {} ms", started.as_millis());
+        println!("figure script_{vus}_vus.connected {} ms", started.as_millis());
     }
     Ok(())
+}
+
+/// Milliseconds from the start of the load until the last of 1,000 VUs runs its function.
+fn start_time(script: &Path) -> anyhow::Result<f64> {
+    let mut command = hyperscale()?;
+    command.args(["run", "--quiet", "--cores=1", "--vus=1000", "--iterations=1000"]).arg(script);
+    let (output, _) = run(&mut command, Core::Last)?;
+    let latest = output.lines().find_map(|line| line.strip_prefix("latest ")?.parse().ok());
+    latest.with_context(|| format!("no start time in {output}"))
 }
 
 /// Resident memory in KiB once all VUs have a connection, and the time from exec until then.
