@@ -331,10 +331,18 @@ pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
         let (compiled, script) = k6::compile(name, text, args)?;
         Ok(Test { compiled, script: Some(script) })
     };
+    let path = Path::new(source);
+    let similar = ["yaml", "yml", "js", "ts"].map(|ending| path.with_extension(ending));
+    if !path.exists()
+        && let Some(similar) = similar.iter().find(|path| path.is_file())
+    {
+        let message = format!("there is no file {source}; did you mean {}?", similar.display());
+        return Err(Failure::new(Exit::Invalid, message));
+    }
     if k6::is_script(source) {
         return script(source, None);
     }
-    if Path::new(source).extension().is_some_and(|extension| extension == "tar") {
+    if path.extension().is_some_and(|extension| extension == "tar") {
         let message = format!(
             "{source} looks like an archive of k6, which does not run here; give the script itself: \
              its imports and files travel with it"
@@ -473,14 +481,7 @@ impl TestFile {
             (source, Path::new(source).parent().unwrap_or(Path::new(".")), read)
         };
         read.map_err(|error| {
-            let endings = ["yaml", "yml", "js", "ts"];
-            let similar = endings.map(|ending| Path::new(source).with_extension(ending));
             let hint = match (error.kind(), url_without_scheme(source)) {
-                (std::io::ErrorKind::NotFound, _)
-                    if let Some(similar) = similar.iter().find(|path| path.is_file()) =>
-                {
-                    format!("; did you mean {}?", similar.display())
-                }
                 (std::io::ErrorKind::NotFound, Some(url)) => format!("; for the URL write {url}"),
                 (std::io::ErrorKind::NotFound, None) => {
                     "; for a URL write http://…, for a new test file `hyperscale new test.yaml`"

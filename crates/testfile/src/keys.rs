@@ -564,7 +564,12 @@ pub(crate) static STEP: Section = Section {
             "`defaults.timeout`",
             "Maximum time for the request, including redirects",
         ),
-        key("headers", HEADERS, "", "Headers, in addition to those of `defaults`"),
+        key(
+            "headers",
+            HEADERS,
+            "",
+            "Headers, in addition to those of `defaults`. With `expect: 100-continue`, an HTTP/1.1 body waits up to 1 s for the server's consent",
+        ),
         key("query", Map(&Template), "", "Query parameters, URL-encoded"),
         key(
             "json",
