@@ -232,6 +232,9 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
             // A script may give its error a name that is no text; the message still counts.
             let name = exception.get("name").unwrap_or_else(|_no_text| "Error".to_owned());
             let mut message = exception.message().unwrap_or_default();
+            if name == "InternalError" && message.is_empty() {
+                message.push_str("out of memory"); // There was none left for the message.
+            }
             if let Some(import) = message.strip_suffix(" is not defined").and_then(import_of) {
                 message = format!("{message} (add `{import}`)");
             }

@@ -73,6 +73,8 @@
   // ---- k6/http ----
   const timings = (duration, blocked, connecting, tls_handshaking, sending, waiting, receiving) =>
     ({ duration, blocked, looking_up: 0, connecting, tls_handshaking, sending, waiting, receiving });
+  // QuickJS forgets the layout of an object with its last instance, and would rebuild it key by key each time.
+  timings.layouts = Object.entries(timings()).map((_, at, all) => Object.fromEntries(all.slice(0, at + 1)));
   Object.defineProperty(host.response, 'timings', {
     enumerable: true,
     configurable: true,
