@@ -34,16 +34,16 @@ pub(crate) async fn debug(
     let (entries, receiver) = sync_channel(ENTRIES_MAX);
     let printing = std::thread::spawn(move || -> std::io::Result<Printer> {
         let mut out = std::io::stdout();
-        for entry in receiver {
+        for entry in receiver.iter().take_while(|entry| !matches!(entry, TranscriptEntry::End)) {
             out.write_all(printer.text(&entry).as_bytes())?;
         }
         Ok(printer)
     });
     let transcript = Transcript { entries, has_requests: true };
-    let local = Local::start(1, None, Some(transcript)).await?;
+    let local = Local::start(1, None, Some(transcript.clone())).await?;
     let result = local.run(compiled, Display::Quiet, &[], false).await?;
     local.stop()?;
-    // The engine is gone, and with it the last sender.
+    transcript.end();
     let printed = printing.join().map_err(|_panic| {
         Failure::new(Exit::Internal, "the thread that shows the requests panicked")
     })?;
@@ -127,7 +127,7 @@ impl Printer {
                 let name = workflow.map_or("", |workflow| workflow.name.as_str());
                 format!("{} {}\n", self.painted(CYAN, &format!("log {name}:")), plain(text))
             }
-            TranscriptEntry::SetupData(_) => String::new(),
+            TranscriptEntry::SetupData(_) | TranscriptEntry::End => String::new(),
             TranscriptEntry::Request(entry) => self.request(entry),
         }
     }

@@ -78,7 +78,7 @@ pub(crate) async fn run_here(
             (Some(log), Some(logging))
         }
     };
-    let local = Local::start(cores(load.cores), history, log).await?;
+    let local = Local::start(cores(load.cores), history, log.clone()).await?;
     let mut result = local.run(compiled, display, outs, opens).await?;
     let job = result.summary.job;
     let compared = outputs.baseline.then(|| compare::with_baseline_here(job)).transpose()?;
@@ -87,7 +87,7 @@ pub(crate) async fn run_here(
         follow::until_stopped().await?;
     }
     let stopped = local.stop();
-    // The engine is gone, and with it the last sender.
+    log.iter().for_each(Transcript::end);
     match logging.map(JoinHandle::join) {
         Some(Err(_panic)) => {
             return Err(Failure::new(Exit::Internal, "the thread that shows `log` steps panicked"));
@@ -130,6 +130,7 @@ fn log_steps(plan: &Plan, mut file: Option<File>) -> (Transcript, JoinHandle<Opt
                 }
                 TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
                 TranscriptEntry::Request(_) => {} // Not asked for.
+                TranscriptEntry::End => break,
             }
         }
         setup_data

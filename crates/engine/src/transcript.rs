@@ -34,6 +34,8 @@ pub enum TranscriptEntry {
     SetupData(String),
     /// A request with everything that came of it.
     Request(Box<RequestEntry>),
+    /// The test is over.
+    End,
 }
 
 /// A request of a [`Transcript`].
@@ -67,6 +69,11 @@ pub struct RequestEntry {
 }
 
 impl Transcript {
+    /// Tells the reader to stop. It cannot wait until all senders are gone: a hung core keeps one.
+    pub fn end(&self) {
+        drop(self.entries.send(TranscriptEntry::End)); // The reader may have stopped by itself.
+    }
+
     /// Every response is kept, whatever the test looks at.
     pub(crate) const KEEP: Keep = Keep::All(KEPT_BYTES_MAX);
 

@@ -535,3 +535,16 @@ fn secrets_of_scripts_are_in_nothing_that_a_run_leaves() {
         }
     }
 }
+
+/// QuickJS cannot be interrupted within a single call of a built-in function.
+#[test]
+fn a_script_that_hangs_its_core_fails_the_test() {
+    let world = World::new();
+    let search = "'a'.repeat(1e8).indexOf('a'.repeat(1e6) + 'b')";
+    world.write("stuck.js", format!("export default function () {{ {search} }}"));
+
+    let ended = world.run(["run", "stuck.js", "--quiet", "--cores", "1"]);
+
+    assert!(!ended.status.success(), "{ended}");
+    assert!(ended.stdout.contains("a load thread hung"), "{ended}");
+}

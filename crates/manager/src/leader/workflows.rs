@@ -9,8 +9,8 @@ use hyperscale_model::{
     AttemptId, EndStatus, FailureCause, NodeId, PartId, ShardIndex, Time, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Context, Plan, UniqueRows};
-use hyperscale_wire::{AttemptEnd, RefuseAttempt, StopMode, StopReason, end_publishing};
+use hyperscale_plan::{Action, Context, Plan, Step, UniqueRows};
+use hyperscale_wire::{AttemptEnd, GapCause, RefuseAttempt, StopMode, StopReason, end_publishing};
 
 use super::dispatch::Dispatch;
 use crate::placement::{Candidate, Seat, choose, has_work};
@@ -92,8 +92,21 @@ impl Subject<'_> {
         })
     }
 
+    /// Whether a core hung while it ran a script. Another attempt would only cost another core.
+    fn has_stuck_script(&self) -> bool {
+        let attempts = self.workflow.shards.iter().flat_map(|shard| &shard.attempts);
+        let mut causes = attempts.filter_map(|attempt| attempt.closed.as_ref()?.why.gap_cause());
+        let is_script = |step: &Step| matches!(step.action, Action::Script(_));
+        self.planned.steps.iter().any(is_script) && causes.any(|cause| cause == GapCause::CoreLost)
+    }
+
     /// Why the workflow cannot go on, if it cannot.
     fn failure(&self, manager: &Manager) -> Option<FailureCause> {
+        if self.stop().is_none() && self.has_stuck_script() {
+            let message = "a load thread hung while it ran the script; look for a built-in function \
+                           that is called with a huge array or string";
+            return Some(FailureCause::Test { message: message.to_owned() });
+        }
         let (shard_retries, part_retries) = manager.config.retries;
         let mut reasons: Vec<String> = Vec::new();
         let mut is_exhausted = false;
