@@ -305,7 +305,7 @@ impl Run {
         #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
         let value = (Known::DroppedIterations as usize, iterations as f64);
         let tag = |name: &str, wanted: &str| name == "scenario" && wanted == workflow.name;
-        self.meters.borrow().record(&mut self.recorder.borrow_mut(), value, at, tag);
+        self.meters.borrow().record(&mut self.recorder.borrow_mut(), value, || at, tag);
     }
 
     pub(crate) fn is_over(&self) -> bool {

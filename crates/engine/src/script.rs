@@ -84,7 +84,12 @@ impl ScriptOp {
                 #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
                 let value = (Known::VusMax as usize, first as f64);
                 let at = run.job_time(clock::now()).unwrap_or_default();
-                run.meters.borrow().record(&mut run.recorder.borrow_mut(), value, at, |_, _| false);
+                run.meters.borrow().record(
+                    &mut run.recorder.borrow_mut(),
+                    value,
+                    || at,
+                    |_, _| false,
+                );
             }
             let own = loads().position(|known| known.name == run.workflow().name);
             own.and_then(|own| numbers.get(own).copied()).unwrap_or_default()
@@ -281,7 +286,10 @@ impl User {
                 Next::Asks(Ask::Cookies { jar, url, what }) => self.cookies(jar, &url, what),
                 // These must not take memory while the VU waits for anything else.
                 Next::Asks(Ask::Http(requests)) => {
-                    Box::pin(self.requests(requests, script, op)).await
+                    let_others_go_first().await;
+                    let reply = Box::pin(self.requests(requests, script, op)).await;
+                    let_others_go_first().await;
+                    reply
                 }
                 Next::Asks(Ask::Call(asked)) => {
                     Reply::Call(Box::new(Box::pin(self.talk(*asked, op)).await))
@@ -289,6 +297,23 @@ impl User {
             };
         }
     }
+}
+
+/// Goes to the end of the core's queue; unlike `yield_now`, without polling the sockets first.
+///
+/// VUs do this before they send and after they have received, so a core takes all responses that are there,
+/// then runs their scripts, then sends their requests. The scripts of one round do not delay its time
+/// measurements, and the interpreter and the kernel do not push each other out of the caches for every
+/// request, which saves a third of the CPU time.
+fn let_others_go_first() -> impl Future<Output = ()> {
+    let mut has_waited = false;
+    std::future::poll_fn(move |cx| {
+        if std::mem::replace(&mut has_waited, true) {
+            return std::task::Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        std::task::Poll::Pending
+    })
 }
 
 fn no_stack(error: &std::io::Error) -> Thrown {

@@ -183,10 +183,9 @@ fn send<'js>(
 }
 
 /// Tags of a value: an object of a script.
-fn tags_of(tags: Option<Object<'_>>) -> Result<Pairs> {
-    let Some(tags) = tags else { return Ok(Vec::new()) };
+fn tags_of(tags: &Value<'_>) -> Result<Pairs> {
     let mut pairs = Vec::new();
-    each(&tags, |name, value| {
+    each(tags, |name, value| {
         let value = value.get::<rquickjs::Coerced<String>>()?.0;
         let bytes = value.len();
         pairs.push((name, value));
@@ -196,13 +195,13 @@ fn tags_of(tags: Option<Object<'_>>) -> Result<Pairs> {
 }
 
 fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
-    let check = |ctx: Ctx<'js>, name: String, passed: bool, tags: Opt<Option<Object<'js>>>| {
-        if name.contains("::") {
+    let check = |ctx: Ctx<'js>, name: String, passed: bool, tags: Value<'js>| {
+        if name.as_bytes().windows(2).any(|pair| pair == b"::") {
             let why = "group and check names may not contain '::'";
             return Err(Exception::throw_message(&ctx, why));
         }
         let state = state(&ctx)?;
-        let own = tags_of(tags.0.flatten())?;
+        let own = tags_of(&tags)?;
         state.with_tags(&own, |tags| state.host.check(&name, passed, tags));
         Ok(())
     };
@@ -219,9 +218,9 @@ fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
         refused(&ctx, state(&ctx)?.host.metric(&name, kind, is_time))
     };
     host.add("metric", metric)?;
-    let record = |ctx: Ctx<'js>, metric: usize, value: f64, tags: Opt<Option<Object<'js>>>| {
+    let record = |ctx: Ctx<'js>, metric: usize, value: f64, tags: Value<'js>| {
         let state = state(&ctx)?;
-        let own = tags_of(tags.0.flatten())?;
+        let own = tags_of(&tags)?;
         state.with_tags(&own, |tags| state.host.record(metric, value, tags));
         Ok::<_, rquickjs::Error>(())
     };

@@ -59,13 +59,12 @@ impl VuHost {
         has: impl Fn(&str, &str) -> Option<bool>,
     ) {
         let (mut recorder, meters) = (self.run.recorder.borrow_mut(), self.run.meters.borrow());
-        let now = self.now();
         let has = |name: &str, wanted: &str| {
             let own = if tags.get(name).is_none() { has(name, wanted) } else { None };
             own.unwrap_or_else(|| self.has_tag(tags, name, wanted))
         };
         for &value in values {
-            meters.record(&mut recorder, value, now, has);
+            meters.record(&mut recorder, value, || self.now(), has);
         }
     }
 
@@ -152,7 +151,7 @@ impl Host for VuHost {
         let has_parts = {
             let mut recorder = self.run.recorder.borrow_mut();
             let mut meters = self.run.meters.borrow_mut();
-            meters.check(&mut recorder, (tags.group, name), passed, self.now());
+            meters.check(&mut recorder, (tags.group, name), passed);
             meters.has_parts(Known::Checks as usize)
         };
         if has_parts {
@@ -167,7 +166,7 @@ impl Host for VuHost {
         {
             let mut recorder = self.run.recorder.borrow_mut();
             let mut meters = self.run.meters.borrow_mut();
-            meters.group(&mut recorder, tags.group, seconds, self.now());
+            meters.group(&mut recorder, tags.group, seconds);
         }
         self.count_one(Known::GroupDuration, seconds, tags);
     }

@@ -222,7 +222,6 @@ impl User {
             && (more.body_as.is_some() || settings.discard_response_bodies != Some(true));
         let keep = Keep::All(if is_read { KEPT_BYTES_MAX } else { 0 });
         loop {
-            let_others_go_first().await;
             let mut start = clock::now();
             if !run.lease.holds(start) {
                 start = run.lease.held().await;
@@ -237,7 +236,6 @@ impl User {
             let call = ready.call(&run.protocols, &mut net.sessions, &mut answer);
             let result = watchdog.limit(start, timeout, None, pin!(call)).await;
             let end = clock::now();
-            let_others_go_first().await;
             let result = result.unwrap_or_else(|| {
                 Err(Failure::new(Outcome::Timeout, "request timeout".to_owned()))
             });
@@ -368,23 +366,6 @@ impl User {
         });
         answer
     }
-}
-
-/// Goes to the end of the core's queue; unlike `yield_now`, without polling the sockets first.
-///
-/// VUs do this before they send and after they have received, so a core takes all responses that are there,
-/// then runs their scripts, then sends their requests. The scripts of one round do not delay its time
-/// measurements, and the interpreter and the kernel do not push each other out of the caches for every
-/// request, which saves a third of the CPU time.
-fn let_others_go_first() -> impl Future<Output = ()> {
-    let mut has_waited = false;
-    std::future::poll_fn(move |cx| {
-        if std::mem::replace(&mut has_waited, true) {
-            return std::task::Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        std::task::Poll::Pending
-    })
 }
 
 /// A request that was made, or could not be made.

@@ -20,6 +20,8 @@ const NAME_BYTES_MAX: usize = 300;
 const URL_BYTES_MAX: usize = 1 << 10;
 /// URLs whose parts are looked up, not made anew.
 const URLS_MAX: usize = 10_000;
+/// Only gauges use the time of a value, so the clock is not read for others.
+const ANY_TIME: Duration = Duration::ZERO;
 
 macro_rules! known {
     ($($variant:ident $name:literal $kind:ident $unit:ident,)*) => {
@@ -202,10 +204,11 @@ impl Meters {
         &self,
         recorder: &mut Recorder,
         (metric, value): (usize, f64),
-        at: Duration,
+        now: impl FnOnce() -> Duration,
         tag: impl Fn(&str, &str) -> bool,
     ) {
         let Some(meter) = self.all.get(metric) else { return };
+        let at = if meter.kind == MetricKind::Gauge { now() } else { ANY_TIME };
         if let Some(series) = meter.series {
             recorder.record(series, at, value);
         }
@@ -227,7 +230,6 @@ impl Meters {
         recorder: &mut Recorder,
         (group, name): (&str, &str),
         passed: bool,
-        at: Duration,
     ) {
         let known = self.checks.get(cut(group)).and_then(|checks| checks.get(cut(name))).copied();
         let series = known.unwrap_or_else(|| {
@@ -246,17 +248,11 @@ impl Meters {
             }
             series
         });
-        recorder.record(series, at, f64::from(u8::from(passed)));
+        recorder.record(series, ANY_TIME, f64::from(u8::from(passed)));
     }
 
     /// Counts the duration of a group, in seconds.
-    pub(crate) fn group(
-        &mut self,
-        recorder: &mut Recorder,
-        group: &str,
-        seconds: f64,
-        at: Duration,
-    ) {
+    pub(crate) fn group(&mut self, recorder: &mut Recorder, group: &str, seconds: f64) {
         let series = self.groups.get(cut(group)).copied().unwrap_or_else(|| {
             let (metric, kind, unit) = &KNOWN[Known::GroupDuration as usize];
             let tags = [("group", &self.shown(group)), ("workflow", &self.workflow)];
@@ -268,7 +264,7 @@ impl Meters {
             }
             series
         });
-        recorder.record(series, at, seconds);
+        recorder.record(series, ANY_TIME, seconds);
     }
 
     /// The part of a step to which a request belongs: by its name, or else by its URL without what

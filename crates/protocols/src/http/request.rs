@@ -306,6 +306,11 @@ impl PreparedRequest {
         &self.url[url::Position::BeforePath..url::Position::AfterQuery]
     }
 
+    /// The host, and the port unless it is the default.
+    fn authority(&self) -> &str {
+        &self.url[url::Position::BeforeHost..url::Position::AfterPort]
+    }
+
     pub(crate) fn method(&self) -> &str {
         &self.method
     }
@@ -373,22 +378,18 @@ impl PreparedRequest {
         cookies: Option<&str>,
         authorization: Option<&str>,
     ) -> http2::Request {
-        let Self { method, url, origin, headers, body, .. } = self;
+        let Self { method, origin, headers, body, .. } = self;
         let given = |wanted: &str| {
             headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, text)| text)
         };
-        let host = url.host_str().unwrap_or(&origin.host);
-        let authority = given("host").cloned().unwrap_or_else(|| match url.port() {
-            Some(port) => format!("{host}:{port}"),
-            None => host.to_owned(),
-        });
+        let authority = given("host").map_or(self.authority(), String::as_str);
         let mut fields: Vec<(Vec<u8>, Vec<u8>)> = Vec::with_capacity(headers.len() + 8);
         let mut add = |name: &str, value: &str| {
             fields.push((name.to_ascii_lowercase().into_bytes(), value.as_bytes().to_vec()));
         };
         add(":method", method);
         add(":scheme", if origin.is_tls { "https" } else { "http" });
-        add(":authority", &authority);
+        add(":authority", authority);
         add(":path", self.target());
         if given("user-agent").is_none() {
             add("user-agent", concat!("hyperscale/", env!("CARGO_PKG_VERSION")));
@@ -427,11 +428,7 @@ impl PreparedRequest {
         }
         add(&[self.target(), " HTTP/1.1\r\n"]);
         if !has("host") {
-            let host = url.host_str().unwrap_or(&origin.host);
-            match url.port() {
-                Some(port) => add(&["host: ", host, ":", &port.to_string(), "\r\n"]),
-                None => add(&["host: ", host, "\r\n"]),
-            }
+            add(&["host: ", self.authority(), "\r\n"]);
         }
         if !has("user-agent") {
             add(&[concat!("user-agent: hyperscale/", env!("CARGO_PKG_VERSION"), "\r\n")]);

@@ -25,7 +25,7 @@
       const condition = sets[name];
       let passed = condition;
       if (typeof condition === 'function') {
-        if (isAsync(condition)) {
+        if (condition.constructor === AsyncFunction) {
           throw new TypeError('check() does not support async functions: see docs/k6.md, "Promises"');
         }
         try {
