@@ -10,6 +10,7 @@
 //! used up.
 
 mod alarm;
+mod captured;
 mod control;
 mod core;
 mod draws;

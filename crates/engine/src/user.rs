@@ -10,13 +10,12 @@ use hyperscale_model::{Outcome, SplitMix};
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Capture, CaptureFrom, LocalIndex, OnError, Pause, StepIndex, StopScope};
-use hyperscale_protocols::{
-    Answer, KeptResponse, Loan, Notes, Planned, ResponseView, Sessions, Trace,
-};
+use hyperscale_protocols::{Answer, KeptResponse, Notes, Planned, ResponseView, Sessions, Trace};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
 use crate::Stop;
+use crate::captured::CapturedMemory;
 use crate::control::Control;
 use crate::draws::NoRows;
 use crate::flight::{Flight, example};
@@ -85,8 +84,7 @@ pub(crate) struct User {
     pub(crate) place: Place,
     /// Its variables; those without a value yet are `None`.
     locals: Vec<Option<Value>>,
-    /// Memory for them: a capture can keep a whole body.
-    loan: Loan,
+    captured: CapturedMemory,
     pub(crate) net: Net,
     pub(crate) watchdog: Watchdog,
     random: SplitMix,
@@ -110,7 +108,7 @@ impl User {
         let notes = is_noted.then(Box::default);
         let net = Net { sessions: Sessions::default(), kept, notes };
         Self {
-            loan: Loan::new(&run.bodies),
+            captured: CapturedMemory::new(&run.bodies),
             run,
             control,
             number,
@@ -220,7 +218,7 @@ impl User {
         for &local in &run.program.iteration_locals {
             self.locals[local.get()] = None;
         }
-        self.loan.resize(weight(&self.locals));
+        self.captured.update(&self.locals);
         if run.renews_cookies {
             self.net.sessions.renew_cookies();
         }
@@ -714,7 +712,7 @@ impl User {
 
     /// Runs checks and captures over the response.
     fn look(&mut self, request: &Request, flight: &Flight<'_>, end: Instant) -> Findings {
-        let Self { run, place, locals, random, net, loan, .. } = self;
+        let Self { run, place, locals, random, net, captured, .. } = self;
         let status = flight.trace.status.get().unwrap_or(0);
         let first_byte = flight.trace.first_byte.get().unwrap_or(end);
         let view = ResponseView::new(
@@ -774,7 +772,7 @@ impl User {
             }
             locals[capture.local.get()] = found;
         }
-        if !request.captures.is_empty() && !loan.resize(weight(locals)) {
+        if !request.captures.is_empty() && !captured.admit(&request.step.captures, locals) {
             request.step.captures.iter().for_each(|capture| locals[capture.local.get()] = None);
             findings.lacks_value = true;
             "the worker has no memory left for the captured values".clone_into(&mut findings.why);
@@ -816,12 +814,6 @@ impl Findings {
     const fn has_failed(&self) -> bool {
         self.has_failed_check || self.lacks_value
     }
-}
-
-fn weight(locals: &[Option<Value>]) -> usize {
-    // Weighing a list takes too long for each request, and may count data that all VUs share.
-    let texts = locals.iter().flatten().filter(|value| matches!(value, Value::Text(_)));
-    texts.map(Value::weight).sum()
 }
 
 fn nothing_captured(run: &Run, capture: &Capture) -> String {

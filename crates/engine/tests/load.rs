@@ -538,6 +538,23 @@ fn captured_bodies_count_against_the_memory_for_bodies() {
 }
 
 #[test]
+fn captured_lists_count_against_the_memory_for_bodies() {
+    let mut world = World::new();
+    world.config.body_bytes = 1_000_000;
+    let failures = |items: usize| {
+        let list = vec![r#"{"a":1}"#; items].join(",");
+        let text = format!(
+            "workflows: {{ main: {{ load: {{ vus: 1, iterations: 3 }}, steps: [ \
+             {{ post: TARGET/echo, text: '[{list}]', capture: {{ all: {{ json: $ }} }} }} ] }} }}"
+        );
+        world.run_with(written(&world, &text), |_| {}).figures.outcomes().failed()
+    };
+
+    assert_eq!(failures(1_000), 0, "each iteration returns its memory");
+    assert_eq!(failures(4_000), 3);
+}
+
+#[test]
 fn a_large_body_is_not_read_as_json_and_the_failure_says_so() {
     let world = World::new();
     let text = "workflows:\n  main:\n    load: { vus: 1, iterations: 1 }\n    steps:\n    - { get: \
