@@ -21,6 +21,7 @@ mod subtle;
 mod swap;
 #[cfg(test)]
 mod tests;
+mod ticker;
 
 pub use ask::{
     Ask, BodyAs, CallAnswer, CookieAsk, HttpAnswer, HttpOptions, HttpRequest, ProtocolAsk, Reply,

@@ -7,6 +7,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use corosensei::stack::{DefaultStack, Stack as _};
@@ -19,6 +20,7 @@ use crate::ask::{Ask, Reply};
 use crate::clock::{now, thread_busy};
 use crate::state::State;
 use crate::swap::{self, JsUser};
+use crate::ticker::Ticker;
 
 /// Address space of one stack. Only the pages that were touched cost memory.
 const STACK_BYTES: usize = 1 << 20;
@@ -28,9 +30,6 @@ const MARGIN_BYTES: usize = 64 << 10;
 const REJECTED_MAX: usize = 10;
 /// So long a script computes before others get their turn.
 const SLICE: Duration = Duration::from_millis(5);
-/// Calls and loop turns between two looks at the clock. With QuickJS' own 10,000, a loop that hashes or parses
-/// a megabyte would hold its core for many seconds.
-const TURNS: u8 = 100;
 
 type Turn = Coroutine<Reply, Ask, (), DefaultStack>;
 
@@ -64,7 +63,10 @@ struct Running {
 
 /// One QuickJS runtime with one set of builtins and one copy of the script's code.
 #[derive(Clone)]
-pub(crate) struct Realm(Context);
+pub(crate) struct Realm {
+    context: Context,
+    _ticker: Arc<Ticker>,
+}
 
 /// QuickJS could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -75,6 +77,9 @@ pub enum RealmError {
     /// Its private layout is not the one that was found when this program was built.
     #[error("this script engine was built with another layout than expected")]
     Layout,
+    /// The system refuses another thread.
+    #[error("cannot start the timer thread of the script engine")]
+    Ticker(#[source] std::io::Error),
     /// There is no memory for another user.
     #[error("no memory for another user of the script")]
     Memory,
@@ -95,13 +100,13 @@ impl Realm {
         if !unsafe { swap::check(raw) } {
             return Err(RealmError::Layout);
         }
-        Ok(Self(context))
+        Ok(Self { context, _ticker: Ticker::shared().map_err(RealmError::Ticker)? })
     }
 
     /// For what all users share: host functions, the script's code. Nothing in `f` may wait, and no
     /// user may run.
     pub(crate) fn with<R>(&self, f: impl FnOnce(&Ctx<'_>) -> R) -> R {
-        self.0.with(|ctx| f(&ctx))
+        self.context.with(|ctx| f(&ctx))
     }
 
     /// Keeps a function for later. It holds the realm too: QuickJS aborts when a value outlives it.
@@ -113,7 +118,7 @@ impl Realm {
     /// A user whose values may take so many bytes, 0 for no limit.
     pub(crate) fn user(&self, memory: usize, state: Rc<State>) -> Result<User, RealmError> {
         // SAFETY: a valid context.
-        let own = unsafe { JsUser::new(self.0.as_raw().as_ptr(), memory) };
+        let own = unsafe { JsUser::new(self.context.as_raw().as_ptr(), memory) };
         let running = Running {
             yielder: Cell::new(std::ptr::null()),
             cut: Cell::new(Cut::No),
@@ -192,7 +197,7 @@ impl User {
             None => DefaultStack::new(STACK_BYTES)?,
         };
         let limit = stack.limit().get() + MARGIN_BYTES;
-        let (running, context) = (Rc::clone(&self.running), self.realm.0.as_raw());
+        let (running, context) = (Rc::clone(&self.running), self.realm.context.as_raw());
         running.cut.set(Cut::No);
         running.computed.set(Duration::ZERO);
         running.busy.set(None);
@@ -212,7 +217,7 @@ impl User {
 impl Drop for User {
     fn drop(&mut self) {
         // SAFETY: whoever owns the user has ended its job before: it neither runs nor stands still.
-        unsafe { self.own.free(self.realm.0.as_raw().as_ptr()) };
+        unsafe { self.own.free(self.realm.context.as_raw().as_ptr()) };
     }
 }
 
@@ -235,7 +240,7 @@ impl<R> Job<R> {
     /// Lets the user run until it waits or is done.
     pub(crate) fn step(&mut self, user: &mut User, reply: Reply) -> Step<R> {
         let Some(turn) = self.turn.as_mut() else { return Step::Over(self.result.take()) };
-        let (context, own) = (user.realm.0.as_raw().as_ptr(), &raw mut user.own);
+        let (context, own) = (user.realm.context.as_raw().as_ptr(), &raw mut user.own);
         user.running.since.set(now());
         let step = {
             let _entered = Entered::new(&user.running, context, own, self.limit);
@@ -342,13 +347,8 @@ fn uncatchable(ctx: &Ctx<'_>) -> rquickjs::Error {
     error
 }
 
-/// QuickJS calls this every [`TURNS`] calls or loop turns.
-unsafe extern "C" fn interrupt(
-    context: *mut qjs::JSContext,
-    _: *mut std::ffi::c_void,
-) -> std::ffi::c_int {
-    // SAFETY: QuickJS passes the context that runs.
-    unsafe { swap::interrupt_after(context, TURNS) };
+/// QuickJS calls this after each tick of the [`Ticker`].
+extern "C" fn interrupt(_: *mut qjs::JSContext, _: *mut std::ffi::c_void) -> std::ffi::c_int {
     i32::from(!may_continue())
 }
 

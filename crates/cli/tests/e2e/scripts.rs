@@ -536,12 +536,13 @@ fn secrets_of_scripts_are_in_nothing_that_a_run_leaves() {
     }
 }
 
-/// QuickJS cannot be interrupted within a single call of a built-in function.
+/// Compiling cannot be interrupted, and takes quadratic time for so many variables.
 #[test]
 fn a_script_that_hangs_its_core_fails_the_test() {
     let world = World::new();
-    let search = "'a'.repeat(1e8).indexOf('a'.repeat(1e6) + 'b')";
-    world.write("stuck.js", format!("export default function () {{ {search} }}"));
+    let slow = "const lets = Array.from({ length: 6e4 }, (_, at) => `let v${at};`).join(''); \
+                Function(lets + 'x;'.repeat(5e6))";
+    world.write("stuck.js", format!("export default function () {{ {slow} }}"));
 
     let ended = world.run(["run", "stuck.js", "--quiet", "--cores", "1"]);
 

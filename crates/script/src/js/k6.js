@@ -26,7 +26,7 @@
       let passed = condition;
       if (typeof condition === 'function') {
         if (condition.constructor === AsyncFunction) {
-          throw new TypeError('check() does not support async functions: see docs/k6.md, "Promises"');
+          throw new TypeError('check() does not support async functions: await the value first');
         }
         try {
           passed = condition(value);

@@ -1,12 +1,13 @@
-//! Learns where QuickJS keeps the private fields that `src/swap.rs` exchanges: a C compiler reads the
-//! very `quickjs.c` that the dependency `rquickjs-sys` is built from, and writes the offsets into an
-//! object file.
+//! Builds QuickJS from the sources of `rquickjs-sys`, with the changes in `patches.rs`, and finds the
+//! offsets of the private fields that `src/swap.rs` exchanges. See `docs/decisions/0009-quickjs.md`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     reason = "a build script stops the build"
 )]
+
+mod patches;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -22,7 +23,6 @@ const FIELDS: &[(&str, &str, &str, &str)] = &[
     ("CTX_GLOBAL", "JSContext", "global_obj", "JSValue"),
     ("CTX_GLOBAL_VARS", "JSContext", "global_var_obj", "JSValue"),
     ("CTX_RANDOM", "JSContext", "random_state", "uint64_t"),
-    ("CTX_COUNTDOWN", "JSContext", "interrupt_counter", "int"),
     ("JOB_LINK", "JSJobEntry", "link", "struct list_head"),
     ("JOB_ARGC", "JSJobEntry", "argc", "int"),
     ("JOB_ARGV", "JSJobEntry", "argv[0]", "JSValue"),
@@ -30,13 +30,44 @@ const FIELDS: &[(&str, &str, &str, &str)] = &[
 const MARK: &[u8] = b"<quickjs layout>";
 
 fn main() {
-    println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-changed=build");
     println!("cargo:rerun-if-changed=Cargo.toml");
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap());
     let source = quickjs();
     println!("cargo:rerun-if-changed={}", source.join("quickjs.c").display());
 
-    let mut probe = String::from("#include \"quickjs.c\"\n");
+    let mut cc = cc::Build::new();
+    for (name, patches) in patches::FILES {
+        let mut code = patches::apply(fs::read_to_string(source.join(name)).unwrap(), patches);
+        if name == "quickjs.c" {
+            code += &layout_probe();
+        }
+        fs::write(out.join(name), code).unwrap();
+        cc.file(out.join(name));
+    }
+    cc.include(&source)
+        .define("_GNU_SOURCE", None)
+        .define("NDEBUG", None)
+        .debug(false)
+        .flag("-w")
+        // Without it, GCC cannot inline the small public functions that QuickJS calls all the time.
+        .flag_if_supported("-fno-semantic-interposition")
+        // The layout is read from machine code.
+        .flag_if_supported("-fno-lto")
+        // This defines every symbol before the linker reaches the unchanged copy in rquickjs-sys.
+        .link_lib_modifier("+whole-archive");
+    if env::var("OPT_LEVEL").unwrap() == "0" {
+        cc.opt_level(1); // Tests wait for it.
+    }
+    cc.compile("hyperscale_quickjs");
+
+    let library = fs::read(out.join("libhyperscale_quickjs.a")).unwrap();
+    fs::write(out.join("layout.rs"), layout(&library)).unwrap();
+}
+
+/// C code that checks the types of [`FIELDS`], and stores their offsets after [`MARK`].
+fn layout_probe() -> String {
+    let mut probe = String::new();
     let mut bytes: String = MARK.iter().map(|b| format!("{b},")).collect();
     for (_, of, field, kind) in FIELDS {
         probe += &format!(
@@ -47,45 +78,20 @@ fn main() {
         );
         bytes += &format!("offsetof({of}, {field}) & 255, offsetof({of}, {field}) >> 8,");
     }
-    probe += &format!("const unsigned char load_quickjs_layout[] = {{ {bytes} }};\n");
-    fs::write(out.join("layout.c"), probe).unwrap();
+    probe + &format!("const unsigned char hyperscale_quickjs_layout[] = {{ {bytes} }};\n")
+}
 
-    // The defines are those of rquickjs-sys' build.rs. Its feature `disable-assertions` adds NDEBUG, which moves
-    // fields: `Realm::new` checks the result against the running engine.
-    let mut cc = cc::Build::new();
-    cc.file(out.join("layout.c"))
-        .include(&source)
-        .define("_GNU_SOURCE", None)
-        .define("NDEBUG", None)
-        .warnings(false)
-        .opt_level(0)
-        .debug(false);
-    cc.flag_if_supported("-fno-lto").flag_if_supported("-w");
-    if env::var("CARGO_CFG_TARGET_OS").unwrap() == "windows" {
-        cc.define("WIN32_LEAN_AND_MEAN", None);
-        if cc.get_compiler().is_like_msvc() {
-            cc.flag("/std:c11").flag("/experimental:c11atomics");
-        } else {
-            cc.flag("-std=c11");
-        }
-    }
-    let object = cc.try_compile_intermediates().unwrap_or_else(|error| {
-        panic!("QuickJS in {} no longer has the private fields that src/swap.rs exchanges (or there is no C compiler).\n{error}", source.display())
-    });
-    let object = fs::read(&object[0]).unwrap();
-    let at = object
-        .windows(MARK.len())
-        .position(|w| w == MARK)
-        .expect("the object file has no layout in it")
-        + MARK.len();
-    let layout: String = FIELDS
+/// The offsets in the compiled library, as Rust constants.
+fn layout(library: &[u8]) -> String {
+    let mark = library.windows(MARK.len()).position(|bytes| bytes == MARK);
+    let offsets = &library[mark.expect("the library has no layout in it") + MARK.len()..];
+    FIELDS
         .iter()
-        .zip(object[at..].chunks(2))
+        .zip(offsets.chunks(2))
         .map(|((name, ..), b)| {
             format!("const {name}: usize = {};\n", u16::from_le_bytes([b[0], b[1]]))
         })
-        .collect();
-    fs::write(out.join("layout.rs"), layout).unwrap();
+        .collect()
 }
 
 /// The folder with quickjs.c in the source of the dependency rquickjs-sys, wherever cargo has it.

@@ -1,0 +1,111 @@
+//! Our changes to QuickJS. They let a VU be interrupted inside built-in functions.
+//!
+//! Other VUs run during `js_poll_interrupts`. Call it only where a getter could run as well, or where
+//! the function holds nothing but immutable values: never with a pointer into an array or a buffer.
+
+/// A function, the first place in it with this code, and the replacement, in which `@` is that code.
+type Patch = (&'static str, &'static str, &'static str);
+
+/// The source files of QuickJS.
+pub(crate) const FILES: [(&str, &[Patch]); 4] =
+    [("quickjs.c", QUICKJS), ("libregexp.c", REGEXP), ("libunicode.c", UNICODE), ("dtoa.c", &[])];
+
+const QUICKJS: &[Patch] = &[
+    // Poll by time, not by the number of calls: a single call can take long. See src/ticker.rs.
+    ("js_poll_interrupts", "--ctx->interrupt_counter <= 0", "IS_POLL_DUE"),
+    ("__js_poll_interrupts", "JS_INTERRUPT_COUNTER_INIT", "TICK"),
+    // Some built-in functions swallow the exception, so the next poll must throw it again.
+    ("JS_ThrowInterrupted", "JS_SetUncatchableError(", "ctx->interrupt_counter = ~TICK; @"),
+    // All loops over arrays with holes, and over objects with a `length`.
+    (
+        "JS_TryGetPropertyInt64",
+        "prop = JS_NewAtomInt64(",
+        "if (js_poll_interrupts(ctx)) { *pval = val; return -1; } @",
+    ),
+    ("JS_GetPropertyInt64", "prop = JS_NewAtomInt64(", "POLL(return JS_EXCEPTION); @"),
+    ("JS_DeletePropertyInt64", "int res;", "@ POLL(return -1);"),
+    ("js_array_fill", "while (start < end) {", "@ POLL(goto exception);"),
+    ("JS_IteratorNext2", "if (JS_IsObject(method))", "POLL(goto fail); @"),
+    // Arrays that contain the same large value many times.
+    ("js_array_join", "el = JS_GetPropertyUint32(", "POLL(goto fail); @"),
+    ("js_array_cmp_generic", "if (psc->has_method)", "POLL(goto exception); @"),
+    ("js_json_to_str", "if (JS_IsObject(val))", "POLL(goto exception); @"),
+    ("JS_FlattenIntoArray", "present = JS_TryGet", "POLL(return -1); @"),
+    ("js_typed_array_constructor_obj", "val = JS_GetPropertyUint32(", "POLL(goto fail); @"),
+    ("js_typed_array_set_internal", "val = JS_GetPropertyUint32(", "POLL(goto fail); @"),
+    // These leave their fast loop for the general one, which polls.
+    ("js_array_includes", "n < count", "@ && !IS_POLL_DUE"),
+    ("js_array_indexOf", "n < count", "@ && !IS_POLL_DUE"),
+    ("js_array_lastIndexOf", "n >= 0", "@ && !IS_POLL_DUE"),
+    (
+        "js_bigint_to_string1",
+        "v = js_mp_div1(",
+        "POLL({ js_free(ctx, tmp); js_free(ctx, buf); return JS_EXCEPTION; }); @",
+    ),
+    // Searching a string takes quadratic time at worst. -2 stands for an exception.
+    ("string_indexof", "(JSString *p1", "(JSContext *ctx, JSString *p1"),
+    ("string_indexof", "j = string_indexof_char(", "POLL(return -2); @"),
+    (
+        "js_string_indexOf",
+        "ret = string_indexof(p, p1, start);",
+        "if ((ret = string_indexof(ctx, p, p1, start)) == -2) goto fail;",
+    ),
+    ("js_string_indexOf", "if (i == stop)", "POLL(goto fail); @"),
+    (
+        "js_string_includes",
+        "ret = string_indexof(p, p1, start) >= 0;",
+        "{ if ((ret = string_indexof(ctx, p, p1, start)) == -2) goto fail; ret = ret >= 0; }",
+    ),
+    (
+        "js_string_replace",
+        "pos = string_indexof(sp, searchp, endOfLastMatch);",
+        "if ((pos = string_indexof(ctx, sp, searchp, endOfLastMatch)) == -2) goto exception;",
+    ),
+    ("js_string_replace", "for(;;) {", "@ POLL(goto exception);"),
+    (
+        "js_string_split",
+        "e = string_indexof(sp, rp, q);",
+        "POLL(goto exception); if ((e = string_indexof(ctx, sp, rp, q)) == -2) goto exception;",
+    ),
+];
+
+const REGEXP: &[Patch] = &[
+    ("lre_exec", "INTERRUPT_COUNTER_INIT", "TICK"),
+    ("lre_poll_timeout", "--s->interrupt_counter <= 0", "s->interrupt_counter != TICK"),
+    ("lre_poll_timeout", "INTERRUPT_COUNTER_INIT", "TICK"),
+];
+
+/// Sorting the combining marks of a character takes quadratic time, and cannot poll. Unicode's
+/// stream-safe format (UAX #15) allows 30 of them.
+const UNICODE: &[Patch] = &[("sort_cc", "while (j < len", "@ && j - start <= 30")];
+
+const PRELUDE: &str = "
+__attribute__((weak)) int hyperscale_quickjs_tick;
+#define TICK __atomic_load_n(&hyperscale_quickjs_tick, __ATOMIC_RELAXED)
+#define IS_POLL_DUE (ctx->interrupt_counter != TICK)
+#define POLL(on_interrupt) do { if (js_poll_interrupts(ctx)) on_interrupt; } while (0)
+#line 1
+";
+
+/// Applies the patches, and stops the build if one no longer fits.
+pub(crate) fn apply(mut source: String, patches: &[Patch]) -> String {
+    for (function, old, new) in patches {
+        let at = find(&source, function, old)
+            .unwrap_or_else(|| panic!("QuickJS no longer has `{old}` in {function}()"));
+        source.replace_range(at..at + old.len(), &new.replace('@', old));
+    }
+    format!("{PRELUDE}{source}")
+}
+
+/// The position of `code` in the definition of `function`.
+fn find(source: &str, function: &str, code: &str) -> Option<usize> {
+    let is_definition = |at: &usize| {
+        let line = source[..*at].rsplit('\n').next().unwrap_or_default();
+        let has_body = source[*at..].matches([';', '{']).next() == Some("{");
+        line.starts_with(char::is_alphabetic) && has_body
+    };
+    let start =
+        source.match_indices(&format!(" {function}(")).map(|(at, _)| at).find(is_definition)?;
+    let (definition, _) = source[start..].split_once("\n}")?;
+    Some(start + definition.find(code)?)
+}
