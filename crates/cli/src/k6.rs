@@ -330,43 +330,54 @@ fn fetch(url: &str) -> Result<String, String> {
 
 /// Sends a request outside of any load, on a thread of its own: the caller may be a task.
 fn send(request: HttpRequest, is_insecure: bool) -> HttpAnswer {
-    let mut answer = std::thread::scope(|scope| {
-        let sent = scope.spawn(|| {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime = runtime.map_err(|error| error.to_string())?;
-            let timeout = request.more.as_ref().and_then(|more| more.timeout);
-            let timeout = timeout.unwrap_or(Duration::from_secs(60));
-            LocalSet::new().block_on(&runtime, async {
-                match tokio::time::timeout(timeout, exchange(&request, is_insecure)).await {
-                    Ok(answer) => answer,
-                    Err(_late) => Err(format!("no response within {} s", timeout.as_secs())),
-                }
-            })
-        });
-        sent.join().unwrap_or_else(|_panic| Err("the request panicked".to_owned()))
-    })
-    .unwrap_or_else(|error| HttpAnswer { error, error_code: 1_000, ..HttpAnswer::default() });
-    answer.request = request;
-    answer
+    let more = request.more.as_deref().cloned().unwrap_or_default();
+    let timeout = more.timeout.unwrap_or(Duration::from_secs(60));
+    let work = || {
+        let plain = PlainRequest {
+            method: &request.method,
+            address: &Address::parse(&request.url)?,
+            headers: more.headers.clone(),
+            body: request.body.clone(),
+            is_digest: more.auth.as_deref() == Some("digest"),
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        let exchange = exchange(plain, more.redirects.unwrap_or(REDIRECTS_MAX), is_insecure);
+        LocalSet::new()
+            .block_on(&runtime, async { tokio::time::timeout(timeout, exchange).await })
+            .map_err(|_late| format!("no response within {} s", timeout.as_secs()))?
+    };
+    let received = std::thread::scope(|scope| scope.spawn(work).join());
+    let body_as = more.body_as.unwrap_or_default();
+    let answer = HttpAnswer { request, body_as, ..HttpAnswer::default() };
+    match received.unwrap_or_else(|_panic| Err("the request panicked".to_owned())) {
+        Ok(Received { url, status, head, body }) => {
+            HttpAnswer { url, status, head, body, ..answer }
+        }
+        Err(error) => HttpAnswer { error, error_code: 1_000, ..answer },
+    }
 }
 
-async fn exchange(request: &HttpRequest, is_insecure: bool) -> Result<HttpAnswer, String> {
+/// The last response of an exchange.
+struct Received {
+    url: String,
+    status: u16,
+    head: Vec<u8>,
+    body: Vec<u8>,
+}
+
+async fn exchange(
+    plain: PlainRequest<'_>,
+    mut redirects: u32,
+    is_insecure: bool,
+) -> Result<Received, String> {
     let (mut settings, secrets) = (NetSettings::default(), Secrets::default());
     settings.tls.insecure = is_insecure;
     let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &secrets);
     let blobs = Files::new();
     let context = protocols.context(&blobs, &[]);
-    let more = request.more.as_deref();
-    let plain = PlainRequest {
-        method: &request.method,
-        address: &Address::parse(&request.url)?,
-        headers: more.map(|more| more.headers.clone()).unwrap_or_default(),
-        body: request.body.clone(),
-        is_digest: more.is_some_and(|more| more.auth.as_deref() == Some("digest")),
-    };
     let mut ready = Ready::plain(plain, context)?;
     let (mut kept, mut sessions) = (KeptResponse::default(), Sessions::default());
-    let mut redirects = more.and_then(|more| more.redirects).unwrap_or(REDIRECTS_MAX);
     loop {
         let trace = Trace::default();
         kept.clear();
@@ -379,16 +390,7 @@ async fn exchange(request: &HttpRequest, is_insecure: bool) -> Result<HttpAnswer
             None => {
                 let url = ready.method_and_url().map_or("", |(_, url)| url).to_owned();
                 let body = readable_body(&kept).0.into_owned();
-                let body_as = more.and_then(|more| more.body_as).unwrap_or_default();
-                let head = kept.head.clone();
-                return Ok(HttpAnswer {
-                    url,
-                    status,
-                    head,
-                    body,
-                    body_as,
-                    ..HttpAnswer::default()
-                });
+                return Ok(Received { url, status, head: kept.head.clone(), body });
             }
         }
         redirects -= 1;

@@ -17,6 +17,7 @@ use hyperscale_net::clock;
 use hyperscale_plan::expr::{Expr, Value, Var};
 use hyperscale_plan::{Action, JsonTemplate, LoadKind, ScriptPart, ScriptStep, Workflow};
 use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown};
+use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
 use crate::Stop;
@@ -283,7 +284,9 @@ impl User {
                     clock::sleep_until(clock::now() + time).await;
                     Reply::Done
                 }
-                Next::Asks(Ask::Cookies { jar, url, what }) => self.cookies(jar, &url, what),
+                Next::Asks(Ask::Cookies { jar, url, what }) => {
+                    self.cookies(jar.as_ref(), &url, what)
+                }
                 // These must not take memory while the VU waits for anything else.
                 Next::Asks(Ask::Http(requests)) => {
                     let_others_go_first().await;
@@ -292,6 +295,7 @@ impl User {
                     reply
                 }
                 Next::Asks(Ask::Call(asked)) => {
+                    consume_budget().await; // A call can fail without waiting for anything.
                     Reply::Call(Box::new(Box::pin(self.talk(*asked, op)).await))
                 }
             };

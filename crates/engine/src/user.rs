@@ -456,7 +456,7 @@ impl User {
         })
     }
 
-    /// Runs steps at once, sharing only multiplexed connections. Variables that they set are visible after all
+    /// Runs steps at once, sharing cookies and multiplexed connections. Variables that they set are visible after all
     /// have ended; if two set the same one, the later step in the file wins.
     async fn parallel(&mut self, ops: &[Op]) -> Flow {
         let before = self.locals.clone();
@@ -499,11 +499,8 @@ impl User {
     }
 
     /// The first ones of them have worked.
-    pub(crate) fn take_helpers(&mut self, mut helpers: Vec<Self>, count: usize) {
-        for helper in &mut helpers[..count] {
-            self.has_requested |= helper.has_requested;
-            self.net.sessions.take_cookies(&mut helper.net.sessions);
-        }
+    pub(crate) fn take_helpers(&mut self, helpers: Vec<Self>, count: usize) {
+        self.has_requested |= helpers[..count].iter().any(|helper| helper.has_requested);
         self.helpers = helpers;
     }
 

@@ -4,6 +4,7 @@ mod call;
 mod connection;
 mod digest;
 mod events;
+mod jar;
 mod lanes;
 mod multipart;
 mod pool;
@@ -19,6 +20,7 @@ pub use call::{
 pub use connection::{Connection, Response};
 pub(crate) use events::Events;
 pub use events::METRICS;
+pub use jar::Jar;
 pub use redirect::Redirect;
 pub use request::{Address, PlainRequest, PreparedRequest};
 pub(crate) use session::{Http, Session, outcome_of};

@@ -19,7 +19,6 @@ use std::fmt;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use cookie_store::CookieStore;
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES};
 use hyperscale_plan::{Call, LoadKind, NetSettings, ProtocolSettings, Secrets};
@@ -257,9 +256,6 @@ pub struct Sessions {
     /// Those of all others, each since its first call.
     #[expect(clippy::box_collection, reason = "most VUs have none, and there are millions")]
     others: Option<Box<BTreeMap<usize, Box<dyn AnySession>>>>,
-    /// Further cookie jars of a script. The one in use lies in `http`, and that of the VU here.
-    #[expect(clippy::box_collection, reason = "as above")]
-    jars: Option<Box<BTreeMap<u32, Option<Box<CookieStore>>>>>,
 }
 
 impl Sessions {
@@ -280,64 +276,23 @@ impl Sessions {
 
     /// Iterations with cookie jars of their own start with the cookies that there are now.
     pub fn keep_cookies(&mut self) {
-        self.http.first_cookies.clone_from(&self.http.cookies);
+        self.http.first_cookies.get_or_insert_default().reset_to(Some(&self.http.cookies));
     }
 
     /// An iteration with a cookie jar of its own begins.
     pub fn renew_cookies(&mut self) {
-        self.http.cookies.clone_from(&self.http.first_cookies);
+        self.http.cookies.reset_to(self.http.first_cookies.as_ref());
     }
 
-    /// Exchanges the cookies with those of another jar; again to undo it.
-    pub fn exchange_jar(&mut self, jar: u32) {
-        if jar > 0 {
-            let jar = self.jars.get_or_insert_default().entry(jar).or_default();
-            std::mem::swap(jar, &mut self.http.cookies);
-        }
+    /// The cookie jar that requests use. Scripts put others in its place.
+    pub const fn jar(&mut self) -> &mut http::Jar {
+        &mut self.http.cookies
     }
 
-    /// The cookies that a request to this URL would carry: names and values.
-    #[must_use]
-    pub fn cookies_for(&self, url: &str) -> Vec<(String, String)> {
-        if self.http.cookies.is_none() {
-            return Vec::new();
-        }
-        Url::parse(url).map(|url| self.http.cookies_for(&url)).unwrap_or_default()
-    }
-
-    /// Adds a cookie as a response of this URL would: one that has expired removes another, and one that
-    /// this URL cannot set is ignored.
-    ///
-    /// # Errors
-    ///
-    /// If the URL is invalid.
-    pub fn set_cookie(&mut self, url: &str, cookie: &str) -> Result<(), String> {
-        let url = Url::parse(url).map_err(|error| error.to_string())?;
-        if let Err(error) = self.http.set_cookie(&url, cookie) {
-            tracing::debug!(%error, "cookie rejected");
-        }
-        Ok(())
-    }
-
-    /// Removes a cookie of this URL, or all.
-    pub fn remove_cookies(&mut self, url: &str, name: Option<&str>) {
-        if let Ok(url) = Url::parse(url) {
-            self.http.remove_cookies(&url, name);
-        }
-    }
-
-    /// A branch that runs beside this VU begins with its cookies, and shares connections that carry several
-    /// requests at once.
+    /// A branch that runs beside this VU shares its cookies, and connections that carry several requests at once.
     pub fn lend_to(&self, branch: &mut Self) {
         branch.http.lanes = Rc::clone(&self.http.lanes);
-        branch.http.cookies.clone_from(&self.http.cookies);
-    }
-
-    /// A branch has ended, and the VU goes on with its cookies.
-    pub fn take_cookies(&mut self, branch: &mut Self) {
-        if branch.http.cookies.is_some() {
-            self.http.cookies = branch.http.cookies.take();
-        }
+        branch.http.cookies = self.http.cookies.clone();
     }
 }
 

@@ -4,7 +4,8 @@
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
-    reason = "a build script stops the build"
+    clippy::print_stdout,
+    reason = "a build script talks to cargo, and stops the build"
 )]
 
 mod patches;

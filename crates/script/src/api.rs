@@ -9,6 +9,7 @@ use rquickjs::{Array, ArrayBuffer, Class, Ctx, Exception, Function, Object, Resu
 use crate::ask::{Ask, CallAnswer, CookieAsk, HttpRequest, ProtocolAsk, Reply};
 use crate::digests;
 use crate::html;
+use crate::jar::{self, JarArgument};
 use crate::params::{each, milliseconds, ranges, request};
 use crate::realm::{Host, ask, bytes_of, checkpoint, seed, state, stop};
 use crate::response::{Response, timings};
@@ -92,28 +93,31 @@ fn requests<'js>(host: &Maker<'_, 'js>) -> Result<()> {
         Ok::<_, rquickjs::Error>(())
     })?;
     host.add("sleep", |ctx: Ctx<'js>, time: f64| ask(&ctx, Ask::Sleep(seconds(time))).map(drop))?;
-    host.add("newJar", |ctx: Ctx<'js>| {
-        let state = state(&ctx)?;
-        state.jars.set(state.jars.get() + 1);
-        Ok::<_, rquickjs::Error>(state.jars.get())
-    })?;
-    let cookies = |ctx: &Ctx<'js>, jar: u32, url: String, what: CookieAsk| match ask(
+    host.add("newJar", jar::create)?;
+    let cookies = |ctx: &Ctx<'js>, jar: JarArgument<'js>, url: String, what: CookieAsk| match ask(
         ctx,
-        Ask::Cookies { jar, url, what },
+        Ask::Cookies { jar: jar::slot(&jar), url, what },
     )? {
         Reply::Cookies(found) => Ok(found.into_iter().map(|(n, v)| vec![n, v]).collect()),
         Reply::Refused(why) => Err(Exception::throw_message(ctx, &why)),
         Reply::Done | Reply::Http(_) | Reply::Call(_) => Ok::<Vec<Vec<String>>, _>(Vec::new()),
     };
-    host.add("cookies", move |ctx: Ctx<'js>, jar: u32, url: String| {
+    host.add("cookies", move |ctx: Ctx<'js>, jar: JarArgument<'js>, url: String| {
         cookies(&ctx, jar, url, CookieAsk::Get)
     })?;
-    host.add("setCookie", move |ctx: Ctx<'js>, jar: u32, url: String, cookie: String| {
-        cookies(&ctx, jar, url, CookieAsk::Set(cookie)).map(|_| true)
-    })?;
-    host.add("clearCookies", move |ctx: Ctx<'js>, jar: u32, url: String, name: Option<String>| {
-        cookies(&ctx, jar, url, CookieAsk::Remove(name)).map(drop)
-    })
+    host.add(
+        "setCookie",
+        move |ctx: Ctx<'js>, jar: JarArgument<'js>, url: String, cookie: String| {
+            jar::charge(&ctx, &jar, &cookie)?;
+            cookies(&ctx, jar, url, CookieAsk::Set(cookie)).map(|_| true)
+        },
+    )?;
+    host.add(
+        "clearCookies",
+        move |ctx: Ctx<'js>, jar: JarArgument<'js>, url: String, name: Option<String>| {
+            cookies(&ctx, jar, url, CookieAsk::Remove(name)).map(drop)
+        },
+    )
 }
 
 /// Text, bytes, or a list of both. A list can contain itself, or the same large value many times.
@@ -169,14 +173,7 @@ fn send<'js>(
     let mut responses = Vec::with_capacity(answers.len());
     for answer in answers {
         let bytes = answer.body.len() + answer.head.len() + answer.request.bytes();
-        let held = state.held.get() + bytes;
-        state.held.set(held);
-        let response = Response { answer, bytes, held: Rc::clone(&state.held) };
-        if held > state.held_max {
-            let most = state.held_max >> 20;
-            let why = format!("out of memory: the script holds more than {most} MiB of responses");
-            return Err(Exception::throw_range(ctx, &why));
-        }
+        let response = Response { answer, _held: state.hold(ctx, bytes)? };
         responses.push(Class::instance(ctx.clone(), Host(response))?);
     }
     Ok(responses)
@@ -341,8 +338,9 @@ fn surroundings<'js>(host: &Maker<'_, 'js>) -> Result<()> {
 }
 
 fn bytes<'js>(host: &Maker<'_, 'js>) -> Result<()> {
+    // Only a copy counts against the memory of the VU.
     let buffer = |ctx: &Ctx<'js>, bytes: Vec<u8>| {
-        Ok::<_, rquickjs::Error>(ArrayBuffer::new(ctx.clone(), bytes)?.into_value())
+        Ok::<_, rquickjs::Error>(ArrayBuffer::new_copy(ctx.clone(), bytes)?.into_value())
     };
     host.add("bytes", move |ctx: Ctx<'js>, value: Value<'js>| buffer(&ctx, all_bytes(&value)?))?;
     host.add("text", |value: Value<'js>| {
@@ -438,7 +436,9 @@ fn protocols<'js>(host: &Maker<'_, 'js>) -> Result<()> {
             result.set(0, (!answer.error.is_empty()).then_some(answer.error))?;
             result.set(1, answer.status)?;
             match answer.body {
-                Some(bytes) if answer.is_binary => result.set(2, ArrayBuffer::new(ctx, bytes)?)?,
+                Some(bytes) if answer.is_binary => {
+                    result.set(2, ArrayBuffer::new_copy(ctx, bytes)?)?
+                }
                 Some(bytes) => result.set(2, String::from_utf8_lossy(&bytes).into_owned())?,
                 None => result.set(2, Value::new_undefined(ctx))?,
             }

@@ -1,5 +1,8 @@
 //! What scripts wait for, and what they get.
 
+use std::any::Any;
+use std::cell::OnceCell;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// What a script waits for.
@@ -13,8 +16,8 @@ pub enum Ask {
     Http(Vec<HttpRequest>),
     /// Something of a cookie jar.
     Cookies {
-        /// The jar: 0 is that of the VU.
-        jar: u32,
+        /// The jar, unless it is that of the VU.
+        jar: Option<JarSlot>,
         /// The URL that it is about.
         url: String,
         /// What is done.
@@ -54,6 +57,18 @@ pub struct CallAnswer {
     pub is_mistake: bool,
     /// What the protocol says beside the answer: names and values, line by line.
     pub head: String,
+}
+
+/// Room for the cookies of a `new http.CookieJar()`. They are freed when the script drops the jar.
+#[derive(Debug, Clone, Default)]
+pub struct JarSlot(Rc<OnceCell<Box<dyn Any>>>);
+
+impl JarSlot {
+    /// What the host keeps here, created on first use; `None` if it used another type before.
+    #[must_use]
+    pub fn contents<T: Any + Default>(&self) -> Option<&T> {
+        self.0.get_or_init(|| Box::<T>::default()).downcast_ref()
+    }
 }
 
 /// What a script does with a cookie jar.
@@ -117,8 +132,8 @@ pub struct HttpOptions {
     pub headers: Vec<(String, String)>,
     /// Cookies; the last field says whether one replaces that of the jar.
     pub cookies: Vec<(String, String, bool)>,
-    /// The cookie jar: 0 is that of the VU.
-    pub jar: u32,
+    /// The cookie jar, unless it is that of the VU.
+    pub jar: Option<JarSlot>,
     /// Tags of its metrics.
     pub tags: Vec<(String, String)>,
     /// Maximum time.

@@ -1,8 +1,7 @@
 //! Documents for `k6/html`: elements are numbers, in the order of the document, which is 0 itself.
 
 use std::borrow::Cow;
-use std::cell::{Cell, Ref, RefCell};
-use std::rc::Rc;
+use std::cell::{Ref, RefCell};
 
 use html5ever::interface::{ElementFlags, NodeOrText, QuirksMode, TreeSink};
 use html5ever::tendril::{StrTendril, TendrilSink as _};
@@ -13,6 +12,7 @@ use rquickjs::{Array, Class, Ctx, Exception, Function, Object, Result};
 
 use crate::realm::{Host, checkpoint, may_continue, state};
 use crate::selector::Selector;
+use crate::state::Held;
 
 /// Larger documents are refused: as a tree they take several times as much.
 const HTML_BYTES_MAX: usize = 4 << 20;
@@ -374,15 +374,7 @@ impl TreeSink for Builder {
 /// A document that a script holds.
 pub(crate) struct Document {
     tree: Tree,
-    /// What the VU holds, and how much of it is this.
-    held: Rc<Cell<usize>>,
-    bytes: usize,
-}
-
-impl Drop for Document {
-    fn drop(&mut self) {
-        self.held.set(self.held.get().saturating_sub(self.bytes));
-    }
+    _held: Held,
 }
 
 impl<'js> JsClass<'js> for Host<Document> {
@@ -409,14 +401,8 @@ pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
             let most = HTML_BYTES_MAX >> 20;
             return Err(Exception::throw_message(&ctx, &format!("HTML can have up to {most} MiB")));
         }
-        let state = state(&ctx)?;
-        let (bytes, held) = (text.len() * TREE_FACTOR, Rc::clone(&state.held));
-        if held.get() + bytes > state.held_max {
-            let why = "out of memory: the script holds too many documents";
-            return Err(Exception::throw_range(&ctx, why));
-        }
-        held.set(held.get() + bytes);
-        let document = Document { tree: Tree::parse(&text), held, bytes };
+        let held = state(&ctx)?.hold(&ctx, text.len() * TREE_FACTOR)?;
+        let document = Document { tree: Tree::parse(&text), _held: held };
         checkpoint(&ctx)?;
         Class::instance(ctx, Host(document))
     };

@@ -11,6 +11,7 @@ mod bundle;
 mod clock;
 mod digests;
 mod html;
+mod jar;
 mod params;
 mod program;
 mod realm;
@@ -24,8 +25,8 @@ mod tests;
 mod ticker;
 
 pub use ask::{
-    Ask, BodyAs, CallAnswer, CookieAsk, HttpAnswer, HttpOptions, HttpRequest, ProtocolAsk, Reply,
-    Timings,
+    Ask, BodyAs, CallAnswer, CookieAsk, HttpAnswer, HttpOptions, HttpRequest, JarSlot, ProtocolAsk,
+    Reply, Timings,
 };
 pub use bundle::{Bundle, Module, ModuleKind};
 pub use program::{Limits, LoadError, Next, Program, Thrown, Vu};

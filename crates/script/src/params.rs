@@ -4,6 +4,7 @@ use rquickjs::{Array, Coerced, Ctx, Exception, Object, Result, Value};
 
 use crate::api::{all_bytes, seconds};
 use crate::ask::{BodyAs, HttpOptions, HttpRequest};
+use crate::jar;
 use crate::state::State;
 
 /// Encodings of bodies.
@@ -151,8 +152,9 @@ fn read<'js>(
             options.expected = given.map(ranges).transpose()?;
         }
         "jar" => {
-            let id = value.as_object().map(|jar| jar.get::<_, Option<u32>>("id")).transpose()?;
-            options.jar = id.flatten().unwrap_or_default();
+            let given = value.as_object().map(|jar| jar.get("cookies")).transpose();
+            // The copy of a jar that setup() returned is a plain object, and k6 ignores it.
+            options.jar = jar::slot(&given?.flatten());
         }
         _ => {}
     }

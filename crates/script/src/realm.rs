@@ -210,7 +210,7 @@ impl User {
             let ctx = unsafe { Ctx::from_raw(context) };
             out.set(Some(job(&ctx)));
         });
-        Ok(Job { limit, turn: Some(turn), result })
+        Ok(Job { limit, turn: Some(turn), has_waited: true, result })
     }
 }
 
@@ -225,6 +225,8 @@ impl Drop for User {
 pub(crate) struct Job<R> {
     limit: usize,
     turn: Option<Turn>,
+    /// False if what it last asked for is answered at once, so that its slice goes on.
+    has_waited: bool,
     result: Rc<Cell<Option<R>>>,
 }
 
@@ -241,14 +243,17 @@ impl<R> Job<R> {
     pub(crate) fn step(&mut self, user: &mut User, reply: Reply) -> Step<R> {
         let Some(turn) = self.turn.as_mut() else { return Step::Over(self.result.take()) };
         let (context, own) = (user.realm.context.as_raw().as_ptr(), &raw mut user.own);
-        user.running.since.set(now());
+        if self.has_waited {
+            user.running.since.set(now());
+        }
         let step = {
             let _entered = Entered::new(&user.running, context, own, self.limit);
             turn.resume(reply)
         };
         match step {
             CoroutineResult::Yield(ask) => {
-                if !matches!(ask, Ask::Turn) {
+                self.has_waited = !matches!(ask, Ask::Cookies { .. });
+                if self.has_waited && !matches!(ask, Ask::Turn) {
                     user.running.computed.set(Duration::ZERO);
                     user.running.busy.set(None);
                 }

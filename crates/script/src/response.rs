@@ -1,8 +1,5 @@
 //! k6's response: its fields become values of the script only when the script reads them.
 
-use std::cell::Cell;
-use std::rc::Rc;
-
 use rquickjs::class::{JsClass, Readable};
 use rquickjs::function::{Constructor, This};
 use rquickjs::object::Accessor;
@@ -11,6 +8,7 @@ use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Val
 
 use crate::ask::{BodyAs, HttpAnswer, HttpRequest, Timings};
 use crate::realm::Host;
+use crate::state::Held;
 
 /// Steps of a path for `json()`, which the library follows by recursion, and how often it may copy the body.
 const PATH_STEPS_MAX: usize = 64;
@@ -19,16 +17,7 @@ const PATH_COPIES_MAX: usize = 256;
 /// A response with its request.
 pub(crate) struct Response {
     pub(crate) answer: Box<HttpAnswer>,
-    /// Its part of `held`.
-    pub(crate) bytes: usize,
-    /// What all responses of the VU take together.
-    pub(crate) held: Rc<Cell<usize>>,
-}
-
-impl Drop for Response {
-    fn drop(&mut self) {
-        self.held.set(self.held.get().saturating_sub(self.bytes));
-    }
+    pub(crate) _held: Held,
 }
 
 type Me<'js> = This<Class<'js, Host<Response>>>;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use rquickjs::Object;
+use rquickjs::{Ctx, Exception, Object};
 
 use crate::realm::Kept;
 
@@ -175,7 +175,6 @@ pub(crate) struct State {
     pub(crate) tags: RefCell<Vec<(String, String)>>,
     shared: Arc<SharedArrays>,
     arrays: RefCell<Vec<Arc<[Box<str>]>>>,
-    pub(crate) jars: Cell<u32>,
     /// Promises that were rejected while nobody waited for them, by their addresses, and why.
     pub(crate) rejected: RefCell<Vec<(usize, String)>>,
     /// Whether its functions run, and not its modules for the first time.
@@ -184,14 +183,26 @@ pub(crate) struct State {
     pub(crate) expected: RefCell<Option<Vec<(u16, u16)>>>,
     /// Whether the script has set a timer, or has begun something that ends later.
     pub(crate) has_more: Cell<bool>,
-    /// Bytes of responses that the script still holds, and how many they may be.
-    pub(crate) held: Rc<Cell<usize>>,
+    /// Bytes of responses, documents, and cookies that the script still holds, and how many they may be.
+    held: Rc<Cell<usize>>,
     pub(crate) held_max: usize,
     zero: Instant,
     /// What the script's entry exports.
     pub(crate) exports: RefCell<Option<Kept<Object<'static>>>>,
     /// The argument of the last call, which calls that pass the same share.
     pub(crate) argument: RefCell<Option<(Arc<str>, Kept<Object<'static>>)>>,
+}
+
+/// Memory outside of QuickJS that counts against a VU until this is dropped.
+pub(crate) struct Held {
+    pub(crate) bytes: usize,
+    total: Rc<Cell<usize>>,
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.total.set(self.total.get() - self.bytes);
+    }
 }
 
 impl State {
@@ -207,7 +218,6 @@ impl State {
             group: RefCell::default(),
             shared,
             arrays: RefCell::default(),
-            jars: Cell::new(0),
             rejected: RefCell::default(),
             runs: Cell::new(false),
             expected: RefCell::default(),
@@ -218,6 +228,19 @@ impl State {
             exports: RefCell::default(),
             argument: RefCell::default(),
         }
+    }
+
+    pub(crate) fn hold(&self, ctx: &Ctx<'_>, bytes: usize) -> rquickjs::Result<Held> {
+        let total = self.held.get() + bytes;
+        if total > self.held_max {
+            let most = self.held_max >> 20;
+            let why = format!(
+                "out of memory: the script holds more than {most} MiB of responses, documents, and cookies"
+            );
+            return Err(Exception::throw_range(ctx, &why));
+        }
+        self.held.set(total);
+        Ok(Held { bytes, total: Rc::clone(&self.held) })
     }
 
     /// Time that only goes forward.

@@ -479,6 +479,34 @@ fn an_endless_loop_lets_others_run_and_is_stopped() {
 }
 
 #[test]
+fn reading_cookies_is_no_pause() {
+    let (result, _) = run("for (;;) http.cookieJar().cookiesForURL('http://h/')");
+
+    assert!(result.unwrap_err().message.contains("without a pause"));
+}
+
+#[test]
+fn what_the_host_allocates_counts_until_the_script_drops_it() {
+    for make in [
+        "const one = new (require('k6/http').CookieJar)(); one.set('http://h/', 'a', ' '.repeat(5e4))",
+        "const one = require('k6/crypto').randomBytes(5e4)",
+    ] {
+        let run = |keep: &str| {
+            let code = format!(
+                "const all = []; exports.default = () => {{ for (let i = 0; i < 200; i++) {{ {make}; {keep} }} }}"
+            );
+            let limits = Limits { memory: 4 << 20, stretch: Duration::from_secs(20) };
+            let mut vu = vu(&program(&code, limits).unwrap(), 1, &Rc::default());
+            vu.call("default", None, false).unwrap();
+            finish(&mut vu)
+        };
+
+        assert_eq!(run(""), Ok(None), "{make}");
+        assert!(run("all.push(one)").unwrap_err().message.contains("out of memory"), "{make}");
+    }
+}
+
+#[test]
 fn recursion_and_memory_have_limits_of_each_vu() {
     for deep in [
         "const f = (n) => f(n + 1) + 1; f(0)",

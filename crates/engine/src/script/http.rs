@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::{Load, Workflow};
+use hyperscale_protocols::http::Jar;
 use hyperscale_protocols::{
     Answer, KEPT_BYTES_MAX, Keep, PlainRequest, Ready, Trace, encode, readable_body,
 };
 use hyperscale_script::{
-    BodyAs, CookieAsk, Host, HttpAnswer, HttpOptions, HttpRequest, Level, Reply, Tags, Timings,
+    BodyAs, CookieAsk, Host, HttpAnswer, HttpOptions, HttpRequest, JarSlot, Level, Reply, Tags,
+    Timings,
 };
 use tokio::task::yield_now;
 
@@ -30,22 +32,19 @@ use super::source::Source;
 const ASYNC_MAX: usize = 1_000;
 
 impl User {
-    pub(super) fn cookies(&mut self, jar: u32, url: &str, what: CookieAsk) -> Reply {
-        let sessions = &mut self.net.sessions;
-        sessions.exchange_jar(jar);
-        let reply = match what {
-            CookieAsk::Get => Reply::Cookies(sessions.cookies_for(url)),
-            CookieAsk::Set(cookie) => match sessions.set_cookie(url, &cookie) {
+    pub(super) fn cookies(&mut self, jar: Option<&JarSlot>, url: &str, what: CookieAsk) -> Reply {
+        let jar = jar.and_then(JarSlot::contents::<Jar>).unwrap_or(self.net.sessions.jar());
+        match what {
+            CookieAsk::Get => Reply::Cookies(jar.get(url)),
+            CookieAsk::Set(cookie) => match jar.set(url, &cookie) {
                 Ok(()) => Reply::Done,
                 Err(why) => Reply::Refused(format!("invalid cookie: {why}")),
             },
             CookieAsk::Remove(name) => {
-                sessions.remove_cookies(url, name.as_deref());
+                jar.remove(url, name.as_deref());
                 Reply::Done
             }
-        };
-        sessions.exchange_jar(jar);
-        reply
+        }
     }
 
     pub(super) async fn requests(
@@ -124,10 +123,12 @@ impl User {
         }
         let given = request.more.take();
         let more = given.as_deref().unwrap_or(&op.source.no_options);
-        let jar = more.jar;
-        self.net.sessions.exchange_jar(jar);
+        let jar = more.jar.as_ref().and_then(JarSlot::contents::<Jar>);
+        let own_jar = jar.map(|jar| std::mem::replace(self.net.sessions.jar(), jar.clone()));
         let mut answer = self.fetch_with(&mut request, more, script, op).await;
-        self.net.sessions.exchange_jar(jar);
+        if let Some(own_jar) = own_jar {
+            *self.net.sessions.jar() = own_jar;
+        }
         if answer.status == 0 {
             // Requests that fail before they wait for anything must not keep the core from
             // everything else.
@@ -165,7 +166,7 @@ impl User {
         let (run, settings) = (Rc::clone(&self.run), &op.source.settings);
         let mut headers = more.headers.clone();
         let mut sent_cookies = String::new();
-        let of_jar = self.net.sessions.cookies_for(&request.url);
+        let of_jar = self.net.sessions.jar().get(&request.url);
         if !more.cookies.is_empty() || !of_jar.is_empty() {
             let replaced = |name: &str| {
                 more.cookies.iter().any(|(known, _, replaces)| *replaces && known == name)

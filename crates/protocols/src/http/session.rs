@@ -3,15 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cookie_store::CookieStore;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, Origin};
 use hyperscale_plan::Secrets;
-use url::Url;
 
 use super::connection::{Connection, Response};
 use super::digest::Challenge;
 use super::events::Events;
+use super::jar::Jar;
 use super::lanes::{Lanes, Opening};
 use super::pool::{Permit, Pools};
 use super::redirect::Redirect;
@@ -79,9 +78,9 @@ impl OwnHeaders {
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     connections: Vec<Connection>,
-    pub(crate) cookies: Option<Box<CookieStore>>,
+    pub(crate) cookies: Jar,
     /// Cookies with which each iteration starts, if it has a jar of its own.
-    pub(crate) first_cookies: Option<Box<CookieStore>>,
+    pub(crate) first_cookies: Option<Jar>,
     /// Its own connections of HTTP/2, which its branches share.
     pub(crate) lanes: Rc<Lanes>,
     /// The last challenge of a server that wants digest authentication.
@@ -116,35 +115,6 @@ impl Session {
         Ok(response)
     }
 
-    /// The cookies that a request to this URL would carry.
-    pub(crate) fn cookies_for(&self, url: &Url) -> Vec<(String, String)> {
-        let jar = self.cookies.iter();
-        jar.flat_map(|jar| jar.get_request_values(url))
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect()
-    }
-
-    /// Adds a cookie as a response of this URL would.
-    pub(crate) fn set_cookie(&mut self, url: &Url, cookie: &str) -> Result<(), String> {
-        let jar = self.cookies.get_or_insert_default();
-        jar.parse(cookie, url).map(drop).map_err(|error| error.to_string())
-    }
-
-    /// Removes a cookie of this URL, or all.
-    pub(crate) fn remove_cookies(&mut self, url: &Url, name: Option<&str>) {
-        let Some(jar) = &mut self.cookies else { return };
-        let found: Vec<(String, String, String)> = (jar.matches(url).into_iter())
-            .filter(|cookie| name.is_none_or(|name| cookie.name() == name))
-            .filter_map(|cookie| {
-                let domain = String::from(cookie.domain.as_cow()?);
-                Some((domain, String::from(&cookie.path), cookie.name().to_owned()))
-            })
-            .collect();
-        for (domain, path, name) in found {
-            jar.remove(&domain, &path, &name);
-        }
-    }
-
     /// Forgets connections that can carry no other request.
     pub(crate) fn drop_broken(&mut self) {
         self.connections.retain(Connection::is_reusable);
@@ -156,8 +126,7 @@ impl Session {
 
     /// The cookies and the digest that this VU adds to a request.
     fn own_headers(&mut self, prepared: &PreparedRequest) -> OwnHeaders {
-        let cookies = self.cookies.as_ref().map(|jar| cookie_header(jar, &prepared.url));
-        let cookies = cookies.filter(|cookies| !cookies.is_empty());
+        let cookies = self.cookies.header(&prepared.url);
         let authorization = prepared.digest.as_ref().and_then(|credentials| {
             let challenge = self.challenge_of(&prepared.origin)?;
             Some(challenge.answer(credentials, prepared.method(), prepared.target()))
@@ -261,29 +230,10 @@ async fn exchange(
             }
         }
     };
-    if settings.cookies != Cookies::Off && !response.cookies.is_empty() {
-        let jar = session.cookies.get_or_insert_with(Box::default);
-        for cookie in &response.cookies {
-            // A cookie that the rules forbid is not kept, as in a browser.
-            if let Err(error) = jar.parse(cookie, &prepared.url) {
-                tracing::debug!(%error, "cookie rejected");
-            }
-        }
+    if settings.cookies != Cookies::Off {
+        response.cookies.iter().for_each(|cookie| session.cookies.receive(&prepared.url, cookie));
     }
     Ok(response)
-}
-
-fn cookie_header(jar: &CookieStore, url: &Url) -> String {
-    let mut header = String::new();
-    for (name, value) in jar.get_request_values(url) {
-        if !header.is_empty() {
-            header.push_str("; ");
-        }
-        header.push_str(name);
-        header.push('=');
-        header.push_str(value);
-    }
-    header
 }
 
 /// One request over a kept connection or a new one. A kept one that the server has closed while it

@@ -188,12 +188,12 @@
     return { name: texts.join('${}'), url: all, clean_url: all };
   };
   class CookieJar {
-    constructor(id) {
-      this.id = id === undefined ? host.newJar() : id;
+    constructor(of) {
+      if (of !== OWN) Object.defineProperty(this, 'cookies', { value: host.newJar() });
     }
     cookiesForURL(url) {
       const found = {};
-      for (const [name, value] of host.cookies(this.id, String(url))) (found[name] = found[name] || []).push(value.replace(/^"(.*)"$/, '$1'));
+      for (const [name, value] of host.cookies(this.cookies, String(url))) (found[name] = found[name] || []).push(value.replace(/^"(.*)"$/, '$1'));
       return found;
     }
     set(url, name, value, options) {
@@ -210,13 +210,13 @@
       if (max_age) cookie += `; Max-Age=${max_age}`;
       if (secure) cookie += '; Secure';
       if (http_only) cookie += '; HttpOnly';
-      return host.setCookie(this.id, String(url), cookie);
+      return host.setCookie(this.cookies, String(url), cookie);
     }
     clear(url) {
-      host.clearCookies(this.id, String(url), undefined);
+      host.clearCookies(this.cookies, String(url), undefined);
     }
     delete(url, name) {
-      host.clearCookies(this.id, String(url), String(name));
+      host.clearCookies(this.cookies, String(url), String(name));
     }
   }
   const expectedStatuses = (...statuses) => ({
@@ -240,7 +240,7 @@
     batch,
     url,
     file: (data, filename, type) => new FileData(data, filename, type),
-    cookieJar: () => new CookieJar(0),
+    cookieJar: () => new CookieJar(OWN),
     CookieJar,
     expectedStatuses,
     setResponseCallback(callback) {
