@@ -138,6 +138,8 @@ impl Tags<'_> {
     }
 }
 
+/// What a VU can hold without triggering a garbage collection.
+const COLLECT_BYTES_MIN: usize = 8 << 20;
 /// Memory for all data that VUs share.
 const SHARED_BYTES_MAX: usize = 1 << 30;
 
@@ -186,6 +188,8 @@ pub(crate) struct State {
     /// Bytes of responses, documents, and cookies that the script still holds, and how many they may be.
     held: Rc<Cell<usize>>,
     pub(crate) held_max: usize,
+    /// Holding more than this triggers a garbage collection.
+    collect_at: Cell<usize>,
     zero: Instant,
     /// What the script's entry exports.
     pub(crate) exports: RefCell<Option<Kept<Object<'static>>>>,
@@ -224,6 +228,7 @@ impl State {
             has_more: Cell::new(false),
             held: Rc::default(),
             held_max,
+            collect_at: Cell::new(COLLECT_BYTES_MIN),
             zero,
             exports: RefCell::default(),
             argument: RefCell::default(),
@@ -231,6 +236,11 @@ impl State {
     }
 
     pub(crate) fn hold(&self, ctx: &Ctx<'_>, bytes: usize) -> rquickjs::Result<Held> {
+        // QuickJS does not see this memory, and would leave it in unreachable cycles for a long time.
+        if self.held.get() > self.collect_at.get() || self.held.get() + bytes > self.held_max {
+            ctx.run_gc();
+            self.collect_at.set(COLLECT_BYTES_MIN.max(2 * self.held.get()));
+        }
         let total = self.held.get() + bytes;
         if total > self.held_max {
             let most = self.held_max >> 20;

@@ -502,6 +502,7 @@ fn what_the_host_allocates_counts_until_the_script_drops_it() {
         };
 
         assert_eq!(run(""), Ok(None), "{make}");
+        assert_eq!(run("const cycle = [one]; cycle.push(cycle)"), Ok(None), "{make}");
         assert!(run("all.push(one)").unwrap_err().message.contains("out of memory"), "{make}");
     }
 }
