@@ -323,6 +323,8 @@ fn surroundings<'js>(host: &Maker<'_, 'js>) -> Result<()> {
         let found = state(&ctx)?.shared(&name);
         Ok::<_, rquickjs::Error>(found.map_or(-1.0, |number| number as f64))
     })?;
+    host.add("beginBuilding", |ctx: Ctx<'js>| state(&ctx).map(|state| state.begin_building()))?;
+    host.add("endBuilding", |ctx: Ctx<'js>| state(&ctx).map(|state| state.end_building()))?;
     host.add("share", |ctx: Ctx<'js>, name: String, elements: Vec<String>| {
         refused(&ctx, state(&ctx)?.share(name, elements))
     })?;

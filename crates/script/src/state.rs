@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Instant;
 
 use rquickjs::{Ctx, Exception, Object};
@@ -145,19 +145,23 @@ const SHARED_BYTES_MAX: usize = 1 << 30;
 
 /// Data that all VUs of a process share: each element as JSON.
 #[derive(Debug, Default)]
-pub struct SharedArrays(Mutex<BTreeMap<String, Arc<[Box<str>]>>>);
+pub struct SharedArrays {
+    arrays: Mutex<BTreeMap<String, Arc<[Box<str>]>>>,
+    /// Alive while a VU builds one.
+    builder: Mutex<Weak<()>>,
+}
 
 impl SharedArrays {
     fn get(&self, name: &str) -> Option<Arc<[Box<str>]>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.arrays.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
-    /// Two cores may make the same at the same time; the first one stays.
+    /// If the name is taken, the first array stays.
     fn add(&self, name: String, elements: Vec<String>) -> Result<Arc<[Box<str>]>, String> {
         let size =
             |elements: &[Box<str>]| elements.iter().map(|json| json.len() + 32).sum::<usize>();
         let elements: Arc<[Box<str>]> = elements.into_iter().map(String::into_boxed_str).collect();
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.arrays.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = all.get(&name) {
             return Ok(Arc::clone(known));
         }
@@ -176,6 +180,8 @@ pub(crate) struct State {
     pub(crate) group: RefCell<String>,
     pub(crate) tags: RefCell<Vec<(String, String)>>,
     shared: Arc<SharedArrays>,
+    /// Its right to build shared arrays, once for each nested call.
+    building: RefCell<Vec<Arc<()>>>,
     arrays: RefCell<Vec<Arc<[Box<str>]>>>,
     /// Promises that were rejected while nobody waited for them, by their addresses, and why.
     pub(crate) rejected: RefCell<Vec<(usize, String)>>,
@@ -221,6 +227,7 @@ impl State {
             host,
             group: RefCell::default(),
             shared,
+            building: RefCell::default(),
             arrays: RefCell::default(),
             rejected: RefCell::default(),
             runs: Cell::new(false),
@@ -270,6 +277,24 @@ impl State {
     /// The number by which the script reads an array that all share.
     pub(crate) fn shared(&self, name: &str) -> Option<usize> {
         self.shared.get(name).map(|array| self.number(array))
+    }
+
+    /// Takes the right to build shared arrays; false if another VU has it.
+    pub(crate) fn begin_building(&self) -> bool {
+        let mut own = self.building.borrow_mut();
+        if let Some(right) = own.last().cloned() {
+            own.push(right);
+            return true;
+        }
+        let mut builder = self.shared.builder.lock().unwrap_or_else(PoisonError::into_inner);
+        if builder.strong_count() == 0 {
+            *builder = Arc::downgrade(own.push_mut(Arc::default()));
+        }
+        !own.is_empty()
+    }
+
+    pub(crate) fn end_building(&self) {
+        self.building.borrow_mut().pop();
     }
 
     pub(crate) fn share(&self, name: String, elements: Vec<String>) -> Result<usize, String> {

@@ -832,3 +832,23 @@ fn copies_of_one_large_value_count_against_the_memory_of_a_vu() {
         assert!(error.message.contains("the arguments have more than 8 MiB"), "{code}: {error}");
     }
 }
+
+#[test]
+fn one_vu_builds_a_shared_array_while_others_wait() {
+    let code = "new (require('k6/data').SharedArray)('a', () => { \
+                console.log(__VU); require('k6').sleep(1); return [1] })";
+    let (program, lines) = (program(code, Limits::default()).unwrap(), Rc::default());
+    let [first, mut second, mut third] = [1, 2, 3].map(|vu| {
+        let notes = Notes { lines: Rc::clone(&lines), vu, ..Notes::default() };
+        let mut vu = program.vu(Rc::new(notes)).unwrap();
+        vu.load("{}".into()).unwrap();
+        while matches!(vu.step(Reply::Done), Next::Asks(Ask::Turn)) {}
+        vu
+    });
+
+    drop(first); // The next one takes over.
+    finish(&mut second).unwrap();
+    finish(&mut third).unwrap();
+
+    assert_eq!(*lines.borrow(), ["1", "2"]);
+}

@@ -2,7 +2,7 @@
 // of Chai and Papa Parse: they are there without a network.
 (function (tools) {
   'use strict';
-  const { host, k6, http, execution, milliseconds, my } = tools;
+  const { host, k6, http, execution, milliseconds, my, SharedArray } = tools;
   // Makes a library of others, whose code is compiled once a realm.
   const libraries = {};
   const library = (name) => {
@@ -587,8 +587,7 @@
   }
 
   // ---- k6/experimental/fs, csv ----
-  const records = (text, delimiter = ',', quote = '"') => {
-    const rows = [];
+  function* records(text, delimiter = ',', quote = '"') {
     let [row, field, isQuoted] = [[], '', false];
     for (let at = 0; at < text.length; at++) {
       const c = text[at];
@@ -600,15 +599,12 @@
       else if (c === delimiter) [field] = [(row.push(field), '')];
       else if (c === '\n' || c === '\r') {
         if (c === '\r' && text[at + 1] === '\n') at++;
-        row.push(field);
-        rows.push(row);
+        if (field !== '' || row.length > 0) yield [...row, field];
         [row, field] = [[], ''];
       } else field += c;
     }
-    if (field !== '' || row.length > 0) rows.push([...row, field]);
-    return rows;
-  };
-  const asObjects = ([names = [], ...rows]) => rows.map((row) => Object.fromEntries(names.map((name, at) => [name, row[at]])));
+    if (field !== '' || row.length > 0) yield [...row, field];
+  }
   const SeekMode = { Start: 0, Current: 1, End: 2 };
   class File {
     constructor(path, bytes) {
@@ -633,16 +629,23 @@
       return new File(path, host.readFile(String(path)));
     },
   };
-  const rowsOf = (file, { delimiter, skipFirstLine, fromLine = 0, toLine, asObjects: named } = {}) => {
-    const rows = records(host.text(file.bytes), delimiter || ',');
-    if (named) return asObjects(rows).slice(Math.max(0, fromLine - 1), toLine);
-    return rows.slice(Math.max(fromLine, skipFirstLine ? 1 : 0), toLine === undefined ? undefined : toLine + 1);
-  };
+  function* rowsOf(file, { delimiter, skipFirstLine, fromLine = 0, toLine = Infinity, asObjects } = {}) {
+    const first = Math.max(fromLine, skipFirstLine || asObjects ? 1 : 0);
+    let [line, names] = [0];
+    for (const row of records(host.text(file.bytes), delimiter || ',')) {
+      if (line > toLine) return;
+      names ??= row;
+      if (line++ >= first) yield asObjects ? Object.fromEntries(names.map((name, at) => [name, row[at]])) : row;
+    }
+  }
   const csv = {
-    async parse(file, options) { return Object.freeze(rowsOf(file, options)); },
+    async parse(file, options) {
+      const all = () => [...rowsOf(file, options)];
+      return my().runs ? all() : new SharedArray(JSON.stringify(['csv', file.path, options]), all);
+    },
     Parser: class {
       constructor(file, options) {
-        Object.defineProperty(this, 'rows', { value: rowsOf(file, options)[Symbol.iterator]() });
+        Object.defineProperty(this, 'rows', { value: rowsOf(file, options) });
       }
       async next() {
         const { done, value } = this.rows.next();

@@ -338,6 +338,20 @@
   const readOnly = () => {
     throw new TypeError('SharedArray is immutable');
   };
+  // The number of a shared array. One VU builds it while the others wait.
+  const shared = (name, make) => {
+    let id;
+    while ((id = host.shared(name)) < 0 && !host.beginBuilding()) host.sleep(0.02);
+    if (id >= 0) return id;
+    try {
+      if ((id = host.shared(name)) >= 0) return id; // Another core has just finished it.
+      const values = make();
+      if (!Array.isArray(values)) throw new TypeError('only arrays can be made into SharedArray');
+      return host.share(name, values.map((value) => JSON.stringify(value) ?? 'null'));
+    } finally {
+      host.endBuilding();
+    }
+  };
   function SharedArray(name, make) {
     if (!new.target) throw new TypeError('SharedArray must be called with new');
     inInit('SharedArray');
@@ -345,12 +359,7 @@
     if (!name) throw new Error('empty name provided to SharedArray\'s constructor');
     if (typeof make !== 'function') throw new TypeError('a function is expected as the second argument of SharedArray\'s constructor');
     if (isAsync(make)) throw new TypeError('SharedArray constructor does not support async functions as second argument');
-    let id = host.shared(name);
-    if (id < 0) {
-      const values = make();
-      if (!Array.isArray(values)) throw new TypeError('only arrays can be made into SharedArray');
-      id = host.share(name, values.map((value) => JSON.stringify(value) ?? 'null'));
-    }
+    const id = shared(name, make);
     const length = host.sharedLength(id);
     const at = (key) => {
       const index = typeof key === 'string' ? Number(key) : NaN;
@@ -529,7 +538,7 @@
     'k6/experimental/browser': gone('k6/experimental/browser', 'k6/browser'),
     'k6/experimental/grpc': gone('k6/experimental/grpc', 'k6/net/grpc'),
   };
-  Object.assign(modules, jslib({ host, k6, http, execution, milliseconds, my }));
+  Object.assign(modules, jslib({ host, k6, http, execution, milliseconds, my, SharedArray }));
   // The library `url` makes them global, and scripts use them without importing it again.
   Object.assign(globalThis, modules['jslib/url']());
 
