@@ -1,6 +1,6 @@
 //! The draws of unique rows that an attempt makes: in order, each once, as far as it may.
 //!
-//! This is the one thing that cores share while they run, one number that is counted up once an
+//! Cores share it while they run: one number that is counted up once an
 //! iteration, and only by attempts that read unique rows: a row that a fast core needs must not be
 //! left over on a slow one.
 

@@ -16,7 +16,7 @@ use crate::alarm::Alarm;
 use crate::control::{Control, Start};
 use crate::draws::NoRows;
 use crate::run::{Run, Stopping};
-use crate::user::{Quota, User};
+use crate::user::{Left, Quota, User};
 use crate::{Stop, Work};
 use hyperscale_net::clock;
 
@@ -36,6 +36,9 @@ const HIRED_AT_ONCE: u64 = 1_000;
 /// A start that is later than this because its core was busy or frozen is dropped, and its lag
 /// counted: the target never gets more than the plan says, not even to catch up.
 const LATE_MAX: Duration = Duration::from_millis(25);
+
+/// More iterations than a load of looping VUs ever runs.
+const ITERATIONS_PER_ATTEMPT: u64 = 1 << 40;
 
 /// How many cores have users to run, of those that an attempt has.
 pub(crate) fn useful_cores(slice: &Slice, load: &Load, cores: usize) -> usize {
@@ -85,14 +88,15 @@ struct Crew {
     /// By their number within the slice. Those that have left stay, so that they are not hired
     /// again.
     users: BTreeMap<u64, Hired>,
-    tasks: JoinSet<u64>,
+    tasks: JoinSet<Left>,
     /// Why it cannot go on.
     failure: Option<String>,
 }
 
 struct Hired {
     control: Rc<Control>,
-    has_left: bool,
+    /// What it continues with if it comes back.
+    left: Option<Left>,
     /// When a user that is too many is cut.
     cut_at: Option<Instant>,
 }
@@ -106,18 +110,21 @@ impl Crew {
 
     fn hire(&mut self, number: u64, quota: Quota) -> Rc<Control> {
         let control = Rc::new(Control::default());
-        let user = User::new(Rc::clone(&self.run), Rc::clone(&control), number);
+        let mut user = User::new(Rc::clone(&self.run), Rc::clone(&control), number);
+        if let Some(left) = self.users.remove(&number).and_then(|before| before.left) {
+            user.resume(left);
+        }
         self.tasks.spawn_local(user.work(quota));
-        let hired = Hired { control: Rc::clone(&control), has_left: false, cut_at: None };
+        let hired = Hired { control: Rc::clone(&control), left: None, cut_at: None };
         self.users.insert(number, hired);
         control
     }
 
-    fn on_left(&mut self, left: Result<u64, tokio::task::JoinError>) {
+    fn on_left(&mut self, left: Result<Left, tokio::task::JoinError>) {
         match left {
-            Ok(number) => {
-                if let Some(user) = self.users.get_mut(&number) {
-                    user.has_left = true;
+            Ok(left) => {
+                if let Some(user) = self.users.get_mut(&left.number) {
+                    user.left = Some(left);
                 }
             }
             Err(error) if error.is_panic() => {
@@ -178,6 +185,9 @@ impl Crew {
     }
 
     async fn loop_users(&mut self) {
+        // VUs that replace those of a lost worker cannot know how far these had come.
+        let lost = u64::from(self.run.work.attempt.number.0).saturating_sub(1);
+        self.run.iterations.skip_to(lost * ITERATIONS_PER_ATTEMPT);
         let (is_ramp, grace) = match &self.load {
             Load::RampingVus { graceful_ramp_down, .. } => (true, *graceful_ramp_down),
             _ => (false, self.run.workflow().graceful_stop),
@@ -197,7 +207,7 @@ impl Crew {
             for number in 0..if is_paused { 0 } else { wanted } {
                 match self.users.get_mut(&number) {
                     Some(user) if user.cut_at.is_none() => {}
-                    Some(user) if !user.has_left => {
+                    Some(user) if user.left.is_none() => {
                         if user.control.keep() {
                             user.cut_at = None;
                         }
@@ -212,7 +222,7 @@ impl Crew {
                 }
             }
             for (_, user) in self.users.range_mut(wanted..) {
-                if user.has_left {
+                if user.left.is_some() {
                     continue;
                 }
                 let cut_at = *user.cut_at.get_or_insert_with(|| {
@@ -241,7 +251,8 @@ impl Crew {
     }
 
     fn next_cut(&self) -> Option<Instant> {
-        let cuts = self.users.values().filter(|user| !user.has_left).filter_map(|user| user.cut_at);
+        let cuts =
+            self.users.values().filter(|user| user.left.is_none()).filter_map(|user| user.cut_at);
         let now = clock::now();
         cuts.filter(|&at| at > now).min()
     }
@@ -256,12 +267,11 @@ impl Crew {
         let users = run.slice.count(u64::from(self.load.vus_max())).min(left);
         // An attempt that goes on where another was lost no longer knows which user did what.
         let each = match self.load {
-            Load::PerVuIterations { iterations, .. } if run.iterations_done == 0 => {
+            Load::PerVuIterations { iterations, .. } if run.work.iterations_done == 0 => {
                 Some(iterations)
             }
             _ => None,
         };
-        run.iterations_left.set(left);
         let mut since = clock::now();
         for number in 0..users {
             self.hire(number, each.map_or(Quota::Shared, Quota::Each));
@@ -272,10 +282,13 @@ impl Crew {
         while !self.tasks.is_empty() && !self.is_stopped() && !self.is_over() {
             self.wait(self.end()).await;
         }
-        if !self.is_stopped() {
+        // A core without VUs must not take the rest from the others.
+        if !self.is_stopped() && users > 0 {
             let (ended, cut, busy) = run.so_far();
-            let planned = each.map_or(left, |each| each.saturating_mul(users));
-            run.drop_iterations(planned.saturating_sub(ended + cut + busy));
+            run.drop_iterations(match each {
+                Some(each) => each.saturating_mul(users).saturating_sub(ended + cut + busy),
+                None => run.iterations.take_rest(),
+            });
         }
     }
 
@@ -363,7 +376,7 @@ impl Crew {
     /// says.
     async fn settle(&mut self) {
         let grace = self.run.workflow().graceful_stop.min(self.run.stop_limit);
-        for user in self.users.values().filter(|user| !user.has_left) {
+        for user in self.users.values().filter(|user| user.left.is_none()) {
             user.control.leave();
         }
         self.let_finish(grace, |stopping| match stopping.stop {
@@ -371,7 +384,7 @@ impl Crew {
             Stop::Now | Stop::Silent => None,
         })
         .await;
-        for user in self.users.values().filter(|user| !user.has_left) {
+        for user in self.users.values().filter(|user| user.left.is_none()) {
             user.control.cut();
         }
         // Without `finally` steps, a cut user ends the next time its task is polled.
@@ -446,6 +459,7 @@ impl Schedule {
         let begin = begin.max(run.work.load_sent);
         let slice = run.slice.clone();
         let local = slice.count(arrivals.due_before(begin));
+        run.iterations.skip_to(arrivals.due_before(begin));
         let is_poisson = matches!(
             run.workflow().load,
             Load::ConstantArrivalRate { distribution: Distribution::Poisson, .. }

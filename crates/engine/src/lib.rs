@@ -1,7 +1,7 @@
 //! The load engine: threads that send requests and count what came of them.
 //!
 //! One thread a core, each with a runtime of its own; a virtual user is a small task that lives and
-//! dies on one core. Cores share nothing but the number of the next draw of unique rows: each counts
+//! dies on one core. Cores share nothing but counters for unique rows and script iterations: each counts
 //! into its own recorder and hands over a window at a time, which [`Engine::join`] joins to what an
 //! attempt did. This crate knows nothing of clusters.
 //!
@@ -16,6 +16,7 @@ mod core;
 mod draws;
 mod executor;
 mod flight;
+mod iterations;
 mod lease;
 mod program;
 mod run;
@@ -48,6 +49,7 @@ pub use crate::windows::AttemptNews;
 
 use crate::core::Core;
 use crate::draws::Draws;
+use crate::iterations::Iterations;
 use crate::scope::Rows;
 use crate::windows::Windows;
 
@@ -157,6 +159,8 @@ pub(crate) type SharedRows = Arc<OnceLock<Result<Rows, String>>>;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Shared {
     pub(crate) rows: SharedRows,
+    /// The iterations of a script's scenario.
+    pub(crate) iterations: Arc<OnceLock<Arc<Iterations>>>,
     /// Data of scripts.
     pub(crate) arrays: Arc<hyperscale_script::SharedArrays>,
     /// Its draws of unique rows, if it makes any.

@@ -18,6 +18,7 @@ use crate::control::Control;
 use crate::core::Common;
 use crate::draws::NoRows;
 use crate::executor;
+use crate::iterations::Iterations;
 use crate::lease::Lease;
 use crate::program::Program;
 use crate::scope::Rows;
@@ -48,7 +49,7 @@ pub(crate) struct Run {
     pub(crate) bodies: Arc<BodyBudget>,
     pub(crate) transcript: Option<Transcript>,
     /// Iterations that users may still take from what they share.
-    pub(crate) iterations_left: Cell<u64>,
+    pub(crate) iterations: Arc<Iterations>,
     /// Whether users wait for unique rows to be leased.
     rows_wanted: Cell<RowsWanted>,
     /// Whether that has happened since users were last woken.
@@ -139,6 +140,12 @@ impl Run {
             return Err(message.clone());
         }
         let iterations_done = executor::done_before(&work, &slice, workflow);
+        let of = |slice, done| Arc::new(Iterations::new(slice, workflow.load.iterations(), done));
+        let iterations = if is_scenario(workflow) {
+            Arc::clone(shared.iterations.get_or_init(|| of(&work.slice, work.iterations_done)))
+        } else {
+            of(&slice, iterations_done)
+        };
         let renews_cookies = protocols.renews_cookies(workflow.load.kind());
         Ok(Self {
             core,
@@ -153,7 +160,7 @@ impl Run {
             plugins: Rc::clone(&common.plugins),
             bodies: Arc::clone(&common.bodies),
             transcript: common.transcript.clone(),
-            iterations_left: Cell::new(0),
+            iterations,
             rows_wanted: Cell::default(),
             has_new_rows: Cell::new(false),
             idle: RefCell::default(),

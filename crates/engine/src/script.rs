@@ -30,8 +30,6 @@ use numbers::{Numbers, Vus};
 use source::Source;
 pub(crate) use source::Sources;
 
-/// Iterations of a VU before which its successors begin to count.
-const ITERATIONS_MAX: u64 = 1 << 28;
 /// How messages about `setup()` and `teardown()` that took too long begin.
 const TIMED_OUT: &str = "it timed out after";
 
@@ -109,6 +107,15 @@ impl User {
         if argument.is_none() && op.step.part == ScriptPart::Teardown && op.step.argument.is_some()
         {
             return Ok(Flow::Next); // setup() did not end well: there is nothing to clean up.
+        }
+        // A setup() that returns nothing publishes null.
+        let argument =
+            argument.filter(|json| op.step.part == ScriptPart::Step || &**json != "null");
+        if op.step.part == ScriptPart::Iteration
+            && run.workflow().load.kind() != LoadKind::Iterations
+        {
+            // Slow VUs and dropped starts must leave no gaps in `iterationInTest`.
+            self.place.row = run.iterations.take().unwrap_or(self.place.row);
         }
         let begun = clock::now();
         // Without the script, a VU that is cut here has none to go on with.
@@ -206,16 +213,10 @@ impl User {
         if matches!(op.step.part, ScriptPart::Setup | ScriptPart::Teardown) {
             return Place::default();
         }
-        // Looping VUs that replace those of a lost worker cannot know how far these had come.
-        let attempts = match run.workflow().load.kind() {
-            LoadKind::Looping => u64::from(run.work.attempt.number.0).saturating_sub(1),
-            LoadKind::Iterations | LoadKind::Arrivals => 0,
-        };
-        let users = u64::from(run.workflow().load.vus_max());
         Place {
             vu: numbers.of(self.place.user),
             iteration: self.place.iteration,
-            iteration_in_test: self.place.row + attempts * ITERATIONS_MAX * users,
+            iteration_in_test: self.place.row,
         }
     }
 

@@ -22,7 +22,7 @@ use crate::flight::{Flight, example};
 use crate::program::{Op, OpKind, Request};
 use crate::run::Run;
 use crate::scope::{Place, UserScope};
-use crate::script::ScriptVu;
+use crate::script::{ScriptVu, is_scenario};
 use crate::transcript::{self, RequestEntry, Transcript};
 use crate::watchdog::{Watchdog, limit_of};
 
@@ -75,12 +75,23 @@ pub(crate) struct Net {
     pub(crate) notes: Option<Box<Notes>>,
 }
 
+/// What remains of a VU that has left.
+pub(crate) struct Left {
+    /// Its number within the slice.
+    pub(crate) number: u64,
+    begun: u64,
+    /// As in k6, a script keeps its variables and its cookies.
+    script: Option<(Box<ScriptVu>, Box<Sessions>)>,
+}
+
 /// A user's own state.
 pub(crate) struct User {
     pub(crate) run: Rc<Run>,
     control: Rc<Control>,
     /// Its number within the slice.
     number: u64,
+    /// Iterations that it has begun.
+    begun: u64,
     pub(crate) place: Place,
     /// Its variables; those without a value yet are `None`.
     locals: Vec<Option<Value>>,
@@ -112,6 +123,7 @@ impl User {
             run,
             control,
             number,
+            begun: 0,
             place: Place { user, ..Place::default() },
             locals,
             net,
@@ -124,13 +136,28 @@ impl User {
         }
     }
 
-    /// Runs iterations until there are none left for it; returns its number within the slice.
+    /// Runs iterations until there are none left for it.
     #[expect(clippy::manual_async_fn, reason = "an async function would store the VU twice")]
-    pub(crate) fn work(mut self, quota: Quota) -> impl Future<Output = u64> {
-        async move { self.iterate(quota).await }
+    pub(crate) fn work(mut self, quota: Quota) -> impl Future<Output = Left> {
+        async move {
+            self.iterate(quota).await;
+            let can_return = matches!(quota, Quota::Unlimited) && is_scenario(self.run.workflow());
+            let script = self.script.take().filter(|_| can_return);
+            let script =
+                script.map(|script| (script, Box::new(std::mem::take(&mut self.net.sessions))));
+            Left { number: self.number, begun: self.begun, script }
+        }
     }
 
-    async fn iterate(&mut self, quota: Quota) -> u64 {
+    /// Continues where it stopped when a ramp went down.
+    pub(crate) fn resume(&mut self, left: Left) {
+        self.begun = left.begun;
+        if let Some((script, sessions)) = left.script {
+            (self.script, self.net.sessions) = (Some(script), *sessions);
+        }
+    }
+
+    async fn iterate(&mut self, quota: Quota) {
         let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
         let mut flow = Flow::Next;
         if !run.program.setup.is_empty() {
@@ -138,9 +165,8 @@ impl User {
             flow = Box::pin(self.set_up(quota)).await;
             self.net.sessions.keep_cookies();
         }
-        let mut done = 0;
-        while flow != Flow::EndVu && self.next_iteration(quota, done).await {
-            done += 1;
+        while flow != Flow::EndVu && self.next_iteration(quota).await {
+            self.begun += 1;
             run.begin_iteration();
             let ended = control.until_cut(pin!(self.steps(&run.program.steps))).await;
             run.end_iteration(ended.is_none());
@@ -154,7 +180,7 @@ impl User {
                 self.intended = None;
                 self.steps(&run.program.finally).await;
             }
-            let Some(ended) = ended else { return self.number };
+            let Some(ended) = ended else { return };
             flow = ended;
             if matches!(quota, Quota::Assigned) && flow != Flow::EndVu {
                 run.idle.borrow_mut().push(Rc::clone(&control));
@@ -169,7 +195,6 @@ impl User {
             // Whatever does not end in time is cut.
             let _ended = control.until_cut(pin!(close)).await;
         }
-        self.number
     }
 
     /// Runs the VU's setup until it succeeds: without what it gives, no iteration could do its work. If the
@@ -195,7 +220,7 @@ impl User {
 
     /// Waits for the next iteration; false if there is none. Its number decides its rows and all
     /// choices that are made in it; unique rows follow from its draw.
-    async fn next_iteration(&mut self, quota: Quota, done: u64) -> bool {
+    async fn next_iteration(&mut self, quota: Quota) -> bool {
         let run = Rc::clone(&self.run);
         let (row, draw) = match quota {
             Quota::Assigned => {
@@ -206,12 +231,13 @@ impl User {
                 (start.number, start.draw)
             }
             Quota::Unlimited | Quota::Each(_) | Quota::Shared => {
-                let Some(draw) = self.next_turn(&run, quota, done).await else { return false };
-                (self.take_number(&run, quota, done), draw)
+                let Some(draw) = self.next_turn(&run, quota).await else { return false };
+                let Some(number) = self.take_number(&run, quota) else { return false };
+                (number, draw)
             }
         };
         self.has_requested = false;
-        self.place.iteration = done;
+        self.place.iteration = self.begun;
         self.place.row = row;
         self.place.draw = draw;
         self.random = SplitMix::new(run.seed_of(row, 1));
@@ -227,13 +253,13 @@ impl User {
 
     /// Waits until the load goes on and there are rows; gives the draw, if one is needed. `None` if
     /// there is no other iteration.
-    async fn next_turn(&self, run: &Run, quota: Quota, done: u64) -> Option<Option<u64>> {
+    async fn next_turn(&self, run: &Run, quota: Quota) -> Option<Option<u64>> {
         let mut waits_since = None;
         loop {
             self.control.until_free(|| run.is_paused.get()).await;
             let has_more = match quota {
-                Quota::Each(times) => done < times,
-                Quota::Shared => run.iterations_left.get() > 0,
+                Quota::Each(times) => self.begun < times,
+                Quota::Shared => run.iterations.has_more(),
                 Quota::Unlimited | Quota::Assigned => true,
             };
             if self.control.is_leaving() || !has_more {
@@ -258,20 +284,14 @@ impl User {
         }
     }
 
-    /// The number over the whole load of an iteration that begins now.
-    fn take_number(&self, run: &Run, quota: Quota, done: u64) -> u64 {
+    /// The number over the whole load of an iteration that begins now; `None` if another core took the last.
+    fn take_number(&self, run: &Run, quota: Quota) -> Option<u64> {
         match quota {
-            Quota::Shared => {
-                let left = run.iterations_left.get().saturating_sub(1);
-                run.iterations_left.set(left);
-                let total = run.workflow().load.iterations().unwrap_or(0);
-                let local = run.slice.count(total).saturating_sub(left + 1);
-                run.slice.global(local).unwrap_or(local)
-            }
+            Quota::Shared => run.iterations.take(),
             Quota::Each(_) | Quota::Unlimited | Quota::Assigned => {
                 // Users take turns: each number belongs to one iteration of one user.
                 let users = u64::from(run.workflow().load.vus_max().max(1));
-                done.saturating_mul(users).saturating_add(self.place.user)
+                Some(self.begun.saturating_mul(users).saturating_add(self.place.user))
             }
         }
     }

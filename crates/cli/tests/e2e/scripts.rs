@@ -549,3 +549,44 @@ fn a_script_that_hangs_its_core_fails_the_test() {
     assert!(!ended.status.success(), "{ended}");
     assert!(ended.stdout.contains("a load thread hung"), "{ended}");
 }
+
+/// Runs a scenario on two cores. For each iteration: `iterationInTest`, `__VU`, `__ITER`, and a global counter.
+fn iterations_of(scenario: &str, pause: &str) -> Vec<Vec<usize>> {
+    let (world, mirror) = (World::new(), Mirror::start());
+    let script = format!(
+        "import http from 'k6/http'; import exec from 'k6/execution'; import {{ sleep }} from 'k6';\n\
+         export const options = {{ scenarios: {{ load: {{ {scenario} }} }} }}; let count = 0;\n\
+         export default function () {{\n\
+           http.get(['{}', exec.scenario.iterationInTest, __VU, __ITER, count++].join('/')); sleep({pause}); }}",
+        mirror.url
+    );
+    world.write("test.js", script);
+    world.run(["run", "test.js", "--quiet", "--cores", "2"]).expect(0);
+    let numbers = |line: &String| line.split(['/', ' ']).filter_map(|n| n.parse().ok()).collect();
+    let mut all: Vec<Vec<usize>> = mirror.sorted().iter().map(numbers).collect();
+    all.sort();
+    all
+}
+
+#[test]
+fn iterations_are_numbered_without_gaps_and_vus_keep_their_state() {
+    for scenario in [
+        "executor: 'ramping-vus', startVUs: 2, stages: [2, 0, 0, 2, 2].map((target) => ({ target, duration: '0.6s' }))",
+        "executor: 'constant-arrival-rate', rate: 100, duration: '2s', preAllocatedVUs: 2",
+    ] {
+        let all = iterations_of(scenario, "__VU * 0.05");
+
+        assert!(all.len() > 2 && all.iter().map(|one| one[0]).eq(0..all.len()), "{all:?}");
+        let mut of_first_vu = all.iter().filter(|one| one[1] == 1).enumerate();
+        assert!(of_first_vu.all(|(at, one)| one[2..] == [at, at]), "{all:?}");
+    }
+}
+
+#[test]
+fn a_fast_vu_takes_shared_iterations_from_a_slow_one_on_another_core() {
+    let all =
+        iterations_of("executor: 'shared-iterations', vus: 2, iterations: 8", "(__VU - 1) * 2");
+
+    assert!(all.iter().map(|one| one[0]).eq(0..8), "{all:?}");
+    assert!(all.iter().filter(|one| one[1] == 1).count() > 4, "{all:?}");
+}

@@ -1,0 +1,44 @@
+//! Iterations that VUs take one by one.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use hyperscale_plan::Slice;
+
+/// The numbers of a slice's iterations, in order and each once.
+///
+/// Scripts index their data with them, so all cores of a scenario share one. Otherwise, each core has its own.
+#[derive(Debug)]
+pub(crate) struct Iterations {
+    slice: Slice,
+    // Nothing else is published with it, so relaxed access is enough.
+    next: AtomicU64,
+    end: u64,
+}
+
+impl Iterations {
+    /// The slice's share of `total`, without the first `done`.
+    pub(crate) fn new(slice: &Slice, total: Option<u64>, done: u64) -> Self {
+        let end = total.map_or(u64::MAX, |total| slice.count(total));
+        Self { slice: slice.clone(), next: AtomicU64::new(done), end }
+    }
+
+    pub(crate) fn has_more(&self) -> bool {
+        self.next.load(Ordering::Relaxed) < self.end
+    }
+
+    /// The number of the next iteration in the whole load.
+    pub(crate) fn take(&self) -> Option<u64> {
+        let local = self.next.fetch_add(1, Ordering::Relaxed);
+        (local < self.end).then(|| self.slice.global(local).unwrap_or(local))
+    }
+
+    /// Takes all that are left, and returns how many they were.
+    pub(crate) fn take_rest(&self) -> u64 {
+        self.end.saturating_sub(self.next.swap(self.end, Ordering::Relaxed))
+    }
+
+    /// Skips the numbers below this one, which a lost attempt may have used.
+    pub(crate) fn skip_to(&self, number: u64) {
+        self.next.fetch_max(self.slice.count(number), Ordering::Relaxed);
+    }
+}
