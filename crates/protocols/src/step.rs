@@ -137,6 +137,13 @@ impl Ready {
         )
     }
 
+    /// Replaces the `cookie` header, unless a redirect to another origin has removed it.
+    pub fn replace_cookies(&mut self, cookies: String) {
+        if let Self::Http(request) = self {
+            request.replace_cookies(cookies);
+        }
+    }
+
     /// Method and URL of a request of HTTP.
     #[must_use]
     pub fn method_and_url(&self) -> Option<(&str, &str)> {

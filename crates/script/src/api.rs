@@ -12,7 +12,7 @@ use crate::html;
 use crate::jar::{self, JarArgument};
 use crate::params::{each, milliseconds, ranges, request};
 use crate::realm::{Host, ask, bytes_of, checkpoint, seed, state, stop};
-use crate::response::{Response, timings};
+use crate::response::{Response, USER_AGENT, timings};
 use crate::state::{Kind, Level, State};
 use crate::subtle;
 
@@ -37,6 +37,7 @@ pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     surroundings(&host)?;
     bytes(&host)?;
     protocols(&host)?;
+    host.object.set("userAgent", USER_AGENT)?;
     host.object.set("dom", html::host(ctx)?)?;
     host.object.set("response", Class::<Host<Response>>::prototype(ctx)?)?;
     Ok(host.object)

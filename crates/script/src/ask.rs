@@ -138,6 +138,8 @@ pub struct HttpOptions {
     pub tags: Vec<(String, String)>,
     /// Maximum time.
     pub timeout: Option<Duration>,
+    /// Whether a failure throws an exception, whatever the options say.
+    pub throws: Option<bool>,
     /// Maximum number of redirects.
     pub redirects: Option<u32>,
     /// `basic` or `digest`, with the user and the password of the URL.
@@ -179,6 +181,8 @@ pub struct HttpAnswer {
     pub body: Vec<u8>,
     /// Whether the script gets the body.
     pub body_as: BodyAs,
+    /// Whether the body was too large to keep all of it.
+    pub is_cut: bool,
     /// Why there is no response.
     pub error: String,
     /// The same as a number.

@@ -123,7 +123,14 @@ fn read<'js>(
             let most = most as u32;
             options.redirects = Some(most);
         }
-        "auth" => options.auth = text()?.filter(|auth| !auth.is_empty()),
+        "throw" => options.throws = Some(value.get::<Coerced<bool>>()?.0),
+        "auth" => {
+            options.auth = text()?.filter(|auth| !auth.is_empty());
+            if options.auth.as_deref() == Some("ntlm") {
+                let why = "NTLM authentication is not supported; use 'basic' or 'digest'";
+                return Err(Exception::throw_message(ctx, why));
+            }
+        }
         "compression" => {
             options.compression = text()?.filter(|encodings| !encodings.is_empty());
             let mut encodings = options.compression.iter().flat_map(|all| all.split(','));
@@ -192,11 +199,14 @@ pub(crate) fn ranges(list: Array<'_>) -> Result<Vec<(u16, u16)>> {
     list.iter().map(range).collect()
 }
 
-/// A duration such as `1m30s`.
+/// A duration such as `1m30s`; a bare number is milliseconds.
 pub(crate) fn milliseconds(text: &str) -> Option<f64> {
     let (mut sum, mut rest) = (0.0, text.trim());
     if rest.is_empty() {
         return None;
+    }
+    if rest.bytes().all(|byte| byte.is_ascii_digit()) {
+        return rest.parse().ok();
     }
     while !rest.is_empty() {
         let (number, unit) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
@@ -222,14 +232,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_go_writes_them() {
+    fn durations_are_read_as_k6_reads_them() {
         for (text, expected) in [
             ("1m30s", Some(90_000.0)),
             (" 1.5s ", Some(1_500.0)),
             ("2µs", Some(0.002)),
             ("1d", Some(8.64e7)),
             ("", None),
-            ("5", None),
+            ("5", Some(5.0)),
             ("s", None),
             ("1 s", None),
             ("-1s", None),

@@ -10,6 +10,7 @@ use crate::ask::{BodyAs, HttpAnswer, HttpRequest, Timings};
 use crate::realm::Host;
 use crate::state::Held;
 
+pub(crate) const USER_AGENT: &str = concat!("hyperscale/", env!("CARGO_PKG_VERSION"));
 /// Steps of a path for `json()`, which the library follows by recursion, and how often it may copy the body.
 const PATH_STEPS_MAX: usize = 64;
 const PATH_COPIES_MAX: usize = 256;
@@ -223,14 +224,24 @@ fn cookies<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
     Ok(all)
 }
 
+fn whole_body<'a>(ctx: &Ctx<'_>, answer: &'a HttpAnswer) -> Result<&'a [u8]> {
+    if answer.is_cut {
+        let why = "the body is too large to read, or the worker has no memory left for it; see docs/k6.md";
+        return Err(Exception::throw_range(ctx, why));
+    }
+    Ok(&answer.body)
+}
+
 fn body<'js>(ctx: &Ctx<'js>, me: &Response) -> Result<Value<'js>> {
     let answer = &me.answer;
     match answer.body_as {
-        _ if answer.status == 0 => Ok(Value::new_null(ctx.clone())),
+        _ if matches!(answer.status, 0 | 204 | 304) => Ok(Value::new_null(ctx.clone())),
         BodyAs::Nothing => Ok(Value::new_null(ctx.clone())),
-        BodyAs::Binary => Ok(ArrayBuffer::new_copy(ctx.clone(), &answer.body)?.into_value()),
+        BodyAs::Binary => {
+            Ok(ArrayBuffer::new_copy(ctx.clone(), whole_body(ctx, answer)?)?.into_value())
+        }
         BodyAs::Text => {
-            let text = String::from_utf8_lossy(&answer.body);
+            let text = String::from_utf8_lossy(whole_body(ctx, answer)?);
             Ok(rquickjs::String::from_str(ctx.clone(), &text)?.into_value())
         }
     }
@@ -255,8 +266,7 @@ fn request<'js>(ctx: &Ctx<'js>, me: &Response) -> Result<Object<'js>> {
         headers.set(canonical(name), vec![value.clone()])?;
     }
     if !headers.contains_key("User-Agent")? {
-        let agent = concat!("hyperscale/", env!("CARGO_PKG_VERSION"));
-        headers.set("User-Agent", vec![agent])?;
+        headers.set("User-Agent", vec![USER_AGENT])?;
     }
     let cookies = Object::new(ctx.clone())?;
     if !me.answer.sent_cookies.is_empty() {
@@ -320,22 +330,20 @@ fn is_simple(path: &str) -> bool {
 fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<Option<String>>) -> Result<Value<'js>> {
     let me = me.borrow();
     let answer = &me.0.answer;
+    let text = String::from_utf8_lossy(whole_body(&ctx, answer)?);
     let Some(path) = path.0.flatten().filter(|path| !path.is_empty()) else {
         if answer.body.is_empty() {
             let why = "the body is null so we can't transform it to JSON - this likely was because \
                        of a request error getting the response";
             return Err(Exception::throw_message(&ctx, why));
         }
-        return ctx.json_parse(answer.body.clone());
+        return ctx.json_parse(text.into_owned());
     };
     if !is_simple(&path) {
         let why = "the path is too complex; call json() without a path instead";
         return Err(Exception::throw_range(&ctx, why));
     }
-    let Ok(text) = std::str::from_utf8(&answer.body) else {
-        return Ok(Value::new_undefined(ctx));
-    };
-    let Some(json) = look_up(text, &path) else { return Ok(Value::new_undefined(ctx)) };
+    let Some(json) = look_up(&text, &path) else { return Ok(Value::new_undefined(ctx)) };
     // What is found in text that is no JSON may be none either.
     let parsed = ctx.json_parse(json);
     parsed.or_else(|_error| {

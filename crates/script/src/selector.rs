@@ -100,7 +100,7 @@ impl Test {
             Self::Name(name) => tree.name(element) == name,
             Self::Not(selector) => !selector.matches(tree, element),
             Self::Has(selector) => tree.below(element).any(|inner| selector.matches(tree, inner)),
-            Self::Contains(text) => tree.text(element).contains(text.as_str()),
+            Self::Contains(text) => tree.text(element).to_lowercase().contains(text.as_str()),
             Self::Empty => tree.is_empty(element),
             Self::Attribute { name, sign, value } => {
                 let found = tree.attributes(element).iter().find(|(known, _)| known == name);
@@ -276,7 +276,7 @@ impl Reader<'_> {
                         let (text, rest) = self.rest.split_once(')')?;
                         self.rest = &self.rest[self.rest.len() - rest.len() - 1..];
                         if name == "contains" {
-                            Test::Contains(text.trim().trim_matches(['"', '\'']).to_owned())
+                            Test::Contains(text.trim().trim_matches(['"', '\'']).to_lowercase())
                         } else {
                             let (step, first) = steps(text)?;
                             let of = name.strip_prefix("nth-")?;

@@ -852,3 +852,16 @@ fn one_vu_builds_a_shared_array_while_others_wait() {
 
     assert_eq!(*lines.borrow(), ["1", "2"]);
 }
+
+#[test]
+fn libraries_accept_what_the_originals_accept() {
+    let url =
+        "const url = new URL('http://h:1'); url.pathname = 'b'; url.search = 'q=1'; return url";
+    assert_eq!(value(url), "\"http://h:1/b?q=1\"");
+    let form = value(
+        "const form = new (require('jslib/formdata').FormData)(); form.append('a', { data: 'x' }); \
+         form.append('b', 'y'); return new TextDecoder().decode(form.body())",
+    );
+    assert!(form.contains(r#"a\"\r\nContent-Type: application/octet-stream\r\n\r\nx"#), "{form}");
+    assert!(form.contains(r#"b\"\r\nContent-Type: text/plain\r\n\r\ny"#), "{form}");
+}

@@ -83,6 +83,9 @@ fn serve(stream: &TcpStream, noted: &Mutex<Vec<String>>) -> std::io::Result<()> 
         } else if route.starts_with("/redirect/") {
             status = number().unwrap_or(302);
             more = format!("location: {}\r\n", query.trim_start_matches("to="));
+        } else if route == "/sign-in" {
+            status = 302;
+            more = format!("set-cookie: {query}; Path=/\r\nlocation: /home\r\n");
         } else if route == "/set" {
             more = format!("set-cookie: {query}; Path=/\r\n");
         } else if route.starts_with("/slow/") {
@@ -589,4 +592,25 @@ fn a_fast_vu_takes_shared_iterations_from_a_slow_one_on_another_core() {
 
     assert!(all.iter().map(|one| one[0]).eq(0..8), "{all:?}");
     assert!(all.iter().filter(|one| one[1] == 1).count() > 4, "{all:?}");
+}
+
+#[test]
+fn a_script_never_sees_a_truncated_body() {
+    let world = World::new();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mib in [60, 65] {
+            let (mut stream, _) = listener.accept().unwrap();
+            assert_ne!(stream.read(&mut [0; 4_096]).unwrap(), 0);
+            stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n").unwrap();
+            stream.write_all(&vec![b'x'; mib << 20]).unwrap();
+        }
+    });
+    let code = format!("console.log('MiB', http.get('http://{address}').body.length >> 20)");
+    world.write("test.js", format!("import http from 'k6/http'; export default () => {code}"));
+
+    let ended = world.run(["run", "test.js", "--quiet", "--iterations", "2"]).to_string();
+
+    assert!(ended.contains("MiB 60") && ended.contains("too large to read"), "{ended}");
 }

@@ -30,6 +30,8 @@ use super::source::Source;
 
 /// Requests of `http.asyncRequest()` that a VU has on their way.
 const ASYNC_MAX: usize = 1_000;
+/// The largest body that scripts can read. If it is compressed, the limit is [`KEPT_BYTES_MAX`].
+const BODY_BYTES_MAX: usize = 64 << 20;
 
 impl User {
     pub(super) fn cookies(&mut self, jar: Option<&JarSlot>, url: &str, what: CookieAsk) -> Reply {
@@ -54,7 +56,10 @@ impl User {
         op: &ScriptOp,
     ) -> Reply {
         let settings = &op.source.settings;
-        let throws = settings.throw == Some(true);
+        let throws = |answer: &HttpAnswer| {
+            let own = answer.request.more.as_ref().and_then(|more| more.throws);
+            own.or(settings.throw) == Some(true)
+        };
         let answers = match requests.len() {
             1 => match requests.pop() {
                 Some(request) => vec![self.fetch(request, script, op).await],
@@ -62,7 +67,7 @@ impl User {
             },
             _ => Box::pin(self.batch(requests, script, op)).await,
         };
-        match answers.iter().find(|answer| throws && !answer.error.is_empty()) {
+        match answers.iter().find(|answer| !answer.error.is_empty() && throws(answer)) {
             Some(failed) => Reply::Refused(failed.error.clone()),
             None => Reply::Http(answers),
         }
@@ -83,7 +88,10 @@ impl User {
         let mut hosts: Vec<String> = requests.iter().map(host).collect();
         hosts.sort();
         hosts.dedup();
-        let per_host = settings.batch_per_host.unwrap_or(6).max(1).saturating_mul(hosts.len());
+        let per_host = match settings.batch_per_host.unwrap_or(6) {
+            0 => usize::MAX,
+            most => most.saturating_mul(hosts.len()),
+        };
         let is_async = |one: &HttpRequest| one.more.as_ref().is_some_and(|more| more.is_async);
         let most = match requests.iter().all(is_async) {
             true => ASYNC_MAX,
@@ -165,23 +173,10 @@ impl User {
     ) -> Box<HttpAnswer> {
         let (run, settings) = (Rc::clone(&self.run), &op.source.settings);
         let mut headers = more.headers.clone();
-        let mut sent_cookies = String::new();
-        let of_jar = self.net.sessions.jar().get(&request.url);
-        if !more.cookies.is_empty() || !of_jar.is_empty() {
-            let replaced = |name: &str| {
-                more.cookies.iter().any(|(known, _, replaces)| *replaces && known == name)
-            };
-            let own = more.cookies.iter().map(|(name, value, _)| (name, value));
-            let kept = of_jar.iter().filter(|(name, _)| !replaced(name)).map(|(n, v)| (n, v));
-            let pairs: Vec<String> =
-                own.chain(kept).map(|(name, value)| format!("{name}={value}")).collect();
-            sent_cookies = pairs.join("; ");
-            let given = headers.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case("cookie"));
-            match given {
-                Some((_, cookies)) => *cookies = format!("{cookies}; {sent_cookies}"),
-                None if more.cookies.is_empty() => {} // The jar goes with the request by itself.
-                None => headers.push(("Cookie".to_owned(), sent_cookies.clone())),
-            }
+        let (sent_cookies, header) = cookies_of(more, self.net.sessions.jar(), &request.url);
+        if let Some(header) = header {
+            headers.retain(|(name, _)| !name.eq_ignore_ascii_case("cookie"));
+            headers.push(("Cookie".to_owned(), header));
         }
         if let Some(agent) = &settings.user_agent
             && !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("user-agent"))
@@ -217,11 +212,12 @@ impl User {
             }
         };
         request.body = plain_body.unwrap_or_else(|| ready.head_and_body().1.to_vec());
-        let timeout = more.timeout.unwrap_or(Duration::from_secs(60));
+        let mut is_redirected = false;
+        let mut timeout = more.timeout.unwrap_or(Duration::from_secs(60));
         let mut redirects = more.redirects.or(settings.max_redirects).unwrap_or(10);
         let is_read = more.body_as != Some(BodyAs::Nothing)
             && (more.body_as.is_some() || settings.discard_response_bodies != Some(true));
-        let keep = Keep::All(if is_read { KEPT_BYTES_MAX } else { 0 });
+        let keep = Keep::All(if is_read { BODY_BYTES_MAX } else { 0 });
         loop {
             let mut start = clock::now();
             if !run.lease.holds(start) {
@@ -231,7 +227,7 @@ impl User {
             let flight = Flight::new(&run, op.step.step, from, start);
             let User { net, watchdog, .. } = self;
             net.kept.clear();
-            let keep = if net.notes.is_some() { Transcript::KEEP } else { keep };
+            let keep = if net.notes.is_some() && !is_read { Transcript::KEEP } else { keep };
             let mut answer =
                 Answer::new(&flight.trace, keep, &mut net.kept, net.notes.as_deref_mut());
             let call = ready.call(&run.protocols, &mut net.sessions, &mut answer);
@@ -246,12 +242,21 @@ impl User {
                 Ok(status) if redirects > 0 => ready.redirected(status, &self.net.kept),
                 Ok(_) | Err(_) => None,
             };
+            // Scripts and thresholds compare it with what they wrote, but it must not show a password.
+            let is_as_written = !is_redirected && !request.url.contains('@');
+            let url = if is_as_written { &request.url } else { url };
             let hop = Hop { url, method, more, sent: Some((result.1, start, end)) };
             let mut answer = self.count_hop(hop, result.0, script);
             match next {
                 Some(Ok(next)) => {
                     redirects -= 1;
-                    ready = next;
+                    (ready, is_redirected) = (next, true);
+                    timeout = timeout.saturating_sub(end - start);
+                    // The redirect may have set cookies.
+                    let (_, url) = ready.method_and_url().unwrap_or_default();
+                    if let (_, Some(header)) = cookies_of(more, self.net.sessions.jar(), url) {
+                        ready.replace_cookies(header);
+                    }
                     continue;
                 }
                 Some(Err(why)) => answer.error = format!("invalid redirect: {why}"),
@@ -260,6 +265,7 @@ impl User {
             answer.sent_cookies = sent_cookies;
             if !is_read {
                 answer.body.clear(); // A transcript has wanted it.
+                answer.is_cut = false;
             }
             self.net.kept.free_large();
             return answer;
@@ -324,8 +330,12 @@ impl User {
                 answer.error_code = if *status >= 400 { 1_000 + status } else { 0 };
                 // The VU keeps nothing of what the script gets.
                 let kept = &mut self.net.kept;
+                answer.is_cut = kept.size > kept.body.len() as u64;
                 answer.body = match readable_body(kept).0 {
-                    Cow::Owned(decoded) => decoded,
+                    Cow::Owned(decoded) => {
+                        answer.is_cut |= decoded.len() > KEPT_BYTES_MAX;
+                        decoded
+                    }
                     Cow::Borrowed(_) => std::mem::take(&mut kept.body),
                 };
                 answer.head = std::mem::take(&mut kept.head);
@@ -358,7 +368,8 @@ impl User {
                 waiting: first.saturating_duration_since(sent),
                 receiving: end.saturating_duration_since(first),
             };
-            if result.is_err() {
+            // A request that timed out has taken its time; one that was never sent has not.
+            if result.is_err() && trace.bytes_out.get() == 0 {
                 answer.timings = Timings::default();
             }
         }
@@ -375,6 +386,23 @@ struct Hop<'a> {
     method: &'a str,
     more: &'a HttpOptions,
     sent: Option<(Trace, Instant, Instant)>,
+}
+
+/// The cookies of the parameters and of the jar, and the whole `Cookie` header unless the jar alone makes it.
+fn cookies_of(more: &HttpOptions, jar: &Jar, url: &str) -> (String, Option<String>) {
+    let is_replaced =
+        |name: &str| more.cookies.iter().any(|(known, _, replaces)| *replaces && known == name);
+    let own = more.cookies.iter().map(|(name, value, _)| format!("{name}={value}"));
+    let kept = jar.get(url).into_iter().filter(|(name, _)| !is_replaced(name));
+    let pairs: Vec<String> =
+        own.chain(kept.map(|(name, value)| format!("{name}={value}"))).collect();
+    let cookies = pairs.join("; ");
+    let header = match more.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("cookie")) {
+        Some((_, given)) if cookies.is_empty() => Some(given.clone()),
+        Some((_, given)) => Some(format!("{given}; {cookies}")),
+        None => (!more.cookies.is_empty()).then(|| cookies.clone()),
+    };
+    (cookies, header)
 }
 
 fn is_expected(more: &HttpOptions, status: u16) -> bool {
@@ -433,8 +461,7 @@ impl VuHost {
                 }
                 "ip" => answer.remote.is_some_and(|remote| wanted == remote.ip().to_string()),
                 "expected_response" => wanted.parse() == Ok(is_expected),
-                "name" => wanted == hop.more.name.as_deref().unwrap_or(hop.url),
-                "url" => wanted == hop.url,
+                "name" | "url" => wanted == hop.more.name.as_deref().unwrap_or(hop.url),
                 "method" => wanted == hop.method,
                 "status" => is_number(answer.status, wanted),
                 "error" => wanted == answer.error,

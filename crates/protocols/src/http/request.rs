@@ -352,6 +352,14 @@ impl PreparedRequest {
         Ok(next)
     }
 
+    pub(crate) fn replace_cookies(&mut self, cookies: String) {
+        let header = self.headers.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case("cookie"));
+        if let (Some((_, value)), Ok(cookies)) = (header, header_value("cookie", cookies)) {
+            *value = cookies;
+            self.bytes = self.to_bytes(None, None);
+        }
+    }
+
     /// The same with the URL that led to it, unless that went over TLS and this does not.
     pub(crate) fn with_referer(mut self, from: &Self) -> Self {
         if !from.origin.is_tls || self.origin.is_tls {

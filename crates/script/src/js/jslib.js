@@ -285,6 +285,8 @@
     [Symbol.iterator]() { return this.entries(); }
     toString() { return this.pairs.map(([name, value]) => `${encoded(name)}=${encoded(value)}`).join('&'); }
   }
+  // Scripts assign the parts of a URL with or without their first character.
+  const after = (sign, part) => (String(part) === '' || String(part).startsWith(sign) ? part : sign + part);
   class URL {
     constructor(text, base) {
       const parts = host.parseUrl(String(text), base === undefined ? undefined : String(base));
@@ -301,7 +303,7 @@
     get origin() { return `${this.protocol}//${this.host}`; }
     get href() {
       const user = this.username ? `${this.username}${this.password ? `:${this.password}` : ''}@` : '';
-      return `${this.protocol}//${user}${this.host}${this.pathname}${this.search}${this.hash}`;
+      return `${this.protocol}//${user}${this.host}${after('/', this.pathname)}${after('?', this.search)}${after('#', this.hash)}`;
     }
     toString() { return this.href; }
     toJSON() { return this.href; }
@@ -312,8 +314,8 @@
     constructor(method, url, body = null, params = {}) { Object.assign(this, { method, url, body, params }); }
   }
   class Httpx {
-    constructor({ baseURL = '', headers = {}, tags = {}, timeout } = {}) {
-      Object.assign(this, { baseURL, headers: { ...headers }, tags: { ...tags }, timeout });
+    constructor({ baseURL = '', headers = {}, tags = {}, timeout, ...defaults } = {}) {
+      Object.assign(this, { baseURL, headers: { ...headers }, tags: { ...tags }, timeout, defaults });
     }
     setBaseUrl(url) { this.baseURL = url; }
     addHeader(name, value) { this.headers[name] = value; }
@@ -323,7 +325,7 @@
     addTags(tags) { Object.assign(this.tags, tags); }
     clearTag(name) { delete this.tags[name]; }
     paramsOf(params) {
-      const merged = { ...params, headers: { ...this.headers, ...(params && params.headers) }, tags: { ...this.tags, ...(params && params.tags) } };
+      const merged = { ...this.defaults, ...params, headers: { ...this.headers, ...(params && params.headers) }, tags: { ...this.tags, ...(params && params.tags) } };
       if (this.timeout !== undefined && merged.timeout === undefined) merged.timeout = this.timeout;
       return merged;
     }
@@ -662,9 +664,11 @@
       }
       append(name, value) {
         const isFile = value !== null && typeof value === 'object' && 'data' in value;
+        const { data, filename, content_type } = isFile ? value : { data: String(value), content_type: 'text/plain' };
         this.parts.push(`--${this.boundary}\r\nContent-Disposition: form-data; name="${name}"`);
-        if (isFile) this.parts.push(`; filename="${value.filename}"\r\nContent-Type: ${value.content_type}`);
-        this.parts.push('\r\n\r\n', isFile ? value.data : String(value), '\r\n');
+        if (filename) this.parts.push(`; filename="${filename.replaceAll('"', '%22')}"`);
+        this.parts.push(`\r\nContent-Type: ${content_type || 'application/octet-stream'}\r\n\r\n`);
+        this.parts.push(Array.isArray(data) ? new Uint8Array(data) : data, '\r\n');
       }
       body() { return host.bytes([...this.parts, `--${this.boundary}--\r\n`]); }
     },

@@ -16,7 +16,7 @@
 
   // ---- k6 ----
   function check(value, sets, tags) {
-    if (sets === null || typeof sets !== 'object') throw new TypeError('check() needs an object with conditions');
+    if (sets === null || sets === undefined) throw new TypeError('check() needs an object with conditions');
     let all = true;
     // `for … in` would look at every prototype as well, which takes longer than the check.
     const names = Object.keys(sets);
@@ -58,7 +58,7 @@
     }
   }
   const fail = (why) => {
-    throw why === undefined ? '' : why;
+    throw new Error(why);
   };
   let hasWarnedOfSleep = false;
   const sleep = (seconds) => {
@@ -82,6 +82,22 @@
       return host.timings(this, timings);
     },
   });
+  // Scripts read these in loops and change them, so each is made once. All fields can be assigned.
+  const KEPT = ['body', 'headers', 'cookies', 'request'];
+  for (const [name, { get }] of Object.entries(Object.getOwnPropertyDescriptors(host.response))) {
+    if (!get) continue;
+    const key = Symbol(name);
+    Object.defineProperty(host.response, name, {
+      get: KEPT.includes(name) ? function () { return (this[key] ??= get.call(this)); } : get,
+      set(value) {
+        Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+      },
+    });
+  }
+  const [PARSED, parse] = [Symbol('json'), host.response.json];
+  host.response.json = function (path) {
+    return path === undefined || path === null ? (this[PARSED] ??= parse.call(this)) : parse.call(this, String(path));
+  };
   class FileData {
     constructor(data, filename, type) {
       this.data = data;
@@ -162,7 +178,8 @@
     inRun('making a request');
     return new Promise((resolve, reject) => {
       host.later();
-      const request = prepared(String(method), url, body, params);
+      const tags = { group: my().group, ...params?.tags }; // It is sent after its group has ended.
+      const request = prepared(String(method), url, body, { ...params, tags });
       request[4].push(true); // It waits for no other.
       my().asked.push({ request, resolve, reject });
     });
@@ -174,7 +191,8 @@
       const one = requests[key];
       if (Array.isArray(one)) return prepared(String(one[0]), one[1], one[2], one[3]);
       if (one !== null && typeof one === 'object' && !('clean_url' in one)) {
-        return prepared(String(one.method || 'GET'), one.url, one.body, one.params);
+        const method = String(one.method || 'GET').toUpperCase();
+        return prepared(method, one.url, method === 'GET' || method === 'HEAD' ? undefined : one.body, one.params);
       }
       return prepared('GET', one);
     });
@@ -419,7 +437,7 @@
       return false;
     }
     if (!vu.timers.includes(next)) return true;
-    if (next.every) next.at += next.every;
+    if (next.every) next.at = Math.max(next.at + next.every, host.time()); // No burst after a stall.
     else cleared(next.id);
     next.work(...next.values);
     return true;
@@ -428,7 +446,7 @@
   // ---- k6/encoding, k6/crypto, k6/secrets ----
   const encoding = {
     b64encode: (input, kind) => host.b64encode(input, kind || 'std'),
-    b64decode: (input, kind, format) => host.b64decode(String(input), kind || 'std', format === 's'),
+    b64decode: (input, kind, format) => host.b64decode(String(input ?? ''), kind || 'std', format === 's'),
   };
   class Hasher {
     constructor(name, key) {
@@ -437,7 +455,7 @@
       this.parts = [];
     }
     update(data) {
-      this.parts.push(data);
+      this.parts.push(typeof data === 'string' ? data : host.bytes(data)); // The script may reuse its buffer.
     }
     digest(output) {
       return host.hash(this.name, this.key, this.parts, output || 'hex');

@@ -7,7 +7,7 @@
   };
   // Asks for one step of a protocol; gives [error, status, body, isLate, head, isMistake].
   const talk = (protocol, keys, timeout, files) => host.talk(protocol, JSON.stringify(keys), timeout ?? 60000, files ?? []);
-  let known;
+  let known, userAgent;
   const metrics = () =>
     (known = known || {
       sessions: host.metric('ws_sessions', 0, false),
@@ -23,12 +23,19 @@
     const vu = my();
     const headers = {};
     for (const name in (params && params.headers) || {}) headers[name] = String(params.headers[name]);
+    const given = (wanted) => Object.keys(headers).find((name) => name.toLowerCase() === wanted);
+    userAgent ??= JSON.parse(host.options())?.userAgent ?? host.userAgent;
+    if (userAgent && !given('user-agent')) headers['User-Agent'] = userAgent;
+    const [jar, site] = [params?.jar?.cookies, String(url).replace(/^ws/, 'http')];
+    const cookies = host.cookies(jar, site).map((pair) => pair.join('='));
+    if (cookies.length > 0 && !given('cookie')) headers.Cookie = cookies.join('; ');
     const id = ++vu.lastSocket;
     const keys = { socket: id, connect: String(url), headers, pings: true };
     if (params && params.subprotocols) keys.subprotocols = params.subprotocols;
     if (params && params.compression === 'deflate') keys.compression = true;
     const since = host.time();
     const [error, status, , , head] = talk('websocket', keys);
+    for (const [, cookie] of head.matchAll(/^set-cookie: *(.*)/gim)) host.setCookie(jar, site, cookie);
     const answered = headersOf(head);
     const subproto = answered['Sec-Websocket-Protocol'] ?? '';
     const tags = { url: keys.connect, name: keys.connect, status: status || 0, subproto, ...params?.tags };
@@ -126,7 +133,7 @@
         const now = host.time();
         for (const timer of [...this.timers]) {
           if (!this.isOpen || timer.at > now) continue;
-          if (timer.every) timer.at += timer.every;
+          if (timer.every) timer.at = Math.max(timer.at + timer.every, now);
           else this.timers.splice(this.timers.indexOf(timer), 1);
           timer.work();
         }
