@@ -1,4 +1,4 @@
-//! Our changes to QuickJS. They let a VU be interrupted inside built-in functions.
+//! Our changes to QuickJS. All but `regexp_start.c` let a VU be interrupted inside built-in functions.
 //!
 //! Other VUs run during `js_poll_interrupts`. Call it only where a getter could run as well, or where
 //! the function holds nothing but immutable values: never with a pointer into an array or a buffer.
@@ -70,6 +70,12 @@ const QUICKJS: &[Patch] = &[
 ];
 
 const REGEXP: &[Patch] = &[
+    (
+        "lre_exec",
+        "ret = lre_exec_backtrack(",
+        "if (!(re_flags & LRE_FLAG_STICKY) && !(cptr = first_start(s, bc_buf + RE_HEADER_LEN, cptr))) return 0; @",
+    ),
+    ("lre_poll_timeout", "\n}", concat!("@\n", include_str!("regexp_start.c"))),
     ("lre_exec", "INTERRUPT_COUNTER_INIT", "TICK"),
     ("lre_poll_timeout", "--s->interrupt_counter <= 0", "s->interrupt_counter != TICK"),
     ("lre_poll_timeout", "INTERRUPT_COUNTER_INIT", "TICK"),
@@ -106,6 +112,6 @@ fn find(source: &str, function: &str, code: &str) -> Option<usize> {
     };
     let start =
         source.match_indices(&format!(" {function}(")).map(|(at, _)| at).find(is_definition)?;
-    let (definition, _) = source[start..].split_once("\n}")?;
+    let definition = source[start..].split_inclusive("\n}").next()?;
     Some(start + definition.find(code)?)
 }

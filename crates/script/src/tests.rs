@@ -865,3 +865,23 @@ fn libraries_accept_what_the_originals_accept() {
     assert!(form.contains(r#"a\"\r\nContent-Type: application/octet-stream\r\n\r\nx"#), "{form}");
     assert!(form.contains(r#"b\"\r\nContent-Type: text/plain\r\n\r\ny"#), "{form}");
 }
+
+/// A lookahead that is always true keeps a pattern from skipping.
+#[test]
+fn regular_expressions_find_the_same_when_they_skip_ahead() {
+    let code = r"
+        k6.randomSeed(7);
+        const pick = (all) => all[Math.floor(Math.random() * all.length)];
+        const some = (all, most) => Array.from({ length: 1 + Math.random() * most }, () => pick(all)).join('');
+        const parts = String.raw`a b ab a? a* a+ a{2} a{0} . .* .*? .+ (.*) (.*a)+ (a) (ab)? (a|b) (.|a) | ^ $ \n \b \1 (?<=a) (?!b) é 😀`.split(' ');
+        for (let round = 0; round < 20000; round++) {
+          const [pattern, flags] = [some(parts, 4) + '()', pick(['g', 'gm', 'gi', 'gs', 'gu', 'gy'])];
+          const text = some(round % 2 ? 'aabbA \n\ré' : [...'aabb\n😀\u6100\u0100'], 12);
+          const found = (source) => JSON.stringify([...text.matchAll(new RegExp(source, flags))].map((m) => [m.index, ...m]));
+          if (found(pattern) !== found(`(?=)(?:${pattern})`)) return [pattern, flags, text];
+          sleep(0);
+        }
+        return /.*token=(.*)/.exec('x'.repeat(1e6) + '\ntoken=fast')[1]";
+
+    assert_eq!(value(code), "\"fast\"");
+}
