@@ -13,7 +13,7 @@ use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_net::{Failure, Offer, Origin, clock};
 use hyperscale_plan::units::duration;
 use prost_reflect::prost::Message as _;
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
 use prost_reflect::{
     DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
     ServiceDescriptor,
@@ -127,6 +127,8 @@ struct Typed {
     input: MessageDescriptor,
     output: MessageDescriptor,
     is_stream: bool,
+    /// Whether it takes more than one message.
+    takes_stream: bool,
     /// Whether fields that have their default value are there, as scripts expect it.
     is_full: bool,
 }
@@ -228,13 +230,32 @@ fn schema(keys: &Value, files: &Files) -> Result<DescriptorPool, String> {
     if let Some(known) = SCHEMAS.with_borrow(|known| known.get(&hashes).cloned()) {
         return Ok(known);
     }
+    let mut pool = DescriptorPool::new();
     let mut sources = Vec::with_capacity(named.len());
     for (name, _, bytes) in named {
+        if name.ends_with(".protoset") {
+            pool.decode_file_descriptor_set(&*bytes)
+                .map_err(|error| format!("`{name}`: {error}"))?;
+            continue;
+        }
         let source =
             std::str::from_utf8(&bytes).map_err(|_error| format!("`{name}` is not valid UTF-8"))?;
-        let source = source.to_owned();
-        sources.push((name, source));
+        sources.push((name, source.to_owned()));
     }
+    if !sources.is_empty() || hashes.is_empty() {
+        pool.add_file_descriptor_set(compile(sources)?).map_err(|error| error.to_string())?;
+    }
+    SCHEMAS.with_borrow_mut(|known| {
+        if known.len() >= SCHEMAS_MAX {
+            known.clear();
+        }
+        known.insert(hashes, pool.clone());
+    });
+    Ok(pool)
+}
+
+/// Compiles the first file with its imports, or the built-in services if there is none.
+fn compile(mut sources: Vec<(String, String)>) -> Result<FileDescriptorSet, String> {
     let mut opened: Vec<String> = sources.iter().map(|(name, _)| name.clone()).take(1).collect();
     if sources.is_empty() {
         opened = BUILT_IN.iter().map(|(name, _)| (*name).to_owned()).collect();
@@ -246,15 +267,7 @@ fn schema(keys: &Value, files: &Files) -> Result<DescriptorPool, String> {
     let mut compiler = Compiler::with_file_resolver(resolver);
     compiler.include_imports(true);
     compiler.open_files(opened).map_err(|error| error.to_string())?;
-    let pool = DescriptorPool::from_file_descriptor_set(compiler.file_descriptor_set())
-        .map_err(|error| error.to_string())?;
-    SCHEMAS.with_borrow_mut(|known| {
-        if known.len() >= SCHEMAS_MAX {
-            known.clear();
-        }
-        known.insert(hashes, pool.clone());
-    });
-    Ok(pool)
+    Ok(compiler.file_descriptor_set())
 }
 
 /// Messages as they are sent.
@@ -383,6 +396,7 @@ impl Method {
             Some(port) => format!("{host}:{port}"),
             None => host.to_owned(),
         };
+        let authority = named.text("authority").unwrap_or(authority);
         let field = |name: &str, value: &str| (name.as_bytes().to_vec(), value.as_bytes().to_vec());
         let mut fields = vec![
             field(":method", "POST"),
@@ -443,8 +457,16 @@ impl Method {
         let (fields, is_open) = (self.fields.clone(), self.goes_on);
         let request = Request { index: None, fields, body: body.into(), is_open };
         let (input, output) = (method.input(), method.output());
+        let takes_stream = method.is_client_streaming();
         let (is_stream, is_full) = (method.is_server_streaming(), self.is_full);
-        Ok(self.typed.get_or_init(|| Typed { request, input, output, is_stream, is_full }))
+        Ok(self.typed.get_or_init(|| Typed {
+            request,
+            input,
+            output,
+            is_stream,
+            takes_stream,
+            is_full,
+        }))
     }
 
     /// A call of another method of the same server, by the same user.
@@ -803,6 +825,9 @@ async fn send(
     frame(&typed.input, message, &mut bytes).map_err(|why| Failure::new(Outcome::Protocol, why))?;
     answer.trace.sent(bytes.len());
     duplex.send(&bytes).await;
+    if !typed.takes_stream {
+        duplex.finish(); // Many servers wait for this before they answer.
+    }
     Ok(())
 }
 

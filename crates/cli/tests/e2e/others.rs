@@ -187,6 +187,10 @@ class Store(services.StoreServicer):
         next(items)
         context.abort(grpc.StatusCode.INVALID_ARGUMENT, "no such thing")
 server = grpc.server(futures.ThreadPoolExecutor(max_workers=8))
+# These answer only after the request has ended. The bytes are a 1 in field 1.
+patient = grpc.stream_stream_rpc_method_handler(lambda items, _: iter([b"\x08\x01"] * len(list(items))))
+for service, method in ("slow.Slow", "List"), ("grpc.health.v1.Health", "Check"):
+    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, {method: patient})])
 services.add_StoreServicer_to_server(Store(), server)
 keys = grpc.ssl_server_credentials([(open("key.pem", "rb").read(), open("cert.pem", "rb").read())])
 ports = server.add_insecure_port("127.0.0.1:0"), server.add_secure_port("127.0.0.1:0", keys)
@@ -289,6 +293,14 @@ fn streams_of_scripts_are_in_a_grpc_server_what_they_are_in_k6() {
         Process::start(&mut command).end(WITHIN).expect(0);
         figures(&world.path(export))
     };
+
+    let slow = "syntax = 'proto3'; package slow; message N { int32 n = 1; } \
+                service Slow { rpc List(N) returns (stream N); }";
+    world.write("slow.proto", slow);
+    world.write("schemas.js", include_str!("../scripts/sockets/schemas.js"));
+    let protoc = ["-m", "grpc_tools.protoc", "-I.", "--descriptor_set_out=slow.pb", "slow.proto"];
+    Process::start(world.of("python3").args(protoc)).end(WITHIN).expect(0);
+    world.run(["run", "--quiet", "-e", &target, "schemas.js"]).expect(0);
 
     let own = run(world.command(), "own.json");
 

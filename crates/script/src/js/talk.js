@@ -268,8 +268,26 @@
     return fields;
   };
   const problem = (code, error) => (code === 0 ? null : { code, message: error.replace(/^status \d+ \(\w+\): /, ''), details: [] });
+  const HEALTH = 'grpc.health.v1.Health';
+  const SERVING_STATES = ['UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN'];
+  const ignored = {
+    tls: 'use the option tlsAuth, and name the CA in SSL_CERT_FILE',
+    reflectMetadata: 'reflection sends the metadata of the first call',
+  };
   class Client {
-    constructor() { this.files = []; }
+    constructor() { Object.assign(this, { files: [], sets: [], services: {} }); }
+    loadProtoset(path) {
+      if (my().runs) throw new Error('loadProtoset must be called in the init context');
+      this.sets.push([`${path.replace(/\.protoset$/, '')}.protoset`, host.proto(['.', ''], path)[0]]);
+      return [];
+    }
+    // The file that defines the service comes first. Without files, it is built in, or the server is asked.
+    filesFor(service) {
+      const file = this.services[service];
+      if (file) return [file, ...this.files.filter((other) => other !== file)];
+      if (this.reflects || service === HEALTH) return [];
+      return this.sets.length > 0 ? this.sets : this.files;
+    }
     load(paths, ...files) {
       if (my().runs) throw new Error('load must be called in the init context');
       const folders = paths && paths.length > 0 ? paths : ['.'];
@@ -277,6 +295,9 @@
         if (name.startsWith('google/protobuf/') || this.files.some(([known]) => known === name)) return;
         const [key, text] = host.proto(folders, name);
         this.files.push([name, key]);
+        const code = text.replace(/"[^"\n]*"|\/\/.*|\/\*[^]*?\*\//g, '');
+        const scope = code.match(/package\s+([\w.]+)\s*;/)?.[1].concat('.') ?? '';
+        for (const [, service] of code.matchAll(/service\s+(\w+)\s*\{/g)) this.services[scope + service] = this.files.at(-1);
         for (const [, imported] of text.matchAll(/^\s*import\s+(?:public\s+|weak\s+)?"([^"]+)"/gm)) add(imported);
       };
       files.forEach(add);
@@ -286,6 +307,12 @@
       inRun();
       this.url = `${params.plaintext ? 'http' : 'https'}://${address}`;
       this.reflects = !!params.reflect;
+      this.authority = params.authority;
+      for (const name in ignored) {
+        if (params[name] === undefined) continue;
+        host.log(2, `the gRPC parameter \`${name}\` has no effect here; ${ignored[name]}`);
+        delete ignored[name]; // Once is enough.
+      }
     }
     // Asks for a method, or for a stream of it.
     call(method, { metadata: given = {} }, keys, timeout) {
@@ -294,8 +321,8 @@
       for (const name in given) {
         metadata[name] = name.endsWith('-bin') ? host.b64encode(given[name], 'rawstd') : String(given[name]);
       }
-      const all = { url: this.url, call: String(method).replace(/^\//, ''), metadata, ...keys };
-      const answer = talk('grpc', all, timeout, this.reflects ? [] : this.files);
+      const all = { url: this.url, authority: this.authority, call: String(method).replace(/^\//, ''), metadata, ...keys };
+      const answer = talk('grpc', all, timeout, this.filesFor(all.call.split('/')[0]));
       if (answer[5]) throw new Error(answer[0]);
       return answer;
     }
@@ -318,7 +345,11 @@
       return { status: code, message: code === 0 && !params.discardResponseMessage ? parsed : null, error: problem(code, error), headers, trailers: trailers || {} };
     }
     async asyncInvoke(method, message, params) { return this.invoke(method, message, params); }
-    healthCheck(service = '') { return this.invoke('grpc.health.v1.Health/Check', { service }); }
+    healthCheck(service = '') {
+      const { message, error } = this.invoke(`${HEALTH}/Check`, { service });
+      if (error) throw new Error(`the health check failed: ${error.message}`);
+      return { status: SERVING_STATES.indexOf(message.status) };
+    }
     close() { this.url = undefined; }
   }
   class Stream {
@@ -391,7 +422,7 @@
     stream.count('grpc_streams_msgs_received');
     stream.emit('data', JSON.parse(body));
   };
-  const grpc = { Client, Stream };
+  const grpc = { Client, Stream, HealthCheckUnknown: 0, HealthCheckServing: 1, HealthCheckNotServing: 2, HealthCheckServiceUnknown: 3 };
   statuses.forEach((name, code) => (grpc[`Status${name}`] = code));
 
   // ---- For the event loop ----
