@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Outcome, WorkflowIndex};
 use hyperscale_node::{RequestEntry, Transcript, TranscriptEntry};
-use hyperscale_plan::{After, DEADLINE_DEFAULT, Load, Plan};
+use hyperscale_plan::{Action, After, DEADLINE_DEFAULT, Load, Plan, ScriptPart};
 use hyperscale_report::{duration, plain};
 use hyperscale_testfile::{Compiled, nearest};
 
@@ -73,8 +73,11 @@ fn run_each_once(plan: &mut Plan) {
         workflow.cores = None;
         let mut before: BTreeSet<_> = workflow.after.workflows.drain(..).collect();
         before.extend(last.replace(next));
-        // What follows a failed login is worth seeing too.
-        workflow.after = After { workflows: before.into_iter().collect(), any_end: true };
+        // What follows a failed login is worth seeing too, but no scenario runs without its setup().
+        let first = workflow.steps.first().map(|step| &step.action);
+        let any_end =
+            !matches!(first, Some(Action::Script(step)) if step.part == ScriptPart::Iteration);
+        workflow.after = After { workflows: before.into_iter().collect(), any_end };
     }
     plan.thresholds.clear();
     plan.run = hyperscale_plan::RunSettings { seed: plan.run.seed, ..Default::default() };

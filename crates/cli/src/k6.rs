@@ -220,22 +220,32 @@ pub(crate) fn code(path: &Path) -> Result<ScriptCode, String> {
     hyperscale_k6::code(path, &|name| std::env::var(name).ok(), &fetch)
 }
 
-/// The secrets of `mock=NAME=VALUE,…` and `file=PATH`, whose lines are `NAME=VALUE`.
+/// The secrets of `mock=NAME=VALUE,…` and `file=PATH`, whose lines are `NAME=VALUE`. Those of a source with
+/// `name=SOURCE` are called `SOURCE/NAME`.
 fn secrets(sources: &[String]) -> Result<Vec<(String, String)>, String> {
     let mut all = Vec::new();
     for source in sources {
         let invalid = || format!("--secret-source `{source}`: write mock=NAME=VALUE or file=PATH");
         let (kind, given) = source.split_once('=').ok_or_else(invalid)?;
+        let is_setting = |part: &&str| *part == "default" || part.starts_with("name=");
+        let (settings, parts): (Vec<&str>, Vec<&str>) = given.split(',').partition(is_setting);
+        let source_name = settings.iter().find_map(|setting| setting.strip_prefix("name="));
+        let is_default =
+            source_name.is_none() || sources.len() == 1 || settings.contains(&"default");
         let text = match kind {
-            "mock" => given.replace(',', "\n"),
+            "mock" => parts.join("\n"),
             "file" => {
-                std::fs::read_to_string(given).map_err(|error| format!("{given}: {error}"))?
+                let path = parts.join(",");
+                let path = path.strip_prefix("filename=").unwrap_or(&path);
+                std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?
             }
             _ => return Err(invalid()),
         };
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
             let (name, value) = line.split_once('=').ok_or_else(invalid)?;
-            all.push((name.trim().to_owned(), value.trim().trim_matches('"').to_owned()));
+            let (name, value) = (name.trim(), value.trim().trim_matches('"'));
+            all.extend(is_default.then(|| (name.to_owned(), value.to_owned())));
+            all.extend(source_name.map(|source| (format!("{source}/{name}"), value.to_owned())));
         }
     }
     Ok(all)

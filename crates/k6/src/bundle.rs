@@ -10,7 +10,7 @@ use hyperscale_script::{Bundle, Module, ModuleKind};
 use oxc::allocator::Allocator;
 use oxc::ast::ast::{
     Argument, ArrowFunctionExpression, AwaitExpression, BindingPattern, CallExpression,
-    ComputedMemberExpression, Expression, ForOfStatement, Function, PropertyKey,
+    ComputedMemberExpression, Expression, ForOfStatement, Function, PropertyKey, SpreadElement,
     StaticMemberExpression, VariableDeclarator,
 };
 use oxc::ast_visit::{Visit, walk};
@@ -167,7 +167,18 @@ pub(crate) fn bundle(
         all.reads_any_variable |= seen.reads_any_variable;
         all.bundle.modules.insert(name, module);
     }
+    if all.reads_any_variable {
+        // With `const env = (name) => __ENV[name]`, the names are elsewhere in the code.
+        all.variables
+            .extend(all.bundle.modules.values().flat_map(|module| upper_case_words(&module.code)));
+    }
     Ok(all)
+}
+
+fn upper_case_words(code: &str) -> impl Iterator<Item = String> {
+    code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .filter(|word| word.starts_with(char::is_uppercase) && !word.contains(char::is_lowercase))
+        .map(str::to_owned)
 }
 
 /// `line:column` of an offset, both from 1.
@@ -390,7 +401,14 @@ impl<'a> Visit<'a> for Seen {
         {
             self.wanted.push((what.value.to_string(), what.span.start));
         }
+        let mut arguments = call.arguments.iter().filter_map(Argument::as_expression);
+        self.reads_any_variable |= arguments.any(is_environment);
         walk::walk_call_expression(self, call);
+    }
+
+    fn visit_spread_element(&mut self, spread: &SpreadElement<'a>) {
+        self.reads_any_variable |= is_environment(&spread.argument);
+        walk::walk_spread_element(self, spread);
     }
 
     fn visit_static_member_expression(&mut self, member: &StaticMemberExpression<'a>) {

@@ -206,7 +206,7 @@ pub fn compile(
 
     if bundled.reads_any_variable {
         warnings.push(
-            "the script chooses names of environment variables while it runs; give them with -e"
+            "the script only gets environment variables that it names; pass others with -e"
                 .to_owned(),
         );
     }

@@ -614,3 +614,32 @@ fn a_script_never_sees_a_truncated_body() {
 
     assert!(ended.contains("MiB 60") && ended.contains("too large to read"), "{ended}");
 }
+
+#[test]
+fn scripts_find_named_secret_sources_and_variables_behind_helpers() {
+    let world = World::new();
+    world.write(
+        "test.js",
+        "import secrets from 'k6/secrets'; const env = (name) => __ENV[name];\n\
+         export default async () => console.log('found', env('SHOP_REGION'), Object.keys(__ENV).some((name) => /unnamed/i.test(name)),\n\
+           (await secrets.get('key')).length, (await secrets.source('b').get('key')).length)",
+    );
+    let mut command = world.command();
+    command.env("SHOP_REGION", "eu").env("UNNAMED", "1").args(["run", "test.js", "--quiet"]);
+    command
+        .args(["--secret-source=mock=default,key=first", "--secret-source=mock=name=b,key=second"]);
+
+    let ended = Process::start(&mut command).end(WITHIN);
+
+    assert!(ended.to_string().contains("found eu false 5 6"), "{ended}");
+}
+
+#[test]
+fn debugging_sends_nothing_after_setup_has_aborted() {
+    let (world, mirror) = (World::new(), Mirror::start());
+    world.write("test.js", include_str!("../scripts/setup-aborts.js"));
+
+    let ended = world.run(["run", "test.js", "--debug", "-e", &format!("TARGET={}", mirror.url)]);
+
+    assert!(!ended.status.success() && mirror.sorted().is_empty(), "{ended}");
+}

@@ -476,7 +476,7 @@
     if (value === undefined) throw new Error(`no value for secret "${name}": give it with --secret-source=mock=${name}=…, or as an environment variable`);
     return value;
   };
-  const secrets = { get: secretOf, source: async () => ({ get: secretOf }) };
+  const secrets = { get: secretOf, source: (source) => ({ get: (name) => secretOf(source === 'default' ? name : `${source}/${name}`) }) };
 
   // ---- console and other globals ----
   const shown = (value) => {
