@@ -124,7 +124,7 @@ impl Target {
     /// Starts one on the first core.
     pub(crate) fn start(is_tls: bool) -> anyhow::Result<Self> {
         let mut command = hyperscale()?;
-        command.args(["target", "--listen", "127.0.0.1:0", "--threads", "1"]);
+        command.args(["target", "--listen", "127.0.0.1:0", "--threads", "1", "--any-path"]);
         if is_tls {
             command.arg("--tls");
         }

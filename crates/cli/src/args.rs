@@ -417,6 +417,9 @@ pub(crate) struct TargetArgs {
     /// Write the certificate to this file, for clients to trust
     #[arg(long, value_name = "PATH", requires = "tls")]
     pub(crate) tls_ca: Option<PathBuf>,
+    /// Answer unknown paths with JSON instead of 404
+    #[arg(long)]
+    pub(crate) any_path: bool,
     /// Number of server threads [default: one per core]
     #[arg(long, value_name = "N")]
     pub(crate) threads: Option<usize>,

@@ -34,8 +34,9 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
         None
     };
     let scheme = if args.tls { "https" } else { "http" };
-    let target =
+    let mut target =
         Target::bind(args.listen, tls).await.map_err(|error| cannot(args.listen, &error))?;
+    target.any_path = args.any_path;
     let address = target.address().map_err(|error| cannot(args.listen, &error))?;
     // Whoever started this for a script waits for the line.
     drop(writeln!(std::io::stdout(), "listening on {scheme}://{address}"));

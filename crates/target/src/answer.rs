@@ -28,6 +28,7 @@ pub(crate) fn answer(
     counters: &Counters,
     request: &Request,
     (head, body): (&[u8], &[u8]),
+    any_path: bool,
     output: &mut Vec<u8>,
 ) -> Answer {
     let path = request.path.split('?').next().unwrap_or_default();
@@ -91,6 +92,7 @@ pub(crate) fn answer(
         }
         ("stall", _) => return Answer::Never,
         ("reset", _) => return Answer::Reset,
+        _ if any_path => write(output, 200, &[("content-type", "application/json")], JSON, is_head),
         _ => write(output, 404, &[], b"no such path", is_head),
     }
     if request.promises_keep_alive

@@ -57,6 +57,8 @@ pub struct Target {
     datagrams: Option<UdpSocket>,
     counters: Arc<Counters>,
     tls: Option<TlsAcceptor>,
+    /// Whether unknown paths get the response of `/json` instead of 404.
+    pub any_path: bool,
 }
 
 /// Reads what a target has counted.
@@ -86,7 +88,7 @@ impl Target {
         socket.bind(address)?;
         let listener = socket.listen(BACKLOG)?;
         let datagrams = UdpSocket::bind(listener.local_addr()?).await.ok();
-        Ok(Self { listener, datagrams, counters: Arc::new(Counters::new()), tls })
+        Ok(Self { listener, datagrams, counters: Arc::new(Counters::new()), tls, any_path: false })
     }
 
     /// The address that was bound.
@@ -120,20 +122,26 @@ impl Target {
                 }
             };
             let (counters, tls) = (Arc::clone(&self.counters), self.tls.clone());
+            let any_path = self.any_path;
             tokio::spawn(async move {
                 counters.connection();
                 // A client that goes away is not the target's failure, so nobody is told.
-                drop(serve(stream, tls, &counters).await);
+                drop(serve(stream, tls, &counters, any_path).await);
             });
         }
     }
 }
 
-async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, counters: &Counters) -> io::Result<()> {
+async fn serve(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    counters: &Counters,
+    any_path: bool,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
     match tls {
         None => {
-            let ends = exchange_all(stream, counters).await?;
+            let ends = exchange_all(stream, counters, any_path).await?;
             match ends {
                 End::Closed => {}
                 End::Reset(stream) => stream.set_zero_linger()?,
@@ -141,7 +149,7 @@ async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, counters: &Counters)
             }
         }
         Some(tls) => {
-            let ends = exchange_all(tls.accept(stream).await?, counters).await?;
+            let ends = exchange_all(tls.accept(stream).await?, counters, any_path).await?;
             match ends {
                 End::Closed => {}
                 End::Reset(stream) => stream.get_ref().0.set_zero_linger()?,
@@ -159,7 +167,7 @@ enum End<S> {
     Other(S, Talk),
 }
 
-async fn exchange_all<S>(mut stream: S, counters: &Counters) -> io::Result<End<S>>
+async fn exchange_all<S>(mut stream: S, counters: &Counters, any_path: bool) -> io::Result<End<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -189,7 +197,7 @@ where
             }
             let (head, body) = input[begin..begin + request.len].split_at(request.head_len);
             let is_keep_alive = request.is_keep_alive;
-            let answer = answer(counters, &request, (head, body), &mut output);
+            let answer = answer(counters, &request, (head, body), any_path, &mut output);
             begin += request.len;
             match answer {
                 Answer::Now => {}
