@@ -81,9 +81,12 @@ const REGEXP: &[Patch] = &[
     ("lre_poll_timeout", "INTERRUPT_COUNTER_INIT", "TICK"),
 ];
 
-/// Sorting the combining marks of a character takes quadratic time, and cannot poll. Unicode's
+/// Normalizing the combining marks of a character takes quadratic time, and cannot poll. Unicode's
 /// stream-safe format (UAX #15) allows 30 of them.
-const UNICODE: &[Patch] = &[("sort_cc", "while (j < len", "@ && j - start <= 30")];
+const UNICODE: &[Patch] = &[
+    ("sort_cc", "while (j < len", "@ && j - start <= 30"),
+    ("unicode_normalize", "cc >= last_cc", "@ || out_len - starter_pos > 30"),
+];
 
 const PRELUDE: &str = "
 __attribute__((weak)) int hyperscale_quickjs_tick;
