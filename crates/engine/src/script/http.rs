@@ -252,10 +252,10 @@ impl User {
                     redirects -= 1;
                     (ready, is_redirected) = (next, true);
                     timeout = timeout.saturating_sub(end - start);
-                    // The redirect may have set cookies.
+                    // The redirect may have set cookies. k6 does not repeat a `Cookie` header of the script.
                     let (_, url) = ready.method_and_url().unwrap_or_default();
-                    if let (_, Some(header)) = cookies_of(more, self.net.sessions.jar(), url) {
-                        ready.replace_cookies(header);
+                    if let (cookies, Some(_)) = cookies_of(more, self.net.sessions.jar(), url) {
+                        ready.replace_cookies(cookies);
                     }
                     continue;
                 }

@@ -353,11 +353,13 @@ impl PreparedRequest {
     }
 
     pub(crate) fn replace_cookies(&mut self, cookies: String) {
-        let header = self.headers.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case("cookie"));
-        if let (Some((_, value)), Ok(cookies)) = (header, header_value("cookie", cookies)) {
-            *value = cookies;
-            self.bytes = self.to_bytes(None, None);
+        let at = self.headers.iter().position(|(name, _)| name.eq_ignore_ascii_case("cookie"));
+        let Some(at) = at else { return };
+        match header_value("cookie", cookies) {
+            Ok(cookies) if !cookies.is_empty() => self.headers[at].1 = cookies,
+            Ok(_) | Err(_) => drop(self.headers.remove(at)),
         }
+        self.bytes = self.to_bytes(None, None);
     }
 
     /// The same with the URL that led to it, unless that went over TLS and this does not.
