@@ -21,6 +21,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
+use crate::exit::{Exit, Failure};
+
 /// The gate that commands talk to unless told otherwise.
 pub(crate) const DEFAULT_GATE: &str = "127.0.0.1:7780";
 
@@ -373,6 +375,34 @@ fn parse_block(block: &str) -> Result<Option<News>, ApiError> {
         // A comment that keeps the connection alive, or something newer than this client.
         _ => None,
     })
+}
+
+/// How a command ends when a request to the gate fails.
+pub(crate) fn refused(error: &ApiError) -> Failure {
+    match error {
+        ApiError::Unreachable { address, source } => {
+            let hint = if is_loopback(address) {
+                "; `hyperscale serve` starts one, and `hyperscale run` needs none"
+            } else {
+                "; name another one with --gate"
+            };
+            Failure::new(
+                Exit::Refused,
+                format!("cannot connect to the gate at {address}: {source}{hint}"),
+            )
+        }
+        ApiError::Refused(problem) => Failure::new(Exit::Refused, problem.detail.clone()),
+        ApiError::Broken(_) | ApiError::Silent | ApiError::Unreadable(_) => {
+            Failure::caused(Exit::Refused, "the request to the gate failed", error)
+        }
+    }
+}
+
+/// Whether a gate's address is this machine's own.
+fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]

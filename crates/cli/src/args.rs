@@ -10,7 +10,7 @@ use hyperscale_model::NodeId;
 use hyperscale_node::{OtlpEndpoint, PluginRule, TargetRule};
 use hyperscale_report::RunOutcome;
 
-use crate::follow::Display;
+use crate::console::Display;
 use crate::terminal;
 
 /// The exit codes as the help shows them; `docs/exit-codes.md` says more.

@@ -8,10 +8,11 @@ use hyperscale_model::{DatacenterHealth, Fence, NodeId};
 use hyperscale_report::{count, many, plain};
 use hyperscale_web::NodeRef;
 
+use crate::api::refused;
 use crate::args::{DrainArgs, ListArgs, RemoveArgs};
+use crate::console::{print, print_json};
 use crate::exit::{Exit, Failure};
-use crate::jobs::{api, print, print_json};
-use crate::run::refused;
+use crate::jobs::api;
 
 /// Live jobs that are named of each owner.
 const JOBS_SHOWN: usize = 5;

@@ -3,11 +3,11 @@
 use hyperscale_model::{JobId, Verdict};
 use hyperscale_report::{Comparison, JobResult, ThresholdView, plain};
 
-use crate::api::Api;
+use crate::api::{Api, refused};
 use crate::args::CompareArgs;
+use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};
-use crate::run::refused;
-use crate::{follow, history, jobs};
+use crate::{history, jobs};
 
 pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
     let after = jobs::named(args.after.as_deref().unwrap_or("last"), &args.gate).await?;
@@ -32,7 +32,7 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
         Failure::new(Exit::Invalid, message)
     })?;
     if args.output == "json" {
-        jobs::print_json(&comparison)?;
+        print_json(&comparison)?;
     } else {
         show(&comparison)?;
     }
@@ -40,7 +40,7 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
 }
 
 fn show(comparison: &Comparison) -> Result<(), Failure> {
-    comparison.in_words().lines().try_for_each(|line| jobs::print(&plain(line)))
+    comparison.in_words().lines().try_for_each(|line| print(&plain(line)))
 }
 
 /// A run on this machine beside the baseline of its test.
@@ -67,12 +67,12 @@ pub(crate) fn note(result: &mut JobResult, comparison: Option<&Comparison>) {
 /// Shows what changed; the run fails if something got worse.
 pub(crate) fn judge(comparison: Option<&Comparison>, exit: Exit) -> Result<Exit, Failure> {
     let Some(comparison) = comparison else {
-        follow::say("there is no earlier run of this test to compare with");
+        say("there is no earlier run of this test to compare with");
         return Ok(exit);
     };
     show(comparison)?;
     if comparison.is_worse {
-        follow::say("if this is how it is to be from now on: hyperscale baseline last");
+        say("if this is how it is to be from now on: hyperscale baseline last");
     }
     Ok(if comparison.is_worse && exit == Exit::Passed { Exit::Broken } else { exit })
 }

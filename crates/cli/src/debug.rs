@@ -15,10 +15,10 @@ use hyperscale_report::{duration, plain};
 use hyperscale_testfile::{Compiled, nearest};
 
 use crate::args::OutputArgs;
+use crate::console::{Display, say};
 use crate::exit::{Exit, Failure, for_terminal};
-use crate::follow::Display;
 use crate::run::Local;
-use crate::{follow, k6, output};
+use crate::{k6, output};
 
 /// Entries that may wait for the terminal; then the test waits.
 const ENTRIES_MAX: usize = 64;
@@ -51,7 +51,7 @@ pub(crate) async fn debug(
     let summary = &result.summary;
     let cause = summary.cause.as_deref().filter(|_| summary.status != "completed");
     k6::tell_errors(&result);
-    follow::say(&printer.last_line(cause));
+    say(&printer.last_line(cause));
     Ok(output::exit_of(summary))
 }
 

@@ -3,8 +3,9 @@
 use hyperscale_target::Target;
 
 use crate::args::{DemoArgs, LoadArgs};
+use crate::console::say;
 use crate::exit::{Exit, Failure};
-use crate::{follow, output, run, source};
+use crate::{output, run, source};
 
 pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     let cannot =
@@ -13,7 +14,7 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     let target = Target::bind(address, None).await.map_err(cannot)?;
     let url = format!("http://{}/json", target.address().map_err(cannot)?);
     tokio::spawn(target.serve());
-    follow::say(&format!("target at {url}"));
+    say(&format!("target at {url}"));
     let load = LoadArgs {
         duration: Some(args.duration),
         rate: Some("500/s".to_owned()),

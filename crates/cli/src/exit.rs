@@ -107,7 +107,7 @@ pub(crate) fn report(failure: &Failure) -> ExitCode {
 /// Says what is wrong with the flags, or shows the help that was asked for.
 pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     match habit(error) {
-        Some(hint) => crate::follow::say(&hint),
+        Some(hint) => drop(writeln!(std::io::stderr(), "{}", for_terminal(&hint))),
         None => drop(error.print()),
     }
     if error.use_stderr() { Exit::Invalid.into() } else { ExitCode::SUCCESS }

@@ -1,6 +1,5 @@
 //! Following a job as it runs.
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use hyperscale_gate::JobView;
@@ -9,9 +8,9 @@ use hyperscale_report::{LiveView, count, duration, job_time, plain, rate, share}
 use hyperscale_web::{Cancellation, Steering};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::api::{Api, ApiError, Events, News};
-use crate::exit::{Failure, for_terminal};
-use crate::run::refused;
+use crate::api::{Api, ApiError, Events, News, refused};
+use crate::console::{Display, say};
+use crate::exit::Failure;
 use crate::terminal::{Act, Command, Interrupt, Screen, State};
 
 /// How often a line is written where there is no terminal.
@@ -21,25 +20,8 @@ const LINE_EVERY: Duration = Duration::from_secs(5);
 const RETRY_EVERY: Duration = Duration::from_millis(500);
 const RETRIES: u32 = 60;
 
-/// Says something to people, beside the results.
-pub(crate) fn say(text: &str) {
-    // If standard error is closed, nobody wants to hear it.
-    drop(writeln!(std::io::stderr(), "{}", for_terminal(text)));
-}
-
 /// How often the screen is drawn at most, and the connection to a terminal is looked at.
 const DRAW_EVERY: Duration = Duration::from_millis(100);
-
-/// How a job is shown as it runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Display {
-    /// Not at all.
-    Quiet,
-    /// A line every few seconds, and one for every event.
-    Lines,
-    /// A screen, for a person before a terminal.
-    Screen { has_colors: bool },
-}
 
 /// How following a job ended, if the gate did not refuse it.
 #[derive(Debug)]

@@ -7,10 +7,11 @@ use hyperscale_model::{JobId, WallTime};
 use hyperscale_report::{JobResult, Mark, Remark, many, plain, share, utc};
 use url::form_urlencoded::Serializer;
 
-use crate::api::Api;
+use crate::api::{Api, refused};
 use crate::args::{BaselineArgs, HistoryArgs};
+use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};
-use crate::run::{Local, refused};
+use crate::run::Local;
 use crate::{follow, jobs};
 
 /// The file with the runs of this machine, by the XDG rules, if the environment names a place.
@@ -27,7 +28,7 @@ pub(crate) fn usable() -> Option<History> {
     let file = file()?;
     let made = file.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(|e| e.to_string());
     let opened = made.and_then(|()| History::open(&file).map_err(|error| chain(&error)));
-    let say = |why| follow::say(&format!("the result is not kept in {}: {why}", file.display()));
+    let say = |why| say(&format!("the result is not kept in {}: {why}", file.display()));
     opened.map_err(say).ok()
 }
 
@@ -106,17 +107,17 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
         }
     }
     if args.output == "json" {
-        jobs::print_json(&page.runs)?;
+        print_json(&page.runs)?;
         return Ok(Exit::Passed);
     }
     for run in &page.runs {
-        jobs::print(&line(run))?;
+        print(&line(run))?;
     }
     match page.runs.len() {
-        0 if page.counts.all() == 0 => follow::say("nothing has run here yet"),
-        0 => follow::say("no runs match"),
+        0 if page.counts.all() == 0 => say("nothing has run here yet"),
+        0 => say("no runs match"),
         shown if page.has_more => {
-            follow::say(&format!("there are older runs: --last {} lists more", shown * 5));
+            say(&format!("there are older runs: --last {} lists more", shown * 5));
         }
         _ => {}
     }
@@ -171,7 +172,7 @@ pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
             (run.name, "in this cluster")
         }
     };
-    follow::say(&plain(&format!("runs of {name} {place} are compared with {job} from now on")));
+    say(&plain(&format!("runs of {name} {place} are compared with {job} from now on")));
     Ok(Exit::Passed)
 }
 

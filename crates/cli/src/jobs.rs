@@ -1,6 +1,5 @@
 //! Commands about jobs of a gate that runs elsewhere.
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use hyperscale_gate::{JobView, NodeView};
@@ -9,16 +8,15 @@ use hyperscale_model::{JobId, JobState, WallTime};
 use hyperscale_report::{JobResult, plain};
 use hyperscale_web::{Cancellation, Steering};
 use hyperscale_wire::NodeState;
-use serde::Serialize;
 
-use crate::api::{Api, ApiError, DEFAULT_GATE};
+use crate::api::{Api, ApiError, DEFAULT_GATE, refused};
 use crate::args::{
     CancelArgs, GateArgs, JobArgs, JobsArgs, JobsCommand, ListArgs, OutputArgs, ScaleArgs,
     ScriptArgs, SubmitArgs, WatchArgs,
 };
-use crate::exit::{Exit, Failure, for_terminal};
+use crate::console::{print, print_json, say};
+use crate::exit::{Exit, Failure};
 use crate::follow::Followed;
-use crate::run::refused;
 use crate::source::Test;
 use crate::stream::Streaming;
 use crate::terminal::Interrupt;
@@ -61,27 +59,6 @@ pub(crate) async fn named(job: &str, at: &GateArgs) -> Result<JobId, Failure> {
     last.ok_or_else(|| Failure::new(Exit::Invalid, "nothing has run there yet"))
 }
 
-/// Writes lines for people to standard output.
-pub(crate) fn print(text: &str) -> Result<(), Failure> {
-    write(&for_terminal(text))
-}
-
-fn write(text: &str) -> Result<(), Failure> {
-    match writeln!(std::io::stdout(), "{text}") {
-        // Whoever reads has seen enough.
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-        Err(error) => Err(Failure::caused(Exit::Io, "cannot write", &error)),
-        Ok(()) => Ok(()),
-    }
-}
-
-/// Writes a value to standard output, for programs.
-pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
-    let text = serde_json::to_string_pretty(value)
-        .map_err(|error| Failure::internal("cannot write the response", &error))?;
-    write(&text)
-}
-
 pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     let Test { compiled, script } = source::of(&args.source, &args.load)?;
     let outs = output::parse_with(&args.outputs.outs, &compiled.outputs, &args.source)?;
@@ -91,20 +68,18 @@ pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Invalid, message));
     }
     for warning in &compiled.warnings {
-        follow::say(&format!("{warning}\n"));
+        say(&format!("{warning}\n"));
     }
     let api = api(&args.gate);
     let job = run::submit(&api, compiled).await?;
     if !args.watch {
         if !outs.is_empty() {
-            follow::say(
-                "outputs are written with --watch only; later, `hyperscale results` writes files",
-            );
+            say("outputs are written with --watch only; later, `hyperscale results` writes files");
         }
         print(&job.to_string())?;
         return Ok(Exit::Passed);
     }
-    follow::say(&job.to_string());
+    say(&job.to_string());
     let script = script.as_ref().map(|script| (script, &args.load.script));
     finish(&api, job, HEARD_WITHIN, &args.outputs, outs, script).await
 }
@@ -134,11 +109,11 @@ async fn finish(
     match followed {
         Followed::ToItsEnd => {}
         Followed::Detached => {
-            follow::say(&format!("detached: {job} continues\n{hints}"));
+            say(&format!("detached: {job} continues\n{hints}"));
             return Ok(Exit::Interrupted);
         }
         Followed::Lost(failure) => {
-            follow::say(&format!("connection lost: {job} may continue\n{hints}"));
+            say(&format!("connection lost: {job} may continue\n{hints}"));
             return Err(failure);
         }
     }
@@ -261,7 +236,7 @@ async fn list(args: ListArgs, all: bool) -> Result<Exit, Failure> {
         print(&line(job))?;
     }
     if shown.len() < known {
-        follow::say(&format!("{} older jobs: --all lists them", known - shown.len()));
+        say(&format!("{} older jobs: --all lists them", known - shown.len()));
     }
     Ok(Exit::Passed)
 }
@@ -344,6 +319,7 @@ mod tests {
     use hyperscale_model::ClientId;
 
     use super::*;
+    use crate::exit::for_terminal;
 
     fn job(number: u64, ended: Option<u64>) -> JobView {
         JobView {

@@ -23,8 +23,8 @@ use serde_json::{Map, Value, json};
 use tokio::task::LocalSet;
 
 use crate::args::{LoadArgs, ScriptArgs};
+use crate::console::say;
 use crate::exit::{Exit, Failure};
-use crate::follow::say;
 
 /// Time for a module that is imported by its address.
 const FETCH_MAX: Duration = Duration::from_secs(30);

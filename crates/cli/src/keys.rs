@@ -6,8 +6,8 @@ use hyperscale_node::{GossipKeys, KeyId, KeyStep, NodeError, change_keys};
 use serde::Serialize;
 
 use crate::args::{KeyDirectories, KeysCommand};
+use crate::console::{print, print_json};
 use crate::exit::{Exit, Failure};
-use crate::jobs::{print, print_json};
 
 pub(crate) fn keys(command: KeysCommand) -> Result<Exit, Failure> {
     let (KeyDirectories { directories }, step) = match command {

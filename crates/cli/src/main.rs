@@ -9,6 +9,7 @@ mod cluster;
 mod compare;
 mod completions;
 mod config;
+mod console;
 mod debug;
 mod demo;
 mod exit;
@@ -39,6 +40,7 @@ use hyperscale_model::Role;
 
 use crate::args::{ClusterCommand, Command};
 use crate::config::ParseError;
+use crate::console::print;
 use crate::exit::{Exit, Failure};
 
 fn main() -> ExitCode {
@@ -50,7 +52,7 @@ fn main() -> ExitCode {
         Err(ParseError::Setting(failure)) => return exit::report(&failure),
     };
     if parsed.args.config.print_config {
-        return match jobs::print(parsed.shown().trim_end()) {
+        return match print(parsed.shown().trim_end()) {
             Ok(()) => ExitCode::SUCCESS,
             Err(failure) => exit::report(&failure),
         };

@@ -7,8 +7,8 @@ use hyperscale_testfile::{TEMPLATES, Template, nearest};
 use serde_json::json;
 
 use crate::args::NewArgs;
+use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};
-use crate::{follow, jobs};
 
 pub(crate) fn new(args: &NewArgs) -> Result<Exit, Failure> {
     let Some(name) = &args.template else { return list(args) };
@@ -25,7 +25,7 @@ pub(crate) fn new(args: &NewArgs) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Invalid, format!("unknown template `{name}`; {hint}")));
     };
     let Some(path) = &args.file else {
-        jobs::print(template.text.trim_end())?;
+        print(template.text.trim_end())?;
         return Ok(Exit::Passed);
     };
     write(template.text, path)
@@ -45,7 +45,7 @@ fn write(text: &str, path: &Path) -> Result<Exit, Failure> {
         }
         _ => Failure::caused(Exit::Io, &format!("cannot write {shown}"), &error),
     })?;
-    follow::say(&format!("created {shown}; try it with `hyperscale run {shown} --debug`"));
+    say(&format!("created {shown}; try it with `hyperscale run {shown} --debug`"));
     Ok(Exit::Passed)
 }
 
@@ -54,10 +54,10 @@ fn list(args: &NewArgs) -> Result<Exit, Failure> {
         let all: Vec<_> = (TEMPLATES.iter())
             .map(|template| json!({ "name": template.name, "about": template.about }))
             .collect();
-        jobs::print_json(&all)?;
+        print_json(&all)?;
     } else {
         for Template { name, about, .. } in TEMPLATES {
-            jobs::print(&format!("{name:<16} {about}"))?;
+            print(&format!("{name:<16} {about}"))?;
         }
     }
     Ok(Exit::Passed)

@@ -22,8 +22,8 @@ use url::Url;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use crate::args::PingArgs;
+use crate::console::{print, print_json};
 use crate::exit::{Exit, Failure};
-use crate::jobs::{print, print_json};
 use crate::source;
 
 /// Redirects that are followed.

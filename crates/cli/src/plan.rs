@@ -5,14 +5,14 @@ use hyperscale_report::{
 };
 
 use crate::args::PlanArgs;
+use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};
-use crate::jobs::{print, print_json};
-use crate::{follow, run, source};
+use crate::{run, source};
 
 pub(crate) fn plan(args: &PlanArgs) -> Result<Exit, Failure> {
     let compiled = source::of(&args.source, &args.load)?.compiled;
     for warning in &compiled.warnings {
-        follow::say(&format!("{warning}\n"));
+        say(&format!("{warning}\n"));
     }
     let assumptions = Assumptions::new(args.latency, run::cores(args.load.cores));
     let outline = outline(&compiled.plan, assumptions);

@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::args::{PlaceArgs, PlaygroundArgs, PlaygroundCommand};
+use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};
-use crate::follow::{Signals, say};
-use crate::jobs::{print, print_json};
+use crate::follow::Signals;
 use crate::playground::control::{Control, Wish, ask};
 use crate::playground::layout::Shape;
 use crate::playground::world::{Seen, World};

@@ -22,10 +22,11 @@ use hyperscale_web::{Accepted, Access, Limits, Submission, Token, Tokens};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use crate::api::{Api, ApiError};
+use crate::api::{Api, ApiError, refused};
 use crate::args::{LoadArgs, OutputArgs, RunArgs};
+use crate::console::{Display, say};
 use crate::exit::{Exit, Failure};
-use crate::follow::{Display, Followed};
+use crate::follow::Followed;
 use crate::output::Out;
 use crate::source::Test;
 use crate::stream::Streaming;
@@ -64,7 +65,7 @@ pub(crate) async fn run_here(
 ) -> Result<Exit, Failure> {
     let Test { compiled, mut script } = test;
     for warning in &compiled.warnings {
-        follow::say(&format!("{warning}\n"));
+        say(&format!("{warning}\n"));
     }
     let display = outputs.display();
     let history = history::usable();
@@ -196,7 +197,7 @@ impl Local {
     /// Opens a page in the browser, and says its address: there may be no browser here.
     pub(crate) fn open(&self, page: &str) {
         let address = format!("{}/{page}#token={}", self.page, self.secret);
-        follow::say(&format!("live page: {address}"));
+        say(&format!("live page: {address}"));
         let mut program = Command::new(if cfg!(target_os = "macos") { "open" } else { "xdg-open" });
         program.arg(address);
         std::thread::spawn(move || match program.output() {
@@ -288,31 +289,4 @@ pub(crate) async fn submit(api: &Api, compiled: Compiled) -> Result<JobId, Failu
         }
     }
     Err(Failure::new(Exit::Refused, "the gate does not respond"))
-}
-
-pub(crate) fn refused(error: &ApiError) -> Failure {
-    match error {
-        ApiError::Unreachable { address, source } => {
-            let hint = if is_loopback(address) {
-                "; `hyperscale serve` starts one, and `hyperscale run` needs none"
-            } else {
-                "; name another one with --gate"
-            };
-            Failure::new(
-                Exit::Refused,
-                format!("cannot connect to the gate at {address}: {source}{hint}"),
-            )
-        }
-        ApiError::Refused(problem) => Failure::new(Exit::Refused, problem.detail.clone()),
-        ApiError::Broken(_) | ApiError::Silent | ApiError::Unreadable(_) => {
-            Failure::caused(Exit::Refused, "the request to the gate failed", error)
-        }
-    }
-}
-
-/// Whether a gate's address is this machine's own.
-fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }

@@ -17,8 +17,9 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use crate::args::{CertCommand, NodeArgs, ServeArgs};
+use crate::console::say;
 use crate::exit::{Exit, Failure};
-use crate::follow::{Signals, say};
+use crate::follow::Signals;
 use crate::{process, run, stream};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);

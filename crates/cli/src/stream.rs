@@ -12,8 +12,8 @@ use hyperscale_web::Note;
 use tokio::task::JoinHandle;
 
 use crate::api::{Api, News};
+use crate::console::say;
 use crate::exit::{Exit, Failure};
-use crate::follow::say;
 use crate::output::Out;
 
 /// How long receivers may take at the end of a test.

@@ -6,8 +6,9 @@ use hyperscale_report::many;
 use hyperscale_testfile::{Compiled, json_schema};
 
 use crate::args::{LoadArgs, ReferenceArgs, ValidateArgs};
+use crate::console::print;
 use crate::exit::{Exit, Failure};
-use crate::{exit, jobs, output, source};
+use crate::{exit, output, source};
 
 pub(crate) fn validate(args: &ValidateArgs) -> Result<Exit, Failure> {
     let mut invalid = None;
@@ -18,7 +19,7 @@ pub(crate) fn validate(args: &ValidateArgs) -> Result<Exit, Failure> {
             Ok(test)
         });
         match test {
-            Ok(test) => jobs::print(&verdict(file, &test.compiled))?,
+            Ok(test) => print(&verdict(file, &test.compiled))?,
             // The last one is what the command ends with; all are shown.
             Err(failure) => {
                 if let Some(earlier) = invalid.replace(failure) {
@@ -51,7 +52,7 @@ fn verdict(file: &str, compiled: &Compiled) -> String {
 pub(crate) fn reference(args: &ReferenceArgs) -> Result<Exit, Failure> {
     let page = hyperscale_testfile::reference();
     let Some(topic) = &args.topic else {
-        jobs::print(page.trim_end())?;
+        print(page.trim_end())?;
         return Ok(Exit::Passed);
     };
     let sections = page.split("\n## ").skip(1).map(|section| {
@@ -61,7 +62,7 @@ pub(crate) fn reference(args: &ReferenceArgs) -> Result<Exit, Failure> {
     let sections: Vec<(String, &str)> = sections.collect();
     match sections.iter().find(|(name, _)| name == topic) {
         Some((_, section)) => {
-            jobs::print(&format!("## {}", section.trim_end()))?;
+            print(&format!("## {}", section.trim_end()))?;
             Ok(Exit::Passed)
         }
         None => {

@@ -20,7 +20,7 @@ use super::control::{Wish, state_file};
 use super::layout::{CLUSTER, Planned, Shape, free_ports};
 use super::relay::{Pair, Sky, Weather, post, relay};
 use super::{cannot, write};
-use crate::api::{Api, ApiError, DEFAULT_GATE};
+use crate::api::{Api, ApiError, DEFAULT_GATE, refused};
 use crate::exit::{Exit, Failure};
 use crate::serve::OWNED;
 
@@ -238,7 +238,7 @@ impl World {
                     Ok(true) => break,
                     Ok(false) => {}
                     Err(error) if error.is_transient() => {}
-                    Err(error) => return Err(crate::run::refused(&error)),
+                    Err(error) => return Err(refused(&error)),
                 }
                 if let Some(text) = self.reap().into_iter().next() {
                     return Err(Failure::new(Exit::Internal, text));
