@@ -263,10 +263,18 @@ fn defaults(args: &ScriptArgs) -> Result<Map<String, Value>, String> {
 fn options(args: &LoadArgs, environment: Environment<'_>) -> Result<Map<String, Value>, String> {
     let mut options = Map::new();
     for (variable, option, read) in VARIABLES {
-        if let Some(text) = environment(variable) {
+        let given =
+            |pair: &String| Some(pair.strip_prefix(variable)?.strip_prefix('=')?.to_owned());
+        if let Some(text) =
+            args.script.env.iter().rev().find_map(given).or_else(|| environment(variable))
+        {
             let value = read.value(&text).map_err(|why| format!("{variable}: {why}"))?;
             options.insert((*option).to_owned(), value);
         }
+    }
+    // A flag for the length of the test replaces all variables for it.
+    if args.duration.is_some() || args.iterations.is_some() || !args.script.stages.is_empty() {
+        options.retain(|name, _| !["duration", "iterations", "stages"].contains(&name.as_str()));
     }
     let mut set = |name: &str, value: Option<Value>| {
         options.extend(value.map(|value| (name.to_owned(), value)));
@@ -484,6 +492,7 @@ pub(crate) fn finish(
         }
         Exit::Aborted if cause.contains("setup() failed") => Exit::ScriptFailed,
         Exit::Aborted if cause.contains("teardown() failed") => Exit::ScriptFailed,
+        Exit::Aborted if cause.contains("the init code failed") => Exit::ScriptFailed,
         Exit::Passed if !shown.fails.is_empty() => Exit::MarkedFailed,
         other => other,
     })
@@ -552,6 +561,15 @@ mod tests {
         assert_eq!((hey.load.rate.as_deref(), hey.load.vus), (Some("50/s"), Some(7)));
         let url = run("-q 5 -c 7 http://h/ --rps 4");
         assert_eq!(url.load.rate().map(String::as_str), Some("4/s"));
+    }
+
+    #[test]
+    fn a_duration_flag_replaces_the_variable_for_iterations() {
+        let environment = |name: &str| (name == "K6_ITERATIONS").then(|| "4".to_owned());
+
+        let options = options(&run("-d 2s -e K6_VUS=3 x.js").load, &environment).unwrap();
+
+        assert_eq!(options.keys().collect::<Vec<_>>(), ["vus", "duration"]);
     }
 
     #[test]

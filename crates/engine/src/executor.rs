@@ -16,6 +16,7 @@ use crate::alarm::Alarm;
 use crate::control::{Control, Start};
 use crate::draws::NoRows;
 use crate::run::{Run, Stopping};
+use crate::script::is_scenario;
 use crate::user::{Left, Quota, User};
 use crate::{Stop, Work};
 use hyperscale_net::clock;
@@ -37,19 +38,28 @@ const HIRED_AT_ONCE: u64 = 1_000;
 /// counted: the target never gets more than the plan says, not even to catch up.
 const LATE_MAX: Duration = Duration::from_millis(25);
 
+/// The fewest VUs on a core for a script with an arrival rate. Scripts size one pool of VUs tightly, and a core
+/// cannot use those that are idle on another.
+const POOL_MIN: u64 = 16;
+
 /// More iterations than a load of looping VUs ever runs.
 const ITERATIONS_PER_ATTEMPT: u64 = 1 << 40;
 
 /// How many cores have users to run, of those that an attempt has.
-pub(crate) fn useful_cores(slice: &Slice, load: &Load, cores: usize) -> usize {
-    usize::try_from(load.cores_max(slice)).unwrap_or(cores).clamp(1, cores.max(1))
+pub(crate) fn useful_cores(slice: &Slice, workflow: &Workflow, cores: usize) -> usize {
+    let load = &workflow.load;
+    let mut most = load.cores_max(slice);
+    if is_scenario(workflow) && load.kind() == LoadKind::Arrivals {
+        most = most.min(slice.count(u64::from(load.vus_max())) / POOL_MIN);
+    }
+    usize::try_from(most).unwrap_or(cores).clamp(1, cores.max(1))
 }
 
 /// A core's share of the iterations that earlier attempts have done, such that the cores' shares
 /// sum to it and none has more than its load.
 pub(crate) fn done_before(work: &Work, slice: &Slice, workflow: &Workflow) -> u64 {
     let Some(total) = workflow.load.iterations() else { return 0 };
-    let cores = useful_cores(&work.slice, &workflow.load, work.cores.len());
+    let cores = useful_cores(&work.slice, workflow, work.cores.len());
     let all = work.slice.count(total);
     let mut before = 0;
     for share in work.slice.split_evenly(cores) {
@@ -404,6 +414,9 @@ impl Crew {
     /// Waits until all users have left, or for this long, or until a stop allows no more.
     async fn let_finish(&mut self, grace: Duration, allowed: impl Fn(Stopping) -> Option<Instant>) {
         let limit = clock::now() + grace;
+        let cut = |user: &Hired| Some((user.cut_at?, Rc::clone(&user.control)));
+        let mut cuts: Vec<_> = self.users.values().filter_map(cut).collect();
+        cuts.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
         while !self.tasks.is_empty() {
             let limit = match self.run.stopping().map(&allowed) {
                 Some(None) => return,
@@ -413,7 +426,11 @@ impl Crew {
             if clock::now() >= limit {
                 return;
             }
-            self.wait(Some(limit)).await;
+            // VUs that a ramp has sent away keep their own limit.
+            while let Some((_, control)) = cuts.pop_if(|(at, _)| *at <= clock::now()) {
+                control.cut();
+            }
+            self.wait(Some(cuts.last().map_or(limit, |(at, _)| limit.min(*at)))).await;
         }
     }
 }

@@ -271,7 +271,7 @@ impl Engine {
         let mut cores = work.cores.clone();
         if let Some(workflow) = work.plan.workflow(work.workflow()) {
             // More cores than users would have load and nobody to send it.
-            cores.truncate(executor::useful_cores(&work.slice, &workflow.load, cores.len()));
+            cores.truncate(executor::useful_cores(&work.slice, workflow, cores.len()));
         }
         let slices = work.slice.split_evenly(cores.len());
         let draws = Draws::of(&work).map(Arc::new);

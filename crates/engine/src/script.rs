@@ -80,20 +80,19 @@ impl ScriptOp {
             let loads = || run.plan().workflows.iter().filter(is_load);
             let (numbers, first) = Numbers::of_all(&loads().map(vus).collect::<Vec<_>>());
             if self.step.part != ScriptPart::Step {
-                #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
-                let value = (Known::VusMax as usize, first as f64);
-                let at = run.job_time(clock::now()).unwrap_or_default();
-                run.meters.borrow().record(
-                    &mut run.recorder.borrow_mut(),
-                    value,
-                    || at,
-                    |_, _| false,
-                );
+                record_vus_max(run, first);
             }
             let own = loads().position(|known| known.name == run.workflow().name);
             own.and_then(|own| numbers.get(own).copied()).unwrap_or_default()
         })
     }
+}
+
+fn record_vus_max(run: &Run, vus: u64) {
+    #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
+    let value = (Known::VusMax as usize, vus as f64);
+    let at = run.job_time(clock::now()).unwrap_or_default();
+    run.meters.borrow().record(&mut run.recorder.borrow_mut(), value, || at, |_, _| false);
 }
 
 impl User {
@@ -117,16 +116,21 @@ impl User {
             // Slow VUs and dropped starts must leave no gaps in `iterationInTest`.
             self.place.row = run.iterations.take().unwrap_or(self.place.row);
         }
-        let begun = clock::now();
         // Without the script, a VU that is cut here has none to go on with.
         let mut script =
             match self.script.take().filter(|known| Rc::ptr_eq(&known.source, &op.source)) {
                 Some(script) => script,
                 None => match self.load_script(op).await {
                     Ok(script) => script,
+                    // This VU would use up iterations without running them.
+                    Err(thrown) if op.step.part == ScriptPart::Iteration => {
+                        run.abort(format!("the init code failed: {thrown}"), Stop::Graceful);
+                        return Ok(Flow::EndVu);
+                    }
                     Err(thrown) => return self.on_thrown(op, &thrown),
                 },
             };
+        let begun = clock::now();
         script.host.place.set(self.script_place(&run, op));
         let wants_result = op.step.result.is_some();
         let called = script.vu.call(&op.step.function, argument, wants_result);
@@ -229,6 +233,10 @@ impl User {
             tags: op.step.tags.iter().map(own).collect(),
             run,
         });
+        if op.step.part == ScriptPart::Iteration && op.numbers(&self.run).is_added(self.place.user)
+        {
+            record_vus_max(&self.run, host.place.get().vu);
+        }
         let failed = |message: String| Thrown { message, stack: Vec::new(), is_stopped: false };
         let program = op.source.program(self.place.user).map_err(failed)?;
         let as_host: Rc<dyn Host> = Rc::<VuHost>::clone(&host);

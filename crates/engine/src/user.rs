@@ -145,7 +145,9 @@ impl User {
             let script = self.script.take().filter(|_| can_return);
             let script =
                 script.map(|script| (script, Box::new(std::mem::take(&mut self.net.sessions))));
-            Left { number: self.number, begun: self.begun, script }
+            // A script that was cut starts over, and must see `__ITER` do the same.
+            let begun = if can_return && script.is_none() { 0 } else { self.begun };
+            Left { number: self.number, begun, script }
         }
     }
 

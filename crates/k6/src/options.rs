@@ -425,6 +425,12 @@ fn add_workflows(
         Some(value) => time(value).map_err(|why| format!("{key}: {why}")),
         None => Ok(Duration::from_secs(60)),
     };
+    let tags = || {
+        let all = options.get("tags").and_then(Value::as_object).into_iter().flatten();
+        all.map(|(name, value)| {
+            (name.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+        })
+    };
     let first = u16::from(parts.setup);
     let data = Expr::Var(Var::Published(WorkflowIndex(0), SETUP_DATA.into()));
     let argument = parts.setup.then_some(JsonTemplate::Placeholder(data));
@@ -436,6 +442,7 @@ fn add_workflows(
         setup.publish = vec![publish];
         if let Some(Action::Script(step)) = setup.steps.first_mut().map(|step| &mut step.action) {
             step.result = Some(LocalIndex(0));
+            step.tags = tags().collect();
         }
         plan.workflows.push(setup);
     }
@@ -450,13 +457,7 @@ fn add_workflows(
         }
         if let Some(Action::Script(step)) = made.steps.first_mut().map(|step| &mut step.action) {
             step.env = scenario.env.iter().cloned().collect();
-            let global = options.get("tags").and_then(Value::as_object).into_iter().flatten();
-            let text =
-                |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            step.tags = global
-                .map(|(name, value)| (name.clone(), text(value)))
-                .chain(scenario.tags.iter().cloned())
-                .collect::<Tags>();
+            step.tags = tags().chain(scenario.tags.iter().cloned()).collect::<Tags>();
         }
         plan.workflows.push(made);
     }
@@ -467,6 +468,10 @@ fn add_workflows(
         let last = u16::try_from(scenarios.len()).map_err(|_many| "too many scenarios")? + first;
         teardown.after =
             After { workflows: (first..last).map(WorkflowIndex).collect(), any_end: true };
+        if let Some(Action::Script(step)) = teardown.steps.first_mut().map(|step| &mut step.action)
+        {
+            step.tags = tags().collect();
+        }
         plan.workflows.push(teardown);
     }
     let grace = plan.workflows.iter().map(|workflow| workflow.graceful_stop).sum::<Duration>();

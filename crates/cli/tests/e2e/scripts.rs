@@ -643,3 +643,54 @@ fn debugging_sends_nothing_after_setup_has_aborted() {
 
     assert!(!ended.status.success() && mirror.sorted().is_empty(), "{ended}");
 }
+
+#[test]
+fn verdicts_are_those_of_k6() {
+    let arrivals = "executor: 'constant-arrival-rate', duration: '3s'";
+    let rows = [
+        ("vus: 4, iterations: 20".to_owned(), "if (__VU === 3) throw 'no'", "0.1", 107),
+        (
+            "tags: { env: 'x' }, thresholds: { 'checks{env:x}': ['rate==0.5'] }".to_owned(),
+            "export function setup() { check(0, { a: false }) } \
+             export function teardown() { check(0, { a: true }) }",
+            "0",
+            0,
+        ),
+        (
+            "thresholds: { iteration_duration: ['max<1000'] }".to_owned(),
+            "for (const since = Date.now(); Date.now() - since < 1000;);",
+            "0",
+            0,
+        ),
+        (
+            format!(
+                "scenarios: {{ a: {{ {arrivals}, rate: 10, preAllocatedVUs: 2, maxVUs: 50 }} }}, \
+                 thresholds: {{ vus_max: ['value<3'] }}"
+            ),
+            "",
+            "2",
+            99,
+        ),
+        (
+            "scenarios: { a: { executor: 'ramping-vus', startVUs: 4, gracefulRampDown: '2s', \
+             stages: [{ duration: '1s', target: 0 }, { duration: '1s', target: 0 }] } }, \
+             thresholds: { iterations: ['count==0'] }"
+                .to_owned(),
+            "",
+            "10",
+            0,
+        ),
+    ];
+    for (options, init, pause, exit) in rows {
+        let world = World::new();
+        let script = format!(
+            "import {{ check, sleep }} from 'k6'; export const options = {{ {options} }};\n\
+             {init}\nexport default () => sleep({pause})"
+        );
+        world.write("test.js", script);
+
+        let ended = world.run(["run", "test.js", "--quiet"]);
+
+        assert_eq!(ended.status.code(), Some(exit), "{options}: {ended}");
+    }
+}

@@ -44,6 +44,11 @@ impl Numbers {
         (all, firsts)
     }
 
+    /// Whether a VU is beyond those that exist from the start.
+    pub(super) const fn is_added(&self, vu: u64) -> bool {
+        vu >= self.first
+    }
+
     /// The number of a VU, which is counted from 0 within its workflow.
     pub(super) const fn of(&self, vu: u64) -> u64 {
         match vu.checked_sub(self.first) {
