@@ -290,7 +290,7 @@ impl User {
                     Reply::Done
                 }
                 Next::Asks(Ask::Sleep(time)) => {
-                    clock::sleep_until(clock::now() + time).await;
+                    self.pause(time).await;
                     Reply::Done
                 }
                 Next::Asks(Ask::Cookies { jar, url, what }) => {

@@ -328,7 +328,7 @@ impl User {
                 },
                 OpKind::Pause(pause) => {
                     let pause = drawn(*pause, &mut self.random);
-                    clock::sleep_until(clock::now() + pause).await;
+                    self.pause(pause).await;
                     Flow::Next
                 }
                 // These live on the heap, so that they do not make the task of every VU larger.
@@ -343,6 +343,12 @@ impl User {
             }
         }
         Flow::Next
+    }
+
+    /// Waits as the test says. That is no part of the next request's latency.
+    pub(crate) fn pause(&mut self, time: Duration) -> impl Future<Output = ()> {
+        self.intended = self.intended.map(|intended| intended + time);
+        clock::sleep_until(clock::now() + time)
     }
 
     async fn rare(&mut self, op: &Op) -> Flow {
@@ -511,8 +517,9 @@ impl User {
             self.helpers.push(helper);
         }
         let mut helpers = std::mem::take(&mut self.helpers);
+        let intended = self.intended.take();
         for helper in &mut helpers[..count] {
-            helper.place = self.place;
+            (helper.place, helper.intended) = (self.place, intended);
             helper.locals.clone_from(&self.locals);
             helper.random = self.random.fork();
             self.net.sessions.lend_to(&mut helper.net.sessions);
@@ -645,7 +652,10 @@ impl User {
             }
             flight.land(outcome, end);
             self.net.kept.free_large();
-            if sent != Sent::Well {
+            if outcome == Outcome::Reset && flight.trace.bytes_out.get() == 0 {
+                // Its connection had ended before. Without a pause, such failures would swamp all figures.
+                clock::sleep_until(end + UNSENT_PAUSE).await;
+            } else if sent != Sent::Well {
                 // Requests that fail before they wait for anything, such as without a descriptor
                 // for a connection, must not keep the core from everything else.
                 yield_now().await;

@@ -157,3 +157,18 @@ fn a_body_waits_for_100_continue() {
         assert_eq!(seen.figures.outcomes()[outcome], 1, "{reaction:?}");
     }
 }
+
+#[test]
+fn under_an_arrival_rate_earlier_steps_are_not_latency() {
+    let world = World::new();
+    for first in ["pause: 1s", "parallel: [ { get: /delay/1000 } ]"] {
+        let text = format!(
+            "target: TARGET\nworkflows: {{ main: {{ load: {{ rate: 20/s, duration: 1s, max_vus: 40 }}, \
+             steps: [ {{ {first} }}, {{ get: /, check: latency < 1s }} ] }} }}"
+        );
+
+        let outcomes = world.run_with(written(&world, &text), |_| {}).figures.outcomes();
+
+        assert!(outcomes.total() > 0 && outcomes.failed() == 0, "{first}: {outcomes:?}");
+    }
+}
