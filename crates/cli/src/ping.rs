@@ -571,8 +571,13 @@ mod tests {
     #[tokio::test]
     async fn a_server_of_any_protocol_answers() {
         let address = target(false).await;
-        let rows =
-            [("ws", ""), ("tcp", ""), ("udp", "ping"), ("redis", "[\"PING\"]"), ("grpc", "{}")];
+        let rows = [
+            ("ws", ""),
+            ("tcp", ""),
+            ("udp", "ping"),
+            ("redis", "[\"PING\"]"),
+            ("grpc", r#"{"status":"UNKNOWN"}"#),
+        ];
         for (scheme, wanted) in rows {
             let url = Url::parse(&format!("{scheme}://{address}")).unwrap();
             let call = hyperscale_protocols::ping(&url).unwrap().unwrap();

@@ -652,7 +652,9 @@ impl User {
             }
             flight.land(outcome, end);
             self.net.kept.free_large();
-            if outcome == Outcome::Reset && flight.trace.bytes_out.get() == 0 {
+            if matches!(outcome, Outcome::Reset | Outcome::Rejected)
+                && flight.trace.bytes_out.get() == 0
+            {
                 // Its connection had ended before. Without a pause, such failures would swamp all figures.
                 clock::sleep_until(end + UNSENT_PAUSE).await;
             } else if sent != Sent::Well {

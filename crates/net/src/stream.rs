@@ -242,12 +242,22 @@ impl Stream {
     /// anything says that it closes it, as TLS does, and HTTP with the status 408.
     #[must_use]
     pub fn is_closed(&self) -> bool {
+        self.peek() != Err(Errno::AGAIN)
+    }
+
+    /// Whether the other side has closed it, and nothing is left to read.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        !matches!(self.peek(), Ok(1..) | Err(Errno::AGAIN))
+    }
+
+    fn peek(&self) -> Result<usize, Errno> {
         let stream = match self {
             Self::Tcp(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,
         };
         // The runtime of a busy core learns of it late, so the kernel is asked.
-        recv(stream, &mut [0; 1], RecvFlags::PEEK).err() != Some(Errno::AGAIN)
+        recv(stream, &mut [0; 1], RecvFlags::PEEK).map(|(read, _)| read)
     }
 
     /// Sends bytes.

@@ -131,6 +131,8 @@ pub struct KeptResponse {
     pub size: u64,
     /// Whether the body was dropped because there is no memory left for it.
     pub is_dropped: bool,
+    /// The `set-cookie` headers of the redirects that led to it.
+    pub(crate) earlier_cookies: Vec<String>,
     /// Reads the events of the body, if it is a stream of them.
     pub(crate) events: Option<Rc<RefCell<Events>>>,
     pub(crate) loan: Loan,
@@ -290,6 +292,7 @@ impl KeptResponse {
     pub fn clear(&mut self) {
         self.free_large();
         self.head.clear();
+        self.earlier_cookies.clear();
         self.body.clear();
         (self.size, self.is_dropped) = (0, false);
     }

@@ -5,7 +5,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 use base64::Engine as _;
@@ -44,7 +44,7 @@ static SECTION: Section = Section {
     name: "grpc",
     heading: "gRPC",
     anchor: "grpc",
-    doc: "Unary calls and streams over HTTP/2. `message` has the JSON format of Protocol Buffers; a list sends several messages to a method that takes a stream. Checks and captures read the response as JSON (`json(\"$.id\")`), as a list if the method returns a stream, and its status code as `status`: 0 is success.\n\nWith `open: true`, a stream stays open for later steps, which `send` messages, `expect` some, and `close` it. `send` and `expect` in one step measure a round trip.",
+    doc: "Unary calls and streams over HTTP/2. `message` has the JSON format of Protocol Buffers; a list sends several messages to a method that takes a stream. Checks and captures read the response as JSON (`json(\"$.id\")`), as a list if the method returns a stream, and its status code as `status`: 0 is success.\n\nWith `open: true`, a stream stays open for later steps, which `send` messages, `expect` some, and `close` it. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier.",
     required: &[],
     keys: &[
         key(
@@ -129,7 +129,7 @@ struct Typed {
     is_stream: bool,
     /// Whether it takes more than one message.
     takes_stream: bool,
-    /// Whether fields that have their default value are there, as scripts expect it.
+    /// Whether fields that have their default value are there. Only streams of scripts lack them, as in k6.
     is_full: bool,
 }
 
@@ -429,7 +429,7 @@ impl Method {
             method: method.to_owned(),
             message: keys.get("message").cloned(),
             goes_on: keys.get("stream").is_some() || named.is_set("open"),
-            is_full: named.is_set("defaults"),
+            is_full: keys.get("stream").is_none(),
             typed: OnceCell::new(),
         };
         let pool = schema(keys, files)?;
@@ -750,6 +750,14 @@ impl Session {
                     return Err(no_stream());
                 };
                 if let Some(message) = message {
+                    if duplex.is_over() {
+                        return ended_early(duplex, answer);
+                    }
+                    if text.is_some() {
+                        // What has arrived before the message is no reply to it.
+                        let cx = Context::from_waker(Waker::noop());
+                        while let Poll::Ready(Some(_)) = duplex.poll_part(&cx, framed_length) {}
+                    }
                     send(duplex, typed, message, answer).await?;
                 }
                 if let Some(text) = text {
@@ -847,6 +855,11 @@ async fn expected(
             return Ok(Outcome::Ok);
         }
     }
+    ended_early(duplex, answer)
+}
+
+/// The outcome of a step that needed a stream which has ended.
+fn ended_early(duplex: &Duplex, answer: &mut Answer<'_>) -> Result<Outcome, Failure> {
     match duplex.end(answer) {
         Some(end) => match outcome(end?, answer)? {
             Outcome::Ok => Err(Failure::new(Outcome::Reset, "the server ended the stream")),

@@ -21,7 +21,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Peer, Stream as Wire, clock};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
-use crate::answer::{Answer, Keep, KeptResponse};
+use crate::answer::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
 use crate::http::HttpSettings;
 use crate::http::Response;
 use crate::protocol::Pump;
@@ -120,6 +120,10 @@ struct Stream {
     reply: Reply,
     /// Whether the headers of the final response have come.
     has_head: bool,
+    /// Whether the method is `HEAD`.
+    is_head: bool,
+    /// The size of the body that the headers announced.
+    length: Option<u64>,
     /// When the windows of the server let the end of the body out, if it had to wait for them.
     sent_at: Option<Instant>,
     first_byte: Option<Instant>,
@@ -162,6 +166,7 @@ struct Seen {
     block: Vec<u8>,
     changes: u64,
     status: u16,
+    length: Option<u64>,
 }
 
 /// A header block that goes on in the next frame.
@@ -295,6 +300,8 @@ impl State {
             kept,
             reply: Reply { response, grpc: None },
             has_head: false,
+            is_head: request.fields.first().is_some_and(|(_, method)| method == b"HEAD"),
+            length: None,
             sent_at: None,
             first_byte: None,
             bytes_in: 0,
@@ -369,9 +376,14 @@ impl State {
 
     fn end(&mut self, id: u32, result: Result<(), Why>) {
         if let Some(stream) = self.streams.get_mut(&id) {
-            let is_whole = stream.has_head || result.is_err();
-            let result =
-                if is_whole { result } else { Err(Why::Broken("a response without headers")) };
+            let is_cut = stream.length.is_some_and(|length| length != stream.kept.size);
+            let result = match result {
+                Ok(()) if !stream.has_head => Err(Why::Broken("a response without headers")),
+                Ok(()) if is_cut && !stream.kept.is_over() => {
+                    Err(Why::Broken("the body does not match its content-length"))
+                }
+                result => result,
+            };
             stream.done.get_or_insert(result);
             stream.wake();
         }
@@ -451,11 +463,8 @@ impl State {
                     self.headers(id, open.flags, &open.bytes)?;
                 }
             }
-            RESET => match u32_at(payload, 0)? {
-                // All is well: the server has answered and wants no more of the body.
-                0 => self.end(id, Ok(())),
-                code => self.end(id, Err(Why::Reset(code))),
-            },
+            // After a whole response, this changes nothing: the server only wants no more of the body.
+            RESET => self.end(id, Err(Why::Reset(u32_at(payload, 0)?))),
             SETTINGS if flags & ACK == 0 => self.settings(payload)?,
             PING if flags & ACK == 0 => {
                 if payload.len() != 8 {
@@ -559,7 +568,7 @@ impl State {
         if is_seen && keep.limit(self.seen.status).is_none() {
             // Nothing in it but its status means anything to anybody.
             if let Some(stream) = stream {
-                stream.on_head(self.seen.status, block.len());
+                stream.on_head(self.seen.status, self.seen.length, block.len());
             }
         } else {
             let mut head = Head::new(keep);
@@ -571,6 +580,7 @@ impl State {
             if self.decoder.changes() == changes && !head.has_more {
                 self.seen.block.extend_from_slice(block);
                 (self.seen.changes, self.seen.status) = (changes, head.response.status);
+                self.seen.length = head.length;
             }
             if let Some(stream) = stream {
                 stream.on_headers(head, block.len());
@@ -587,6 +597,7 @@ impl State {
 #[derive(Debug)]
 pub(crate) struct Head {
     pub(crate) response: Response,
+    length: Option<u64>,
     grpc_status: Option<u32>,
     grpc_message: String,
     keep: Keep,
@@ -601,6 +612,7 @@ impl Head {
     pub(crate) fn new(keep: Keep) -> Self {
         Self {
             response: Response::default(),
+            length: None,
             grpc_status: None,
             grpc_message: String::new(),
             keep,
@@ -624,6 +636,10 @@ impl Head {
             b":status" => {
                 self.response.status = u16::try_from(number()).unwrap_or(0);
                 return;
+            }
+            b"content-length" => {
+                self.length = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
+                return self.line(name, value);
             }
             b"location" => self.response.location = Some(text()),
             b"set-cookie" => self.response.cookies.push(text()),
@@ -656,21 +672,22 @@ impl Stream {
         }
     }
 
-    fn on_head(&mut self, status: u16, bytes: usize) {
+    fn on_head(&mut self, status: u16, length: Option<u64>, bytes: usize) {
         self.bytes_in += bytes as u64 + 9;
         if self.first_byte.is_none() {
             self.first_byte = Some(clock::now());
         }
         if status >= 200 {
             self.has_head = true;
+            self.length = length.filter(|_| !self.is_head && !matches!(status, 204 | 304));
             self.reply.response.status = status;
         }
     }
 
     fn on_headers(&mut self, head: Head, bytes: usize) {
-        let Head { response, grpc_status, grpc_message, text, .. } = head;
+        let Head { response, length, grpc_status, grpc_message, text, .. } = head;
         let status = response.status;
-        self.on_head(status, bytes);
+        self.on_head(status, length, bytes);
         if let Some(status) = grpc_status {
             self.reply.grpc = Some((status, grpc_message));
         }
@@ -780,6 +797,8 @@ impl Connection {
         request: &Request,
         answer: &mut Answer<'_>,
     ) -> Result<Duplex, Failure> {
+        // Later steps read the response, whatever this one wants of it.
+        answer.keep = Keep::All(KEPT_BYTES_MAX);
         let id = self.begin(request, answer).await?;
         let exchange = Exchange { state: Rc::clone(&self.state), id };
         Ok(Duplex { exchange, read: 0, _connection: Rc::clone(self) })
@@ -877,6 +896,12 @@ impl Duplex {
         self.exchange.state.borrow_mut().add(self.exchange.id, bytes, false);
     }
 
+    /// Whether the server or the network has ended it.
+    pub(crate) fn is_over(&self) -> bool {
+        let state = self.exchange.state.borrow();
+        state.streams.get(&self.exchange.id).is_none_or(|stream| stream.done.is_some())
+    }
+
     /// Nothing more is sent.
     pub(crate) fn finish(&self) {
         self.exchange.state.borrow_mut().add(self.exchange.id, &[], true);
@@ -946,7 +971,7 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
             stream.waker = Some(cx.waker().clone());
             return Poll::Pending;
         };
-        let bytes = usize::try_from(stream.bytes_in).unwrap_or(usize::MAX);
+        let bytes = usize::try_from(std::mem::take(&mut stream.bytes_in)).unwrap_or(usize::MAX);
         answer.trace.received(bytes);
         answer.trace.sent_at.set(stream.sent_at);
         match answer.keep {
@@ -960,7 +985,7 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
         answer.trace.status.set(Some(stream.reply.response.status));
         let reply = Reply {
             response: std::mem::take(&mut stream.reply.response),
-            grpc: stream.reply.grpc.take(),
+            grpc: stream.reply.grpc.clone(),
         };
         Poll::Ready(Ok(reply))
     }

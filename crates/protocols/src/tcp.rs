@@ -19,7 +19,7 @@ static SECTION: Section = Section {
     name: "tcp",
     heading: "TCP",
     anchor: "tcp",
-    doc: "`tcp: { to: \"cache.example.com:6379\", send: \"PING\\r\\n\", until: \"\\r\\n\" }`. Each VU keeps its connection to an address until it is closed. Checks and captures read the received bytes as `body`.",
+    doc: "`tcp: { to: \"cache.example.com:6379\", send: \"PING\\r\\n\", until: \"\\r\\n\" }`. Each VU keeps its connection to an address until it is closed. Checks and captures read the received bytes as `body`. What arrives beyond `until` or `bytes` is left for a following step that only reads.",
     required: &["to"],
     keys: &[
         key("to", Template, "", "Address to connect to, as `host:port`"),
@@ -41,6 +41,21 @@ enum End {
     Text(Vec<u8>),
 }
 
+impl End {
+    /// The length of the answer, if all of it is there. It does not end within the first `searched` bytes.
+    fn find(&self, received: &[u8], searched: usize) -> Option<usize> {
+        match self {
+            Self::None => Some(0),
+            Self::Bytes(bytes) => (received.len() >= *bytes).then_some(*bytes),
+            Self::Text(text) => {
+                let from = searched.saturating_sub(text.len());
+                let at = received[from..].windows(text.len()).position(|part| part == text)?;
+                Some(from + at + text.len())
+            }
+        }
+    }
+}
+
 /// A step.
 #[derive(Debug)]
 pub(crate) struct Call {
@@ -53,7 +68,8 @@ pub(crate) struct Call {
 /// Connections of a VU.
 pub(crate) struct Session {
     shared: Shared,
-    open: Vec<(Origin, Stream)>,
+    /// Each with what was read beyond the last response.
+    open: Vec<(Origin, (Stream, Vec<u8>))>,
 }
 
 impl Protocol for Tcp {
@@ -109,31 +125,32 @@ impl Protocol for Tcp {
         let lost = |error: std::io::Error| Failure::new(Outcome::Reset, error.to_string());
         // Taken out: if this call is cut, what comes after it must not read its answer.
         let found = session.open.iter().position(|(origin, _)| *origin == call.origin);
-        let mut stream = match found {
+        let (mut stream, mut received) = match found {
             Some(found) => session.open.swap_remove(found).1,
             None => {
                 let (stream, opened) = session.shared.dialer.dial(&call.origin, &[]).await?;
                 answer.trace.opened(opened);
-                stream
+                (stream, Vec::new())
             }
         };
         if !call.send.is_empty() {
+            // The first write to a closed connection succeeds, and no read would tell.
+            if matches!(call.end, End::None) && stream.has_ended() {
+                return Err(Failure::new(Outcome::Reset, "the server closed the connection"));
+            }
+            if !matches!(call.end, End::None) {
+                received.clear(); // It is no reply to this.
+            }
             stream.write(&call.send).await.map_err(lost)?;
             answer.trace.sent(call.send.len());
         }
-        let mut received: Vec<u8> = Vec::new();
-        let is_done = |received: &[u8], read: usize| match &call.end {
-            End::None => true,
-            End::Bytes(bytes) => received.len() >= *bytes,
-            End::Text(text) => {
-                // It may have begun in what came before.
-                let from = received.len().saturating_sub(read + text.len());
-                received[from..].windows(text.len()).any(|part| part == &text[..])
+        let mut searched = 0;
+        let length = loop {
+            if let Some(length) = call.end.find(&received, searched) {
+                break length;
             }
-        };
-        let mut read = 0;
-        while !is_done(&received, read) {
-            read = stream.read(&session.shared.scratch).await.map_err(lost)?;
+            searched = received.len();
+            let read = stream.read(&session.shared.scratch).await.map_err(lost)?;
             if read == 0 {
                 let message = "the connection was closed before the end of the response";
                 return Err(Failure::new(Outcome::Reset, message));
@@ -144,10 +161,10 @@ impl Protocol for Tcp {
                 let message = format!("the response has more than {KEPT_BYTES_MAX} bytes");
                 return Err(Failure::new(Outcome::Protocol, message));
             }
-        }
-        answer.keep_message("", &received);
+        };
+        answer.keep_message("", &received[..length]);
         if !call.closes {
-            session.open.push((call.origin.clone(), stream));
+            session.open.push((call.origin.clone(), (stream, received[length..].to_vec())));
         }
         Ok(Outcome::Ok)
     }

@@ -96,6 +96,10 @@ impl Protocol for Udp {
             Some(found) => session.open.swap_remove(found).1,
             None => session.shared.dialer.udp(&call.origin).await?,
         };
+        // What has arrived before this datagram is no reply to it. A flood must not hold the core.
+        while call.has_reply && socket.try_recv(&mut [0]).is_ok() {
+            tokio::task::coop::consume_budget().await;
+        }
         socket.send(&call.send).await.map_err(lost)?;
         answer.trace.sent(call.send.len());
         if call.has_reply {

@@ -141,7 +141,9 @@ impl ResponseFields for ResponseView<'_> {
     fn cookie(&self, name: &str) -> Option<&str> {
         (self.headers())
             .filter(|(known, _)| known.eq_ignore_ascii_case("set-cookie"))
-            .filter_map(|(_, value)| value.split(';').next()?.split_once('='))
+            .map(|(_, value)| value)
+            .chain(self.kept.earlier_cookies.iter().rev().map(String::as_str))
+            .filter_map(|value| value.split(';').next()?.split_once('='))
             .find(|(known, _)| known.trim() == name)
             .map(|(_, value)| value.trim())
     }

@@ -53,7 +53,7 @@ static SECTION: Section = Section {
     name: "websocket",
     heading: "WebSocket",
     anchor: "websocket",
-    doc: "A connection stays open between steps, and across iterations of a VU, until `close` or the next `connect`. `expect` waits for a message and skips others; checks and captures read it as `body`. `send` and `expect` in one step measure a round trip. `examples/subscription.yaml` uses this for a GraphQL subscription.",
+    doc: "A connection stays open between steps, and across iterations of a VU, until `close` or the next `connect`. `expect` waits for a message and skips others; checks and captures read it as `body`. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier; expect a text that is unique, so that a late reply cannot answer the next message. Once the server has closed the connection, steps fail until the next `connect`. `examples/subscription.yaml` uses this for a GraphQL subscription.",
     required: &[],
     keys: &[
         key(
@@ -88,6 +88,8 @@ struct Inbox {
     bytes: usize,
     /// Messages that came since the last step.
     received: u32,
+    /// Their size.
+    received_bytes: usize,
     /// Whether pings and pongs are messages, too.
     hears_pings: bool,
     /// Why nothing comes any more.
@@ -127,6 +129,7 @@ impl Inbox {
             return;
         }
         self.received += u32::from(is_data);
+        self.received_bytes += message.data.len();
         self.bytes += message.data.len();
         self.messages.push_back((clock::now(), message));
         while self.messages.len() > WAITING_MAX
@@ -283,6 +286,16 @@ impl Open {
         self.link.socket.borrow_mut().inbox.next()
     }
 
+    /// Counts what has arrived since the last step.
+    fn count(&self, answer: &mut Answer<'_>) {
+        let inbox = &mut self.link.socket.borrow_mut().inbox;
+        if inbox.received > 0 {
+            answer.values.push((0, f64::from(std::mem::take(&mut inbox.received))));
+            let bytes = std::mem::take(&mut inbox.received_bytes) as u64;
+            answer.trace.bytes_in.set(answer.trace.bytes_in.get() + bytes);
+        }
+    }
+
     /// Sends a message, and waits until it is on its way.
     async fn send(&self, core: &Core, message: &Message) -> io::Result<()> {
         let write = |socket: &mut Socket| {
@@ -333,7 +346,7 @@ impl Protocol for WebSocket {
             name: "websocket_received",
             kind: MetricKind::Counter,
             unit: Unit::NONE,
-            doc: "Messages that arrived on WebSocket connections, expected or not",
+            doc: "Messages that arrived on WebSocket connections, expected or not, up to the last step that used each",
         }],
     };
     type Core = Core;
@@ -386,7 +399,9 @@ impl Protocol for WebSocket {
     ) -> Result<Outcome, Failure> {
         let (message, expect) = match what {
             What::Connect(opening, hears_pings) => {
-                session.open.remove(socket);
+                if let Some(old) = session.open.remove(socket) {
+                    old.count(answer);
+                }
                 if session.open.len() >= SOCKETS_MAX {
                     let message = format!("a VU can have {SOCKETS_MAX} WebSockets");
                     return Err(Failure::new(Outcome::Connect, message));
@@ -410,7 +425,8 @@ impl Protocol for WebSocket {
             }
             What::Close(data) => {
                 if let Some(open) = session.open.remove(socket) {
-                    end(open, &session.core, data.clone()).await;
+                    end(&open, &session.core, data.clone()).await;
+                    open.count(answer);
                 }
                 return Ok(Outcome::Ok);
             }
@@ -425,6 +441,16 @@ impl Protocol for WebSocket {
             return Err(Failure::new(Outcome::Connect, message));
         };
         if let Some(message) = message {
+            // Scripts learn of the end from an event.
+            let end = open.link.socket.borrow().inbox.end.clone().filter(|_| *socket == 0);
+            if let Some(end) = end {
+                open.count(answer);
+                return Err(Failure::new(end.outcome, end.why));
+            }
+            if expect.is_some() {
+                // What has arrived before the message is no reply to it.
+                while let Some(Ok(_)) = open.next() {}
+            }
             answer.trace.sent(message.data.len());
             let result = open.send(&session.core, message).await;
             result.map_err(|error| Failure::new(Outcome::Reset, error.to_string()))?;
@@ -433,17 +459,14 @@ impl Protocol for WebSocket {
             None => Ok(Outcome::Ok),
             Some(text) => expected(open, text, answer).await,
         };
-        let received = std::mem::take(&mut open.link.socket.borrow_mut().inbox.received);
-        if received > 0 {
-            answer.values.push((0, f64::from(received)));
-        }
+        open.count(answer);
         result
     }
 
     async fn close(session: &mut Session) {
         let open = std::mem::take(&mut session.open);
         let normal = || frames::NORMAL.to_be_bytes().to_vec();
-        let ends = open.into_values().map(|open| end(open, &session.core, normal()));
+        let ends = open.values().map(|open| end(open, &session.core, normal()));
         futures_util::future::join_all(ends).await;
     }
 }
@@ -457,7 +480,7 @@ fn closing(keys: &Keys<'_>) -> Vec<u8> {
     [&code.to_be_bytes(), reason.as_bytes()].concat()
 }
 
-async fn end(open: Open, core: &Core, data: Vec<u8>) {
+async fn end(open: &Open, core: &Core, data: Vec<u8>) {
     let close = Message { kind: Kind::Close, data };
     if open.send(core, &close).await.is_ok() {
         // The server still reads what was sent before, and says when it is done.
@@ -509,7 +532,6 @@ async fn expected(open: &Open, text: &str, answer: &mut Answer<'_>) -> Result<Ou
                     text.is_empty() || data.windows(text.len()).any(|part| part == text.as_bytes());
                 if is_it {
                     answer.trace.first_byte.set(Some(at));
-                    answer.trace.received(data.len());
                     answer.keep_message(
                         if kind == Kind::Binary { "type: binary\n" } else { "" },
                         &data,

@@ -235,14 +235,14 @@ fn a_grpc_server_in_python_understands_every_kind_of_call() {
                 "{ id: '${vu.id}', name: ü, prices: [ 1.5, 4 ], at: '2026-01-02T03:04:05Z' }",
                 "json(\"$.prices[1]\") == 8 && json(\"$.at\") == \"2026-01-02T03:04:05Z\"",
             ),
-            step("List", "{ id: 3 }", "json(\"$[2].id\") == \"2\""),
+            step("List", "{ id: 3 }", "json(\"$[0].id\") == \"0\" && json(\"$[2].id\") == \"2\""),
             step("Sum", "[ { id: 3 }, { id: 4 } ]", "json(\"$.id\") == \"7\""),
             step("Swap", "[ { id: 3 }, { id: 4 } ]", "json(\"$[1].id\") == \"-4\""),
             step("Missing", "{}", "status == 5"),
             step("Missing", "{}", "true").replace("name: Missing", "name: Rejected"),
             // Messages that depend on each other.
             step("Swap", "{ id: 5 }, open: true", "true")
-                .replace("name: Swap", "name: Open"),
+                .replace("name: Swap", "name: Open").replace("        check: [ 'true' ]\n", ""),
             "      - { name: first, grpc: { expect: '-5' }, capture: { id: { json: $.id } } }\n\
              \x20     - { name: second, grpc: { send: { id: '${int(id) - 1}' }, expect: '' }, check: [ 'json(\"$.id\") == \"6\"' ] }\n\
              \x20     - { name: done, grpc: { close: true }, check: [ status == 0 ] }\n"

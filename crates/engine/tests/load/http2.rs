@@ -54,6 +54,7 @@ async fn answer(
     }
     let mut response = http::Response::builder().header("x-path", &path);
     response = match path.as_str() {
+        "/short" => response.header("content-length", "100"),
         "/missing" => response.status(404),
         "/json" => response.header("set-cookie", "seen=yes"),
         _ => response,
@@ -151,4 +152,20 @@ workflows:
     let seen = world.run_with(written(&world, &text), |_| {});
 
     assert_eq!(seen.figures.outcomes()[Outcome::Ok], 4, "{:?}", errors(&seen));
+}
+
+#[test]
+fn a_body_that_is_shorter_than_announced_is_a_failure() {
+    let world = World::new();
+    let (url, _) = server(&world, u64::MAX);
+    let text = r#"
+target: URL
+defaults: { http: { version: "2" } }
+workflows: { main: { load: { vus: 1, iterations: 3 }, steps: [ { get: /short }, { head: /short } ] } }
+"#;
+
+    let seen = world.run_with(written(&world, &text.replace("URL", &url)), |_| {});
+
+    let outcomes = seen.figures.outcomes();
+    assert_eq!((outcomes[Outcome::Protocol], outcomes[Outcome::Ok]), (3, 3), "{outcomes:?}");
 }

@@ -310,3 +310,47 @@ fn the_example_of_each_protocol_works_with_the_target() {
         assert_eq!(messages, outcomes.total() - others, "{name}");
     }
 }
+
+fn run_once(world: &World, steps: &str) -> Seen {
+    let text = format!("workflows: {{ main: {{ load: once, steps: [ {steps} ] }} }}");
+    world.run_with(written(world, &text), |_| {})
+}
+
+#[test]
+fn a_websocket_step_neither_takes_an_old_message_nor_sends_into_the_void() {
+    let world = World::new();
+    let listener = world.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    let address = listener.local_addr().unwrap();
+    world.runtime.spawn(async move {
+        let mut socket =
+            tokio_tungstenite::accept_async(listener.accept().await.unwrap().0).await.unwrap();
+        // In one write, so that the second is there once the first is.
+        socket.feed(Message::text("welcome")).await.unwrap();
+        socket.send(Message::text("x".repeat(5_000))).await.unwrap();
+        socket.next().await.unwrap().unwrap();
+        socket.close(None).await.unwrap();
+        std::future::pending::<()>().await;
+    });
+
+    let seen = run_once(
+        &world,
+        &format!(
+            "{{ name: a, websocket: {{ connect: 'ws://{address}' }} }}, {{ name: b, websocket: {{ expect: welcome }} }}, \
+             {{ name: c, websocket: {{ send: x, expect: x }} }}, {{ name: d, websocket: {{ send: x }} }}"
+        ),
+    );
+
+    let outcomes = seen.figures.outcomes();
+    assert_eq!((outcomes[Outcome::Ok], outcomes[Outcome::Reset]), (2, 2), "{:?}", errors(&seen));
+}
+
+#[test]
+fn a_tcp_step_leaves_the_rest_for_the_next() {
+    let world = World::new();
+    let steps = r#"{ name: a, tcp: { to: 'TO', send: "PING one\n", bytes: 5 }, check: 'body == "PING "' },
+        { name: b, tcp: { to: 'TO', until: "\n" }, timeout: 5s, check: 'body == "one\n"' }"#;
+
+    let seen = run_once(&world, &steps.replace("TO", world.url.trim_start_matches("http://")));
+
+    assert_eq!(seen.figures.outcomes()[Outcome::Ok], 2, "{:?}", errors(&seen));
+}

@@ -172,3 +172,22 @@ fn under_an_arrival_rate_earlier_steps_are_not_latency() {
         assert!(outcomes.total() > 0 && outcomes.failed() == 0, "{first}: {outcomes:?}");
     }
 }
+
+#[test]
+fn a_capture_finds_the_cookie_of_a_redirect() {
+    let mut world = World::new();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    world.url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        for head in ["302 Found\r\nlocation: /home\r\nset-cookie: sid=7", "200 OK"] {
+            assert_ne!(stream.read(&mut [0; 4_096]).unwrap(), 0);
+            write!(stream, "HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n").unwrap();
+        }
+    });
+    let text = "workflows: { main: { load: once, steps: [ { get: TARGET, capture: { id: { cookie: sid } } } ] } }";
+
+    let seen = world.run_with(written(&world, text), |_| {});
+
+    assert_eq!(seen.figures.outcomes()[Outcome::Ok], 1, "{:?}", errors(&seen));
+}

@@ -164,6 +164,7 @@ async fn follow_up(
 ) -> Result<Response, Failure> {
     let redirects = prepared.redirects;
     let mut has_answered = false;
+    let mut cookies = Vec::new();
     loop {
         if redirects > 0 && is_redirect(&response) {
             if prepared.redirects == 0 {
@@ -182,8 +183,10 @@ async fn follow_up(
         {
             has_answered = true;
         } else {
+            answer.kept.earlier_cookies = cookies;
             return Ok(response);
         }
+        cookies.append(&mut response.cookies);
         response = exchange(http, session, &prepared, answer).await?;
     }
 }

@@ -336,7 +336,7 @@
       params = params ?? {};
       const timeout = params.timeout === undefined ? 60000 : milliseconds(params.timeout, 'timeout');
       const since = host.time();
-      const [error, status, body, isLate, head] = this.call(method, params, { message, defaults: true }, timeout);
+      const [error, status, body, isLate, head] = this.call(method, params, { message }, timeout);
       const [headers, trailers] = head.split('\r\n\r\n').map(fieldsOf);
       const code = isLate ? 4 : status ?? 14;
       const tags = { ...this.tagsOf(method), status: code, ...params.tags };
