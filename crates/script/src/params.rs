@@ -206,7 +206,7 @@ pub(crate) fn milliseconds(text: &str) -> Option<f64> {
         return None;
     }
     if rest.bytes().all(|byte| byte.is_ascii_digit()) {
-        return rest.parse().ok();
+        return rest.parse().ok(); // Digits always parse as a float: no error is lost.
     }
     while !rest.is_empty() {
         let (number, unit) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
