@@ -514,8 +514,8 @@ pub(crate) struct NodeArgs {
     /// Directory for persistent data [default: none, everything is lost at exit]
     #[arg(long, value_name = "DIR", env = "HYPERSCALE_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Retention time of results in a gate's data directory
-    #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration,
+    /// Retention time of results in a gate's data directory, or `forever`
+    #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = retention,
           env = "HYPERSCALE_HISTORY")]
     pub(crate) history: Duration,
     /// Disk space for these results, in MiB; the oldest are removed first
@@ -581,8 +581,8 @@ pub(crate) struct TimerArgs {
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration,
           env = "HYPERSCALE_ELECTION")]
     pub(crate) election: Duration,
-    /// Retention time of finished jobs in memory
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration,
+    /// Retention time of finished jobs in memory, or `forever`
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = retention,
           env = "HYPERSCALE_RETENTION")]
     pub(crate) retention: Duration,
     /// Maximum time for a worker to drain; running load stops after three quarters of it
@@ -676,6 +676,12 @@ fn duration(text: &str) -> Result<Duration, String> {
         Some(hint) => format!("{error}; {hint}"),
         None => error.to_string(),
     })
+}
+
+/// Durations end at a year, which is too short for an archive.
+fn retention(text: &str) -> Result<Duration, String> {
+    const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+    if text == "forever" { Ok(CENTURY) } else { duration(text) }
 }
 
 /// A size as test files have them.

@@ -1,6 +1,6 @@
 //! Finished runs: those of this machine, which outlive the process, and those of a gate.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use hyperscale_history::{History, HistoryError, Page, Query, Run};
 use hyperscale_model::{JobId, WallTime};
@@ -27,9 +27,21 @@ fn file() -> Option<PathBuf> {
 pub(crate) fn usable() -> Option<History> {
     let file = file()?;
     let made = file.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(|e| e.to_string());
-    let opened = made.and_then(|()| History::open(&file).map_err(|error| chain(&error)));
+    let opened = made.and_then(|()| open(&file).map_err(|error| chain(&error)));
     let say = |why| say(&format!("the result is not kept in {}: {why}", file.display()));
     opened.map_err(say).ok()
+}
+
+/// Opens the history, with the results that releases of data format 1 have left beside it.
+fn open(file: &Path) -> Result<History, HistoryError> {
+    imported(History::open(file)?, file)
+}
+
+fn imported(history: History, file: &Path) -> Result<History, HistoryError> {
+    for skipped in history.import(&History::results_beside(file))? {
+        say(&chain(&skipped));
+    }
+    Ok(history)
 }
 
 fn chain(error: &dyn std::error::Error) -> String {
@@ -39,10 +51,14 @@ fn chain(error: &dyn std::error::Error) -> String {
 
 /// The history of this machine, if something has run here.
 pub(crate) fn known() -> Result<Option<History>, Failure> {
-    let Some(file) = file().filter(|file| file.exists()) else { return Ok(None) };
-    // A file that nobody may write can still be read.
-    let opened =
-        History::open(&file).or_else(|error| History::open_read_only(&file).map_err(|_also| error));
+    let is_used = |file: &PathBuf| file.exists() || History::results_beside(file).is_dir();
+    let Some(file) = file().filter(is_used) else { return Ok(None) };
+    // A place that cannot be written can still be read.
+    let read_only = || match file.exists() {
+        true => History::open_read_only(&file),
+        false => imported(History::in_memory()?, &file),
+    };
+    let opened = open(&file).or_else(|error| read_only().map_err(|_also| error));
     let what = || format!("cannot read the history in {}", file.display());
     opened.map(Some).map_err(|error| Failure::caused(Exit::Io, &what(), &error))
 }

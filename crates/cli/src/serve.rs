@@ -242,6 +242,8 @@ fn failed(error: &NodeError) -> Failure {
         | NodeError::LedgerLost { .. }
         | NodeError::Ledger(_)
         | NodeError::LedgerFailed(_)
+        | NodeError::Newer { .. }
+        | NodeError::Unreadable { .. }
         | NodeError::Io { .. } => Exit::Io,
         _ => Exit::Internal,
     };

@@ -91,6 +91,8 @@ pub enum Output {
     ChangeElectorate(ElectorateChange),
     /// Stop permanently, because this gate was removed from the cluster.
     Removed,
+    /// Stop, because a committed entry or a snapshot cannot be read. The gate ignores all further input.
+    Halt(hyperscale_model::Unreadable),
     /// Drain this gate, as requested through another one.
     Leave,
     /// Send a message to a manager or another gate.

@@ -46,7 +46,7 @@ use std::time::Duration;
 use hyperscale_blobs::{Blobs, Peers};
 use hyperscale_model::{
     BlobHash, EndStatus, Fence, Incarnation, JobId, NodeId, PartId, ProposalId, SplitMix, Time,
-    WallTime,
+    Unreadable, WallTime,
 };
 use hyperscale_report::{JobResult, stopped_by};
 use hyperscale_wire::{
@@ -152,6 +152,7 @@ pub struct Gate {
     last_job: JobId,
     next_review: Time,
     is_leaving: bool,
+    is_halted: bool,
     outputs: Vec<Output>,
 }
 
@@ -185,12 +186,16 @@ impl Gate {
             last_job: JobId::from_u128(0),
             next_review: Time::ZERO,
             is_leaving: false,
+            is_halted: false,
             outputs: Vec::new(),
         }
     }
 
     /// Takes an input.
     pub fn handle(&mut self, now: Time, input: Input) {
+        if self.is_halted {
+            return;
+        }
         match input {
             Input::ManagerConnected { manager } => {
                 self.places.connect(manager);
@@ -228,7 +233,7 @@ impl Gate {
                     self.take_up_marks();
                     self.reconcile(now);
                 }
-                Err(error) => self.malformed("snapshot", &error),
+                Err(error) => self.halt(None, &error),
             },
             Input::Blob { bytes } => {
                 // An earlier life may have said that it keeps it, for an entry that is on its way.
@@ -239,7 +244,9 @@ impl Gate {
             Input::Checkpoint { job, kept } => self.read_checkpoint(job, &kept),
             Input::Tick => {}
         }
-        self.review(now);
+        if !self.is_halted {
+            self.review(now);
+        }
     }
 
     /// When [`Input::Tick`] is due.
@@ -311,6 +318,11 @@ impl Gate {
 
     fn malformed(&mut self, what: &'static str, error: &dyn std::error::Error) {
         self.event(Event::Malformed { what, error: error.to_string() });
+    }
+
+    fn halt(&mut self, index: Option<u64>, error: &dyn std::error::Error) {
+        self.is_halted = true;
+        self.outputs.push(Output::Halt(Unreadable::new(index, error)));
     }
 
     fn wall(&self, now: Time) -> WallTime {
@@ -438,7 +450,7 @@ impl Gate {
         }
         let Proposed { by, proposal, entry } = match decode_value(bytes) {
             Ok(proposed) => proposed,
-            Err(error) => return self.malformed("ledger entry", &error),
+            Err(error) => return self.halt(Some(index), &error),
         };
         let applied = self.state.apply(index, &entry);
         if applied == Applied::Changed {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use hyperscale_model::{
     BlobHash, Fence, JobClock, JobId, NodeId, PartId, PartIndex, ProgressSeq, Time, WorkflowIndex,
 };
-use hyperscale_plan::{Plan, Secrets};
+use hyperscale_plan::{DecodePlanError, Plan, Secrets};
 use hyperscale_report::{EventRecord, ThresholdView};
 use hyperscale_wire::{CopyMark, Gap, Message, PartReport, PartResult, RowsUsed, WorkflowState};
 
@@ -263,7 +263,14 @@ impl Gate {
     pub(crate) fn own(&mut self, now: Time, job: JobId, fence: Fence) -> bool {
         let Some(state) = self.state.jobs.get(&job) else { return true };
         let Some(bytes) = self.blobs.get(state.plan) else { return false };
-        self.own_with(now, job, fence, Plan::from_bytes(bytes).map_err(|error| error.to_string()));
+        let plan = Plan::from_bytes(bytes).map_err(|error| {
+            let DecodePlanError::Older { found } = error else { return error.to_string() };
+            format!(
+                "the job was still running when the gate was upgraded from data format {found}, and \
+                 cannot continue; submit the test again"
+            )
+        });
+        self.own_with(now, job, fence, plan);
         true
     }
 

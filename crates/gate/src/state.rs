@@ -78,7 +78,14 @@ pub enum Entry {
         at: WallTime,
     },
     /// A client requested to cancel the job.
-    CancelAsked { job: JobId, by: String, mode: StopMode, at: WallTime },
+    CancelAsked {
+        job: JobId,
+        by: String,
+        mode: StopMode,
+        /// Data format 1 lacks it.
+        #[serde(default)]
+        at: WallTime,
+    },
     /// A client requested to cancel a workflow.
     WorkflowCancelAsked { job: JobId, workflow: WorkflowIndex, by: String },
     /// A client changed the load of the job. The entry only applies to the version that it is based
@@ -95,6 +102,8 @@ pub enum Entry {
         fence: Fence,
         /// Expression as written in the test.
         expression: String,
+        /// Data format 1 lacks it.
+        #[serde(default)]
         at: WallTime,
     },
     /// The job exceeded its deadline and stops in all datacenters.

@@ -1018,3 +1018,18 @@ fn a_job_whose_plan_nobody_has_ends_with_the_cause() {
     desk.report(part, 1, 9, WorkflowState::Running);
     assert!(desk.sent.contains(&GateToManager::OrphanPart { part }.into()), "{:?}", desk.sent);
 }
+
+#[test]
+fn a_gate_halts_at_an_entry_or_snapshot_that_it_cannot_read() {
+    let unknown = encode_value(&"FromALaterRelease").unwrap();
+    let entry = Input::Committed { index: 99, entry: unknown.clone(), proposal: None };
+    for (input, index) in [(entry, Some(99)), (Input::Restored { snapshot: unknown }, None)] {
+        let Desk { mut gate, now, .. } = Desk::new();
+
+        gate.handle(now, input);
+        gate.handle(now, Input::TakeSnapshot { index: 99 });
+
+        let outputs: Vec<Output> = gate.drain().collect();
+        assert!(matches!(&outputs[..], [Output::Halt(data)] if data.index == index), "{outputs:?}");
+    }
+}

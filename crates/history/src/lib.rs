@@ -4,27 +4,31 @@
 //! SELECT date(ended / 1000, 'unixepoch'), p95 FROM runs WHERE name = 'shop' ORDER BY ended;
 //! ```
 //!
-//! `schema.sql` explains its tables. Several processes may use the file at once.
+//! `schema.sql` and `schema-2.sql` explain its tables. Several processes may use the file at once.
 
+mod format;
 mod list;
 
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyperscale_blobs::hash_of;
 use hyperscale_metrics::Histogram;
-use hyperscale_model::{JobId, WallTime};
+use hyperscale_migrate::ReadError;
+use hyperscale_model::{JobId, NewerFormat, WallTime};
 use hyperscale_report::{
     Comparison, JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary, compare,
 };
-use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension as _, Transaction, params};
+use rusqlite::{
+    Connection, ErrorCode, OpenFlags, OptionalExtension as _, Transaction, TransactionBehavior,
+    params,
+};
 
+pub use crate::format::{HISTORY_FORMAT, NotImported};
 pub use crate::list::{Counts, Page, Query, Run, TestRuns};
 
-/// The version of the tables.
-const VERSION: i64 = 1;
 /// How long another process may keep the file to itself.
 const BUSY_MAX: Duration = Duration::from_secs(10);
 /// Earlier runs that say how much the figures of a test change by themselves.
@@ -44,9 +48,12 @@ pub enum HistoryError {
     /// The file is no database, or not a whole one.
     #[error("the file is damaged; move it away, and the next run will create a new one")]
     Broken(#[source] rusqlite::Error),
-    /// A newer version wrote the file.
-    #[error("the history was written by a newer version of Hyperscale")]
-    Newer,
+    /// A later release wrote the file, or a result in it.
+    #[error(transparent)]
+    Newer(#[from] NewerFormat),
+    /// The directory with results of data format 1 cannot be listed.
+    #[error("cannot read the directory {}", .0.display())]
+    Unlisted(PathBuf, #[source] std::io::Error),
     /// A result is not what was written.
     #[error("the stored results of {0} are damaged")]
     Damaged(JobId),
@@ -87,7 +94,7 @@ impl Retention {
 pub struct History(Arc<Mutex<Connection>>);
 
 impl History {
-    /// Opens the history in a file, which is made if it is not there.
+    /// Opens the history in a file, which is made if it is not there, and migrated if it is older.
     ///
     /// # Errors
     ///
@@ -99,7 +106,7 @@ impl History {
         db.busy_timeout(BUSY_MAX)?;
         db.execute_batch("PRAGMA journal_size_limit = 1048576")?;
         // What follows waits for the disk three times, which would delay the start of each test.
-        if db.query_row("PRAGMA user_version", [], |row| row.get::<_, i64>(0))? == VERSION {
+        if format::version(&db)? == HISTORY_FORMAT.version {
             return Ok(Self(Arc::new(Mutex::new(db))));
         }
         // Removed runs free their space, and readers do not wait for writers.
@@ -116,11 +123,18 @@ impl History {
         let path = path.display().to_string();
         let path = path.replace('%', "%25").replace('?', "%3f").replace('#', "%23");
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
-        // Without write access, SQLite can't lock the file either.
-        let db = Connection::open_with_flags(format!("file:{path}?immutable=1"), flags)?;
-        match db.query_row("PRAGMA user_version", [], |row| row.get::<_, i64>(0))? {
-            VERSION => Ok(Self(Arc::new(Mutex::new(db)))),
-            _ => Err(HistoryError::Newer),
+        let open = |options: &str| -> Result<Self> {
+            let db = Connection::open_with_flags(format!("file:{path}?{options}"), flags)?;
+            db.busy_timeout(BUSY_MAX)?;
+            // Reading needs only the tables of version 1.
+            format::version(&db)?;
+            Ok(Self(Arc::new(Mutex::new(db))))
+        };
+        // While a process has the file open, its lock file exists, and readers can follow its changes.
+        // Otherwise, SQLite would have to create that file, which needs write access.
+        match open("mode=ro") {
+            Err(HistoryError::Database(_)) => open("immutable=1"),
+            opened => opened,
         }
     }
 
@@ -134,17 +148,7 @@ impl History {
     }
 
     fn prepare(mut db: Connection) -> Result<Self> {
-        // Another process may do the same at this moment.
-        let change = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
-        match change.query_row("PRAGMA user_version", [], |row| row.get::<_, i64>(0))? {
-            0 => {
-                change.execute_batch(include_str!("schema.sql"))?;
-                change.pragma_update(None, "user_version", VERSION)?;
-            }
-            VERSION => {}
-            _ => return Err(HistoryError::Newer),
-        }
-        change.commit()?;
+        format::migrate(&mut db)?;
         Ok(Self(Arc::new(Mutex::new(db))))
     }
 
@@ -161,7 +165,7 @@ impl History {
         let json = serde_json::to_string(result)?;
         let test = test_of(result)?;
         let mut db = self.db();
-        let change = db.transaction()?;
+        let change = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
         insert(&change, result, &test, &json)?;
         Ok(change.commit()?)
     }
@@ -177,10 +181,14 @@ impl History {
             Ok((row.get::<_, String>(0)?, row.get::<_, String>(1)?))
         });
         let Some((sha256, json)) = found.optional()? else { return Ok(None) };
-        let result = (hash_of(json.as_bytes()).to_string() == sha256)
-            .then(|| serde_json::from_str(&json).ok())
-            .flatten();
-        result.map(Some).ok_or(HistoryError::Damaged(job))
+        if hash_of(json.as_bytes()).to_string() != sha256 {
+            return Err(HistoryError::Damaged(job));
+        }
+        match hyperscale_migrate::result_from_json(json.as_bytes()) {
+            Ok(result) => Ok(Some(result)),
+            Err(ReadError::Newer(newer)) => Err(newer.into()),
+            Err(_) => Err(HistoryError::Damaged(job)),
+        }
     }
 
     /// The latest completed runs of the same test, the newest first, without these.
@@ -324,7 +332,8 @@ impl History {
         Ok(notes.collect::<std::result::Result<_, _>>()?)
     }
 
-    /// Removes runs that are older than allowed, and then the oldest until the rest fits. Baselines stay.
+    /// Removes runs that are older than allowed, and then the oldest until the rest fits. Baselines stay,
+    /// and imported runs have no age limit.
     /// Returns how many went.
     ///
     /// # Errors
@@ -335,17 +344,19 @@ impl History {
             .as_millis()
             .saturating_sub(u64::try_from(retention.age.as_millis()).unwrap_or(u64::MAX));
         let mut db = self.db();
-        let change = db.transaction()?;
+        // A transaction that reads first would fail at once if another process wrote in between.
+        let change = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let gone: Vec<String> = {
             let mut query = change.prepare(
-                "SELECT job, ended, sum(bytes) OVER (ORDER BY job DESC) FROM runs \
+                "SELECT job, ended, sum(bytes) OVER (ORDER BY job DESC), job IN imported FROM runs \
                  WHERE job NOT IN (SELECT job FROM baselines) ORDER BY job",
             )?;
             let mut rows = query.query([])?;
             let mut gone = Vec::new();
             while let Some(row) = rows.next()? {
                 let (ended, bytes) = (as_count(row.get(1)?), as_count(row.get(2)?));
-                if ended < oldest || bytes > retention.bytes {
+                let is_imported: bool = row.get(3)?;
+                if (ended < oldest && !is_imported) || bytes > retention.bytes {
                     gone.push(row.get(0)?);
                 }
             }

@@ -40,6 +40,8 @@ fn run(name: &str, minutes: u64, verdict: Verdict) -> JobResult {
         limited: Limited::default(),
     });
     JobResult {
+        format: 2,
+        written_by: None,
         summary,
         client: Some("ann".into()),
         plan,
@@ -150,8 +152,8 @@ fn a_result_comes_back_as_it_was_and_a_damaged_one_is_noticed() {
     assert!(history.result(JobId::from_parts(1, 1)).unwrap().is_none());
     history.db().execute("UPDATE results SET json = replace(json, 'shop', 'shoe')", []).unwrap();
     assert!(matches!(history.result(job), Err(HistoryError::Damaged(of)) if of == job));
-    history.db().pragma_update(None, "user_version", 2).unwrap();
-    assert!(matches!(History::open(&path), Err(HistoryError::Newer)));
+    history.db().pragma_update(None, "user_version", 3).unwrap();
+    assert!(matches!(History::open(&path), Err(HistoryError::Newer(_))));
 }
 
 #[test]
@@ -233,4 +235,54 @@ fn what_may_only_be_read_is_read_and_what_is_no_database_is_told() {
     std::fs::write(&path, "no database, however long this text may become").unwrap();
     let error = History::open(&path).unwrap_err();
     assert!(matches!(error, HistoryError::Broken(_)), "{error:?}");
+}
+
+#[test]
+fn imported_runs_have_no_age_limit_and_are_not_imported_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let old = run("shop", 100 * 24 * 60, Verdict::Passed);
+    let file = directory.path().join(format!("{}.json", old.summary.job));
+    std::fs::write(&file, serde_json::to_vec(&old).unwrap()).unwrap();
+    let history = History::in_memory().unwrap();
+
+    assert!(history.import(directory.path()).unwrap().is_empty());
+
+    assert_eq!(history.forget(WallTime(NOW), Retention::DEFAULT).unwrap(), 0);
+    let no_room = Retention { bytes: 0, ..Retention::DEFAULT };
+    assert_eq!(history.forget(WallTime(NOW), no_room).unwrap(), 1);
+    assert!(history.import(directory.path()).unwrap().is_empty());
+    assert_eq!(history.result(old.summary.job).unwrap(), None);
+    assert!(file.exists());
+}
+
+#[test]
+fn processes_that_share_a_history_wait_for_each_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("history.db");
+    let all = [0, 100, 200, 300].map(|from| (from, History::open(&path).unwrap()));
+
+    std::thread::scope(|threads| {
+        for (from, history) in &all {
+            threads.spawn(move || {
+                for minutes in *from..from + 20 {
+                    history.put(&run("shop", minutes, Verdict::Passed)).unwrap();
+                    history.forget(WallTime(NOW), Retention::DEFAULT).unwrap();
+                }
+            });
+        }
+    });
+
+    assert_eq!(all[0].1.list(&Query::default()).unwrap().counts.all(), 80);
+}
+
+#[test]
+fn a_reader_without_write_access_sees_what_an_open_history_has_written() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("history.db");
+    let (writer, result) = (History::open(&path).unwrap(), run("shop", 1, Verdict::Passed));
+    writer.put(&result).unwrap();
+
+    let reader = History::open_read_only(&path).unwrap();
+
+    assert_eq!(reader.result(result.summary.job).unwrap(), Some(result));
 }

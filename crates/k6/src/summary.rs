@@ -414,6 +414,8 @@ mod tests {
         let figures = recorder.take();
         let point = SeriesPoint { at_ms: 0, length_ms: 5_000, vus: 3, busiest_core: 0, figures };
         let result = JobResult {
+            format: 2,
+            written_by: None,
             summary,
             client: None,
             plan,

@@ -21,7 +21,9 @@
 //! assert!(decided.is_some());
 //! ```
 
+mod messages;
 mod raft;
+mod records;
 mod runtime;
 mod store;
 
@@ -39,7 +41,10 @@ use openraft::{
     SnapshotPolicy,
 };
 
-use crate::raft::{Log, Machine, Network, Node, Payload, Rpc, Types, decode};
+use crate::messages::{Installed, Rpc};
+use crate::raft::{Log, Machine, Network, Node, State, Types};
+pub use crate::records::{LEDGER_FORMAT, migrated};
+use crate::records::{Payload, Stamp, decode};
 use crate::runtime::{Executor, Virtual, spawn};
 pub use crate::store::{DiskStore, MemoryStore, Recovered, Store, StoreError, Write};
 
@@ -174,7 +179,14 @@ pub enum Output {
         /// The state.
         snapshot: Vec<u8>,
     },
-    /// The store failed: the node must stop.
+    /// A message of another node could not be decoded, and was dropped like a lost one.
+    Dropped {
+        /// The sender.
+        from: NodeId,
+        /// The decoder's message.
+        error: String,
+    },
+    /// The store failed, or a committed entry has a newer format: the node must stop.
     Failed {
         /// Why.
         error: String,
@@ -312,17 +324,16 @@ impl Ledger {
             }),
             Input::Propose { proposal, entry } => spawn(async move {
                 let proposer = (node.id.0, node.life);
-                let payload = Payload { proposer, proposal: proposal.0, bytes: entry };
+                let stamp = Some(Stamp::current());
+                let payload = Payload { proposer, proposal: proposal.0, bytes: entry, stamp };
                 if raft.client_write(payload).await.is_err() {
                     node.output(Output::Refused { proposal });
                 }
             }),
-            Input::Peer { from, message } => {
-                // What cannot be read is dropped like a lost message.
-                if let Ok(rpc) = decode::<Rpc>(&message) {
-                    receive(&node, &raft, from.0, rpc);
-                }
-            }
+            Input::Peer { from, message } => match decode(&message) {
+                Ok(rpc) => receive(&node, &raft, from.0, rpc),
+                Err(error) => node.output(Output::Dropped { from, error: error.to_string() }),
+            },
             Input::Snapshot { snapshot } => {
                 if let Some(waiter) = node.snapshot_waiter.take() {
                     drop(waiter.send(snapshot)); // Its builder may have given up.
@@ -364,6 +375,12 @@ impl Ledger {
     /// What is to be done, in order.
     pub fn drain(&mut self) -> impl Iterator<Item = Output> + use<> {
         self.node.outputs.take().into_iter()
+    }
+
+    /// The release that wrote an entry or, without an index, the snapshot, if the record names it.
+    #[must_use]
+    pub fn written_by(&self, index: Option<u64>) -> Option<String> {
+        self.node.written_by(index)
     }
 
     /// How the node stands.
@@ -497,25 +514,29 @@ fn receive(node: &Rc<Node>, raft: &Consensus, from: u64, rpc: Rpc) {
     let (node, raft) = (Rc::clone(node), raft.clone());
     match rpc {
         Rpc::Append { number, request } => spawn(async move {
-            if let Ok(response) = raft.append_entries(request).await {
-                node.send(from, &Rpc::Appended { number, response });
+            if let Ok(response) = raft.append_entries(request.into()).await {
+                node.send(from, &Rpc::Appended { number, response: response.into() });
             }
         }),
         Rpc::Vote { number, request, is_pre_vote } => spawn(async move {
+            let request = request.into();
             let response =
                 if is_pre_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
             if let Ok(response) = response {
-                node.send(from, &Rpc::Voted { number, response });
+                node.send(from, &Rpc::Voted { number, response: response.into() });
             }
         }),
-        Rpc::Snapshot { number, vote, meta, state } => spawn(async move {
-            let snapshot: SnapshotOf<Types, Vec<u8>> = Snapshot { meta, snapshot: state };
-            if let Ok(response) = raft.install_full_snapshot(vote, snapshot).await {
+        Rpc::Snapshot { number, vote, meta, state, stamp } => spawn(async move {
+            let snapshot: SnapshotOf<Types, State> =
+                Snapshot { meta: meta.into(), snapshot: State { bytes: state, stamp } };
+            if let Ok(response) = raft.install_full_snapshot(vote.into(), snapshot).await {
+                let response = Installed { vote: response.vote.into() };
                 node.send(from, &Rpc::Snapshotted { number, response });
             }
         }),
         Rpc::HandOver { number, request } => spawn(async move {
-            if let Ok(response) = raft.handle_transfer_leader(request).await {
+            if let Ok(response) = raft.handle_transfer_leader(request.into()).await {
+                let response = response.map_err(Into::into);
                 node.send(from, &Rpc::HandedOver { number, response });
             }
         }),

@@ -28,28 +28,13 @@ use openraft::{
     AnyError, AsyncRuntime, EmptyNode, EntryPayload, LogState, OptionalSend, RaftLogReader,
     RaftNetworkFactory, RaftNetworkV2, RaftSnapshotBuilder, Snapshot,
 };
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use crate::Output;
+use crate::messages::Rpc;
+use crate::records::{self, Payload, Stamp, decode, encode};
 // Of tokio only channels come in here: they need no runtime, no thread and no clock.
 use crate::runtime::{Virtual, now};
 use crate::store::{Recovered, Store, Write};
-
-/// An entry's content, with the proposal that it comes from: the node that proposed it, that
-/// node's life, and the number there.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Payload {
-    pub(crate) proposer: (u64, u64),
-    pub(crate) proposal: u64,
-    pub(crate) bytes: Vec<u8>,
-}
-
-impl fmt::Display for Payload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.bytes.len())
-    }
-}
 
 openraft::declare_raft_types!(
     /// The library's types as this crate uses them.
@@ -63,17 +48,11 @@ openraft::declare_raft_types!(
 
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
 
-/// A message between two nodes of a ledger.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Rpc {
-    Append { number: u64, request: AppendEntriesRequest<Types> },
-    Appended { number: u64, response: AppendEntriesResponse<Types> },
-    Vote { number: u64, request: VoteRequest<Types>, is_pre_vote: bool },
-    Voted { number: u64, response: VoteResponse<Types> },
-    Snapshot { number: u64, vote: VoteOf<Types>, meta: SnapshotMetaOf<Types>, state: Vec<u8> },
-    Snapshotted { number: u64, response: SnapshotResponse<Types> },
-    HandOver { number: u64, request: TransferLeaderRequest<Types> },
-    HandedOver { number: u64, response: TransferLeaderResponse<Types> },
+/// The state of a role, as the library passes it around.
+#[derive(Debug, Clone)]
+pub(crate) struct State {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) stamp: Option<Stamp>,
 }
 
 /// What the parts of one node share. One thread drives them; nothing is held across an `await`.
@@ -83,7 +62,7 @@ pub(crate) struct Node {
     pub(crate) life: u64,
     pub(crate) outputs: RefCell<VecDeque<Output>>,
     store: RefCell<Box<dyn Store>>,
-    /// The store failed: nothing may be acknowledged any more.
+    /// The store failed, or an entry has a newer format: nothing may be acknowledged any more.
     pub(crate) failure: RefCell<Option<String>>,
     log: RefCell<BTreeMap<u64, Entry>>,
     vote: RefCell<Option<VoteOf<Types>>>,
@@ -91,7 +70,7 @@ pub(crate) struct Node {
     purged: RefCell<Option<LogIdOf<Types>>>,
     applied: RefCell<Option<LogIdOf<Types>>>,
     membership: RefCell<StoredMembershipOf<Types>>,
-    snapshot: RefCell<Option<(SnapshotMetaOf<Types>, Vec<u8>)>>,
+    snapshot: RefCell<Option<(SnapshotMetaOf<Types>, State)>>,
     /// Who waits for the role's snapshot.
     pub(crate) snapshot_waiter: RefCell<Option<tokio::sync::oneshot::Sender<Vec<u8>>>>,
     numbers: Cell<u64>,
@@ -102,12 +81,9 @@ pub(crate) struct Node {
     patience_max: Duration,
 }
 
-fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    rmp_serde::to_vec(value).map_err(io::Error::other)
-}
-
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    rmp_serde::from_slice(bytes).map_err(io::Error::other)
+/// Decodes one of our records into the library's type.
+fn read<Record: serde::de::DeserializeOwned + Into<T>, T>(bytes: Vec<u8>) -> io::Result<T> {
+    decode::<Record>(&bytes).map(Into::into)
 }
 
 impl Node {
@@ -121,16 +97,19 @@ impl Node {
         let Recovered { vote, committed, purged, snapshot, entries } = store.recover()?;
         let mut log = BTreeMap::new();
         for (index, bytes) in entries {
-            log.insert(index, decode(&bytes)?);
+            log.insert(index, read::<records::Entry, _>(bytes)?);
         }
-        let snapshot: Option<(SnapshotMetaOf<Types>, Vec<u8>)> =
-            snapshot.map(|bytes| decode(&bytes)).transpose()?;
+        let snapshot = snapshot.map(|bytes| decode(&bytes)).transpose()?;
+        let snapshot = snapshot.map(|records::Snapshot { meta, state, stamp }| {
+            (SnapshotMetaOf::<Types>::from(meta), State { bytes: state, stamp })
+        });
         let mut outputs = VecDeque::new();
         let (mut applied, mut membership) = (None, StoredMembershipOf::<Types>::default());
         if let Some((meta, state)) = &snapshot {
+            records::check(state.stamp.as_ref()).map_err(io::Error::other)?;
             applied = meta.last_log_id;
             membership = meta.last_membership.clone();
-            outputs.push_back(Output::Restored { snapshot: state.clone() });
+            outputs.push_back(Output::Restored { snapshot: state.bytes.clone() });
         }
         Ok(Self {
             id,
@@ -139,9 +118,9 @@ impl Node {
             store: RefCell::new(store),
             failure: RefCell::default(),
             log: RefCell::new(log),
-            vote: RefCell::new(vote.map(|bytes| decode(&bytes)).transpose()?),
-            committed: RefCell::new(committed.map(|bytes| decode(&bytes)).transpose()?),
-            purged: RefCell::new(purged.map(|bytes| decode(&bytes)).transpose()?),
+            vote: RefCell::new(vote.map(read::<records::Vote, _>).transpose()?),
+            committed: RefCell::new(committed.map(read::<records::LogId, _>).transpose()?),
+            purged: RefCell::new(purged.map(read::<records::LogId, _>).transpose()?),
             applied: RefCell::new(applied),
             membership: RefCell::new(membership),
             snapshot: RefCell::new(snapshot),
@@ -161,6 +140,34 @@ impl Node {
         self.store.borrow_mut().write(batch).inspect_err(|error| {
             self.failure.replace(Some(error.to_string()));
         })
+    }
+
+    /// Stops the node at an entry or snapshot of a newer format.
+    fn check(&self, stamp: Option<&Stamp>) -> io::Result<()> {
+        records::check(stamp).map_err(|error| {
+            self.failure.replace(Some(error.to_string()));
+            io::Error::other(error)
+        })
+    }
+
+    fn put_snapshot(&self, meta: &SnapshotMetaOf<Types>, state: &State) -> io::Result<()> {
+        let State { bytes, stamp } = state.clone();
+        let record = records::Snapshot { meta: meta.into(), state: bytes, stamp };
+        self.write(&[Write::Snapshot(encode(&record)?)])?;
+        self.snapshot.replace(Some((meta.clone(), state.clone())));
+        Ok(())
+    }
+
+    /// The release that wrote an entry or, without an index, the snapshot.
+    pub(crate) fn written_by(&self, index: Option<u64>) -> Option<String> {
+        let stamp = match index {
+            Some(index) => match &self.log.borrow().get(&index)?.payload {
+                EntryPayload::Normal(payload) => payload.stamp.clone(),
+                EntryPayload::Blank | EntryPayload::Membership(_) => None,
+            },
+            None => self.snapshot.borrow().as_ref()?.1.stamp.clone(),
+        };
+        stamp.map(|stamp| stamp.written_by)
     }
 
     pub(crate) fn output(&self, output: Output) {
@@ -271,7 +278,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<Types>) -> Result<(), io::Error> {
-        self.0.write(&[Write::Vote(encode(vote)?)])?;
+        self.0.write(&[Write::Vote(encode(&records::Vote::from(*vote))?)])?;
         self.0.vote.replace(Some(*vote));
         Ok(())
     }
@@ -294,10 +301,10 @@ impl RaftLogStorage<Types> for Log {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let mut batch = Vec::with_capacity(entries.len() + 1);
         for entry in &entries {
-            batch.push(Write::Append(entry.index(), encode(entry)?));
+            batch.push(Write::Append(entry.index(), encode(&records::Entry::from(entry.clone()))?));
         }
         if let Some(committed) = &*self.0.committed.borrow() {
-            batch.push(Write::Committed(encode(committed)?));
+            batch.push(Write::Committed(encode(&records::LogId::from(*committed))?));
         }
         let written = self.0.write(&batch);
         if written.is_ok() {
@@ -316,7 +323,10 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn purge(&mut self, through: LogIdOf<Types>) -> Result<(), io::Error> {
-        self.0.write(&[Write::PurgeThrough(through.index, encode(&Some(through))?)])?;
+        self.0.write(&[Write::PurgeThrough(
+            through.index,
+            encode(&records::LogId::from(through))?,
+        )])?;
         let mut log = self.0.log.borrow_mut();
         let kept = log.split_off(&(through.index + 1));
         *log = kept;
@@ -330,9 +340,9 @@ impl RaftLogStorage<Types> for Log {
 pub(crate) struct Machine(pub(crate) Rc<Node>);
 
 impl RaftSnapshotBuilder<Types> for Machine {
-    type SnapshotData = Vec<u8>;
+    type SnapshotData = State;
 
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, Vec<u8>>, io::Error> {
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, State>, io::Error> {
         let node = &self.0;
         let last_log_id = *node.applied.borrow();
         let last_membership = node.membership.borrow().clone();
@@ -341,16 +351,16 @@ impl RaftSnapshotBuilder<Types> for Machine {
         node.snapshot_waiter.replace(Some(sender));
         // Behind all entries up to `index` in the role's one queue.
         node.output(Output::TakeSnapshot { index });
-        let state = receiver.await.map_err(io::Error::other)?;
+        let bytes = receiver.await.map_err(io::Error::other)?;
+        let state = State { bytes, stamp: Some(Stamp::current()) };
         let meta = SnapshotMetaOf::<Types> { last_log_id, last_membership };
-        node.write(&[Write::Snapshot(encode(&(&meta, &state))?)])?;
-        node.snapshot.replace(Some((meta.clone(), state.clone())));
+        node.put_snapshot(&meta, &state)?;
         Ok(Snapshot { meta, snapshot: state })
     }
 }
 
 impl RaftStateMachine<Types> for Machine {
-    type SnapshotData = Vec<u8>;
+    type SnapshotData = State;
     type SnapshotBuilder = Self;
 
     async fn applied_state(
@@ -369,6 +379,7 @@ impl RaftStateMachine<Types> for Machine {
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(payload) => {
+                    self.0.check(payload.stamp.as_ref())?;
                     let is_ours = payload.proposer == (self.0.id.0, self.0.life);
                     self.0.output(Output::Committed {
                         index: log_id.index,
@@ -396,19 +407,19 @@ impl RaftStateMachine<Types> for Machine {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMetaOf<Types>,
-        snapshot: Vec<u8>,
+        snapshot: State,
     ) -> Result<(), io::Error> {
-        self.0.write(&[Write::Snapshot(encode(&(meta, &snapshot))?)])?;
+        self.0.check(snapshot.stamp.as_ref())?;
+        self.0.put_snapshot(meta, &snapshot)?;
         self.0.applied.replace(meta.last_log_id);
         self.0.membership.replace(meta.last_membership.clone());
-        self.0.snapshot.replace(Some((meta.clone(), snapshot.clone())));
-        self.0.output(Output::Restored { snapshot });
+        self.0.output(Output::Restored { snapshot: snapshot.bytes });
         Ok(())
     }
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<SnapshotOf<Types, Vec<u8>>>, io::Error> {
+    ) -> Result<Option<SnapshotOf<Types, State>>, io::Error> {
         let snapshot = self.0.snapshot.borrow().clone();
         Ok(snapshot.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
@@ -435,19 +446,16 @@ fn unreachable() -> Unreachable<Types> {
 }
 
 impl RaftNetworkV2<Types> for Peer {
-    type SnapshotData = Vec<u8>;
+    type SnapshotData = State;
 
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        match self
-            .node
-            .ask_patiently(self.to, option.hard_ttl(), |number| Rpc::Append { number, request })
-            .await
-        {
-            Some(Rpc::Appended { response, .. }) => Ok(response),
+        let make = |number| Rpc::Append { number, request: request.into() };
+        match self.node.ask_patiently(self.to, option.hard_ttl(), make).await {
+            Some(Rpc::Appended { response, .. }) => Ok(response.into()),
             Some(_) | None => Err(unreachable().into()),
         }
     }
@@ -457,9 +465,9 @@ impl RaftNetworkV2<Types> for Peer {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let make = |number| Rpc::Vote { number, request, is_pre_vote: false };
+        let make = |number| Rpc::Vote { number, request: request.into(), is_pre_vote: false };
         match self.node.ask(self.to, option.hard_ttl(), make).await {
-            Some(Rpc::Voted { response, .. }) => Ok(response),
+            Some(Rpc::Voted { response, .. }) => Ok(response.into()),
             Some(_) | None => Err(unreachable().into()),
         }
     }
@@ -469,9 +477,9 @@ impl RaftNetworkV2<Types> for Peer {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let make = |number| Rpc::Vote { number, request, is_pre_vote: true };
+        let make = |number| Rpc::Vote { number, request: request.into(), is_pre_vote: true };
         match self.node.ask(self.to, option.hard_ttl(), make).await {
-            Some(Rpc::Voted { response, .. }) => Ok(response),
+            Some(Rpc::Voted { response, .. }) => Ok(response.into()),
             Some(_) | None => Err(unreachable().into()),
         }
     }
@@ -481,9 +489,9 @@ impl RaftNetworkV2<Types> for Peer {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let make = |number| Rpc::HandOver { number, request };
+        let make = |number| Rpc::HandOver { number, request: request.into() };
         match self.node.ask(self.to, option.hard_ttl(), make).await {
-            Some(Rpc::HandedOver { response, .. }) => Ok(response),
+            Some(Rpc::HandedOver { response, .. }) => Ok(response.map_err(Into::into)),
             Some(_) | None => Err(unreachable().into()),
         }
     }
@@ -491,14 +499,17 @@ impl RaftNetworkV2<Types> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<Types>,
-        snapshot: SnapshotOf<Types, Vec<u8>>,
+        snapshot: SnapshotOf<Types, State>,
         _: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let Snapshot { meta, snapshot: state } = snapshot;
-        let make = |number| Rpc::Snapshot { number, vote, meta, state };
+        let Snapshot { meta, snapshot: State { bytes: state, stamp } } = snapshot;
+        let (vote, meta) = (vote.into(), (&meta).into());
+        let make = |number| Rpc::Snapshot { number, vote, meta, state, stamp };
         match self.node.ask(self.to, option.hard_ttl(), make).await {
-            Some(Rpc::Snapshotted { response, .. }) => Ok(response),
+            Some(Rpc::Snapshotted { response, .. }) => {
+                Ok(SnapshotResponse { vote: response.vote.into() })
+            }
             Some(_) | None => Err(unreachable().into()),
         }
     }

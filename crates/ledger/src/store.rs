@@ -4,8 +4,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use hyperscale_model::NodeId;
+use hyperscale_model::{NewerFormat, NodeId, RELEASE};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
+
+use crate::LEDGER_FORMAT;
 
 /// What a ledger node must find again after any crash, as bytes that only the ledger reads.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -91,6 +93,9 @@ const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries")
 const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("state");
 /// The node that writes this log, under an empty key.
 const OWNER: TableDefinition<'_, (), u64> = TableDefinition::new("owner");
+/// The file's format and the release that wrote it, under an empty key. Formats 1 and 2 lack this
+/// table, and format 1 also lacks the owner.
+const FORMAT: TableDefinition<'_, (), (u32, &str)> = TableDefinition::new("format");
 
 /// Why a log on disk cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -109,6 +114,12 @@ pub enum StoreError {
         /// The node that wrote it.
         owner: NodeId,
     },
+    /// The file was restored from another time than the rest of the directory, or comes from another one.
+    #[error("it has another format than the rest of the directory")]
+    Outdated,
+    /// A later release wrote it.
+    #[error(transparent)]
+    Newer(NewerFormat),
     /// Another process has it open.
     #[error("it is in use by another process")]
     InUse,
@@ -131,16 +142,17 @@ impl<E: Into<redb::Error>> From<E> for StoreError {
 pub struct DiskStore {
     path: PathBuf,
     database: Database,
+    format: u32,
 }
 
 impl DiskStore {
-    /// Starts the log of a node that has none yet. A crash leaves either no file in `path` or a whole
-    /// log that names its owner.
+    /// Writes a log in the current format, which replaces the one in `path`, if there is one. A
+    /// crash leaves `path` as it was, or the whole new log.
     ///
     /// # Errors
     ///
     /// If the file cannot be written.
-    pub fn create(path: &Path, owner: NodeId) -> Result<Self, StoreError> {
+    pub fn create(path: &Path, owner: NodeId, content: &[Write]) -> Result<Self, StoreError> {
         let beside = path.with_extension("redb.new");
         match fs::remove_file(&beside) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
@@ -151,19 +163,24 @@ impl DiskStore {
         transaction.open_table(ENTRIES)?;
         transaction.open_table(STATE)?;
         transaction.open_table(OWNER)?.insert((), owner.0)?;
+        transaction.open_table(FORMAT)?.insert((), (LEDGER_FORMAT.version, RELEASE))?;
         transaction.commit()?;
+        let store = Self { path: path.to_owned(), database, format: LEDGER_FORMAT.version };
+        if !content.is_empty() {
+            store.commit(content)?;
+        }
         fs::rename(&beside, path)?;
         if let Some(directory) = path.parent() {
             File::open(directory)?.sync_all()?;
         }
-        Ok(Self { path: path.to_owned(), database })
+        Ok(store)
     }
 
-    /// Opens the log that a node has written.
+    /// Opens the log that a node has written, in this format or an earlier one.
     ///
     /// # Errors
     ///
-    /// If it is missing, empty or another node's, in use by another process, or cannot be read.
+    /// If it is missing, empty, newer, or another node's, in use by another process, or cannot be read.
     pub fn open(path: &Path, node: NodeId) -> Result<Self, StoreError> {
         match fs::metadata(path) {
             Ok(file) if file.len() == 0 => return Err(StoreError::Empty),
@@ -176,20 +193,33 @@ impl DiskStore {
         // After a clean stop nothing is checked otherwise, and damage would be taken for what was
         // decided. Each page has a checksum.
         let database = Database::builder().set_check_integrity_on_open(true).open(path)?;
-        let store = Self { path: path.to_owned(), database };
-        match store.owner()? {
-            Some(owner) if owner == node => Ok(store),
-            Some(owner) => Err(StoreError::Foreign { owner }),
-            None => Err(StoreError::Empty),
+        let transaction = database.begin_read()?;
+        let mut format = None;
+        if let Some(table) = existing(transaction.open_table(FORMAT))?
+            && let Some(stamp) = table.get(())?
+        {
+            let (version, written_by) = stamp.value();
+            LEDGER_FORMAT.check(version, Some(written_by)).map_err(StoreError::Newer)?;
+            format = Some(version);
         }
+        let owner = match existing(transaction.open_table(OWNER))? {
+            Some(table) => table.get(())?.map(|owner| NodeId(owner.value())),
+            None => None,
+        };
+        let format = match owner {
+            Some(owner) if owner != node => return Err(StoreError::Foreign { owner }),
+            Some(_) => format.unwrap_or(2),
+            None if existing(transaction.open_table(ENTRIES))?.is_some() => 1,
+            None => return Err(StoreError::Empty),
+        };
+        drop(transaction);
+        Ok(Self { path: path.to_owned(), database, format })
     }
 
-    fn owner(&self) -> Result<Option<NodeId>, redb::Error> {
-        match self.database.begin_read()?.open_table(OWNER) {
-            Ok(table) => Ok(table.get(())?.map(|owner| NodeId(owner.value()))),
-            Err(TableError::TableDoesNotExist(_)) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+    /// The format of the file. One of format 1 does not name its owner, so it can be any node's.
+    #[must_use]
+    pub const fn format(&self) -> u32 {
+        self.format
     }
 
     fn read(&self) -> Result<Recovered, redb::Error> {
@@ -242,6 +272,13 @@ impl Store for DiskStore {
 
     fn write(&mut self, batch: &[Write]) -> io::Result<()> {
         self.commit(batch).map_err(|error| named(&self.path, error))
+    }
+}
+
+fn existing<T>(table: Result<T, TableError>) -> Result<Option<T>, TableError> {
+    match table {
+        Err(TableError::TableDoesNotExist(_)) => Ok(None),
+        table => table.map(Some),
     }
 }
 

@@ -31,8 +31,8 @@ use bytes::Bytes;
 use hyperscale_blobs::{Blobs, Peers};
 use hyperscale_model::{
     AttemptId, BlobHash, DatacenterId, Decision, Electorate, ElectorateChange, EndStatus, Fence,
-    Incarnation, JobClock, JobId, NodeId, OverloadState, PartId, ProposalId, Role, Time, Version,
-    WallTime, WorkflowIndex,
+    Incarnation, JobClock, JobId, NodeId, OverloadState, PartId, ProposalId, Role, Time,
+    Unreadable, Version, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_resilience::{Crossing, Managers, ManagersTrouble};
@@ -179,6 +179,9 @@ pub enum Output {
     ChangeElectorate(ElectorateChange),
     /// Stop permanently, because this manager was removed from the cluster.
     Removed,
+    /// Stop, because a committed entry or a snapshot cannot be read. The manager ignores all further
+    /// input.
+    Halt(Unreadable),
     /// Drain this manager, as requested through a gate.
     Leave,
     /// Send a message to a gate, a worker, or another manager.
@@ -330,6 +333,7 @@ pub struct Manager {
     offers: BTreeMap<PartId, Offered>,
     last_proposal: ProposalId,
     version: Version,
+    is_halted: bool,
     outputs: Vec<Output>,
 }
 
@@ -354,12 +358,16 @@ impl Manager {
             offers: BTreeMap::new(),
             last_proposal: ProposalId::NONE,
             version: Version::NONE,
+            is_halted: false,
             outputs: Vec::new(),
         }
     }
 
     /// Takes an input.
     pub fn handle(&mut self, now: Time, input: Input) {
+        if self.is_halted {
+            return;
+        }
         if let Leadership::Leading(leading) = &mut self.leadership
             && !matches!(input, Input::Refused { .. })
         {
@@ -409,6 +417,9 @@ impl Manager {
             }
             Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
             Input::Tick => {}
+        }
+        if self.is_halted {
+            return;
         }
         if self.peers.has_expired(now) {
             self.drop_blobs(now);
@@ -857,10 +868,7 @@ impl Manager {
     fn on_committed(&mut self, now: Time, index: u64, bytes: &[u8], proposal: Option<ProposalId>) {
         let entry: Entry = match decode_value(bytes) {
             Ok(entry) => entry,
-            Err(error) => {
-                self.event(Event::Malformed { what: "ledger entry", error: error.to_string() });
-                return;
-            }
+            Err(error) => return self.halt(Some(index), &error),
         };
         let applied = self.state.apply(&entry);
         let noted = audit::decision(index, &entry).filter(|_| applied == Applied::Changed);
@@ -957,10 +965,13 @@ impl Manager {
                 self.peers.note_founded();
                 self.fetch_what_is_needed(now);
             }
-            Err(error) => {
-                self.event(Event::Malformed { what: "snapshot", error: error.to_string() });
-            }
+            Err(error) => self.halt(None, &error),
         }
+    }
+
+    fn halt(&mut self, index: Option<u64>, error: &dyn std::error::Error) {
+        self.is_halted = true;
+        self.outputs.push(Output::Halt(Unreadable::new(index, error)));
     }
 
     fn datacenter_status(&mut self, now: Time) -> DatacenterStatus {

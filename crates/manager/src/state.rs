@@ -79,7 +79,8 @@ pub enum Entry {
         part: PartId,
         reason: StopReason,
         mode: StopMode,
-        /// Time since the start of the job at which all load must have ended.
+        /// Time since the start of the job at which all load must have ended. Data format 1 lacks it.
+        #[serde(default)]
         ends_by: Duration,
     },
     /// A workflow must stop.
@@ -88,7 +89,8 @@ pub enum Entry {
         workflow: WorkflowIndex,
         /// Client that requested it.
         by: String,
-        /// Time since the start of the job at which all load must have ended.
+        /// Time since the start of the job at which all load must have ended. Data format 1 lacks it.
+        #[serde(default)]
         ends_by: Duration,
     },
     /// A change of the job's load has arrived in this datacenter.

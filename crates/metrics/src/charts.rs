@@ -7,7 +7,7 @@ use hyperscale_model::{OutcomeCounts, PartIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::timeline::Stretch;
-use crate::{Delta, Fixed, SparseHistogram, StepFigures, StepIndex};
+use crate::{Delta, Figures, Fixed, SparseHistogram, StepFigures, StepIndex};
 
 /// Counts by buckets, sixteen for each power of two. The first begins at 256 ns, and has what is shorter.
 /// Each consists of whole buckets of a [`SparseHistogram`], so merging loses nothing.
@@ -136,6 +136,31 @@ impl ChartCell {
 }
 
 impl ChartPoint {
+    /// Of figures that are not divided by datacenter.
+    #[must_use]
+    pub fn of(figures: &Figures<SparseHistogram>, vus: u32, busiest_core: u16) -> Self {
+        let mut point = Self::default();
+        point.add(PartIndex(0), figures, vus, busiest_core);
+        point
+    }
+
+    fn add(
+        &mut self,
+        datacenter: PartIndex,
+        figures: &Figures<SparseHistogram>,
+        vus: u32,
+        busiest_core: u16,
+    ) {
+        for (step, part, counted) in figures.steps_and_parts() {
+            self.cell(step, part, datacenter).count(counted);
+        }
+        let source = self.source(datacenter);
+        source.vus += vus;
+        source.busiest_core = source.busiest_core.max(busiest_core);
+        source.lag.merge_fine(&figures.lag);
+        source.iterations += figures.iterations + figures.iterations_cut;
+    }
+
     /// The end of the newest window when something was counted here last.
     #[must_use]
     pub const fn changed(&self) -> Duration {
@@ -181,16 +206,8 @@ impl ChartPoint {
 impl Stretch for ChartPoint {
     fn count(&mut self, delta: &Delta, newest: Duration) {
         self.changed_ms = u64::try_from(newest.as_millis()).unwrap_or(u64::MAX);
-        let datacenter = delta.attempt.shard.part;
-        let figures = &delta.figures.figures;
-        for (step, part, counted) in figures.steps_and_parts() {
-            self.cell(step, part, datacenter).count(counted);
-        }
-        let source = self.source(datacenter);
-        source.vus += delta.figures.vus;
-        source.busiest_core = source.busiest_core.max(delta.figures.busiest_core);
-        source.lag.merge_fine(&figures.lag);
-        source.iterations += figures.iterations + figures.iterations_cut;
+        let window = &delta.figures;
+        self.add(delta.attempt.shard.part, &window.figures, window.vus, window.busiest_core);
     }
 
     fn join(&mut self, other: &Self) {

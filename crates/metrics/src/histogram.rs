@@ -356,6 +356,28 @@ impl SparseHistogram {
         if is_valid { Ok(Self { buckets, sum, min, max }) } else { Err(InvalidHistogram) }
     }
 
+    /// A histogram of values with their counts, such as the buckets of another layout.
+    ///
+    /// # Errors
+    ///
+    /// If the values are not ascending, a count is zero, or the extremes are swapped.
+    pub fn from_counts(
+        counts: impl Iterator<Item = (Fixed, u64)>,
+        sum: Fixed,
+        min: Fixed,
+        max: Fixed,
+    ) -> Result<Self, InvalidHistogram> {
+        let mut buckets: Vec<(i16, u64)> = Vec::new();
+        for (value, count) in counts {
+            let bucket = bucket_of(value.max(min).min(max).billionths());
+            match buckets.last_mut() {
+                Some((last, total)) if *last == bucket => *total = total.saturating_add(count),
+                Some(_) | None => buckets.push((bucket, count)),
+            }
+        }
+        Self::from_parts(buckets, sum, min, max)
+    }
+
     /// The buckets with their counts, ascending.
     #[must_use]
     pub fn buckets(&self) -> &[(i16, u64)] {

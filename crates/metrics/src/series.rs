@@ -113,6 +113,13 @@ impl Gauge {
         Self { last: (at, value), min: value, max: value, sum: value, count: 1 }
     }
 
+    /// Of values whose order is unknown. Their mean takes the place of the last one.
+    #[must_use]
+    pub fn of_window(at: Duration, count: u64, sum: Fixed, min: Fixed, max: Fixed) -> Self {
+        let mean = Fixed::from_billionths(sum.billionths() / i128::from(count.max(1)));
+        Self { last: (at, mean), min, max, sum, count }
+    }
+
     fn merge(&mut self, other: &Self) {
         if self.count == 0 {
             *self = *other;

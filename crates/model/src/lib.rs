@@ -17,6 +17,7 @@ mod blob;
 pub mod calendar;
 mod decision;
 mod electorate;
+mod format;
 mod health;
 mod id;
 mod load;
@@ -28,6 +29,7 @@ mod time;
 pub use blob::{BlobHash, ParseBlobHashError};
 pub use decision::Decision;
 pub use electorate::{Electorate, ElectorateChange};
+pub use format::{Format, NewerFormat, RELEASE, Unreadable, release_needed};
 pub use health::{DatacenterCounts, DatacenterHealth};
 pub use id::{
     AttemptId, AttemptNumber, ClientId, DatacenterId, JobId, NodeId, ParseIdError, PartId,

@@ -54,6 +54,8 @@ impl Audit {
 
 #[derive(Serialize)]
 struct Line<'a> {
+    /// Version of this layout. Lines without it have format 1, too.
+    format: u32,
     /// When this node heard of it, in milliseconds since 1970.
     at_ms: u64,
     #[serde(flatten)]
@@ -79,7 +81,7 @@ impl Trail {
             self.file = OpenOptions::new().create(true).append(true).open(&self.path)?;
             self.bytes = 0;
         }
-        let mut line = serde_json::to_vec(&Line { at_ms: at.0, decision })?;
+        let mut line = serde_json::to_vec(&Line { format: 1, at_ms: at.0, decision })?;
         line.push(b'\n');
         self.file.write_all(&line)?;
         self.bytes += line.len() as u64;

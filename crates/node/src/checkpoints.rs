@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use hyperscale_gate::StoredMetrics;
-use hyperscale_model::{Fence, JobId};
+use hyperscale_model::{Fence, Format, JobId, RELEASE};
 use hyperscale_wire::CopyMark;
 use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition};
 
@@ -19,6 +19,10 @@ use crate::storage::disk;
 const WHOLE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("whole");
 /// By job, fence and position.
 const CHANGES: TableDefinition<'_, (&str, u64, u64), &[u8]> = TableDefinition::new("changes");
+/// The file's format and the release that wrote it, under an empty key. Commit `1349494` wrote format 2
+/// without this table.
+const FORMAT: TableDefinition<'_, (), (u32, &str)> = TableDefinition::new("format");
+const CHECKPOINTS_FORMAT: Format = Format { name: "the file of checkpoints", version: 2 };
 
 /// Where they are kept; nowhere without a file.
 #[derive(Debug)]
@@ -40,13 +44,23 @@ impl Checkpoints {
             }
             error => cannot(path, error),
         })?;
-        let tables = || -> Result<(), redb::Error> {
+        let tables = || -> Result<_, redb::Error> {
             let transaction = database.begin_write()?;
+            let mut format = transaction.open_table(FORMAT)?;
+            if let Some(stamp) = format.get(())?
+                && let (version, written_by) = stamp.value()
+                && let Err(newer) = CHECKPOINTS_FORMAT.check(version, Some(written_by))
+            {
+                return Ok(Err(newer));
+            }
+            format.insert((), (CHECKPOINTS_FORMAT.version, RELEASE))?;
+            drop(format);
             transaction.open_table(WHOLE)?;
             transaction.open_table(CHANGES)?;
-            Ok(transaction.commit()?)
+            Ok(Ok(transaction.commit()?))
         };
-        tables().map_err(|error| cannot(path, error))?;
+        let checked = tables().map_err(|error| cannot(path, error))?;
+        checked.map_err(|source| NodeError::Newer { path: path.to_owned(), source })?;
         Ok(Self { file: Some((path.to_owned(), database, seal)) })
     }
 
@@ -176,6 +190,23 @@ mod tests {
         let error = crate::gate::chain(&Checkpoints::open(&path, Seal::new(&[1; 32])).unwrap_err());
 
         assert!(error.contains("checkpoints.redb"), "{error}");
+    }
+
+    #[test]
+    fn checkpoints_of_a_later_release_are_refused_and_stay() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("checkpoints.redb");
+        let database = Database::create(&path).unwrap();
+        let transaction = database.begin_write().unwrap();
+        transaction.open_table(FORMAT).unwrap().insert((), (3, "9.1.0")).unwrap();
+        transaction.commit().unwrap();
+        drop(database);
+
+        for _ in 0..2 {
+            let error = Checkpoints::open(&path, Seal::new(&[1; 32])).unwrap_err();
+            let error = crate::gate::chain(&error);
+            assert!(error.contains("format 3") && error.contains("9.1.0 or later"), "{error}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use hyperscale_history::HistoryError;
 use hyperscale_ledger::{OpenError, StoreError};
-use hyperscale_model::{JobId, NodeId, Time};
+use hyperscale_model::{JobId, NewerFormat, NodeId, Time};
 use tokio::sync::mpsc;
 
 use crate::clock::Clock;
@@ -56,8 +56,29 @@ pub enum NodeError {
     #[error("cannot open the ledger")]
     Ledger(#[from] OpenError),
     /// The ledger broke: nothing that was acknowledged is lost, but nothing can be decided.
-    #[error("cannot write to the ledger: {0}")]
+    #[error("cannot continue the ledger: {0}")]
     LedgerFailed(String),
+    /// A later release wrote a file.
+    #[error("cannot open {}", path.display())]
+    Newer {
+        /// The file.
+        path: PathBuf,
+        /// Its format, and the release that it needs.
+        source: NewerFormat,
+    },
+    /// The role cannot decode what its ledger has committed.
+    #[error(
+        "cannot read {what} of the ledger ({error}); without it, this node would disagree with the \
+         others, so it stops; use {needed}"
+    )]
+    Unreadable {
+        /// An entry or the snapshot.
+        what: String,
+        /// The decoder's message.
+        error: String,
+        /// The release that can read it.
+        needed: String,
+    },
     /// Somebody else listens there, or nobody may.
     #[error("cannot listen on {address} for connections from other nodes")]
     Listen {

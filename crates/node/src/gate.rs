@@ -11,7 +11,9 @@ use hyperscale_gate::{
 };
 use hyperscale_history::{History, HistoryError};
 use hyperscale_ledger::{Input as LedgerInput, Ledger, LedgerConfig, Output as LedgerOutput};
-use hyperscale_model::{ClientId, Electorate, EndStatus, JobId, NodeId, Role, Time};
+use hyperscale_model::{
+    ClientId, Electorate, EndStatus, JobId, NodeId, Role, Time, Unreadable, release_needed,
+};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::audit::Audit;
@@ -170,6 +172,10 @@ impl GateHost {
             LedgerOutput::TakeSnapshot { index } => Input::TakeSnapshot { index },
             LedgerOutput::Restored { snapshot } => Input::Restored { snapshot },
             LedgerOutput::Failed { error } => return Err(NodeError::LedgerFailed(error)),
+            LedgerOutput::Dropped { from, error } => {
+                log_dropped(&self.observer, Part::Gate, from, &error);
+                return Ok(());
+            }
             LedgerOutput::Send { to, message } => {
                 self.talk.say(&self.links, to, &message);
                 return Ok(());
@@ -213,6 +219,7 @@ impl GateHost {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
             Output::Removed => return Err(NodeError::Removed),
+            Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
             Output::Leave => self.leave(now),
             Output::Send { to, message } => self.links.send(to, &message),
             Output::Propose { proposal, entry } => {
@@ -292,6 +299,22 @@ pub(crate) fn open_ledger(
     let mut config = LedgerConfig::new(node);
     (config.election, config.leader_lease) = (timers.election, timers.leader_lease);
     Ok(Ledger::open(config, store, random()?, now)?)
+}
+
+/// The error of a role that has halted.
+pub(crate) fn unreadable(ledger: &Ledger, Unreadable { index, error }: Unreadable) -> NodeError {
+    let what = index.map_or_else(|| "the snapshot".to_owned(), |index| format!("entry {index}"));
+    NodeError::Unreadable {
+        what,
+        error,
+        needed: release_needed(ledger.written_by(index).as_deref()),
+    }
+}
+
+pub(crate) fn log_dropped(observer: &Observer, part: Part, from: NodeId, error: &str) {
+    if let Some(held_back) = observer.trouble(part, "unreadable ledger message", from) {
+        tracing::error!(%from, error, held_back, "unreadable ledger message dropped");
+    }
 }
 
 fn no(kind: RequestErrorKind, message: &str) -> Reply {

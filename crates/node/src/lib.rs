@@ -19,6 +19,7 @@ mod manager;
 mod mapped;
 mod members;
 mod memory;
+mod migration;
 mod named;
 mod net;
 mod observe;
@@ -411,7 +412,15 @@ fn open_history(config: &NodeConfig) -> Result<History, NodeError> {
         (None, Some(root)) => {
             let path = root.join("history.db");
             let cannot = storage::disk(&path, "cannot open the file");
-            History::open(&path).map_err(|error| cannot(std::io::Error::other(error)))
+            let history =
+                History::open(&path).map_err(|error| cannot(std::io::Error::other(error)))?;
+            for skipped in history.import(&History::results_beside(&path))? {
+                tracing::error!(
+                    error = gate::chain(&skipped),
+                    "result of data format 1 not imported"
+                );
+            }
+            Ok(history)
         }
         (None, None) => Ok(History::in_memory()?),
     }

@@ -10,7 +10,7 @@ use hyperscale_resilience::Crossing;
 
 use crate::audit::Audit;
 use crate::drive::{Host, NodeError, Progress};
-use crate::gate::{log_voters, open_ledger};
+use crate::gate::{log_dropped, log_voters, open_ledger, unreadable};
 use crate::link::LinkEvent;
 use crate::links::{Change, Links};
 use crate::observe::{Count, Observer, Part};
@@ -90,6 +90,10 @@ impl ManagerHost {
             LedgerOutput::TakeSnapshot { index } => Input::TakeSnapshot { index },
             LedgerOutput::Restored { snapshot } => Input::Restored { snapshot },
             LedgerOutput::Failed { error } => return Err(NodeError::LedgerFailed(error)),
+            LedgerOutput::Dropped { from, error } => {
+                log_dropped(&self.observer, Part::Manager, from, &error);
+                return Ok(());
+            }
             LedgerOutput::Send { to, message } => {
                 self.talk.say(&self.links, to, &message);
                 return Ok(());
@@ -121,6 +125,7 @@ impl ManagerHost {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
             Output::Removed => return Err(NodeError::Removed),
+            Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
             Output::Leave => self.leave(now),
             Output::Send { to, message } => self.links.send(to, &message),
             Output::Propose { proposal, entry } => {

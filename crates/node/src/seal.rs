@@ -45,6 +45,28 @@ impl Seal {
             )
         })
     }
+
+    pub(crate) fn open_log(&self, mut log: Recovered) -> io::Result<Recovered> {
+        for (_, entry) in &mut log.entries {
+            *entry = self.open(entry)?;
+        }
+        log.snapshot = log.snapshot.map(|bytes| self.open(&bytes)).transpose()?;
+        Ok(log)
+    }
+
+    pub(crate) fn seal_batch(&self, batch: &[Write]) -> io::Result<Vec<Write>> {
+        (batch.iter())
+            .map(|change| match change {
+                Write::Append(index, entry) => Ok(Write::Append(*index, self.seal(entry)?)),
+                Write::Snapshot(bytes) => Ok(Write::Snapshot(self.seal(bytes)?)),
+                // Terms and indexes only.
+                Write::Vote(_)
+                | Write::Committed(_)
+                | Write::TruncateFrom(_)
+                | Write::PurgeThrough(..) => Ok(change.clone()),
+            })
+            .collect()
+    }
 }
 
 /// A ledger store with encrypted entries.
@@ -56,27 +78,11 @@ pub(crate) struct Sealed<S> {
 
 impl<S: Store> Store for Sealed<S> {
     fn recover(&mut self) -> io::Result<Recovered> {
-        let mut found = self.store.recover()?;
-        for (_, entry) in &mut found.entries {
-            *entry = self.seal.open(entry)?;
-        }
-        found.snapshot = found.snapshot.map(|bytes| self.seal.open(&bytes)).transpose()?;
-        Ok(found)
+        self.seal.open_log(self.store.recover()?)
     }
 
     fn write(&mut self, batch: &[Write]) -> io::Result<()> {
-        let sealed: io::Result<Vec<Write>> = (batch.iter())
-            .map(|change| match change {
-                Write::Append(index, entry) => Ok(Write::Append(*index, self.seal.seal(entry)?)),
-                Write::Snapshot(bytes) => Ok(Write::Snapshot(self.seal.seal(bytes)?)),
-                // Terms and indexes only.
-                Write::Vote(_)
-                | Write::Committed(_)
-                | Write::TruncateFrom(_)
-                | Write::PurgeThrough(..) => Ok(change.clone()),
-            })
-            .collect();
-        self.store.write(&sealed?)
+        self.store.write(&self.seal.seal_batch(batch)?)
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a node keeps on its disk, if it has one.
 //!
 //! ```text
-//! ROLE.json      who this node is in a role, and how often it has started
+//! ROLE.json      who this node is in a role, how often it has started, and the format of its files
 //! secret.key     seals ledgers, checkpoints and the secrets of jobs
 //! ROLE.redb      the log of a role
 //! ROLE-blobs/    plans and data that a role needs, by hash
@@ -23,14 +23,15 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use hyperscale_blobs::hash_of;
-use hyperscale_ledger::{DiskStore, MemoryStore, Store, StoreError};
-use hyperscale_model::{BlobHash, Incarnation, NodeId, Role};
+use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, MemoryStore, Store, StoreError};
+use hyperscale_model::{BlobHash, Incarnation, NodeId, RELEASE, Role};
 use serde::{Deserialize, Serialize};
 
 use crate::audit::Trail;
 use crate::checkpoints::Checkpoints;
 use crate::drive::NodeError;
 use crate::mapped::map;
+use crate::migration::{DATA_FORMAT, migrate};
 use crate::seal::{Seal, Sealed};
 
 /// Blobs that are larger than this are read from the disk.
@@ -56,11 +57,27 @@ pub(crate) struct Identity {
 #[derive(Debug, Serialize, Deserialize)]
 struct Stored {
     #[serde(flatten)]
+    version: Version,
+    #[serde(flatten)]
     identity: Identity,
     home: String,
     /// Set once the ledger exists, before the node uses it. From then on, the node never starts
     /// without it: it would vote again on what it has voted on already.
+    #[serde(default)]
     has_ledger: bool,
+}
+
+/// The part of `ROLE.json` that every release keeps. Formats 1 and 2 lack it.
+#[derive(Debug, Serialize, Deserialize)]
+struct Version {
+    format: Option<u32>,
+    written_by: Option<String>,
+}
+
+impl Version {
+    fn current() -> Self {
+        Self { format: Some(DATA_FORMAT.version), written_by: Some(RELEASE.to_owned()) }
+    }
 }
 
 impl Storage {
@@ -106,10 +123,27 @@ impl Storage {
                 )));
             }
             Some(mut known) => {
+                if let Some(from) = known.version.format.filter(|from| *from < DATA_FORMAT.version)
+                {
+                    // A first start that was cut short may have left a ledger without noting it.
+                    known.has_ledger |= root.join(format!("{name}.redb")).exists();
+                    if known.has_ledger {
+                        let seal = Seal::new(&self.secret_key()?);
+                        migrate(root, name, known.identity.node, from, &seal)?;
+                    }
+                    let to = DATA_FORMAT.version;
+                    tracing::info!(role = name, from, to, "data directory migrated");
+                    known.version = Version::current();
+                }
                 known.identity.incarnation = known.identity.incarnation.next();
                 known
             }
-            None => Stored { identity: fresh()?, home: home.to_owned(), has_ledger: false },
+            None => Stored {
+                version: Version::current(),
+                identity: fresh()?,
+                home: home.to_owned(),
+                has_ledger: false,
+            },
         };
         write_identity(&path, &stored)?;
         Ok(stored.identity)
@@ -182,14 +216,12 @@ impl Storage {
         let store = if stored.has_ledger || path.exists() {
             DiskStore::open(&path, node)
         } else {
-            DiskStore::create(&path, node)
+            DiskStore::create(&path, node, &[])
         };
-        let store = store.map_err(|error| match error {
-            StoreError::Missing | StoreError::Empty | StoreError::Foreign { .. } => {
-                NodeError::LedgerLost { path, node, root: root.clone(), source: error }
-            }
-            error => disk(&path, "cannot open the ledger")(io::Error::other(error)),
-        })?;
+        let store = store.map_err(ledger_error(&path, node))?;
+        if store.format() < LEDGER_FORMAT.version {
+            return Err(ledger_error(&path, node)(StoreError::Outdated));
+        }
         if !stored.has_ledger {
             stored.has_ledger = true;
             write_identity(&identity, &stored)?;
@@ -280,12 +312,38 @@ impl Storage {
 }
 
 fn read_identity(path: &Path) -> Result<Option<Stored>, NodeError> {
-    match fs::read(path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| {
-            disk(path, "the file does not contain a valid node identity")(error.into())
-        }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(disk(path, "cannot read the file")(error)),
+    let bytes = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        bytes => bytes.map_err(disk(path, "cannot read the file"))?,
+    };
+    let invalid = |error: serde_json::Error| {
+        disk(path, "the file does not contain a valid node identity")(error.into())
+    };
+    let json: serde_json::Value = serde_json::from_slice(&bytes).map_err(invalid)?;
+    let Version { format, written_by } = Version::deserialize(&json).map_err(invalid)?;
+    let format = format.unwrap_or(if json.get("has_ledger").is_some() { 2 } else { 1 });
+    let checked = DATA_FORMAT.check(format, written_by.as_deref());
+    checked.map_err(|source| NodeError::Newer { path: path.to_owned(), source })?;
+    let mut stored = Stored::deserialize(&json).map_err(invalid)?;
+    stored.version.format = Some(format);
+    // Format 1 does not note it; gates and managers had a ledger from their first start.
+    stored.has_ledger |= format == 1 && !path.ends_with("worker.json");
+    Ok(Some(stored))
+}
+
+/// What to say of a node's ledger that does not open.
+pub(crate) fn ledger_error(path: &Path, node: NodeId) -> impl FnOnce(StoreError) -> NodeError {
+    let path = path.to_owned();
+    move |error| match error {
+        StoreError::Missing
+        | StoreError::Empty
+        | StoreError::Foreign { .. }
+        | StoreError::Outdated => {
+            let root = path.parent().map(Path::to_owned).unwrap_or_default();
+            NodeError::LedgerLost { path, node, root, source: error }
+        }
+        StoreError::Newer(source) => NodeError::Newer { path, source },
+        error => disk(&path, "cannot open the ledger")(io::Error::other(error)),
     }
 }
 
@@ -336,7 +394,7 @@ fn put(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
     write().map_err(disk(path, "cannot write the file"))
 }
 
-fn remove(path: &Path) -> Result<(), NodeError> {
+pub(crate) fn remove(path: &Path) -> Result<(), NodeError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(disk(path, "cannot remove the file")(error))

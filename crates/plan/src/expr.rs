@@ -205,7 +205,8 @@ pub struct Template(pub Vec<Piece>);
 pub enum Piece {
     /// Text as it is.
     Text(String),
-    /// A placeholder.
+    /// A placeholder. Format 1 calls it `hole`.
+    #[serde(alias = "hole")]
     Placeholder(Expr),
 }
 

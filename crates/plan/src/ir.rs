@@ -12,7 +12,7 @@ pub use hyperscale_metrics::{
     Aggregate, BuiltIn, CheckIndex, CheckName, Comparison, DatacenterFilter, Filter, MetricKind,
     Names, StepIndex, StepName, Tags, Threshold, Unit,
 };
-use hyperscale_model::{BlobHash, JobId, WorkflowIndex};
+use hyperscale_model::{BlobHash, Format, JobId, NewerFormat, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::expr::{Expr, Template, Value};
@@ -89,9 +89,12 @@ pub enum DecodePlanError {
     /// The bytes were not written by [`Plan::to_bytes`].
     #[error("cannot read the plan")]
     Malformed(#[from] serde_json::Error),
-    /// Another version wrote it.
-    #[error("the plan has format {found}, this version reads {PLAN_FORMAT}")]
-    Format {
+    /// A later release wrote it.
+    #[error(transparent)]
+    Newer(#[from] NewerFormat),
+    /// An earlier release wrote it. `hyperscale-migrate` converts such plans.
+    #[error("the plan has format {found}, but this release runs format {PLAN_FORMAT}")]
+    Older {
         /// The format that the plan claims.
         found: u32,
     },
@@ -101,6 +104,9 @@ pub enum DecodePlanError {
 }
 
 impl Plan {
+    /// [`PLAN_FORMAT`], with its name for messages.
+    pub const FORMAT: Format = Format { name: "the plan", version: PLAN_FORMAT };
+
     /// Stands in for a plan that was lost, so that what runs of it can be stopped: workflows without
     /// load, names, or steps.
     #[must_use]
@@ -159,10 +165,17 @@ impl Plan {
     ///
     /// If the bytes are malformed, of another format, or break an invariant of plans.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodePlanError> {
-        let plan: Self = serde_json::from_slice(bytes)?;
-        if plan.format != PLAN_FORMAT {
-            return Err(DecodePlanError::Format { found: plan.format });
+        #[derive(Deserialize)]
+        struct Version {
+            format: u32,
         }
+        // A plan of another format may have any shape.
+        let Version { format } = serde_json::from_slice(bytes)?;
+        Self::FORMAT.check(format, None)?;
+        if format < PLAN_FORMAT {
+            return Err(DecodePlanError::Older { found: format });
+        }
+        let plan: Self = serde_json::from_slice(bytes)?;
         plan.validate().map_err(DecodePlanError::Invalid)?;
         Ok(plan)
     }
@@ -609,21 +622,14 @@ pub struct RequestStep {
 
 /// A call of a protocol. Only the protocol's module knows what its keys mean.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(default)] // Stored results of format 1 stay readable.
 pub struct Call {
     /// Name of the protocol.
     pub protocol: String,
     /// Its keys, with placeholders.
     pub keys: JsonTemplate,
     /// Files that the keys name by their hashes.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<BlobHash>,
-}
-
-impl Default for Call {
-    fn default() -> Self {
-        Self { protocol: String::new(), keys: JsonTemplate::Object(Vec::new()), files: Vec::new() }
-    }
 }
 
 /// JSON template. A placeholder that is a whole value keeps its type.
@@ -634,7 +640,8 @@ pub enum JsonTemplate {
     Constant(String),
     /// A string with placeholders in it.
     Text(Template),
-    /// A whole value.
+    /// A whole value. Format 1 calls it `hole`.
+    #[serde(alias = "hole")]
     Placeholder(Expr),
     /// A list.
     List(Vec<JsonTemplate>),
@@ -771,6 +778,22 @@ pub struct Metric {
     /// The unit of its values.
     #[serde(default)]
     pub unit: Unit,
+}
+
+impl Metric {
+    /// The name of a custom metric if a later release has given its name to a built-in one. Test files
+    /// cannot declare a name with a colon.
+    #[must_use]
+    pub fn set_apart(name: &str) -> String {
+        format!("custom:{name}")
+    }
+
+    /// The index of the metric that a test file means by a name.
+    #[must_use]
+    pub fn find(metrics: &[Self], name: &str) -> Option<usize> {
+        let named = |name: &str| metrics.iter().position(|metric| metric.name == name);
+        named(&Self::set_apart(name)).or_else(|| named(name))
+    }
 }
 
 /// Settings for a whole job.

@@ -14,6 +14,7 @@ mod result;
 mod runs;
 #[cfg(test)]
 mod sample;
+mod step_summary;
 mod summary;
 mod terminal;
 
@@ -32,12 +33,12 @@ pub use outline::{
     Assumptions, DataOutline, Estimate, Outline, Point, WorkflowOutline, outline,
     workflows_without_requests,
 };
-pub use result::{EventRecord, JobResult, SeriesPoint};
+pub use result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use runs::{Mark, Remark, RunOutcome};
+pub use step_summary::StepSummary;
 pub use summary::{
     CheckSummary, DatacenterFigures, GapView, GeneratorView, Latency, Limited, MetricSummary,
-    RowsView, SUMMARY_SCHEMA, StepSummary, Summary, SummaryInput, Totals, gap_view, rows_views,
-    stopped_by,
+    RowsView, SUMMARY_SCHEMA, Summary, SummaryInput, Totals, gap_view, rows_views, stopped_by,
 };
 pub use terminal::{
     aligned_duration, bytes, count, duration, headline, job_time, many, metric_text, plain, rate,

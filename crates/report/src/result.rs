@@ -1,16 +1,30 @@
 //! Everything that a report shows.
 
 use hyperscale_metrics::{Exchange, Figures, SparseHistogram, Timeline};
-use hyperscale_model::{ClientId, WallTime};
+use hyperscale_model::{ClientId, Format, WallTime};
 use hyperscale_plan::Plan;
 use serde::{Deserialize, Serialize};
 
 use crate::summary::millis;
 use crate::{Charts, Summary};
 
+/// The format of [`JobResult`]. `hyperscale-migrate` reads earlier ones.
+pub const RESULT_FORMAT: Format = Format { name: "the result", version: 2 };
+
+/// Results of commit `1349494` do not state their format.
+const fn unstated_format() -> u32 {
+    2
+}
+
 /// A finished job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct JobResult {
+    /// The version of [`RESULT_FORMAT`].
+    #[serde(default = "unstated_format")]
+    pub format: u32,
+    /// The release that ran the job, if it is known.
+    #[serde(default)]
+    pub written_by: Option<String>,
     /// Metrics of the whole job.
     pub summary: Summary,
     /// Client that submitted the job.

@@ -133,6 +133,8 @@ pub(crate) fn result() -> JobResult {
         limited: crate::Limited::default(),
     });
     JobResult {
+        format: 2,
+        written_by: None,
         client: Some("ann".into()),
         workflow_starts_ms: vec![Some(0)],
         summary,

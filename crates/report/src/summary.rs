@@ -13,7 +13,7 @@ use hyperscale_plan::{OnEnd, Pick, Plan};
 use hyperscale_wire::{Gap, GapCause, RowsUsed};
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::ThresholdView;
+use crate::{StepSummary, ThresholdView};
 
 /// The version of [`Summary`]'s layout.
 pub const SUMMARY_SCHEMA: u32 = 1;
@@ -271,6 +271,37 @@ impl MetricSummary {
         metrics.collect()
     }
 
+    /// A built-in counter.
+    #[must_use]
+    pub fn of_count(metric: BuiltIn, count: u64, over: Duration) -> Self {
+        Self::new(metric.definition().name, metric.unit(), &Values::Counter(count.into()), over)
+    }
+
+    /// A built-in rate.
+    #[must_use]
+    pub fn of_share(metric: BuiltIn, hits: u64, total: u64) -> Self {
+        let values = Values::Rate { hits, total };
+        Self::new(metric.definition().name, metric.unit(), &values, Duration::ZERO)
+    }
+
+    /// A built-in distribution, without its standard deviation.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    pub fn of_times(metric: BuiltIn, times: &Latency) -> Self {
+        let Latency { count, min, mean, p50, p90, p95, p99, p99_9, max } = *times;
+        let names = ["min", "avg", "med", "p90", "p95", "p99", "p99.9", "max"];
+        let seconds = [min, mean, p50, p90, p95, p99, p99_9, max].map(|us| nine_digits(us / 1e6));
+        let values = names.into_iter().zip(seconds).filter(|_| count > 0);
+        let values = values.chain([("count", count as f64)]);
+        Self {
+            name: metric.definition().name.to_owned(),
+            kind: MetricKind::Distribution,
+            unit: metric.unit(),
+            tags: BTreeMap::new(),
+            values: values.map(|(name, value)| (name.to_owned(), value)).collect(),
+        }
+    }
+
     /// Whether every test has this metric.
     #[must_use]
     pub fn is_built_in(&self) -> bool {
@@ -386,25 +417,6 @@ pub struct Latency {
     pub p99_9: f64,
     /// The largest.
     pub max: f64,
-}
-
-/// One step.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct StepSummary {
-    /// `workflow/step`.
-    pub name: String,
-    /// Its counts; iterations are not counted by step.
-    pub totals: Totals,
-    /// Time from the planned start to the end.
-    pub latency_us: Latency,
-    /// Time from the actual start to the end.
-    pub service_time_us: Latency,
-    /// Each metric of its requests.
-    #[serde(default)]
-    pub metrics: Vec<MetricSummary>,
-    /// Its tags.
-    #[serde(default)]
-    pub tags: BTreeMap<String, String>,
 }
 
 /// The load generator.
@@ -577,6 +589,9 @@ impl Summary {
                 totals: own,
                 latency_us: Latency::of(&step.latency),
                 service_time_us: Latency::of(&step.service_time),
+                first_byte_us: Latency::of(&step.first_byte),
+                connect_us: Latency::of(&step.connect),
+                tls_us: Latency::of(&step.tls),
                 metrics: MetricSummary::of_step(step, input.time_of(index)),
                 tags: (plan.steps.get(index.get()).into_iter())
                     .flat_map(|step| step.tags.iter())

@@ -519,6 +519,9 @@ impl Host {
                 L::TakeSnapshot { index } => gate.handle(now, I::TakeSnapshot { index }),
                 L::Restored { snapshot } => gate.handle(now, I::Restored { snapshot }),
                 L::Failed { .. } => return Pumped::Stopped,
+                L::Dropped { error, .. } => {
+                    effects.push(Effect::Broken(format!("ledger: {error}")))
+                }
                 L::Send { to, message } => talk.say(to, &message, effects),
                 L::Confirmed { .. } => {}
             }
@@ -537,6 +540,7 @@ impl Host {
                     ledger.handle(now, hyperscale_ledger::Input::Change(change));
                 }
                 O::Removed | O::Leave => return Pumped::Stopped,
+                O::Halt(unreadable) => effects.push(Effect::Broken(format!("{unreadable:?}"))),
                 O::Send { to, message } => effects.push(Effect::Send { to, message }),
                 O::Propose { proposal, entry } => {
                     ledger.handle(now, hyperscale_ledger::Input::Propose { proposal, entry });
@@ -628,6 +632,9 @@ impl Host {
                 L::TakeSnapshot { index } => manager.handle(now, I::TakeSnapshot { index }),
                 L::Restored { snapshot } => manager.handle(now, I::Restored { snapshot }),
                 L::Failed { .. } => return Pumped::Stopped,
+                L::Dropped { error, .. } => {
+                    effects.push(Effect::Broken(format!("ledger: {error}")))
+                }
                 L::Send { to, message } => {
                     talk.say(to, &message, effects);
                 }
@@ -647,6 +654,7 @@ impl Host {
                     ledger.handle(now, hyperscale_ledger::Input::Change(change));
                 }
                 O::Removed | O::Leave => return Pumped::Stopped,
+                O::Halt(unreadable) => effects.push(Effect::Broken(format!("{unreadable:?}"))),
                 O::Send { to, message } => effects.push(Effect::Send { to, message }),
                 O::Propose { proposal, entry } => {
                     if self.has(Mutation::SkipBarrier) && is_barrier(&entry) {

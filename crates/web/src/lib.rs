@@ -68,7 +68,8 @@ const BUCKETS_MAX: usize = 10_000;
 pub struct Submission {
     /// Repeating a submission with its key changes nothing.
     pub key: String,
-    /// The compiled test.
+    /// The compiled test, in any format up to the current one.
+    #[serde(deserialize_with = "plan_of_any_release")]
     pub plan: Plan,
     /// The blobs that the plan names, in base64.
     #[serde(default)]
@@ -76,6 +77,11 @@ pub struct Submission {
     /// The values of its secrets.
     #[serde(default)]
     pub secrets: Secrets,
+}
+
+fn plan_of_any_release<'de, D: serde::Deserializer<'de>>(json: D) -> Result<Plan, D::Error> {
+    let json: Box<serde_json::value::RawValue> = Deserialize::deserialize(json)?;
+    hyperscale_migrate::plan(json.get()).map_err(serde::de::Error::custom)
 }
 
 /// A test that runs.
@@ -324,7 +330,7 @@ impl Api {
             self.take(asker, operation.id)?;
         }
         if operation.method == "post" {
-            body::check_content_type(request.headers())?;
+            body::check_content_type(request)?;
         }
         Ok(caller)
     }

@@ -425,6 +425,8 @@ fn job_result() -> Named {
         "JobResult",
         "Results of a finished job.",
         [
+            ("format", count("Version of this layout.")),
+            ("written_by", or_null(text("Release that ran the job."))),
             ("summary", reference("Summary")),
             ("client", or_null(text("Client that submitted the job."))),
             ("plan", any_object("Plan that was executed.")),
@@ -589,6 +591,9 @@ fn step_summary() -> Named {
             ("totals", reference("Totals")),
             ("latency_us", reference("Latency")),
             ("service_time_us", reference("Latency")),
+            ("first_byte_us", reference("Latency")),
+            ("connect_us", reference("Latency")),
+            ("tls_us", reference("Latency")),
             ("metrics", list(reference("MetricSummary"), "Metrics of the requests of the step.")),
             ("tags", map(text("Value."), "Tags of the step.")),
         ],

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyperscale_model::{
-    EndStatus, JobId, Outcome, PartId, PartIndex, Time, Verdict, WorkflowIndex,
+    EndStatus, JobId, Outcome, PartId, PartIndex, RELEASE, Time, Verdict, WorkflowIndex,
 };
 use hyperscale_plan::{Aggregate, BuiltIn, Threshold};
 use hyperscale_report::{
-    DatacenterFigures, GapView, JobResult, Limited, SeriesPoint, Summary, SummaryInput,
-    ThresholdView, gap_view, threshold_label, workflows_without_requests,
+    DatacenterFigures, GapView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
+    SummaryInput, ThresholdView, gap_view, threshold_label, workflows_without_requests,
 };
-use hyperscale_wire::{Gap, GateToManager, RowsUsed, WorkflowState, decode_value};
+use hyperscale_wire::{Gap, GateToManager, RowsUsed, WorkflowState};
 
 use super::{Ending, OwnedJob, millis};
 use crate::copies::as_blob;
@@ -67,8 +67,10 @@ impl Gate {
             .collect();
         for (job, bytes) in due {
             self.stored.insert(job);
-            match decode_value::<JobResult>(&bytes) {
-                Ok(result) => {
+            match hyperscale_migrate::result_from_blob(&bytes) {
+                Ok(mut result) => {
+                    // Results of format 1 do not name it.
+                    result.client = self.state.jobs.get(&job).map(|job| job.key.client.clone());
                     let result = Arc::new(result);
                     self.results.insert(job, Arc::clone(&result));
                     self.outputs.push(Output::StoreResult { result });
@@ -224,6 +226,8 @@ impl Gate {
             })
             .collect();
         let result = JobResult {
+            format: RESULT_FORMAT.version,
+            written_by: Some(RELEASE.to_owned()),
             workflow_starts_ms,
             summary: Summary::build(input),
             client: Some(state.key.client.clone()),

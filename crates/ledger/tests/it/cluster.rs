@@ -189,6 +189,7 @@ impl World {
             Output::Electorate(electorate) => {
                 self.electorates.insert(id, electorate);
             }
+            Output::Dropped { error, .. } => panic!("all messages are readable here: {error}"),
             Output::Failed { error } => panic!("the store cannot fail here: {error}"),
         }
     }

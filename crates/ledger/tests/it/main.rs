@@ -7,5 +7,6 @@
 #![expect(clippy::cast_precision_loss, reason = "figures for people")]
 
 mod cluster;
+mod formats;
 mod node;
 mod store;

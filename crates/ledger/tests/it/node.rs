@@ -26,6 +26,7 @@ fn decided(ledger: &mut Ledger) -> Vec<(Vec<u8>, Option<u64>)> {
         | Output::Electorate(_)
         | Output::TakeSnapshot { .. }
         | Output::Restored { .. }
+        | Output::Dropped { .. }
         | Output::Failed { .. } => None,
     });
     outputs.collect()
@@ -50,7 +51,7 @@ fn a_sole_voter_leads_and_decides_without_waiting() {
 fn syn_05_decided_entries_are_told_again_after_a_restart_but_are_nobodys_proposals() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("ledger.redb");
-    let mut ledger = open(Box::new(DiskStore::create(&path, ALONE).unwrap()), 1);
+    let mut ledger = open(Box::new(DiskStore::create(&path, ALONE, &[]).unwrap()), 1);
     ledger.handle(Time::ZERO, Input::Bootstrap { voters: vec![ALONE] });
     for number in 1..=5 {
         propose(&mut ledger, number, &number.to_be_bytes());
@@ -72,7 +73,7 @@ fn syn_08_a_snapshot_takes_the_place_of_old_entries() {
     let path = directory.path().join("ledger.redb");
     let mut config = LedgerConfig::new(ALONE);
     config.snapshot_after = 50;
-    let store = Box::new(DiskStore::create(&path, ALONE).unwrap());
+    let store = Box::new(DiskStore::create(&path, ALONE, &[]).unwrap());
     let mut ledger = Ledger::open(config.clone(), store, 1, Time::ZERO).unwrap();
     ledger.handle(Time::ZERO, Input::Bootstrap { voters: vec![ALONE] });
     for number in 1..=200 {

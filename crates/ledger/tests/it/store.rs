@@ -23,7 +23,7 @@ fn syn_05_what_was_written_is_found_after_a_restart() {
     let mut memory = MemoryStore::default();
     memory.write(&batch()).unwrap();
 
-    DiskStore::create(&path, NODE).unwrap().write(&batch()).unwrap();
+    DiskStore::create(&path, NODE, &[]).unwrap().write(&batch()).unwrap();
     let recovered = DiskStore::open(&path, NODE).unwrap().recover().unwrap();
 
     assert_eq!(recovered, memory.recover().unwrap());
@@ -43,7 +43,7 @@ fn syn_06_only_the_log_that_a_node_has_written_is_opened() {
     assert!(matches!(DiskStore::open(&path, NODE), Err(StoreError::Empty)));
     std::fs::write(&path, "this is no database".repeat(500)).unwrap();
     assert!(matches!(DiskStore::open(&path, NODE), Err(StoreError::Disk(_))));
-    drop(DiskStore::create(&path, NodeId(8)).unwrap());
+    drop(DiskStore::create(&path, NodeId(8), &[]).unwrap());
     let foreign = DiskStore::open(&path, NODE);
     assert!(matches!(foreign, Err(StoreError::Foreign { owner: NodeId(8) })));
 }
@@ -52,7 +52,7 @@ fn syn_06_only_the_log_that_a_node_has_written_is_opened() {
 fn syn_06_an_entry_that_was_changed_on_disk_is_noticed_after_a_clean_stop() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("ledger.redb");
-    let mut store = DiskStore::create(&path, NODE).unwrap();
+    let mut store = DiskStore::create(&path, NODE, &[]).unwrap();
     for index in 1..=50 {
         let entry = format!("client-of-entry-{index:02}").into_bytes();
         store.write(&[Write::Append(index, entry)]).unwrap();
@@ -78,7 +78,7 @@ fn a_log_that_was_being_made_when_the_node_died_is_made_anew() {
     let path = directory.path().join("ledger.redb");
     std::fs::write(path.with_extension("redb.new"), "half a database").unwrap();
 
-    drop(DiskStore::create(&path, NODE).unwrap());
+    drop(DiskStore::create(&path, NODE, &[]).unwrap());
 
     DiskStore::open(&path, NODE).unwrap();
 }

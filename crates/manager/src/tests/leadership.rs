@@ -225,3 +225,18 @@ fn res_06_an_end_is_told_at_growing_distances_until_it_is_heard() {
     assert_eq!(tellings(&mut desk, Duration::from_secs(60)), [0; 0], "it was heard");
     assert!(desk.manager.state().parts.is_empty());
 }
+
+#[test]
+fn a_manager_halts_at_an_entry_or_snapshot_that_it_cannot_read() {
+    let unknown = hyperscale_wire::encode_value(&"FromALaterRelease").unwrap();
+    let entry = Input::Committed { index: 99, entry: unknown.clone(), proposal: None };
+    for (input, index) in [(entry, Some(99)), (Input::Restored { snapshot: unknown }, None)] {
+        let Desk { mut manager, now, .. } = Desk::new();
+
+        manager.handle(now, input);
+        manager.handle(now, Input::TakeSnapshot { index: 99 });
+
+        let outputs: Vec<Output> = manager.drain().collect();
+        assert!(matches!(&outputs[..], [Output::Halt(data)] if data.index == index), "{outputs:?}");
+    }
+}

@@ -1,0 +1,216 @@
+//! Messages between the nodes of a ledger, in types of our own.
+//!
+//! The rules of `records.rs` apply: nodes of commit `1349494` send these fields by position, and
+//! read them by these names.
+
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::raft::Types;
+use crate::records::{Entry, LogId, SnapshotMeta, Stamp, Vote};
+
+/// A request, or the response with the same number.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Rpc {
+    Append {
+        number: u64,
+        request: Append,
+    },
+    Appended {
+        number: u64,
+        response: Appended,
+    },
+    Vote {
+        number: u64,
+        request: Candidacy,
+        is_pre_vote: bool,
+    },
+    Voted {
+        number: u64,
+        response: Ballot,
+    },
+    Snapshot {
+        number: u64,
+        vote: Vote,
+        meta: SnapshotMeta,
+        state: Vec<u8>,
+        #[serde(default)]
+        stamp: Option<Stamp>,
+    },
+    Snapshotted {
+        number: u64,
+        response: Installed,
+    },
+    HandOver {
+        number: u64,
+        request: HandOver,
+    },
+    HandedOver {
+        number: u64,
+        response: Result<(), HandOverError>,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Append {
+    vote: Vote,
+    prev_log_id: Option<LogId>,
+    entries: Vec<Entry>,
+    leader_commit: Option<LogId>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Appended {
+    Success,
+    PartialSuccess(Option<LogId>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Candidacy {
+    vote: Vote,
+    last_log_id: Option<LogId>,
+    /// The leader has asked the candidate to take over.
+    leadership_transfer: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Ballot {
+    vote: Vote,
+    vote_granted: bool,
+    last_log_id: Option<LogId>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Installed {
+    pub(crate) vote: Vote,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct HandOver {
+    from_leader: Vote,
+    to_node_id: u64,
+    last_log_id: Option<LogId>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum HandOverError {
+    VoteChanged { expected: Vote, actual: Vote },
+    LogNotFlushed { expected: Option<LogId>, actual: Option<LogId> },
+}
+
+impl From<AppendEntriesRequest<Types>> for Append {
+    fn from(request: AppendEntriesRequest<Types>) -> Self {
+        Self {
+            vote: request.vote.into(),
+            prev_log_id: request.prev_log_id.map(Into::into),
+            entries: request.entries.into_iter().map(Into::into).collect(),
+            leader_commit: request.leader_commit.map(Into::into),
+        }
+    }
+}
+
+impl From<Append> for AppendEntriesRequest<Types> {
+    fn from(Append { vote, prev_log_id, entries, leader_commit }: Append) -> Self {
+        Self {
+            vote: vote.into(),
+            prev_log_id: prev_log_id.map(Into::into),
+            entries: entries.into_iter().map(Into::into).collect(),
+            leader_commit: leader_commit.map(Into::into),
+        }
+    }
+}
+
+impl From<AppendEntriesResponse<Types>> for Appended {
+    fn from(response: AppendEntriesResponse<Types>) -> Self {
+        match response {
+            AppendEntriesResponse::Success => Self::Success,
+            AppendEntriesResponse::PartialSuccess(id) => Self::PartialSuccess(id.map(Into::into)),
+            AppendEntriesResponse::Conflict => Self::Conflict,
+            AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
+        }
+    }
+}
+
+impl From<Appended> for AppendEntriesResponse<Types> {
+    fn from(response: Appended) -> Self {
+        match response {
+            Appended::Success => Self::Success,
+            Appended::PartialSuccess(id) => Self::PartialSuccess(id.map(Into::into)),
+            Appended::Conflict => Self::Conflict,
+            Appended::HigherVote(vote) => Self::HigherVote(vote.into()),
+        }
+    }
+}
+
+impl From<VoteRequest<Types>> for Candidacy {
+    fn from(VoteRequest { vote, last_log_id, leadership_transfer }: VoteRequest<Types>) -> Self {
+        Self { vote: vote.into(), last_log_id: last_log_id.map(Into::into), leadership_transfer }
+    }
+}
+
+impl From<Candidacy> for VoteRequest<Types> {
+    fn from(Candidacy { vote, last_log_id, leadership_transfer }: Candidacy) -> Self {
+        Self { vote: vote.into(), last_log_id: last_log_id.map(Into::into), leadership_transfer }
+    }
+}
+
+impl From<VoteResponse<Types>> for Ballot {
+    fn from(VoteResponse { vote, vote_granted, last_log_id }: VoteResponse<Types>) -> Self {
+        Self { vote: vote.into(), vote_granted, last_log_id: last_log_id.map(Into::into) }
+    }
+}
+
+impl From<Ballot> for VoteResponse<Types> {
+    fn from(Ballot { vote, vote_granted, last_log_id }: Ballot) -> Self {
+        Self { vote: vote.into(), vote_granted, last_log_id: last_log_id.map(Into::into) }
+    }
+}
+
+impl From<TransferLeaderRequest<Types>> for HandOver {
+    fn from(request: TransferLeaderRequest<Types>) -> Self {
+        Self {
+            from_leader: (*request.from_leader()).into(),
+            to_node_id: *request.to_node_id(),
+            last_log_id: request.last_log_id().copied().map(Into::into),
+        }
+    }
+}
+
+impl From<HandOver> for TransferLeaderRequest<Types> {
+    fn from(HandOver { from_leader, to_node_id, last_log_id }: HandOver) -> Self {
+        Self::new(from_leader.into(), to_node_id, last_log_id.map(Into::into))
+    }
+}
+
+impl From<TransferLeaderError<Types>> for HandOverError {
+    fn from(error: TransferLeaderError<Types>) -> Self {
+        match error {
+            TransferLeaderError::VoteChanged { expected, actual } => {
+                Self::VoteChanged { expected: expected.into(), actual: actual.into() }
+            }
+            TransferLeaderError::LogNotFlushed { expected, actual } => Self::LogNotFlushed {
+                expected: expected.map(Into::into),
+                actual: actual.map(Into::into),
+            },
+        }
+    }
+}
+
+impl From<HandOverError> for TransferLeaderError<Types> {
+    fn from(error: HandOverError) -> Self {
+        match error {
+            HandOverError::VoteChanged { expected, actual } => {
+                Self::VoteChanged { expected: expected.into(), actual: actual.into() }
+            }
+            HandOverError::LogNotFlushed { expected, actual } => Self::LogNotFlushed {
+                expected: expected.map(Into::into),
+                actual: actual.map(Into::into),
+            },
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Reads plans and results of every release.
+//!
+//! Data of an earlier format is converted while it is read. The stored bytes stay as they are,
+//! because ledgers name them by their hashes. `docs/compatibility.md` lists the formats, and
+//! `crates/cli/tests/golden` has data of each.
+
+mod figures_1;
+mod plan_1;
+mod result_1;
+mod untyped;
+
+use hyperscale_model::NewerFormat;
+use hyperscale_plan::{PLAN_BYTES_MAX, Plan};
+use hyperscale_report::{JobResult, RESULT_FORMAT};
+use hyperscale_wire::{DecodeError, decode_value};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::untyped::Untyped;
+
+/// Untyped JSON takes many times its size in memory. Indentation can make a plan this much longer.
+const UNTYPED_BYTES_MAX: usize = 8 * PLAN_BYTES_MAX;
+
+/// The fields that every later format keeps.
+#[derive(Deserialize)]
+struct Stamp {
+    format: u32,
+    written_by: Option<String>,
+}
+
+/// Why a plan or a result cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReadError {
+    /// A later release wrote it.
+    #[error(transparent)]
+    Newer(#[from] NewerFormat),
+    /// It is not JSON, or does not have the shape of its format.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// The same for MessagePack.
+    #[error(transparent)]
+    Packed(#[from] DecodeError),
+    /// A plan of format 1 is far beyond the limit.
+    #[error("the plan has more than {PLAN_BYTES_MAX} bytes")]
+    TooLarge,
+    /// Data of format 1 lacks a field, or has one of another type.
+    #[error("invalid `{0}` in data of format 1")]
+    Field(&'static str),
+}
+
+/// Reads a plan, and converts one of an earlier format. The caller validates it, and its format.
+///
+/// # Errors
+///
+/// If it does not have the shape of a known format.
+pub fn plan(json: &str) -> Result<Plan, ReadError> {
+    let Stamp { format, .. } = serde_json::from_str(json)?;
+    if format == 1 && json.len() > UNTYPED_BYTES_MAX {
+        return Err(ReadError::TooLarge);
+    }
+    if format == 1 {
+        return plan_1::read(serde_json::from_str(json)?);
+    }
+    serde_json::from_str(json).or_else(|error| {
+        Plan::FORMAT.check(format, None)?;
+        Err(error.into())
+    })
+}
+
+/// Reads a result of any format from JSON, as histories and the API have it.
+///
+/// # Errors
+///
+/// If it is malformed, or of a later release.
+pub fn result_from_json(json: &[u8]) -> Result<JobResult, ReadError> {
+    let current = serde_json::from_slice(json).map_err(ReadError::from);
+    result(current, || Ok(serde_json::from_slice(json)?))
+}
+
+/// Reads a result of any format from MessagePack, as gates store and exchange it.
+///
+/// # Errors
+///
+/// If it is malformed, or of a later release.
+pub fn result_from_blob(blob: &[u8]) -> Result<JobResult, ReadError> {
+    let current = decode_value(blob).map_err(ReadError::from);
+    result(current, || Ok(decode_value::<Untyped>(blob)?.0))
+}
+
+/// Most results have the current format, so the slower untyped reading comes second.
+fn result(
+    current: Result<JobResult, ReadError>,
+    untyped: impl FnOnce() -> Result<Value, ReadError>,
+) -> Result<JobResult, ReadError> {
+    if let Ok(result) = &current
+        && result.plan.format != 1
+    {
+        RESULT_FORMAT.check(result.format, result.written_by.as_deref())?;
+        return current;
+    }
+    let json = untyped()?;
+    if let Ok(Stamp { format, written_by }) = Stamp::deserialize(&json) {
+        RESULT_FORMAT.check(format, written_by.as_deref())?;
+    }
+    // Results of format 1 have no version of their own.
+    if json.pointer("/plan/format").and_then(Value::as_u64) == Some(1) {
+        return result_1::read(json);
+    }
+    current
+}
+
+/// Removes a field of an object.
+fn take(object: &mut Value, name: &'static str) -> Result<Value, ReadError> {
+    take_if_there(object, name).ok_or(ReadError::Field(name))
+}
+
+fn take_if_there(object: &mut Value, name: &str) -> Option<Value> {
+    object.as_object_mut()?.shift_remove(name)
+}
+
+/// The items of a field that is a list; none if the field is missing.
+fn items<'a>(object: &'a mut Value, name: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+    object.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+/// Adds a field to an object.
+fn put(object: &mut Value, name: &'static str, value: Value) -> Result<(), ReadError> {
+    object.as_object_mut().ok_or(ReadError::Field(name))?.insert(name.to_owned(), value);
+    Ok(())
+}

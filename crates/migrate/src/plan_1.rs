@@ -1,0 +1,151 @@
+//! Plans of format 1. They know only HTTP/1.1, and their thresholds count nanoseconds.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyperscale_metrics::BuiltIn;
+use hyperscale_plan::{Metric, Plan, Unit};
+use serde_json::{Value, json};
+
+use crate::{ReadError, items, put, take, take_if_there};
+
+pub(crate) fn read(mut plan: Value) -> Result<Plan, ReadError> {
+    put(&mut plan, "format", json!(2))?;
+    settings(&mut plan)?;
+    for workflow in items(&mut plan, "workflows") {
+        for list in ["steps", "vu_setup", "vu_teardown", "finally"] {
+            items(workflow, list).try_for_each(step)?;
+        }
+    }
+    for metric in items(&mut plan, "metrics") {
+        let name = custom_name(take(metric, "name")?);
+        put(metric, "name", name)?;
+    }
+    for threshold in items(&mut plan, "thresholds") {
+        if let Some(name) = threshold.pointer_mut("/metric/own").map(Value::take) {
+            put(threshold, "metric", custom_name(name))?;
+        }
+    }
+    let mut plan: Plan = serde_json::from_value(plan)?;
+    for threshold in &mut plan.thresholds {
+        let own = plan.metrics.iter().find(|metric| metric.name == threshold.metric);
+        let built_in = BuiltIn::named(&threshold.metric);
+        let (kind, unit) = match (own, built_in) {
+            (Some(metric), _) => (metric.kind, metric.unit.clone()),
+            (None, Some(metric)) => (metric.definition().kind, metric.unit()),
+            (None, None) => return Err(ReadError::Field("metric")),
+        };
+        threshold.unit = threshold.aggregate.unit(kind, &unit);
+        if built_in.is_some() && threshold.unit == Unit::SECONDS {
+            threshold.value /= 1e9;
+        }
+    }
+    Ok(plan)
+}
+
+/// Format 1 has fewer built-in metrics, so a custom one may have the name of a later one.
+fn custom_name(name: Value) -> Value {
+    let taken = name.as_str().filter(|name| BuiltIn::named(name).is_some());
+    taken.map(Metric::set_apart).map_or(name, Value::from)
+}
+
+/// Divides `http` into the settings of the network, of HTTP, and of the job.
+fn settings(plan: &mut Value) -> Result<(), ReadError> {
+    let mut net = take(plan, "http")?;
+    let samples = take(&mut net, "samples")?;
+    put(plan.get_mut("run").ok_or(ReadError::Field("run"))?, "samples", samples)?;
+    let cookies = if take(&mut net, "cookies")? == true { "per-vu" } else { "off" };
+    let mut http = json!({ "version": "1.1", "cookies": cookies });
+    for name in ["connections", "max_requests", "max_age", "idle", "compression"] {
+        if let Some(value) = take_if_there(&mut net, name) {
+            put(&mut http, name, value)?;
+        }
+    }
+    put(plan, "net", net)?;
+    put(plan, "protocols", json!({ "http": http }))
+}
+
+fn step(step: &mut Value) -> Result<(), ReadError> {
+    let action = step.get_mut("action").and_then(Value::as_object_mut);
+    let (kind, action) =
+        action.and_then(|action| action.iter_mut().next()).ok_or(ReadError::Field("action"))?;
+    match (kind.as_str(), action) {
+        ("request", action) => request(action),
+        ("group" | "parallel", Value::Array(steps)) => steps.iter_mut().try_for_each(self::step),
+        ("choose", Value::Array(choices)) => {
+            choices.iter_mut().flat_map(|choice| items(choice, "steps")).try_for_each(self::step)
+        }
+        ("repeat" | "while" | "if", action) => ["steps", "then", "otherwise"]
+            .into_iter()
+            .try_for_each(|list| items(action, list).try_for_each(self::step)),
+        _ => Ok(()),
+    }
+}
+
+/// Moves the fields of a request into a call of the protocol `http`.
+fn request(request: &mut Value) -> Result<(), ReadError> {
+    let mut keys = vec![
+        json!(["method", constant(&take(request, "method")?)]),
+        json!(["url", { "text": take(request, "url")? }]),
+    ];
+    for name in ["headers", "query"] {
+        if let Some(pairs) = take_if_there(request, name) {
+            keys.push(json!([name, texts(pairs)?]));
+        }
+    }
+    let mut files = Vec::new();
+    if let Some((kind, body)) = variant(request, "body") {
+        keys.push(match kind.as_str() {
+            "json" => json!(["json", body]),
+            "form" => json!(["form", texts(body)?]),
+            "text" => json!(["text", { "text": body }]),
+            "bytes" => json!(["base64", constant(&base64_of_hex(&body)?.into())]),
+            "file" => {
+                let key = json!(["file", constant(&body)]);
+                files.push(body);
+                key
+            }
+            _ => return Err(ReadError::Field("body")),
+        });
+    }
+    if let Some((kind, mut auth)) = variant(request, "auth") {
+        keys.push(match kind.as_str() {
+            "bearer" => json!(["bearer", { "text": auth }]),
+            "basic" => {
+                let (user, password) = (take(&mut auth, "user")?, take(&mut auth, "password")?);
+                json!(["basic", texts(json!([["user", user], ["password", password]]))?])
+            }
+            _ => return Err(ReadError::Field("auth")),
+        });
+    }
+    keys.push(json!(["redirects", constant(&take(request, "redirects")?)]));
+    put(request, "call", json!({ "protocol": "http", "keys": { "object": keys }, "files": files }))
+}
+
+/// Removes a field that is an enum with content, and returns the variant's name and content.
+fn variant(object: &mut Value, name: &str) -> Option<(String, Value)> {
+    match take_if_there(object, name)? {
+        Value::Object(variant) => variant.into_iter().next(),
+        _ => None,
+    }
+}
+
+fn constant(value: &Value) -> Value {
+    json!({ "constant": value.to_string() })
+}
+
+/// Names with templates, as an object of a call.
+fn texts(pairs: Value) -> Result<Value, ReadError> {
+    let pairs: Vec<(String, Value)> = serde_json::from_value(pairs)?;
+    let pairs = pairs.into_iter().map(|(name, template)| json!([name, { "text": template }]));
+    Ok(json!({ "object": pairs.collect::<Value>() }))
+}
+
+fn base64_of_hex(hex: &Value) -> Result<String, ReadError> {
+    let byte = |pair: &[u8]| match pair {
+        [_, _] => u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok(),
+        _ => None,
+    };
+    let bytes: Option<Vec<u8>> =
+        hex.as_str().and_then(|hex| hex.as_bytes().chunks(2).map(byte).collect());
+    bytes.map(|bytes| STANDARD.encode(bytes)).ok_or(ReadError::Field("bytes"))
+}

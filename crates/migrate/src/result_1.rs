@@ -1,0 +1,111 @@
+//! Results of format 1. Each stored figure is kept; fields that were added later are derived from them.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{BuiltIn, ChartPoint, Figures, Histogram, StepFigures};
+use hyperscale_model::Outcome;
+use hyperscale_plan::{Pauses, Unit};
+use hyperscale_report::{
+    Charts, JobResult, Latency, MetricSummary, Schedule, Share, Totals, threshold_scope,
+};
+use serde_json::{Value, json};
+
+use crate::figures_1::Point;
+use crate::{ReadError, plan_1, put, take};
+
+/// Format 1 does not divide its metrics by datacenter.
+const DATACENTER: &str = "all";
+
+pub(crate) fn read(mut json: Value) -> Result<JobResult, ReadError> {
+    let plan = plan_1::read(take(&mut json, "plan")?)?;
+    let points: Vec<Point> = serde_json::from_value(take(&mut json, "series")?)?;
+    let series = points.into_iter().map(|point| point.convert(&plan)).collect::<Result<_, _>>()?;
+    put(&mut json, "plan", serde_json::to_value(&plan)?)?;
+    put(&mut json, "series", json!([]))?;
+    let mut result = JobResult { series, ..serde_json::from_value(json)? };
+    thresholds(&mut result);
+    metrics(&mut result);
+    result.charts = charts(&result);
+    Ok(result)
+}
+
+fn thresholds(JobResult { summary, plan, .. }: &mut JobResult) {
+    for (view, threshold) in summary.thresholds.iter_mut().zip(&plan.thresholds) {
+        (view.scope, view.unit) = (threshold_scope(threshold), threshold.unit.clone());
+        let is_custom = plan.metrics.iter().any(|metric| metric.name == threshold.metric);
+        if view.unit == Unit::SECONDS && !is_custom {
+            view.value = view.value.map(|millis| millis / 1e3);
+        }
+    }
+}
+
+fn metrics(JobResult { summary, plan, series, .. }: &mut JobResult) {
+    let over = Duration::from_millis(summary.duration_ms);
+    let mut figures = Figures::<Histogram>::default();
+    series.iter().for_each(|point| figures.merge(&point.figures));
+    for step in &mut summary.steps {
+        count_failures(&mut step.totals);
+        let times = [
+            step.latency_us,
+            step.service_time_us,
+            step.first_byte_us,
+            step.connect_us,
+            step.tls_us,
+        ];
+        step.metrics = of_requests(times, &step.totals, over);
+    }
+    count_failures(&mut summary.totals);
+    // The summary has these three times only for each step.
+    let mut all = StepFigures::<Histogram>::default();
+    figures.steps.iter().for_each(|(_, step)| all.merge(&step.to_sparse()));
+    let [first_byte, connect, tls] = [&all.first_byte, &all.connect, &all.tls].map(Latency::of);
+    let times = [summary.latency_us, summary.service_time_us, first_byte, connect, tls];
+    let passed = summary.checks.iter().map(|check| check.passed).sum();
+    let checked = summary.checks.iter().map(|check| check.passed + check.failed).sum();
+    summary.metrics = of_requests(times, &summary.totals, over);
+    summary.metrics.extend([
+        MetricSummary::of_share(BuiltIn::Checks, passed, checked),
+        MetricSummary::of_count(BuiltIn::Iterations, summary.totals.iterations, over),
+        MetricSummary::of_count(BuiltIn::Dropped, summary.totals.dropped, over),
+        MetricSummary::of_times(BuiltIn::Lag, &summary.lag_us),
+    ]);
+    for mut custom in MetricSummary::recorded(plan, &figures, over) {
+        // Format 1 does not store the last value of a gauge.
+        custom.values.remove("last");
+        summary.metrics.push(custom);
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a share")]
+fn count_failures(totals: &mut Totals) {
+    let failures = Outcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
+    totals.failed = failures.filter_map(|outcome| totals.outcomes.get(outcome.as_str())).sum();
+    totals.failed_share = totals.failed as f64 / totals.requests.max(1) as f64;
+}
+
+fn of_requests(times: [Latency; 5], totals: &Totals, over: Duration) -> Vec<MetricSummary> {
+    use BuiltIn::{Connect, FirstByte, ServiceTime, Tls};
+    let names = [BuiltIn::Latency, ServiceTime, FirstByte, Connect, Tls];
+    let times = names.into_iter().zip(&times);
+    let times = times.map(|(metric, times)| MetricSummary::of_times(metric, times));
+    let counts = [
+        MetricSummary::of_count(BuiltIn::Requests, totals.requests, over),
+        MetricSummary::of_share(BuiltIn::Failed, totals.failed, totals.requests),
+        MetricSummary::of_count(BuiltIn::Retries, totals.retries, over),
+        MetricSummary::of_count(BuiltIn::BytesIn, totals.bytes_in, over),
+        MetricSummary::of_count(BuiltIn::BytesOut, totals.bytes_out, over),
+    ];
+    times.chain(counts).collect()
+}
+
+fn charts(result: &JobResult) -> Charts {
+    let datacenters = vec![Share { name: DATACENTER.to_owned(), share: 1.0 }];
+    let starts = result.workflow_starts_ms.iter().map(|start| start.map(Duration::from_millis));
+    let schedule =
+        Schedule::new(&result.plan, starts.collect(), Pauses::default(), Vec::new(), &datacenters);
+    let windows = result.series.iter().map(|point| {
+        let [at, length] = [point.at_ms, point.length_ms].map(Duration::from_millis);
+        schedule.window(at, length, &ChartPoint::of(&point.figures, point.vus, point.busiest_core))
+    });
+    Charts { windows: windows.collect(), datacenters }
+}

@@ -1,0 +1,84 @@
+//! The summary of a step.
+
+use std::collections::BTreeMap;
+
+use hyperscale_metrics::BuiltIn;
+use serde::{Deserialize, Serialize};
+
+use crate::summary::{Latency, MetricSummary, Totals, nine_digits};
+
+/// One step.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "Stored")]
+pub struct StepSummary {
+    /// `workflow/step`.
+    pub name: String,
+    /// Its counts; iterations are not counted by step.
+    pub totals: Totals,
+    /// Time from the planned start to the end.
+    pub latency_us: Latency,
+    /// Time from the actual start to the end.
+    pub service_time_us: Latency,
+    /// Time from the actual start to the first byte of the response.
+    pub first_byte_us: Latency,
+    /// Time to open a connection.
+    pub connect_us: Latency,
+    /// Time of a TLS handshake.
+    pub tls_us: Latency,
+    /// Each metric of its requests.
+    pub metrics: Vec<MetricSummary>,
+    /// Its tags.
+    pub tags: BTreeMap<String, String>,
+}
+
+/// A step as any release wrote it. Commit `1349494` has three of the times only in `metrics`.
+#[derive(Deserialize)]
+struct Stored {
+    name: String,
+    totals: Totals,
+    latency_us: Latency,
+    service_time_us: Latency,
+    first_byte_us: Option<Latency>,
+    connect_us: Option<Latency>,
+    tls_us: Option<Latency>,
+    #[serde(default)]
+    metrics: Vec<MetricSummary>,
+    #[serde(default)]
+    tags: BTreeMap<String, String>,
+}
+
+impl From<Stored> for StepSummary {
+    fn from(step: Stored) -> Self {
+        let times = |metric| times_of(&step.metrics, metric);
+        Self {
+            first_byte_us: step.first_byte_us.unwrap_or_else(|| times(BuiltIn::FirstByte)),
+            connect_us: step.connect_us.unwrap_or_else(|| times(BuiltIn::Connect)),
+            tls_us: step.tls_us.unwrap_or_else(|| times(BuiltIn::Tls)),
+            name: step.name,
+            totals: step.totals,
+            latency_us: step.latency_us,
+            service_time_us: step.service_time_us,
+            metrics: step.metrics,
+            tags: step.tags,
+        }
+    }
+}
+
+/// A metric without samples has no aggregates, and a [`Latency`] without samples has zeros.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count is whole")]
+fn times_of(metrics: &[MetricSummary], metric: BuiltIn) -> Latency {
+    let found = metrics.iter().find(|known| known.name == metric.definition().name);
+    let value = |name: &str| found.and_then(|found| found.values.get(name)).copied().unwrap_or(0.0);
+    let us = |name| nine_digits(value(name) * 1e6);
+    Latency {
+        count: value("count") as u64,
+        min: us("min"),
+        mean: us("avg"),
+        p50: us("med"),
+        p90: us("p90"),
+        p95: us("p95"),
+        p99: us("p99"),
+        p99_9: us("p99.9"),
+        max: us("max"),
+    }
+}
