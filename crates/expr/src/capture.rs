@@ -53,7 +53,7 @@ impl CompiledCapture {
     ) -> Option<Value> {
         match &self.0 {
             From::Json(path) => {
-                let found = path.all(response.json().ok()?);
+                let found = path.all(response.json().ok()?).ok()?;
                 match index {
                     CaptureIndex::First => found.first().copied().map(Value::from_json),
                     CaptureIndex::All if found.is_empty() => None,

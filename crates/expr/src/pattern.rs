@@ -19,7 +19,10 @@ const REGEX_BYTES_MAX: usize = 512 << 10;
 const PATH_NESTING_MAX: usize = 6;
 
 /// Most `..` in a path: each looks at all of what the one before found.
-const DESCENTS_MAX: usize = 1;
+const DESCENTS_MAX: usize = 2;
+/// Values that a path with two `..` may have to visit: some tenths of a second, in which the core does
+/// nothing else.
+const VISITS_MAX: usize = 4_000_000;
 /// How many times the same place can be found by several selectors in brackets: they multiply.
 const SELECTORS_MAX: usize = 64;
 
@@ -27,6 +30,8 @@ const SELECTORS_MAX: usize = 64;
 pub(crate) struct Path {
     path: JsonPath,
     is_singular: bool,
+    /// With two `..`: how many times its selectors repeat the work.
+    repeats: Option<usize>,
 }
 
 pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, String> {
@@ -90,7 +95,8 @@ pub(crate) fn compile_path(path: &str) -> Result<Path, String> {
             return Err("it is nested too deeply".to_owned());
         }
     }
-    if bare.matches("..").count() > DESCENTS_MAX {
+    let descents = bare.matches("..").count();
+    if descents > DESCENTS_MAX {
         return Err(format!("it can contain `..` at most {DESCENTS_MAX} times"));
     }
     if selectors > SELECTORS_MAX {
@@ -106,7 +112,7 @@ pub(crate) fn compile_path(path: &str) -> Result<Path, String> {
     }
     let is_singular = !bare.contains(['*', '?', ':', ',']) && !bare.contains("..");
     match JsonPath::parse(path) {
-        Ok(path) => Ok(Path { path, is_singular }),
+        Ok(path) => Ok(Path { path, is_singular, repeats: (descents > 1).then_some(selectors) }),
         Err(_) if !path.starts_with('$') => Err("a JSONPath starts with `$`".to_owned()),
         Err(error) => Err(error.to_string()),
     }
@@ -124,7 +130,7 @@ pub fn check_json_path(path: &str) -> Result<(), String> {
 impl Path {
     /// What the path finds: the value or null, or a list if it can match several.
     pub(crate) fn find(&self, json: &serde_json::Value) -> Result<Value, EvalError> {
-        let found = self.all(json);
+        let found = self.all(json)?;
         if self.is_singular {
             Ok(found.first().copied().map_or(Value::Null, Value::from_json))
         } else {
@@ -134,9 +140,28 @@ impl Path {
     }
 
     /// All places that match.
-    pub(crate) fn all<'j>(&self, json: &'j serde_json::Value) -> Vec<&'j serde_json::Value> {
-        self.path.query(json).all()
+    pub(crate) fn all<'j>(
+        &self,
+        json: &'j serde_json::Value,
+    ) -> Result<Vec<&'j serde_json::Value>, EvalError> {
+        if self.repeats.is_some_and(|repeats| visits(json, 1).saturating_mul(repeats) > VISITS_MAX)
+        {
+            let message = "the JSON is too large or too deep for a JSONPath with two `..`";
+            return Err(EvalError(message.to_owned()));
+        }
+        Ok(self.path.query(json).all())
     }
+}
+
+/// Two `..` visit each value at most once for each value around it.
+fn visits(json: &serde_json::Value, depth: usize) -> usize {
+    let below = |value| visits(value, depth + 1);
+    depth
+        + match json {
+            serde_json::Value::Array(items) => items.iter().map(below).sum(),
+            serde_json::Value::Object(fields) => fields.values().map(below).sum(),
+            _ => 0,
+        }
 }
 
 /// The rows that a path selects: the elements of a list, or all matches.
@@ -146,7 +171,7 @@ impl Path {
 /// What is wrong with the pattern, in words.
 pub fn select(path: &str, json: &serde_json::Value) -> Result<Vec<serde_json::Value>, String> {
     let path = compile_path(path)?;
-    Ok(match path.all(json).as_slice() {
+    Ok(match path.all(json).map_err(|EvalError(why)| why)?.as_slice() {
         [serde_json::Value::Array(items)] if path.is_singular => items.clone(),
         matches => matches.iter().map(|&value| value.clone()).collect(),
     })

@@ -506,8 +506,8 @@ fn a_path_that_could_find_much_more_than_the_text_holds_is_refused() {
         "$[?match(@.a, 'x..*')]",
     ];
     let bad = [
-        "$..*..*",
-        "$[*][?@..a == 1]..b",
+        "$..*..*..*",
+        "$..c[?@..a == 1]..b",
         "$[0,0][0,0][0,0][0,0][0,0][0,0][0,0]",
         "$[?!@.a,0,0][0,0,0][0,0,0][0,0,0]",
         "$[?count($[*]) > 1]",
@@ -533,4 +533,16 @@ fn what_is_found_many_times_over_is_refused_before_it_takes_memory() {
     let error = path.find(&json).unwrap_err();
 
     assert!(error.0.contains("finds too many"), "{error}");
+}
+
+#[test]
+fn two_descents_work_unless_the_json_makes_them_take_seconds() {
+    use serde_json::json;
+    let shop = json!({ "price": 1, "a": { "cart": [{ "price": 2 }, { "b": { "price": 3 } }] } });
+    let deep = (0..100).fold(json!(vec![0; 50_000]), |inner, _| json!({ "cart": inner }));
+
+    assert_eq!(super::pattern::select("$..cart..price", &shop), Ok(vec![json!(2), json!(3)]));
+    let refused = super::pattern::select("$..*..*", &deep).unwrap_err();
+    assert!(refused.contains("two `..`"), "{refused}");
+    assert_eq!(super::pattern::select("$..price", &deep), Ok(Vec::new()));
 }

@@ -37,6 +37,24 @@ use hyperscale_plan::{
     PLAN_FORMAT, Plan, StepIndex, StepName, Tags, Unit,
 };
 
+/// Names that no custom metric has had in any release. Built-in metrics that are added later must not
+/// make a test invalid, so this list never grows.
+const RESERVED_METRICS: [&str; 14] = [
+    "latency",
+    "service_time",
+    "connect",
+    "tls",
+    "first_byte",
+    "lag",
+    "requests",
+    "iterations",
+    "bytes_in",
+    "bytes_out",
+    "dropped",
+    "failed",
+    "checks",
+    "vus",
+];
 /// Largest file of data or of a body.
 const DATA_BYTES_MAX: usize = 64 << 20;
 /// Most bytes of all files together.
@@ -694,11 +712,20 @@ impl<'n> Compiler<'n> {
 
     fn metrics(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("metrics").iter() {
-            let Some(name) = self.identifier(key, "a metric") else { continue };
-            let is_taken = hyperscale_protocols::metrics().any(|metric| metric.name == name);
-            if is_taken || BuiltIn::named(&name).is_some() {
+            let Some(mut name) = self.identifier(key, "a metric") else { continue };
+            if RESERVED_METRICS.contains(&name.as_str()) {
                 self.error(key.span, format!("`{name}` is already the name of a built-in metric"));
                 continue;
+            }
+            let is_taken = hyperscale_protocols::metrics().any(|metric| metric.name == name);
+            if is_taken || BuiltIn::named(&name).is_some() {
+                let draft = Draft::warning(
+                    key.span,
+                    format!("`{name}` is also the name of a built-in metric"),
+                );
+                name = Metric::set_apart(&name);
+                let note = format!("this file refers to your metric; results call it `{name}`");
+                self.collector.push(draft.note(note).link("metrics"));
             }
             let fields = Fields::of(node);
             let is_short = matches!(node.kind, Kind::Scalar(_));

@@ -1033,7 +1033,7 @@ pub(crate) static LIMITS: Section = Section {
     name: "limits",
     heading: "Limits",
     anchor: "limits",
-    doc: "- Test file: 1 MiB, 64 levels, 100,000 values with aliases expanded.\n- Test: 256 workflows, 2,048 named requests, 10,000 steps with blocks expanded, 256 regular expressions, 1,024 JSONPaths, 1 MiB as a compiled plan.\n- Nesting: 8 levels of steps, 32 levels of expressions.\n- Thresholds: 500,000 series in total; a series counts once for each pattern that it is compared with.\n- Responses: 2 MiB for JSON, 16 MiB for other bodies, after decompression. Checks and captures that read a larger body fail.\n- JSONPaths contain `..` at most once.",
+    doc: "- Test file: 1 MiB, 64 levels, 100,000 values with aliases expanded.\n- Test: 256 workflows, 2,048 named requests, 10,000 steps with blocks expanded, 256 regular expressions, 1,024 JSONPaths, 1 MiB as a compiled plan.\n- Nesting: 8 levels of steps, 32 levels of expressions.\n- Thresholds: 500,000 series in total; a series counts once for each pattern that it is compared with.\n- Responses: 2 MiB for JSON, 16 MiB for other bodies, after decompression. Checks and captures that read a larger body fail.\n- JSONPaths contain `..` at most twice.",
     required: &[],
     keys: &[],
 };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
@@ -97,9 +97,13 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<Option<T>, Problem> {
     })
 }
 
-/// Refuses a body that is not said to be JSON. An empty one must say so too: a web page of another
-/// origin can send anything else without asking first.
-pub(crate) fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
+/// Refuses a body that is not said to be JSON. Browsers, which send `origin` with each POST, must say so
+/// even of an empty one: a web page of another origin can send anything else without asking first.
+pub(crate) fn check_content_type(request: &Request) -> Result<(), Problem> {
+    let headers = request.headers();
+    if request.body().size_hint().exact() == Some(0) && !headers.contains_key(header::ORIGIN) {
+        return Ok(());
+    }
     let text = headers.get(header::CONTENT_TYPE);
     let text = text.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let essence = text.as_deref().and_then(|text| text.split(';').next()).unwrap_or_default();

@@ -430,7 +430,7 @@ impl<'n> Compiler<'n> {
     }
 
     fn metric_index(&mut self, name: &str, key: &Node) -> Option<MetricIndex> {
-        let found = self.metrics.iter().position(|metric| metric.name == name);
+        let found = hyperscale_plan::Metric::find(&self.metrics, name);
         if found.is_none() {
             let known: Vec<String> = self.metrics.iter().map(|m| m.name.clone()).collect();
             let draft = Self::unknown(key.span, "metric", name, known.iter().map(String::as_str));

@@ -32,14 +32,13 @@ struct Subject {
 
 impl Subject {
     fn find(name: &str, own: &[Metric]) -> Option<Self> {
-        let (kind, unit, built_in) = match BuiltIn::named(name) {
-            Some(metric) => (metric.definition().kind, metric.unit(), Some(metric)),
-            None => {
-                let metric = own.iter().find(|metric| metric.name == name)?;
-                (metric.kind, metric.unit.clone(), None)
-            }
-        };
-        Some(Self { name: name.to_owned(), kind, unit, built_in })
+        if let Some(Metric { name, kind, unit }) = Metric::find(own, name).map(|at| own[at].clone())
+        {
+            return Some(Self { name, kind, unit, built_in: None });
+        }
+        let metric = BuiltIn::named(name)?;
+        let (kind, unit) = (metric.definition().kind, metric.unit());
+        Some(Self { name: name.to_owned(), kind, unit, built_in: Some(metric) })
     }
 }
 
@@ -142,7 +141,15 @@ fn parse(text: &str, own: &[Metric]) -> Result<Condition, Wrong> {
     let subject = Subject::find(name, own).ok_or_else(|| unknown_metric((left_at, name), own))?;
     let aggregate = aggregate_of(&subject, (left_at, left), aggregate)?;
     let unit = aggregate.unit(subject.kind, &subject.unit);
-    let value = value_of(&unit, right)?;
+    // The values of a custom metric are numbers in its unit, so its limit may be one, too.
+    let is_custom = subject.built_in.is_none()
+        && aggregate != Aggregate::Share
+        && hyperscale_protocols::metrics().all(|metric| metric.name != subject.name);
+    let plain = aggregate.unit(subject.kind, &Unit::NONE);
+    let value = value_of(&unit, right).or_else(|wrong| match is_custom {
+        true => value_of(&plain, right).map_err(|_also| wrong),
+        false => Err(wrong),
+    })?;
     Ok(Condition { subject, filters, aggregate, op, value, unit })
 }
 
