@@ -27,6 +27,7 @@ mod partial;
 mod playground;
 mod readme;
 mod recorder;
+mod releases;
 mod scripts;
 mod soak;
 mod system;

@@ -1,0 +1,120 @@
+//! The commands of a binary, as its help and its completions show them.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use crate::system::{Process, WITHIN, World};
+
+/// What a binary prints.
+pub(super) fn output(world: &World, binary: &Path, words: &[&str]) -> String {
+    let ended = Process::start(world.of(binary).env("COLUMNS", "100").args(words)).end(WITHIN);
+    ended.expect(0);
+    ended.stdout
+}
+
+/// Each command, such as `cluster keys add`, with its short help. The first is the program itself.
+fn all(world: &World, binary: &Path, command: &str) -> Vec<(String, String)> {
+    let words: Vec<&str> = command.split_whitespace().chain(["-h"]).collect();
+    let help = output(world, binary, &words);
+    let listed = help.split_once("\nCommands:\n").map_or("", |(_, list)| list);
+    let listed = listed.lines().take_while(|line| !line.is_empty());
+    let names = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let below = names.filter(|name| !["", "help"].contains(name));
+    let below = below.flat_map(|name| all(world, binary, format!("{command} {name}").trim()));
+    std::iter::once((command.to_owned(), help.clone())).chain(below).collect()
+}
+
+/// Commands, flags, variables, defaults, and exit codes.
+pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>) {
+    let completions = output(world, binary, &["completions", "bash"]);
+    for (command, help) in all(world, binary, "") {
+        let name = format!("hyperscale {command}").trim().to_owned();
+        found.insert(format!("command {name}"));
+        // Completions have the flags that the help hides.
+        let label = format!("\n        {})\n", name.replace(' ', "__subcmd__"));
+        let case =
+            completions.split(&label).nth(1).unwrap().split("\n            ;;").next().unwrap();
+        for flag in case.split('"').nth(1).unwrap().split(' ').filter(|word| word.starts_with('-'))
+        {
+            let kind = if case.contains(&format!(" {flag})\n")) { "value" } else { "switch" };
+            found.insert(format!("flag {name} {flag}: {kind}"));
+        }
+        for option in options(&help) {
+            let long = option.split(' ').find(|word| word.starts_with("--")).unwrap();
+            let long = long.split(['[', '=']).next().unwrap();
+            let note = |name| Some(option.split_once(name)?.1.split_once(']')?.0);
+            if let Some((short, _)) =
+                option.split_once(", --").filter(|(short, _)| short.len() == 2)
+            {
+                found.insert(format!("flag {name} {short}: means {long}"));
+            }
+            if let Some(variable) = note("[env: ") {
+                found.insert(format!(
+                    "variable {name} {}: {long}",
+                    variable.split('=').next().unwrap()
+                ));
+            }
+            // A default that the description gives in words precedes the variable.
+            let is_value =
+                option.split_once("[env: ").is_some_and(|(text, _)| !text.contains("[default: "));
+            let is_number =
+                |text: &str| text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(' ');
+            let default = note("[default: ").filter(|default| is_value || is_number(default));
+            if let Some(default) = default {
+                found.insert(format!("default {name} {long}: {default}"));
+            }
+            for value in note("[possible values: ").into_iter().flat_map(|all| all.split(", ")) {
+                found.insert(format!("flag {name} {long}: accepts {value}"));
+            }
+        }
+    }
+}
+
+/// The options of a help text, each on one line.
+fn options(help: &str) -> Vec<String> {
+    let mut options: Vec<String> = Vec::new();
+    let mut is_open = false;
+    for line in help.lines() {
+        let (indent, text) = (line.len() - line.trim_start().len(), line.trim());
+        if (indent == 2 && text.starts_with('-')) || (indent == 6 && text.starts_with("--")) {
+            options.push(text.to_owned());
+            is_open = true;
+        } else if is_open && indent > 6 {
+            *options.last_mut().unwrap() += &format!(" {text}");
+        } else {
+            is_open = false;
+        }
+    }
+    options
+}
+
+#[test]
+fn the_command_reference_is_current() {
+    let world = World::new();
+    let mut page =
+        "# Commands\n\nThis page is generated from the help of each command. The global \
+                    options apply to all of them.\nSee also [configuration](configuration.md) and \
+                    [exit codes](exit-codes.md).\n"
+            .to_owned();
+    for (command, help) in all(&world, Path::new(env!("CARGO_BIN_EXE_hyperscale")), "") {
+        let is_node = ["gate", "manager", "worker"].contains(&command.as_str());
+        let is_repeated = |part: &&str| match command.as_str() {
+            "" => part.starts_with("Exit codes:"),
+            _ => part.starts_with("Global options:") || (is_node && part.contains("\n      --")),
+        };
+        let parts: Vec<&str> = help.split("\n\n").filter(|part| !is_repeated(part)).collect();
+        let title = format!("hyperscale {command}");
+        page +=
+            &format!("\n## {}\n\n```text\n{}\n```\n", title.trim(), parts.join("\n\n").trim_end());
+        if is_node {
+            page += "\nIt has the options of [`serve`](#hyperscale-serve), except for `--roles`.\n";
+        }
+    }
+
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/commands.md");
+    if std::env::var_os("HYPERSCALE_WRITE_DOCS").is_some() {
+        std::fs::write(&path, &page).unwrap();
+    }
+    let is_current = std::fs::read_to_string(&path).is_ok_and(|written| written == page);
+    assert!(is_current, "docs/commands.md is outdated; run this test with HYPERSCALE_WRITE_DOCS=1");
+}

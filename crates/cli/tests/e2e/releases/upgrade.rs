@@ -1,0 +1,200 @@
+//! Whole clusters are upgraded. `.ci/upgrade COMMIT` builds the release that they start with; without
+//! it, they start with this build, which shows that the procedure itself loses nothing.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::system::{Process, WITHIN, World, free_addresses, get_json, read_json, sums_up, until};
+
+const RATE: u64 = 50;
+const CURRENT: &str = env!("CARGO_BIN_EXE_hyperscale");
+
+fn previous() -> PathBuf {
+    std::env::var_os("HYPERSCALE_PREVIOUS").map_or_else(|| CURRENT.into(), PathBuf::from)
+}
+
+/// Three gates, three managers, and two workers. A node's name says which binary it runs.
+struct Cluster<'a> {
+    world: &'a World,
+    /// In the order of an upgrade: role, flags, and process.
+    nodes: Vec<(&'static str, String, Option<Process>)>,
+    apis: Vec<String>,
+}
+
+impl<'a> Cluster<'a> {
+    fn start(world: &'a World) -> Self {
+        run(world, &previous(), "cert init --out ca");
+        run(world, &previous(), "cert node --ca ca --out certs --roles gate,manager,worker");
+        let [gates, managers, apis] = [(); 3].map(|()| free_addresses(3));
+        let join = managers.join(",");
+        let others = |all: &[String], own: usize| [&all[..own], &all[own + 1..]].concat().join(",");
+        let workers = (0..2).map(|_| ("worker", format!("--join {join} --cores 1 --drain 4s")));
+        let managers = (0..3).map(|n| {
+            let (listen, peers) = (&managers[n], others(&managers, n));
+            ("manager", format!("--listen {listen} --peers {peers} --data-dir manager-{n}"))
+        });
+        let gates = (0..3).map(|n| {
+            let (listen, gates, api) = (&gates[n], others(&gates, n), &apis[n]);
+            let api = format!("--api {api} --api-rate 10000 --api-burst 10000 --retention 1h");
+            (
+                "gate",
+                format!(
+                    "--listen {listen} --gates {gates} --join {join} --data-dir gate-{n} {api}"
+                ),
+            )
+        });
+        let nodes = workers.chain(managers).chain(gates).map(|(role, flags)| (role, flags, None));
+        let mut cluster = Self { world, nodes: nodes.collect(), apis };
+        (0..cluster.nodes.len()).for_each(|place| cluster.start_node(place, &previous(), "old"));
+        cluster.until_whole(None);
+        cluster
+    }
+
+    fn start_node(&mut self, place: usize, binary: &Path, age: &str) {
+        let (role, flags, process) = &mut self.nodes[place];
+        let mut command = self.world.of(binary);
+        command.env("HYPERSCALE_NAME", format!("{age}-{place}"));
+        command.args([role, "--certs", "certs", "--log", "info"]).args(flags.split(' '));
+        *process = Some(Process::start(&mut command));
+    }
+
+    /// Each gate is active, and knows all managers and workers, with the node of this name.
+    fn until_whole(&self, name: Option<&str>) {
+        for api in &self.apis {
+            until(&format!("a whole cluster with {name:?}"), 2 * WITHIN, || {
+                let cluster = get_json(api, "/api/v1/cluster")?;
+                let gates = cluster["gates"].as_array()?.iter();
+                let active = gates.filter(|gate| gate["has_session"] == true).count();
+                let nodes = get_json(api, "/api/v1/nodes")?;
+                let ready = |role: &str| {
+                    let nodes = nodes.as_array().into_iter().flatten();
+                    let is_up =
+                        |node: &Value| node["state"] != "silent" && node["state"] != "draining";
+                    nodes.filter(|node| node["role"] == role && is_up(node)).count()
+                };
+                let is_there = name.is_none_or(|name| format!("{cluster}{nodes}").contains(name));
+                let counts = [active, ready("manager"), ready("worker")];
+                (is_there && counts == [3, 3, 2] && cluster["quorum"]["reached"] == 3).then_some(())
+            });
+        }
+    }
+
+    fn submit(&self, binary: &Path, name: &str, url: &str, load: &str) -> String {
+        let test = format!(
+            "target: {url}\nworkflows: {{ {name}: {{ load: {{ {load} }}, cores: 1, steps: [ {{ get: / }} ] }} }}"
+        );
+        self.world.write(&format!("{name}.yaml"), test);
+        run(self.world, binary, &format!("submit {name}.yaml --gate {}", self.apis.join(",")))
+    }
+
+    /// The summary of a job, once each gate has the same.
+    fn summary(&self, job: &str) -> Value {
+        let of = |api: &String| {
+            let path = format!("/api/v1/jobs/{job}/results");
+            until("the job's results", 2 * WITHIN, || get_json(api, &path))["summary"].take()
+        };
+        let all: Vec<Value> = self.apis.iter().map(of).collect();
+        assert!(all.iter().all(|summary| *summary == all[0]), "{all:#?}");
+        all[0].clone()
+    }
+}
+
+#[track_caller]
+fn run(world: &World, binary: &Path, words: &str) -> String {
+    let ended = Process::start(world.of(binary).args(words.split(' '))).end(WITHIN);
+    ended.expect(0);
+    ended.stdout.trim().to_owned()
+}
+
+#[test]
+fn a_cluster_is_upgraded_node_by_node_under_load() {
+    let world = World::alone();
+    let (target, short) = (world.target(), world.target());
+    let mut cluster = Cluster::start(&world);
+    let load = format!("rate: {RATE}/s, duration: 10m, max_vus: 200");
+    let job = cluster.submit(&previous(), "long", &target.url(""), &load);
+    target.until_counted(RATE);
+
+    let mut short_jobs = Vec::new();
+    for place in 0..cluster.nodes.len() {
+        let old = cluster.nodes[place].2.take().unwrap();
+        old.signal(Signal::TERM);
+        let ended = old.end(WITHIN);
+        ended.expect(0);
+        assert!(!ended.stderr.contains("unreadable"), "{ended}");
+        cluster.start_node(place, Path::new(CURRENT), "new");
+        cluster.until_whole(Some(&format!("new-{place}")));
+        target.until_counted(target.counted().requests + RATE);
+        // Mixed managers, and then mixed gates, take jobs from clients of both releases.
+        if let Some(client) =
+            [(3, previous()), (6, CURRENT.into())].iter().find(|(at, _)| *at == place)
+        {
+            let job = cluster.submit(&client.1, "short", &short.url(""), "vus: 1, iterations: 5");
+            until("the end of a short job", WITHIN, || {
+                get_json(&cluster.apis[0], &format!("/api/v1/jobs/{job}/results"))
+            });
+            short_jobs.push(job);
+        }
+    }
+    let gates = cluster.apis.join(",");
+    run(&world, Path::new(CURRENT), &format!("cancel {job} --gate {gates}"));
+
+    let (summary, counted) = (cluster.summary(&job), target.counted());
+    let missing: u64 = (summary["gaps"].as_array().unwrap().iter())
+        .map(|gap| gap["starts"].as_u64().unwrap())
+        .sum();
+    let reported = summary["totals"]["requests"].as_u64().unwrap();
+    let length = Duration::from_millis(summary["duration_ms"].as_u64().unwrap());
+    println!(
+        "report: {reported} requests in {length:.1?}, {missing} in gaps; target: {}",
+        counted.requests
+    );
+    sums_up(&summary);
+    assert_eq!(reported, counted.requests, "{summary:#}");
+    assert_eq!(
+        (&summary["status"], &summary["totals"]["failed"]),
+        (&"cancelled".into(), &0.into())
+    );
+    let accounted = reported + missing + summary["totals"]["dropped"].as_u64().unwrap();
+    let planned = RATE * summary["duration_ms"].as_u64().unwrap() / 1_000;
+    assert!(accounted.abs_diff(planned) <= 3 * RATE, "{accounted} of {planned}: {summary:#}");
+    for job in &short_jobs {
+        assert_eq!(cluster.summary(job)["totals"]["requests"], 5);
+        // A client of the earlier release still reads results.
+        run(&world, &previous(), &format!("results {job} --gate {gates} --out json=old.json"));
+        assert_eq!(read_json(&world.path("old.json"))["totals"]["requests"], 5);
+    }
+    assert_eq!(short.counted().requests, 10);
+    for process in cluster.nodes.iter().filter_map(|(.., process)| process.as_ref()) {
+        assert!(!process.stderr.text().contains("unreadable"), "{}", process.stderr.text());
+    }
+}
+
+#[test]
+fn a_cluster_that_was_killed_is_upgraded_as_a_whole() {
+    let world = World::new();
+    let target = world.target();
+    let mut cluster = Cluster::start(&world);
+    let finished = cluster.submit(&previous(), "short", &target.url(""), "vus: 1, iterations: 5");
+    let before = cluster.summary(&finished);
+    let running = cluster.submit(
+        &previous(),
+        "long",
+        &target.url(""),
+        "rate: 10/s, duration: 5s, max_vus: 50",
+    );
+    target.until_counted(10);
+
+    cluster.nodes.iter_mut().for_each(|(.., process)| *process = None);
+    (0..cluster.nodes.len()).for_each(|place| cluster.start_node(place, Path::new(CURRENT), "new"));
+
+    super::golden::assert_kept(&before, &cluster.summary(&finished), "summary");
+    assert_eq!(cluster.summary(&running)["partial"], true);
+    let sent = target.counted().requests;
+    let job = cluster.submit(Path::new(CURRENT), "short", &target.url(""), "vus: 1, iterations: 5");
+    assert_eq!(cluster.summary(&job)["totals"]["requests"], 5);
+    assert_eq!(target.counted().requests, sent + 5);
+}
