@@ -105,6 +105,17 @@ impl World {
 
     /// Runs it as one whose start came so much later than it was decided.
     fn run_late(&self, work: Work, late: Duration, then: impl FnOnce(&mut Engine)) -> Seen {
+        self.run_watched(work, late, then, |_, _| {})
+    }
+
+    /// Also calls `watch` after each window.
+    fn run_watched(
+        &self,
+        work: Work,
+        late: Duration,
+        then: impl FnOnce(&mut Engine),
+        mut watch: impl FnMut(&mut Engine, &Seen),
+    ) -> Seen {
         let attempt = work.attempt;
         let cores = u32::try_from(work.cores.len()).unwrap();
         let config = EngineConfig { cores, ..self.config.clone() };
@@ -132,6 +143,7 @@ impl World {
                         AttemptNews::Window(window, figures) => {
                             seen.figures.merge(&figures.figures);
                             seen.windows.push((window, *figures));
+                            watch(&mut engine, &seen);
                         }
                         AttemptNews::RowsWanted => {
                             seen.rows_wanted += 1;

@@ -50,8 +50,10 @@ fn expect(root: &Path, require_all: &str, expected: &[&str]) -> String {
 
 #[test]
 fn tests_are_ignored_while_something_is_missing_and_fail_if_all_is_required() {
-    let directory = tempfile::tempdir().unwrap();
-    let root = directory.path();
+    let root = &Path::new(env!("CARGO_TARGET_TMPDIR")).join("needs");
+    if root.exists() {
+        fs::remove_dir_all(root).unwrap();
+    }
     write(root, "Cargo.toml", PROJECT);
     write(root, "src/lib.rs", TESTS);
     write(root, "crates/needs/Cargo.toml", COPY);

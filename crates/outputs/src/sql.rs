@@ -37,7 +37,8 @@ static POSTGRES_SQL: Dialect = Dialect {
     ],
     // A second may be there twice, once with late figures: the larger count is the newer one.
     insert: [
-        "INSERT INTO hyperscale_steps
+        "INSERT INTO hyperscale_steps (at, run, test, step, datacenter, requests, failed, failures,
+           p50_ms, p95_ms, p99_ms, max_ms, labels)
          SELECT DISTINCT ON (run, at, step, datacenter)
            to_timestamp(at / 1000.0), run, test, step, datacenter, requests, failed, failures,
            p50_ms, p95_ms, p99_ms, max_ms, labels
@@ -50,7 +51,7 @@ static POSTGRES_SQL: Dialect = Dialect {
            requests = excluded.requests, failed = excluded.failed, failures = excluded.failures,
            p50_ms = excluded.p50_ms, p95_ms = excluded.p95_ms, p99_ms = excluded.p99_ms,
            max_ms = excluded.max_ms",
-        "INSERT INTO hyperscale_load
+        "INSERT INTO hyperscale_load (at, run, test, datacenter, vus, busy_share, lag_ms, labels)
          SELECT DISTINCT ON (run, at, datacenter)
            to_timestamp(at / 1000.0), run, test, datacenter, vus, busy_share, lag_ms, labels
          FROM jsonb_to_recordset($1::jsonb) AS r (at bigint, run text, test text, datacenter text,
@@ -75,7 +76,8 @@ static MYSQL_SQL: Dialect = Dialect {
            PRIMARY KEY (run, at, datacenter)) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
     ],
     insert: [
-        "INSERT INTO hyperscale_steps
+        "INSERT INTO hyperscale_steps (at, run, test, step, datacenter, requests, failed, failures,
+           p50_ms, p95_ms, p99_ms, max_ms, labels)
          SELECT FROM_UNIXTIME(at / 1000), run, test, step, datacenter, requests, failed, failures,
            p50_ms, p95_ms, p99_ms, max_ms, labels
          FROM JSON_TABLE(?, '$[*]' COLUMNS (at bigint PATH '$.at', run varchar(40) PATH '$.run',
@@ -89,7 +91,7 @@ static MYSQL_SQL: Dialect = Dialect {
          ON DUPLICATE KEY UPDATE
            requests = r.requests, failed = r.failed, failures = r.failures, p50_ms = r.p50_ms,
            p95_ms = r.p95_ms, p99_ms = r.p99_ms, max_ms = r.max_ms",
-        "INSERT INTO hyperscale_load
+        "INSERT INTO hyperscale_load (at, run, test, datacenter, vus, busy_share, lag_ms, labels)
          SELECT FROM_UNIXTIME(at / 1000), run, test, datacenter, vus, busy_share, lag_ms, labels
          FROM JSON_TABLE(?, '$[*]' COLUMNS (at bigint PATH '$.at', run varchar(40) PATH '$.run',
            test text PATH '$.test', datacenter varchar(100) PATH '$.datacenter',

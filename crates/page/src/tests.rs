@@ -1,6 +1,7 @@
 use std::process::Command;
 
 use hyperscale_metrics::CoarseHistogram;
+use hyperscale_needs::needs;
 
 use super::*;
 
@@ -49,18 +50,18 @@ fn modules_of_a_report_have_names_of_their_own() {
     }
 }
 
-/// What the pages compute, in node; a machine without node cannot tell and passes.
+#[needs("node")]
 #[test]
 fn the_pages_compute_what_their_tests_say() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests-js/");
     // By name: what a folder means here differs between versions of node.
     let files = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
-    if let Ok(output) = Command::new("node").arg("--test").args(files).output() {
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    }
+    let output = Command::new("node").arg("--test").args(files).output().expect("node starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
 /// Both sides must mean the same buckets of latency.
+#[needs("node")]
 #[test]
 fn the_pages_know_the_buckets_that_gates_send() {
     let program = format!(
@@ -68,7 +69,7 @@ fn the_pages_know_the_buckets_that_gates_send() {
         env!("CARGO_MANIFEST_DIR"),
     );
     let node = Command::new("node").args(["--input-type=module", "-e", &program]).output();
-    let Ok(output) = node else { return };
+    let output = node.expect("node starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let known: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let lowest = known["lowest"].as_f64().unwrap() * 1e6;

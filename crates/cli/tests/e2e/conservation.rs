@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use hyperscale_needs::needs;
 use serde_json::Value;
 
 use crate::system::{Counted, Process, Target, WITHIN, World, free_addresses, sums_up, until};
@@ -142,12 +143,9 @@ fn shared_iterations_over_three_workers_are_exactly_as_many_as_the_test_says() {
 }
 
 /// The same against a server that is none of ours, counted by its access log.
+#[needs("nginx")]
 #[test]
 fn sta_03_totals_equal_what_nginx_logged() {
-    let Some(nginx) = found("nginx") else {
-        println!("SKIPPED: there is no nginx on this machine");
-        return;
-    };
     let world = World::new();
     let address = free_addresses(1).remove(0);
     let root = world.path("").display().to_string();
@@ -163,7 +161,7 @@ fn sta_03_totals_equal_what_nginx_logged() {
          server {{ listen {address}; location / {{ return 200 hello; }} }}\n}}\n"
     );
     let file = world.write("nginx.conf", configuration);
-    let mut command = world.of(&nginx);
+    let mut command = world.of("nginx");
     command.arg("-p").arg(world.path("")).arg("-c").arg(&file).arg("-e").arg("stderr");
     let server = Process::start(&mut command);
     until(&format!("nginx on {address}: {}", server.stderr.text()), WITHIN, || {
@@ -199,12 +197,6 @@ fn logged(log: &Path) -> Counted {
         counted.bytes_out += bytes_out.parse::<u64>().unwrap();
     }
     counted
-}
-
-/// Where a program lies.
-pub(crate) fn found(program: &str) -> Option<std::path::PathBuf> {
-    let paths = std::env::var_os("PATH")?;
-    std::env::split_paths(&paths).map(|path| path.join(program)).find(|path| path.is_file())
 }
 
 #[test]

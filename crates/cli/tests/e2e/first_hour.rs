@@ -1,7 +1,9 @@
 //! A new user's first own test: a login against httpbin behind nginx. It has three mistakes, and each
 //! message leads to the fix. `readme.rs` plays what comes before; `--nocapture` shows the session.
 
-use crate::others::{certify, has, lines, nginx};
+use hyperscale_needs::needs;
+
+use crate::others::{certify, lines, nginx};
 use crate::system::{Ended, Process, WITHIN, World, free_addresses, is_whole, try_http, until};
 
 const PASSWORD: &str = "open-sesame-7";
@@ -41,12 +43,10 @@ fn enter(world: &World, test: &str, line: &str) -> Ended {
     ended
 }
 
+#[needs("nginx", "openssl", "python:httpbin")]
 #[test]
 fn a_login_test_is_written_debugged_and_run_on_a_cluster() {
     let world = World::new();
-    if !has(&world, "nginx", &["-v"]) || !has(&world, "python3", &["-c", "import httpbin"]) {
-        return;
-    }
     let addresses = free_addresses(2);
     let [front, app] = &addresses[..] else { panic!("two addresses") };
     let (host, port) = app.split_once(':').unwrap();

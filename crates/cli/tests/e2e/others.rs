@@ -1,9 +1,10 @@
-//! Servers that nobody here wrote. A test whose server is not installed says so and passes.
+//! Servers that nobody here wrote.
 
-use std::path::Path;
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
+use hyperscale_needs::needs;
 use serde_json::Value;
 
 use crate::scripts::figures;
@@ -11,22 +12,12 @@ use crate::system::{
     Process, WITHIN, World, free_addresses, http, outcomes, read_json, sums_up, try_http, until,
 };
 
-/// Whether a program runs here; says so if it does not.
-pub(crate) fn has(world: &World, program: &str, arguments: &[&str]) -> bool {
-    let ended = world.of(program).args(arguments).output();
-    let is_there = ended.is_ok_and(|output| output.status.success());
-    if !is_there {
-        println!("skipped: `{program} {}` does not work here", arguments.join(" "));
-    }
-    is_there
-}
-
 /// Writes `key.pem`, and `cert.pem` for 127.0.0.1.
 pub(crate) fn certify(world: &World) {
     let request = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -days 2 -subj \
                    /CN=localhost -addext subjectAltName=IP:127.0.0.1 -addext \
                    basicConstraints=CA:FALSE";
-    assert!(has(world, "openssl", &request.split_whitespace().collect::<Vec<_>>()));
+    Process::start(world.of("openssl").args(request.split_whitespace())).end(WITHIN).expect(0);
 }
 
 /// Starts nginx, which writes `access.log`, and waits until it listens on an address.
@@ -47,12 +38,10 @@ pub(crate) fn lines(world: &World, log: &str) -> usize {
     std::fs::read_to_string(world.path(log)).unwrap_or_default().lines().count()
 }
 
+#[needs("nginx", "openssl")]
 #[test]
 fn nginx_is_spoken_to_in_the_version_that_it_chooses_or_the_test() {
     let world = World::new();
-    if !has(&world, "nginx", &["-v"]) || !has(&world, "openssl", &["version"]) {
-        return;
-    }
     certify(&world);
     let addresses = free_addresses(3);
     let [plain, both, clear] = &addresses[..] else { panic!("three addresses") };
@@ -108,12 +97,10 @@ async def main():
 asyncio.run(main())
 "#;
 
+#[needs("python:websockets.asyncio.server")]
 #[test]
 fn a_websocket_server_in_python_gets_every_message_once() {
     let world = World::new();
-    if !has(&world, "python3", &["-c", "import websockets.asyncio.server"]) {
-        return;
-    }
     let mut command = world.of("python3");
     command.args(["-c", WEBSOCKETS]);
     let server = Process::start(&mut command);
@@ -206,13 +193,10 @@ server.stop(1).wait()
 json.dump(counts, open("counts.json", "w"))
 "#;
 
+#[needs("openssl", "python:grpc_reflection", "python:grpc_tools")]
 #[test]
 fn a_grpc_server_in_python_understands_every_kind_of_call() {
     let world = World::new();
-    let is_there = has(&world, "python3", &["-c", "import grpc_reflection, grpc_tools"]);
-    if !is_there || !has(&world, "openssl", &["version"]) {
-        return;
-    }
     certify(&world);
     world.write("shop.proto", SHOP);
     let mut command = world.of("python3");
@@ -273,27 +257,31 @@ fn a_grpc_server_in_python_understands_every_kind_of_call() {
     assert_eq!(counts["missing"], 2000);
 }
 
-#[test]
-fn streams_of_scripts_are_in_a_grpc_server_what_they_are_in_k6() {
-    let world = World::new();
-    let is_there = has(&world, "python3", &["-c", "import grpc_reflection, grpc_tools"]);
-    if !is_there || !has(&world, "openssl", &["version"]) {
-        return;
-    }
-    certify(&world);
+/// Writes `streams.js` and starts the gRPC server; also returns the variable that tells scripts its address.
+fn grpc_server(world: &World) -> (Process, String) {
+    certify(world);
     world.write("shop.proto", SHOP);
-    let mut command = world.of("python3");
-    command.args(["-c", GRPC]);
-    let server = Process::start(&mut command);
+    world.write("streams.js", STREAMS);
+    let server = Process::start(world.of("python3").args(["-c", GRPC]));
     let target = format!("TARGET=127.0.0.1:{}", server.announced("without TLS on"));
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sockets/streams.js");
-    let script = world.write("streams.js", std::fs::read(script).unwrap());
-    let run = |mut command: Command, export: &str| {
-        command.args(["run", "--quiet", "--summary-export", export, "-e", &target]).arg(&script);
-        Process::start(&mut command).end(WITHIN).expect(0);
-        figures(&world.path(export))
-    };
+    (server, target)
+}
 
+const STREAMS: &str = include_str!("../scripts/sockets/streams.js");
+
+fn run_streams(world: &World, mut command: Command, target: &str) -> BTreeMap<String, String> {
+    command.args(["run", "--quiet", "--summary-export", "export.json", "-e", target, "streams.js"]);
+    Process::start(&mut command).end(WITHIN).expect(0);
+    let figures = figures(&world.path("export.json"));
+    std::fs::remove_file(world.path("export.json")).unwrap();
+    figures
+}
+
+#[needs("openssl", "python:grpc_reflection", "python:grpc_tools")]
+#[test]
+fn streams_and_schemas_of_scripts_work_with_a_grpc_server() {
+    let world = World::new();
+    let (_server, target) = grpc_server(&world);
     let slow = "syntax = 'proto3'; package slow; message N { int32 n = 1; } \
                 service Slow { rpc List(N) returns (stream N); }";
     world.write("slow.proto", slow);
@@ -302,15 +290,25 @@ fn streams_of_scripts_are_in_a_grpc_server_what_they_are_in_k6() {
     Process::start(world.of("python3").args(protoc)).end(WITHIN).expect(0);
     world.run(["run", "--quiet", "-e", &target, "schemas.js"]).expect(0);
 
-    let own = run(world.command(), "own.json");
+    let own = run_streams(&world, world.command(), &target);
 
     assert_eq!(own["grpc_streams_msgs_sent count"], "1260", "{own:?}");
-    if has(&world, "k6", &["version"]) {
-        // k6 loses the end of a stream now and then (one in a thousand, without an error): then it runs again.
-        let run_k6 = || run(world.of("k6"), "k6.json");
-        let k6 = (0..3).map(|_| run_k6()).find(|k6| *k6 == own);
-        assert_eq!(Some(&own), k6.as_ref(), "{:?}", read_json(&world.path("k6.json")));
-    }
+}
+
+#[needs("k6", "openssl", "python:grpc_reflection", "python:grpc_tools")]
+#[test]
+fn streams_of_scripts_are_in_a_grpc_server_what_they_are_in_k6() {
+    let world = World::new();
+    let (_server, target) = grpc_server(&world);
+
+    let own = run_streams(&world, world.command(), &target);
+
+    // A known difference: in k6 1.2, messages of streams also have the fields with default values.
+    world.write("streams.js", STREAMS.replace("=== ',1,2'", "=== '0,1,2'"));
+    // k6 loses the end of a stream now and then (one in a thousand, without an error): then it runs again.
+    let runs = (0..3).map(|_| run_streams(&world, world.of("k6"), &target));
+    let different: Vec<_> = runs.take_while(|k6| *k6 != own).collect();
+    assert!(different.len() < 3, "here: {own:?}\nin k6: {different:?}");
 }
 
 /// Echoes bodies over HTTP/3, and writes down how many requests came when it is told to end.
@@ -352,13 +350,10 @@ async def main():
 asyncio.run(main())
 "#;
 
+#[needs("openssl", "python:aioquic")]
 #[test]
 fn an_http3_server_in_python_gets_every_request_once() {
     let world = World::new();
-    let is_there = has(&world, "python3", &["-c", "import aioquic"]);
-    if !is_there || !has(&world, "openssl", &["version"]) {
-        return;
-    }
     certify(&world);
     let mut command = world.of("python3");
     command.args(["-c", HTTP3]);
@@ -422,12 +417,10 @@ print("listening on", listener.getsockname()[1], flush=True)
 uvicorn.Server(uvicorn.Config(app, log_level="critical")).run(sockets=[listener])
 "#;
 
+#[needs("python:ariadne", "python:sse_starlette", "python:uvicorn")]
 #[test]
 fn python_servers_of_events_and_graphql_are_read_as_they_mean_it() {
     let world = World::new();
-    if !has(&world, "python3", &["-c", "import uvicorn, sse_starlette, ariadne.asgi"]) {
-        return;
-    }
     let mut command = world.of("python3");
     command.args(["-c", EVENTS]);
     let server = Process::start(&mut command);
@@ -466,12 +459,10 @@ fn python_servers_of_events_and_graphql_are_read_as_they_mean_it() {
     assert_eq!(outcomes(&summary), [("ok".to_owned(), 50 * 2 * 6)].into());
 }
 
+#[needs("nginx", "openssl")]
 #[test]
 fn a_gate_behind_a_proxy_with_tls_is_reached_by_https() {
     let world = World::new();
-    if !has(&world, "nginx", &["-v"]) || !has(&world, "openssl", &["version"]) {
-        return;
-    }
     certify(&world);
     let (control, target) = (world.control(), world.target());
     let _worker = world.worker(&control);
@@ -520,12 +511,10 @@ export default function () {
 export function teardown() { new WebSocket(`${__ENV.SERVER}/updateReports?agent=own`); }
 "#;
 
+#[needs("wstest")]
 #[test]
 fn websockets_pass_the_suite_of_autobahn() {
     let world = World::new();
-    if !has(&world, "wstest", &["--autobahnversion"]) {
-        return;
-    }
     let address = free_addresses(1).remove(0);
     // Large messages and all ways to compress would take minutes.
     let cases = [
@@ -565,12 +554,10 @@ fn websockets_pass_the_suite_of_autobahn() {
     }
 }
 
+#[needs("redis-cli", "redis-server")]
 #[test]
 fn a_redis_server_runs_every_command_once() {
     let world = World::new();
-    if !has(&world, "redis-server", &["--version"]) || !has(&world, "redis-cli", &["--version"]) {
-        return;
-    }
     let address = free_addresses(1).remove(0);
     let port = address.rsplit_once(':').unwrap().1;
     let options = ["--port", port, "--requirepass", "se cret", "--save", "", "--appendonly", "no"];
@@ -615,26 +602,70 @@ fn get(address: &str, path: &str) -> Option<Value> {
     (200..300).contains(&status).then(|| serde_json::from_str(&body).unwrap_or_default())
 }
 
+/// Runs a test with an output whose receiver starts late; returns the receiver, and the numbers of all
+/// and of failed requests.
+fn run_before(world: &World, output: &str, start: impl Fn() -> Process) -> (Process, u64, u64) {
+    let target = world.target();
+    let test = format!(
+        "target: {}\nworkflows:\n  main:\n    load: {{ rate: 100/s, duration: 5s, max_vus: 50 }}\n    steps: [ {{ \
+         get: / }}, {{ get: /status/503 }} ]\n",
+        target.url("")
+    );
+    world.write("test.yaml", test);
+
+    // Nobody is there to take the first figures.
+    let run = world.start(["run", "test.yaml", "--out", "json=summary.json", "--out", output]);
+    target.until_counted(200);
+    let receiver = start();
+    let ended = run.end(WITHIN);
+
+    ended.expect(0);
+    assert!(!ended.stderr.contains("did not get"), "{ended}");
+    let totals = &read_json(&world.path("summary.json"))["totals"];
+    let count = |name: &str| totals[name].as_u64().unwrap();
+    let (requests, failed) = (count("requests"), count("failed"));
+    // A busy machine drops some starts.
+    assert!(requests == 2 * failed && failed > 300, "{totals}");
+    (receiver, requests, failed)
+}
+
+#[needs("influxd")]
 #[test]
-fn influxdb_and_prometheus_have_the_figures_of_the_summary_even_if_they_were_away() {
+fn influxdb_has_the_figures_of_the_summary_even_if_it_was_away() {
     let world = World::new();
-    let (has_influx, has_prometheus) =
-        (has(&world, "influxd", &["version"]), has(&world, "prometheus", &["--version"]));
-    let addresses = free_addresses(3);
-    let [influx, nodes, prometheus] = &addresses[..] else { panic!("three addresses") };
+    let addresses = free_addresses(2);
+    let [influx, nodes] = &addresses[..] else { panic!("two addresses") };
     let place = world.path("").display().to_string();
     let config = format!(
         "reporting-disabled = true\nbind-address = '{nodes}'\n[meta]\ndir = '{place}meta'\n[data]\n\
          dir = '{place}data'\nwal-dir = '{place}wal'\n[http]\nbind-address = '{influx}'\n"
     );
     world.write("influx.conf", config);
-    world.write("prometheus.yml", "global: {}\n");
-    let start_influx = || {
+    let start = || {
         let server = Process::start(world.of("influxd").args(["-config", "influx.conf"]));
         until("InfluxDB listens", WITHIN, || get(influx, "/ping"));
         server
     };
-    let start_prometheus = || {
+    let server = start();
+    assert_eq!(http(influx, "POST", "/query?q=CREATE%20DATABASE%20load", &[], "").0, 200);
+    drop(server);
+
+    let output = format!("influxdb=http://{influx}/write?db=load");
+    let (_server, requests, failed) = run_before(&world, &output, start);
+
+    let query = "/query?db=load&q=SELECT%20sum(requests),sum(failed)%20FROM%20hyperscale";
+    let found = get(influx, query).unwrap();
+    let values = &found["results"][0]["series"][0]["values"][0];
+    assert_eq!((&values[1], &values[2]), (&requests.into(), &failed.into()), "{found}");
+}
+
+#[needs("prometheus")]
+#[test]
+fn prometheus_has_the_figures_of_the_summary_even_if_it_was_away() {
+    let world = World::new();
+    let prometheus = &free_addresses(1).remove(0);
+    world.write("prometheus.yml", "global: {}\n");
+    let start = || {
         let options = [
             "--config.file=prometheus.yml",
             "--storage.tsdb.path=series",
@@ -646,60 +677,21 @@ fn influxdb_and_prometheus_have_the_figures_of_the_summary_even_if_they_were_awa
         until("Prometheus is ready", WITHIN, || get(prometheus, "/-/ready"));
         server
     };
-    let mut outputs = Vec::new();
-    if has_influx {
-        let server = start_influx();
-        assert_eq!(http(influx, "POST", "/query?q=CREATE%20DATABASE%20load", &[], "").0, 200);
-        drop(server);
-        outputs.push(format!("influxdb=http://{influx}/write?db=load"));
-    }
-    if has_prometheus {
-        outputs.push(format!("prometheus=http://{prometheus}"));
-    }
-    let target = world.target();
-    let test = format!(
-        "target: {}\nworkflows:\n  main:\n    load: {{ rate: 100/s, duration: 5s, max_vus: 50 }}\n    steps: [ {{ \
-         get: / }}, {{ get: /status/503 }} ]\n",
-        target.url("")
-    );
-    let test = world.write("test.yaml", test);
-    let mut command = world.command();
-    command.arg("run").arg(test).args(["--out", "json=summary.json"]);
-    command.args(outputs.iter().flat_map(|output| ["--out", output]));
 
-    // Nobody is there to take the first figures.
-    let run = Process::start(&mut command);
-    target.until_counted(200);
-    let _influx = has_influx.then(start_influx);
-    let _prometheus = has_prometheus.then(start_prometheus);
-    let ended = run.end(WITHIN);
+    let output = format!("prometheus=http://{prometheus}");
+    let (_server, requests, failed) = run_before(&world, &output, start);
 
-    ended.expect(0);
-    assert!(!ended.stderr.contains("did not get"), "{ended}");
-    let totals = &read_json(&world.path("summary.json"))["totals"];
-    let count = |name: &str| totals[name].as_u64().unwrap();
-    let (requests, failed) = (count("requests"), count("failed"));
-    // A busy machine drops some starts.
-    assert!(requests == 2 * failed && failed > 300, "{totals}");
-    if has_influx {
-        let query = "/query?db=load&q=SELECT%20sum(requests),sum(failed)%20FROM%20hyperscale";
-        let found = get(influx, query).unwrap();
-        let values = &found["results"][0]["series"][0]["values"][0];
-        assert_eq!((&values[1], &values[2]), (&requests.into(), &failed.into()), "{found}");
-    }
-    if has_prometheus {
-        // The end of the last second may lie ahead.
-        let finds = |query: &str, wanted: u64| {
-            until(&format!("{query} is {wanted}"), WITHIN, || {
-                let answer = get(prometheus, &format!("/api/v1/query?query=sum({query})"))?;
-                let value = answer["data"]["result"][0]["value"][1].as_str()?;
-                (value == wanted.to_string()).then_some(())
-            });
-        };
-        finds("hyperscale_requests_total", requests);
-        finds("hyperscale_failed_requests_total", failed);
-        finds("histogram_count(hyperscale_latency_seconds)", requests);
-    }
+    // The end of the last second may lie ahead.
+    let finds = |query: &str, wanted: u64| {
+        until(&format!("{query} is {wanted}"), WITHIN, || {
+            let answer = get(prometheus, &format!("/api/v1/query?query=sum({query})"))?;
+            let value = answer["data"]["result"][0]["value"][1].as_str()?;
+            (value == wanted.to_string()).then_some(())
+        });
+    };
+    finds("hyperscale_requests_total", requests);
+    finds("hyperscale_failed_requests_total", failed);
+    finds("histogram_count(hyperscale_latency_seconds)", requests);
 }
 
 /// A broker for Kafka, and a consumer that writes down what it got when it is told to end.
@@ -756,113 +748,137 @@ fn postgres(world: &World, program: &str) -> Command {
     command
 }
 
-#[test]
-fn databases_brokers_and_storage_have_the_figures_of_the_summary() {
-    let world = World::new();
-    let (mut outputs, mut servers) = (Vec::new(), Vec::new());
-    let addresses = free_addresses(3);
-    let [sql, mysql, s3] = &addresses[..] else { panic!("three addresses") };
-    let port = |address: &str| address.rsplit_once(':').unwrap().1.to_owned();
-
-    let has_postgres = printed({
-        let mut command = postgres(&world, "initdb");
-        command.arg("--version");
-        command
-    });
-    if has_postgres.is_some() {
-        let place = world.path("postgres");
-        std::fs::create_dir(&place).unwrap();
-        if rustix::process::geteuid().is_root() {
-            assert!(world.of("chown").arg("postgres").arg(&place).status().unwrap().success());
-            assert!(world.of("chmod").arg("755").arg(world.path("")).status().unwrap().success());
-        }
-        let mut command = postgres(&world, "initdb");
-        command.args(["--auth=trust", "--username=me", "-D"]).arg(&place);
-        printed(command).expect("a new database");
-        let mut command = postgres(&world, "postgres");
-        command.arg("-D").arg(&place).args(["-h", "127.0.0.1", "-p", &port(sql), "-k", ""]);
-        servers.push(Process::start(&mut command));
-        outputs.push(format!("postgres=postgres://me@{sql}/postgres"));
-    }
-    let has_mariadb = has(&world, "mariadbd", &["--version"]);
-    if has_mariadb {
-        let place = world.path("mariadb");
-        std::fs::create_dir(&place).unwrap();
-        let mut command = world.of("mariadbd");
-        command.args([
-            "--no-defaults",
-            "--skip-grant-tables",
-            "--skip-networking=0",
-            "--user=root",
-        ]);
-        command.arg(format!("--datadir={}", place.display())).arg("--socket=socket");
-        command.arg("--bind-address=127.0.0.1").arg(format!("--port={}", port(mysql)));
-        servers.push(Process::start(&mut command));
-        outputs.push(format!("mysql=mysql://me:p%40ss@{mysql}/tests"));
-    }
-    let mariadb = |statement: &str| {
-        let mut command = world.of("mariadb");
-        command.args(["--no-defaults", "-N", "-h127.0.0.1", "-P", &port(mysql), "-e", statement]);
-        printed(command)
-    };
-    let mut kafka = has(&world, "python3", &["-c", "import confluent_kafka"]).then(|| {
-        let broker = Process::start(world.of("python3").args(["-c", KAFKA]));
-        outputs.push(format!("kafka={}/figures", broker.announced("broker on")));
-        broker
-    });
-    let bucket = |what: &str| {
-        let mut command = world.of("python3");
-        command.args(["-c", BUCKET, s3, what]);
-        printed(command)
-    };
-    let has_s3 = has(&world, "minio", &["--version"])
-        && has(&world, "python3", &["-c", "import pyarrow.parquet"]);
-    if has_s3 {
-        let mut command = world.of("minio");
-        command.args(["server", "storage", "--address", s3]);
-        command.envs([("MINIO_ROOT_USER", "tester"), ("MINIO_ROOT_PASSWORD", "se/cret12")]);
-        servers.push(Process::start(&mut command));
-        until("there is a bucket", WITHIN, || bucket("make"));
-        outputs.push("parquet=s3://runs/tests".to_owned());
-    }
-    if has_mariadb {
-        until("there is a database", WITHIN, || mariadb("CREATE DATABASE tests"));
-    }
+/// Runs a test with an output; returns the number of its requests.
+fn run_into(world: &World, output: &str, variables: &[(&str, &str)]) -> String {
     let target = world.target();
     let test = format!(
         "name: \"O'Reilly \\\"ü\\\"\"\ntarget: {}\nworkflows:\n  main:\n    load: {{ rate: 100/s, duration: \
          3s, max_vus: 50 }}\n    steps: [ {{ get: / }}, {{ name: \"it's\", get: /status/503 }} ]\n",
         target.url("")
     );
-    let test = world.write("test.yaml", test);
+    world.write("test.yaml", test);
     let mut command = world.command();
-    command.arg("run").arg(test).args(["--out", "json=summary.json"]);
-    command.args(outputs.iter().flat_map(|output| ["--out", output]));
-    command.envs([("AWS_ACCESS_KEY_ID", "tester"), ("AWS_SECRET_ACCESS_KEY", "se/cret12")]);
-    command.env("AWS_ENDPOINT", format!("http://{s3}")).env("AWS_REGION", "us-east-1");
+    command.args(["run", "test.yaml", "--out", "json=summary.json", "--out", output]);
 
-    let ended = Process::start(&mut command).end(WITHIN);
+    let ended = Process::start(command.envs(variables.iter().copied())).end(WITHIN);
 
     ended.expect(0);
     assert!(!ended.stderr.contains("did not get"), "{ended}");
     // A busy machine drops some of 300 starts.
     let requests = &read_json(&world.path("summary.json"))["totals"]["requests"];
     assert!(requests.as_u64().is_some_and(|requests| requests > 400), "{ended}");
-    let sum = Some(requests.to_string());
-    if has_postgres.is_some() {
+    requests.to_string()
+}
+
+/// A database gets the figures in tables that the output creates, and in those that a user has changed.
+fn fills_tables(world: &World, output: &str, sql: impl Fn(&str) -> Option<String>) {
+    let requests = run_into(world, output, &[]);
+    assert_eq!(sql(ADDED_UP), Some(requests));
+
+    // Each gets a column more, and one of its own moves to the end.
+    for (table, moved) in [("hyperscale_steps", "requests"), ("hyperscale_load", "vus")] {
+        let changes = [format!("DROP {moved}"), "ADD note text".into(), format!("ADD {moved} int")];
+        sql(&format!("DELETE FROM {table}")).unwrap();
+        for change in changes {
+            sql(&format!("ALTER TABLE {table} {change}")).unwrap();
+        }
+    }
+    let requests = run_into(world, output, &[]);
+    assert_eq!(sql(ADDED_UP), Some(requests));
+    let vus = sql("SELECT max(vus) FROM hyperscale_load WHERE note IS NULL").unwrap();
+    assert!((1..=50).contains(&vus.parse::<u32>().unwrap()), "{vus} VUs");
+}
+
+fn port(address: &str) -> &str {
+    address.rsplit_once(':').unwrap().1
+}
+
+#[needs("postgresql:initdb", "psql")]
+#[test]
+fn postgresql_has_the_figures_of_the_summary_even_in_changed_tables() {
+    let world = World::new();
+    let (address, place) = (free_addresses(1).remove(0), world.path("postgres"));
+    std::fs::create_dir(&place).unwrap();
+    if rustix::process::geteuid().is_root() {
+        assert!(world.of("chown").arg("postgres").arg(&place).status().unwrap().success());
+        assert!(world.of("chmod").arg("755").arg(world.path("")).status().unwrap().success());
+    }
+    let mut command = postgres(&world, "initdb");
+    command.args(["--auth=trust", "--username=me", "--encoding=UTF8", "--no-sync", "-D"]);
+    Process::start(command.arg(&place)).end(WITHIN).expect(0);
+    let mut command = postgres(&world, "postgres");
+    command.arg("-D").arg(&place).args(["-h", "127.0.0.1", "-p", port(&address), "-k", ""]);
+    let _server = Process::start(&mut command);
+    let url = format!("postgres://me@{address}/postgres");
+    let sql = |statement: &str| {
         let mut command = world.of("psql");
-        command.args(["-At", "-c", ADDED_UP, &format!("postgres://me@{sql}/postgres")]);
-        assert_eq!(printed(command), sum);
-    }
-    if has_mariadb {
-        assert_eq!(mariadb(&format!("USE tests; {ADDED_UP}")), sum);
-    }
-    if has_s3 {
-        assert_eq!(bucket("read"), sum);
-    }
-    if let Some(broker) = kafka.take() {
-        broker.signal(rustix::process::Signal::TERM);
-        broker.end(WITHIN).expect(0);
-        assert_eq!(read_json(&world.path("kafka.json")), *requests);
-    }
+        command.args(["-XAt", "-c", statement, &url]);
+        printed(command)
+    };
+    until("PostgreSQL responds", WITHIN, || sql("SELECT 1"));
+
+    fills_tables(&world, &format!("postgres={url}"), sql);
+}
+
+#[needs("mariadb", "mariadbd")]
+#[test]
+fn mariadb_has_the_figures_of_the_summary_even_in_changed_tables() {
+    let world = World::new();
+    let (address, place) = (free_addresses(1).remove(0), world.path("mariadb"));
+    std::fs::create_dir(&place).unwrap();
+    let mut command = world.of("mariadbd");
+    command.args(["--no-defaults", "--skip-grant-tables", "--skip-networking=0", "--user=root"]);
+    command.arg(format!("--datadir={}", place.display())).arg("--socket=socket");
+    command.arg("--bind-address=127.0.0.1").arg(format!("--port={}", port(&address)));
+    let _server = Process::start(&mut command);
+    let sql = |statement: &str| {
+        let mut command = world.of("mariadb");
+        command.args(["--no-defaults", "-N", "-h127.0.0.1", "-P", port(&address), "-e", statement]);
+        printed(command)
+    };
+    until("there is a database", WITHIN, || sql("CREATE DATABASE tests"));
+
+    let output = format!("mysql=mysql://me:p%40ss@{address}/tests");
+    fills_tables(&world, &output, |statement| sql(&format!("USE tests; {statement}")));
+}
+
+#[needs("python:confluent_kafka")]
+#[test]
+fn a_kafka_broker_has_the_figures_of_the_summary() {
+    let world = World::new();
+    let broker = Process::start(world.of("python3").args(["-c", KAFKA]));
+    let output = format!("kafka={}/figures", broker.announced("broker on"));
+
+    let requests = run_into(&world, &output, &[]);
+
+    broker.signal(rustix::process::Signal::TERM);
+    broker.end(WITHIN).expect(0);
+    assert_eq!(read_json(&world.path("kafka.json")).to_string(), requests);
+}
+
+#[needs("minio", "python:pyarrow")]
+#[test]
+fn parquet_files_in_s3_have_the_figures_of_the_summary() {
+    let world = World::new();
+    let address = free_addresses(1).remove(0);
+    let mut command = world.of("minio");
+    command.args(["server", "storage", "--address", &address]);
+    command.envs([("MINIO_ROOT_USER", "tester"), ("MINIO_ROOT_PASSWORD", "se/cret12")]);
+    let _server = Process::start(command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]));
+    let bucket = |what: &str| {
+        let mut command = world.of("python3");
+        command.args(["-c", BUCKET, &address, what]).env("AWS_EC2_METADATA_DISABLED", "true");
+        printed(command)
+    };
+    until("there is a bucket", WITHIN, || bucket("make"));
+    let variables = [
+        ("AWS_ACCESS_KEY_ID", "tester"),
+        ("AWS_SECRET_ACCESS_KEY", "se/cret12"),
+        ("AWS_ENDPOINT", &format!("http://{address}")),
+        ("AWS_REGION", "us-east-1"),
+    ];
+
+    let requests = run_into(&world, "parquet=s3://runs/tests", &variables);
+
+    assert_eq!(bucket("read"), Some(requests));
 }

@@ -4,23 +4,19 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use hyperscale_needs::needs;
+
 use crate::system::{Process, WITHIN, World};
 
-/// Chromium, if it and the modules that drive it are installed.
-fn browser(world: &World) -> Option<PathBuf> {
-    let needed = "require('playwright-core'), require('axe-core')";
-    let has_modules =
-        node(world).args(["-e", needed]).output().is_ok_and(|output| output.status.success());
-    let browser = crate::conservation::found("chromium").filter(|_| has_modules);
-    if browser.is_none() {
-        println!("not tried: this needs chromium, and playwright-core and axe-core in NODE_PATH");
-    }
-    browser
+fn chromium() -> PathBuf {
+    let paths = std::env::var_os("PATH").unwrap();
+    let mut paths = std::env::split_paths(&paths).map(|path| path.join("chromium"));
+    paths.find(|path| path.is_file()).unwrap_or_else(|| panic!("chromium is not in PATH"))
 }
 
 fn node(world: &World) -> Command {
     let mut command = world.of("node");
-    command.env("NODE_PATH", std::env::var_os("NODE_PATH").unwrap_or_default());
+    command.env("NODE_PATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/node/node_modules"));
     command
 }
 
@@ -28,10 +24,10 @@ fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(name)
 }
 
+#[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
 #[test]
 fn a_browser_shows_how_a_run_went() {
     let world = World::new();
-    let Some(browser) = browser(&world) else { return };
     let target = world.target();
     let (control, _workers) = world.system(1);
     let text = format!(
@@ -66,21 +62,20 @@ fn a_browser_shows_how_a_run_went() {
         } else {
             format!("http://{}/{page}", control.api)
         };
-        expect_shown(&world, &browser, &address, parts);
+        expect_shown(&world, &address, parts);
     }
 }
 
 #[track_caller]
-fn expect_shown(world: &World, browser: &Path, page: &str, parts: &[&str]) {
+fn expect_shown(world: &World, page: &str, parts: &[&str]) {
     let mut command = node(world);
-    command.arg(script("shows.cjs")).arg(browser).arg(page).args(parts);
+    command.arg(script("shows.cjs")).arg(chromium()).arg(page).args(parts);
     Process::start(&mut command).end(3 * WITHIN).expect(0);
 }
 
-/// Such failures are not among the thresholds of the test.
-#[test]
-fn a_report_says_that_all_requests_failed_or_none_was_sent() {
-    let world = World::new();
+/// Runs tests whose failures are not among their thresholds. `check` gets the words that the report
+/// `failing.html` should show.
+fn fail_without_thresholds(world: &World, check: impl Fn(&[&str])) {
     let target = world.target();
     let run = |workflows: &str, expected: &[&str]| {
         let thresholds = "thresholds: [ latency.p95 < 9s ]";
@@ -94,10 +89,7 @@ fn a_report_says_that_all_requests_failed_or_none_was_sent() {
         ]);
         run.expect(99);
         assert!(run.stdout.contains(expected[0]), "{run}");
-        if let Some(browser) = browser(&world) {
-            let report = format!("file://{}", world.path("failing.html").display());
-            expect_shown(&world, &browser, &report, &expected[1..]);
-        }
+        check(&expected[1..]);
     };
     let health = "  health: { load: { vus: 1, iterations: 3 }, steps: [ { get: / } ] }\n";
     let idle = "  main: { load: { vus: 1, iterations: 9 }, steps: [ { get: /, when: false } ] }\n";
@@ -114,13 +106,29 @@ fn a_report_says_that_all_requests_failed_or_none_was_sent() {
 }
 
 #[test]
+fn a_summary_says_that_all_requests_failed_or_none_was_sent() {
+    let world = World::new();
+    fail_without_thresholds(&world, |_| {
+        std::fs::remove_file(world.path("failing.html")).unwrap();
+    });
+}
+
+#[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
+#[test]
+fn a_report_says_that_all_requests_failed_or_none_was_sent() {
+    let world = World::new();
+    let report = format!("file://{}", world.path("failing.html").display());
+    fail_without_thresholds(&world, |words| expect_shown(&world, &report, words));
+}
+
+#[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
+#[test]
 fn the_main_ways_through_the_pages_work() {
     let world = World::new();
-    let Some(browser) = browser(&world) else { return };
     let target = world.target();
     let (control, _workers) = world.system(1);
     let mut command = node(&world);
-    command.arg(script("ways.cjs")).args([&control.api, &target.url("")]).arg(browser);
+    command.arg(script("ways.cjs")).args([&control.api, &target.url("")]).arg(chromium());
 
     Process::start(&mut command).end(3 * WITHIN).expect(0);
 }

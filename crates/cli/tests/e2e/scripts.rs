@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use hyperscale_needs::needs;
 use serde_json::Value;
 
 use crate::playground::{Playground, play};
@@ -208,43 +209,22 @@ fn needs_network(script: &Path) -> bool {
     std::fs::read_to_string(script).unwrap().contains("https://jslib")
 }
 
-#[test]
-fn scripts_do_here_what_they_do_in_k6() {
-    let world = World::new();
-    let has_k6 = world.of("k6").arg("version").output().is_ok_and(|output| output.status.success());
-    if !has_k6 {
-        println!("k6 is not installed: the scripts run only here");
-    }
+/// Checks all scripts, four at a time. `check` describes what is wrong with one.
+fn check_scripts(check: impl Fn(&World, &Path) -> Option<String> + Sync) {
     let only = std::env::var("HYPERSCALE_SCRIPT").unwrap_or_default();
-    let scripts = scripts();
-    let left = Mutex::new(scripts.iter().filter(|path| path.to_string_lossy().contains(&only)));
+    let mut scripts = scripts();
+    scripts.retain(|path| path.to_string_lossy().contains(&only));
+    assert!(!scripts.is_empty(), "no script matches {only:?}");
+    let left = Mutex::new(scripts.iter());
     let wrong = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
                 loop {
                     let Some(script) = left.lock().unwrap().next() else { return };
-                    let world = World::new();
-                    let (own, ended) = run(&world, script, false);
-                    let name = script.file_name().unwrap().to_string_lossy().into_owned();
-                    let expected = match name.as_str() {
-                        "abort.js" | "abort-all.js" | "setup-aborts.js" => 108,
-                        "setup-late.js" => 100,
-                        "teardown-throws.js" | "setup-throws.js" => 107,
-                        "broken.js" => 99,
-                        _ => 0,
-                    };
-                    if own.exit != Some(expected) {
-                        wrong.lock().unwrap().push(format!("{name}: {ended}"));
-                    }
-                    if has_k6 && !needs_network(script) {
-                        let (theirs, _) = run(&world, script, true);
-                        if own != theirs {
-                            wrong
-                                .lock()
-                                .unwrap()
-                                .push(format!("{name}:{}", differences(&own, &theirs)));
-                        }
+                    if let Some(problem) = check(&World::new(), script) {
+                        let name = script.file_name().unwrap().display();
+                        wrong.lock().unwrap().push(format!("{name}: {problem}"));
                     }
                 }
             });
@@ -252,6 +232,33 @@ fn scripts_do_here_what_they_do_in_k6() {
     });
     let wrong = wrong.into_inner().unwrap();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn scripts_end_with_their_exit_codes() {
+    check_scripts(|world, script| {
+        let expected = match script.file_name().unwrap().to_str().unwrap() {
+            "abort.js" | "abort-all.js" | "setup-aborts.js" => 108,
+            "setup-late.js" => 100,
+            "teardown-throws.js" | "setup-throws.js" => 107,
+            "broken.js" => 99,
+            _ => 0,
+        };
+        let (own, ended) = run(world, script, false);
+        (own.exit != Some(expected)).then(|| ended.to_string())
+    });
+}
+
+#[needs("k6")]
+#[test]
+fn scripts_do_here_what_they_do_in_k6() {
+    check_scripts(|world, script| {
+        if needs_network(script) {
+            return None;
+        }
+        let (own, theirs) = (run(world, script, false).0, run(world, script, true).0);
+        (own != theirs).then(|| differences(&own, &theirs))
+    });
 }
 
 fn differences(own: &Outcome, theirs: &Outcome) -> String {
@@ -281,21 +288,27 @@ fn differences(own: &Outcome, theirs: &Outcome) -> String {
     text
 }
 
-#[test]
-fn sockets_of_scripts_do_here_what_they_do_in_k6() {
+fn pass_socket_scripts(program: &str) {
     let world = World::new();
     let target = world.start(["target", "--listen", "127.0.0.1:0"]);
     let target = format!("TARGET=ws://{}", target.announced("listening on http://"));
-    let has_k6 = world.of("k6").arg("version").output().is_ok_and(|output| output.status.success());
     for name in ["ws.js", "websockets.js", "group.js"] {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sockets").join(name);
-        for mut command in
-            [Some(world.command()), has_k6.then(|| world.of("k6"))].into_iter().flatten()
-        {
-            command.args(["run", "-e", &target]).arg(&script);
-            Process::start(&mut command).end(WITHIN).expect(0);
-        }
+        let mut command = world.of(program);
+        command.args(["run", "-e", &target]).arg(&script);
+        Process::start(&mut command).end(WITHIN).expect(0);
     }
+}
+
+#[test]
+fn scripts_with_sockets_pass() {
+    pass_socket_scripts(env!("CARGO_BIN_EXE_hyperscale"));
+}
+
+#[needs("k6")]
+#[test]
+fn scripts_with_sockets_pass_in_k6_too() {
+    pass_socket_scripts("k6");
 }
 
 #[test]

@@ -110,6 +110,7 @@ impl World {
         command
             .env("XDG_STATE_HOME", self.path("state"))
             .env("NO_COLOR", "1")
+            .env("K6_NO_USAGE_REPORT", "true")
             .current_dir(self.directory.path());
         command
     }
@@ -340,7 +341,10 @@ impl Process {
     #[track_caller]
     pub(crate) fn start(command: &mut Command) -> Self {
         let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap();
+        let mut child = match command.spawn() {
+            Ok(child) => child,
+            Err(error) => panic!("cannot start {}: {error}", command.get_program().display()),
+        };
         let stdout = Lines::read(child.stdout.take().unwrap());
         let stderr = Lines::read(child.stderr.take().unwrap());
         Self { child, stdout, stderr }

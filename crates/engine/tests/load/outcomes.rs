@@ -172,16 +172,24 @@ fn a_retry_waits_for_the_lease() {
     let text = "target: TARGET\nworkflows: { main: { load: once, steps: [ \
                 { get: /status/500, retry: { times: 1, backoff: 1s } } ] } }";
 
-    world.run_with(written(&world, text), |engine| {
+    let lease_one_request = |engine: &mut Engine| {
         while world.target.stats().requests == 0 {
             engine.lease(Instant::now() + SECOND / 10);
             std::thread::park_timeout(SECOND / 20);
         }
-        std::thread::park_timeout(2 * SECOND);
-        assert_eq!(world.target.stats().requests, 1, "the lease has expired");
-        engine.lease(Instant::now() + 60 * SECOND);
+    };
+    let mut is_renewed = false;
+
+    world.run_watched(written(&world, text), Duration::ZERO, lease_one_request, |engine, seen| {
+        // The engine has worked through 20 windows of 100 ms, twice the backoff.
+        if seen.windows.len() == 20 {
+            assert_eq!(world.target.stats().requests, 1, "the lease has expired");
+            engine.lease(Instant::now() + 60 * SECOND);
+            is_renewed = true;
+        }
     });
 
+    assert!(is_renewed, "the retry did not wait");
     assert_eq!(world.target.stats().requests, 2);
 }
 

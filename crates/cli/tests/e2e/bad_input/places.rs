@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use hyperscale_needs::needs;
 use rustix::process::Signal;
 
 use crate::system::{Ended, Process, WITHIN, World, free_addresses, until};
@@ -70,28 +71,22 @@ fn a_disk_that_is_full_at_the_start_is_named() {
     ended.refuses(113, &["data/", "File too large"]);
 }
 
-/// In a place of its own, which ends with the process; `None` if this user may not make one.
-fn mounted(world: &World, options: &str, then: &str) -> Option<Command> {
-    let place = world.path("mount");
-    std::fs::create_dir_all(&place).unwrap();
-    let mount = format!("mount -t tmpfs -o {options} tmpfs '{}'", place.display());
-    let in_namespace = |script: String| {
-        let mut command = world.of("unshare");
-        command.args(["--mount", "sh", "-c"]).arg(script).arg(env!("CARGO_BIN_EXE_hyperscale"));
-        command
-    };
-    if !Process::start(&mut in_namespace(mount.clone())).end(WITHIN).status.success() {
-        println!("SKIPPED: this user may mount nothing");
-        return None;
-    }
-    Some(in_namespace(format!("{mount} && {then} exec \"$0\" \"$@\"")))
+/// The command line with a file system of its own at `mount`, which ends with the process.
+fn mounted(world: &World, options: &str) -> Command {
+    std::fs::create_dir(world.path("mount")).unwrap();
+    let script = format!("mount -t tmpfs -o {options} tmpfs mount && exec \"$0\" \"$@\"");
+    let mut command = world.of("unshare");
+    command.args(["--map-root-user", "--mount", "sh", "-c", &script]);
+    command.arg(env!("CARGO_BIN_EXE_hyperscale"));
+    command
 }
 
+#[needs("namespace:mount")]
 #[test]
 fn syn_07_a_disk_that_fills_up_stops_the_gate_with_words_and_acknowledges_nothing() {
     let world = World::new();
     let target = world.target();
-    let Some(mut command) = mounted(&world, "size=12m", "") else { return };
+    let mut command = mounted(&world, "size=12m");
     command.args(SERVE).arg(world.path("mount/data"));
     let serve = Process::start(&mut command);
     let api = serve.announced("API on http://").trim_end_matches("/api/v1").to_owned();
@@ -124,10 +119,16 @@ fn a_data_directory_that_cannot_be_written_is_named() {
         world.run(SERVE.iter().map(OsStr::new).chain([data.as_os_str()]))
     };
     serve(&under).refuses(113, &["file/data", "Not a directory"]);
-    if let Some(mut command) = mounted(&world, "ro", "") {
-        command.args(SERVE).arg(world.path("mount/data"));
-        Process::start(&mut command).end(WITHIN).refuses(113, &["mount/data", "Read-only"]);
-    }
+}
+
+#[needs("namespace:mount")]
+#[test]
+fn a_data_directory_on_a_read_only_disk_is_named() {
+    let world = World::new();
+    let mut command = mounted(&world, "ro");
+    command.args(SERVE).arg(world.path("mount/data"));
+
+    Process::start(&mut command).end(WITHIN).refuses(113, &["mount/data", "Read-only"]);
 }
 
 /// History is a courtesy: a machine that has no place for it, as many containers, runs tests too.

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyperscale_needs::needs;
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
@@ -126,21 +127,23 @@ fn a_target_that_takes_no_connection_is_a_failed_connection() {
     ends_in("connect", "no connection within 300ms", &at(address));
 }
 
+#[needs("ip", "namespace:net")]
 #[test]
 fn a_network_without_a_way_is_a_failed_connection() {
     let world = World::new();
-    let in_a_network = |script: &str| {
-        let mut command = world.of("unshare");
-        command.args(["--net", "sh", "-c"]).arg(script).arg(env!("CARGO_BIN_EXE_hyperscale"));
-        command
-    };
-    let up = "ip link set lo up";
-    if !Process::start(&mut in_a_network(up)).end(WITHIN).status.success() {
-        println!("SKIPPED: this user may make no network namespaces");
-        return;
-    }
-    let file = world.write("test.yaml", test("http://10.1.2.3", ""));
-    let mut command = in_a_network(&format!("{up} && exec \"$0\" \"$@\""));
+    let file = world.write("test.yaml", test("http://127.0.0.2", ""));
+    // The route to 127.0.0.1 stays: a local run needs it.
+    let script = "ip link set lo up && ip route del local 127.0.0.0/8 table local && \
+                  exec \"$0\" \"$@\"";
+    let mut command = world.of("unshare");
+    command.args([
+        "--map-root-user",
+        "--net",
+        "sh",
+        "-c",
+        script,
+        env!("CARGO_BIN_EXE_hyperscale"),
+    ]);
     command.arg("run").arg(&file).arg("--force");
 
     let ended = Process::start(&mut command).end(WITHIN);
