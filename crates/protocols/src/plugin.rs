@@ -8,6 +8,8 @@
 //! ← {"id":8,"error":"no such topic"}
 //! → {"end":12}                                   user 12 is gone
 //! ```
+//!
+//! The first line may also have `needs_protocol`, the lowest version with which the program works.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -39,6 +41,8 @@ use crate::spec::{Section, Spec, key, sub};
 
 /// The key of its steps.
 pub(crate) const NAME: &str = "plugin";
+/// Version of the protocol. A later one only adds, and only for programs that ask for it.
+const VERSION: u64 = 1;
 /// The longest line of a program.
 const LINE_BYTES_MAX: usize = KEPT_BYTES_MAX;
 /// Calls that wait to be written.
@@ -119,6 +123,31 @@ struct Process {
 struct About {
     /// The keys that calls may have, if it says so.
     keys: Option<Vec<String>>,
+}
+
+impl About {
+    fn read(name: &str, line: &[u8]) -> Result<Self, String> {
+        let invalid = |_error| {
+            format!(
+                "`{name}` must first write a line such as `{{\"keys\":[\"say\"]}}`, and wrote `{}`",
+                shown(line)
+            )
+        };
+        // The version comes first, because a later one may give the rest another shape.
+        let about: Value = serde_json::from_slice(line).map_err(invalid)?;
+        match about.get("needs_protocol").map_or(Some(1), Value::as_u64) {
+            Some(1..=VERSION) => serde_json::from_value(about).map_err(invalid),
+            Some(0) | None => Err(format!(
+                "`{name}` wrote an invalid `needs_protocol`: expected a whole number from 1, as in \
+                 `{{\"needs_protocol\":1}}`, and got `{}`",
+                shown(line)
+            )),
+            Some(needed) => Err(format!(
+                "`{name}` needs version {needed} of the plug-in protocol, but this Hyperscale has \
+                 version {VERSION}; upgrade Hyperscale where the test runs"
+            )),
+        }
+    }
 }
 
 /// What goes to a process and comes from it.
@@ -217,6 +246,7 @@ fn start(files: &[(String, BlobHash, Bytes)]) -> io::Result<(Child, TempDir)> {
             command.env_remove(name);
         }
     }
+    command.env("HYPERSCALE_PLUGIN_PROTOCOL", VERSION.to_string());
     let mut tries = 0;
     loop {
         match command.spawn() {
@@ -277,12 +307,7 @@ impl Process {
         let mut stdout = BufReader::with_capacity(16 << 10, stdout);
         let first = line(&mut stdout).await;
         let about = match &first {
-            Ok(line) if !line.is_empty() => serde_json::from_slice(line).map_err(|_error| {
-                format!(
-                    "`{name}` must first write a line such as `{{\"keys\":[\"say\"]}}`, and wrote `{}`",
-                    shown(line)
-                )
-            })?,
+            Ok(line) if !line.is_empty() => About::read(name, line)?,
             _ => return Err(format!("`{name}` ended at once{}", pipe.last_words(&group).await)),
         };
         let name = name.to_owned();

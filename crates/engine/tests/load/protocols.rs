@@ -246,6 +246,16 @@ fn a_plug_in_that_fails_says_how_and_is_started_again() {
             "`plugins/echo.py` ended (exit status: 0)",
         ),
         (&format!("{answers} :; done"), "{ shout: x }", "no key `shout`; it has `say`"),
+        (
+            r#"echo '{"needs_protocol":2,"keys":{"of":"another shape"}}'; read line"#,
+            "{ say: x }",
+            "needs version 2 of the plug-in protocol, but this Hyperscale has version 1; upgrade",
+        ),
+        (
+            r#"echo '{"needs_protocol":"1"}'; read line"#,
+            "{ say: x }",
+            "wrote an invalid `needs_protocol`",
+        ),
     ] {
         let seen = world.run_with(plugin(&world, script, call), |_| {});
 
@@ -253,6 +263,22 @@ fn a_plug_in_that_fails_says_how_and_is_started_again() {
         assert_eq!((outcomes.total(), outcomes[Outcome::Ok]), (3, 0), "{script}: {outcomes:?}");
         let errors = errors(&seen);
         assert!(errors.iter().all(|error| error.contains(expected)), "{script}: {errors:?}");
+    }
+}
+
+#[test]
+fn a_plug_in_runs_with_the_version_that_it_is_offered_or_without_any() {
+    let mut world = World::new();
+    world.config.plugins = vec![PluginRule::All];
+    let offered = r#"{\"needs_protocol\":$HYPERSCALE_PLUGIN_PROTOCOL}"#;
+    for first in [offered, r#"{\"version\":7,\"protocol\":\"mqtt\"}"#] {
+        let script = format!(
+            r#"echo "{first}"; for id in 0 1 2; do read line; echo "{{\"id\":$id}}"; done; read end"#
+        );
+
+        let seen = world.run_with(plugin(&world, &script, "{}"), |_| {});
+
+        assert_eq!(seen.figures.outcomes()[Outcome::Ok], 3, "{first}: {:?}", errors(&seen));
     }
 }
 
@@ -288,27 +314,33 @@ fn a_worker_runs_only_plug_ins_that_its_operator_allows() {
 
 #[test]
 fn the_example_of_each_protocol_works_with_the_target() {
-    for known in hyperscale_protocols::ALL {
-        let mut world = World::new();
-        world.config.plugins = vec![PluginRule::All];
-        let has_python = std::process::Command::new("python3").arg("--version").output().is_ok();
-        if known.spec.key.name == "plugin" && !has_python {
-            continue;
-        }
-        let spec = known.spec;
-        let text = spec.example.replace("127.0.0.1:8080", world.url.trim_start_matches("http://"));
-        let text = text.replace("duration: 1m", "duration: 500ms");
-
-        let seen = world.run_with(written(&world, &text), |_| {});
-
-        let (outcomes, name) = (seen.figures.outcomes(), spec.key.name);
-        assert!(outcomes.total() >= 50, "{name}: {outcomes:?}");
-        assert_eq!(outcomes[Outcome::Ok], outcomes.total(), "{name}: {:?}", errors(&seen));
-        let messages = world.target.stats().messages;
-        // Opening and closing a connection are requests too.
-        let others = if name == "websocket" { 2 * 50 } else { 0 };
-        assert_eq!(messages, outcomes.total() - others, "{name}");
+    let specs = hyperscale_protocols::ALL.iter().map(|known| &known.spec);
+    for spec in specs.filter(|spec| spec.key.name != "plugin") {
+        example_works(spec.key.name, spec.example);
     }
+}
+
+#[hyperscale_needs::needs("python3")]
+#[test]
+fn the_example_of_a_plug_in_works_with_the_target() {
+    example_works("plugin", include_str!("../../../../examples/plugin.yaml"));
+}
+
+fn example_works(name: &str, example: &str) {
+    let mut world = World::new();
+    world.config.plugins = vec![PluginRule::All];
+    let text = example.replace("127.0.0.1:8080", world.url.trim_start_matches("http://"));
+    let text = text.replace("duration: 1m", "duration: 500ms");
+
+    let seen = world.run_with(written(&world, &text), |_| {});
+
+    let outcomes = seen.figures.outcomes();
+    assert!(outcomes.total() >= 50, "{name}: {outcomes:?}");
+    assert_eq!(outcomes[Outcome::Ok], outcomes.total(), "{name}: {:?}", errors(&seen));
+    let messages = world.target.stats().messages;
+    // Opening and closing a connection are requests too.
+    let others = if name == "websocket" { 2 * 50 } else { 0 };
+    assert_eq!(messages, outcomes.total() - others, "{name}");
 }
 
 fn run_once(world: &World, steps: &str) -> Seen {
