@@ -33,7 +33,7 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
     writeln!(
         text,
         "<testsuites tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" \
-         skipped=\"{skipped}\" time=\"{seconds}\">"
+         time=\"{seconds}\">"
     )?;
     writeln!(
         text,
@@ -53,7 +53,7 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
     } else {
         let cause = escape(summary.cause.as_deref().unwrap_or_default());
         let status = escape(&summary.status);
-        writeln!(text, "><error type=\"{status}\" message=\"{cause}\"/></testcase>")?;
+        end_with_problem(text, "error", &status, &cause)?;
     }
     for threshold in &summary.thresholds {
         let expression = escape(&threshold.label());
@@ -67,10 +67,7 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
                     true => String::new(),
                     false => format!(" failed: {value}"),
                 };
-                writeln!(
-                    text,
-                    "><failure type=\"threshold\" message=\"{expression}{value}\"/></testcase>"
-                )?;
+                end_with_problem(text, "failure", "threshold", &format!("{expression}{value}"))?;
             }
         }
     }
@@ -81,16 +78,18 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
             writeln!(text, "/>")?;
         } else {
             let all = check.passed + check.failed;
-            writeln!(
-                text,
-                "><failure type=\"check\" message=\"failed {} of {} times ({})\"/></testcase>",
-                count(check.failed),
-                count(all),
-                escape(&share(check.failed, all))
-            )?;
+            let share = escape(&share(check.failed, all));
+            let message =
+                format!("failed {} of {} times ({share})", count(check.failed), count(all));
+            end_with_problem(text, "failure", "check", &message)?;
         }
     }
     writeln!(text, "  </testsuite>\n</testsuites>")
+}
+
+/// Ends a test case. The escaped message is also the element's text, which is what GitLab shows.
+fn end_with_problem(text: &mut String, tag: &str, kind: &str, message: &str) -> std::fmt::Result {
+    writeln!(text, "><{tag} type=\"{kind}\" message=\"{message}\">{message}</{tag}></testcase>")
 }
 
 /// Text as it may stand in an attribute of XML 1.0, which has no place for most control characters.
@@ -125,6 +124,28 @@ mod tests {
         assert!(text.contains("failures=\"2\""), "{text}");
         assert!(text.contains("name=\"latency.p95 &lt; 300ms (browse/list)\"/>"), "{text}");
         assert!(text.contains("failed &lt; 1% failed: 10.0 %"), "{text}");
+    }
+
+    #[test]
+    fn problems_have_their_message_as_text() {
+        let mut result = sample::result();
+        result.summary.status = "failed".to_owned();
+        result.summary.cause = Some("a <cause>".to_owned());
+
+        let text = junit(&result);
+
+        assert!(text.contains("\">a &lt;cause&gt;</error>"), "{text}");
+        assert!(text.contains("\">failed &lt; 1% failed: 10.0 %</failure>"), "{text}");
+        assert_eq!(text.matches("</failure>").count(), 2, "{text}");
+    }
+
+    /// The schema of Jenkins's xUnit plug-in allows it only there.
+    #[test]
+    fn only_the_inner_suite_counts_skipped_cases() {
+        let text = junit(&sample::result());
+
+        let lines: Vec<&str> = text.lines().filter(|line| line.contains(" skipped=")).collect();
+        assert!(matches!(lines[..], [line] if line.starts_with("  <testsuite ")), "{text}");
     }
 
     #[test]
