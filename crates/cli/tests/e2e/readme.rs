@@ -23,6 +23,17 @@ fn is_ready(command: &str) -> &'static str {
 }
 
 #[test]
+fn ci_calls_the_test_command_of_the_readme() {
+    let of_repository = blocks(README).into_iter().filter(|(kind, _)| *kind == "sh repository");
+    let lines = of_repository.flat_map(|(_, text)| text.lines());
+    let mut commands = lines.map(|line| line.split('#').next().unwrap().trim());
+    let command = commands.find(|command| command.starts_with("cargo test")).unwrap();
+
+    let ci = include_str!("../../../../.ci/run");
+    assert!(ci.lines().any(|line| line == format!("stage tests {command}")), "{command}");
+}
+
+#[test]
 fn the_readme_works_from_an_empty_directory() {
     let world = World::alone();
     let mut script = "set -eu\ntrap 'kill $(jobs -p)' EXIT\n".to_owned();
