@@ -74,7 +74,7 @@ pub(crate) struct ConfigArgs {
 pub(crate) enum Command {
     /// Run a test on this machine
     Run(Box<RunArgs>),
-    /// Run a demo test against a built-in server
+    /// Run a demo test against a built-in shop
     Demo(DemoArgs),
     /// Start a fast HTTP server to test against; it counts its requests
     Target(TargetArgs),
@@ -392,11 +392,15 @@ impl OutputArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   hyperscale demo
-  hyperscale demo --duration 5s --out html=demo.html")]
+  hyperscale demo --duration 5s --out html=demo.html
+  hyperscale demo --print > shop.yaml")]
 pub(crate) struct DemoArgs {
     /// Duration of the test
     #[arg(long, short = 'd', value_name = "DURATION", default_value = "20s", value_parser = duration_text)]
     pub(crate) duration: String,
+    /// Print the demo's test file instead of running it
+    #[arg(long, conflicts_with_all = ["duration", "outs", "baseline"])]
+    pub(crate) print: bool,
     #[command(flatten)]
     pub(crate) outputs: OutputArgs,
 }

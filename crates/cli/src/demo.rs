@@ -1,32 +1,52 @@
-//! `hyperscale demo`.
+//! `hyperscale demo`: an ordinary test file against the shop of the built-in target.
 
 use hyperscale_target::Target;
+use hyperscale_testfile::{CompileOptions, Compiled, compile};
 
 use crate::args::{DemoArgs, LoadArgs};
-use crate::console::say;
+use crate::console::{print, say};
 use crate::exit::{Exit, Failure};
-use crate::{output, run, source};
+use crate::{output, run};
+
+const TEST: &str = include_str!("../../../examples/demo.yaml");
 
 pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
-    let cannot =
-        |error: std::io::Error| Failure::caused(Exit::Io, "cannot start the demo server", &error);
-    let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-    let target = Target::bind(address, None).await.map_err(cannot)?;
-    let url = format!("http://{}/json", target.address().map_err(cannot)?);
-    tokio::spawn(target.serve());
-    say(&format!("target at {url}"));
-    let load = LoadArgs {
-        duration: Some(args.duration),
-        rate: Some("500/s".to_owned()),
-        ..LoadArgs::default()
-    };
+    if args.print {
+        return print(TEST.trim_end()).map(|()| Exit::Passed);
+    }
     if !args.outputs.outs.iter().any(|out| out.starts_with("html=")) {
         args.outputs.outs.push("html=hyperscale-demo.html".to_owned());
     }
     let outs = output::parse(&args.outputs.outs)?;
-    let mut test = source::of_url(&url, &load)?;
-    // Its port is another one each time.
-    "demo".clone_into(&mut test.plan.name);
-    let test = test.into();
-    run::run_here(test, &load, &args.outputs, &outs, false).await
+    let cannot =
+        |error: std::io::Error| Failure::caused(Exit::Io, "cannot start the demo server", &error);
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
+    let target = Target::bind(address, None).await.map_err(cannot)?;
+    let url = format!("http://{}", target.address().map_err(cannot)?);
+    let test = compiled(&url, args.duration)?.into();
+    let counts = target.handle();
+    tokio::spawn(target.serve());
+    say(&format!("target at {url}"));
+
+    let exit = run::run_here(test, &LoadArgs::default(), &args.outputs, &outs, false).await?;
+
+    say(&format!("the target counted {} requests", counts.stats().requests));
+    say("to start a test of your own from this one: hyperscale demo --print > shop.yaml");
+    Ok(exit)
+}
+
+fn compiled(url: &str, duration: String) -> Result<Compiled, Failure> {
+    let sets = [
+        ("target".to_owned(), url.to_owned()),
+        ("workflows.customer.load.duration".to_owned(), duration),
+    ];
+    let options = CompileOptions {
+        name: "demo.yaml",
+        sets: &sets,
+        environment: &|_| None,
+        read_file: &|_, _| Err("the demo has no other files".to_owned()),
+        read_script: &|_| Err("the demo has no scripts".to_owned()),
+    };
+    compile(TEST.as_bytes(), &options)
+        .map_err(|errors| Failure::new(Exit::Invalid, format!("the test is invalid\n\n{errors}")))
 }

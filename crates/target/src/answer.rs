@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use crate::count::Counters;
-use crate::{REQUEST_BYTES_MAX, Request};
+use crate::{REQUEST_BYTES_MAX, Request, shop};
 
 /// When an answer goes out.
 pub(crate) enum Answer {
@@ -93,6 +93,12 @@ pub(crate) fn answer(
         ("stall", _) => return Answer::Never,
         ("reset", _) => return Answer::Reset,
         _ if any_path => write(output, 200, &[("content-type", "application/json")], JSON, is_head),
+        ("shop", _) => {
+            let (status, json) = shop::answer(&request.method, path, head, body);
+            let headers = [("content-type", "application/json"), ("www-authenticate", "Bearer")];
+            let headers = if status == 401 { &headers[..] } else { &headers[..1] };
+            write(output, status, headers, json.to_string().as_bytes(), is_head);
+        }
         _ => write(output, 404, &[], b"no such path", is_head),
     }
     if request.promises_keep_alive

@@ -12,6 +12,9 @@
 //! | `/headers` | `200`, the request's head |
 //! | `/cookie/VALUE` | `200`, and sets the cookie `target` |
 //! | `/redirect/N` | `302` to `/redirect/N-1`, or to `/` |
+//! | `POST /shop/login` | `200` and a `token` for `{"user": NAME, "password": "demo"}`, else `401` |
+//! | `/shop/products`, `/shop/products/ID` | `200`, all products or one; `401` without a bearer token from the login |
+//! | `POST /shop/orders` | `201` and the order for `{"product": ID, "quantity": N}`; also needs the token |
 //! | `/stall` | none, ever |
 //! | `/reset` | none; the connection is reset |
 //! | `/_target/stats` | what was received since the start or the last reset; not counted itself |
@@ -24,6 +27,7 @@ mod answer;
 mod clock;
 mod count;
 mod echo;
+mod shop;
 mod tls;
 
 use std::io;
@@ -57,7 +61,7 @@ pub struct Target {
     datagrams: Option<UdpSocket>,
     counters: Arc<Counters>,
     tls: Option<TlsAcceptor>,
-    /// Whether unknown paths get the response of `/json` instead of 404.
+    /// Whether unknown paths, and those of the shop, get the response of `/json`.
     pub any_path: bool,
 }
 

@@ -64,17 +64,6 @@ fn every_command_of_the_help_is_called_by_a_test() {
 }
 
 #[test]
-fn a_demo_needs_nothing_and_leaves_a_report() {
-    let world = World::new();
-
-    let demo = world.run(["demo", "--duration", "2s"]);
-
-    demo.expect(0);
-    assert!(demo.stdout.contains("hyperscale-demo.html"), "{demo}");
-    assert!(world.path("hyperscale-demo.html").exists());
-}
-
-#[test]
 fn a_run_against_a_url_needs_no_file() {
     let world = World::new();
     let target = world.target();

@@ -8,13 +8,14 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::print_stdout,
-    reason = "a test that cannot go on has failed; what it measured or skipped is told"
+    reason = "a test that cannot go on has failed; what it measured is told"
 )]
 
 mod bad_input;
 mod chaos;
 mod commands;
 mod conservation;
+mod demo;
 mod faults;
 mod first_hour;
 mod gates;
