@@ -5,7 +5,17 @@ on:
     tags: [ "v*" ]
 permissions: {}
 jobs:
+  # The action finds its release by the version in Cargo.toml.
+  version:
+    runs-on: ubuntu-24.04
+    permissions: { contents: read }
+    steps:
+      - uses: actions/checkout@v4
+      - name: Compare the tag with the version
+        run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+
   build:
+    needs: version
     strategy:
       matrix:
         include:
@@ -17,7 +27,7 @@ jobs:
       - uses: actions/checkout@v4
       - run: sudo apt-get update && sudo apt-get install --yes musl-tools
       - run: rustup target add ${{ matrix.arch }}-unknown-linux-musl
-      - run: cargo install --locked cargo-deb@3 && pipx install 'maturin[patchelf,zig]>=1.9,<2'
+      - run: cargo install --locked 'cargo-deb@^3' && pipx install 'maturin[patchelf,zig]>=1.9,<2'
       - run: packaging/build archive
       - run: packaging/build deb
       # Old enough for every distribution that is still maintained.
@@ -28,11 +38,14 @@ jobs:
         with: { name: "packages-${{ matrix.arch }}", path: target/packages/* }
 
   image:
+    needs: version
     runs-on: ubuntu-24.04
     permissions: { contents: read, packages: write, id-token: write, attestations: write }
     steps:
       - uses: actions/checkout@v4
-      - uses: docker/setup-qemu-action@v3
+      # Image names are lower case; repository names need not be.
+      - id: image
+        run: echo "name=ghcr.io/${GITHUB_REPOSITORY,,}" >> "$GITHUB_OUTPUT"
       - uses: docker/setup-buildx-action@v3
       - uses: docker/login-action@v3
         with:
@@ -44,10 +57,10 @@ jobs:
         with:
           file: packaging/Dockerfile
           push: true
-          tags: "ghcr.io/${{ github.repository }}:${{ github.ref_name }}"
+          tags: "${{ steps.image.outputs.name }}:${{ github.ref_name }}"
       - uses: actions/attest-build-provenance@v2
         with:
-          subject-name: "ghcr.io/${{ github.repository }}"
+          subject-name: "${{ steps.image.outputs.name }}"
           subject-digest: ${{ steps.push.outputs.digest }}
           push-to-registry: true
 
@@ -56,7 +69,8 @@ jobs:
     runs-on: ubuntu-24.04
     permissions: { contents: write }
     steps:
+      # The image job leaves a build record among the artifacts, which cannot be downloaded.
       - uses: actions/download-artifact@v4
-        with: { path: packages, merge-multiple: true }
+        with: { pattern: packages-*, path: packages, merge-multiple: true }
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes packages/*
         env: { GH_TOKEN: "${{ github.token }}" }

@@ -15,11 +15,14 @@ inputs:
     description: More arguments of `hyperscale run`, such as `--set vars.rate=50`
     default: ""
   version:
-    description: Release to use, such as v0.1.0
-    default: ${{ github.action_ref }}
+    description: Release to use; by default the one that this action belongs to
+    default: v0.1.0
   comment:
     description: Whether the summary becomes a comment of the pull request
     default: "true"
+  artifact:
+    description: Name of the artifact with the HTML report; if the name is taken, a suffix is added
+    default: hyperscale-report
 runs:
   using: composite
   steps:
@@ -32,28 +35,20 @@ runs:
       run: |
         directory=$RUNNER_TEMP/hyperscale
         mkdir -p "$directory"
-        gh release download "$VERSION" --repo "$REPOSITORY" --clobber \
-          --pattern "hyperscale-*-$(uname -m)-unknown-linux-musl.tar.gz" --output "$directory.tar.gz"
+        gh release download --repo "$REPOSITORY" --clobber \
+          --pattern "hyperscale-*-$(uname -m)-unknown-linux-musl.tar.gz" --output "$directory.tar.gz" \
+          -- "$VERSION"
         tar -xzf "$directory.tar.gz" --strip-components 1 -C "$directory"
         echo "$directory" >> "$GITHUB_PATH"
     - name: Run
+      id: run
       shell: bash
       env:
         TEST: ${{ inputs.test }}
         ARGUMENTS: ${{ inputs.arguments }}
-      run: |
-        summary=$RUNNER_TEMP/hyperscale.txt
-        status=0
-        # Arguments are words, as in a shell.
-        # shellcheck disable=SC2086
-        hyperscale run "$TEST" $ARGUMENTS --out html=hyperscale.html --out junit=hyperscale.xml \
-          > "$summary" || status=$?
-        cat "$summary"
-        { echo "### Load test \`$TEST\`"; echo; echo '```'; cat "$summary"; echo '```'; } \
-          | tee "$RUNNER_TEMP/hyperscale.md" >> "$GITHUB_STEP_SUMMARY"
-        exit "$status"
+      run: '"$GITHUB_ACTION_PATH/run"'
     - name: Comment
-      if: ${{ !cancelled() && inputs.comment == 'true' && github.event_name == 'pull_request' }}
+      if: ${{ !cancelled() && steps.run.outcome != 'skipped' && inputs.comment == 'true' && github.event_name == 'pull_request' }}
       shell: bash
       env:
         GH_TOKEN: ${{ github.token }}
@@ -62,6 +57,18 @@ runs:
         gh pr comment "$NUMBER" --repo "$GITHUB_REPOSITORY" --edit-last --create-if-none \
           --body-file "$RUNNER_TEMP/hyperscale.md"
     - name: Keep the report
+      id: keep
       if: ${{ !cancelled() }}
+      # A workflow run cannot have two artifacts with one name.
+      continue-on-error: true
       uses: actions/upload-artifact@v4
-      with: { name: hyperscale-report, path: hyperscale.html, if-no-files-found: ignore }
+      with: { name: "${{ inputs.artifact }}", path: hyperscale.html, if-no-files-found: ignore }
+    - name: Choose a suffix
+      id: suffix
+      if: ${{ !cancelled() && steps.keep.outcome == 'failure' }}
+      shell: bash
+      run: echo "value=$(od -An -N4 -tx4 /dev/urandom | tr -d ' ')" >> "$GITHUB_OUTPUT"
+    - name: Keep the report under another name
+      if: ${{ !cancelled() && steps.keep.outcome == 'failure' }}
+      uses: actions/upload-artifact@v4
+      with: { name: "${{ inputs.artifact }}-${{ steps.suffix.outputs.value }}", path: hyperscale.html }

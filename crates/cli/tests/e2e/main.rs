@@ -23,6 +23,7 @@ mod jobs;
 mod keys;
 mod managers;
 mod others;
+mod packages;
 mod pages;
 mod partial;
 mod playground;

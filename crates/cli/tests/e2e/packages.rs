@@ -1,0 +1,106 @@
+//! What packages are built with, and the GitHub action.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use hyperscale_needs::needs;
+use serde_json::Value;
+
+use crate::system::{Process, WITHIN, World};
+
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
+fn cargo(arguments: &str) -> String {
+    let mut cargo = Command::new(env!("CARGO"));
+    let ended = Process::start(cargo.args(arguments.split(' ')).current_dir(ROOT)).end(WITHIN);
+    ended.expect(0);
+    ended.stdout
+}
+
+#[test]
+fn the_feature_full_has_every_feature_of_the_programs_crates() {
+    let workspace = cargo("metadata --no-deps --format-version=1");
+    let workspace: Value = serde_json::from_str(&workspace).unwrap();
+    let tree = cargo("tree --locked -p hyperscale -F full -e normal --prefix=none -f {f}|{p}");
+    let mut checked = 0;
+
+    for (features, package) in tree.lines().filter_map(|line| line.split_once('|')) {
+        let name = package.split(' ').next().unwrap();
+        let mut members = workspace["packages"].as_array().unwrap().iter();
+        let Some(member) = members.find(|member| member["name"] == name) else { continue };
+        let enabled: BTreeSet<&str> = features.split(',').collect();
+        for feature in member["features"].as_object().unwrap().keys() {
+            assert!(enabled.contains(feature.as_str()), "`full` lacks `{feature}` of {name}");
+            checked += 1;
+        }
+    }
+
+    assert!(checked >= 10, "{tree}");
+}
+
+#[test]
+fn all_packages_are_built_with_the_feature_full() {
+    let recipes = ["build", "Dockerfile"]
+        .map(|name| std::fs::read_to_string(format!("{ROOT}/packaging/{name}")).unwrap());
+    let lines = recipes.iter().flat_map(|recipe| recipe.lines());
+    let builds: Vec<&str> = lines.filter(|line| line.contains("--profile dist")).collect();
+
+    assert_eq!(builds.len(), 4, "{builds:?}");
+    assert!(builds.iter().all(|build| build.contains(" --features full ")), "{builds:?}");
+}
+
+#[needs("python3")]
+#[test]
+fn the_notices_cover_crates_and_their_c_code_but_not_tools_of_tests() {
+    let world = World::new();
+
+    let ended = Process::start(&mut world.of(format!("{ROOT}/packaging/notices.py"))).end(WITHIN);
+
+    assert!(ended.status.success(), "{}", ended.stderr);
+    for part in ["\ntokio 1.", "\nsqlx ", "Fabrice Bellard", "The author disclaims copyright"] {
+        assert!(ended.stdout.contains(part), "no {part:?} in the notices");
+    }
+    assert!(!ended.stdout.contains("\nproptest "));
+}
+
+#[test]
+fn the_action_installs_the_release_that_it_belongs_to() {
+    let action = include_str!("../../../../packaging/action/action.yml");
+
+    assert!(action.contains(concat!("    default: v", env!("CARGO_PKG_VERSION"), "\n")));
+}
+
+#[test]
+fn the_action_runs_a_test_and_keeps_its_inputs_text() {
+    let world = World::new();
+    let target = world.target();
+    let name = "-$(touch run)\n```.yaml";
+    let test = format!(
+        "target: {}\nthresholds: [ requests > 3 ]\n\
+         workflows: {{ main: {{ load: {{ vus: 1, iterations: 1 }}, steps: [ get: / ] }} }}\n",
+        target.url("")
+    );
+    world.write(name, test);
+    world.write("name=expanded", "");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_hyperscale"), world.path("hyperscale")).unwrap();
+    let path = format!("{}:{}", world.path("").display(), std::env::var("PATH").unwrap());
+    let run = |arguments: &str| {
+        let mut action = world.of(format!("{ROOT}/packaging/action/run"));
+        action.envs([("PATH", path.as_str()), ("TEST", name), ("ARGUMENTS", arguments)]);
+        action.env("RUNNER_TEMP", world.path("")).env("GITHUB_STEP_SUMMARY", world.path("job.md"));
+        Process::start(&mut action).end(WITHIN)
+    };
+
+    run("--set name=first").expect(99);
+    let second = run("--iterations 5\n--set name=e*");
+
+    second.expect(0);
+    assert!(second.stdout.starts_with("::stop-commands::"), "{second}");
+    assert!(!world.path("run").exists() && world.path("hyperscale.html").exists());
+    let junit = std::fs::read_to_string(world.path("hyperscale.xml")).unwrap();
+    assert!(junit.contains("<testsuite name=\"e*\""), "{junit}");
+    let summary = std::fs::read_to_string(world.path("job.md")).unwrap();
+    assert!(summary.contains("FAILED") && summary.contains("PASSED"), "{summary}");
+    let is_markup = |line: &&str| !line.is_empty() && !line.starts_with("    ");
+    assert_eq!(summary.lines().filter(is_markup).collect::<Vec<_>>(), ["### Load test"; 2]);
+}
