@@ -8,13 +8,14 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::print_stdout,
-    reason = "a test that cannot go on has failed; what it measured or skipped is told"
+    reason = "a test that cannot go on has failed; what it measured is told"
 )]
 
 mod bad_input;
 mod chaos;
 mod commands;
 mod conservation;
+mod demo;
 mod faults;
 mod first_hour;
 mod gates;
@@ -22,6 +23,7 @@ mod jobs;
 mod keys;
 mod managers;
 mod others;
+mod packages;
 mod pages;
 mod partial;
 mod playground;
