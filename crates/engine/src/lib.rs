@@ -201,6 +201,9 @@ pub(crate) enum CoreNews {
     Window {
         window: u64,
         figures: Box<WindowFigures>,
+        /// VUs of a core that has ended within this window. They are not part of `figures`, and
+        /// count only if the attempt continues on another core.
+        ended_vus: Option<u32>,
     },
     RowsWanted,
     /// `stop` is how it was stopped, if it was.

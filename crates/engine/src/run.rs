@@ -285,15 +285,16 @@ impl Run {
     }
 
     /// The VUs of a window. The last one has none, or they would add up with those of what follows in the
-    /// same window, unless nothing follows and they would never be seen.
-    fn take_vus(&self, is_last: bool) -> u32 {
+    /// same window, unless nothing follows and they would never be seen. The second value is the VUs
+    /// that are left out for this reason.
+    fn take_vus(&self, is_last: bool) -> (u32, Option<u32>) {
         let follows = |other: &Workflow| other.after.workflows.contains(&self.work.workflow());
         if is_last && (self.has_reported_vus.get() || self.plan().workflows.iter().any(follows)) {
-            return 0;
+            return (0, Some(self.most_busy.get()));
         }
         let vus = self.most_busy.replace(self.busy.get());
         self.has_reported_vus.set(self.has_reported_vus.get() || vus > 0);
-        vus
+        (vus, None)
     }
 
     /// Counts a start that finds no free user.
@@ -581,13 +582,14 @@ impl Windows {
         // The last stretch is too short to say how busy the core was.
         let share = if wall > 0.0 && !is_last { (worked / wall).min(1.0) * 1_000.0 } else { 0.0 };
         (self.busy, self.since) = (busy, now);
+        let (vus, ended_vus) = run.take_vus(is_last);
         let figures = WindowFigures {
             figures: run.recorder.borrow_mut().take(),
-            vus: run.take_vus(is_last),
+            vus,
             busiest_core: share as u16,
             exchanges: std::mem::take(&mut run.samples.borrow_mut().waiting),
         };
         let window = self.number(at);
-        run.tell(CoreNews::Window { window, figures: Box::new(figures) }).await;
+        run.tell(CoreNews::Window { window, figures: Box::new(figures), ended_vus }).await;
     }
 }

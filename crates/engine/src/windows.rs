@@ -1,6 +1,6 @@
 //! Joins what the cores of an attempt tell to what the attempt did.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_metrics::WindowFigures;
 use hyperscale_model::AttemptId;
@@ -24,6 +24,10 @@ struct Joining {
     /// By core the first window that it may still add to.
     open: BTreeMap<u32, u64>,
     waiting: BTreeMap<u64, WindowFigures>,
+    /// The waiting windows for which a core has reported its VUs.
+    with_vus: BTreeSet<u64>,
+    /// VUs of cores that have ended, by the first window for which they were not reported.
+    ended_vus: BTreeMap<u64, u32>,
 }
 
 /// What an attempt did, over all its cores.
@@ -59,6 +63,8 @@ impl Windows {
             published: BTreeMap::new(),
             open: cores.iter().map(|&core| (core, 0)).collect(),
             waiting: BTreeMap::new(),
+            with_vus: BTreeSet::new(),
+            ended_vus: BTreeMap::new(),
         };
         self.attempts.insert(attempt, joining);
     }
@@ -85,8 +91,13 @@ impl Windows {
                     news.push(AttemptNews::Unprepared(message));
                 }
             }
-            CoreNews::Window { window, figures } => {
-                joining.open.insert(event.core, window + 1);
+            CoreNews::Window { window, figures, ended_vus } => {
+                let since = joining.open.insert(event.core, window + 1).unwrap_or(window);
+                if let Some(vus) = ended_vus {
+                    *joining.ended_vus.entry(since).or_default() += vus;
+                } else {
+                    joining.with_vus.insert(window);
+                }
                 match joining.waiting.get_mut(&window) {
                     Some(joined) => joined.join(*figures, true),
                     None => drop(joining.waiting.insert(window, *figures)),
@@ -129,7 +140,13 @@ impl Joining {
     fn release(&mut self, news: &mut Vec<AttemptNews>) {
         let open = self.open.values().min().copied().unwrap_or(u64::MAX);
         while let Some(first) = self.waiting.first_entry().filter(|first| *first.key() < open) {
-            let (window, figures) = first.remove_entry();
+            let (window, mut figures) = first.remove_entry();
+            // Cores end a little apart, also on both sides of the end of a window. The number of
+            // VUs must not depend on how they were divided among cores.
+            if self.with_vus.remove(&window) {
+                let later = self.ended_vus.split_off(&(window + 1));
+                figures.vus += std::mem::replace(&mut self.ended_vus, later).values().sum::<u32>();
+            }
             news.push(AttemptNews::Window(window, Box::new(figures)));
         }
     }
@@ -143,4 +160,54 @@ fn worst(one: RunEnd, other: RunEnd) -> RunEnd {
         RunEnd::Lost(_) => 3,
     };
     if rank(&other) > rank(&one) { other } else { one }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_model::{AttemptNumber, JobId, PartIndex, ShardId, ShardIndex, WorkflowIndex};
+
+    use super::*;
+
+    /// The VUs of each joined window. Each core has one VU, reports some whole windows, and ends
+    /// within the window that is given with them.
+    fn vus_by_window(cores: [(&[u64], u64); 2]) -> Vec<(u64, u32)> {
+        let (job, part) = (JobId::from_u128(1), PartIndex(0));
+        let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(0) };
+        let attempt = AttemptId { shard, number: AttemptNumber(1) };
+        let mut windows = Windows::default();
+        windows.expect(attempt, &[0, 1]);
+        let report = |window, vus, ended_vus| {
+            let figures = Box::new(WindowFigures { vus, ..WindowFigures::default() });
+            CoreNews::Window { window, figures, ended_vus }
+        };
+        let mut joined = Vec::new();
+        for (core, (whole, last)) in (0..).zip(cores) {
+            let end = RunEnd::Finished;
+            let ended = CoreNews::Ended { end, published: BTreeMap::new(), stop: None };
+            let whole = whole.iter().map(|&window| report(window, 1, None));
+            for what in whole.chain([report(last, 0, Some(1)), ended]) {
+                for news in windows.on(CoreEvent { core, attempt, what }) {
+                    if let AttemptNews::Window(window, figures) = news {
+                        joined.push((window, figures.vus));
+                    }
+                }
+            }
+        }
+        joined
+    }
+
+    #[test]
+    fn vus_of_a_core_count_in_its_last_window_if_another_core_continues() {
+        let expected = [(0, 2), (1, 2), (2, 0)];
+
+        assert_eq!(vus_by_window([(&[0], 1), (&[0, 1], 2)]), expected);
+        assert_eq!(vus_by_window([(&[0, 1], 2), (&[0], 1)]), expected);
+        assert_eq!(vus_by_window([(&[0, 1], 2), (&[0], 2)]), expected, "it missed a report");
+    }
+
+    #[test]
+    fn vus_of_an_ended_core_count_once_and_not_in_the_last_window_of_the_attempt() {
+        assert_eq!(vus_by_window([(&[0], 1), (&[0], 1)]), [(0, 2), (1, 0)]);
+        assert_eq!(vus_by_window([(&[0], 1), (&[0, 1, 2], 3)]), [(0, 2), (1, 2), (2, 1), (3, 0)]);
+    }
 }
