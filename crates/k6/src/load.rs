@@ -211,7 +211,7 @@ fn load(fields: &Fields) -> Result<Load, String> {
             let vus = count("vus")?;
             if total < u64::from(vus) {
                 return Err(format!(
-                    "the number of iterations ({total}) can't be less than the number of VUs ({vus})"
+                    "{vus} VUs cannot share {total} iterations: raise `iterations` or lower `vus`"
                 ));
             }
             Load::SharedIterations { vus, total, max_duration: most()? }
@@ -334,7 +334,7 @@ mod tests {
             ),
             (json!({ "scenarios": { "a": { "executor": "x" } } }), "unknown executor \"x\""),
             (json!({ "scenarios": { "a": {} } }), "it has no executor"),
-            (json!({ "vus": 3, "iterations": 2 }), "can't be less than the number of VUs"),
+            (json!({ "vus": 3, "iterations": 2 }), "3 VUs cannot share 2 iterations"),
             (json!({ "vus": 3, "duration": "soon" }), "duration: invalid duration \"soon\""),
             (
                 json!({ "scenarios": { "a": { "executor": "shared-iterations", "itertions": 2 } } }),

@@ -113,9 +113,9 @@ fn kind_of(metric: &str, own: &[(String, Kind, bool)]) -> Result<(MetricKind, bo
         };
         Some((kind, *is_time))
     };
-    known.or_else(of_script).ok_or_else(|| {
-        format!("invalid threshold defined on {metric}; reason: no metric name \"{base}\" found")
-    })
+    known
+        .or_else(of_script)
+        .ok_or_else(|| format!("the threshold on {metric} names the unknown metric \"{base}\""))
 }
 
 fn threshold(
@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_refused() {
         for (metric, condition, expected) in [
-            ("nothing", "count>0", "no metric name \"nothing\" found"),
+            ("nothing", "count>0", "unknown metric \"nothing\""),
             ("http_reqs", "p(95)<1", "it has no such value"),
             ("http_reqs", "many", "cannot read"),
         ] {

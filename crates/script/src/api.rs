@@ -195,8 +195,8 @@ fn tags_of(tags: &Value<'_>) -> Result<Pairs> {
 fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     let check = |ctx: Ctx<'js>, name: String, passed: bool, tags: Value<'js>| {
         if name.as_bytes().windows(2).any(|pair| pair == b"::") {
-            let why = "group and check names may not contain '::'";
-            return Err(Exception::throw_message(&ctx, why));
+            let why = format!("invalid check name \"{name}\": \"::\" separates nested groups");
+            return Err(Exception::throw_message(&ctx, &why));
         }
         let state = state(&ctx)?;
         let own = tags_of(&tags)?;

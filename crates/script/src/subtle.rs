@@ -91,7 +91,7 @@ where
     cbc::Decryptor<C>: KeyIvInit + BlockDecryptMut,
 {
     let (key, data, vector) = (call.part(0), call.part(1), call.part(2));
-    let length = |_| "iv length is not 16 bytes".to_owned();
+    let length = |_| "AES-CBC needs an `iv` of 16 bytes".to_owned();
     if call.what == "encrypt" {
         let cipher = cbc::Encryptor::<C>::new_from_slices(key, vector).map_err(length)?;
         return Ok(cipher.encrypt_padded_vec_mut::<Pkcs7>(data));
@@ -104,7 +104,7 @@ where
 fn ctr<C: KeyInit + BlockEncrypt>(call: &Call<'_>) -> Bytes {
     let cipher = C::new_from_slice(call.part(0)).map_err(say)?;
     let start = <[u8; 16]>::try_from(call.part(2))
-        .map_err(|_bad| "counter length is not 16 bytes".to_owned())?;
+        .map_err(|_bad| "AES-CTR needs a `counter` of 16 bytes".to_owned())?;
     if !(1..=128).contains(&call.size) {
         return Err("the counter has 1 to 128 bits".to_owned());
     }
@@ -143,7 +143,8 @@ where
         data.extend_from_slice(&tag[..size]);
         return Ok(data);
     }
-    let text = data.len().checked_sub(size).ok_or("ciphertext is too short")?;
+    let text =
+        data.len().checked_sub(size).ok_or("the data is shorter than its authentication tag")?;
     let tag = data.split_off(text);
     // The same key stream turns it back. Doing that twice gives the tag, however long a part of it is sent.
     seal(&mut data)?;

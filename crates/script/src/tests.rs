@@ -249,7 +249,7 @@ fn cookies_of_scripts_have_dates_that_every_jar_reads() {
     assert!(text.contains("a=b; Expires=Mon, 02 Jan 2006 ") && text.contains(" GMT; "), "{text}");
     assert!(text.contains("Max-Age=-1"), "{text}");
     let (wrong, _) = run("http.cookieJar().set('http://h/', 'a', 'b', { expires: 'soon' })");
-    assert!(wrong.unwrap_err().message.contains("unable to parse \"expires\""));
+    assert!(wrong.unwrap_err().message.contains("invalid \"expires\""));
 }
 
 #[test]
@@ -345,7 +345,7 @@ fn mistakes_in_grpc_calls_throw_and_refusals_do_not() {
     );
     assert_eq!(call("c.invoke('a.B/Later', {})").unwrap(), "[12,null]");
     assert_eq!(call("c.invoke('a.B/Nope', {})").unwrap_err(), "Error: no such method");
-    assert_eq!(call("c.invoke('a.B/Say')").unwrap_err(), "Error: request cannot be nil");
+    assert_eq!(call("c.invoke('a.B/Say')").unwrap_err(), "Error: a gRPC call needs a message: pass {} for an empty one");
 }
 
 #[test]
@@ -691,7 +691,7 @@ fn assertions_of_chai_are_checks_named_as_k6_does() {
             "::a::expected ${this} to have nested property 'a.b[0]' true",
             "::a::expected status to equal 6 false",
             "end of ::a",
-            "Exception raised in test \"b\". Failing the test and continuing. \nTypeError: cannot read property 'x' of null",
+            "describe(\"b\") ended early and counts as failed: TypeError: cannot read property 'x' of null",
             "::b::Exception raised \"TypeError: cannot read property 'x' of null\" false",
             "end of ::b",
             "::c::expected ${this} to be a function true",

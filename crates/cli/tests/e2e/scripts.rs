@@ -463,7 +463,7 @@ fn what_a_script_cannot_have_is_said_before_any_load() {
         ("export default function () { let a = ; }", "x.js:1:38"),
         (
             "export const options = { thresholds: { nothing: ['count>0'] } };\nexport default () => {}",
-            "no metric name \"nothing\"",
+            "unknown metric \"nothing\"",
         ),
         (
             "export const options = { scenarios: { a: { executor: 'shared-iterations', exec: 'no' } } };\nexport default () => {}",

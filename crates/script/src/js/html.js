@@ -259,13 +259,13 @@
   };
   Response.clickLink = function ({ selector = 'a[href]', params } = {}) {
     const link = this.html(selector).first();
-    if (link.size() === 0) throw new Error(`no element found for selector '${selector}' in response '${this.url}'`);
+    if (link.size() === 0) throw new Error(`cannot click a link: nothing on ${this.url} matches "${selector}"`);
     return http.get(absolute(this, link.attr('href')), params);
   };
   Response.submitForm = function ({ formSelector = 'form', submitSelector = '[type="submit"]', fields = {}, params } = {}) {
     // As in k6: the fields of all forms that the selector finds.
     const forms = this.html(formSelector);
-    if (forms.size() === 0) throw new Error(`no form found for selector '${formSelector}' in response '${this.url}'`);
+    if (forms.size() === 0) throw new Error(`cannot submit a form: nothing on ${this.url} matches "${formSelector}"`);
     const values = forms.serializeObject();
     for (const name in values) values[name] = printed(values[name]);
     const button = forms.find(submitSelector).first();

@@ -13,8 +13,9 @@
   };
 
   // ---- k6-utils ----
-  const randomIntBetween = (min, max) => Math.floor(Math.random() * (max - min + 1) + min);
-  const randomItem = (items) => items[Math.floor(Math.random() * items.length)];
+  const share = (count) => Math.random() * count;
+  const randomIntBetween = (least, most) => Math.floor(least + share(1 + most - least));
+  const randomItem = (items) => items[Math.trunc(share(items.length))];
   const randomString = (length, charset = 'abcdefghijklmnopqrstuvwxyz') => {
     let text = '';
     for (let left = length; left > 0; left--) text += charset[Math.floor(Math.random() * charset.length)];
@@ -84,31 +85,35 @@
 
   // ---- k6-summary ----
   const rounded = (value, digits) => String(Number(value.toFixed(digits)));
+  // Milliseconds in the units that `summaryTimeUnit` can ask for.
+  const FIXED_UNITS = new Map([['s', ['s', (ms) => ms / 1e3]], ['ms', ['ms', (ms) => ms]], ['us', ['µs', (ms) => ms * 1e3]]]);
+  // 1h2m3s from a minute on; below that, the largest unit of which there is at least one.
   const duration = (ms, unit) => {
-    if (unit === 's') return `${(ms / 1e3).toFixed(2)}s`;
-    if (unit === 'ms') return `${ms.toFixed(2)}ms`;
-    if (unit === 'us') return `${(ms * 1e3).toFixed(2)}µs`;
-    if (ms === 0) return '0s';
-    if (ms < 1e-3) return `${Math.trunc(ms * 1e6)}ns`;
-    if (ms < 1) return `${rounded(ms * 1e3, 2)}µs`;
-    if (ms < 1e3) return `${rounded(ms, 2)}ms`;
-    if (ms < 6e4) return `${rounded(ms / 1e3, 2)}s`;
-    const seconds = Math.floor(ms / 1e3);
-    const [h, m, s] = [Math.floor(seconds / 3600), Math.floor(seconds / 60) % 60, seconds % 60];
-    return h > 0 ? `${h}h${m}m${s}s` : `${m}m${s}s`;
+    const fixed = FIXED_UNITS.get(unit);
+    if (fixed) return fixed[1](ms).toFixed(2) + fixed[0];
+    if (ms >= 6e4) {
+      const parts = [[ms / 36e5, 'h'], [(ms / 6e4) % 60, 'm'], [(ms / 1e3) % 60, 's']];
+      return parts.slice(ms >= 36e5 ? 0 : 1).map(([count, name]) => Math.floor(count) + name).join('');
+    }
+    const fitting = [...FIXED_UNITS.values()].find(([, convert]) => convert(ms) >= 1);
+    if (fitting) return rounded(fitting[1](ms), 2) + fitting[0];
+    return ms ? `${Math.trunc(ms * 1e6)}ns` : '0s';
   };
+  // Decimal prefixes, and at least two digits: 5 B, 1.5 kB, 15 kB.
   const bytes = (count) => {
-    const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB'];
-    if (count < 10) return `${rounded(count, 2)} B`;
-    const at = Math.min(units.length - 1, Math.floor(Math.log10(count) / 3));
-    const value = count / 1e3 ** at;
-    return `${value < 10 ? value.toFixed(1) : value.toFixed(0)} ${units[at]}`;
+    let [value, prefix] = [count, ''];
+    for (const larger of 'kMGTP') {
+      if (value >= 1e3) [value, prefix] = [value / 1e3, larger];
+    }
+    const digits = value >= 10 ? value.toFixed(0) : prefix ? value.toFixed(1) : rounded(value, 2);
+    return `${digits} ${prefix}B`;
   };
-  const humanizeValue = (value, metric, unit) => {
-    if (metric.type === 'rate') return `${(Math.trunc(value * 100 * 100) / 100).toFixed(2)}%`;
-    if (metric.contains === 'data') return bytes(value);
-    if (metric.contains === 'time') return duration(value, unit);
-    return rounded(value, 6);
+  // Cut off, not rounded: 100.00% means all.
+  const percentage = (part) => `${(Math.trunc(part * 1e4) / 100).toFixed(2)}%`;
+  const FORMATS = new Map([['data', bytes], ['time', duration]]);
+  const humanizeValue = (value, { type, contains }, unit) => {
+    const format = type === 'rate' ? percentage : FORMATS.get(contains);
+    return format ? format(value, unit) : rounded(value, 6);
   };
   const columnsOf = (metric, stats, unit) => {
     const { type, values } = metric;
@@ -169,7 +174,7 @@
     if (total && total.passes + total.fails > 0) {
       const count = total.passes + total.fails;
       const seconds = ((data.state && data.state.testRunDurationMs) || 1) / 1e3;
-      const percent = (part) => `${(Math.trunc((part / count) * 1e4) / 100).toFixed(2)}%`;
+      const percent = (part) => percentage(part / count);
       const rows = [['checks_total', String(count), `${rounded(count / seconds, 6)}/s`], ['checks_succeeded', percent(total.passes), `${total.passes} out of ${count}`], ['checks_failed', percent(total.fails), `${total.fails} out of ${count}`]];
       const width = Math.max(...rows.map((row) => row[1].length));
       for (const [name, first, second] of rows) lines.push(`  ${name}${faint('.'.repeat(35 - name.length))}: ${first.padEnd(width)} ${second}`);
@@ -374,18 +379,17 @@
     }
     request(method, url, body, params) { return http.request(method, url, body, this.paramsOf(url, params)); }
     async asyncRequest(method, url, body, params) { return http.asyncRequest(method, url, body, this.paramsOf(url, params)); }
-    get(url, params) { return this.request('GET', url, null, params); }
-    head(url, params) { return this.request('HEAD', url, null, params); }
-    post(url, body, params) { return this.request('POST', url, body, params); }
-    put(url, body, params) { return this.request('PUT', url, body, params); }
-    patch(url, body, params) { return this.request('PATCH', url, body, params); }
-    del(url, body, params) { return this.request('DELETE', url, body, params); }
-    options(url, body, params) { return this.request('OPTIONS', url, body, params); }
+  }
+  const VERBS = { get: 'GET', head: 'HEAD', post: 'POST', put: 'PUT', patch: 'PATCH', del: 'DELETE', options: 'OPTIONS' };
+  for (const [name, method] of Object.entries(VERBS)) {
+    const hasBody = method !== 'GET' && method !== 'HEAD';
+    const value = function (url, ...rest) { return this.request(method, url, ...(hasBody ? rest : [null, ...rest])); };
+    Object.defineProperty(Client.prototype, name, { value, writable: true, configurable: true });
   }
   const instrumentHTTP = (options) => {
     const client = new Client(options);
     const own = my().http || {};
-    for (const name of ['request', 'asyncRequest', 'get', 'head', 'post', 'put', 'patch', 'del', 'options']) own[name] = (...given) => client[name](...given);
+    for (const name of ['request', 'asyncRequest', ...Object.keys(VERBS)]) own[name] = (...given) => client[name](...given);
   };
   const instrumentation = { instrumentHTTP, Client };
 
@@ -469,7 +473,7 @@
       } catch (error) {
         passed = false;
         if (isFailure(error)) return;
-        host.log(3, `Exception raised in test "${name}". Failing the test and continuing. \n${error}`);
+        host.log(3, `describe("${name}") ended early and counts as failed: ${error}`);
         k6.check(null, { [`Exception raised "${error}"`.replace(/::/g, ':')]: false });
       }
     });

@@ -43,9 +43,9 @@
   }
   function group(name, work) {
     if (typeof work !== 'function') throw new TypeError('group() needs a function');
-    if (isAsync(work)) throw new TypeError('group() does not support async functions');
+    if (isAsync(work)) throw new TypeError('the function of a group must be synchronous: await outside of group()');
     name = String(name);
-    if (name.includes('::')) throw new Error("group and check names may not contain '::'");
+    if (name.includes('::')) throw new Error(`invalid group name "${name}": "::" separates nested groups`);
     const vu = my();
     const outer = vu.group;
     vu.group = `${outer}::${name}`;
@@ -222,7 +222,7 @@
       if (path) cookie += `; Path=${path}`;
       if (expires) {
         const date = new Date(expires);
-        if (Number.isNaN(date.getTime())) throw new Error(`unable to parse "expires" date string "${expires}"`);
+        if (Number.isNaN(date.getTime())) throw new Error(`invalid "expires" of a cookie: expected a date, found "${expires}"`);
         cookie += `; Expires=${date.toUTCString()}`;
       }
       if (max_age) cookie += `; Max-Age=${max_age}`;
@@ -286,7 +286,7 @@
         inRun('adding to a metric');
         const number = typeof value === 'boolean' ? Number(value) : value === null ? NaN : Number(value);
         if (Number.isNaN(number)) {
-          host.log(2, `'${value}' is an invalid value for metric '${this.name}', a number or a boolean value is expected`);
+          host.log(2, `the metric "${this.name}" takes numbers and booleans, so "${value}" was not recorded`);
           return false;
         }
         host.record(this.id, number, tags);
@@ -364,7 +364,7 @@
     try {
       if ((id = host.shared(name)) >= 0) return id; // Another core has just finished it.
       const values = make();
-      if (!Array.isArray(values)) throw new TypeError('only arrays can be made into SharedArray');
+      if (!Array.isArray(values)) throw new TypeError('the function of a SharedArray must return an array');
       return host.share(name, values.map((value) => JSON.stringify(value) ?? 'null'));
     } finally {
       host.endBuilding();
@@ -374,9 +374,9 @@
     if (!new.target) throw new TypeError('SharedArray must be called with new');
     inInit('SharedArray');
     name = String(name);
-    if (!name) throw new Error('empty name provided to SharedArray\'s constructor');
-    if (typeof make !== 'function') throw new TypeError('a function is expected as the second argument of SharedArray\'s constructor');
-    if (isAsync(make)) throw new TypeError('SharedArray constructor does not support async functions as second argument');
+    if (!name) throw new Error('a SharedArray needs a name');
+    if (typeof make !== 'function') throw new TypeError('a SharedArray needs a function that returns its elements: new SharedArray(name, () => [...])');
+    if (isAsync(make)) throw new TypeError('the function of a SharedArray must be synchronous: await the data first');
     const id = shared(name, make);
     const length = host.sharedLength(id);
     const at = (key) => {
@@ -404,7 +404,7 @@
 
   // ---- timers ----
   const later = (repeats) => (work, ms, ...values) => {
-    if (typeof work !== 'function') throw new TypeError("setTimeout's callback isn't a callable function");
+    if (typeof work !== 'function') throw new TypeError('a timer needs a function to call');
     const vu = my();
     const wait = Math.max(0, Number(ms) || 0);
     host.later();

@@ -64,7 +64,7 @@
     const length = bytes.byteLength * 8;
     const { name } = algorithm;
     if (isAes(algorithm) && ![128, 192, 256].includes(length)) fail('DataError', `invalid key length ${length / 8} bytes`);
-    if (name === 'HMAC' && length === 0) fail('DataError', 'key length cannot be 0');
+    if (name === 'HMAC' && length === 0) fail('DataError', 'an HMAC key needs at least one byte');
     const more = name === 'HMAC' ? { hash: { name: hashName(algorithm) } } : {};
     return keyOf('secret', name === 'PBKDF2' ? { name } : { name, ...more, length }, extractable, usages, bytes);
   };
@@ -235,7 +235,7 @@
     },
     async exportKey(format, key) {
       const bytes = inner.get(key) ?? fail('InvalidAccessError', 'the key is not a CryptoKey');
-      if (!key.extractable) fail('InvalidAccessError', 'the key is not extractable');
+      if (!key.extractable) fail('InvalidAccessError', 'cannot export a key that was created with `extractable` set to false');
       if (format === 'jwk') return exportJwk(key, bytes);
       if (format === { secret: 'raw', private: 'pkcs8', public: 'spki' }[key.type]) return bytes.slice(0);
       if (format === 'raw' && key.type === 'public' && isEc(key.algorithm)) return call('point', hostName(key.algorithm), [bytes]);

@@ -277,7 +277,7 @@
   class Client {
     constructor() { Object.assign(this, { files: [], sets: [], services: {} }); }
     loadProtoset(path) {
-      if (my().runs) throw new Error('loadProtoset must be called in the init context');
+      if (my().runs) throw new Error('loadProtoset() is only available in the init context');
       this.sets.push([`${path.replace(/\.protoset$/, '')}.protoset`, host.proto(['.', ''], path)[0]]);
       return [];
     }
@@ -289,7 +289,7 @@
       return this.sets.length > 0 ? this.sets : this.files;
     }
     load(paths, ...files) {
-      if (my().runs) throw new Error('load must be called in the init context');
+      if (my().runs) throw new Error('load() is only available in the init context');
       const folders = paths && paths.length > 0 ? paths : ['.'];
       const add = (name) => {
         if (name.startsWith('google/protobuf/') || this.files.some(([known]) => known === name)) return;
@@ -316,7 +316,7 @@
     }
     // Asks for a method, or for a stream of it.
     call(method, { metadata: given = {} }, keys, timeout) {
-      if (!this.url) throw new Error('no gRPC connection, you must call connect first');
+      if (!this.url) throw new Error('the gRPC client has no address yet: call connect() before this');
       const metadata = {};
       for (const name in given) {
         metadata[name] = name.endsWith('-bin') ? host.b64encode(given[name], 'rawstd') : String(given[name]);
@@ -332,7 +332,7 @@
       return { service, method, name, url: this.url?.replace(/^\w+:\/\//, '') + name };
     }
     invoke(method, message, params) {
-      if (message === undefined || message === null) throw new Error('request cannot be nil');
+      if (message === undefined || message === null) throw new Error('a gRPC call needs a message: pass {} for an empty one');
       params = params ?? {};
       const timeout = params.timeout === undefined ? 60000 : milliseconds(params.timeout, 'timeout');
       const since = host.time();
@@ -364,14 +364,14 @@
       Object.defineProperty(this, 'own', { value: own });
       Object.defineProperty(this, 'listeners', { value: { data: [], error: [], end: [] } });
       const [error] = client.call(method, params, { stream: own.id }, Math.min(own.until - own.since, 60000));
-      if (error) throw new Error(`failed to create a new stream: ${error}`);
+      if (error) throw new Error(`cannot open the gRPC stream: ${error}`);
       this.count('grpc_streams');
       host.later();
       vu.streams = [...vu.streams, this];
     }
     count(name) { host.record(host.metric(name, 0, false), 1, this.own.tags); }
     on(event, work) {
-      if (typeof work !== 'function') throw new TypeError(`handler for "${event}" event isn't a callable function`);
+      if (typeof work !== 'function') throw new TypeError(`on("${event}") needs a function to call`);
       if (this.listeners[event]) this.listeners[event].push(work);
       else host.log(2, `can't register ${event} event handler: invalid event type`);
     }
@@ -382,7 +382,7 @@
     write(message) {
       if (!this.own.writes) return;
       if (message === undefined || message === null) {
-        host.log(2, "can't send empty message");
+        host.log(2, 'write() of a gRPC stream was called without a message, so nothing was sent');
         return;
       }
       const [error] = talk('grpc', { stream: this.own.id, send: message });
@@ -402,7 +402,7 @@
       const [said, status] = talk('grpc', { stream: this.own.id, close: this.own.method, late: code === 4 });
       host.record(host.metric('grpc_req_duration', 3, true), host.time() - this.own.since, this.own.tags);
       const failure = problem(code ?? status ?? (said ? 14 : 0), error ?? said);
-      if (failure && this.listeners.error.length === 0) host.log(2, `no handlers for error registered, but an error happened: ${failure.message}`);
+      if (failure && this.listeners.error.length === 0) host.log(2, `a gRPC stream without on("error") failed: ${failure.message}`);
       if (failure) this.emit('error', failure);
       this.emit('end', {});
     }
