@@ -38,6 +38,7 @@ pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     bytes(&host)?;
     protocols(&host)?;
     host.object.set("userAgent", USER_AGENT)?;
+    host.object.set("csv", crate::csv::host(ctx)?)?;
     host.object.set("dom", html::host(ctx)?)?;
     host.object.set("response", Class::<Host<Response>>::prototype(ctx)?)?;
     Ok(host.object)
@@ -152,7 +153,7 @@ pub(crate) fn all_bytes(value: &Value<'_>) -> Result<Vec<u8>> {
 }
 
 /// Applies the limits of the VU to a loop that has copied so many bytes out of its script.
-fn check_size(ctx: &Ctx<'_>, bytes: usize) -> Result<()> {
+pub(crate) fn check_size(ctx: &Ctx<'_>, bytes: usize) -> Result<()> {
     let most = state(ctx)?.held_max;
     if bytes > most {
         let why = format!("out of memory: the arguments have more than {} MiB", most >> 20);

@@ -141,7 +141,7 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
     let talk = function(include_str!("js/talk.js"), "k6:talk")?;
     let subtle = function(include_str!("js/subtle.js"), "k6:subtle")?;
     let host = api::host(ctx)?;
-    host.set("library", Function::new(ctx.clone(), library)?)?;
+    host.set("library", Function::new(ctx.clone(), crate::library::compile)?)?;
     let k6: Object<'js> = k6.call((host, jslib, html, talk, subtle))?;
     let modules = Object::new(ctx.clone())?;
     for (name, module) in &bundle.modules {
@@ -167,21 +167,6 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
         pump: realm.keep(pump),
         instantiate: realm.keep(instantiate),
     })
-}
-
-/// A library of others, as a function that makes it. Only scripts that import one compile it.
-fn library<'js>(ctx: Ctx<'js>, name: String) -> rquickjs::Result<Function<'js>> {
-    let text = match name.as_str() {
-        "chai" => include_str!("../third-party/chai/chai.js"),
-        "papaparse" => include_str!("../third-party/papaparse/papaparse.js"),
-        _ => return Err(Exception::throw_message(&ctx, "there is no such library")),
-    };
-    let mut options = EvalOptions::default();
-    options.strict = false;
-    options.filename = Some(format!("k6:{name}"));
-    // It must not hold on to the globals of the VU that happens to be the first.
-    let code = format!("(function (exports, module, globalThis, global, self) {{{text}\n}})");
-    ctx.eval_with_options(code, options)
 }
 
 /// Runs promise jobs and timers of the VU until none is left; gives what `value` then stands for.

@@ -345,7 +345,10 @@ fn mistakes_in_grpc_calls_throw_and_refusals_do_not() {
     );
     assert_eq!(call("c.invoke('a.B/Later', {})").unwrap(), "[12,null]");
     assert_eq!(call("c.invoke('a.B/Nope', {})").unwrap_err(), "Error: no such method");
-    assert_eq!(call("c.invoke('a.B/Say')").unwrap_err(), "Error: a gRPC call needs a message: pass {} for an empty one");
+    assert_eq!(
+        call("c.invoke('a.B/Say')").unwrap_err(),
+        "Error: a gRPC call needs a message: pass {} for an empty one"
+    );
 }
 
 #[test]
@@ -749,6 +752,26 @@ fn libraries_of_jslib_give_what_those_of_k6_do() {
             "lib.normalDistributionStages(10, 60, 3).map((s) => s.duration + s.target)",
             r#"["10s2","14s10","14s10","14s2","10s0"]"#,
         ),
+        (
+            "k6-summary",
+            "[0, 0.0005, 0.5, 12.345, 1500, 61e3, 3661e3].map((ms) => lib.humanizeValue(ms, { contains: 'time' })).join()",
+            r#""0s,500ns,500µs,12.35ms,1.5s,1m1s,1h1m1s""#,
+        ),
+        (
+            "k6-summary",
+            "[5, 999, 1500, 15e6].map((n) => lib.humanizeValue(n, { contains: 'data' })).join()",
+            r#""5 B,999 B,1.5 kB,15 MB""#,
+        ),
+        (
+            "k6-summary",
+            "[0.586, 0.349, 0.99999].map((part) => lib.humanizeValue(part, { type: 'rate' })).join()",
+            r#""58.60%,34.90%,99.99%""#,
+        ),
+        (
+            "http-instrumentation",
+            "[new lib.Client().del('/', 'x'), new lib.Client().head('/', { headers: { A: 'b' } })].map(({ request: r }) => [r.method, r.body, r.headers.A])",
+            r#"[["DELETE","x",null],["HEAD","",["b"]]]"#,
+        ),
         ("totp", "new lib.TOTP('GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ').gen(0)", r#""755224""#),
         (
             "httpx",
@@ -779,6 +802,22 @@ fn libraries_of_jslib_give_what_those_of_k6_do() {
     for (name, code, expected) in rows {
         let code = format!("const lib = require('jslib/{name}'); return {code}");
         assert_eq!(value(&code), expected, "{code}");
+    }
+}
+
+#[test]
+fn csv_counts_against_the_memory_of_a_vu() {
+    let limits = Limits { memory: 16 << 20, ..Limits::default() };
+    for call in ["parse(','.repeat(1 << 20))", "unparse([Array(99).fill('x'.repeat(1 << 18))])"] {
+        let code = format!("exports.default = () => require('jslib/papaparse').{call}");
+        let program =
+            program(&code, Limits { stretch: Duration::from_secs(60), ..limits }).unwrap();
+        let mut vu = vu(&program, 1, &Rc::default());
+
+        vu.call("default", None, false).unwrap();
+
+        let message = finish(&mut vu).unwrap_err().message;
+        assert!(message.contains("the arguments have more than 16 MiB"), "{call}: {message}");
     }
 }
 

@@ -20,6 +20,7 @@ mod first_hour;
 mod gates;
 mod jobs;
 mod keys;
+mod libraries;
 mod managers;
 mod others;
 mod pages;

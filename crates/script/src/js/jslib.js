@@ -1,15 +1,18 @@
-// Libraries that scripts import from https://jslib.k6.io and the like, written anew for this project, on top
-// of Chai and Papa Parse: they are there without a network.
+// Libraries that scripts import from https://jslib.k6.io and the like, written anew for this project: they are
+// there without a network.
 (function (tools) {
   'use strict';
   const { host, k6, http, execution, milliseconds, my, SharedArray } = tools;
-  // Makes a library of others, whose code is compiled once a realm.
-  const libraries = {};
-  const library = (name) => {
-    const make = (libraries[name] = libraries[name] || host.library(name));
-    const module = { exports: {} };
-    make.call(module.exports, module.exports, module, {}, {}, {});
-    return module.exports;
+  // Makes a library from the files of its folder, which are compiled once a realm.
+  const compiled = {};
+  const library = (folder) => {
+    const modules = {};
+    const require = (file) => {
+      const path = folder + file.slice('.'.length);
+      if (!modules[path]) (compiled[path] ??= host.library(path))((modules[path] = {}), require, host);
+      return modules[path].exports;
+    };
+    return require('./index.js');
   };
 
   // ---- k6-utils ----
@@ -108,8 +111,8 @@
     const digits = value >= 10 ? value.toFixed(0) : prefix ? value.toFixed(1) : rounded(value, 2);
     return `${digits} ${prefix}B`;
   };
-  // Cut off, not rounded: 100.00% means all.
-  const percentage = (part) => `${(Math.trunc(part * 1e4) / 100).toFixed(2)}%`;
+  // Cut off, not rounded: 100.00% means all. The addend keeps 0.349 from becoming 34.89%.
+  const percentage = (part) => `${(Math.trunc(part * 1e4 + 1e-9) / 100).toFixed(2)}%`;
   const FORMATS = new Map([['data', bytes], ['time', duration]]);
   const humanizeValue = (value, { type, contains }, unit) => {
     const format = type === 'rate' ? percentage : FORMATS.get(contains);
@@ -540,8 +543,7 @@
       const message = cut(exact());
       if (logFailures) host.log(2, message);
       if (exitOnError) execution.test.abort(message);
-      const error = Object.setPrototypeOf(new Error(message), AssertionError.prototype);
-      throw Object.assign(error, { showDiff: showDiff !== false, actual, expected, operator: util.getOperator(this, arguments) });
+      throw new AssertionError(message, { showDiff: showDiff !== false, actual, expected, operator: util.getOperator(this, arguments) });
     };
     Assertion.addMethod('validJsonBody', function () {
       const passed = isJson(util.flag(this, 'object'));
