@@ -185,7 +185,6 @@ fn failed(ctx: &Ctx<'_>, error: &impl std::fmt::Display) -> rquickjs::Error {
 }
 
 /// The records of a text. A final line break is followed by an empty record.
-#[expect(clippy::needless_pass_by_value, reason = "QuickJS calls it")]
 fn read<'js>(ctx: Ctx<'js>, text: rquickjs::String<'js>, dialect: Dialect) -> Result<Array<'js>> {
     let text = text.to_string_lossy()?;
     let signs = [&dialect.delimiter, &dialect.newline, &dialect.quote];
@@ -217,7 +216,6 @@ fn read<'js>(ctx: Ctx<'js>, text: rquickjs::String<'js>, dialect: Dialect) -> Re
 
 /// A record without its line break. A field is quoted if `quoted` says so, or if it contains a
 /// delimiter or a line break.
-#[expect(clippy::needless_pass_by_value, reason = "QuickJS calls it")]
 fn write<'js>(
     ctx: Ctx<'js>,
     fields: Vec<rquickjs::String<'js>>,
@@ -234,7 +232,7 @@ fn write<'js>(
     let mut bytes = 0;
     for (field, is_quoted) in fields.iter().zip(quoted) {
         let field = field.to_string_lossy()?;
-        let mut text = field.as_ref() as &str;
+        let mut text: &str = &field;
         let mut marked = vec![if is_quoted { FORCE_QUOTES } else { FILLER }];
         while !text.is_empty() {
             if let Some(rest) = after(text, &dialect.quote) {

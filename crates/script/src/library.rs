@@ -32,7 +32,6 @@ const FILES: &[(&str, &str)] = &files![
 ];
 
 /// A CommonJS file, as a function of `module`, `require`, and `host`.
-#[expect(clippy::needless_pass_by_value, reason = "QuickJS calls it")]
 pub(crate) fn compile<'js>(ctx: Ctx<'js>, path: String) -> rquickjs::Result<Function<'js>> {
     let Some((_, text)) = FILES.iter().find(|(known, _)| *known == path) else {
         return Err(Exception::throw_message(&ctx, &format!("{path} is not built in")));

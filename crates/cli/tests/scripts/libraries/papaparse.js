@@ -68,6 +68,7 @@ const PARSED = [
   (papa) => papa.parse(''),
   (papa) => papa.parse('', { header: true }),
   (papa) => papa.parse(LONG),
+  (papa) => papa.parse(`\ud800,a\r\n${LONG}`).data.slice(1),
   (papa) => papa.parse(`${LONG}\r\n"a"b,c`).errors,
   (papa) => papa.parse(`${'#comment\n'.repeat(4000)}a,b\n#last`, { comments: '#' }),
   (papa) => papa.parse('a,a,a_1,a\n1,2,3,4', { header: true }),

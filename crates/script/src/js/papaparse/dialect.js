@@ -32,7 +32,8 @@ const isSkipped = (fields, skipEmptyLines) =>
 function* records(text, dialect) {
   for (let [start, length] = [0, WINDOW]; ; ) {
     const reachesEnd = start + length >= text.length;
-    const found = host.csv.read(text.slice(start, start + length), dialect);
+    // Rust would turn half of a surrogate pair into three characters, and so shift all positions.
+    const found = host.csv.read(text.slice(start, start + length).toWellFormed(), dialect);
     // The last record of a window may continue beyond it.
     if (!reachesEnd) found.pop();
     for (const record of found) {

@@ -74,7 +74,7 @@ function unparse(input, options) {
   /** @type {(values: any[]) => string} */
   const lineOf = (values) => {
     const cells = values.map((value, column) => cellOf(value, column, config));
-    return host.csv.write(cells.map(([text]) => text), cells.map(([, isQuoted]) => isQuoted), dialect);
+    return host.csv.write(cells.map(([text]) => text.toWellFormed()), cells.map(([, isQuoted]) => isQuoted), dialect);
   };
 
   const [names, rows] = tableOf(input, columns);
