@@ -801,7 +801,7 @@ EXAMPLES:
   hyperscale cluster keys drop ca certs-*
 
 Name the directories of all nodes, and that of the authority, from which new nodes get theirs. Each \
-step must reach all nodes before the next one; docs/operations.md explains what to check in between.")]
+step must reach all nodes before the next one; docs/operations/gossip-key.md explains what to check in between.")]
 pub(crate) enum KeysCommand {
     /// List the key names in each directory
     List {

@@ -91,8 +91,6 @@ fn texts_for_people_use_no_phrase_that_puzzles_them() {
     let mut complaints = Vec::new();
 
     let mut pages = files(&root().join("docs"), "md");
-    // Made of requirements and names of tests.
-    pages.retain(|page| !page.ends_with("scenarios.md") && !page.ends_with("system-map.md"));
     pages.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|page| root().join(page)));
     assert!(pages.len() > 15, "the pages were found");
     for page in pages {

@@ -1,4 +1,4 @@
-//! The boundaries of `docs/architecture.md` that the compiler does not enforce.
+//! The boundaries of `docs/internals/architecture.md` that the compiler does not enforce.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail")]
 

@@ -1,5 +1,5 @@
-//! Generates `docs/scenarios.md`: the requirements (`docs/scenarios.tsv`) with their tests
-//! (`docs/covered.tsv`). Tests are listed there by hand after a review, because a name alone proves
+//! Generates `scenarios/scenarios.md`: the requirements (`scenarios/scenarios.tsv`) with their tests
+//! (`scenarios/covered.tsv`). A test counts only if it is listed there, because a name alone proves
 //! nothing.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
@@ -13,6 +13,10 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
+fn file(name: &str) -> PathBuf {
+    root().join("crates/cli/tests/scenarios").join(name)
+}
+
 /// A row: its id, group, what is given and expected, how it is shown, and its rank.
 struct Row {
     id: String,
@@ -23,7 +27,7 @@ struct Row {
 }
 
 fn rows() -> Vec<Row> {
-    let text = fs::read_to_string(root().join("docs/scenarios.tsv")).unwrap();
+    let text = fs::read_to_string(file("scenarios.tsv")).unwrap();
     let parse = |line: &str| {
         let cells: Vec<&str> = line.split('\t').collect();
         let [id, group, given, _, level, priority] = cells[..] else {
@@ -77,10 +81,10 @@ fn ids(name: &str) -> Vec<String> {
     pairs.map(|pair| format!("{}-{}", pair[0].to_uppercase(), pair[1])).collect()
 }
 
-/// The tests that show each row, as somebody has checked.
+/// The tests that `covered.tsv` lists for each row.
 fn covered() -> BTreeMap<String, BTreeSet<String>> {
     let all = tests();
-    let text = fs::read_to_string(root().join("docs/covered.tsv")).unwrap();
+    let text = fs::read_to_string(file("covered.tsv")).unwrap();
     let mut covered = BTreeMap::new();
     for line in text.lines() {
         let (id, names) = line.split_once('\t').unwrap();
@@ -104,10 +108,11 @@ fn document() -> String {
     let mut text = String::from("# Scenarios\n\n");
     text += "Requirements for the system, and the tests that verify them. The level is the best kind of \
              test for a requirement: U (unit or property test), S (simulator), or E (real processes). \
-             The simulator also checks many requirements at once, as invariants.\n\n";
+             Many requirements are also checked at once, as the invariants \
+             (`INV-…`) of the [simulator](../../../../docs/internals/simulator.md#invariants).\n\n";
     text += "This page is generated from `scenarios.tsv`, the requirements, and `covered.tsv`, the \
-             reviewed tests for each requirement: \
-             `HYPERSCALE_WRITE_DOCS=1 cargo test -p hyperscale --test scenarios`.\n\n";
+             tests for each requirement: \
+             `HYPERSCALE_WRITE_DOCS=1 cargo test --workspace --test scenarios`.\n\n";
     writeln!(text, "{with} of {all} requirements have a test.\n\n## Requirements without a test\n")
         .unwrap();
     for priority in ["P0", "P1", "P2"] {
@@ -136,7 +141,7 @@ fn document() -> String {
 
 #[test]
 fn the_page_of_scenarios_is_current() {
-    let path = root().join("docs/scenarios.md");
+    let path = file("scenarios.md");
     let expected = document();
     if std::env::var_os("HYPERSCALE_WRITE_DOCS").is_some() {
         fs::write(&path, &expected).unwrap();
@@ -144,7 +149,7 @@ fn the_page_of_scenarios_is_current() {
     let written = fs::read_to_string(&path).unwrap_or_default();
     assert!(
         written == expected,
-        "docs/scenarios.md is outdated; run HYPERSCALE_WRITE_DOCS=1 cargo test -p hyperscale \
+        "scenarios.md is outdated; run HYPERSCALE_WRITE_DOCS=1 cargo test --workspace \
          --test scenarios"
     );
 }
@@ -154,25 +159,6 @@ fn names_are_read_for_their_ids() {
     assert_eq!(ids("orp_02_sta_05_nothing_restarts"), ["ORP-02", "STA-05"]);
     assert_eq!(ids("a_name_of_its_own"), [""; 0]);
     assert_eq!(test_name("    async fn mem_02_what() {"), Some("mem_02_what"));
-}
-
-#[test]
-fn the_system_map_names_only_what_is_there() {
-    let text = fs::read_to_string(root().join("docs/system-map.md")).unwrap();
-    let tests = tests();
-    let mut rows = 0;
-    for row in text.lines().filter(|line| line.starts_with("| ")).skip(1) {
-        let cells: Vec<&str> = row.trim_matches('|').split(" | ").map(str::trim).collect();
-        let [_, places, ids, _] = cells[..] else { panic!("a row has four cells: {row}") };
-        for place in places.split(", ").filter(|place| *place != "none") {
-            assert!(root().join(place.trim_matches('`')).is_file(), "{place} is not there: {row}");
-        }
-        for id in ids.split(", ").filter(|id| *id != "none") {
-            assert!(tests.contains_key(id), "no test begins with {id}: {row}");
-        }
-        rows += 1;
-    }
-    assert!(rows > 30, "the table was read");
 }
 
 /// The crates of the project on which a crate depends, in turn too, without those of its tests.

@@ -2,7 +2,7 @@
 //!
 //! Everything here is plain data without rules of a role. Separate types prevent confusion, for
 //! example of a job ID with a node ID, or of local time with wall-clock time. The glossary in
-//! `docs/architecture.md` explains the terms.
+//! `docs/internals/architecture.md` explains the terms.
 //!
 //! ```
 //! use hyperscale_model::{JobId, Time};

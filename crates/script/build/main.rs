@@ -1,5 +1,5 @@
 //! Builds QuickJS from the sources of `rquickjs-sys`, with the changes in `patches.rs`, and finds the
-//! offsets of the private fields that `src/swap.rs` exchanges. See `docs/decisions/0009-quickjs.md`.
+//! offsets of the private fields that `src/swap.rs` exchanges. See `docs/internals/decisions/0009-quickjs.md`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
