@@ -56,7 +56,6 @@ impl Machine {
             "python" => (self.has_python_module(name), "the Python module"),
             "npm" => (self.has_npm_package(name), "the npm package"),
             "namespace" => (self.has_namespace(name), "the right to create the namespace"),
-            "commit" => (self.has_commit(name), "a git history with the commit"),
             _ => return Err(io::Error::other(format!("needs.txt: unknown kind in `{need}`"))),
         };
         Ok((!is_met).then(|| format!("{description} `{name}`")))
@@ -101,22 +100,6 @@ impl Machine {
             unshare.arg("true");
         }
         self.has_program("unshare", Vec::new()) && printed(&mut unshare).is_some()
-    }
-
-    fn has_commit(&mut self, commit: &str) -> bool {
-        let root = self.root.clone();
-        let git =
-            |arguments: &[&str]| printed(Command::new("git").arg("-C").arg(&root).args(arguments));
-        if !self.has_program("git", Vec::new()) {
-            return false;
-        }
-        let is_there = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]).is_some();
-        if !is_there {
-            // Fetching more of the history changes or removes this file.
-            let shallow = git(&["rev-parse", "--git-path", "shallow"]);
-            self.watched.insert(root.join(shallow.as_deref().unwrap_or(".git")));
-        }
-        is_there
     }
 
     /// Watches the file that was found, or else the places where it could appear.
