@@ -211,6 +211,7 @@ impl Leader {
             }
             for output in outputs {
                 match output {
+                    Output::Halt(data) => unreachable!("a manager reads its own entries: {data:?}"),
                     Output::Propose { proposal, entry } => {
                         self.index += 1;
                         let (index, proposal) = (self.index, Some(proposal));

@@ -673,7 +673,7 @@ mod tests {
         assert!(text.starts_with("FAILED: workflow a=b sent no requests"), "{text}");
         assert!(text.contains("\n ✗ workflow a=b sent no requests\n"), "{text}");
         let junit = crate::junit(&result);
-        assert!(junit.contains("message=\"workflow a=b sent no requests\"/>"), "{junit}");
+        assert!(junit.contains("message=\"workflow a=b sent no requests\">"), "{junit}");
         let totals = &mut result.summary.totals;
         (totals.requests, totals.failed) = (1, 1);
         assert_eq!(headline(&result.summary), "FAILED: the only request failed");

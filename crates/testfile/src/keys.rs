@@ -201,7 +201,7 @@ pub(crate) static HTTP: Section = Section {
             "version",
             Choice(&["auto", "1.1", "2", "3"]),
             "auto",
-            "HTTP version. `auto`: HTTP/2 if the server offers it over TLS, else HTTP/1.1. `2` also works without TLS, if the server supports it. `3` needs TLS, and workers that were built with `--features http3`",
+            "HTTP version. `auto`: HTTP/2 if the server offers it over TLS, else HTTP/1.1. `2` also works without TLS, if the server supports it. `3` needs TLS, and workers from a package or a build with `--features full`",
         ),
         key(
             "connections",
@@ -344,7 +344,7 @@ pub(crate) static METRIC: Section = Section {
     name: "metric",
     heading: "Metrics",
     anchor: "metrics",
-    doc: "Custom metrics are recorded with `record` steps and merged across workers, like built-in metrics.",
+    doc: "Custom metrics are recorded with `record` steps and merged across workers, like built-in metrics. If one has the name of `retries` or of a protocol's metric, the file refers to the custom one, and results call it `custom:NAME`.",
     required: &["kind"],
     keys: &[
         key(

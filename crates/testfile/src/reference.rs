@@ -213,8 +213,8 @@ retries, and they can be mixed in one test. The examples work with `hyperscale t
 
 HTTP/1.1 and HTTP/2, with and without TLS. By default (`defaults.http.version: auto`), a server chooses HTTP/2 in the TLS \
 handshake. With `connections: per-vu`, each VU has its own connection, like a browser; with `connections: pool`, VUs \
-share connections, like a service, and HTTP/2 sends many requests over each. HTTP/3 (`version: 3`) is not in the \
-default build: `cargo install --locked --path crates/cli --features http3`. See [steps](test-file.md#steps) and \
+share connections, like a service, and HTTP/2 sends many requests over each. HTTP/3 (`version: 3`) needs a \
+package, or a build with `--features full`. See [steps](test-file.md#steps) and \
 [settings](test-file.md#http).
 
 ";

@@ -241,6 +241,7 @@ fn syn_02_messages_that_come_late_twice_or_never_take_no_node_back() {
                             Output::Refused { .. }
                             | Output::Leadership { .. }
                             | Output::Confirmed { .. }
+                            | Output::Dropped { .. }
                             | Output::Electorate(_) => {}
                         }
                     }

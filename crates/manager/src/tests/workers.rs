@@ -244,30 +244,6 @@ fn orp_03_orp_05_a_claim_at_the_instant_of_expiry_keeps_or_closes_and_never_both
 }
 
 #[test]
-fn obs_03_what_cannot_be_read_is_told_and_the_next_thing_is_done() {
-    let mut desk = Desk::new();
-    desk.connect_gate();
-    desk.connect_worker(WORKER);
-    let told = |desk: &Desk| {
-        let malformed = desk.events.iter().filter_map(|event| match event {
-            Event::Malformed { what, error } if !error.is_empty() => Some(*what),
-            _ => None,
-        });
-        malformed.collect::<Vec<_>>()
-    };
-
-    desk.index += 1;
-    let (index, entry) = (desk.index, b"no entry".to_vec());
-    desk.input(Input::Committed { index, entry, proposal: None });
-    desk.input(Input::Restored { snapshot: b"no snapshot".to_vec() });
-
-    assert_eq!(told(&desk), ["ledger entry", "snapshot"]);
-    desk.offer(&plan(vec![workflow("a", After::default())]));
-    desk.start();
-    assert_eq!(desk.open().len(), 1, "what can be read is done");
-}
-
-#[test]
 fn orp_06_what_a_worker_runs_and_nobody_knows_of_is_forgotten_there_at_its_next_word() {
     let mut desk = Desk::new();
     let attempt = desk.run();

@@ -293,8 +293,8 @@ fn files_of_a_later_release_are_refused_with_the_release_that_they_need() {
         let later = "PRAGMA user_version = 9; UPDATE format SET written_by = '9.1.0'";
         history.execute_batch(later).unwrap();
     };
-    let changes: [(&str, &dyn Fn(&World)); 3] =
-        [("gate.json", &identity), ("manager.redb", &ledger), ("history.db", &history)];
+    let changes =
+        [("gate.json", identity as fn(&World)), ("manager.redb", ledger), ("history.db", history)];
     for (name, change) in changes {
         let world = World::new();
         unpack(&world, THIRD);

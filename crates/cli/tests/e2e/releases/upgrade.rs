@@ -149,8 +149,8 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     let reported = summary["totals"]["requests"].as_u64().unwrap();
     let length = Duration::from_millis(summary["duration_ms"].as_u64().unwrap());
     println!(
-        "report: {reported} requests in {length:.1?}, {missing} in gaps; target: {}",
-        counted.requests
+        "report: {reported} requests in {length:.1?}, {missing} in gaps, {} dropped; target: {}",
+        summary["totals"]["dropped"], counted.requests
     );
     sums_up(&summary);
     assert_eq!(reported, counted.requests, "{summary:#}");
