@@ -30,5 +30,5 @@ fn chai_has_the_members_outcomes_and_messages_of_the_original() {
 #[needs("npm:papaparse")]
 #[test]
 fn papa_parse_has_the_members_and_results_of_the_original() {
-    compare("papaparse.js", 7);
+    compare("papaparse.js", 8);
 }

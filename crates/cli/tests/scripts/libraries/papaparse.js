@@ -51,6 +51,12 @@ function sampleOf({ pick, below, several }) {
   return [pick('', '', '\ufeff') + rows.join(newline) + pick('', newline), config];
 }
 
+// Cells contain other delimiters, as with decimal commas.
+function mixedOf({ pick, several }) {
+  const row = () => `${several(6, () => `x${pick(',', ';', '\t', '|')}`).join('')}y`;
+  return [several(4, row).join('\n') + pick('', '\n'), { skipEmptyLines: pick(true, false) }];
+}
+
 // All that the callbacks of a parse get, and its result.
 function traced(papa, text, config, callback, act = () => {}) {
   const seen = [];
@@ -154,5 +160,6 @@ export default function () {
     });
   generated('parse', 1, sampleOf, (papa, text, config) => papa.parse(text, config));
   generated('step', 2, sampleOf, (papa, text, config) => traced(papa, text, config, 'step'));
+  generated('delimiter', 4, mixedOf, (papa, text, config) => papa.parse(text, config));
   generated('unparse', 3, tableOf, (papa, input, config) => papa.unparse(input, config));
 }

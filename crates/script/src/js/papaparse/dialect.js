@@ -61,7 +61,8 @@ function guessNewline(text, quote) {
 }
 
 /**
- * A delimiter that gives at least two fields per row: more than its predecessors, and as evenly.
+ * Of the delimiters that give at least two fields per row, the one with the most even rows, and then
+ * with the most fields.
  * The guess assumes standard quotes.
  * @param {string} text
  * @param {CsvDialect} dialect
@@ -70,7 +71,7 @@ function guessNewline(text, quote) {
  */
 function guessDelimiter(text, dialect, { delimitersToGuess, skipEmptyLines }) {
   /** @type {{ delimiter?: string, mean: number, jumps: number }} */
-  let best = { mean: 1.99, jumps: Infinity };
+  let best = { mean: 0, jumps: Infinity };
   for (const delimiter of delimitersToGuess ?? USUAL_DELIMITERS) {
     const sample = [];
     for (const { fields } of records(text, { ...dialect, delimiter: usableDelimiter(delimiter), quote: '"', escape: '"' })) {
@@ -79,7 +80,8 @@ function guessDelimiter(text, dialect, { delimitersToGuess, skipEmptyLines }) {
     const widths = sample.filter((fields) => !isSkipped(fields, skipEmptyLines)).map((fields) => fields.length);
     const mean = widths.reduce((sum, width) => sum + width, 0) / widths.length;
     const jumps = widths.slice(1).reduce((sum, width, at) => sum + Math.abs(width - widths[at]), 0);
-    if (mean > best.mean && jumps <= best.jumps) best = { delimiter, mean, jumps };
+    const isBetter = jumps < best.jumps || (jumps === best.jumps && mean > best.mean);
+    if (mean > 1.99 && isBetter) best = { delimiter, mean, jumps };
   }
   return best.delimiter;
 }
