@@ -1,12 +1,14 @@
 //! Everything that a report shows.
 
-use hyperscale_metrics::{Exchange, Figures, SparseHistogram, Timeline};
+use std::collections::BTreeMap;
+
+use hyperscale_metrics::{BuiltIn, Definition, Exchange, Figures, SparseHistogram, Timeline};
 use hyperscale_model::{ClientId, Format, WallTime};
 use hyperscale_plan::Plan;
 use serde::{Deserialize, Serialize};
 
-use crate::summary::millis;
-use crate::{Charts, Summary};
+use crate::summary::{millis, nine_digits};
+use crate::{Charts, MetricSummary, Summary};
 
 /// The format of [`JobResult`]. `hyperscale-migrate` reads earlier ones.
 pub const RESULT_FORMAT: Format = Format { name: "the result", version: 2 };
@@ -74,6 +76,35 @@ pub struct EventRecord {
     pub kind: String,
     /// What, for people.
     pub text: String,
+}
+
+impl JobResult {
+    /// Fills the metric `vus` of the summary, which only the figures over time can tell.
+    #[expect(clippy::cast_precision_loss, reason = "milliseconds stay below 2^53")]
+    pub fn count_vus(&mut self) {
+        let Some(last) = self.series.last() else { return };
+        let vus = || self.series.iter().map(|point| f64::from(point.vus));
+        let lengths = || self.series.iter().map(|point| point.length_ms as f64);
+        let area: f64 = vus().zip(lengths()).map(|(vus, length)| vus * length).sum();
+        let values = [
+            ("last", f64::from(last.vus)),
+            ("min", vus().fold(f64::INFINITY, f64::min)),
+            ("avg", nine_digits(area / lengths().sum::<f64>().max(1.0))),
+            ("max", vus().fold(0.0, f64::max)),
+        ];
+        let Definition { name, kind, .. } = BuiltIn::Vus.definition();
+        let metric = MetricSummary {
+            name: name.to_owned(),
+            kind,
+            unit: BuiltIn::Vus.unit(),
+            tags: BTreeMap::new(),
+            values: values.map(|(name, value)| (name.to_owned(), value)).into(),
+        };
+        match self.summary.metrics.iter_mut().find(|known| known.name == name) {
+            Some(known) => *known = metric,
+            None => self.summary.metrics.push(metric),
+        }
+    }
 }
 
 impl SeriesPoint {

@@ -413,3 +413,18 @@ fn two_runs_are_compared_and_what_got_slower_ends_a_pipeline() {
     judged.expect(99);
     assert!(judged.stdout.contains("WORSE: p"), "{judged}");
 }
+
+#[test]
+fn the_summary_has_the_vus_that_ran() {
+    let world = World::new();
+    let target = world.target();
+    let test = "workflows: { w: { load: { vus: 3, duration: 2s }, steps: [ { get: / }, { pause: 100ms } ] } }";
+    let test = world.write("test.yaml", format!("target: {}\n{test}", target.url("")));
+
+    let (_, summary) = world.run_test(&test, &["--cores", "1"]);
+
+    let mut metrics = summary["metrics"].as_array().unwrap().iter();
+    let vus = &metrics.find(|metric| metric["name"] == "vus").unwrap()["values"];
+    assert_eq!(vus["max"], 3, "{vus}");
+    assert!(vus["avg"].as_f64().is_some_and(|mean| mean > 1.0 && mean <= 3.0), "{vus}");
+}

@@ -225,7 +225,7 @@ impl Gate {
                 started.min().map(millis)
             })
             .collect();
-        let result = JobResult {
+        let mut result = JobResult {
             format: RESULT_FORMAT.version,
             written_by: Some(RELEASE.to_owned()),
             workflow_starts_ms,
@@ -238,6 +238,10 @@ impl Gate {
             events: live.events.iter().cloned().collect(),
             charts: live.all_charts(state),
         };
+        // Scripts record it themselves.
+        if !result.plan.is_script() {
+            result.count_vus();
+        }
         let (partial, fence) = (is_partial, live.fence);
         let (hash, bytes) = match as_blob(&result) {
             Ok(blob) => blob,
