@@ -289,7 +289,9 @@ impl Api {
     }
 
     pub(crate) async fn results(&self, job: JobId) -> Result<JobResult, ApiError> {
-        self.get(&format!("/jobs/{job}/results")).await
+        let response = self.send(Method::GET, &format!("/jobs/{job}/results"), None, None).await?;
+        let result = hyperscale_migrate::result_from_json(&read(response).await?);
+        result.map_err(|error| ApiError::Unreadable(error.to_string()))
     }
 
     /// The news of a job after an event.

@@ -14,7 +14,7 @@ use crate::figures_1::Point;
 use crate::{ReadError, plan_1, put, take};
 
 /// Format 1 does not divide its metrics by datacenter.
-const DATACENTER: &str = "all";
+const DATACENTER: &str = "all datacenters";
 
 pub(crate) fn read(mut json: Value) -> Result<JobResult, ReadError> {
     let plan = plan_1::read(take(&mut json, "plan")?)?;
@@ -25,6 +25,7 @@ pub(crate) fn read(mut json: Value) -> Result<JobResult, ReadError> {
     let mut result = JobResult { series, ..serde_json::from_value(json)? };
     thresholds(&mut result);
     metrics(&mut result);
+    result.count_vus();
     result.charts = charts(&result);
     Ok(result)
 }

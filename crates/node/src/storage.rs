@@ -60,6 +60,8 @@ struct Stored {
     version: Version,
     #[serde(flatten)]
     identity: Identity,
+    /// Formats 1 and 2 call it `home`. Without that field, their releases stop before they change a file.
+    #[serde(rename = "belongs_to", alias = "home")]
     home: String,
     /// Set once the ledger exists, before the node uses it. From then on, the node never starts
     /// without it: it would vote again on what it has voted on already.

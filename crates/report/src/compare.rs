@@ -267,13 +267,13 @@ fn conditions(before: &JobResult, after: &JobResult, (a, b): &(Measured, Measure
     };
     let mut differ = Vec::new();
     let (old, new) = (&before.plan, &after.plan);
-    // The same test has different plans in different formats.
-    let is_same = match old.format == new.format {
-        true => {
-            old.workflows == new.workflows && old.net == new.net && old.protocols == new.protocols
-        }
-        false => old.source == new.source,
+    // Results of format 1 have no datacenters, and the settings that were the defaults then.
+    let is_converted = [before, after].iter().any(|run| run.summary.datacenters.is_empty());
+    let has_same_settings = match is_converted {
+        true => old.source == new.source,
+        false => old.net == new.net && old.protocols == new.protocols,
     };
+    let is_same = old.workflows == new.workflows && has_same_settings;
     if !is_same {
         differ.push("the tests differ".to_owned());
     }
@@ -285,7 +285,7 @@ fn conditions(before: &JobResult, after: &JobResult, (a, b): &(Measured, Measure
         };
         differ.push(format!("{name}: {} and {}", value(first), value(second)));
     }
-    if cores(before) != cores(after) {
+    if !is_converted && cores(before) != cores(after) {
         differ.push(format!("cores: {} and {}", cores(before), cores(after)));
     }
     if (a.seconds / b.seconds).ln().abs() > 0.05 {

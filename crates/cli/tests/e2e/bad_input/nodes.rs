@@ -519,7 +519,7 @@ fn pro_03_requests_that_make_no_sense_get_a_problem() {
     until("a gate that leads", WITHIN, || {
         (http(&control.api, "GET", "/api/v1/jobs", &[], "").0 == 200).then_some(())
     });
-    let deep = format!("{{\"key\":\"a\",\"plan\":{}", "[".repeat(100_000));
+    let deep = format!("{{\"key\":\"a\",\"plan\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
     let job = "/api/v1/jobs/job_nonsense";
     let unknown = format!("/api/v1/jobs/{}", hyperscale_model::JobId::from_parts(1, 1));
     let cancel = format!("{unknown}/cancel");

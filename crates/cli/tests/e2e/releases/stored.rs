@@ -68,7 +68,9 @@ fn the_data_directory_of_each_release_opens_whole_and_takes_new_jobs() {
         let gate = control(&world);
 
         assert_whole(release, &answers, &gate);
-        assert_eq!(read_json(&world.path("data/gate.json"))["node"], identity["node"]);
+        let migrated = read_json(&world.path("data/gate.json"));
+        assert_eq!(migrated["node"], identity["node"]);
+        assert_eq!(migrated.get("home"), None, "earlier releases would start, and change files");
         assert_eq!([format_of(&world, "gate"), format_of(&world, "manager")], [3, 3]);
         let running = answers["running"].as_str().unwrap();
         if release != FIRST {
@@ -257,6 +259,26 @@ fn the_plan_of_each_release_sends_what_that_release_sent() {
         });
         assert_kept(&read_json(&file(release, "requests.json")), &sent.collect(), release);
     }
+}
+
+#[test]
+fn a_run_of_format_1_is_a_baseline_for_the_same_test() {
+    let world = World::new();
+    let old = unpack(&world, FIRST)["local"][0]["job"].take();
+    let stored = world.path(&format!("state/hyperscale/results/{}.json", old.as_str().unwrap()));
+    let target = Receiver::start();
+    let moved = fs::read_to_string(&stored).unwrap().replace("127.0.0.1:18080", &target.address);
+    fs::write(&stored, moved).unwrap();
+    let test = world.write("shop.yaml", read_json(&stored)["plan"]["source"].as_str().unwrap());
+
+    let (_, new) = world.run_test(&test, &["--cores", "1"]);
+
+    let compared = world.run(["compare", old.as_str().unwrap(), new["job"].as_str().unwrap()]);
+    compared.expect(0);
+    assert!(
+        !["tests differ", "cores:"].iter().any(|note| compared.stdout.contains(note)),
+        "{compared}"
+    );
 }
 
 #[test]

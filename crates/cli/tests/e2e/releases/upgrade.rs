@@ -180,6 +180,8 @@ fn a_cluster_that_was_killed_is_upgraded_as_a_whole() {
     let mut cluster = Cluster::start(&world);
     let finished = cluster.submit(&previous(), "short", &target.url(""), "vus: 1, iterations: 5");
     let before = cluster.summary(&finished);
+    // A client of this release reads results of the earlier one.
+    run(&world, Path::new(CURRENT), &format!("results {finished} --gate {}", cluster.apis[0]));
     let running = cluster.submit(
         &previous(),
         "long",
