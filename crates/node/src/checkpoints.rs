@@ -36,6 +36,9 @@ impl Checkpoints {
     }
 
     pub(crate) fn open(path: &Path, seal: Seal) -> Result<Self, NodeError> {
+        if !path.exists() {
+            create(path).map_err(|error| cannot(path, error))?;
+        }
         let database = Database::builder().set_check_integrity_on_open(true).create(path);
         let database = database.map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => {
@@ -127,6 +130,19 @@ impl Checkpoints {
             Ok(transaction.commit()?)
         };
         commit().map_err(|error| cannot(path, error))
+    }
+}
+
+/// redb never opens a file again whose creation was cut short, so the file gets its name afterwards.
+fn create(path: &Path) -> Result<(), redb::Error> {
+    let beside = path.with_extension("redb.new");
+    // Empties what an earlier start has left.
+    std::fs::File::create(&beside)?;
+    drop(Database::create(&beside)?);
+    std::fs::rename(&beside, path)?;
+    match path.parent() {
+        Some(directory) => Ok(std::fs::File::open(directory)?.sync_all()?),
+        None => Ok(()),
     }
 }
 

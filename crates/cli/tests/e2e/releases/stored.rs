@@ -133,6 +133,25 @@ fn a_migration_that_is_killed_at_any_step_is_completed_by_the_next_start() {
 }
 
 #[test]
+fn a_gate_that_is_killed_while_it_creates_its_checkpoints_starts_again() {
+    for name in ["checkpoints.redb", "checkpoints.redb.new"] {
+        let world = World::new();
+        let answers = unpack(&world, THIRD);
+        fs::remove_file(world.path("data/checkpoints.redb")).unwrap();
+        let has_bytes =
+            |name| fs::metadata(world.path("data").join(name)).is_ok_and(|f| f.len() > 0);
+        let (mut node, limit) = (serve(&world), now() + WITHIN);
+        while !has_bytes(name) && !has_bytes("checkpoints.redb") {
+            assert!(now() < limit, "no checkpoints: {}", node.stderr.text());
+            std::thread::yield_now();
+        }
+        node.kill();
+
+        assert_whole(THIRD, &answers, &control(&world));
+    }
+}
+
+#[test]
 fn a_migration_that_fails_changes_nothing() {
     let world = World::new();
     let answers = unpack(&world, SECOND);
