@@ -52,7 +52,7 @@ pub(crate) enum Way {
     Stdout,
     #[cfg_attr(
         not(any(feature = "kafka", feature = "parquet", feature = "sql")),
-        expect(dead_code)
+        expect(dead_code, reason = "only optional outputs use it")
     )]
     Own(Box<dyn Receiver>),
 }
