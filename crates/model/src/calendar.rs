@@ -71,7 +71,7 @@ pub fn format(millis: i64, format: &str) -> String {
     out
 }
 
-/// The first directive of a format that [`format`] does not know; a blank for none at its end.
+/// The first directive of a format that [`format()`] does not know; a blank for none at its end.
 pub fn unknown_directive(format: &str) -> Option<char> {
     let mut chars = format.chars();
     while chars.any(|c| c == '%') {

@@ -1,6 +1,6 @@
 //! Streams the figures of running tests to where people keep theirs.
 //!
-//! An output is one module, which says how figures are written, and one line in [`ALL`]. A thread of its own sends
+//! An output is one module, which says how figures are written, and one line in `ALL`. A thread of its own sends
 //! them: a slow receiver costs figures, which are counted, and never load.
 //!
 //! Percentiles of a second have an error of up to 6 %, as in charts; counts are exact. A second that late figures

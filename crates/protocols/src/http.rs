@@ -1,4 +1,4 @@
-//! HTTP: version 1.1 here, version 2 over [`crate::http2`].
+//! HTTP: version 1.1 here, version 2 over `http2.rs`.
 
 mod call;
 mod connection;
