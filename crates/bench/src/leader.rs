@@ -272,5 +272,5 @@ fn figures() -> WindowFigures {
         iterations: REQUESTS,
         ..Figures::default()
     };
-    WindowFigures { figures, vus: 10, busiest_core: 300, exchanges: Vec::new() }
+    WindowFigures { figures, vus: 10, busiest_core: 300, ..WindowFigures::default() }
 }

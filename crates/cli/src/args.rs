@@ -30,6 +30,7 @@ pub(crate) const EXIT_CODES: &str = "Exit codes:
   112  the gate is unreachable or refused the request
   113  cannot read or write a file
   114  the target does not respond
+  115  inconclusive: the test did not take place as written, or could not be compared
   120  internal error: please report it";
 
 /// Distributed load testing: the same test on a laptop or across continents.
@@ -959,7 +960,7 @@ pub(crate) struct HistoryArgs {
     /// Only runs of tests with this name
     #[arg(long, value_name = "NAME")]
     pub(crate) test: Option<String>,
-    /// Only runs that ended like this: passed, failed, finished (without thresholds), or stopped
+    /// Only runs that ended like this: passed, failed, finished (without thresholds), stopped, or inconclusive
     #[arg(long, value_parser = outcome)]
     pub(crate) outcome: Option<RunOutcome>,
     /// Only runs with these words in their name, client, ID, labels, or datacenters

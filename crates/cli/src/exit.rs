@@ -39,6 +39,8 @@ pub(crate) enum Exit {
     Io = 113,
     /// The target does not respond.
     Unanswered = 114,
+    /// No threshold failed, but the test did not take place as written.
+    Inconclusive = 115,
     /// Internal error.
     Internal = 120,
 }
@@ -234,6 +236,7 @@ mod tests {
             Exit::Refused,
             Exit::Io,
             Exit::Unanswered,
+            Exit::Inconclusive,
             Exit::Internal,
         ];
         let page = include_str!("../../../docs/exit-codes.md");

@@ -294,6 +294,7 @@ fn show(
 pub(crate) fn exit_of(summary: &Summary) -> Exit {
     match (summary.status.as_str(), summary.verdict) {
         (_, Verdict::Broken) => Exit::Broken,
+        ("completed", Verdict::Inconclusive) => Exit::Inconclusive,
         ("completed", _) => Exit::Passed,
         ("cancelled", _) => Exit::Interrupted,
         ("timed_out", _) => Exit::TimedOut,
@@ -313,6 +314,7 @@ fn colored(text: &str, verdict: Verdict, is_completed: bool) -> String {
     let color = match (is_completed, verdict) {
         (true, Verdict::Passed) => "32",
         (true, Verdict::NotJudged) => "1",
+        (true, Verdict::Inconclusive) => "33",
         (true, Verdict::Broken) | (false, _) => "31",
     };
     let mut colored = String::with_capacity(text.len() + 64);

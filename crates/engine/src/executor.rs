@@ -15,9 +15,10 @@ use tokio::task::JoinSet;
 use crate::alarm::Alarm;
 use crate::control::{Control, Start};
 use crate::draws::NoRows;
+use crate::life::{Left, Quota};
 use crate::run::{Run, Stopping};
 use crate::script::is_scenario;
-use crate::user::{Left, Quota, User};
+use crate::user::User;
 use crate::{Stop, Work};
 use hyperscale_net::clock;
 

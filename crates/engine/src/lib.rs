@@ -16,12 +16,16 @@ mod core;
 mod draws;
 mod executor;
 mod flight;
+mod in_flight;
 mod iterations;
 mod lease;
+mod life;
 mod program;
+mod reporter;
 mod run;
 mod scope;
 mod script;
+mod strain;
 mod transcript;
 mod user;
 mod watchdog;
@@ -32,7 +36,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use hyperscale_metrics::WindowFigures;
-use hyperscale_model::{AttemptId, BlobHash, DatacenterId, WorkflowIndex};
+use hyperscale_model::{Abort, AttemptId, BlobHash, DatacenterId, WorkflowIndex};
 use hyperscale_net::clock;
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, LoadSteering, Plan, RowLease, Secrets, Slice};
@@ -147,7 +151,7 @@ pub enum RunEnd {
     /// It was stopped.
     Stopped,
     /// The test stopped the whole job.
-    Aborted(String),
+    Aborted(Abort, String),
     /// A core could not go on.
     Lost(String),
 }
@@ -362,7 +366,7 @@ impl Engine {
     /// Merges a message from a core into the results of its attempt.
     pub fn join(&mut self, event: CoreEvent) -> Vec<AttemptNews> {
         let attempt = event.attempt;
-        if let CoreNews::Ended { end: RunEnd::Aborted(_), stop, .. } = event.what {
+        if let CoreNews::Ended { end: RunEnd::Aborted(..), stop, .. } = event.what {
             // The test has ended itself on one core: the others do the same.
             self.stop(attempt, stop.unwrap_or(Stop::Graceful), self.stop_limit);
         }

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, Recorder, WindowFigures};
-use hyperscale_model::{Outcome, SplitMix};
+use hyperscale_metrics::{Exchange, Recorder};
+use hyperscale_model::{Abort, Outcome, SplitMix};
 use hyperscale_net::{Dialer, clock};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Amount, DataIndex, LoadSteering, Plan, Slice, StepIndex, Workflow};
@@ -18,9 +18,11 @@ use crate::control::Control;
 use crate::core::Common;
 use crate::draws::NoRows;
 use crate::executor;
+use crate::in_flight::InFlight;
 use crate::iterations::Iterations;
 use crate::lease::Lease;
 use crate::program::Program;
+use crate::reporter::Reporter;
 use crate::scope::Rows;
 use crate::script::{Known, Meters, is_scenario};
 use crate::{CoreEvent, CoreNews, RunEnd, Shared, Stop, Transcript, Work};
@@ -41,6 +43,7 @@ pub(crate) struct Run {
     pub(crate) iterations_done: u64,
     pub(crate) program: Program,
     pub(crate) recorder: RefCell<Recorder>,
+    pub(crate) in_flight: RefCell<InFlight>,
     /// Metrics of scripts.
     pub(crate) meters: RefCell<Meters>,
     pub(crate) lease: Rc<Lease>,
@@ -70,7 +73,7 @@ pub(crate) struct Run {
     phase: Cell<Phase>,
     stopping: Cell<Option<Stopping>>,
     pub(crate) stop_limit: Duration,
-    aborted: RefCell<Option<String>>,
+    aborted: RefCell<Option<(Abort, String)>>,
     steering: RefCell<LoadSteering>,
     /// Whether the load stands still: no iteration starts.
     pub(crate) is_paused: Cell<bool>,
@@ -154,6 +157,7 @@ impl Run {
             iterations_done,
             program,
             recorder: RefCell::new(recorder),
+            in_flight: RefCell::default(),
             meters: RefCell::new(meters),
             lease: Rc::clone(&common.lease),
             protocols,
@@ -287,7 +291,7 @@ impl Run {
     /// The VUs of a window. The last one has none, or they would add up with those of what follows in the
     /// same window, unless nothing follows and they would never be seen. The second value is the VUs
     /// that are left out for this reason.
-    fn take_vus(&self, is_last: bool) -> (u32, Option<u32>) {
+    pub(crate) fn take_vus(&self, is_last: bool) -> (u32, Option<u32>) {
         let follows = |other: &Workflow| other.after.workflows.contains(&self.work.workflow());
         if is_last && (self.has_reported_vus.get() || self.plan().workflows.iter().any(follows)) {
             return (0, Some(self.most_busy.get()));
@@ -419,8 +423,8 @@ impl Run {
     }
 
     /// Ends the job, as the test asks for.
-    pub(crate) fn abort(&self, message: String, stop: Stop) {
-        self.aborted.borrow_mut().get_or_insert_with(|| self.work.secrets.mask(&message));
+    pub(crate) fn abort(&self, abort: Abort, message: String, stop: Stop) {
+        self.aborted.borrow_mut().get_or_insert_with(|| (abort, self.work.secrets.mask(&message)));
         self.set_stopping(stop, clock::now() + self.stop_limit);
     }
 
@@ -482,7 +486,7 @@ impl Run {
         }
         self.phase.set(Phase::Running);
         self.zeros.set(Some((job_zero, load_zero)));
-        let windows = Windows::new(Rc::clone(&self), job_zero);
+        let windows = Reporter::new(Rc::clone(&self), job_zero);
         let windows = tokio::task::spawn_local(windows.tell_each());
         while clock::now() < at && self.stopping().is_none() {
             tokio::select! {
@@ -500,11 +504,11 @@ impl Run {
             }
             Ok(()) | Err(_) => None,
         };
-        let mut last = Windows::new(Rc::clone(&self), job_zero);
+        let mut last = Reporter::new(Rc::clone(&self), job_zero);
         last.tell(clock::now(), true).await;
         let end = match (outcome.err().or(lost), self.aborted.take(), self.stopping()) {
             (Some(message), ..) => RunEnd::Lost(message),
-            (None, Some(message), _) => RunEnd::Aborted(self.work.secrets.mask(&message)),
+            (None, Some((abort, message)), _) => RunEnd::Aborted(abort, message),
             (None, None, Some(_)) => RunEnd::Stopped,
             (None, None, None) => RunEnd::Finished,
         };
@@ -517,7 +521,16 @@ impl Run {
         self.tell(CoreNews::Ended { end, published, stop }).await;
     }
 
-    async fn tell(&self, what: CoreNews) {
+    pub(crate) fn take_samples(&self) -> Vec<Exchange> {
+        std::mem::take(&mut self.samples.borrow_mut().waiting)
+    }
+
+    /// Whether the queue of news has room.
+    pub(crate) fn can_tell(&self) -> bool {
+        self.events.capacity() > 0
+    }
+
+    pub(crate) async fn tell(&self, what: CoreNews) {
         if self.stopping().is_some_and(|stopping| stopping.stop == Stop::Silent) {
             return;
         }
@@ -526,70 +539,5 @@ impl Run {
             // Nobody listens any more: the process is about to end.
             self.set_stopping(Stop::Silent, clock::now());
         }
-    }
-}
-
-/// The clock of an attempt's windows on one core.
-struct Windows {
-    run: Rc<Run>,
-    zero: Instant,
-    length: Duration,
-    busy: Duration,
-    since: Instant,
-}
-
-impl Windows {
-    fn new(run: Rc<Run>, zero: Instant) -> Self {
-        let length = run.work.window.max(Duration::from_millis(10));
-        Self { run, zero, length, busy: clock::thread_busy(), since: clock::now() }
-    }
-
-    fn number(&self, at: Instant) -> u64 {
-        let elapsed = at.saturating_duration_since(self.zero).as_nanos();
-        u64::try_from(elapsed / self.length.as_nanos()).unwrap_or(u64::MAX)
-    }
-
-    fn begin(&self, window: u64) -> Instant {
-        let nanos = self.length.as_nanos().saturating_mul(u128::from(window));
-        self.zero + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
-    }
-
-    async fn tell_each(mut self) {
-        let mut window = self.number(clock::now());
-        loop {
-            clock::sleep_until(self.begin(window + 1)).await;
-            // What a late clock finds belongs to the window that has just ended.
-            let ended = self.begin(self.number(clock::now())).checked_sub(Duration::from_nanos(1));
-            self.tell(ended.unwrap_or(self.zero), false).await;
-            window = self.number(clock::now());
-        }
-    }
-
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "a share in thousandths"
-    )]
-    async fn tell(&mut self, at: Instant, is_last: bool) {
-        let run = &self.run;
-        run.tell_rows_wanted();
-        if !is_last && run.events.capacity() == 0 {
-            return; // The window stays in the recorder and comes with the next one.
-        }
-        let (now, busy) = (clock::now(), clock::thread_busy());
-        let wall = now.saturating_duration_since(self.since).as_secs_f64();
-        let worked = busy.saturating_sub(self.busy).as_secs_f64();
-        // The last stretch is too short to say how busy the core was.
-        let share = if wall > 0.0 && !is_last { (worked / wall).min(1.0) * 1_000.0 } else { 0.0 };
-        (self.busy, self.since) = (busy, now);
-        let (vus, ended_vus) = run.take_vus(is_last);
-        let figures = WindowFigures {
-            figures: run.recorder.borrow_mut().take(),
-            vus,
-            busiest_core: share as u16,
-            exchanges: std::mem::take(&mut run.samples.borrow_mut().waiting),
-        };
-        let window = self.number(at);
-        run.tell(CoreNews::Window { window, figures: Box::new(figures), ended_vus }).await;
     }
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_expr::{EvalError, Render as _};
+use hyperscale_model::Abort;
 use hyperscale_net::clock;
 use hyperscale_plan::expr::{Expr, Value, Var};
 use hyperscale_plan::{Action, JsonTemplate, LoadKind, ScriptPart, ScriptStep, Workflow};
@@ -124,7 +125,11 @@ impl User {
                     Ok(script) => script,
                     // This VU would use up iterations without running them.
                     Err(thrown) if op.step.part == ScriptPart::Iteration => {
-                        run.abort(format!("the init code failed: {thrown}"), Stop::Graceful);
+                        run.abort(
+                            Abort::InitFailed,
+                            format!("the init code failed: {thrown}"),
+                            Stop::Graceful,
+                        );
                         return Ok(Flow::EndVu);
                     }
                     Err(thrown) => return self.on_thrown(op, &thrown),
@@ -186,7 +191,11 @@ impl User {
         match op.step.part {
             ScriptPart::Iteration => Ok(Flow::Next),
             ScriptPart::Setup | ScriptPart::Teardown => {
-                self.run.abort(format!("{}() failed: {thrown}", op.step.function), Stop::Graceful);
+                self.run.abort(
+                    Abort::SetupFailed,
+                    format!("{}() failed: {thrown}", op.step.function),
+                    Stop::Graceful,
+                );
                 Ok(Flow::EndVu)
             }
             ScriptPart::Step => Err(EvalError(thrown.to_string())),

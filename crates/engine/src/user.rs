@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_expr::{EvalError, Evaluate as _, Render as _, ResponseFields as _, Scope};
-use hyperscale_metrics::Exchange;
-use hyperscale_model::{Outcome, SplitMix};
+use hyperscale_metrics::{Exchange, OwnLimit};
+use hyperscale_model::{Abort, Outcome, SplitMix};
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Capture, CaptureFrom, LocalIndex, OnError, Pause, StepIndex, StopScope};
@@ -17,37 +17,16 @@ use tokio::task::yield_now;
 use crate::Stop;
 use crate::captured::CapturedMemory;
 use crate::control::Control;
-use crate::draws::NoRows;
 use crate::flight::{Flight, example};
 use crate::program::{Op, OpKind, Request};
 use crate::run::Run;
 use crate::scope::{Place, UserScope};
-use crate::script::{ScriptVu, is_scenario};
+use crate::script::ScriptVu;
 use crate::transcript::{self, RequestEntry, Transcript};
 use crate::watchdog::{Watchdog, limit_of};
 
 /// Pause of a VU after a request that could not be made.
 const UNSENT_PAUSE: Duration = Duration::from_millis(10);
-/// Until a VU runs its setup again after it failed, and how often if its load counts iterations.
-const SETUP_PAUSE: Duration = Duration::from_secs(1);
-const SETUPS_MAX: u32 = 5;
-
-/// Time for connections to end politely.
-const CLOSE_MAX: Duration = Duration::from_secs(1);
-
-/// Which iterations a user runs.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Quota {
-    /// One after the other until it is told to leave.
-    Unlimited,
-    /// So many.
-    Each(u64),
-    /// As long as there are some among those that the users of the core share.
-    Shared,
-    /// Those that it is given.
-    Assigned,
-}
-
 /// What follows a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flow {
@@ -75,26 +54,17 @@ pub(crate) struct Net {
     pub(crate) notes: Option<Box<Notes>>,
 }
 
-/// What remains of a VU that has left.
-pub(crate) struct Left {
-    /// Its number within the slice.
-    pub(crate) number: u64,
-    begun: u64,
-    /// As in k6, a script keeps its variables and its cookies.
-    script: Option<(Box<ScriptVu>, Box<Sessions>)>,
-}
-
 /// A user's own state.
 pub(crate) struct User {
     pub(crate) run: Rc<Run>,
-    control: Rc<Control>,
+    pub(crate) control: Rc<Control>,
     /// Its number within the slice.
-    number: u64,
+    pub(crate) number: u64,
     /// Iterations that it has begun.
-    begun: u64,
+    pub(crate) begun: u64,
     pub(crate) place: Place,
     /// Its variables; those without a value yet are `None`.
-    locals: Vec<Option<Value>>,
+    pub(crate) locals: Vec<Option<Value>>,
     captured: CapturedMemory,
     pub(crate) net: Net,
     pub(crate) watchdog: Watchdog,
@@ -103,6 +73,10 @@ pub(crate) struct User {
     pub(crate) intended: Option<Instant>,
     /// Whether the iteration has come to a request.
     pub(crate) has_requested: bool,
+    /// A limit of Hyperscale that the iteration has reached.
+    pub(crate) limit: Option<OwnLimit>,
+    /// Set if `stop: vu` ended it, not a failure.
+    pub(crate) has_stopped: bool,
     /// Those who run the branches of `parallel` for it.
     helpers: Vec<User>,
     /// Its script, since the first call.
@@ -131,113 +105,16 @@ impl User {
             random,
             intended: None,
             has_requested: false,
+            limit: None,
+            has_stopped: false,
             helpers: Vec::new(),
             script: None,
         }
     }
 
-    /// Runs iterations until there are none left for it.
-    #[expect(clippy::manual_async_fn, reason = "an async function would store the VU twice")]
-    pub(crate) fn work(mut self, quota: Quota) -> impl Future<Output = Left> {
-        async move {
-            self.iterate(quota).await;
-            let can_return = matches!(quota, Quota::Unlimited) && is_scenario(self.run.workflow());
-            let script = self.script.take().filter(|_| can_return);
-            let script =
-                script.map(|script| (script, Box::new(std::mem::take(&mut self.net.sessions))));
-            // A script that was cut starts over, and must see `__ITER` do the same.
-            let begun = if can_return && script.is_none() { 0 } else { self.begun };
-            Left { number: self.number, begun, script }
-        }
-    }
-
-    /// Continues where it stopped when a ramp went down.
-    pub(crate) fn resume(&mut self, left: Left) {
-        self.begun = left.begun;
-        if let Some((script, sessions)) = left.script {
-            (self.script, self.net.sessions) = (Some(script), *sessions);
-        }
-    }
-
-    async fn iterate(&mut self, quota: Quota) {
-        let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
-        let mut flow = Flow::Next;
-        if !run.program.setup.is_empty() {
-            // Done once: it must not make every user's task larger.
-            flow = Box::pin(self.set_up(quota)).await;
-            self.net.sessions.keep_cookies();
-        }
-        while flow != Flow::EndVu && self.next_iteration(quota).await {
-            self.begun += 1;
-            run.begin_iteration();
-            let ended = control.until_cut(pin!(self.steps(&run.program.steps))).await;
-            run.end_iteration(ended.is_none());
-            if ended.is_some() && !self.has_requested && run.program.has_requests {
-                run.recorder.borrow_mut().idle_iteration();
-            }
-            if ended == Some(Flow::Next) {
-                run.publish(&self.locals);
-            } else if !run.program.finally.is_empty() {
-                // It was cut or failed; the executor limits how long this may take.
-                self.intended = None;
-                self.steps(&run.program.finally).await;
-            }
-            let Some(ended) = ended else { return };
-            flow = ended;
-            if matches!(quota, Quota::Assigned) && flow != Flow::EndVu {
-                run.idle.borrow_mut().push(Rc::clone(&control));
-            }
-        }
-        if !run.program.teardown.is_empty() {
-            self.intended = None;
-            control.until_cut(pin!(self.steps(&run.program.teardown))).await;
-        }
-        if let Some(close) = self.net.sessions.close() {
-            let close = Box::pin(tokio::time::timeout(CLOSE_MAX, close));
-            // Whatever does not end in time is cut.
-            let _ended = control.until_cut(pin!(close)).await;
-        }
-    }
-
-    /// Runs the VU's setup until it succeeds: without what it gives, no iteration could do its work. If the
-    /// load counts iterations instead of time, the VU ends after some tries.
-    async fn set_up(&mut self, quota: Quota) -> Flow {
-        let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
-        let has_time = matches!(quota, Quota::Unlimited | Quota::Assigned);
-        let mut tries = 0;
-        loop {
-            let ended = control.until_cut(pin!(self.steps(&run.program.setup))).await;
-            tries += 1;
-            let is_over = control.is_leaving() || (!has_time && tries == SETUPS_MAX);
-            match ended {
-                Some(Flow::EndIteration) if !is_over => {
-                    let pause = pin!(clock::sleep_until(clock::now() + SETUP_PAUSE));
-                    control.until_cut(pause).await;
-                }
-                Some(Flow::Next) => return Flow::Next,
-                Some(Flow::EndIteration | Flow::EndVu) | None => return Flow::EndVu,
-            }
-        }
-    }
-
-    /// Waits for the next iteration; false if there is none. Its number decides its rows and all
-    /// choices that are made in it; unique rows follow from its draw.
-    async fn next_iteration(&mut self, quota: Quota) -> bool {
+    /// Resets what belongs to one iteration. `row` is its number over the whole load.
+    pub(crate) fn prepare_iteration(&mut self, row: u64, draw: Option<u64>) {
         let run = Rc::clone(&self.run);
-        let (row, draw) = match quota {
-            Quota::Assigned => {
-                let Some(start) = self.control.next_start().await else { return false };
-                let lag = clock::now().saturating_duration_since(start.intended);
-                run.recorder.borrow_mut().lag(lag);
-                self.intended = Some(start.intended);
-                (start.number, start.draw)
-            }
-            Quota::Unlimited | Quota::Each(_) | Quota::Shared => {
-                let Some(draw) = self.next_turn(&run, quota).await else { return false };
-                let Some(number) = self.take_number(&run, quota) else { return false };
-                (number, draw)
-            }
-        };
         self.has_requested = false;
         self.place.iteration = self.begun;
         self.place.row = row;
@@ -250,52 +127,18 @@ impl User {
         if run.renews_cookies {
             self.net.sessions.renew_cookies();
         }
-        true
     }
 
-    /// Waits until the load goes on and there are rows; gives the draw, if one is needed. `None` if
-    /// there is no other iteration.
-    async fn next_turn(&self, run: &Run, quota: Quota) -> Option<Option<u64>> {
-        let mut waits_since = None;
-        loop {
-            self.control.until_free(|| run.is_paused.get()).await;
-            let has_more = match quota {
-                Quota::Each(times) => self.begun < times,
-                Quota::Shared => run.iterations.has_more(),
-                Quota::Unlimited | Quota::Assigned => true,
-            };
-            if self.control.is_leaving() || !has_more {
-                return None;
-            }
-            match run.draw() {
-                Ok(draw) => {
-                    if run.draws_rows() {
-                        // It might have started when it began to wait for its rows.
-                        let waited =
-                            waits_since.map_or(Duration::ZERO, |since| clock::now() - since);
-                        run.recorder.borrow_mut().lag(waited);
-                    }
-                    return Some(draw);
-                }
-                Err(NoRows::Left) => return None,
-                Err(NoRows::Yet) => {
-                    waits_since.get_or_insert_with(clock::now);
-                    self.control.until_free(|| run.waits_for_rows()).await;
-                }
-            }
-        }
+    pub(crate) fn setup<'a>(&'a mut self, run: &'a Run) -> impl Future<Output = Flow> {
+        self.steps(&run.program.setup)
     }
 
-    /// The number over the whole load of an iteration that begins now; `None` if another core took the last.
-    fn take_number(&self, run: &Run, quota: Quota) -> Option<u64> {
-        match quota {
-            Quota::Shared => run.iterations.take(),
-            Quota::Each(_) | Quota::Unlimited | Quota::Assigned => {
-                // Users take turns: each number belongs to one iteration of one user.
-                let users = u64::from(run.workflow().load.vus_max().max(1));
-                Some(self.begun.saturating_mul(users).saturating_add(self.place.user))
-            }
-        }
+    pub(crate) fn iteration<'a>(&'a mut self, run: &'a Run) -> impl Future<Output = Flow> {
+        self.steps(&run.program.steps)
+    }
+
+    pub(crate) fn teardown<'a>(&'a mut self, run: &'a Run) -> impl Future<Output = Flow> {
+        self.steps(&run.program.teardown)
     }
 
     pub(crate) fn evaluate<T>(
@@ -306,7 +149,7 @@ impl User {
         work(&mut UserScope { run, place: *place, locals, random, response: None })
     }
 
-    async fn steps(&mut self, ops: &[Op]) -> Flow {
+    pub(crate) async fn steps(&mut self, ops: &[Op]) -> Flow {
         for op in ops {
             // Steps that wait for nothing must not keep the core from everything else.
             consume_budget().await;
@@ -464,7 +307,10 @@ impl User {
             }
             OpKind::Parallel(ops) => self.parallel(ops).await,
             OpKind::Stop(StopScope::Iteration) => Flow::EndIteration,
-            OpKind::Stop(StopScope::Vu) => Flow::EndVu,
+            OpKind::Stop(StopScope::Vu) => {
+                self.has_stopped = true;
+                Flow::EndVu
+            }
             OpKind::Record { series, value } => {
                 let value = match self.evaluate(|scope| value.eval(scope))? {
                     Value::Bool(value) => f64::from(u8::from(value)),
@@ -547,7 +393,7 @@ impl User {
             OnError::Abort => {
                 let name = self.run.plan().steps.get(step.get()).map(|step| step.name.as_str());
                 let why = format!("step `{}` failed", name.unwrap_or("?"));
-                self.run.abort(why, Stop::Graceful);
+                self.run.abort(Abort::Step, why, Stop::Graceful);
                 Flow::EndVu
             }
         }
@@ -882,22 +728,5 @@ fn drawn(pause: Pause, random: &mut SplitMix) -> Duration {
             seconds(mean.as_secs_f64() + sd.as_secs_f64() * normal)
         }
         Pause::Exponential { mean } => seconds(-mean.as_secs_f64() * (1.0 - random.unit()).ln()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn size<F: Future>(_: impl FnOnce(User, Quota) -> F) -> usize {
-        std::mem::size_of::<F>()
-    }
-
-    #[test]
-    fn a_vus_task_stays_small() {
-        // Millions of VUs wait in memory.
-        let bytes = size(User::work);
-
-        assert!(bytes <= 2_550, "{bytes} bytes");
     }
 }

@@ -156,7 +156,7 @@ fn worst(one: RunEnd, other: RunEnd) -> RunEnd {
     let rank = |end: &RunEnd| match end {
         RunEnd::Finished => 0,
         RunEnd::Stopped => 1,
-        RunEnd::Aborted(_) => 2,
+        RunEnd::Aborted(..) => 2,
         RunEnd::Lost(_) => 3,
     };
     if rank(&other) > rank(&one) { other } else { one }

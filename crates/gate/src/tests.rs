@@ -373,7 +373,7 @@ fn a_lost_worker_is_called_by_its_name() {
         to: Duration::from_secs(2),
         starts: 5,
         vu_seconds: 0.0,
-        cause: hyperscale_wire::GapCause::WorkerLost,
+        cause: hyperscale_wire::LoadCause::WorkerLost,
         worker,
     };
     report.seq = hyperscale_model::ProgressSeq(2);

@@ -61,13 +61,16 @@ pub struct Counts {
     pub finished: u64,
     /// Somebody stopped it.
     pub stopped: u64,
+    /// The test did not take place as written.
+    #[serde(default)]
+    pub inconclusive: u64,
 }
 
 impl Counts {
     /// All of them.
     #[must_use]
     pub const fn all(&self) -> u64 {
-        self.passed + self.failed + self.finished + self.stopped
+        self.passed + self.failed + self.finished + self.stopped + self.inconclusive
     }
 }
 
@@ -266,6 +269,7 @@ fn overview(db: &Connection) -> Result<(Counts, Vec<TestRuns>)> {
             RunOutcome::Failed => counts.failed = count,
             RunOutcome::Finished => counts.finished = count,
             RunOutcome::Stopped => counts.stopped = count,
+            RunOutcome::Inconclusive => counts.inconclusive = count,
         }
     }
     let mut tests: Vec<TestRuns> = Vec::new();

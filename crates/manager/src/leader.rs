@@ -18,8 +18,8 @@ use hyperscale_model::{
 };
 use hyperscale_resilience::{Alarm, BreakerConfig, Breakers, ManagersTrouble};
 use hyperscale_wire::{
-    AttemptPhase, AttemptReport, AttemptSummary, GapCause, ManagerToGate, ManagerToWorker, Message,
-    RefuseAttempt, StopMode, StopReason, WorkerReport, WorkerToManager,
+    AttemptPhase, AttemptReport, AttemptSummary, LoadCause, ManagerToGate, ManagerToWorker,
+    Message, RefuseAttempt, StopMode, StopReason, WorkerReport, WorkerToManager,
 };
 
 use self::dispatch::given_by;
@@ -697,17 +697,17 @@ impl Manager {
         leading: &Leading,
         attempt: &Attempt,
         live: &AttemptState,
-    ) -> Option<GapCause> {
+    ) -> Option<LoadCause> {
         let view = self.workers.get(&attempt.worker);
         if view.is_some_and(|view| view.incarnation > attempt.incarnation) {
-            return Some(GapCause::WorkerRestarted);
+            return Some(LoadCause::WorkerRestarted);
         }
         let is_confirmed = now < leading.confirmed_until;
         if is_confirmed && self.safe_at(leading, attempt).is_some_and(|safe_at| now >= safe_at) {
-            return Some(GapCause::WorkerLost);
+            return Some(LoadCause::WorkerLost);
         }
         let absent = live.absent_since.map(|since| since + self.config.absent_after);
-        absent.filter(|&limit| now >= limit).map(|_| GapCause::WorkerLost)
+        absent.filter(|&limit| now >= limit).map(|_| LoadCause::WorkerLost)
     }
 
     /// Whether a worker that runs an attempt of the part has still to tell this leader what the job's

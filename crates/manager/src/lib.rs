@@ -37,7 +37,7 @@ use hyperscale_model::{
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_resilience::{Crossing, Managers, ManagersTrouble};
 use hyperscale_wire::{
-    BetweenPeers, BlobTransfer, DatacenterStatus, GapCause, GateToManager, ManagerToGate, Message,
+    BetweenPeers, BlobTransfer, DatacenterStatus, GateToManager, LoadCause, ManagerToGate, Message,
     NODES_TOLD_MAX, NodeState, NodeStatus, PartOffer, RefuseAttempt, RefusePart, SOFTWARE,
     StopMode, StopReason, Subject, WorkerReport, WorkerToManager, decode_value, encode_value,
 };
@@ -236,7 +236,7 @@ pub enum Event {
     AttemptLost {
         attempt: AttemptId,
         worker: NodeId,
-        cause: GapCause,
+        cause: LoadCause,
         /// Start of the load, if any was sent.
         started: Option<WallTime>,
         /// End of the counted metrics, where the gap begins.

@@ -148,7 +148,7 @@ impl Attempt {
 #[cfg(test)]
 mod tests {
     use hyperscale_model::{DeltaSeq, Incarnation, NodeId};
-    use hyperscale_wire::GapCause;
+    use hyperscale_wire::LoadCause;
     use proptest::prelude::*;
 
     use super::*;
@@ -168,7 +168,7 @@ mod tests {
             rows,
             started: started.then_some(Duration::ZERO),
             closed: Some(Closed {
-                why: CloseReason::Lost(GapCause::WorkerLost),
+                why: CloseReason::Lost(LoadCause::WorkerLost),
                 last_delta: DeltaSeq(1),
                 until: Duration::ZERO,
                 iterations,

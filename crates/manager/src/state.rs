@@ -12,7 +12,7 @@ use hyperscale_model::{
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, LoadSteering, Pauses, Slice, Steering};
-use hyperscale_wire::{AttemptEnd, GapCause, RefuseAttempt, StopMode, StopReason};
+use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 
 /// Forgotten parts that are remembered, so that a late offer does not bring one back.
@@ -179,18 +179,18 @@ pub enum CloseReason {
     /// The worker refused it.
     Refused(RefuseAttempt),
     /// The worker was lost.
-    Lost(GapCause),
+    Lost(LoadCause),
 }
 
 impl CloseReason {
     /// The cause of the gap that this leaves, if it leaves one.
     #[must_use]
-    pub const fn gap_cause(&self) -> Option<GapCause> {
+    pub const fn gap_cause(&self) -> Option<LoadCause> {
         match self {
             Self::Lost(cause) => Some(*cause),
-            Self::Ended(AttemptEnd::CoreLost { .. }) => Some(GapCause::CoreLost),
-            Self::Ended(AttemptEnd::Drained) => Some(GapCause::WorkerDrained),
-            Self::Ended(AttemptEnd::OutOfMemory) => Some(GapCause::Memory),
+            Self::Ended(AttemptEnd::CoreLost { .. }) => Some(LoadCause::CoreLost),
+            Self::Ended(AttemptEnd::Drained) => Some(LoadCause::WorkerDrained),
+            Self::Ended(AttemptEnd::OutOfMemory) => Some(LoadCause::Memory),
             Self::Ended(
                 AttemptEnd::Finished | AttemptEnd::Stopped | AttemptEnd::Aborted { .. },
             )
@@ -348,7 +348,7 @@ impl Shard {
     #[must_use]
     pub fn losses(&self) -> usize {
         let causes = self.closed().filter_map(|closed| closed.why.gap_cause());
-        causes.filter(|cause| *cause != GapCause::WorkerDrained).count()
+        causes.filter(|cause| *cause != LoadCause::WorkerDrained).count()
     }
 
     /// Why workers refused it.

@@ -593,16 +593,17 @@ fn a_test_that_asks_to_stop_is_heard_even_if_its_attempt_is_closed_at_once() {
     let (attempt, _) = desk.manager.state().open_attempts().next().unwrap();
     desk.renew(WORKER, vec![running(attempt)]);
 
+    let abort = Some(hyperscale_model::Abort::Step);
     let message = "enough".to_owned();
     let end = hyperscale_wire::AttemptSummary {
-        end: hyperscale_wire::AttemptEnd::Aborted { message: message.clone() },
+        end: hyperscale_wire::AttemptEnd::Aborted { message: message.clone(), abort },
         last_delta: DeltaSeq::NONE,
         published: BTreeMap::new(),
         draws_made: None,
     };
     desk.message(WORKER, Message::WorkerToManager(WorkerToManager::AttemptEnded { attempt, end }));
 
-    let cause = hyperscale_model::FailureCause::Test { message };
+    let cause = hyperscale_model::FailureCause::Test { message, abort };
     let ended = desk.manager.state().parts[&part()].ended.clone();
     assert_eq!(ended, Some(EndStatus::Failed { cause }));
 }
@@ -820,7 +821,7 @@ fn a_test_that_asks_to_stop_while_its_part_stops_is_heard_once() {
     let decided = desk.index;
 
     // Its last delta is not acknowledged, with the gate out of reach: the attempt stays open.
-    let end = AttemptEnd::Aborted { message: "enough".to_owned() };
+    let end = AttemptEnd::Aborted { message: "enough".to_owned(), abort: None };
     let (published, draws_made) = (BTreeMap::new(), None);
     let end = AttemptSummary { end, last_delta: DeltaSeq(2), published, draws_made };
     desk.message(WORKER, Message::WorkerToManager(WorkerToManager::AttemptEnded { attempt, end }));

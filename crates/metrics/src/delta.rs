@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_model::{AttemptId, DeltaSeq, Outcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Figures, SparseHistogram, StepIndex};
+use crate::{Figures, LoadCounts, SparseHistogram, StepIndex, Strain};
 
 /// What one attempt did in one stretch of the job's time.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -18,6 +18,21 @@ pub struct WindowFigures {
     pub busiest_core: u16,
     /// Some of the exchanges that failed.
     pub exchanges: Vec<Exchange>,
+    /// What held back the most strained core.
+    #[serde(default)]
+    pub strain: Strain,
+    /// For the account of load. Nodes before 0.2.0 neither send nor forward it, nor what follows.
+    #[serde(default)]
+    pub load: Option<LoadCounts>,
+    /// Requests in flight at its end.
+    #[serde(default)]
+    pub in_flight: u32,
+    /// The age of the oldest of them.
+    #[serde(default)]
+    pub oldest: Duration,
+    /// Set in the last window of the attempt.
+    #[serde(default)]
+    pub is_last: bool,
 }
 
 /// [`WindowFigures`] with its place in the attempt and in the job's time.
@@ -47,6 +62,18 @@ impl WindowFigures {
         self.figures.merge(&later.figures);
         self.vus = if same_window { self.vus + later.vus } else { later.vus };
         self.busiest_core = self.busiest_core.max(later.busiest_core);
+        self.strain.join(later.strain);
+        if let Some(load) = &later.load {
+            self.load.get_or_insert_default().join(load, same_window);
+        }
+        (self.in_flight, self.oldest, self.is_last) = match same_window {
+            true => (
+                self.in_flight + later.in_flight,
+                self.oldest.max(later.oldest),
+                self.is_last && later.is_last,
+            ),
+            false => (later.in_flight, later.oldest, later.is_last),
+        };
         self.exchanges.extend(later.exchanges);
         self.exchanges.truncate(Exchange::PER_DELTA_MAX);
     }

@@ -40,6 +40,9 @@ pub struct StepFigures<H> {
     pub outcomes: OutcomeCounts,
     /// Answers by status, ascending.
     pub statuses: Vec<(u16, u64)>,
+    /// Requests that started, whenever they ended. Absent in figures before 0.2.0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub started: u64,
     /// Further tries of requests; not among the outcomes.
     pub retries: u64,
     /// Bytes received.
@@ -56,6 +59,11 @@ pub struct StepFigures<H> {
     pub connect: H,
     /// TLS handshakes.
     pub tls: H,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires it")]
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// How often a check held and did not.
@@ -144,7 +152,7 @@ impl StepFigures<Histogram> {
     /// Whether nothing was counted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.outcomes.total() == 0 && self.retries == 0
+        self.outcomes.total() == 0 && self.retries == 0 && self.started == 0
     }
 
     /// The same figures, as they travel.
@@ -153,6 +161,7 @@ impl StepFigures<Histogram> {
         StepFigures {
             outcomes: self.outcomes,
             statuses: self.statuses.clone(),
+            started: self.started,
             retries: self.retries,
             bytes_in: self.bytes_in,
             bytes_out: self.bytes_out,
@@ -169,6 +178,7 @@ impl StepFigures<Histogram> {
         StepFigures {
             outcomes: std::mem::take(&mut self.outcomes),
             statuses: std::mem::take(&mut self.statuses),
+            started: std::mem::take(&mut self.started),
             retries: std::mem::take(&mut self.retries),
             bytes_in: std::mem::take(&mut self.bytes_in),
             bytes_out: std::mem::take(&mut self.bytes_out),
@@ -217,6 +227,7 @@ impl<H: Merge> StepFigures<H> {
         for &(status, count) in &other.statuses {
             add_status(&mut self.statuses, status, count);
         }
+        self.started += other.started;
         self.retries += other.retries;
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;

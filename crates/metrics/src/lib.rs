@@ -20,30 +20,36 @@
 //! ```
 
 mod buckets;
+mod cause;
 mod charts;
 mod delta;
 mod figures;
 mod fixed;
 mod histogram;
 mod judge;
+mod load_counts;
 mod metric;
 mod names;
 mod recorder;
 mod series;
+mod strain;
 mod threshold;
 mod timeline;
 mod watermark;
 
+pub use cause::{LoadCause, OwnLimit, Side, Words};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
 pub use delta::{Delta, Exchange, WindowFigures};
 pub use figures::{CheckCounts, Figures, Merge, PartKey, Sample, StepFigures};
 pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use judge::{Judged, Scoped, ToSparse, judge, of_requests, read};
+pub use load_counts::LoadCounts;
 pub use metric::{BuiltIn, Definition, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
 pub use recorder::{PartIndex, Recorder, SeriesIndex};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
+pub use strain::Strain;
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,
 };

@@ -43,6 +43,14 @@ impl Recorder {
         }
     }
 
+    /// Counts the start of a request, also for its part if it has one.
+    pub fn start(&mut self, step: StepIndex, part: Option<PartIndex>) {
+        self.steps[step.get()].started += 1;
+        if let Some(PartIndex(at)) = part {
+            self.parts[at].1.started += 1;
+        }
+    }
+
     /// Counts one request.
     pub fn request(&mut self, step: StepIndex, sample: &Sample) {
         self.steps[step.get()].record(sample);

@@ -112,6 +112,7 @@ fn histogram(
 impl Step {
     fn convert(self) -> Result<StepFigures<SparseHistogram>, ReadError> {
         Ok(StepFigures {
+            started: 0,
             outcomes: OUTCOMES.into_iter().zip(self.outcomes).collect::<Vec<_>>().into(),
             statuses: self.statuses,
             retries: self.retries,

@@ -38,5 +38,5 @@ pub use id::{
 pub use load::{Class, OverloadState, Pressure};
 pub use order::{DeltaSeq, Fence, Incarnation, ProgressSeq, ProposalId, Version};
 pub use random::SplitMix;
-pub use status::{EndStatus, FailureCause, JobState, Outcome, OutcomeCounts, Verdict};
+pub use status::{Abort, EndStatus, FailureCause, JobState, Outcome, OutcomeCounts, Verdict};
 pub use time::{JobClock, Time, WallTime};

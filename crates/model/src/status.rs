@@ -29,6 +29,9 @@ pub enum FailureCause {
     Test {
         /// What happened.
         message: String,
+        /// Absent if Hyperscale stopped the test, and in data of earlier releases.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        abort: Option<Abort>,
     },
     /// A value that a later workflow needs was never published.
     Context {
@@ -40,6 +43,26 @@ pub enum FailureCause {
         /// What was lost.
         message: String,
     },
+}
+
+/// The way in which a test stopped its own job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Abort {
+    /// A step failed under `on_error: abort`.
+    Step,
+    /// A script called `exec.test.abort()`.
+    Script,
+    /// The init code of a script threw.
+    InitFailed,
+    /// `setup()` threw.
+    SetupFailed,
+    /// `setup()` exceeded its timeout.
+    SetupTimedOut,
+    /// `teardown()` threw.
+    TeardownFailed,
+    /// `teardown()` exceeded its timeout.
+    TeardownTimedOut,
 }
 
 impl FailureCause {
@@ -65,7 +88,7 @@ impl fmt::Display for FailureCause {
                 write!(f, "no worker could run the load: {}", reasons.join("; "))
             }
             Self::Poison { workers } => write!(f, "it made {workers} workers fail"),
-            Self::Test { message } | Self::Lost { message } => f.write_str(message),
+            Self::Test { message, .. } | Self::Lost { message } => f.write_str(message),
             Self::Context { name } => write!(f, "the value `{name}` was never published"),
         }
     }
@@ -160,7 +183,7 @@ pub enum JobState {
     Ended(EndStatus),
 }
 
-/// What the thresholds say of a job.
+/// The judgment of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
@@ -170,6 +193,8 @@ pub enum Verdict {
     Broken,
     /// There were none, or nothing to judge.
     NotJudged,
+    /// None was broken, but the test did not take place as written.
+    Inconclusive,
 }
 
 macro_rules! outcomes {

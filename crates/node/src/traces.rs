@@ -23,7 +23,7 @@ use hyperscale_manager::Event as ManagerEvent;
 use hyperscale_model::{
     AttemptId, DatacenterId, EndStatus, JobId, NodeId, PartId, Role, SplitMix, Time, WallTime,
 };
-use hyperscale_wire::{AttemptEnd, GapCause, RefuseAttempt, Subject as Guarded};
+use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, Subject as Guarded};
 use hyperscale_worker::Event as WorkerEvent;
 
 use crate::clock::Clock;
@@ -489,24 +489,25 @@ fn ended_as(end: &AttemptEnd) -> (&'static str, Option<Failure>) {
     match end {
         AttemptEnd::Finished => ("finished", None),
         AttemptEnd::Stopped => ("stopped", None),
-        AttemptEnd::Aborted { message } => ("aborted", Some(failure("test", message))),
+        AttemptEnd::Aborted { message, .. } => ("aborted", Some(failure("test", message))),
         AttemptEnd::CoreLost { message } => ("core_lost", Some(failure("core_lost", message))),
-        AttemptEnd::OutOfMemory => ("out_of_memory", Some(lost(GapCause::Memory))),
-        AttemptEnd::Drained => ("drained", Some(lost(GapCause::WorkerDrained))),
+        AttemptEnd::OutOfMemory => ("out_of_memory", Some(lost(LoadCause::Memory))),
+        AttemptEnd::Drained => ("drained", Some(lost(LoadCause::WorkerDrained))),
     }
 }
 
-fn lost(cause: GapCause) -> Failure {
+fn lost(cause: LoadCause) -> Failure {
     match cause {
-        GapCause::WorkerLost => {
+        LoadCause::WorkerLost => {
             failure("worker_lost", "the worker was silent for longer than its lease")
         }
-        GapCause::WorkerRestarted => failure("worker_restarted", "the worker had restarted"),
-        GapCause::CoreLost => failure("core_lost", "a load thread of the worker panicked or hung"),
-        GapCause::WorkerDrained => {
+        LoadCause::WorkerRestarted => failure("worker_restarted", "the worker had restarted"),
+        LoadCause::CoreLost => failure("core_lost", "a load thread of the worker panicked or hung"),
+        LoadCause::WorkerDrained => {
             failure("worker_drained", "the worker left before its load finished")
         }
-        GapCause::Memory => failure("memory", "the worker ran out of memory"),
+        LoadCause::Memory => failure("memory", "the worker ran out of memory"),
+        other => failure("lost", other.words().sentence),
     }
 }
 

@@ -85,7 +85,9 @@ impl WorkerHost {
                 let end = match end {
                     RunEnd::Finished => AttemptEnd::Finished,
                     RunEnd::Stopped => AttemptEnd::Stopped,
-                    RunEnd::Aborted(message) => AttemptEnd::Aborted { message },
+                    RunEnd::Aborted(abort, message) => {
+                        AttemptEnd::Aborted { message, abort: Some(abort) }
+                    }
                     RunEnd::Lost(message) => AttemptEnd::CoreLost { message },
                 };
                 EngineEvent::Ended { attempt, end, published, draws_made: Some(draws_made) }

@@ -821,7 +821,13 @@ pub struct RunSettings {
     /// Number of failed requests kept as examples, per step and outcome.
     #[serde(default)]
     pub samples: u32,
+    /// Share of the planned load that may be missing, from 0 to 1; [`MAX_MISSING_DEFAULT`] if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_missing: Option<f64>,
 }
+
+/// Share of the planned load that may be missing before a job is inconclusive.
+pub const MAX_MISSING_DEFAULT: f64 = 0.1;
 
 /// Default deadline of a job.
 pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(3_600);
@@ -847,6 +853,7 @@ impl Default for RunSettings {
             deadline: DEADLINE_DEFAULT,
             priority: Priority::Normal,
             best_effort: None,
+            max_missing: None,
             max_latency: None,
             seed: 0,
             start_at: None,

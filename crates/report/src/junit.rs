@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use crate::{JobResult, ThresholdView, count, share, threshold_value};
 
 /// Thresholds and checks as test cases: a failed threshold and a check that ever failed
-/// are failures, a threshold without data is skipped, a job that did not complete is an error.
+/// are failures, a threshold without data is skipped, a job that did not complete or is
+/// inconclusive is an error.
 #[must_use]
 pub fn junit(result: &JobResult) -> String {
     let mut text = String::new();
@@ -25,9 +26,20 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
     let broken = summary.thresholds.iter().filter(is_broken).count();
     let skipped = summary.thresholds.iter().filter(is_skipped).count();
     let failed_checks = summary.checks.iter().filter(|check| check.failed > 0).count();
-    let (tests, failures) =
-        (1 + summary.thresholds.len() + summary.checks.len(), broken + failed_checks);
-    let errors = usize::from(!is_completed);
+    // If the comparison makes the job inconclusive, the job's own case says so.
+    let not_compared =
+        summary.not_compared.as_ref().filter(|why| summary.inconclusive.as_ref() != Some(why));
+    let skipped = skipped + not_compared.iter().count();
+    let tests = 1 + summary.thresholds.len() + summary.checks.len() + not_compared.iter().count();
+    let failures = broken + failed_checks;
+    let error = match &summary.inconclusive {
+        _ if !is_completed => {
+            Some((summary.status.as_str(), summary.cause.as_deref().unwrap_or_default()))
+        }
+        Some(reason) => Some(("inconclusive", reason.as_str())),
+        None => None,
+    };
+    let errors = error.iter().count();
     let name = escape(&summary.name);
     writeln!(text, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>")?;
     writeln!(
@@ -48,12 +60,13 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
     }
     writeln!(text, "    </properties>")?;
     write!(text, "    <testcase classname=\"{name}\" name=\"job\" time=\"{seconds}\"")?;
-    if is_completed {
-        writeln!(text, "/>")?;
-    } else {
-        let cause = escape(summary.cause.as_deref().unwrap_or_default());
-        let status = escape(&summary.status);
-        end_with_problem(text, "error", &status, &cause)?;
+    match error {
+        None => writeln!(text, "/>")?,
+        Some((kind, reason)) => end_with_problem(text, "error", &escape(kind), &escape(reason))?,
+    }
+    if let Some(reason) = not_compared {
+        write!(text, "    <testcase classname=\"{name}\" name=\"baseline\">")?;
+        writeln!(text, "<skipped message=\"{}\"/></testcase>", escape(reason))?;
     }
     for threshold in &summary.thresholds {
         let expression = escape(&threshold.label());

@@ -6,6 +6,8 @@
 mod charts;
 mod compare;
 mod csv;
+mod failures;
+mod generator;
 mod junit;
 mod live;
 mod messages;
@@ -24,6 +26,7 @@ pub use charts::{
 };
 pub use compare::{Change, Comparison, compare, usual_change};
 pub use csv::{csv, csv_field};
+pub use generator::{GeneratorView, Limited};
 pub use junit::junit;
 pub use live::{
     ExampleView, LiveStep, LiveView, ScaleView, ThresholdView, threshold_label, threshold_scope,
@@ -37,8 +40,8 @@ pub use result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use runs::{Mark, Remark, RunOutcome};
 pub use step_summary::StepSummary;
 pub use summary::{
-    CheckSummary, DatacenterFigures, GapView, GeneratorView, Latency, Limited, MetricSummary,
-    RowsView, SUMMARY_SCHEMA, Summary, SummaryInput, Totals, gap_view, rows_views, stopped_by,
+    CheckSummary, DatacenterFigures, GapView, Latency, MetricSummary, RowsView, SUMMARY_SCHEMA,
+    Summary, SummaryInput, Totals, gap_view, rows_views, stopped_by,
 };
 pub use terminal::{
     aligned_duration, bytes, count, duration, headline, job_time, many, metric_text, plain, rate,

@@ -17,11 +17,14 @@ pub enum RunOutcome {
     Finished,
     /// Somebody stopped it.
     Stopped,
+    /// No threshold failed, but the test did not take place as written.
+    Inconclusive,
 }
 
 impl RunOutcome {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Passed, Self::Failed, Self::Finished, Self::Stopped];
+    pub const ALL: [Self; 5] =
+        [Self::Passed, Self::Failed, Self::Finished, Self::Stopped, Self::Inconclusive];
 
     /// That of a summary.
     #[must_use]
@@ -29,6 +32,7 @@ impl RunOutcome {
         match (summary.status.as_str(), summary.verdict) {
             ("completed", Verdict::Passed) => Self::Passed,
             ("completed", Verdict::NotJudged) => Self::Finished,
+            ("completed", Verdict::Inconclusive) => Self::Inconclusive,
             ("cancelled", _) => Self::Stopped,
             _ => Self::Failed,
         }
@@ -42,6 +46,7 @@ impl RunOutcome {
             Self::Failed => "failed",
             Self::Finished => "finished",
             Self::Stopped => "stopped",
+            Self::Inconclusive => "inconclusive",
         }
     }
 

@@ -8,7 +8,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{EndStatus, JobId, NodeId, Outcome, ShardId, Verdict, WallTime};
 use hyperscale_testfile::{CompileOptions, compile};
-use hyperscale_wire::{Gap, GapCause};
+use hyperscale_wire::{Gap, LoadCause};
 
 use crate::{EventRecord, JobResult, SeriesPoint, Summary, SummaryInput, ThresholdView};
 
@@ -112,7 +112,7 @@ pub(crate) fn result() -> JobResult {
         to: Duration::from_millis(2_500),
         starts: 20,
         vu_seconds: 0.0,
-        cause: GapCause::WorkerLost,
+        cause: LoadCause::WorkerLost,
         worker: NodeId(7),
     };
     let summary = Summary::build(SummaryInput {

@@ -5,28 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, Figures, Filter, Histogram, MetricKind, Point, Scoped, SeriesKey, Source, StepFigures,
+    BuiltIn, Figures, Filter, Histogram, MetricKind, Scoped, SeriesKey, Source, StepFigures,
     StepIndex, Unit, Values, of_requests, read,
 };
 use hyperscale_model::{EndStatus, JobId, OutcomeCounts, Verdict};
 use hyperscale_plan::{OnEnd, Pick, Plan};
-use hyperscale_wire::{Gap, GapCause, RowsUsed};
+use hyperscale_wire::{Gap, LoadCause, RowsUsed};
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::{StepSummary, ThresholdView};
+use crate::generator::generator;
+use crate::{GeneratorView, Limited, StepSummary, ThresholdView};
 
 /// The version of [`Summary`]'s layout.
 pub const SUMMARY_SCHEMA: u32 = 1;
-
-/// Schedule lag above which an iteration starts late.
-const LAG_LIMIT: Duration = Duration::from_millis(20);
-/// The generator is at its limit in windows in which at least a tenth of the iterations start late.
-const LAG_PERCENTILE: f64 = 90.0;
-/// Busy share of a core, in thousandths, from which on the generator is at its limit.
-const BUSY_LIMIT: u16 = 950;
-/// The generator was the bottleneck if it was at its limit for longer than this, and for a tenth of
-/// the test. A single late start is a hiccup of the machine.
-const LIMITED_FOR: Duration = Duration::from_secs(1);
 
 /// Metrics of a job, as in the JSON output.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -49,6 +40,12 @@ pub struct Summary {
     pub cause_kind: Option<String>,
     /// Result of the thresholds.
     pub verdict: Verdict,
+    /// The reason, if the verdict is inconclusive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inconclusive: Option<String>,
+    /// The reason why a comparison with a baseline was requested and could not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_compared: Option<String>,
     /// Set if load or statistics are missing.
     pub partial: bool,
     /// Load that was planned and not sent.
@@ -338,7 +335,7 @@ pub struct GapView {
     /// Planned VU-seconds in the gap, for other loads.
     pub vu_seconds: f64,
     /// Why.
-    pub cause: GapCause,
+    pub cause: LoadCause,
     /// The worker that was lost.
     pub worker: String,
     /// Index of its datacenter among those of the job.
@@ -419,17 +416,6 @@ pub struct Latency {
     pub max: f64,
 }
 
-/// The load generator.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct GeneratorView {
-    /// Set if the generator was the bottleneck, not the target.
-    pub limited: bool,
-    /// Why, in words.
-    pub reason: Option<String>,
-    /// The busiest core of all, from 0 to 1.
-    pub busy_share: f64,
-}
-
 impl Latency {
     /// The distribution of a histogram.
     #[must_use]
@@ -505,40 +491,6 @@ pub struct SummaryInput<'a> {
     pub busiest_core: u16,
     /// Time for which the generator was at its limit.
     pub limited: Limited,
-}
-
-/// Time for which the generator was at its limit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Limited {
-    /// A core had no time left.
-    pub busy: Duration,
-    /// Iterations started late.
-    pub late: Duration,
-}
-
-impl Limited {
-    /// Of windows with their lengths.
-    pub fn of<'a>(points: impl Iterator<Item = (Duration, &'a Point)>) -> Self {
-        let mut limited = Self::default();
-        for (length, point) in points {
-            if point.busiest_core >= BUSY_LIMIT {
-                limited.busy += length;
-            }
-            let lag = &point.figures.lag;
-            // Most windows are done without a look at their percentiles.
-            let (_, _, max) = lag.extremes();
-            if max.duration() > LAG_LIMIT && lag.to_dense().percentile(LAG_PERCENTILE) > LAG_LIMIT {
-                limited.late += length;
-            }
-        }
-        limited
-    }
-
-    /// Whether that was long enough to matter within `of`.
-    #[must_use]
-    pub fn is_bottleneck(self, of: Duration) -> bool {
-        self.busy.max(self.late) > LIMITED_FOR.max(of / 10)
-    }
 }
 
 impl SummaryInput<'_> {
@@ -620,6 +572,8 @@ impl Summary {
                 | EndStatus::Skipped { .. } => None,
             },
             verdict: input.verdict,
+            inconclusive: None,
+            not_compared: None,
             partial: input.is_incomplete || !input.gaps.is_empty(),
             gaps: input.gaps.to_vec(),
             rows: rows_views(plan, input.rows),
@@ -659,22 +613,6 @@ impl Summary {
 pub fn stopped_by(client: &str) -> String {
     let is_unnamed = matches!(client, "local" | "anonymous");
     format!("stopped by {}", if is_unnamed { "the user" } else { client })
-}
-
-fn generator(input: &SummaryInput<'_>) -> GeneratorView {
-    let Limited { busy, late } = input.limited;
-    let reason = input.limited.is_bottleneck(input.duration).then(|| {
-        if late >= busy {
-            format!("iterations started late for {}", crate::duration(late))
-        } else {
-            format!("a core had no time left for {}", crate::duration(busy))
-        }
-    });
-    GeneratorView {
-        limited: reason.is_some(),
-        reason,
-        busy_share: f64::from(input.busiest_core) / 1_000.0,
-    }
 }
 
 /// Checks that scripts have named while they ran.
@@ -740,30 +678,6 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    /// A window with 25 starts, of which so many came late.
-    fn window(late: usize) -> Point {
-        let mut histogram = Histogram::new();
-        (late..25).for_each(|_| histogram.record(Duration::ZERO));
-        (0..late).for_each(|_| histogram.record(Duration::from_millis(25)));
-        let figures = Figures { lag: histogram.to_sparse(), ..Figures::default() };
-        Point { figures, vus: 1, busiest_core: 10 }
-    }
-
-    #[test]
-    fn one_late_start_is_no_bottleneck_and_seconds_of_them_are() {
-        let length = Duration::from_millis(250);
-        let is_bottleneck = |late: usize, windows: usize, of: u64| {
-            let point = window(late);
-            let points = std::iter::repeat_n(&point, windows);
-            Limited::of(points.map(|point| (length, point))).is_bottleneck(Duration::from_secs(of))
-        };
-
-        assert!(!is_bottleneck(25, 1, 1), "250 ms of a short test");
-        assert!(!is_bottleneck(1, 40, 10), "one start of each window");
-        assert!(is_bottleneck(5, 8, 10), "2 s of 10 s");
-        assert!(!is_bottleneck(5, 8, 60), "2 s of a minute");
-    }
-
     use hyperscale_plan::{DataIndex, DataSource};
 
     use super::*;

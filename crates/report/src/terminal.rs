@@ -3,10 +3,11 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use hyperscale_metrics::{Exchange, MetricKind, Unit};
-use hyperscale_model::{Outcome, Verdict, calendar};
-use hyperscale_wire::GapCause;
+use hyperscale_metrics::{MetricKind, Unit};
+use hyperscale_model::{Verdict, calendar};
 
+use crate::failures::write_failures;
+use crate::generator::write_generator;
 use crate::{
     DatacenterFigures, GapView, JobResult, Latency, MetricSummary, RowsView, Summary, ThresholdView,
 };
@@ -15,8 +16,6 @@ use crate::{
 const STEP_WIDTH: usize = 25;
 /// Maximum number of lines about custom metrics.
 const METRICS_SHOWN: usize = 20;
-/// Maximum number of lines about failures.
-const FAILURES_SHOWN: usize = 10;
 
 /// A duration in the unit that gives three digits: `812 µs`, `43.1 ms`, `1.24 s`.
 #[must_use]
@@ -196,6 +195,15 @@ pub fn utc(millis: u64) -> String {
 /// The verdict in a line.
 #[must_use]
 pub fn headline(summary: &Summary) -> String {
+    match &summary.not_compared {
+        Some(reason) if summary.inconclusive.as_ref() != Some(reason) => {
+            format!("{}, but {}", verdict_text(summary), plain(reason))
+        }
+        Some(_) | None => verdict_text(summary),
+    }
+}
+
+fn verdict_text(summary: &Summary) -> String {
     let broken = summary.thresholds.iter().filter(|threshold| !threshold.passed).count();
     let of_load = summary.thresholds.iter().find(|threshold| threshold.is_about_load);
     let all = summary.thresholds.len();
@@ -204,6 +212,9 @@ pub fn headline(summary: &Summary) -> String {
         ("completed", Verdict::Passed) if all == 1 => "PASSED: the threshold passed".to_owned(),
         ("completed", Verdict::Passed) => format!("PASSED: all {all} thresholds passed"),
         ("completed", Verdict::NotJudged) => "DONE: the test has no thresholds".to_owned(),
+        ("completed", Verdict::Inconclusive) => {
+            format!("INCONCLUSIVE: {}", plain(summary.inconclusive.as_deref().unwrap_or_default()))
+        }
         ("completed", Verdict::Broken) if summary.totals.has_only_failures() => {
             match summary.totals.requests {
                 1 => "FAILED: the only request failed".to_owned(),
@@ -231,13 +242,7 @@ pub(crate) fn gap_text(gap: &GapView) -> String {
     } else {
         format!("{:.1} VU-seconds", gap.vu_seconds)
     };
-    let cause = match gap.cause {
-        GapCause::WorkerLost => "was lost",
-        GapCause::WorkerRestarted => "restarted",
-        GapCause::CoreLost => "lost a core",
-        GapCause::WorkerDrained => "left",
-        GapCause::Memory => "ran out of memory",
-    };
+    let cause = gap.cause.words().sentence;
     format!(
         "{} shard {}: {amount} not sent or not reported, {} {cause}",
         gap.workflow, gap.shard, gap.worker
@@ -370,16 +375,7 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
         let late = many(summary.late_requests, "request");
         writeln!(text, " ! reported too late to be counted: {late}")?;
     }
-    let busy = format!("busiest core {:.0} %", summary.generator.busy_share * 100.0);
-    let lag = us(summary.lag_us.p99);
-    match &summary.generator.reason {
-        None => writeln!(text, " generator ok: lag p99 {lag}, {busy}"),
-        Some(reason) => writeln!(
-            text,
-            " ! THE GENERATOR WAS THE BOTTLENECK, not the target:\n   {reason} (lag p99 {lag}, \
-             {busy})"
-        ),
-    }
+    write_generator(text, summary)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
@@ -510,43 +506,6 @@ fn write_steps(text: &mut String, summary: &Summary) -> std::fmt::Result {
     }
     if summary.steps.iter().any(|step| (1..100).contains(&step.latency_us.count)) {
         writeln!(text, " * fewer than 100 requests: too few for reliable percentiles")?;
-    }
-    Ok(())
-}
-
-/// Failures by step and outcome, the most frequent first, with an example each.
-fn write_failures(text: &mut String, result: &JobResult) -> std::fmt::Result {
-    let mut failures = Vec::new();
-    for step in &result.summary.steps {
-        for outcome in Outcome::ALL.into_iter().filter(|outcome| outcome.is_failure()) {
-            let failed = step.totals.outcomes.get(outcome.as_str()).copied().unwrap_or(0);
-            if failed > 0 {
-                failures.push((failed, step, outcome));
-            }
-        }
-    }
-    failures.sort_by_key(|(failed, ..)| std::cmp::Reverse(*failed));
-    for &(failed, step, outcome) in failures.iter().take(FAILURES_SHOWN) {
-        let is_example = |exchange: &&Exchange| {
-            let known = result.plan.steps.get(exchange.step.get());
-            exchange.outcome == outcome && known.is_some_and(|known| known.name == step.name)
-        };
-        let example =
-            result.exchanges.iter().find(is_example).map_or_else(String::new, |exchange| {
-                // Without an error, the status line tells.
-                let error = match exchange.error.as_str() {
-                    "" => exchange.answer.lines().next().unwrap_or_default(),
-                    error => error,
-                };
-                format!(": {}", plain(error))
-            });
-        let (name, part) = (plain(&step.name), share(failed, step.totals.requests));
-        let line = format!("{name}: {} {} ({part}){example}", outcome.as_str(), count(failed));
-        writeln!(text, " ✗ {}", shortened(&line, 157))?;
-    }
-    if failures.len() > FAILURES_SHOWN {
-        let kinds = if failures.len() == FAILURES_SHOWN + 1 { "kind" } else { "kinds" };
-        writeln!(text, " ✗ {} other {kinds} of failure", failures.len() - FAILURES_SHOWN)?;
     }
     Ok(())
 }

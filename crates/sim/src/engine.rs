@@ -433,7 +433,7 @@ impl Engine {
             self.end(now, id, AttemptEnd::CoreLost { message }, true);
         } else if self.random.chance(self.habits.abort) {
             let message = "the test asks to stop".to_owned();
-            self.end(now, id, AttemptEnd::Aborted { message }, false);
+            self.end(now, id, AttemptEnd::Aborted { message, abort: None }, false);
         }
     }
 
@@ -511,7 +511,12 @@ fn whole(users: u64, each: f64, carry: f64) -> (u64, f64) {
 
 fn figures(run: &mut Run, users: u64) -> WindowFigures {
     let vus = u32::try_from(users).unwrap_or(u32::MAX);
-    WindowFigures { figures: run.recorder.take(), vus, busiest_core: 100, exchanges: Vec::new() }
+    WindowFigures {
+        figures: run.recorder.take(),
+        vus,
+        busiest_core: 100,
+        ..WindowFigures::default()
+    }
 }
 
 fn record(random: &mut SplitMix, failures: f64, run: &mut Run, iterations: u64, is_cut: bool) {

@@ -254,7 +254,7 @@ fn api_03_schemas_describe_what_the_types_write() {
         FailureCause::Threshold { expression: "failed < 1%".to_owned() },
         FailureCause::Placement { reasons: vec!["no cores".to_owned()] },
         FailureCause::Poison { workers: 3 },
-        FailureCause::Test { message: "stop".to_owned() },
+        FailureCause::Test { message: "stop".to_owned(), abort: None },
         FailureCause::Context { name: "token".to_owned() },
         FailureCause::Lost { message: "gone".to_owned() },
     ];

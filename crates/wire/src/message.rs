@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use hyperscale_metrics::Delta;
+use hyperscale_metrics::{Delta, LoadCause};
 use hyperscale_model::{
-    AttemptId, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus, FailureCause, Fence, JobId,
-    NodeId, OverloadState, PartId, Pressure, ProgressSeq, ProposalId, Role, ShardId, Time, Version,
-    WallTime, WorkflowIndex,
+    Abort, AttemptId, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus, FailureCause, Fence,
+    JobId, NodeId, OverloadState, PartId, Pressure, ProgressSeq, ProposalId, Role, ShardId, Time,
+    Version, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
@@ -642,6 +642,9 @@ pub enum StopReason {
     Test {
         /// What happened.
         message: String,
+        /// As in [`FailureCause::Test`].
+        #[serde(default)]
+        abort: Option<Abort>,
     },
     /// Another datacenter can run it sooner. It counts only for a part of which nothing has had
     /// cores yet, and ends that part as skipped, at once.
@@ -659,9 +662,9 @@ impl StopReason {
                 cause: FailureCause::Threshold { expression: expression.clone() },
             },
             Self::TimedOut => EndStatus::TimedOut,
-            Self::Test { message } => {
-                EndStatus::Failed { cause: FailureCause::Test { message: message.clone() } }
-            }
+            Self::Test { message, abort } => EndStatus::Failed {
+                cause: FailureCause::Test { message: message.clone(), abort: *abort },
+            },
             Self::Returned => EndStatus::Skipped {
                 because: "it can start earlier in another datacenter".to_owned(),
             },
@@ -808,7 +811,7 @@ pub fn end_publishing(
     match check_published(before, &published) {
         Ok(()) => (status, published),
         Err(message) => {
-            let cause = FailureCause::Test { message };
+            let cause = FailureCause::Test { message, abort: None };
             (EndStatus::Failed { cause }, BTreeMap::new())
         }
     }
@@ -898,7 +901,7 @@ pub struct Gap {
     /// Users times seconds that would have been active, otherwise.
     pub vu_seconds: f64,
     /// Why.
-    pub cause: GapCause,
+    pub cause: LoadCause,
     /// The worker that was lost.
     pub worker: NodeId,
 }
@@ -913,22 +916,6 @@ pub struct RowsUsed {
     /// Rows that attempts were leased of which nobody knows whether they drew them. They are not
     /// used again.
     pub possibly_sent: u64,
-}
-
-/// Why load was not sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum GapCause {
-    /// The worker was not heard of for longer than its lease.
-    WorkerLost,
-    /// The worker had started anew.
-    WorkerRestarted,
-    /// A core of the worker panicked or hung.
-    CoreLost,
-    /// The worker left.
-    WorkerDrained,
-    /// The worker's memory was used up.
-    Memory,
 }
 
 /// A part that is over.
@@ -1086,6 +1073,9 @@ pub enum AttemptEnd {
     Aborted {
         /// What happened.
         message: String,
+        /// As in [`FailureCause::Test`].
+        #[serde(default)]
+        abort: Option<Abort>,
     },
     /// Its cores could not go on.
     CoreLost {

@@ -1030,7 +1030,7 @@ impl Worker {
         };
         let (end, published) = match check_published(&Context::default(), &published) {
             Ok(()) => (end, published),
-            Err(message) => (AttemptEnd::Aborted { message }, BTreeMap::new()),
+            Err(message) => (AttemptEnd::Aborted { message, abort: None }, BTreeMap::new()),
         };
         self.outputs.push(Output::Event(Event::AttemptEnded { attempt: id, end: end.clone() }));
         attempt.outbox.seal();

@@ -204,7 +204,7 @@ impl Host for VuHost {
     }
 
     fn abort(&self, why: &str) {
-        self.run.abort(why.to_owned(), Stop::Now);
+        self.run.abort(hyperscale_model::Abort::Script, why.to_owned(), Stop::Now);
     }
 
     fn fail(&self, why: &str) {

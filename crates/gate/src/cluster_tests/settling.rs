@@ -101,7 +101,7 @@ fn dag_03_what_one_datacenter_publishes_reaches_all_once_all_have_ended_it() {
 fn dag_02_a_setup_that_failed_in_one_datacenter_failed_in_all() {
     let mut cluster = Cluster::new();
     let job = accepted(&mut cluster, &with_setup(Split::Even, None));
-    let cause = hyperscale_model::FailureCause::Test { message: "no".to_owned() };
+    let cause = hyperscale_model::FailureCause::Test { message: "no".to_owned(), abort: None };
     ends_setup(&mut cluster, (part(job, 0), 1), EndStatus::Failed { cause }, (1, None));
     ends_setup(&mut cluster, (part(job, 1), 1), EndStatus::Completed, (9, None));
     cluster.wait(2);

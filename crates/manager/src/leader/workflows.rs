@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_model::{
-    AttemptId, EndStatus, FailureCause, NodeId, PartId, ShardIndex, Time, WorkflowIndex,
+    Abort, AttemptId, EndStatus, FailureCause, NodeId, PartId, ShardIndex, Time, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Action, Context, Plan, Step, UniqueRows};
-use hyperscale_wire::{AttemptEnd, GapCause, RefuseAttempt, StopMode, StopReason, end_publishing};
+use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, end_publishing};
 
 use super::dispatch::Dispatch;
 use crate::placement::{Candidate, Seat, choose, has_work};
@@ -84,10 +84,12 @@ impl Subject<'_> {
     }
 
     /// What the test said when it asked the job to stop, as a closed attempt tells.
-    fn aborted(&self) -> Option<String> {
+    fn aborted(&self) -> Option<(String, Option<Abort>)> {
         let closes = self.workflow.shards.iter().flat_map(|shard| &shard.attempts);
         closes.filter_map(|attempt| attempt.closed.as_ref()).find_map(|closed| match &closed.why {
-            CloseReason::Ended(AttemptEnd::Aborted { message }) => Some(message.clone()),
+            CloseReason::Ended(AttemptEnd::Aborted { message, abort }) => {
+                Some((message.clone(), *abort))
+            }
             CloseReason::Ended(_) | CloseReason::Refused(_) | CloseReason::Lost(_) => None,
         })
     }
@@ -97,7 +99,7 @@ impl Subject<'_> {
         let attempts = self.workflow.shards.iter().flat_map(|shard| &shard.attempts);
         let mut causes = attempts.filter_map(|attempt| attempt.closed.as_ref()?.why.gap_cause());
         let is_script = |step: &Step| matches!(step.action, Action::Script(_));
-        self.planned.steps.iter().any(is_script) && causes.any(|cause| cause == GapCause::CoreLost)
+        self.planned.steps.iter().any(is_script) && causes.any(|cause| cause == LoadCause::CoreLost)
     }
 
     /// Why the workflow cannot go on, if it cannot.
@@ -105,7 +107,7 @@ impl Subject<'_> {
         if self.stop().is_none() && self.has_stuck_script() {
             let message = "a load thread hung while it ran the script; look for a built-in function \
                            that is called with a huge array or string";
-            return Some(FailureCause::Test { message: message.to_owned() });
+            return Some(FailureCause::Test { message: message.to_owned(), abort: None });
         }
         let (shard_retries, part_retries) = manager.config.retries;
         let mut reasons: Vec<String> = Vec::new();
@@ -215,8 +217,8 @@ impl Manager {
         let at = subject.elapsed;
         let end =
             |status, published| Entry::WorkflowEnded { part, workflow, status, at, published };
-        let stop_all = |message: &String| {
-            let reason = StopReason::Test { message: message.clone() };
+        let stop_all = |(message, abort): (&String, Option<Abort>)| {
+            let reason = StopReason::Test { message: message.clone(), abort };
             let (mode, ends_by) = (StopMode::Graceful, at + self.config.stop_limit);
             Entry::StopAsked { part, reason, mode, ends_by }
         };
@@ -230,11 +232,11 @@ impl Manager {
         let stop = subject.stop();
         let shards = || subject.workflow.shards();
         let aborted = subject.aborted();
-        if let Some(message) = &aborted
+        if let Some((message, abort)) = &aborted
             && subject.part.stop.is_none()
         {
             // The whole part stops, and only then it is clear how its workflows end.
-            entries.push(stop_all(message));
+            entries.push(stop_all((message, *abort)));
             return;
         }
         if shards().all(|(_, shard)| subject.is_shard_done(shard, failure.is_some())) {
@@ -244,8 +246,8 @@ impl Manager {
             let status = match (failure, stop, aborted) {
                 (Some(cause), ..) => EndStatus::Failed { cause },
                 (None, Some((status, _)), _) if was_stopped => status,
-                (None, _, Some(message)) => {
-                    EndStatus::Failed { cause: FailureCause::Test { message } }
+                (None, _, Some((message, abort))) => {
+                    EndStatus::Failed { cause: FailureCause::Test { message, abort } }
                 }
                 (None, ..) => EndStatus::Completed,
             };
@@ -278,15 +280,15 @@ impl Manager {
             let Some(live) = leading.live.get(&id) else { continue };
             all_accepted &= live.is_accepted;
             let aborted = live.ended.as_ref().and_then(|ended| match &ended.end {
-                AttemptEnd::Aborted { message } => Some(message),
+                AttemptEnd::Aborted { message, abort } => Some((message, *abort)),
                 AttemptEnd::Finished
                 | AttemptEnd::Stopped
                 | AttemptEnd::CoreLost { .. }
                 | AttemptEnd::OutOfMemory
                 | AttemptEnd::Drained => None,
             });
-            if let Some(message) = aborted.filter(|_| subject.part.stop.is_none()) {
-                entries.push(stop_all(message));
+            if let Some(aborted) = aborted.filter(|_| subject.part.stop.is_none()) {
+                entries.push(stop_all(aborted));
             }
             let is_due =
                 |sent: Option<Time>| sent.is_none_or(|sent| now >= sent + self.config.resend);

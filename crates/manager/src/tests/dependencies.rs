@@ -461,7 +461,7 @@ fn dag_02_a_workflow_that_failed_in_another_datacenter_has_its_dependents_skippe
     let desk = Desk { is_shared: true, ..Desk::new() };
     let mut crew = Crew::with(desk, &publishing(), both_complete(), 1);
     crew.step_for(seconds(10));
-    let cause = hyperscale_model::FailureCause::Test { message: "no".to_owned() };
+    let cause = hyperscale_model::FailureCause::Test { message: "no".to_owned(), abort: None };
     let status = EndStatus::Failed { cause };
     let (part, fence, published) = (part(), FENCE, BTreeMap::new());
     let workflow = WorkflowIndex(0);

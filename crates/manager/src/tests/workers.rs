@@ -142,7 +142,7 @@ fn wrk_02_cores_are_free_again_whichever_way_an_attempt_ends() {
     let ways = [
         ("finished", Some(AttemptEnd::Finished)),
         ("stopped", Some(AttemptEnd::Stopped)),
-        ("aborted", Some(AttemptEnd::Aborted { message: message() })),
+        ("aborted", Some(AttemptEnd::Aborted { message: message(), abort: None })),
         ("refused", None),
     ];
     for (way, end) in ways {

@@ -138,7 +138,7 @@ fn obs_01_a_worker_leaves_what_was_closed_without_it_to_the_leader() {
 #[test]
 fn obs_01_the_leader_tells_of_a_lost_attempt_as_an_error() {
     let mut bench = Bench::new(Role::Manager);
-    let (attempt, worker, cause) = (attempt(0, 1, 0, 2), NodeId(9), GapCause::WorkerLost);
+    let (attempt, worker, cause) = (attempt(0, 1, 0, 2), NodeId(9), LoadCause::WorkerLost);
 
     let (started, counted_until) = (Some(bench.at(100)), Some(bench.at(600)));
     let lost = ManagerEvent::AttemptLost { attempt, worker, cause, started, counted_until };

@@ -16,7 +16,7 @@ fn wrk_02_each_end_gives_back_its_own_cores_and_no_others() {
     let ends = [
         AttemptEnd::Finished,
         AttemptEnd::Stopped,
-        AttemptEnd::Aborted { message: "enough".to_owned() },
+        AttemptEnd::Aborted { message: "enough".to_owned(), abort: None },
         AttemptEnd::CoreLost { message: "a thread panicked".to_owned() },
     ];
     for end in ends {

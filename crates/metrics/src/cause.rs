@@ -1,0 +1,198 @@
+//! Causes of missing load, and the one table that words them for every output.
+
+use serde::{Deserialize, Serialize};
+
+/// Why planned load was not sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "`words` explains each")]
+pub enum LoadCause {
+    NoFreeVu,
+    MaxDuration,
+    VuFailed,
+    VuStopped,
+    RowsUsedUp,
+    Aborted,
+    Deadline,
+    WorkflowSkipped,
+    GeneratorLate,
+    CoreLost,
+    Memory,
+    WorkerLost,
+    WorkerRestarted,
+    WorkerDrained,
+    NoLeader,
+    LateStart,
+    RowsLate,
+    NotPlaced,
+    DatacenterLost,
+    MetricsLost,
+    BestEffort,
+    ScaledDown,
+    Cancelled,
+    /// Also any cause that only a later release knows.
+    #[serde(other)]
+    Unexplained,
+}
+
+/// The side at fault for missing load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Side {
+    Target,
+    Test,
+    Generator,
+    Cluster,
+    User,
+}
+
+/// A cause for people.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Words {
+    /// The side at fault.
+    pub side: Side,
+    /// What happened, as a clause.
+    pub sentence: &'static str,
+    /// What to do; empty if nothing is wrong.
+    pub advice: &'static str,
+}
+
+impl LoadCause {
+    /// All causes, in the order in which they are documented.
+    pub const ALL: [Self; 24] = [
+        Self::NoFreeVu,
+        Self::MaxDuration,
+        Self::VuFailed,
+        Self::VuStopped,
+        Self::RowsUsedUp,
+        Self::Aborted,
+        Self::Deadline,
+        Self::WorkflowSkipped,
+        Self::GeneratorLate,
+        Self::CoreLost,
+        Self::Memory,
+        Self::WorkerLost,
+        Self::WorkerRestarted,
+        Self::WorkerDrained,
+        Self::NoLeader,
+        Self::LateStart,
+        Self::RowsLate,
+        Self::NotPlaced,
+        Self::DatacenterLost,
+        Self::MetricsLost,
+        Self::BestEffort,
+        Self::ScaledDown,
+        Self::Cancelled,
+        Self::Unexplained,
+    ];
+
+    /// The table.
+    #[must_use]
+    pub const fn words(self) -> Words {
+        use Side::{Cluster, Generator, Target, Test, User};
+        let (side, sentence, advice) = match self {
+            Self::NoFreeVu => {
+                (Target, "all VUs were busy", "raise `max_vus`, or the target is too slow")
+            }
+            Self::MaxDuration => (
+                Target,
+                "the load reached its `max_duration`",
+                "raise `max_duration`, or the target is too slow",
+            ),
+            Self::VuFailed => {
+                (Target, "VUs failed in their setup, or ended after an error", "see the failures")
+            }
+            Self::VuStopped => (Test, "VUs ended with `stop: vu`", ""),
+            Self::RowsUsedUp => (Test, "the unique rows were used up", ""),
+            Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
+            Self::Deadline => (Test, "the job exceeded its deadline", "raise `run.deadline`"),
+            Self::WorkflowSkipped => (Test, "a workflow that it depends on did not complete", ""),
+            Self::GeneratorLate => {
+                (Generator, "the generator was too late", "give it more CPU, or add workers")
+            }
+            Self::CoreLost => (Generator, "a load thread failed or hung", "see the worker's log"),
+            Self::Memory => {
+                (Generator, "a worker ran out of memory", "give it more memory, or add workers")
+            }
+            Self::WorkerLost => (Cluster, "a worker was lost", "see the events of the job"),
+            Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
+            Self::WorkerDrained => {
+                (Cluster, "a worker was drained", "keep a core free for the handover")
+            }
+            Self::NoLeader => (
+                Cluster,
+                "the workers reached no leading manager",
+                "check the managers and the network",
+            ),
+            Self::LateStart => {
+                (Cluster, "a worker received its start too late", "check the network")
+            }
+            Self::RowsLate => {
+                (Cluster, "the manager assigned unique rows too late", "check the managers")
+            }
+            Self::NotPlaced => (Cluster, "no worker could run the load", "check the workers"),
+            Self::DatacenterLost => {
+                (Cluster, "a datacenter did not report", "check its managers and the network")
+            }
+            Self::MetricsLost => {
+                (Cluster, "its metrics did not reach the gate", "see the events of the job")
+            }
+            Self::BestEffort => (User, "`best_effort` ended the job without a datacenter", ""),
+            Self::ScaledDown => (User, "the load was scaled down", ""),
+            Self::Cancelled => (User, "the load was cancelled", ""),
+            Self::Unexplained => (Cluster, "the cause is unknown", "please report this as a bug"),
+        };
+        Words { side, sentence, advice }
+    }
+
+    /// Whether the user or the test asked for this load to be left out. It then never makes a job
+    /// inconclusive.
+    #[must_use]
+    pub const fn is_intended(self) -> bool {
+        matches!(self.words().side, Side::User)
+            || matches!(self, Self::VuStopped | Self::RowsUsedUp)
+    }
+}
+
+/// A limit of Hyperscale that can end an iteration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "`words` explains each")]
+pub enum OwnLimit {
+    ComputeTime,
+    ScriptMemory,
+    BodySize,
+    /// Also any limit that only a later release knows.
+    #[serde(other)]
+    WorkerMemory,
+}
+
+impl OwnLimit {
+    /// All limits.
+    pub const ALL: [Self; 4] =
+        [Self::ComputeTime, Self::ScriptMemory, Self::BodySize, Self::WorkerMemory];
+
+    /// The table.
+    #[must_use]
+    pub const fn words(self) -> Words {
+        let (sentence, advice) = match self {
+            Self::ComputeTime => (
+                "the script computed for too long without a pause",
+                "raise `options.ext.hyperscale.stretch`",
+            ),
+            Self::ScriptMemory => {
+                ("the script used too much memory", "raise `options.ext.hyperscale.memory`")
+            }
+            Self::BodySize => (
+                "a response was too large to be read",
+                "check or capture a header, or request less",
+            ),
+            Self::WorkerMemory => (
+                "the worker had no memory left for responses",
+                "give it more memory, or add workers",
+            ),
+        };
+        Words { side: Side::Generator, sentence, advice }
+    }
+}

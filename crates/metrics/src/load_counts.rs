@@ -1,0 +1,71 @@
+//! What an attempt reports for the account of load.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{LoadCause, OwnLimit};
+
+/// The planned load that an attempt has come to, and what became of it. Amounts are iterations, or
+/// VU-microseconds if VUs loop for a duration. Ended iterations are counted in [`crate::Figures`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LoadCounts {
+    /// Planned load of the shard that precedes the attempt; the same in all its windows.
+    pub begins_at: u64,
+    /// Planned load that became due.
+    pub due: u64,
+    /// Starts that a Poisson schedule drew beyond those that were due.
+    pub surplus: i64,
+    /// Time in which looping VUs ran.
+    pub vu_time: u64,
+    /// Load that was due and not sent.
+    pub missing: Vec<(LoadCause, u64)>,
+    /// Ended iterations that reached a limit of Hyperscale.
+    pub limited: Vec<(OwnLimit, u64)>,
+    /// Time in which the load stood still for lack of a lease.
+    pub without_lease: Duration,
+}
+
+impl LoadCounts {
+    /// Counts missing load.
+    pub fn miss(&mut self, cause: LoadCause, amount: u64) {
+        add_to(&mut self.missing, cause, amount);
+    }
+
+    /// Counts an iteration that reached a limit.
+    pub fn limit(&mut self, limit: OwnLimit) {
+        add_to(&mut self.limited, limit, 1);
+    }
+
+    /// The load that is missing for one cause.
+    #[must_use]
+    pub fn missing_for(&self, cause: LoadCause) -> u64 {
+        self.missing.iter().find(|(known, _)| *known == cause).map_or(0, |(_, amount)| *amount)
+    }
+
+    /// Adds the counts of another core in the same window, or those of a later window.
+    pub fn join(&mut self, other: &Self, same_window: bool) {
+        self.begins_at = self.begins_at.max(other.begins_at);
+        self.due += other.due;
+        self.surplus += other.surplus;
+        self.vu_time += other.vu_time;
+        other.missing.iter().for_each(|&(cause, amount)| self.miss(cause, amount));
+        other.limited.iter().for_each(|&(limit, count)| add_to(&mut self.limited, limit, count));
+        self.without_lease = match same_window {
+            true => self.without_lease.max(other.without_lease),
+            false => self.without_lease + other.without_lease,
+        };
+    }
+}
+
+/// Adds to a short list that is sorted by key and has no zeros.
+pub(crate) fn add_to<K: Ord + Copy>(amounts: &mut Vec<(K, u64)>, key: K, amount: u64) {
+    if amount == 0 {
+        return;
+    }
+    match amounts.binary_search_by_key(&key, |(known, _)| *known) {
+        Ok(at) => amounts[at].1 += amount,
+        Err(at) => amounts.insert(at, (key, amount)),
+    }
+}
