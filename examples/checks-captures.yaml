@@ -26,6 +26,7 @@ workflows:
       - while:
           condition: state != "done"
           max: 10
+          on_max: fail                                               # an order that never finishes is a failure
           steps:
             - pause: 500ms
             - { name: wait, get: "/orders/${order}", capture: { state: { json: "$.state" } } }

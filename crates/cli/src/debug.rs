@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyperscale_model::{Outcome, WorkflowIndex};
 use hyperscale_node::{RequestEntry, Transcript, TranscriptEntry};
 use hyperscale_plan::{Action, After, DEADLINE_DEFAULT, Load, Plan, ScriptPart};
-use hyperscale_report::{duration, plain};
+use hyperscale_report::{duration, flow_lines, plain};
 use hyperscale_testfile::{Compiled, nearest};
 
 use crate::args::OutputArgs;
@@ -51,6 +51,7 @@ pub(crate) async fn debug(
     let summary = &result.summary;
     let cause = summary.cause.as_deref().filter(|_| summary.status != "completed");
     k6::tell_errors(&result);
+    flow_lines(&result).iter().for_each(|(_, line)| say(line));
     say(&printer.last_line(cause));
     Ok(output::exit_of(summary))
 }
@@ -154,12 +155,17 @@ impl Printer {
         };
         let head = format!("{sign} {}  {}{attempt}", plain(&name), entry.outcome.as_str());
         let mut text = format!("{}\n", self.painted(&format!("{BOLD};{color}"), &head));
-        for (request, response) in &entry.exchanges {
+        let page = entry.page.as_ref().filter(|_| self.only.is_none());
+        for (at, (request, response)) in entry.exchanges.iter().enumerate() {
             text.push_str(&self.message('>', CYAN, request));
-            match response.as_str() {
+            match page.filter(|_| at + 1 == entry.exchanges.len()).unwrap_or(response).as_str() {
                 "" => text.push_str("  < (no response)\n"),
                 response => text.push_str(&self.message('<', "0", response)),
             }
+        }
+        if page.is_some() {
+            let hint = "the HTML itself is shown with --step and the name of this step";
+            text.push_str(&format!("  {}\n", self.painted(DIM, hint)));
         }
         for (check, passed) in &entry.checks {
             let check = self.plan.checks.get(check.get());
@@ -170,7 +176,7 @@ impl Printer {
             });
         }
         // A check that only failed is shown above already.
-        let is_shown = |name: &str| entry.error.strip_prefix("check failed: ") == Some(name);
+        let is_shown = |name: &str| entry.error.ends_with(&format!("check failed: {name}"));
         let checks = entry.checks.iter().filter_map(|(check, _)| self.plan.checks.get(check.get()));
         if !entry.error.is_empty() && !checks.into_iter().any(|check| is_shown(&check.name)) {
             text.push_str(&format!("  {}\n", self.painted(RED, &plain(&entry.error))));
@@ -286,6 +292,7 @@ mod tests {
             attempt: 1,
             outcome: Outcome::Http4xx,
             error: "check failed: status == 200".to_owned(),
+            page: None,
             exchanges: vec![(
                 "GET /a HTTP/1.1\r\nhost: a\r\n\r\n".to_owned(),
                 "HTTP/1.1 401 Unauthorized\r\n\r\n\u{1b}[2Jno".to_owned(),

@@ -135,6 +135,8 @@ fn first(step: &Step) -> Option<&RequestStep> {
         Action::Pause(_)
         | Action::Script(_)
         | Action::Stop(_)
+        | Action::Assert(_)
+        | Action::Fail(_)
         | Action::Log(_)
         | Action::Set { .. }
         | Action::Record { .. } => None,

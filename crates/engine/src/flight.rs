@@ -1,45 +1,65 @@
 //! A request in flight, which is counted exactly once however it ends.
 
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, Sample};
+use hyperscale_metrics::{Exchange, PartIndex, Sample};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
 use hyperscale_protocols::{
-    KeptResponse, Ready, Trace, as_spoken, readable_body, without_credentials,
+    KeptResponse, Ready, Trace, as_spoken, page_text, readable_body, without_credentials,
 };
 
+use crate::in_flight::Ticket;
 use crate::run::Run;
 
-/// A request on its way. If its user is cut, it is counted as cancelled.
-pub(crate) struct Flight<'a> {
-    pub(crate) run: &'a Run,
+/// A call on its way. If it is a request and its VU is cut, it is counted as cancelled.
+pub(crate) struct Flight {
+    pub(crate) run: Rc<Run>,
     pub(crate) step: StepIndex,
+    /// Start of its latency.
     pub(crate) from: Instant,
+    /// Start of its current try.
     pub(crate) start: Instant,
     pub(crate) trace: Trace,
-    is_counted: bool,
+    /// Present from the start of a request until it is counted.
+    open: Option<(Ticket, Option<PartIndex>)>,
 }
 
-impl<'a> Flight<'a> {
-    pub(crate) fn new(run: &'a Run, step: StepIndex, from: Instant, start: Instant) -> Self {
-        Self { run, step, from, start, trace: Trace::default(), is_counted: false }
+impl Flight {
+    /// Counts the start of a request.
+    pub(crate) fn take_off(
+        run: &Rc<Run>,
+        (step, part): (StepIndex, Option<PartIndex>),
+        from: Instant,
+        start: Instant,
+    ) -> Self {
+        run.recorder.borrow_mut().start(step, part);
+        let open = Some((run.in_flight.borrow_mut().begin(start), part));
+        Self { run: Rc::clone(run), step, from, start, trace: Trace::default(), open }
     }
 
-    /// Counts the request.
-    pub(crate) fn land(&mut self, outcome: Outcome, end: Instant) -> Sample {
-        self.is_counted = true;
+    /// A call that never counts as a request.
+    pub(crate) fn uncounted(run: &Rc<Run>, step: StepIndex, from: Instant, start: Instant) -> Self {
+        Self { run: Rc::clone(run), step, from, start, trace: Trace::default(), open: None }
+    }
+
+    pub(crate) const fn is_request(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Counts the end of a request.
+    pub(crate) fn land(&mut self, outcome: Outcome, end: Instant) {
+        let Some((ticket, part)) = self.open.take() else { return };
+        self.run.in_flight.borrow_mut().end(ticket);
         let sample = self.sample(outcome, end);
         let mut recorder = self.run.recorder.borrow_mut();
         (0..self.trace.resent.get()).for_each(|_| recorder.retry(self.step));
         recorder.request(self.step, &sample);
-        sample
-    }
-
-    /// Ends it without counting it, because it was not sent.
-    pub(crate) fn dismiss(mut self) {
-        self.is_counted = true;
+        if let Some(part) = part {
+            recorder.request_of_part(part, &sample);
+        }
     }
 
     fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
@@ -56,42 +76,49 @@ impl<'a> Flight<'a> {
             bytes_out: trace.bytes_out.get(),
         }
     }
-}
 
-impl Drop for Flight<'_> {
-    fn drop(&mut self) {
-        if !self.is_counted {
-            self.land(Outcome::Cancelled, clock::now());
+    /// Keeps an example of a failure, if another one is wanted.
+    pub(crate) fn keep_example(
+        &self,
+        prepared: &Ready,
+        (outcome, message): (Outcome, &str),
+        kept: &KeptResponse,
+    ) {
+        let Self { run, step, start, .. } = self;
+        if !run.wants_sample(*step, outcome) {
+            return;
         }
+        let secrets = &run.work.secrets;
+        let text = |bytes: &[u8]| secrets.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
+        let (head, body) = prepared.head_and_body();
+        let mut request = without_credentials(&as_spoken(head, &kept.head));
+        // One byte more than is shown: it tells that there is more.
+        request.extend_from_slice(&body[..body.len().min(Exchange::TEXT_BYTES_MAX + 1)]);
+        let mut response = text(&without_credentials(&kept.head));
+        let shown = page_text(kept, secrets, Exchange::TEXT_BYTES_MAX).unwrap_or_else(|| {
+            let (body, is_whole) = readable_body(kept);
+            // The last byte of a cut body goes: masking then knows that a secret may be cut there.
+            let shown = if is_whole { usize::MAX } else { body.len().saturating_sub(1) };
+            secrets.mask_cut(&body, shown.min(Exchange::TEXT_BYTES_MAX))
+        });
+        response.push_str(&shown);
+        let example = Exchange {
+            step: *step,
+            outcome,
+            at: Duration::ZERO,
+            latency: clock::now().saturating_duration_since(*start),
+            request: text(&request),
+            answer: response,
+            error: text(message.as_bytes()),
+        };
+        run.keep_sample(example, *start);
     }
 }
 
-pub(crate) fn example(
-    run: &Run,
-    step: StepIndex,
-    prepared: &Ready,
-    outcome: Outcome,
-    message: &str,
-    kept: &KeptResponse,
-    start: Instant,
-) -> Exchange {
-    let text = |bytes: &[u8]| run.work.secrets.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
-    let (head, body) = prepared.head_and_body();
-    let mut request = without_credentials(&as_spoken(head, &kept.head));
-    // One byte more than is shown: it tells that there is more.
-    request.extend_from_slice(&body[..body.len().min(Exchange::TEXT_BYTES_MAX + 1)]);
-    let mut response = text(&without_credentials(&kept.head));
-    let (body, is_whole) = readable_body(kept);
-    // The last byte of a cut body goes: masking then knows that a secret may be cut there.
-    let shown = if is_whole { usize::MAX } else { body.len().saturating_sub(1) };
-    response.push_str(&run.work.secrets.mask_cut(&body, shown.min(Exchange::TEXT_BYTES_MAX)));
-    Exchange {
-        step,
-        outcome,
-        at: Duration::ZERO,
-        latency: clock::now().saturating_duration_since(start),
-        request: text(&request),
-        answer: response,
-        error: text(message.as_bytes()),
+impl Drop for Flight {
+    fn drop(&mut self) {
+        if self.is_request() {
+            self.land(Outcome::Cancelled, clock::now());
+        }
     }
 }

@@ -1,13 +1,15 @@
 //! A workflow's steps as a core runs them: requests without placeholders are bytes already, captures are
 //! compiled.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use hyperscale_expr::{CompiledCapture, EvalError};
-use hyperscale_metrics::{Recorder, SeriesIndex, SeriesKey};
+use hyperscale_metrics::{FlowMetric, Recorder, SeriesIndex, SeriesKey, Tags};
 use hyperscale_plan::expr::{Expr, Template};
 use hyperscale_plan::{
-    Action, LocalIndex, Pause, Plan, RequestStep, Step, StepIndex, StopScope, Workflow,
+    Action, LocalIndex, OnMax, Pause, Plan, RequestStep, Step, StepIndex, StopScope, VuRows,
+    Workflow,
 };
 use hyperscale_protocols::spec::MetricSpec;
 use hyperscale_protocols::{Context, KEPT_BYTES_MAX, Keep, Planned, metrics_of};
@@ -28,6 +30,10 @@ pub(crate) struct Program {
     /// Variables without a value at the start of each iteration: all but those of the VU, which
     /// its setup has set.
     pub(crate) iteration_locals: Vec<LocalIndex>,
+    /// The rows that belong to VUs.
+    pub(crate) vu_rows: VuRows,
+    pub(crate) iteration_duration: Option<SeriesIndex>,
+    pub(crate) failed_iterations: Option<SeriesIndex>,
 }
 
 /// A step, ready to be run.
@@ -45,16 +51,54 @@ pub(crate) enum OpKind {
     Request(Box<Request>),
     Pause(Pause),
     Log(Template),
-    Set { local: LocalIndex, value: Expr },
-    Group(Vec<Op>),
-    Repeat { times: Expr, ops: Vec<Op> },
-    While { condition: Expr, max: u32, ops: Vec<Op> },
-    If { condition: Expr, then: Vec<Op>, otherwise: Vec<Op> },
-    Choose { total: u64, choices: Vec<(u64, Vec<Op>)> },
+    Set {
+        local: LocalIndex,
+        value: Expr,
+    },
+    /// With the series of its duration, if it has a name.
+    Group(Option<SeriesIndex>, Vec<Op>),
+    Repeat {
+        times: Expr,
+        ops: Vec<Op>,
+    },
+    While(Box<Loop>, Vec<Op>),
+    Assert(Expr, Failing),
+    Fail(Template, Failing),
+    If {
+        condition: Expr,
+        then: Vec<Op>,
+        otherwise: Vec<Op>,
+    },
+    Choose {
+        total: u64,
+        choices: Vec<(u64, Vec<Op>)>,
+    },
     Parallel(Vec<Op>),
     Script(Box<ScriptOp>),
     Stop(StopScope),
-    Record { series: SeriesIndex, value: Expr },
+    Record {
+        series: SeriesIndex,
+        value: Expr,
+    },
+}
+
+/// The head of a `while`.
+#[derive(Debug)]
+pub(crate) struct Loop {
+    pub(crate) condition: Expr,
+    pub(crate) max: u32,
+    /// Counts how often it reaches `max`.
+    pub(crate) at_max: Option<SeriesIndex>,
+    /// Present if that fails the iteration.
+    pub(crate) failing: Option<Failing>,
+}
+
+/// A way in which a step fails an iteration.
+#[derive(Debug)]
+pub(crate) struct Failing {
+    pub(crate) reason: String,
+    pub(crate) series: Option<SeriesIndex>,
+    pub(crate) is_logged: Cell<bool>,
 }
 
 /// A request with everything that is done about its response.
@@ -80,8 +124,20 @@ impl Program {
         recorder: &mut Recorder,
     ) -> Result<Self, String> {
         let (plan, sources) = (&work.plan, Sources::default());
-        let mut maker =
-            Maker { work, arrays, plan, workflow, context, sample_bytes, recorder, sources };
+        let recorded = FlowMetric::ALL.into_iter().filter(|metric| plan.records(*metric)).collect();
+        let mut maker = Maker {
+            work,
+            arrays,
+            plan,
+            workflow,
+            context,
+            sample_bytes,
+            recorder,
+            sources,
+            recorded,
+        };
+        let iteration_duration = maker.flow_series(FlowMetric::IterationDuration, "");
+        let failed_iterations = maker.flow_series(FlowMetric::FailedIterations, "");
         let mut all = |steps: &[Step]| maker.ops(steps);
         let mut program = || -> Result<Self, EvalError> {
             let mut program = Self {
@@ -91,6 +147,9 @@ impl Program {
                 finally: all(&workflow.finally)?,
                 has_requests: false,
                 iteration_locals: iteration_locals(workflow),
+                vu_rows: VuRows::of(plan, work.workflow(), (&work.slice, &work.rows.slice)),
+                iteration_duration,
+                failed_iterations,
             };
             program.has_requests = assign_requests(&mut program.steps, None).is_some();
             let mut parts = [
@@ -111,12 +170,24 @@ impl Program {
 }
 
 impl Op {
+    /// The failure of an `assert` or a `fail`. The conditions of one `assert` are a group without a name.
+    pub(crate) fn failing(&self) -> Option<&Failing> {
+        match &self.kind {
+            OpKind::Assert(_, failing) | OpKind::Fail(_, failing) => Some(failing),
+            OpKind::Group(None, ops) => match &ops.first()?.kind {
+                OpKind::Assert(_, failing) => Some(failing),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
     fn inner(&mut self) -> Vec<&mut [Self]> {
         match &mut self.kind {
-            OpKind::Group(ops)
+            OpKind::Group(_, ops)
             | OpKind::Parallel(ops)
             | OpKind::Repeat { ops, .. }
-            | OpKind::While { ops, .. } => vec![ops],
+            | OpKind::While(_, ops) => vec![ops],
             OpKind::If { then, otherwise, .. } => vec![then, otherwise],
             OpKind::Choose { choices, .. } => {
                 choices.iter_mut().map(|(_, ops)| &mut ops[..]).collect()
@@ -127,6 +198,8 @@ impl Op {
             | OpKind::Log(_)
             | OpKind::Set { .. }
             | OpKind::Stop(_)
+            | OpKind::Assert(..)
+            | OpKind::Fail(..)
             | OpKind::Record { .. } => Vec::new(),
         }
     }
@@ -142,18 +215,35 @@ struct Maker<'a> {
     sample_bytes: usize,
     recorder: &'a mut Recorder,
     sources: Sources,
+    recorded: Vec<FlowMetric>,
 }
 
 impl Maker<'_> {
     fn ops(&mut self, steps: &[Step]) -> Result<Vec<Op>, EvalError> {
-        let op = |step: &Step| {
-            Ok(Op { when: step.when.clone(), kind: self.kind(&step.action)?, request: None })
-        };
+        let op =
+            |step: &Step| Ok(Op { when: step.when.clone(), kind: self.kind(step)?, request: None });
         steps.iter().map(op).collect()
     }
 
-    fn kind(&mut self, action: &Action) -> Result<OpKind, EvalError> {
-        Ok(match action {
+    /// The series of a metric in this workflow, if the test records it; `name` is the value of its own tag.
+    fn flow_series(&mut self, metric: FlowMetric, name: &str) -> Option<SeriesIndex> {
+        self.recorded.contains(&metric).then(|| {
+            let own = metric.tag().map(|tag| (tag, self.work.secrets.mask(name)));
+            let tags: Tags =
+                own.into_iter().chain([("workflow", self.workflow.name.clone())]).collect();
+            let key = SeriesKey { metric: metric.name().to_owned(), tags, unit: metric.unit() };
+            self.recorder.series(key, metric.kind())
+        })
+    }
+
+    fn failing(&mut self, reason: &str) -> Failing {
+        let series = self.flow_series(FlowMetric::IterationFailures, reason);
+        Failing { reason: reason.to_owned(), series, is_logged: Cell::new(false) }
+    }
+
+    fn kind(&mut self, step: &Step) -> Result<OpKind, EvalError> {
+        let name = step.name.as_deref();
+        Ok(match &step.action {
             Action::Request(request) => OpKind::Request(Box::new(self.request(request)?)),
             Action::Script(step) => {
                 let source = self.sources.of(step, self.work, self.arrays)?;
@@ -162,12 +252,27 @@ impl Maker<'_> {
             Action::Pause(pause) => OpKind::Pause(*pause),
             Action::Log(text) => OpKind::Log(text.clone()),
             Action::Set { local, value } => OpKind::Set { local: *local, value: value.clone() },
-            Action::Group(steps) => OpKind::Group(self.ops(steps)?),
+            Action::Group(steps) => {
+                let duration =
+                    name.and_then(|name| self.flow_series(FlowMetric::GroupDuration, name));
+                OpKind::Group(duration, self.ops(steps)?)
+            }
+            Action::Assert(condition) => {
+                OpKind::Assert(condition.clone(), self.failing(name.unwrap_or("assert")))
+            }
+            Action::Fail(message) => {
+                OpKind::Fail(message.clone(), self.failing(name.unwrap_or("fail")))
+            }
             Action::Repeat { times, steps } => {
                 OpKind::Repeat { times: times.clone(), ops: self.ops(steps)? }
             }
-            Action::While { condition, max, steps } => {
-                OpKind::While { condition: condition.clone(), max: *max, ops: self.ops(steps)? }
+            Action::While { condition, max, on_max, steps } => {
+                let name = name.unwrap_or("while");
+                let reason = format!("`{name}` reached its maximum of {max}");
+                let failing = (*on_max == OnMax::Fail).then(|| self.failing(&reason));
+                let at_max = self.flow_series(FlowMetric::LoopsAtMax, name);
+                let it = Loop { condition: condition.clone(), max: *max, at_max, failing };
+                OpKind::While(Box::new(it), self.ops(steps)?)
             }
             Action::If { condition, then, otherwise } => OpKind::If {
                 condition: condition.clone(),

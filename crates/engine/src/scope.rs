@@ -57,6 +57,8 @@ pub(crate) struct Place {
     pub(crate) row: u64,
     /// Its draw of unique rows, if it made one.
     pub(crate) draw: Option<u64>,
+    /// False in the VU's setup and teardown.
+    pub(crate) is_in_iteration: bool,
 }
 
 /// A user's variables, for as long as an expression is evaluated.
@@ -126,9 +128,25 @@ impl UserScope<'_> {
             return Err(EvalError(format!("data `{}` has no rows", source.name)));
         }
         let seed = |kind| SplitMix::new(self.run.seed_of(kind, 1_000 + u64::from(index.0)));
+        let own = &self.run.program.vu_rows;
         let row = match source.pick {
+            _ if own.is_own(index, self.place.is_in_iteration) => {
+                let seat = own.seat(index, self.place.user).ok_or_else(|| {
+                    let (name, vu) = (&source.name, self.place.user + 1);
+                    EvalError(format!("data `{name}` has no unique row for VU {vu}"))
+                })?;
+                match source.pick {
+                    Pick::Sequential | Pick::Unique => seat % count,
+                    Pick::Random | Pick::Shuffle => {
+                        // All workflows need the same order, or their VUs would meet.
+                        let job = self.run.plan().run.seed_of(self.run.work.attempt.shard.job);
+                        let seed = SplitMix::new(job ^ u64::from(index.0)).next_u64();
+                        shuffled(seat % count, count, &mut SplitMix::new(seed))
+                    }
+                }
+            }
             Pick::Unique => {
-                // Not in an iteration: in the setup of a user, which draws nothing.
+                // In the teardown of a VU that has run no iteration.
                 let draw = self.place.draw.ok_or_else(|| {
                     EvalError(format!("rows of `{}` are available only in iterations", source.name))
                 })?;

@@ -54,6 +54,8 @@ pub struct RequestEntry {
     /// Each request that was sent, with its response: several after redirects, none if the
     /// request could not be built.
     pub exchanges: Vec<(String, String)>,
+    /// The last response with the text of its body, if that is HTML.
+    pub page: Option<String>,
     /// Time from the planned start to the end of the last response.
     pub latency: Duration,
     /// Time to the first byte of the response.

@@ -25,6 +25,8 @@ use hyperscale_protocols::http::HttpCall;
 use hyperscale_target::{Handle, Stats, Target};
 use hyperscale_testfile::{CompileOptions, compile};
 
+#[path = "load/flow.rs"]
+mod flow;
 #[path = "load/http2.rs"]
 mod http2;
 #[path = "load/logs.rs"]
@@ -92,7 +94,7 @@ impl World {
             timeout: Duration::from_secs(5),
             retry: None,
         };
-        Step { when: None, action: Action::Request(Box::new(request)) }
+        Step { name: None, when: None, action: Action::Request(Box::new(request)) }
     }
 
     fn run(&self, load: Load, steps: Vec<Step>, cores: u32) -> Seen {
@@ -387,14 +389,17 @@ fn users_follow_a_ramp_and_choices_follow_weights() {
         stages: vec![Stage { to: 20, over: SECOND }],
         graceful_ramp_down: SECOND,
     };
-    let pause =
-        Step { when: None, action: Action::Pause(Pause::Constant(Duration::from_millis(5))) };
+    let pause = Step {
+        name: None,
+        when: None,
+        action: Action::Pause(Pause::Constant(Duration::from_millis(5))),
+    };
     let choices = Action::Choose(vec![
         Choice { weight: 3, steps: vec![world.get(0, "/")] },
         Choice { weight: 1, steps: vec![world.get(1, "/json")] },
     ]);
 
-    let seen = world.run(load, vec![Step { when: None, action: choices }, pause], 2);
+    let seen = world.run(load, vec![Step { name: None, when: None, action: choices }, pause], 2);
 
     let most = seen.windows.iter().map(|(_, window)| window.vus).max().unwrap();
     assert!((15..=20).contains(&most), "{most} users at most");

@@ -42,7 +42,8 @@ impl CompiledCapture {
         }))
     }
 
-    /// The value in `response`; `None` if there is none. `random` chooses for
+    /// The value in `response`; `None` if there is none, or if the response notes that it cannot be read.
+    /// `random` chooses for
     /// [`CaptureIndex::Random`].
     #[must_use]
     pub fn extract(
@@ -53,11 +54,15 @@ impl CompiledCapture {
     ) -> Option<Value> {
         match &self.0 {
             From::Json(path) => {
-                let found = path.all(response.json().ok()?).ok()?;
+                let found = path.all(response.json().ok()?);
+                let found = found.inspect_err(|EvalError(why)| response.note_limit(why)).ok()?;
                 match index {
                     CaptureIndex::First => found.first().copied().map(Value::from_json),
                     CaptureIndex::All if found.is_empty() => None,
-                    CaptureIndex::All => Value::list_from_json(&found),
+                    CaptureIndex::All => Value::list_from_json(&found).or_else(|| {
+                        response.note_limit("the JSONPath finds too many values");
+                        None
+                    }),
                     CaptureIndex::Random => {
                         let at = usize::try_from(random.below(found.len() as u64)).ok()?;
                         found.get(at).copied().map(Value::from_json)

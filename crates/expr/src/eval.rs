@@ -112,7 +112,13 @@ impl Evaluate for Expr {
             Self::Binary(_, value, _) | Self::InRange(value, ..) => value,
             _ => return None,
         };
-        let text = value.eval(scope).ok()?.to_string();
+        let text = match (&**value, value.eval(scope).ok()?) {
+            (Self::Var(Var::Latency | Var::FirstByte), Value::Float(seconds)) => {
+                format!("{:.2}ms", seconds * 1e3)
+            }
+            (Self::Var(Var::Size), bytes) => format!("{bytes}B"),
+            (_, found) => found.to_string(),
+        };
         Some(format!("`{}`", shorten(&text)))
     }
 
@@ -325,7 +331,9 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
             let path = path.eval(scope)?;
             let Value::Text(path) = &path else { return failed("the JSONPath must be text") };
             let path = kept_path(path).map_err(EvalError)?;
-            path.find(response(scope)?.json().map_err(EvalError)?)
+            let response = response(scope)?;
+            let found = path.find(response.json().map_err(EvalError)?);
+            found.inspect_err(|EvalError(why)| response.note_limit(why))
         }
         (Function::Size, [of]) => {
             let size = match of {

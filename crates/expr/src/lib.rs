@@ -92,6 +92,8 @@ pub trait ResponseFields {
     ///
     /// If it is too large to be kept whole: its beginning must not pass for all of it.
     fn body(&self) -> Result<&[u8], String>;
+    /// Notes that a limit of Hyperscale kept a check or a capture from searching the body.
+    fn note_limit(&self, why: &str);
     /// The first header of that name, whatever its case.
     fn header(&self, name: &str) -> Option<&str>;
     /// The body as JSON.

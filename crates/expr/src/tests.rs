@@ -31,6 +31,7 @@ impl ResponseFields for Page {
     fn body(&self) -> Result<&[u8], String> {
         Ok(br#"{ "id": 7, "name": "Ann", "items": [ { "p": 1 }, { "p": 2 } ] }"#)
     }
+    fn note_limit(&self, _: &str) {}
     fn json(&self) -> Result<&serde_json::Value, String> {
         static JSON: OnceLock<serde_json::Value> = OnceLock::new();
         Ok(JSON.get_or_init(|| serde_json::from_slice(self.body().unwrap()).unwrap()))

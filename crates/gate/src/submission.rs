@@ -99,6 +99,9 @@ impl Gate {
         }
         let (parts, left_out) =
             self.choose(now, &read).map_err(|error| self.unless_new(now, error))?;
+        if let Err(error) = read.check_vu_rows(parts.len() as u64) {
+            return refuse(RequestErrorKind::BadPlan, error.to_string());
+        }
         let bytes = blobs.iter().map(Bytes::len).sum::<usize>() + plan.len();
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         if self.blobs.total_bytes().saturating_add(bytes) > self.config.data_max {

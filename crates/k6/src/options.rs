@@ -509,7 +509,7 @@ fn workflow(
         name: name.to_owned(),
         after: After::default(),
         load,
-        steps: vec![Step { when: None, action: Action::Script(Box::new(call)) }],
+        steps: vec![Step { name: None, when: None, action: Action::Script(Box::new(call)) }],
         locals: Vec::new(),
         publish: Vec::new(),
         start_after: Duration::ZERO,

@@ -926,11 +926,12 @@ fn drawing(rows: u64) -> (Plan, Bytes) {
         columns: None,
         pick: Pick::Unique,
         on_end: OnEnd::Stop,
+        per: hyperscale_plan::Per::Iteration,
     };
     let reads = Expr::Var(Var::Row(DataIndex(0)));
     let pause = Action::Pause(Pause::Constant(Duration::ZERO));
     let mut workflow = workflow("a", After::default());
-    workflow.steps = vec![Step { when: Some(reads), action: pause }];
+    workflow.steps = vec![Step { name: None, when: Some(reads), action: pause }];
     (Plan { data: vec![source], ..plan(vec![workflow]) }, blob)
 }
 

@@ -45,7 +45,7 @@ pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use judge::{Judged, Scoped, ToSparse, judge, of_requests, read};
 pub use load_counts::LoadCounts;
-pub use metric::{BuiltIn, Definition, MetricKind, Source, Unit};
+pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
 pub use recorder::{PartIndex, Recorder, SeriesIndex};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};

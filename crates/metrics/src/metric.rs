@@ -192,6 +192,98 @@ impl BuiltIn {
     }
 }
 
+/// A metric of the steps of a test file that are no requests. Unlike a [`BuiltIn`], it has series with
+/// tags, and gives way to a custom metric of the same name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FlowMetric {
+    /// `iteration_duration`
+    IterationDuration,
+    /// `group_duration`
+    GroupDuration,
+    /// `failed_iterations`
+    FailedIterations,
+    /// `iteration_failures`
+    IterationFailures,
+    /// `loops_at_max`
+    LoopsAtMax,
+}
+
+impl FlowMetric {
+    /// All of them, in the order in which they are shown.
+    pub const ALL: [Self; 5] = [
+        Self::IterationDuration,
+        Self::GroupDuration,
+        Self::FailedIterations,
+        Self::IterationFailures,
+        Self::LoopsAtMax,
+    ];
+
+    /// The metric of that name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|metric| metric.name() == name)
+    }
+
+    /// Its name in thresholds and outputs.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::IterationDuration => "iteration_duration",
+            Self::GroupDuration => "group_duration",
+            Self::FailedIterations => "failed_iterations",
+            Self::IterationFailures => "iteration_failures",
+            Self::LoopsAtMax => "loops_at_max",
+        }
+    }
+
+    /// Its kind.
+    #[must_use]
+    pub const fn kind(self) -> MetricKind {
+        match self {
+            Self::IterationDuration | Self::GroupDuration => MetricKind::Distribution,
+            Self::FailedIterations => MetricKind::Rate,
+            Self::IterationFailures | Self::LoopsAtMax => MetricKind::Counter,
+        }
+    }
+
+    /// The unit of its values.
+    #[must_use]
+    pub const fn unit(self) -> Unit {
+        match self {
+            Self::IterationDuration | Self::GroupDuration => Unit::SECONDS,
+            Self::FailedIterations => Unit::SHARE,
+            Self::IterationFailures | Self::LoopsAtMax => Unit::NONE,
+        }
+    }
+
+    /// The tag that its series have beside `workflow`.
+    #[must_use]
+    pub const fn tag(self) -> Option<&'static str> {
+        match self {
+            Self::IterationDuration | Self::FailedIterations => None,
+            Self::GroupDuration => Some("group"),
+            Self::IterationFailures => Some("reason"),
+            Self::LoopsAtMax => Some("loop"),
+        }
+    }
+
+    /// What it means.
+    #[must_use]
+    pub const fn meaning(self) -> &'static str {
+        match self {
+            Self::IterationDuration => {
+                "Duration of an iteration, including pauses. If all iterations are a single request, it is recorded only for a threshold"
+            }
+            Self::GroupDuration => "Duration of a `group`, including pauses",
+            Self::FailedIterations => {
+                "Share of iterations that `assert`, `fail` or `on_max: fail` ended. Such a failure in `each_vu` counts as a failed iteration"
+            }
+            Self::IterationFailures => "These failures, by reason",
+            Self::LoopsAtMax => "`while` loops that reached `max` with their condition still true",
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

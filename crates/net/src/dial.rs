@@ -124,7 +124,10 @@ impl Dialer {
         match self.settings.blocked.iter().find(|rule| rule.fits(host, ip, *port)) {
             Some(rule) => {
                 let why = format!("{} is blocked by the test: {rule}", shown(host, ip, *port));
-                Err(Failure::new(Outcome::Connect, why))
+                Err(Failure {
+                    kind: crate::FailureKind::Blocked,
+                    ..Failure::new(Outcome::Connect, why)
+                })
             }
             None => Ok(()),
         }

@@ -11,6 +11,8 @@ mod targets;
 mod tls;
 
 pub use dial::{Dialer, Offer};
-pub use stream::{ConnectOptions, Failure, Opened, Origin, Peer, SCRATCH_BYTES, Session, Stream};
+pub use stream::{
+    ConnectOptions, Failure, FailureKind, Opened, Origin, Peer, SCRATCH_BYTES, Session, Stream,
+};
 pub use targets::{Addresses, Targets};
 pub use tls::{check_client_certificate, connector, probe_connector};

@@ -35,12 +35,29 @@ pub struct Failure {
     /// Whether the connection had been used before and not one byte of a response came: the server
     /// closed it while it was idle.
     pub is_stale: bool,
+    /// The cause, where the outcome does not tell it.
+    pub kind: FailureKind,
+}
+
+/// Causes of failures that callers tell apart within an outcome.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The outcome says all that is known.
+    Other,
+    /// The URL cannot be parsed.
+    InvalidUrl,
+    /// The test blocks the host or the address.
+    Blocked,
+    /// Nothing listens on the port.
+    Refused,
+    /// The body cannot be decompressed.
+    Undecodable,
 }
 
 impl Failure {
     /// A failure with an outcome, in words.
     pub fn new(outcome: Outcome, message: impl Into<String>) -> Self {
-        Self { outcome, message: message.into(), is_stale: false }
+        Self { outcome, message: message.into(), is_stale: false, kind: FailureKind::Other }
     }
 }
 
@@ -161,7 +178,12 @@ impl Stream {
         let mut stream = match stream {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
-                return Err(Failure::new(Outcome::Connect, format!("{address}: {error}")));
+                let kind = match error.kind() {
+                    std::io::ErrorKind::ConnectionRefused => FailureKind::Refused,
+                    _ => FailureKind::Other,
+                };
+                let message = format!("{address}: {error}");
+                return Err(Failure { kind, ..Failure::new(Outcome::Connect, message) });
             }
             Err(_) => {
                 let message = format!("{address}: no connection within {connect_timeout:?}");

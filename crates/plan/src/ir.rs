@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use hyperscale_metrics::{
-    Aggregate, BuiltIn, CheckIndex, CheckName, Comparison, DatacenterFilter, Filter, MetricKind,
-    Names, StepIndex, StepName, Tags, Threshold, Unit,
+    Aggregate, BuiltIn, CheckIndex, CheckName, Comparison, DatacenterFilter, Filter, FlowMetric,
+    MetricKind, Names, StepIndex, StepName, Tags, Threshold, Unit,
 };
 use hyperscale_model::{BlobHash, Format, JobId, NewerFormat, WorkflowIndex};
 use serde::{Deserialize, Serialize};
@@ -486,6 +486,9 @@ pub struct Step {
     /// Runs only if this is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when: Option<Expr>,
+    /// Name in metrics of a group, a loop, or a step that fails iterations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// The action of the step.
     pub action: Action,
 }
@@ -524,6 +527,9 @@ pub enum Action {
         condition: Expr,
         /// Maximum number of repetitions.
         max: u32,
+        /// What follows if the condition is still true after them.
+        #[serde(default, skip_serializing_if = "is_default")]
+        on_max: OnMax,
         /// The steps.
         steps: Vec<Step>,
     },
@@ -542,6 +548,10 @@ pub enum Action {
     Parallel(Vec<Step>),
     /// End something.
     Stop(StopScope),
+    /// Fail the iteration unless a condition is true.
+    Assert(Expr),
+    /// Fail the iteration, with a message.
+    Fail(Template),
     /// Record a value of a custom metric.
     Record {
         /// The metric.
@@ -552,6 +562,21 @@ pub enum Action {
         /// The value.
         value: Expr,
     },
+}
+
+/// What follows a `while` that reaches its maximum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnMax {
+    /// The next step.
+    #[default]
+    Continue,
+    /// The iteration fails.
+    Fail,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Scope of `stop`.
@@ -740,6 +765,20 @@ pub struct DataSource {
     /// What to do when all `unique` rows are used.
     #[serde(default)]
     pub on_end: OnEnd,
+    /// Owner of the row that an iteration reads.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub per: Per,
+}
+
+/// Owner of the row that an iteration reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Per {
+    /// Each iteration has another row.
+    #[default]
+    Iteration,
+    /// All iterations of a VU have the row of its setup.
+    Vu,
 }
 
 /// Order in which iterations get rows.

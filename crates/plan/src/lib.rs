@@ -18,6 +18,7 @@
 
 mod context;
 pub mod expr;
+mod flow;
 mod ir;
 pub mod limits;
 mod load;
@@ -29,6 +30,7 @@ mod steering;
 mod target;
 pub mod units;
 mod validate;
+mod vu_rows;
 pub mod walk;
 
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
@@ -40,3 +42,4 @@ pub use slice::Slice;
 pub use steering::{Amount, LoadSteering, Pauses, ScaleError, Steering};
 pub use target::{Address, ParseAddressError, ParseTargetRuleError, TargetRule};
 pub use units::{UnitError, duration as parse_duration, size as parse_size};
+pub use vu_rows::{RowsError, VuRows};

@@ -8,13 +8,12 @@
 //! Within its slice a shard makes its draws in order and under a [`RowLease`]: whoever goes on after
 //! a death begins behind everything that was leased, and so sends no row twice.
 
-use std::collections::BTreeSet;
-
 use hyperscale_model::WorkflowIndex;
 use serde::{Deserialize, Serialize};
 
-use crate::ir::{DataIndex, DataSource, OnEnd, Pick, Plan, Workflow};
+use crate::ir::{DataIndex, DataSource, OnEnd, Pick, Plan};
 use crate::slice::Slice;
+use crate::vu_rows::{Uses, seats};
 
 /// The draws that an attempt may make.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -34,6 +33,9 @@ pub struct UniqueRows(Vec<Drawn>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Drawn {
     source: DataIndex,
+    /// The rows before this one belong to VUs.
+    first: u64,
+    /// Rows from there on.
     rows: u64,
     on_end: OnEnd,
     /// Which of the workflows that read the source this is.
@@ -48,17 +50,18 @@ impl UniqueRows {
         if !plan.data.iter().any(is_unique) {
             return Self::default();
         }
-        let read: Vec<BTreeSet<DataIndex>> = plan.workflows.iter().map(Workflow::data).collect();
+        let read = Uses::of_all(plan);
         let this = usize::from(workflow.0);
         let sources = (plan.data.iter().zip(0..)).filter(|(source, _)| is_unique(source));
         let drawn = sources.filter_map(|(source, index)| {
             let index = DataIndex(index);
-            let reads = |read: &BTreeSet<DataIndex>| read.contains(&index);
+            let reads = |read: &Uses| read.of_iterations.contains(&index);
             read.get(this).filter(|read| reads(read))?;
             let place = read.iter().take(this).filter(|read| reads(read)).count() as u64;
             let readers = read.iter().filter(|read| reads(read)).count() as u64;
-            let (rows, on_end) = (source.rows, source.on_end);
-            Some(Drawn { source: index, rows, on_end, place, readers })
+            let first = seats(plan, &read, index);
+            let (rows, on_end) = (source.rows.saturating_sub(first), source.on_end);
+            Some(Drawn { source: index, first, rows, on_end, place, readers })
         });
         Self(drawn.collect())
     }
@@ -75,10 +78,11 @@ impl UniqueRows {
     pub fn row(&self, source: DataIndex, draw: u64) -> Option<u64> {
         let drawn = self.0.iter().find(|drawn| drawn.source == source)?;
         let row = draw.checked_mul(drawn.readers)?.checked_add(drawn.place)?;
-        match drawn.on_end {
+        let row = match drawn.on_end {
             OnEnd::Stop => (row < drawn.rows).then_some(row),
             OnEnd::Recycle => row.checked_rem(drawn.rows),
-        }
+        };
+        Some(drawn.first + row?)
     }
 
     /// How many draws of a slice find a row in every source, over the whole run.
@@ -113,7 +117,7 @@ mod tests {
     use super::*;
 
     fn drawn(rows: u64, place: u64, readers: u64, on_end: OnEnd) -> UniqueRows {
-        UniqueRows(vec![Drawn { source: DataIndex(0), rows, on_end, place, readers }])
+        UniqueRows(vec![Drawn { source: DataIndex(0), first: 0, rows, on_end, place, readers }])
     }
 
     proptest! {
@@ -167,6 +171,7 @@ mod tests {
     fn dat_01_the_shortest_source_ends_the_draws() {
         let source = |index, rows, on_end| Drawn {
             source: DataIndex(index),
+            first: 0,
             rows,
             on_end,
             place: 0,

@@ -29,6 +29,9 @@ impl Plan {
         if self.run.samples > SAMPLES_MAX {
             return Err(format!("it keeps more than {SAMPLES_MAX} examples of a failure"));
         }
+        if self.run.max_missing.is_some_and(|share| !(0.0..=1.0).contains(&share)) {
+            return Err("its share of load that may be missing is not from 0 to 1".to_owned());
+        }
         if !are_bounded(settings_of(self)) {
             return Err("a duration in its settings is longer than 365 days".to_owned());
         }
@@ -120,6 +123,9 @@ impl Plan {
         walk::steps(workflow, &mut |step| {
             if let Action::Request(request) = &step.action {
                 patterns.note_captures(request);
+            }
+            if step.name.as_deref().is_some_and(|name| !is_name(name)) {
+                problem = Some("contains a name that cannot be printed".to_owned());
             }
             problem = problem.take().or_else(|| problem_of(&step.action));
         });
@@ -227,6 +233,8 @@ fn problem_of(action: &Action) -> Option<String> {
         | Action::If { .. }
         | Action::Parallel(_)
         | Action::Stop(_)
+        | Action::Assert(_)
+        | Action::Fail(_)
         | Action::Record { .. } => None,
     }
 }
@@ -329,6 +337,8 @@ fn times_of(workflow: &Workflow) -> impl Iterator<Item = Duration> {
         | Action::If { .. }
         | Action::Choose(_)
         | Action::Parallel(_)
+        | Action::Assert(_)
+        | Action::Fail(_)
         | Action::Stop(_)
         | Action::Record { .. } => {}
     });

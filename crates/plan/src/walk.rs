@@ -29,6 +29,8 @@ fn below<'p>(steps: &'p [Step], look: &mut impl FnMut(&'p Step)) {
             | Action::Log(_)
             | Action::Set { .. }
             | Action::Stop(_)
+            | Action::Assert(_)
+            | Action::Fail(_)
             | Action::Record { .. } => {}
         }
     }
@@ -106,26 +108,43 @@ impl Workflow {
 
 /// Looks at every whole expression of a workflow.
 pub fn roots<'p>(workflow: &'p Workflow, look: &mut impl FnMut(&'p Expr)) {
-    steps(workflow, &mut |step| {
-        step.when.iter().for_each(&mut *look);
-        match &step.action {
-            Action::Request(request) => of_request(request, look),
-            Action::Script(script) => {
-                script.argument.iter().for_each(|argument| of_json(argument, look));
-            }
-            Action::Log(template) => template.placeholders().for_each(&mut *look),
-            Action::Set { local: _, value: expr }
-            | Action::Record { metric: _, tags: _, value: expr }
-            | Action::Repeat { times: expr, .. }
-            | Action::While { condition: expr, .. }
-            | Action::If { condition: expr, .. } => look(expr),
-            Action::Pause(_)
-            | Action::Stop(_)
-            | Action::Group(_)
-            | Action::Parallel(_)
-            | Action::Choose(_) => {}
+    steps(workflow, &mut |step| roots_of(step, look));
+}
+
+/// The data sources whose rows some steps read.
+pub(crate) fn data_of(steps: &[Step]) -> BTreeSet<DataIndex> {
+    let mut read = BTreeSet::new();
+    let mut note = |expr: &Expr| {
+        if let Expr::Var(Var::Row(source)) = expr {
+            read.insert(*source);
         }
-    });
+    };
+    below(steps, &mut |step| roots_of(step, &mut |root| of_expr(root, &mut note)));
+    read
+}
+
+fn roots_of<'p>(step: &'p Step, look: &mut impl FnMut(&'p Expr)) {
+    step.when.iter().for_each(&mut *look);
+    match &step.action {
+        Action::Request(request) => of_request(request, look),
+        Action::Script(script) => {
+            script.argument.iter().for_each(|argument| of_json(argument, look));
+        }
+        Action::Log(template) | Action::Fail(template) => {
+            template.placeholders().for_each(&mut *look)
+        }
+        Action::Set { local: _, value: expr }
+        | Action::Record { metric: _, tags: _, value: expr }
+        | Action::Assert(expr)
+        | Action::Repeat { times: expr, .. }
+        | Action::While { condition: expr, .. }
+        | Action::If { condition: expr, .. } => look(expr),
+        Action::Pause(_)
+        | Action::Stop(_)
+        | Action::Group(_)
+        | Action::Parallel(_)
+        | Action::Choose(_) => {}
+    }
 }
 
 fn of_request<'p>(request: &'p RequestStep, look: &mut impl FnMut(&'p Expr)) {

@@ -62,6 +62,11 @@ impl Trace {
 /// Bodies up to this size are kept without asking for memory.
 const SMALL_BODY_BYTES: usize = 64 << 10;
 
+/// What is kept of an error response if anything is: the text of an HTML page follows a long head.
+const PAGE_BYTES: usize = SMALL_BODY_BYTES;
+/// Memory for bodies that a VU keeps after a failure.
+const IDLE_BYTES_MAX: usize = 16 << 10;
+
 /// Memory for large bodies that are kept, which all users of an engine share.
 #[derive(Debug)]
 pub struct BodyBudget(AtomicUsize);
@@ -157,20 +162,6 @@ pub struct Answer<'a> {
     pub own_time: Duration,
     /// How much later than it could the answer was noticed.
     pub late: Option<Duration>,
-    /// How much of an exchange this call is.
-    pub extent: Extent,
-}
-
-/// How much of an exchange a call is. It counts when it ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Extent {
-    /// All of it.
-    #[default]
-    Whole,
-    /// Its begin, or something between.
-    Begun,
-    /// The end of one that began then.
-    Ended(Instant),
 }
 
 impl<'a> Answer<'a> {
@@ -190,7 +181,6 @@ impl<'a> Answer<'a> {
             reason: String::new(),
             own_time: Duration::ZERO,
             late: None,
-            extent: Extent::Whole,
         }
     }
 
@@ -222,7 +212,7 @@ impl<'a> Answer<'a> {
     }
 }
 
-/// Which responses are kept, and how much of their bodies.
+/// Which responses are kept, and how much of their bodies. Of an error page, it may be more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keep {
     /// None.
@@ -237,6 +227,9 @@ impl Keep {
     /// How much is kept of the body of a response with this status.
     pub(crate) fn limit(self, status: u16) -> Option<usize> {
         match self {
+            Self::All(limit @ 1..) | Self::Failed(limit @ 1..) if status >= 400 => {
+                Some(limit.max(PAGE_BYTES))
+            }
             Self::All(limit) => Some(limit),
             Self::Failed(limit) => (status >= 400).then_some(limit),
             Self::Nothing => None,
@@ -295,6 +288,13 @@ impl KeptResponse {
         self.earlier_cookies.clear();
         self.body.clear();
         (self.size, self.is_dropped) = (0, false);
+    }
+
+    /// Gives back the memory of an error page: all VUs may get one at the same time.
+    pub fn free_page(&mut self) {
+        if self.body.capacity() > IDLE_BYTES_MAX {
+            self.body = Vec::new();
+        }
     }
 
     /// Gives the memory of a large body back.

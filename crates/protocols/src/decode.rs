@@ -105,13 +105,17 @@ fn deflate(bytes: &[u8]) -> Decoded {
     if zlib.is_whole || !zlib.bytes.is_empty() { zlib } else { read(DeflateDecoder::new(bytes)) }
 }
 
-fn zstd(bytes: &[u8]) -> Decoded {
-    let mut decoder = FrameDecoder::new();
-    decoder.set_max_window_size(ZSTD_WINDOW_MAX);
-    match StreamingDecoder::new_with_decoder(bytes, decoder) {
-        Ok(decoder) => read(decoder),
-        Err(_malformed) => Decoded { bytes: Vec::new(), is_whole: false },
+/// A body may have several frames (RFC 8878, section 3.1).
+fn zstd(mut bytes: &[u8]) -> Decoded {
+    let mut all = Decoded { bytes: Vec::new(), is_whole: !bytes.is_empty() };
+    while all.is_whole && !bytes.is_empty() && (all.bytes.len() as u64) < BYTES_MAX {
+        let mut decoder = FrameDecoder::new();
+        decoder.set_max_window_size(ZSTD_WINDOW_MAX);
+        let left = BYTES_MAX - all.bytes.len() as u64;
+        all.is_whole = StreamingDecoder::new_with_decoder(&mut bytes, decoder)
+            .is_ok_and(|frame| frame.take(left).read_to_end(&mut all.bytes).is_ok());
     }
+    all
 }
 
 fn read(decoder: impl Read) -> Decoded {

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
-use std::time::Instant;
 
 use base64::Engine as _;
 use hyperscale_model::{BlobHash, Outcome};
@@ -24,7 +23,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use url::Url;
 
-use crate::answer::{Answer, Extent, KEPT_BYTES_MAX, Keep, KeptResponse, Trace};
+use crate::answer::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace};
 use crate::http::outcome_of;
 use crate::http2::{self, Connection, Duplex, Request};
 use crate::protocol::{Files, Keys, Protocol, Shared, address_of};
@@ -143,7 +142,6 @@ pub(crate) struct Session {
 struct Stream {
     duplex: Duplex,
     typed: Typed,
-    since: Instant,
 }
 
 /// What the VUs of a core share.
@@ -729,24 +727,20 @@ impl Session {
                     let message = format!("a VU can have {STREAMS_MAX} gRPC streams");
                     return Err(Failure::new(Outcome::Connect, message));
                 }
-                let since = clock::now();
                 let typed = self.core.types(method, answer).await?.clone();
                 let connection = self.core.connection(&method.origin, answer).await?;
                 let duplex = connection.open(&typed.request, answer).await?;
                 if let Some(message) = &method.message {
                     send(&duplex, &typed, message, answer).await?;
                 }
-                self.streams.insert(number, Stream { duplex, typed, since });
-                if number > 0 {
-                    answer.extent = Extent::Begun;
-                }
+                self.streams.insert(number, Stream { duplex, typed });
             }
             Part::Send(message) => {
-                let Some(Stream { duplex, typed, .. }) = open else { return Ok(Outcome::Ok) };
+                let Some(Stream { duplex, typed }) = open else { return Ok(Outcome::Ok) };
                 send(duplex, typed, message, answer).await?;
             }
             Part::Talk(message, text) => {
-                let Some(Stream { duplex, typed, .. }) = self.streams.get_mut(&number) else {
+                let Some(Stream { duplex, typed }) = self.streams.get_mut(&number) else {
                     return Err(no_stream());
                 };
                 if let Some(message) = message {
@@ -788,7 +782,6 @@ impl Session {
             }
             Part::Close { is_late } => {
                 let Some(stream) = self.streams.remove(&number) else { return Ok(Outcome::Ok) };
-                answer.extent = Extent::Ended(stream.since);
                 match stream.duplex.end(answer) {
                     Some(end) => return outcome(end?, answer),
                     None if *is_late => {

@@ -106,10 +106,9 @@ impl Connection {
         let invalid = |why: String| Failure::new(Outcome::Protocol, why);
         let head = head_of(request).map_err(invalid)?;
         let stale = |error: h3::error::StreamError| Failure {
-            outcome: Outcome::Reset,
-            message: error.to_string(),
             // It has not gone out, or the connection was idle for too long.
             is_stale: self.sent.get() > 1,
+            ..Failure::new(Outcome::Reset, error.to_string())
         };
         let lost = |error: h3::error::StreamError| Failure::new(Outcome::Reset, error.to_string());
         let mut stream = self.requests.clone().send_request(head).await.map_err(stale)?;

@@ -4,6 +4,7 @@ mod answer;
 mod context;
 mod decode;
 mod grpc;
+mod html;
 pub mod http;
 mod http2;
 #[cfg(feature = "http3")]
@@ -19,9 +20,10 @@ mod udp;
 mod view;
 mod websocket;
 
-pub use answer::{Answer, BodyBudget, Extent, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Trace};
+pub use answer::{Answer, BodyBudget, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Trace};
 pub use context::{Context, ParsePluginRuleError, PluginRule};
 pub use decode::encode;
+pub use html::page_text;
 pub use http::{Address, PlainRequest};
 pub use notes::{Notes, as_spoken, without_credentials};
 pub use protocol::{
@@ -29,4 +31,4 @@ pub use protocol::{
     metrics_of, ping, prepare,
 };
 pub use step::{Planned, Ready, VariableCall, check};
-pub use view::{ResponseView, readable_body};
+pub use view::{ResponseView, Unreadable, readable_body, whole_body};

@@ -3,10 +3,13 @@
 use hyperscale_plan::{CheckIndex, Secrets};
 
 use crate::answer::KeptResponse;
+use crate::html::page_text;
 use crate::view::readable_body;
 
 /// Maximum length of a request or a response in a transcript.
 const TEXT_BYTES_MAX: usize = 16 << 10;
+/// Maximum length of the text of an HTML page in a transcript.
+const PAGE_BYTES_MAX: usize = 4 << 10;
 
 /// What a VU notes while a request is under way.
 #[derive(Debug, Default)]
@@ -14,6 +17,8 @@ pub struct Notes {
     sent: Option<Vec<u8>>,
     /// Each request with its response.
     pub exchanges: Vec<(String, String)>,
+    /// The last response with the text of its body, if that is HTML.
+    pub page: Option<String>,
     /// Each check, and whether it passed.
     pub checks: Vec<(CheckIndex, bool)>,
 }
@@ -39,6 +44,8 @@ impl Notes {
             shown
         };
         let head = as_spoken(head, &kept.head);
+        self.page =
+            page_text(kept, secrets, PAGE_BYTES_MAX).map(|page| text(&kept.head, &[]) + &page);
         self.exchanges.push((text(&head, body), text(&kept.head, &response)));
     }
 

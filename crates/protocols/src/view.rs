@@ -51,6 +51,54 @@ pub fn readable_body(kept: &KeptResponse) -> (Cow<'_, [u8]>, bool) {
     }
 }
 
+/// Why a body cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unreadable {
+    /// It is beyond a limit of Hyperscale.
+    TooLarge,
+    /// The worker has no memory left for it.
+    NoMemory,
+    /// It is cut off or corrupt.
+    Broken,
+}
+
+/// The body as its author wrote it.
+///
+/// # Errors
+///
+/// The cause, also in words. Neither the beginning of a body nor its compressed bytes pass for it.
+pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, (Unreadable, String)> {
+    let too_large = || {
+        let why = format!(
+            "the body is too large: checks and captures read at most {KEPT_BYTES_MAX} bytes"
+        );
+        Err((Unreadable::TooLarge, why))
+    };
+    if kept.is_dropped {
+        let why = format!("the worker has no memory left for this response of {} bytes", kept.size);
+        return Err((Unreadable::NoMemory, why));
+    }
+    if kept.size > kept.body.len() as u64 {
+        return too_large();
+    }
+    // The response to HEAD names the encoding of a body that it does not have.
+    let encoding = header(&kept.head, "content-encoding").filter(|_| !kept.body.is_empty());
+    let Some(encoding) = encoding else { return Ok(Cow::Borrowed(&kept.body)) };
+    let is_plain = || {
+        // Some servers put a character set here, or `none`.
+        matches!(&*encoding.to_ascii_lowercase(), "" | "identity")
+            || std::str::from_utf8(&kept.body).is_ok()
+    };
+    match decode::decode(encoding, &kept.body) {
+        Some(decoded) if decoded.bytes.len() > KEPT_BYTES_MAX => too_large(),
+        Some(decoded) if decoded.is_whole => Ok(Cow::Owned(decoded.bytes)),
+        None if is_plain() => Ok(Cow::Borrowed(&kept.body)),
+        Some(_) | None => {
+            Err((Unreadable::Broken, format!("cannot decode the body from `{encoding}`")))
+        }
+    }
+}
+
 /// A kept response, parsed as far as somebody asks.
 pub struct ResponseView<'a> {
     kept: &'a KeptResponse,
@@ -58,7 +106,8 @@ pub struct ResponseView<'a> {
     latency: Duration,
     first_byte: Duration,
     size: u64,
-    body: OnceCell<Option<Vec<u8>>>,
+    body: OnceCell<Result<Cow<'a, [u8]>, String>>,
+    unreadable: OnceCell<(Unreadable, String)>,
     json: OnceCell<Result<serde_json::Value, String>>,
 }
 
@@ -73,18 +122,50 @@ impl<'a> ResponseView<'a> {
     ) -> Self {
         let size = kept.size;
         let (body, json) = (OnceCell::new(), OnceCell::new());
-        Self { kept, status, latency, first_byte, size, body, json }
+        Self { kept, status, latency, first_byte, size, body, unreadable: OnceCell::new(), json }
     }
 
     fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
         headers(&self.kept.head)
     }
 
-    /// The body as its author wrote it, if it came in an encoding that can be undone. What cannot
-    /// be read is shown as it came.
-    fn decode(&self) -> Option<Vec<u8>> {
-        let decoded = decode::decode(self.header("content-encoding")?, &self.kept.body)?;
-        decoded.is_whole.then_some(decoded.bytes)
+    /// The first reason why a check or a capture could not read the body. A value that such a body
+    /// seems to lack may be in it.
+    #[must_use]
+    pub fn unreadable(&self) -> Option<(Unreadable, &str)> {
+        self.unreadable.get().map(|(cause, why)| (*cause, why.as_str()))
+    }
+
+    fn refuse(&self, cause: Unreadable, why: String) -> String {
+        self.unreadable.get_or_init(|| (cause, why.clone()));
+        why
+    }
+
+    fn parse(&self) -> Result<serde_json::Value, String> {
+        let body = self.body()?;
+        let bytes = body.len();
+        if bytes > JSON_BYTES_MAX {
+            let why =
+                format!("the body has {bytes} bytes; the maximum for JSON is {JSON_BYTES_MAX}");
+            return Err(self.refuse(Unreadable::TooLarge, why));
+        }
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii_end();
+        serde_json::from_slice(body).map_err(|error| {
+            let why = format!("the body is not valid JSON: {error}");
+            let is_declared = self.header("content-type").is_some_and(|kind| {
+                let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+                kind.ends_with("/json") || kind.ends_with("+json")
+            });
+            let is_begun = matches!(body.trim_ascii_start().first(), Some(b'{' | b'['));
+            // Skipping values has no limit on their depth or on the size of numbers.
+            if serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok() {
+                self.refuse(Unreadable::TooLarge, format!("cannot read the JSON: {error}"))
+            } else if is_begun && (is_declared || error.is_eof()) {
+                self.refuse(Unreadable::Broken, why)
+            } else {
+                why // It is something else, such as an empty body or a page, and has no JSON values.
+            }
+        })
     }
 }
 
@@ -106,13 +187,12 @@ impl ResponseFields for ResponseView<'_> {
     }
 
     fn body(&self) -> Result<&[u8], String> {
-        let body = self.body.get_or_init(|| self.decode()).as_deref().unwrap_or(&self.kept.body);
-        if body.len() > KEPT_BYTES_MAX || self.kept.size > self.kept.body.len() as u64 {
-            return Err(format!(
-                "the body is too large: checks and captures read at most {KEPT_BYTES_MAX} bytes"
-            ));
-        }
-        Ok(body)
+        let read = || whole_body(self.kept).map_err(|(cause, why)| self.refuse(cause, why));
+        self.body.get_or_init(read).as_deref().map_err(Clone::clone)
+    }
+
+    fn note_limit(&self, why: &str) {
+        self.refuse(Unreadable::TooLarge, why.to_owned());
     }
 
     fn header(&self, name: &str) -> Option<&str> {
@@ -120,22 +200,7 @@ impl ResponseFields for ResponseView<'_> {
     }
 
     fn json(&self) -> Result<&serde_json::Value, String> {
-        let read = || {
-            let body = self.body()?;
-            let bytes = body.len();
-            if bytes > JSON_BYTES_MAX {
-                return Err(format!(
-                    "the body has {bytes} bytes; the maximum for JSON is {JSON_BYTES_MAX}"
-                ));
-            }
-            serde_json::from_slice(body).map_err(|error| match self.header("content-encoding") {
-                Some(encoding) if self.body.get().is_none_or(Option::is_none) => {
-                    format!("cannot decode the body from `{encoding}`")
-                }
-                Some(_) | None => format!("the body is not valid JSON: {error}"),
-            })
-        };
-        self.json.get_or_init(read).as_ref().map_err(Clone::clone)
+        self.json.get_or_init(|| self.parse()).as_ref().map_err(Clone::clone)
     }
 
     fn cookie(&self, name: &str) -> Option<&str> {
@@ -171,6 +236,44 @@ mod tests {
 
         assert_eq!(view.header("x-id"), Some("7"));
         assert_eq!(view.header("x-name"), None);
+    }
+
+    #[test]
+    fn a_body_that_cannot_be_read_is_told_from_one_without_the_value() {
+        use Unreadable::{Broken, TooLarge};
+        let cause = |headers: &str, body: &[u8], path: &str| {
+            let kept = kept(format!("HTTP/1.1 200 OK\r\n{headers}\r\n\r\n").as_bytes(), body);
+            let view = ResponseView::new(&kept, 200, Duration::ZERO, Duration::ZERO);
+            let capture = CompiledCapture::new(&CaptureFrom::Json(path.to_owned())).unwrap();
+            let found = capture.extract(&view, CaptureIndex::First, &mut SplitMix::new(1));
+            (found.is_some(), view.unreadable().map(|(cause, _)| cause))
+        };
+        let nested = |depth, inner: &str| "[".repeat(depth) + inner + &"]".repeat(depth);
+        let json = format!(r#"{{"a":1,"b":"{}"}}"#, "0123456789".repeat(30));
+        for encoding in ["gzip", "deflate", "br", "zstd"] {
+            let header = format!("content-encoding: {encoding}");
+            let whole = decode::encode(encoding, json.as_bytes()).unwrap();
+            assert_eq!(cause(&header, &whole, "$.a"), (true, None), "{encoding}");
+            let cut = kept(format!("\n{header}\n").as_bytes(), &whole[..whole.len() - 9]);
+            assert_eq!(whole_body(&cut).unwrap_err().0, Broken, "{encoding}");
+            assert_eq!(cause(&header, b"", "$.a"), (false, None), "{encoding}");
+        }
+        let frames = [&b"{\"a\""[..], b":1}"].map(|part| decode::encode("zstd", part).unwrap());
+        let wide = nested(100, &("1,".repeat(50_000) + "1"));
+        let rows: [(&str, &[u8], &str, _); 9] = [
+            ("content-encoding: zstd", &frames.concat(), "$.a", (true, None)),
+            ("content-encoding: utf-8", json.as_bytes(), "$.a", (true, None)),
+            ("content-encoding: compress", b"\x1f\x9d\x90", "$.a", (false, Some(Broken))),
+            ("", b"\xef\xbb\xbf{\"a\":1}", "$.a", (true, None)),
+            ("", b"<html>", "$.a", (false, None)),
+            ("", b"{\"a\":1,", "$.a", (false, Some(Broken))),
+            ("content-type: application/json", b"{\"a\":1}x", "$.a", (false, Some(Broken))),
+            ("", &nested(200, "1").into_bytes(), "$[0]", (false, Some(TooLarge))),
+            ("", wide.as_bytes(), "$..a..b", (false, Some(TooLarge))),
+        ];
+        for (number, (headers, body, path, expected)) in rows.into_iter().enumerate() {
+            assert_eq!(cause(headers, body, path), expected, "row {number}");
+        }
     }
 
     proptest! {

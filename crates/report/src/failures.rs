@@ -1,11 +1,13 @@
 //! The lines of a summary that say what failed.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use hyperscale_metrics::Exchange;
+use hyperscale_metrics::{Exchange, FlowMetric, Values};
 use hyperscale_model::Outcome;
+use hyperscale_plan::Plan;
 
-use crate::{JobResult, count, plain, share, shortened};
+use crate::{JobResult, MetricSummary, count, many, plain, share, shortened};
 
 /// Maximum number of lines about failures.
 const FAILURES_SHOWN: usize = 10;
@@ -44,5 +46,69 @@ pub(crate) fn write_failures(text: &mut String, result: &JobResult) -> std::fmt:
         let kinds = if failures.len() == FAILURES_SHOWN + 1 { "kind" } else { "kinds" };
         writeln!(text, " ✗ {} other {kinds} of failure", failures.len() - FAILURES_SHOWN)?;
     }
+    for (sign, line) in flow_lines(result) {
+        writeln!(text, " {sign} {}", shortened(&line, 157))?;
+    }
     Ok(())
+}
+
+/// Failed iterations by reason, and loops that reached their maximum: a sign and a sentence for each.
+#[must_use]
+pub fn flow_lines(result: &JobResult) -> Vec<(char, String)> {
+    let mut lines = Vec::new();
+    for (metric, sign) in [(FlowMetric::IterationFailures, '✗'), (FlowMetric::LoopsAtMax, '!')] {
+        let counts = counts_of(result, metric);
+        for ((workflow, name), times) in counts.iter().take(FAILURES_SHOWN) {
+            let line = match metric {
+                FlowMetric::LoopsAtMax => {
+                    format!("{workflow}: `{name}` stopped at its `max`, {}", many(*times, "time"))
+                }
+                _ => format!("{workflow}: {} failed: {name}", many(*times, "iteration")),
+            };
+            lines.push((sign, plain(&line)));
+        }
+        if let Some(more @ 1..) = counts.len().checked_sub(FAILURES_SHOWN) {
+            lines.push((sign, format!("{more} more in the metric `{}`", metric.name())));
+        }
+    }
+    lines
+}
+
+/// The sums of a counter by workflow and by its own tag, the largest first.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "they are counts")]
+fn counts_of(result: &JobResult, metric: FlowMetric) -> Vec<((&str, &str), u64)> {
+    if !result.plan.records(metric) {
+        return Vec::new();
+    }
+    let mut counts = BTreeMap::new();
+    for (key, values) in result.series.iter().flat_map(|point| &point.figures.series) {
+        if let (true, Values::Counter(sum)) = (key.metric == metric.name(), values) {
+            let tag =
+                |name: Option<&str>| name.and_then(|name| key.tags.get(name)).unwrap_or("others");
+            *counts.entry((tag(Some("workflow")), tag(metric.tag()))).or_default() +=
+                sum.get() as u64;
+        }
+    }
+    let mut counts: Vec<_> = counts.into_iter().collect();
+    counts.sort_by_key(|(_, times)| std::cmp::Reverse(*times));
+    counts
+}
+
+impl MetricSummary {
+    /// Whether it gets a line among the metrics of a summary. Built-in metrics and failures have lines of
+    /// their own, and the series of an iteration's duration are for outputs.
+    #[must_use]
+    pub fn is_listed(&self, plan: &Plan) -> bool {
+        match FlowMetric::named(&self.name).filter(|metric| plan.records(*metric)) {
+            None => !self.is_built_in(),
+            Some(FlowMetric::IterationDuration) => self.tags.is_empty(),
+            // The durations of different groups say nothing together.
+            Some(FlowMetric::GroupDuration) => !self.tags.is_empty(),
+            Some(
+                FlowMetric::FailedIterations
+                | FlowMetric::IterationFailures
+                | FlowMetric::LoopsAtMax,
+            ) => false,
+        }
+    }
 }

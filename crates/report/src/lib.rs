@@ -26,6 +26,7 @@ pub use charts::{
 };
 pub use compare::{Change, Comparison, compare, usual_change};
 pub use csv::{csv, csv_field};
+pub use failures::flow_lines;
 pub use generator::{GeneratorView, Limited};
 pub use junit::junit;
 pub use live::{

@@ -143,15 +143,14 @@ pub fn outline(plan: &Plan, assumptions: Assumptions) -> Outline {
         count: workflows.iter().map(|workflow| workflow.requests.count).sum(),
         exact: workflows.iter().all(|workflow| workflow.requests.exact),
     };
-    for (index, source) in plan.data.iter().enumerate() {
-        let readers = || {
-            let all = workflows.iter().zip(&plan.workflows);
-            all.filter(|(_, workflow)| workflow.data().iter().any(|read| read.get() == index))
-        };
+    for (index, source) in (0..).map(hyperscale_plan::DataIndex).zip(&plan.data) {
+        let readers = plan.iterations_reading(index);
+        let outlines = readers.iter().filter_map(|(at, _)| workflows.get(usize::from(at.0)));
         // Workflows that use a source have equal parts of its rows.
-        let most = readers().map(|(outline, _)| outline.iterations.count).max().unwrap_or(0);
-        let needed = most.saturating_mul(readers().count() as u64);
-        if source.pick == Pick::Unique && needed > source.rows {
+        let most = outlines.map(|outline| outline.iterations.count).max().unwrap_or(0);
+        let needed = most.saturating_mul(readers.len() as u64);
+        let rows = plan.rows_to_draw(index).unwrap_or(0);
+        if source.pick == Pick::Unique && needed > rows {
             let then = match source.on_end {
                 OnEnd::Stop => "VUs stop when none are left",
                 OnEnd::Recycle => "they are reused from the start",
@@ -159,7 +158,7 @@ pub fn outline(plan: &Plan, assumptions: Assumptions) -> Outline {
             notes.push(format!(
                 "`{}` has {} unique rows for about {} iterations: {then}",
                 source.name,
-                count(source.rows),
+                count(rows),
                 count(needed)
             ));
         }
@@ -363,8 +362,10 @@ impl Pass {
             }
             // What a script sends follows from its code.
             Action::Script(_) => Self { scripted: 1.0, is_exact: false, ..Self::NOTHING },
-            Action::Stop(_) => Self { is_exact: false, ..Self::NOTHING },
-            Action::Log(_) | Action::Set { .. } | Action::Record { .. } => Self::NOTHING,
+            Action::Stop(_) | Action::Fail(_) => Self { is_exact: false, ..Self::NOTHING },
+            Action::Assert(_) | Action::Log(_) | Action::Set { .. } | Action::Record { .. } => {
+                Self::NOTHING
+            }
         };
         pass.is_exact &= step.when.is_none() || pass.requests() <= 0.0;
         pass

@@ -709,6 +709,7 @@ mod tests {
             columns: None,
             pick,
             on_end,
+            per: hyperscale_plan::Per::Iteration,
         };
         let data = vec![
             source("again", Pick::Unique, OnEnd::Recycle),

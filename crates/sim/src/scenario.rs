@@ -420,13 +420,14 @@ fn draw_data(random: &mut SplitMix, plan: &mut Plan) -> Vec<Bytes> {
             columns: None,
             pick: Pick::Unique,
             on_end: if random.chance(0.85) { OnEnd::Stop } else { OnEnd::Recycle },
+            per: hyperscale_plan::Per::Iteration,
         });
         blobs.push(blob);
         for workflow in &mut plan.workflows {
             if random.chance(0.6) {
                 let reads = Some(Expr::Var(Var::Row(DataIndex(index))));
                 let action = Action::Pause(Pause::Constant(Duration::ZERO));
-                workflow.steps.push(Step { when: reads, action });
+                workflow.steps.push(Step { name: None, when: reads, action });
             }
         }
     }
@@ -439,7 +440,7 @@ fn draw_clean_ups(seed: Time, plan: &mut Plan) {
     for workflow in &mut plan.workflows {
         if random.chance(0.15) {
             let action = Action::Pause(Pause::Constant(Duration::from_secs(600)));
-            workflow.finally.push(Step { when: None, action });
+            workflow.finally.push(Step { name: None, when: None, action });
         }
     }
 }

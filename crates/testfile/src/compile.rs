@@ -433,9 +433,10 @@ impl<'n> Compiler<'n> {
             metrics: std::mem::take(&mut self.metrics),
             ..self.empty_plan()
         };
-        self.data_use(file, &plan);
         plan.run = self.run(file, &plan);
+        self.data_use(file, &plan);
         plan.thresholds = self.thresholds(file, &plan);
+        self.judge_iterations(file, &mut plan);
         if !self.collector.has_errors() {
             self.fit(&mut plan, text);
         }

@@ -56,7 +56,7 @@ const KEYS: &[(&str, &[&str], &str)] = &[
     ("step", &["method"], "write the method as the key, such as `delete: /cart`"),
     (
         "step",
-        &["assert", "assertions", "expect", "checks", "validate"],
+        &["assertions", "expect", "checks", "validate"],
         "write `check`, such as `check: status == 200`",
     ),
     ("step", &["extract", "extractors", "save"], "write `capture`"),

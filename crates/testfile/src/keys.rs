@@ -89,9 +89,10 @@ const EXECUTOR_NAMES: &[&str] = &[
 pub(crate) const METHODS: [&str; 7] = ["get", "post", "put", "patch", "delete", "head", "options"];
 
 /// Keys of a step that say what it does.
-const ACTIONS: [&str; 21] = [
+const ACTIONS: [&str; 23] = [
     "get", "post", "put", "patch", "delete", "head", "options", "http", "pause", "log", "set",
     "use", "group", "repeat", "while", "if", "choose", "parallel", "stop", "record", "script",
+    "assert", "fail",
 ];
 
 /// Keys of a step that give a request's body.
@@ -315,7 +316,7 @@ pub(crate) static DATA: Section = Section {
     name: "data",
     heading: "Data",
     anchor: "data",
-    doc: "Each iteration gets one row of each data source that it uses; `${users.name}` is a field of the row. Specify exactly one of `csv`, `json`, `jsonl` and `values`. Files can have up to 64 MiB. With `pick: unique`, no row is used twice in the whole test, across all workers and datacenters, even if nodes fail: rows that a lost worker may have sent are not used again, and the report counts them as possibly sent. The rows are divided among datacenters, workers, and the workflows that use the data source; the report shows how many were left over. Unique rows are not available in `each_vu.setup`. With `on_end: recycle`, the rows are reused from the start.",
+    doc: "Each iteration gets one row of each data source that it uses; `${users.name}` is a field of the row. Specify exactly one of `csv`, `json`, `jsonl` and `values`. Files can have up to 64 MiB. With `pick: unique`, no row is used twice in the whole test, across all workers and datacenters, even if nodes fail: rows that a lost worker may have sent are not used again, and the report counts them as possibly sent. The rows are divided among datacenters, workers, and the workflows that use the data source; the report shows how many were left over. With `on_end: recycle`, the rows are reused from the start.\n\nA row that `each_vu.setup` reads belongs to the VU: its teardown reads the same one, and with `per: vu` its iterations do too. VUs have different rows while the rows last, across workflows, workers, and datacenters. With `pick: unique` they never share one, iterations do not draw the rows of VUs, and too few rows for all VUs are an error. See [Log in with an account for each VU](guides/accounts.md).",
     required: &[],
     keys: &[
         key("csv", File, "", "CSV file; all fields are text"),
@@ -329,7 +330,13 @@ pub(crate) static DATA: Section = Section {
             "pick",
             Choice(&["sequential", "random", "shuffle", "unique"]),
             "sequential",
-            "Order in which iterations get rows",
+            "Order in which iterations or VUs get rows. For VUs, `random` is the same as `shuffle`",
+        ),
+        key(
+            "per",
+            Choice(&["iteration", "vu"]),
+            "iteration",
+            "`iteration`: each iteration gets another row. `vu`: each VU keeps one row for all its steps",
         ),
         key(
             "on_end",
@@ -344,7 +351,7 @@ pub(crate) static METRIC: Section = Section {
     name: "metric",
     heading: "Metrics",
     anchor: "metrics",
-    doc: "Custom metrics are recorded with `record` steps and merged across workers, like built-in metrics. If one has the name of `retries` or of a protocol's metric, the file refers to the custom one, and results call it `custom:NAME`.",
+    doc: "Custom metrics are recorded with `record` steps and merged across workers, like built-in metrics. If one has the name of `retries` or of a protocol's metric, the file refers to the custom one, and results call it `custom:NAME`. One with the name of a metric of iterations, groups or loops replaces that metric.",
     required: &["kind"],
     keys: &[
         key(
@@ -353,7 +360,12 @@ pub(crate) static METRIC: Section = Section {
             "",
             "`counter`: sum. `gauge`: last value, minimum and maximum. `rate`: share of true values. `distribution`: percentiles",
         ),
-        key("unit", Text, "", "Unit of the values"),
+        key(
+            "unit",
+            Text,
+            "",
+            "Unit of the values. With a unit of time or size, such as `ms` or `KiB`, thresholds can use the others of its kind",
+        ),
     ],
 };
 
@@ -562,6 +574,18 @@ pub(crate) static STEP: Section = Section {
             "Send requests at the same time, like the resources of a page; over HTTP/2, they share the connection of the VU. They cannot use a WebSocket or a stream that the VU has open",
         ),
         key("stop", Choice(&["iteration", "vu"]), "", "End the iteration or the VU"),
+        key(
+            "assert",
+            OneOf(&[Expr, sub("assert"), List(&OneOf(&[Expr, sub("assert")]))]),
+            "",
+            "Fail the iteration unless a condition over variables is true",
+        ),
+        key(
+            "fail",
+            Template,
+            "",
+            "Fail the iteration with this reason; placeholders are shown as `{}`",
+        ),
         key("record", Map(&Expr), "", "Record values of custom metrics"),
         key(
             "timeout",
@@ -648,7 +672,7 @@ pub(crate) static GROUP: Section = Section {
     name: "group",
     heading: "Groups",
     anchor: "groups",
-    doc: "",
+    doc: "The metric `group_duration` has the duration of each group, as in `group_duration.p95{group=checkout} < 3s`. An inner group is named `outer/inner`.",
     required: &["name", "steps"],
     keys: &[
         key("name", Text, "", "Name of the group, used as a prefix for step names"),
@@ -669,12 +693,30 @@ pub(crate) static WHILE: Section = Section {
     name: "while",
     heading: "While",
     anchor: "while",
-    doc: "",
+    doc: "A loop whose condition is still true after `max` repetitions is counted in `loops_at_max`, and the summary names it. Use `on_max: fail` for a loop that polls for a result.",
     required: &["condition", "steps"],
     keys: &[
         key("condition", Expr, "", "Condition"),
         key("max", Count, "1000", "Maximum number of repetitions"),
+        key(
+            "on_max",
+            Choice(&["continue", "fail"]),
+            "continue",
+            "What to do at `max`: go on with the next step, or fail the iteration",
+        ),
         key("steps", STEPS, "", "Steps"),
+    ],
+};
+
+pub(crate) static ASSERT: Section = Section {
+    name: "assert",
+    heading: "Failed iterations",
+    anchor: "failed-iterations",
+    doc: "`assert: total == price * quantity`, `fail: the order was rejected`, and `on_max: fail` end an iteration as failed, and its `finally` steps run. So does an assertion that cannot be evaluated. The summary counts the failures by reason, and the first one of each step is logged with its values.\n\nA threshold on `failed_iterations` or `iteration_failures` decides how many are acceptable. Without one, each upper limit on `failed` that has no filter also applies to `failed_iterations`. Without that, one failed iteration fails the test.",
+    required: &["expect"],
+    keys: &[
+        key("name", Text, "the condition", "Reason in metrics and reports"),
+        key("expect", Expr, "", "Condition"),
     ],
 };
 
@@ -802,7 +844,7 @@ pub(crate) static CAPTURE: Section = Section {
     name: "capture",
     heading: "Captures",
     anchor: "captures",
-    doc: "Specify exactly one of `json`, `regex`, `header`, `cookie`, `body` and `status`. If the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value.",
+    doc: "Specify exactly one of `json`, `regex`, `header`, `cookie`, `body` and `status`. If the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it.",
     required: &[],
     keys: &[
         key("json", Text, "", "JSONPath (RFC 9535)"),
@@ -920,6 +962,12 @@ pub(crate) static RUN: Section = Section {
             "",
             "End the job without datacenters that do not respond",
         ),
+        key(
+            "max_missing",
+            Share,
+            "10%",
+            "Share of a workflow's planned load that may be missing. If more is missing and no threshold failed, the verdict is inconclusive, with exit code 115",
+        ),
         key("max_latency", Duration, "", "Maximum network latency to a datacenter"),
         key(
             "seed",
@@ -987,7 +1035,7 @@ pub(crate) static OUTPUT: Section = Section {
 };
 
 /// All sections, in the order of the reference.
-static SECTIONS: [&Section; 38] = [
+static SECTIONS: [&Section; 39] = [
     &TEST,
     &ENV,
     &SECRET,
@@ -1013,6 +1061,7 @@ static SECTIONS: [&Section; 38] = [
     &GROUP,
     &REPEAT,
     &WHILE,
+    &ASSERT,
     &IF,
     &CHOICE,
     &GRAPHQL,

@@ -282,6 +282,14 @@ fn metrics(out: &mut String) {
         let (name, meaning) = (definition.name, definition.meaning);
         writeln!(out, "| `{name}` | {aggregates} | {meaning} |").unwrap_or_default();
     }
+    for metric in hyperscale_plan::FlowMetric::ALL {
+        let names = metric.kind().aggregates().iter().map(|(name, _)| format!("`{name}`"));
+        let aggregates = names.collect::<Vec<_>>().join(", ");
+        let tag = metric.tag().map(|tag| format!(", `{tag}`")).unwrap_or_default();
+        let (name, meaning) = (metric.name(), metric.meaning());
+        writeln!(out, "| `{name}` | {aggregates} | {meaning}. Filters: `workflow`{tag} |")
+            .unwrap_or_default();
+    }
     out.push_str(
         "\nThe first aggregate is the default, except for times, which need one. Custom metrics have the \
          aggregates of their kind; a `gauge` has `last`, `min`, `avg` and `max`.\n\n",

@@ -21,6 +21,7 @@ mod first_hour;
 mod gates;
 mod jobs;
 mod keys;
+mod language;
 mod libraries;
 mod managers;
 mod others;

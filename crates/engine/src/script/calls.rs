@@ -1,89 +1,76 @@
 //! WebSocket and gRPC calls of scripts.
 
-use std::pin::pin;
-use std::rc::Rc;
-
 use hyperscale_model::{BlobHash, Outcome};
-use hyperscale_net::{Failure, clock};
-use hyperscale_protocols::{
-    Answer, Extent, Files, KEPT_BYTES_MAX, Keep, Ready, Trace, find, prepare,
-};
-use hyperscale_script::{Bundle, CallAnswer, ProtocolAsk};
+use hyperscale_protocols::{Files, KEPT_BYTES_MAX, Keep, Ready, find, prepare};
+use hyperscale_script::{CallAnswer, ProtocolAsk};
+use serde_json::Value;
 
 use crate::flight::Flight;
 use crate::run::Run;
-use crate::user::User;
+use crate::user::{Caller, Judged, Role, Terms, Tried, User};
 
 use super::ScriptOp;
 
 /// Protocols that modules of scripts use, beside HTTP.
 const PROTOCOLS: &[&str] = &["websocket", "grpc"];
+/// Keys that examples and transcripts show of a request. The others may have credentials.
+const SHOWN: &[&str] = &["connect", "url", "call", "message", "close"];
 
 impl User {
     /// Takes a step of another protocol. Connections and calls count as requests; messages do not.
     pub(super) async fn talk(&mut self, asked: ProtocolAsk, op: &ScriptOp) -> CallAnswer {
-        let run = Rc::clone(&self.run);
-        let failed = |error: String| CallAnswer { error, ..CallAnswer::default() };
-        let (ready, label) = match prepared(&asked, &run, &op.source.bundle) {
+        let (ready, role) = match prepared(&asked, &self.run, op) {
             Ok(prepared) => prepared,
-            Err(why) => return CallAnswer { is_mistake: true, ..failed(why) },
+            Err(error) => return CallAnswer { error, is_mistake: true, ..CallAnswer::default() },
         };
-        let mut start = clock::now();
-        if !run.lease.holds(start) {
-            start = run.lease.held().await;
-        }
-        let User { net, watchdog, .. } = self;
-        net.kept.clear();
-        let (trace, keep) = (Trace::default(), Keep::All(KEPT_BYTES_MAX));
-        let mut answer = Answer::new(&trace, keep, &mut net.kept, net.notes.as_deref_mut());
-        let call = ready.call(&run.protocols, &mut net.sessions, &mut answer);
-        let result = watchdog.limit(start, asked.timeout, None, pin!(call)).await;
-        let (reason, extent) = (std::mem::take(&mut answer.reason), answer.extent);
-        let is_late = result.is_none();
-        let result =
-            result.unwrap_or_else(|| Err(Failure::new(Outcome::Timeout, "request timeout")));
-        let (outcome, error) = match result {
-            Ok(outcome) => (outcome, reason),
-            Err(failure) => (failure.outcome, failure.message),
-        };
-        let status = trace.status.get();
-        // Types that only the server knows tell late what is wrong with a call.
-        let is_mistake =
-            outcome == Outcome::Protocol && extent == Extent::Whole && trace.bytes_out.get() == 0;
-        if let Some(label) = label.filter(|_| extent != Extent::Begun && !is_mistake) {
-            self.has_requested = true;
-            let from = self.intended.take();
-            let (from, start) = match extent {
-                Extent::Ended(since) => (since, since),
-                Extent::Whole | Extent::Begun => (from.unwrap_or(start), start),
-            };
-            let mut flight = Flight::new(&run, op.step.step, from, start);
-            flight.trace = trace;
-            let sample = flight.land(outcome, clock::now());
-            let mut recorder = run.recorder.borrow_mut();
-            let part = recorder.part(op.step.step, &label);
-            recorder.request_of_part(part, &sample);
-            drop(recorder);
-        }
-        let kept = &mut self.net.kept;
-        let body = (outcome == Outcome::Ok).then(|| kept.body.clone());
-        let is_binary = kept.header("type").as_deref() == Some("binary");
-        let head = String::from_utf8_lossy(&kept.head).into_owned();
-        kept.free_large();
-        CallAnswer { error, is_late, status, body, is_binary, is_mistake, head }
+        let (step, keep) = (op.step.step, Keep::All(KEPT_BYTES_MAX));
+        let terms = Terms { step, role, timeout: asked.timeout, limits_first_byte: false, keep };
+        let answer = self.exchange(&ready, &Talk(terms)).await;
+        self.net.kept.free_large();
+        answer
     }
 }
 
-/// A step of a protocol that scripts may use, made ready, with its name if it counts as a request.
-fn prepared(
-    asked: &ProtocolAsk,
-    run: &Run,
-    bundle: &Bundle,
-) -> Result<(Ready, Option<String>), String> {
+struct Talk(Terms);
+
+impl Caller for Talk {
+    type Made = CallAnswer;
+
+    fn terms(&self) -> Terms {
+        self.0
+    }
+
+    fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<CallAnswer> {
+        let Tried { result, is_late, .. } = tried;
+        let (outcome, error) = match result {
+            Ok(ended) => ended,
+            Err(failure) if is_late => (failure.outcome, "request timeout".to_owned()),
+            Err(failure) => (failure.outcome, failure.message),
+        };
+        // Types that only the server knows tell late what is wrong with a call.
+        let is_mistake = outcome == Outcome::Protocol
+            && !matches!(self.0.role, Role::Closes(_))
+            && flight.trace.bytes_out.get() == 0;
+        let kept = &user.net.kept;
+        let answer = CallAnswer {
+            error: error.clone(),
+            is_late,
+            status: flight.trace.status.get(),
+            body: (outcome == Outcome::Ok).then(|| kept.body.clone()),
+            is_binary: kept.header("type").as_deref() == Some("binary"),
+            is_mistake,
+            head: String::from_utf8_lossy(&kept.head).into_owned(),
+        };
+        Judged::new(outcome, error, answer)
+    }
+}
+
+/// A step of a protocol that scripts may use, made ready, and how it counts.
+fn prepared(asked: &ProtocolAsk, run: &Run, op: &ScriptOp) -> Result<(Ready, Role), String> {
+    let bundle = &op.source.bundle;
     let slot = find(&asked.protocol).filter(|_| PROTOCOLS.contains(&&*asked.protocol));
     let slot = slot.ok_or("scripts cannot use this protocol")?;
-    let mut keys: serde_json::Value =
-        serde_json::from_str(&asked.keys).map_err(|error| error.to_string())?;
+    let mut keys: Value = serde_json::from_str(&asked.keys).map_err(|error| error.to_string())?;
     let mut files = Files::new();
     let mut named = Vec::new();
     for (name, key) in &asked.files {
@@ -96,9 +83,20 @@ fn prepared(
     if !named.is_empty() {
         keys["proto"] = named.into();
     }
-    let text = |name: &str| keys.get(name).and_then(serde_json::Value::as_str);
-    let label = text("call").or_else(|| text("connect")).or_else(|| text("close"));
-    let label = label.map(|label| format!("{} {label}", asked.protocol));
     let call = prepare(slot, &keys, &files)?;
-    Ok((Ready::Other(call, asked.keys.clone()), label))
+    let text = |name: &str| keys.get(name).and_then(Value::as_str);
+    let part = text("call").or_else(|| text("connect")).map(|name| {
+        let label = run.work.secrets.mask(&format!("{} {name}", asked.protocol));
+        run.recorder.borrow_mut().part(op.step.step, &label)
+    });
+    let role = match (part, keys.get("stream").and_then(Value::as_u64)) {
+        (Some(part), Some(stream)) => Role::Opens(stream, part),
+        (Some(part), None) => Role::Request(Some(part)),
+        (None, Some(stream)) if text("close").is_some() => Role::Closes(stream),
+        (None, _) => return Ok((Ready::Other(call, asked.keys.clone()), Role::Message)),
+    };
+    if let Some(keys) = keys.as_object_mut() {
+        keys.retain(|name, _| SHOWN.contains(&name.as_str()));
+    }
+    Ok((Ready::Other(call, keys.to_string()), role))
 }

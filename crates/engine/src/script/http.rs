@@ -2,26 +2,22 @@
 
 use std::borrow::Cow;
 use std::cell::RefCell;
-use std::pin::pin;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, clock};
+use hyperscale_net::{Failure, FailureKind, Peer, clock};
 use hyperscale_plan::{Load, Workflow};
 use hyperscale_protocols::http::Jar;
-use hyperscale_protocols::{
-    Answer, KEPT_BYTES_MAX, Keep, PlainRequest, Ready, Trace, encode, readable_body,
-};
+use hyperscale_protocols::{Address, Keep, PlainRequest, Ready, Unreadable, encode, whole_body};
 use hyperscale_script::{
     BodyAs, CookieAsk, Host, HttpAnswer, HttpOptions, HttpRequest, JarSlot, Level, Reply, Tags,
     Timings,
 };
 use tokio::task::yield_now;
 
-use crate::flight::{Flight, example};
-use crate::transcript::Transcript;
-use crate::user::User;
+use crate::flight::Flight;
+use crate::user::{Caller, Judged, Role, Terms, Tried, User, limit_behind};
 
 use super::ScriptOp;
 use super::host::{ScriptVu, VuHost};
@@ -30,7 +26,7 @@ use super::source::Source;
 
 /// Requests of `http.asyncRequest()` that a VU has on their way.
 const ASYNC_MAX: usize = 1_000;
-/// The largest body that scripts can read. If it is compressed, the limit is [`KEPT_BYTES_MAX`].
+/// The largest body that scripts can read. If it is compressed, the limit is that of checks.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 impl User {
@@ -124,7 +120,6 @@ impl User {
         script: &ScriptVu,
         op: &ScriptOp,
     ) -> Box<HttpAnswer> {
-        self.has_requested = true;
         let settings = &op.source.settings;
         if let Some(rate) = settings.rps.filter(|rate| *rate > 0.0) {
             Box::pin(self.wait_for_turn(rate, &op.source)).await;
@@ -206,9 +201,13 @@ impl User {
                     why.push_str("; if it comes from __ENV, set the variable with -e NAME=VALUE");
                 }
                 Box::pin(self.count_unsent(op.step.step, why.clone())).await;
-                let failure = Failure::new(Outcome::Protocol, why);
-                let hop = Hop { url: &request.url, method: &request.method, more, sent: None };
-                return self.count_hop(hop, Err(failure), script);
+                let kind = match Address::is_url(&request.url) {
+                    true => FailureKind::Other,
+                    false => FailureKind::InvalidUrl,
+                };
+                let failure = Failure { kind, ..Failure::new(Outcome::Protocol, why) };
+                let hop = Hop { url: &request.url, method: &request.method, more };
+                return self.count_hop(hop, (Err(failure), Measured::default()), script);
             }
         };
         request.body = plain_body.unwrap_or_else(|| ready.head_and_body().1.to_vec());
@@ -217,41 +216,31 @@ impl User {
         let mut redirects = more.redirects.or(settings.max_redirects).unwrap_or(10);
         let is_read = more.body_as != Some(BodyAs::Nothing)
             && (more.body_as.is_some() || settings.discard_response_bodies != Some(true));
-        let keep = Keep::All(if is_read { BODY_BYTES_MAX } else { 0 });
         loop {
-            let mut start = clock::now();
-            if !run.lease.holds(start) {
-                start = run.lease.held().await;
-            }
-            let from = self.intended.take().unwrap_or(start);
-            let flight = Flight::new(&run, op.step.step, from, start);
-            let User { net, watchdog, .. } = self;
-            net.kept.clear();
-            let keep = if net.notes.is_some() && !is_read { Transcript::KEEP } else { keep };
-            let mut answer =
-                Answer::new(&flight.trace, keep, &mut net.kept, net.notes.as_deref_mut());
-            let call = ready.call(&run.protocols, &mut net.sessions, &mut answer);
-            let result = watchdog.limit(start, timeout, None, pin!(call)).await;
-            let end = clock::now();
-            let result = result.unwrap_or_else(|| {
-                Err(Failure::new(Outcome::Timeout, "request timeout".to_owned()))
-            });
-            let result = self.finish_hop(&ready, flight, end, result, more);
             let (method, url) = ready.method_and_url().unwrap_or_default();
-            let next = match result.0 {
-                Ok(status) if redirects > 0 => ready.redirected(status, &self.net.kept),
+            let (step, label) = (op.step.step, (method, url, more.name.as_deref()));
+            let part = run.meters.borrow_mut().part(&mut run.recorder.borrow_mut(), step, label);
+            let terms = Terms {
+                step,
+                role: Role::Request(Some(part)),
+                timeout,
+                limits_first_byte: false,
+                keep: Keep::All(if is_read { BODY_BYTES_MAX } else { 0 }),
+            };
+            let (result, measured) = self.exchange(&ready, &Fetch { terms, more, is_read }).await;
+            timeout = timeout.saturating_sub(measured.took);
+            let next = match &result {
+                Ok((status, _)) if redirects > 0 => ready.redirected(*status, &self.net.kept),
                 Ok(_) | Err(_) => None,
             };
             // Scripts and thresholds compare it with what they wrote, but it must not show a password.
             let is_as_written = !is_redirected && !request.url.contains('@');
             let url = if is_as_written { &request.url } else { url };
-            let hop = Hop { url, method, more, sent: Some((result.1, start, end)) };
-            let mut answer = self.count_hop(hop, result.0, script);
+            let mut answer = self.count_hop(Hop { url, method, more }, (result, measured), script);
             match next {
                 Some(Ok(next)) => {
                     redirects -= 1;
                     (ready, is_redirected) = (next, true);
-                    timeout = timeout.saturating_sub(end - start);
                     // The redirect may have set cookies. k6 does not repeat a `Cookie` header of the script.
                     let (_, url) = ready.method_and_url().unwrap_or_default();
                     if let (cookies, Some(_)) = cookies_of(more, self.net.sessions.jar(), url) {
@@ -263,85 +252,35 @@ impl User {
                 None => {}
             }
             answer.sent_cookies = sent_cookies;
-            if !is_read {
-                answer.body.clear(); // A transcript has wanted it.
-                answer.is_cut = false;
-            }
             self.net.kept.free_large();
             return answer;
         }
-    }
-
-    /// Counts a request among those of its step, and keeps an example of a failure.
-    fn finish_hop(
-        &mut self,
-        ready: &Ready,
-        mut flight: Flight<'_>,
-        end: Instant,
-        result: Result<Outcome, Failure>,
-        more: &HttpOptions,
-    ) -> (Result<u16, Failure>, Trace) {
-        let (run, step, start) = (Rc::clone(&self.run), flight.step, flight.start);
-        let status = flight.trace.status.get().unwrap_or(0);
-        let (outcome, message) = match &result {
-            Ok(outcome) => match is_expected(more, status) {
-                true => (Outcome::Ok, String::new()),
-                false if *outcome == Outcome::Ok => {
-                    (Outcome::CheckFailed, format!("the script does not expect status {status}"))
-                }
-                false => (*outcome, String::new()),
-            },
-            Err(failure) => (failure.outcome, failure.message.clone()),
-        };
-        if self.net.notes.is_some() {
-            self.transcribe(&flight, 0, (outcome, &message), end);
-        }
-        if outcome != Outcome::Ok {
-            self.net.sessions.drop_broken();
-            if run.wants_sample(step, outcome) {
-                let kept = &self.net.kept;
-                let example = example(&run, step, ready, outcome, &message, kept, start);
-                run.keep_sample(example, start);
-            }
-        }
-        let sample = flight.land(outcome, end);
-        {
-            let mut recorder = run.recorder.borrow_mut();
-            let (method, url) = ready.method_and_url().unwrap_or_default();
-            let label = (method, url, more.name.as_deref());
-            let part = run.meters.borrow_mut().part(&mut recorder, step, label);
-            recorder.request_of_part(part, &sample);
-        }
-        let trace = std::mem::take(&mut flight.trace);
-        (result.map(|_| status), trace)
     }
 
     /// Counts a request among k6's metrics, and makes what the script sees of it.
     fn count_hop(
         &mut self,
         hop: Hop<'_>,
-        result: Result<u16, Failure>,
+        (result, measured): Fetched,
         script: &ScriptVu,
     ) -> Box<HttpAnswer> {
         let mut answer = Box::new(HttpAnswer { url: hop.url.to_owned(), ..HttpAnswer::default() });
-        match &result {
-            Ok(status) => {
-                answer.status = *status;
-                answer.error_code = if *status >= 400 { 1_000 + status } else { 0 };
+        match result {
+            Ok((status, body)) => {
+                answer.status = status;
+                answer.error_code = if status >= 400 { 1_000 + status } else { 0 };
                 // The VU keeps nothing of what the script gets.
                 let kept = &mut self.net.kept;
-                answer.is_cut = kept.size > kept.body.len() as u64;
-                answer.body = match readable_body(kept).0 {
-                    Cow::Owned(decoded) => {
-                        answer.is_cut |= decoded.len() > KEPT_BYTES_MAX;
-                        decoded
-                    }
-                    Cow::Borrowed(_) => std::mem::take(&mut kept.body),
-                };
+                match body {
+                    Body::Unwanted => {}
+                    Body::AsKept => answer.body = std::mem::take(&mut kept.body),
+                    Body::Decoded(body) => answer.body = body,
+                    Body::Cut => answer.is_cut = true,
+                }
                 answer.head = std::mem::take(&mut kept.head);
             }
             Err(failure) => {
-                (answer.error_code, answer.error) = k6_error(failure);
+                (answer.error_code, answer.error) = k6_error(&failure);
                 if script.host.run.transcript.is_some() {
                     let error =
                         format!("request failed: {} {}: {}", hop.method, hop.url, failure.message);
@@ -349,30 +288,8 @@ impl User {
                 }
             }
         }
-        let mut traffic = (0, 0);
-        if let Some((trace, start, end)) = &hop.sent {
-            let opened =
-                trace.connect.get().unwrap_or_default() + trace.tls.get().unwrap_or_default();
-            let first = trace.first_byte.get().unwrap_or(*end);
-            let connected = *start + opened;
-            let sent = trace.sent_at.get().unwrap_or(connected).min(first).max(connected);
-            traffic = (trace.bytes_in.get(), trace.bytes_out.get());
-            if let Some(peer) = trace.peer.take() {
-                (answer.remote, answer.tls) = (peer.address, peer.tls);
-            }
-            answer.timings = Timings {
-                blocked: opened,
-                connecting: trace.connect.get().unwrap_or_default(),
-                tls: trace.tls.get().unwrap_or_default(),
-                sending: sent - connected,
-                waiting: first.saturating_duration_since(sent),
-                receiving: end.saturating_duration_since(first),
-            };
-            // A request that timed out has taken its time; one that was never sent has not.
-            if result.is_err() && trace.bytes_out.get() == 0 {
-                answer.timings = Timings::default();
-            }
-        }
+        let Measured { timings, traffic, peer, .. } = measured;
+        (answer.timings, answer.remote, answer.tls) = (timings, peer.address, peer.tls);
         script.vu.with_tags(&hop.more.tags, |tags| {
             script.host.count_request(&hop, &answer, traffic, tags);
         });
@@ -385,7 +302,102 @@ struct Hop<'a> {
     url: &'a str,
     method: &'a str,
     more: &'a HttpOptions,
-    sent: Option<(Trace, Instant, Instant)>,
+}
+
+/// One request of a chain of redirects.
+struct Fetch<'a> {
+    terms: Terms,
+    more: &'a HttpOptions,
+    /// Whether the script can read the body.
+    is_read: bool,
+}
+
+/// The status with the body, or the failure.
+type Fetched = (Result<(u16, Body), Failure>, Measured);
+
+/// What a script gets of a body.
+enum Body {
+    Unwanted,
+    AsKept,
+    Decoded(Vec<u8>),
+    /// It is beyond a limit: reading it throws.
+    Cut,
+}
+
+#[derive(Default)]
+struct Measured {
+    took: Duration,
+    timings: Timings,
+    /// Bytes received and sent.
+    traffic: (u64, u64),
+    peer: Peer,
+}
+
+impl Measured {
+    fn of(flight: &Flight, tried: &Tried) -> Self {
+        let (trace, start, end) = (&flight.trace, flight.start, tried.end);
+        let connecting = trace.connect.get().unwrap_or_default();
+        let tls = trace.tls.get().unwrap_or_default();
+        let first = trace.first_byte.get().unwrap_or(end);
+        let connected = start + connecting + tls;
+        let sent = trace.sent_at.get().unwrap_or(connected).min(first).max(connected);
+        // A request that timed out has taken its time; one that was never sent has not.
+        let timings = match tried.result.is_err() && trace.bytes_out.get() == 0 {
+            true => Timings::default(),
+            false => Timings {
+                blocked: connecting + tls,
+                connecting,
+                tls,
+                sending: sent - connected,
+                waiting: first.saturating_duration_since(sent),
+                receiving: end.saturating_duration_since(first),
+            },
+        };
+        Self {
+            took: end.saturating_duration_since(start),
+            timings,
+            traffic: (trace.bytes_in.get(), trace.bytes_out.get()),
+            peer: trace.peer.take().map(|peer| *peer).unwrap_or_default(),
+        }
+    }
+}
+
+impl Caller for Fetch<'_> {
+    type Made = Fetched;
+
+    fn terms(&self) -> Terms {
+        self.terms
+    }
+
+    fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<Fetched> {
+        let measured = Measured::of(flight, &tried);
+        let failed = |failure: Failure, measured| {
+            Judged::new(failure.outcome, failure.message.clone(), (Err(failure), measured))
+        };
+        let outcome = match tried.result {
+            Ok((outcome, _)) => outcome,
+            Err(failure) => return failed(failure, measured),
+        };
+        let (body, limit) = match self.is_read.then(|| whole_body(&user.net.kept)) {
+            None => (Body::Unwanted, None),
+            Some(Ok(Cow::Borrowed(_))) => (Body::AsKept, None),
+            Some(Ok(Cow::Owned(decoded))) => (Body::Decoded(decoded), None),
+            Some(Err((Unreadable::Broken, why))) => {
+                let kind = FailureKind::Undecodable;
+                return failed(Failure { kind, ..Failure::new(Outcome::Protocol, why) }, measured);
+            }
+            Some(Err((unreadable, _))) => (Body::Cut, limit_behind(unreadable)),
+        };
+        let status = flight.trace.status.get().unwrap_or(0);
+        let (outcome, message) = match is_expected(self.more, status) {
+            true => (Outcome::Ok, String::new()),
+            false if outcome == Outcome::Ok => {
+                (Outcome::CheckFailed, format!("the script does not expect status {status}"))
+            }
+            false => (outcome, String::new()),
+        };
+        Judged { limit, ..Judged::new(outcome, message, (Ok((status, body)), measured)) }
+    }
 }
 
 /// The cookies of the parameters and of the jar, and the whole `Cookie` header unless the jar alone makes it.
@@ -416,17 +428,17 @@ fn is_expected(more: &HttpOptions, status: u16) -> bool {
 /// k6's number and words for a failure.
 fn k6_error(failure: &Failure) -> (u16, String) {
     let message = failure.message.as_str();
-    let has = |part: &str| message.contains(part);
-    match failure.outcome {
-        Outcome::Timeout => (1_050, "request timeout".to_owned()),
-        Outcome::Dns => (1_101, "lookup: no such host".to_owned()),
-        Outcome::Connect if has("blocked by the test") => (1_110, message.to_owned()),
-        Outcome::Connect if has("refused") => (1_212, "dial: connection refused".to_owned()),
-        Outcome::Connect => (1_210, format!("dial: {message}")),
-        Outcome::Tls => (1_300, message.to_owned()),
-        Outcome::Reset => (1_220, "connection reset by peer".to_owned()),
-        _ if has("invalid URL") => (1_020, message.to_owned()),
-        _ => (1_000, message.to_owned()),
+    match (failure.kind, failure.outcome) {
+        (FailureKind::InvalidUrl, _) => (1_020, message.to_owned()),
+        (FailureKind::Blocked, _) => (1_110, message.to_owned()),
+        (FailureKind::Refused, _) => (1_212, "dial: connection refused".to_owned()),
+        (FailureKind::Undecodable, _) => (1_701, message.to_owned()),
+        (FailureKind::Other, Outcome::Timeout) => (1_050, "request timeout".to_owned()),
+        (FailureKind::Other, Outcome::Dns) => (1_101, "lookup: no such host".to_owned()),
+        (FailureKind::Other, Outcome::Connect) => (1_210, format!("dial: {message}")),
+        (FailureKind::Other, Outcome::Tls) => (1_300, message.to_owned()),
+        (FailureKind::Other, Outcome::Reset) => (1_220, "connection reset by peer".to_owned()),
+        (FailureKind::Other, _) => (1_000, message.to_owned()),
     }
 }
 

@@ -602,9 +602,11 @@ mod tests {
             columns: None,
             pick: Pick::Unique,
             on_end: OnEnd::Stop,
+            per: hyperscale_plan::Per::Iteration,
         }];
         let source = DataIndex(0);
         plan.workflows[0].steps = vec![hyperscale_plan::Step {
+            name: None,
             when: Some(Expr::Var(Var::Row(source))),
             action: hyperscale_plan::Action::Pause(hyperscale_plan::Pause::Constant(
                 Duration::ZERO,

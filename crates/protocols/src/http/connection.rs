@@ -145,9 +145,8 @@ impl Connection {
         // Whatever goes wrong, or whoever drops this future: a response may still be on its way.
         self.is_reusable = false;
         let lost = |error: &io::Error, has_response: bool| Failure {
-            outcome: Outcome::Reset,
-            message: error.to_string(),
             is_stale: !is_first && !has_response,
+            ..Failure::new(Outcome::Reset, error.to_string())
         };
         self.stream.write(request).await.map_err(|error| lost(&error, false))?;
         trace.peer.replace(Some(Rc::clone(&self.peer)));
@@ -168,9 +167,8 @@ impl Connection {
             let read = read.map_err(|error| lost(&error, has_response))?;
             if read == 0 {
                 return Err(Failure {
-                    outcome: Outcome::Reset,
-                    message: "the connection was closed before the response".to_owned(),
                     is_stale: !is_first && !has_response,
+                    ..Failure::new(Outcome::Reset, "the connection was closed before the response")
                 });
             }
             trace.received(read);

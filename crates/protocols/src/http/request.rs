@@ -63,6 +63,12 @@ impl Address {
         let origin = Rc::new(origin_of(&url)?);
         Ok(Self { url, origin })
     }
+
+    /// Whether text is an absolute URL, of any scheme.
+    #[must_use]
+    pub fn is_url(text: &str) -> bool {
+        Url::parse(text).is_ok()
+    }
 }
 
 /// A request whose parts are known, such as those of scripts.

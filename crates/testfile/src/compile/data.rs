@@ -9,10 +9,8 @@ use crate::yaml::Node;
 use hyperscale_expr::SourceNames;
 use hyperscale_expr::select;
 use hyperscale_plan::expr::functions::Ty;
-use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::limits::{COLUMNS_MAX, SOURCES_MAX};
-use hyperscale_plan::walk;
-use hyperscale_plan::{DataSource, OnEnd, Pick, Plan, Workflow};
+use hyperscale_plan::{DataIndex, DataSource, Datacenters, OnEnd, Per, Pick, Plan};
 
 /// Most values in a JSON file: as a tree each takes about a hundred bytes.
 const JSON_VALUES_MAX: usize = 2_000_000;
@@ -90,6 +88,15 @@ impl<'n> Compiler<'n> {
                 Some("recycle") => OnEnd::Recycle,
                 _ => OnEnd::Stop,
             };
+            let per = match self.word(fields.get("per")).as_deref() {
+                Some("vu") => Per::Vu,
+                _ => Per::Iteration,
+            };
+            if let (Some((key, _)), Per::Vu) = (fields.entry("on_end"), per) {
+                let message = "`on_end` cannot be combined with `per: vu`";
+                let note = "VUs never share unique rows; with another `pick`, they share rows if there are too few";
+                self.collector.push(Draft::error(key.span, message).note(note).link("data"));
+            }
             let known = match &rows.columns {
                 Some(columns) => Some(columns.clone()),
                 None => rows.fields.map(|fields| fields.into_iter().collect()),
@@ -98,62 +105,53 @@ impl<'n> Compiler<'n> {
             let blob = self.blob(key.span, rows.lines);
             self.runtime.data.push(SourceNames { name: name.clone(), fields: known, ty });
             let Rows { count, columns, .. } = Rows { lines: Vec::new(), fields: None, ..rows };
-            self.data.push(DataSource { name, blob, rows: count, columns, pick, on_end });
+            self.data.push(DataSource { name, blob, rows: count, columns, pick, on_end, per });
         }
     }
 
     /// Warns of sources that nobody reads and of unique rows that are too few.
     pub(super) fn data_use(&mut self, file: Fields<'n>, plan: &Plan) {
-        let mut readers: Vec<BTreeSet<usize>> = vec![BTreeSet::new(); plan.data.len()];
-        for (at, workflow) in plan.workflows.iter().enumerate() {
-            walk::expressions(workflow, &mut |expr| {
-                if let Expr::Var(Var::Row(source)) = expr
-                    && let Some(readers) = readers.get_mut(source.get())
-                {
-                    readers.insert(at);
-                }
-            });
+        // Only the gate knows how many datacenters it finds.
+        let datacenters = match &plan.run.datacenters {
+            Datacenters::Named(names) => names.len() as u64,
+            Datacenters::All | Datacenters::Choose(_) => 1,
+        };
+        // A source or a load with an error of its own has no true size.
+        if !self.collector.has_errors()
+            && let Err(error) = plan.check_vu_rows(datacenters)
+            && let Some((key, _)) = file.below("data").entry(&error.source_name)
+        {
+            let draft = Draft::error(key.span, error.problem).note(error.advice);
+            return self.collector.push(draft.link("data"));
         }
-        for (source, readers) in plan.data.iter().zip(readers) {
-            let Some((key, _)) = file.below("data").entry(&source.name) else { continue };
+        let used: BTreeSet<DataIndex> = plan.workflows.iter().flat_map(|it| it.data()).collect();
+        for (index, source) in (0..).map(DataIndex).zip(&plan.data) {
+            let Some((key, node)) = file.below("data").entry(&source.name) else { continue };
             let name = &source.name;
-            if readers.is_empty() {
+            if !used.contains(&index) {
                 let message = format!("the data source `{name}` is never used");
                 self.collector.push(Draft::warning(key.span, message).link("data"));
             }
-            if source.pick != Pick::Unique {
+            let readers = plan.iterations_reading(index);
+            if readers.iter().any(|(_, has_own)| *has_own) && Fields::of(node).get("per").is_none()
+            {
+                let message =
+                    format!("iterations get other rows of `{name}` than the setup of their VU");
+                let note =
+                    "set `per: vu` to keep the VU's row, or `per: iteration` if this is intended";
+                self.collector.push(Draft::warning(key.span, message).note(note).link("data"));
+            }
+            if source.pick != Pick::Unique || source.on_end != OnEnd::Stop {
                 continue;
             }
-            let workflows = || readers.iter().filter_map(|at| plan.workflows.get(*at));
-            for workflow in workflows() {
-                let steps = workflow.vu_setup.clone();
-                let setup = Workflow {
-                    vu_setup: Vec::new(),
-                    vu_teardown: Vec::new(),
-                    finally: Vec::new(),
-                    steps,
-                    ..workflow.clone()
-                };
-                if setup.data().iter().any(|read| plan.data.get(read.get()) == Some(source)) {
-                    let at = &workflow.name;
-                    let message = format!("`each_vu` of `{at}` cannot use rows of `{name}`");
-                    self.collector.push(
-                        Draft::error(key.span, message)
-                            .note("unique rows are available only in iterations")
-                            .link("data"),
-                    );
-                }
-            }
-            if source.on_end != OnEnd::Stop {
-                continue;
-            }
+            let Some(rows) = plan.rows_to_draw(index) else { continue };
+            let workflows = || readers.iter().filter_map(|(at, _)| plan.workflow(*at));
             let iterations = workflows().filter_map(|workflow| {
                 let arrivals = || workflow.load.arrivals().map(|arrivals| arrivals.total());
                 workflow.load.iterations().or_else(arrivals)
             });
             let (most, parts) = (iterations.max().unwrap_or(0), readers.len() as u64);
-            if most.saturating_mul(parts) > source.rows {
-                let rows = source.rows;
+            if most.saturating_mul(parts) > rows {
                 let message = format!("`{name}` has too few rows: {rows}");
                 let each = if parts == 1 {
                     format!("the load plans {most} iterations, and each needs its own row")

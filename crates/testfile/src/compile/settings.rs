@@ -245,7 +245,7 @@ impl<'n> Compiler<'n> {
                 _ => Priority::Normal,
             },
             best_effort: self.best_effort(fields),
-            max_missing: None,
+            max_missing: self.read(fields.get("max_missing"), Consts::share),
             max_latency: self.read(fields.get("max_latency"), Consts::positive),
             seed: self.read(fields.get("seed"), Consts::count).unwrap_or(0),
             start_at: self.read(fields.get("start_at"), Consts::instant),

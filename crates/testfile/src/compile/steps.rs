@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Compiler, Fields, items};
+use super::{Compiler, Fields, items, items_or_one};
 use crate::diagnostics::{Draft, Span};
 use crate::habits;
 use crate::keys::{METHODS, STEP, actions};
@@ -11,11 +11,15 @@ use crate::yaml::{Kind, Node};
 use hyperscale_expr::one_of;
 use hyperscale_expr::{Typed, compile_condition, compile_expr, compile_template};
 use hyperscale_plan::expr::functions::Ty;
-use hyperscale_plan::expr::{Expr, Value};
-use hyperscale_plan::limits::{NESTING_MAX, REPEAT_MAX, STEPS_MAX, WEIGHT_MAX, WHILE_MAX};
+use hyperscale_plan::expr::{Expr, Piece, Value};
+use hyperscale_plan::limits::{
+    NAME_CHARS_MAX, NESTING_MAX, REPEAT_MAX, STEPS_MAX, WEIGHT_MAX, WHILE_MAX,
+};
 use hyperscale_plan::units;
 use hyperscale_plan::units::shorten;
-use hyperscale_plan::{Action, Choice, LocalIndex, MetricIndex, Pause, Step, StopScope, Tags};
+use hyperscale_plan::{
+    Action, Choice, LocalIndex, MetricIndex, OnMax, Pause, Step, StopScope, Tags,
+};
 
 /// How often a `while` runs at most unless the test says otherwise.
 const WHILE_DEFAULT: u32 = 1_000;
@@ -105,7 +109,10 @@ impl<'n> Compiler<'n> {
                     second_key.span,
                     format!("a step can have only one action, not both `{action}` and `{second}`"),
                 )
-                .note("write two steps, each with its own `-`")
+                .note(match [action, second].contains(&"assert") {
+                    true => "write `check` for a response, such as `check: status == 200`; `assert` is a step of its own",
+                    false => "write two steps, each with its own `-`",
+                })
                 .link("steps"),
             );
             return None;
@@ -138,6 +145,7 @@ impl<'n> Compiler<'n> {
             }
         }
         let when = fields.get("when").and_then(|node| self.condition(node, false));
+        let kind = action;
         let action = if is_http {
             let request = self.request(action, key, value, fields, place)?;
             Action::Request(Box::new(request))
@@ -150,7 +158,50 @@ impl<'n> Compiler<'n> {
                 if action == "record" { self.tags(fields, &place.tags) } else { Tags::default() };
             self.action(action, key, value, place, &tags)?
         };
-        Some(Step { when, action })
+        let name = self.name_of(kind, value, &action, place);
+        Some(Step { when, name, action })
+    }
+
+    /// The name in metrics of a step that is no request.
+    fn name_of(
+        &self,
+        kind: &str,
+        node: &Node,
+        action: &Action,
+        place: &Place<'n, '_>,
+    ) -> Option<String> {
+        let fields = Fields::of(node);
+        let (_, groups) = place.prefix.split_once('/')?;
+        let name = match (kind, action) {
+            ("group", _) => format!("{groups}{}", self.consts.text(fields.get("name")?).ok()?),
+            ("while", _) => format!("while {}", fields.get("condition")?.as_text()?),
+            (_, Action::Fail(message)) => {
+                let shown = message.0.iter().map(|piece| match piece {
+                    Piece::Text(text) => text.as_str(),
+                    Piece::Placeholder(_) => "{}",
+                });
+                shown.collect()
+            }
+            _ => return None,
+        };
+        printable(&name)
+    }
+
+    fn assertions(&mut self, key: &Node, node: &'n Node) -> Option<Action> {
+        let nodes = items_or_one(node);
+        if nodes.is_empty() {
+            let draft = Draft::error(key.span, "the list of conditions is empty");
+            self.collector.push_once(draft.link("failed-iterations"));
+        }
+        let steps = nodes.iter().filter_map(|node| {
+            let fields = Fields::of(node);
+            let expect = if let Kind::Map(_) = node.kind { fields.get("expect")? } else { node };
+            let action = Action::Assert(self.condition(expect, false)?);
+            let name = self.read(fields.get("name"), Consts::text);
+            let name = name.or_else(|| Some(format!("assert {}", expect.as_text()?)))?;
+            Some(Step { when: None, name: printable(&name), action })
+        });
+        Some(Action::Group(steps.collect()))
     }
 
     fn action(
@@ -164,12 +215,13 @@ impl<'n> Compiler<'n> {
         let fields = Fields::of(node);
         Some(match action {
             "pause" => Action::Pause(self.pause(node)?),
-            "log" => {
+            "assert" => self.assertions(key, node)?,
+            "log" | "fail" => {
                 let text = node.as_text()?;
                 let template = compile_template(text, &self.names(false));
                 let template =
                     self.ok(template.map_err(|error| crate::shape::place(node, error)))?;
-                Action::Log(template)
+                if action == "log" { Action::Log(template) } else { Action::Fail(template) }
             }
             "set" => {
                 let mut sets = Vec::new();
@@ -237,7 +289,11 @@ impl<'n> Compiler<'n> {
                     .read(fields.get("max"), |consts, node| consts.count_u32(node, 1, WHILE_MAX))
                     .unwrap_or(WHILE_DEFAULT);
                 let steps = self.inner(fields, "steps", place);
-                Action::While { condition: condition?, max, steps }
+                let on_max = match self.word(fields.get("on_max")).as_deref() {
+                    Some("fail") => OnMax::Fail,
+                    _ => OnMax::Continue,
+                };
+                Action::While { condition: condition?, max, on_max, steps }
             }
             "if" => {
                 let condition = fields.get("condition").and_then(|c| self.condition(c, false));
@@ -275,7 +331,7 @@ impl<'n> Compiler<'n> {
             }
             1 => actions.pop(),
             _ => Some(Action::Group(
-                actions.into_iter().map(|action| Step { when: None, action }).collect(),
+                actions.into_iter().map(|action| Step { when: None, name: None, action }).collect(),
             )),
         }
     }
@@ -438,6 +494,13 @@ impl<'n> Compiler<'n> {
         }
         found.and_then(|at| u16::try_from(at).ok()).map(MetricIndex)
     }
+}
+
+/// Text as a name: on one line, and not too long.
+fn printable(text: &str) -> Option<String> {
+    let words = text.split(char::is_control).map(str::trim).filter(|part| !part.is_empty());
+    let name: String = words.collect::<Vec<_>>().join(" ").chars().take(NAME_CHARS_MAX).collect();
+    (!name.is_empty()).then_some(name)
 }
 
 /// The first letter of something large.

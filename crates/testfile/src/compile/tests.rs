@@ -882,19 +882,64 @@ fn receivers_of_figures_may_need_secrets_which_are_not_in_the_plan() {
 }
 
 #[test]
-fn dat_01_a_setup_cannot_read_rows_that_come_once() {
-    let file = |pick: &str| {
+fn dat_01_vus_need_enough_unique_rows() {
+    let file = |source: &str, load: &str, rest: &str| {
         format!(
-            "target: http://h\ndata: {{ users: {{ values: [ 1, 2 ], pick: {pick} }} }}\n\
-             workflows:\n  a:\n    load: {{ vus: 1, iterations: 1 }}\n    \
-             each_vu: {{ setup: [ {{ log: \"${{users}}\" }} ] }}\n    steps: [ {{ get: / }} ]\n"
+            "target: http://h\ndata: {{ users: {{ values: [ 1, 2 ], {source} }} }}\n\
+             workflows:\n  a:\n    load: {{ {load}, duration: 1s }}\n    \
+             each_vu: {{ setup: [ {{ log: \"${{users}}\" }} ] }}\n    steps: [ {{ get: \"/${{users}}\" }} ]\n{rest}"
+        )
+    };
+    let (own, each) = ("pick: unique, per: vu", "run: { each: true, datacenters: [ a, b ] }");
+    let rows = [
+        (file(own, "vus: 3", ""), "too few unique rows: 2 for 3 VUs"),
+        (file(own, "rate: 1/s", ""), "set `max_vus`"),
+        (file(own, "vus: 2", each), "2 in each of 2 datacenters"),
+        (file("pick: unique, on_end: recycle", "vus: 3", ""), "2 for 3 VUs"),
+        (file("pick: unique", "vus: 2", ""), "none is left for iterations"),
+        (file("pick: unique", "vus: 1", each), "cannot both take unique rows"),
+        (file("pick: unique, per: vu, on_end: recycle", "vus: 1", ""), "cannot be combined"),
+    ];
+
+    for (text, wanted) in rows {
+        assert!(bad(&text).contains(wanted), "{wanted}: {}", bad(&text));
+    }
+    for text in [file(own, "vus: 2", ""), file("per: iteration", "vus: 9", "")] {
+        assert!(good(&text).warnings.is_empty(), "{text}");
+    }
+}
+
+#[test]
+fn failed_iterations_get_a_threshold_unless_they_have_one() {
+    let added = |step: &str, thresholds: &str| {
+        let text = format!(
+            "target: http://h\nworkflows: {{ a: {{ load: once, steps: [ {{ get: / }}, {step} ] }} }}\n\
+             thresholds: [ vus >= 0, {thresholds} ]\n"
+        );
+        plan(&text).thresholds.into_iter().skip(2).map(|it| it.expression).collect::<Vec<_>>()
+    };
+    let (fail, none) = ("{ fail: lost }", ["failed_iterations.count == 0"]);
+
+    assert_eq!(added(fail, "failed < 2%"), ["failed_iterations < 2%"]);
+    assert_eq!(added("{ assert: vu.id > 0 }", "latency.max < 1s"), none);
+    assert_eq!(added(fail, "'failed{workflow=a} < 2%'"), none);
+    assert_eq!(added(fail, "failed > 50%"), none);
+    assert!(added(fail, "failed_iterations < 5%").is_empty());
+    assert!(added("{ pause: 1s }", "failed < 2%").is_empty());
+}
+
+#[test]
+fn the_share_of_load_that_may_be_missing_is_a_percentage() {
+    let file = |share: &str| {
+        format!(
+            "workflows: {{ a: {{ load: once, steps: [ {{ pause: 1s }} ] }} }}\nrun: {{ max_missing: {share} }}\n"
         )
     };
 
-    let errors = bad(&file("unique"));
-
-    assert!(errors.contains("`each_vu` of `a` cannot use rows of `users`"), "{errors}");
-    assert!(with_sets(file("sequential").as_bytes(), &[]).is_ok());
+    assert_eq!(plan(&file("25%")).run.max_missing, Some(0.25));
+    assert_eq!(plan(&file("0%")).run.max_missing, Some(0.0));
+    assert!(bad(&file("101%")).contains("100%"));
+    assert!(bad(&file("0.1")).contains("needs a unit"));
 }
 
 #[test]

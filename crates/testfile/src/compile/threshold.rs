@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, BuiltIn, Comparison, DatacenterFilter, Filter, MetricKind, Source, Threshold, Unit,
-    matches_pattern,
+    Aggregate, BuiltIn, Comparison, DatacenterFilter, Filter, FlowMetric, MetricKind, Source,
+    Threshold, Unit, matches_pattern,
 };
 
 use super::{Compiler, Fields, items_or_one};
@@ -28,17 +28,22 @@ struct Subject {
     kind: MetricKind,
     unit: Unit,
     built_in: Option<BuiltIn>,
+    flow: Option<FlowMetric>,
 }
 
 impl Subject {
     fn find(name: &str, own: &[Metric]) -> Option<Self> {
         if let Some(Metric { name, kind, unit }) = Metric::find(own, name).map(|at| own[at].clone())
         {
-            return Some(Self { name, kind, unit, built_in: None });
+            return Some(Self { name, kind, unit, built_in: None, flow: None });
+        }
+        if let Some(metric) = FlowMetric::named(name) {
+            let (name, kind, unit) = (name.to_owned(), metric.kind(), metric.unit());
+            return Some(Self { name, kind, unit, built_in: None, flow: Some(metric) });
         }
         let metric = BuiltIn::named(name)?;
         let (kind, unit) = (metric.definition().kind, metric.unit());
-        Some(Self { name: name.to_owned(), kind, unit, built_in: Some(metric) })
+        Some(Self { name: name.to_owned(), kind, unit, built_in: Some(metric), flow: None })
     }
 }
 
@@ -143,18 +148,67 @@ fn parse(text: &str, own: &[Metric]) -> Result<Condition, Wrong> {
     let unit = aggregate.unit(subject.kind, &subject.unit);
     // The values of a custom metric are numbers in its unit, so its limit may be one, too.
     let is_custom = subject.built_in.is_none()
+        && subject.flow.is_none()
         && aggregate != Aggregate::Share
         && hyperscale_protocols::metrics().all(|metric| metric.name != subject.name);
     let plain = aggregate.unit(subject.kind, &Unit::NONE);
     let value = value_of(&unit, right).or_else(|wrong| match is_custom {
-        true => value_of(&plain, right).map_err(|_also| wrong),
+        true => value_of(&plain, right).ok().or_else(|| converted(right.1, &unit)).ok_or(wrong),
         false => Err(wrong),
     })?;
     Ok(Condition { subject, filters, aggregate, op, value, unit })
 }
 
+/// A time or a size as a number of a custom metric's unit: `2s` is 2000 for `ms`.
+#[expect(clippy::cast_precision_loss, reason = "thresholds need 53 bits")]
+fn converted(text: &str, unit: &Unit) -> Option<f64> {
+    let one = match unit.as_str() {
+        "milliseconds" | "millis" => "1ms".to_owned(),
+        "microseconds" => "1us".to_owned(),
+        "minutes" => "1m".to_owned(),
+        name if name.starts_with(char::is_alphabetic) => format!("1{name}"),
+        _ => return None,
+    };
+    let nanos = |text: &str| Some(units::duration(text).ok()?.as_nanos() as f64);
+    let bytes = |text: &str| Some(units::size(text).ok()? as f64);
+    let (value, one) = nanos(text).zip(nanos(&one)).or_else(|| bytes(text).zip(bytes(&one)))?;
+    Some(value / one)
+}
+
+/// The thresholds that make failed iterations count in a test that has none on them.
+fn implied(thresholds: &[Threshold]) -> Vec<Threshold> {
+    let (failed, metric) = (BuiltIn::Failed.definition().name, FlowMetric::FailedIterations.name());
+    let is_limit = |threshold: &&Threshold| {
+        let is_upper = match threshold.op {
+            Comparison::Less | Comparison::LessEqual => true,
+            Comparison::Equal => threshold.value <= 0.0,
+            Comparison::Greater | Comparison::GreaterEqual | Comparison::NotEqual => false,
+        };
+        is_upper
+            && threshold.metric == failed
+            && threshold.filter.is_everything()
+            && threshold.during.is_none()
+    };
+    let mut limits: Vec<Threshold> = thresholds.iter().filter(is_limit).cloned().collect();
+    if limits.is_empty() {
+        let (count, equal) = (Aggregate::Count, Comparison::Equal);
+        limits.push(Threshold::of(BuiltIn::Failed, count, equal, 0.0, "failed.count == 0"));
+    }
+    let of_iterations = |limit: Threshold| Threshold {
+        expression: limit.expression.replacen(failed, metric, 1),
+        metric: metric.to_owned(),
+        abort: false,
+        for_at_least: Duration::ZERO,
+        // No iteration has failed if none has ended.
+        as_counted: true,
+        ..limit
+    };
+    limits.into_iter().map(of_iterations).collect()
+}
+
 fn unknown_metric((at, name): (usize, &str), own: &[Metric]) -> Wrong {
     let built_in = BuiltIn::ALL.iter().map(|metric| metric.definition().name);
+    let built_in = built_in.chain(FlowMetric::ALL.map(FlowMetric::name));
     let known: Vec<&str> = built_in.chain(own.iter().map(|metric| metric.name.as_str())).collect();
     let wrong = Wrong::new((at, name), format!("unknown metric `{}`", shorten(name)));
     let synonym = match name {
@@ -285,6 +339,28 @@ impl<'n> Compiler<'n> {
         list.iter().filter_map(|node| self.threshold(node, plan)).collect()
     }
 
+    /// Makes failed iterations reach the verdict, and reports custom metrics that hide them.
+    pub(super) fn judge_iterations(&mut self, file: Fields<'n>, plan: &mut Plan) {
+        let can_fail = plan.can_fail_iterations();
+        let of_failures = [FlowMetric::FailedIterations, FlowMetric::IterationFailures];
+        for (name, key, _) in file.below("metrics").iter() {
+            let Some(metric) = FlowMetric::named(name) else { continue };
+            let message = format!("`{name}` is also the name of a built-in metric");
+            let draft = match can_fail && of_failures.contains(&metric) {
+                true => Draft::error(key.span, message)
+                    .note("rename it: `assert`, `fail` and `on_max: fail` need the built-in one"),
+                false => {
+                    Draft::warning(key.span, message).note("your metric replaces it in this test")
+                }
+            };
+            self.collector.push(draft.link("metrics"));
+        }
+        let is_own = |known: &Threshold| of_failures.iter().any(|it| it.name() == known.metric);
+        if can_fail && !plan.thresholds.iter().any(is_own) {
+            plan.thresholds.extend(implied(&plan.thresholds));
+        }
+    }
+
     fn threshold(&mut self, node: &'n Node, plan: &Plan) -> Option<Threshold> {
         let fields = Fields::of(node);
         let expect = match &node.kind {
@@ -329,6 +405,14 @@ impl<'n> Compiler<'n> {
         let given: Vec<(&str, Span)> =
             given.chain(filters.iter().map(|(name, _)| (name.as_str(), expect.span))).collect();
         self.narrowed(&given, &subject);
+        if let Some(metric) = subject.flow
+            && let Some(tag) = filter.tags.keys().find(|tag| Some(tag.as_str()) != metric.tag())
+        {
+            let draft = Draft::error(expect.span, format!("`{tag}` cannot filter this metric"));
+            self.collector.push(draft.link("thresholds"));
+        }
+        // What has never happened has no series.
+        let as_counted = subject.flow.is_some() && subject.kind == MetricKind::Counter;
         Some(Threshold {
             expression: expression.trim().to_owned(),
             metric: subject.name,
@@ -341,7 +425,7 @@ impl<'n> Compiler<'n> {
             after,
             during,
             for_at_least,
-            as_counted: false,
+            as_counted,
         })
     }
 
@@ -351,7 +435,7 @@ impl<'n> Compiler<'n> {
         let is_by_step = source != Some(Source::Load);
         let allowed = [
             ("workflow", is_by_step, "request metrics"),
-            ("step", is_by_step, "request metrics"),
+            ("step", is_by_step && subject.flow.is_none(), "request metrics"),
             ("tags", is_by_step, "request metrics"),
             ("status", subject.built_in == Some(BuiltIn::Requests), "`requests`"),
             ("check", source == Some(Source::Check), "`checks`"),
@@ -445,9 +529,17 @@ impl<'n> Compiler<'n> {
                 }
                 Datacenters::Named(_) | Datacenters::All | Datacenters::Choose(_) => return,
             },
+            // Their values are made of conditions and messages.
+            "reason" | "loop"
+                if plan.recorded_tags(what).is_empty()
+                    && plan.steps.iter().all(|step| step.tags.get(what).is_none()) =>
+            {
+                return;
+            }
             tag => {
                 let steps = plan.steps.iter().filter_map(|step| step.tags.get(tag));
-                steps.chain(plan.recorded_tags(tag)).collect()
+                let groups = plan.groups().into_iter().filter(|_| tag == "group");
+                steps.chain(plan.recorded_tags(tag)).chain(groups).collect()
             }
         };
         if known.iter().any(|known| matches_pattern(name, known)) {
@@ -490,6 +582,8 @@ mod tests {
             metric("cart", MetricKind::Distribution, Unit::named("EUR")),
             metric("sold", MetricKind::Counter, Unit::NONE),
             metric("queue", MetricKind::Gauge, Unit::NONE),
+            metric("job", MetricKind::Distribution, Unit::named("ms")),
+            metric("file", MetricKind::Gauge, Unit::named("KiB")),
         ];
         let rows = [
             ("latency.p95 < 300ms", "latency Percentile(95.0) Less 0.3 seconds"),
@@ -507,6 +601,10 @@ mod tests {
             ("vus > 5", "vus Last Greater 5 "),
             ("cart.avg > 12.5", "cart Mean Greater 12.5 EUR"),
             ("sold.rate > 30/m", "sold Rate Greater 0.5 /s"),
+            ("job.p95 < 2s", "job Percentile(95.0) Less 2000 ms"),
+            ("job.p95 < 300", "job Percentile(95.0) Less 300 ms"),
+            ("file < 2MiB", "file Last Less 2048 KiB"),
+            ("iteration_duration.max < 2s", "iteration_duration Max Less 2 seconds"),
             ("queue < 8", "queue Last Less 8 "),
         ];
         for (text, wanted) in rows {

@@ -1,0 +1,119 @@
+//! A request of a test file.
+
+use std::rc::Rc;
+
+use hyperscale_model::Outcome;
+use hyperscale_net::clock;
+use hyperscale_plan::Retry;
+use hyperscale_protocols::Planned;
+use tokio::task::yield_now;
+
+use super::{Caller, Judged, Role, Terms, Tried, UNSENT_PAUSE, User};
+use crate::flight::Flight;
+use crate::program::Request;
+
+/// What came of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sent {
+    Well,
+    Failed,
+    /// The iteration cannot go on: a value that it needs is missing.
+    Stuck,
+}
+
+/// The end of a request, as its step needs it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ended {
+    sent: Sent,
+    /// Whether its connection had ended before it could be written.
+    is_unwritten: bool,
+}
+
+impl User {
+    /// Sends a request and counts what came of it.
+    pub(super) async fn request(&mut self, request: &Request) -> Sent {
+        let made;
+        let prepared = match &request.call {
+            Planned::Constant(prepared) => prepared,
+            Planned::Variable(call) => {
+                let run = Rc::clone(&self.run);
+                match self.evaluate(|scope| call.render(run.context(), scope)) {
+                    Ok(prepared) => {
+                        made = prepared;
+                        &made
+                    }
+                    Err(error) => {
+                        Box::pin(self.count_unsent(request.step.step, error.0)).await;
+                        return Sent::Stuck;
+                    }
+                }
+            }
+        };
+        let Ended { sent, is_unwritten } = self.exchange(prepared, request).await;
+        self.net.kept.free_large();
+        if is_unwritten {
+            // Without a pause, such failures would swamp all figures.
+            clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
+        } else if sent != Sent::Well {
+            self.net.kept.free_page();
+            // Requests that fail before they wait for anything, such as without a descriptor
+            // for a connection, must not keep the core from everything else.
+            yield_now().await;
+        }
+        sent
+    }
+}
+
+impl Caller for Request {
+    type Made = Ended;
+
+    fn terms(&self) -> Terms {
+        let (step, timeout, keep) = (self.step.step, self.step.timeout, self.keep);
+        Terms { step, role: Role::Request(None), timeout, limits_first_byte: true, keep }
+    }
+
+    fn retry(&self) -> Option<&Retry> {
+        self.step.retry.as_ref()
+    }
+
+    /// Decides by the exchange, the checks and the captures.
+    fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<Ended> {
+        for (metric, value) in tried.values {
+            if let Some(series) = self.series.get(metric) {
+                let job_time = user.run.job_time(clock::now()).unwrap_or_default();
+                user.run.recorder.borrow_mut().record(*series, job_time, value);
+            }
+        }
+        let has_response = tried.result.is_ok();
+        let (outcome, message) =
+            tried.result.unwrap_or_else(|failure| (failure.outcome, failure.message));
+        let mut judged =
+            Judged::new(outcome, message, Ended { sent: Sent::Well, is_unwritten: false });
+        if !self.step.checks.is_empty() || !self.captures.is_empty() {
+            let findings = match has_response {
+                true => user.look(self, flight, tried.end),
+                false => user.without_response(self, flight, outcome),
+            };
+            if has_response && self.checks_status && !findings.has_failed_check {
+                judged.outcome = Outcome::Ok;
+            }
+            // Neither a check nor a capture hides how the exchange itself ended.
+            if findings.has_failed() && judged.outcome == Outcome::Ok {
+                judged.outcome = Outcome::CheckFailed;
+            }
+            if findings.lacks_value {
+                judged.made.sent = Sent::Stuck;
+            }
+            (judged.has_failed_check, judged.limit) = (findings.has_failed_check, findings.limit);
+            if judged.message.is_empty() {
+                judged.message = findings.why;
+            }
+        }
+        if judged.outcome != Outcome::Ok && judged.made.sent == Sent::Well {
+            judged.made.sent = Sent::Failed;
+        }
+        judged.made.is_unwritten = matches!(outcome, Outcome::Reset | Outcome::Rejected)
+            && flight.trace.bytes_out.get() == 0;
+        judged
+    }
+}
