@@ -27,6 +27,8 @@ pub(crate) struct Decoded {
     /// Whether decoding came to the end of the body or to the limit. If not, the body is cut or
     /// corrupt, and `bytes` are its beginning.
     pub(crate) is_whole: bool,
+    /// Whether it is cut, as far as the decoder tells.
+    pub(crate) ends_early: bool,
 }
 
 /// Encodes a body; `None` if one of the encodings is not supported.
@@ -107,7 +109,7 @@ fn deflate(bytes: &[u8]) -> Decoded {
 
 /// A body may have several frames (RFC 8878, section 3.1).
 fn zstd(mut bytes: &[u8]) -> Decoded {
-    let mut all = Decoded { bytes: Vec::new(), is_whole: !bytes.is_empty() };
+    let mut all = Decoded { bytes: Vec::new(), is_whole: !bytes.is_empty(), ends_early: false };
     while all.is_whole && !bytes.is_empty() && (all.bytes.len() as u64) < BYTES_MAX {
         let mut decoder = FrameDecoder::new();
         decoder.set_max_window_size(ZSTD_WINDOW_MAX);
@@ -121,7 +123,9 @@ fn zstd(mut bytes: &[u8]) -> Decoded {
 fn read(decoder: impl Read) -> Decoded {
     let mut bytes = Vec::new();
     let result: io::Result<usize> = decoder.take(BYTES_MAX).read_to_end(&mut bytes);
-    Decoded { bytes, is_whole: result.is_ok() }
+    let ends_early =
+        result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof);
+    Decoded { bytes, is_whole: result.is_ok(), ends_early }
 }
 
 #[cfg(test)]
@@ -165,7 +169,7 @@ mod tests {
     #[test]
     fn every_encoding_of_browsers_is_decoded() {
         for (encoding, body) in encoded() {
-            let whole = Decoded { bytes: TEXT.to_vec(), is_whole: true };
+            let whole = Decoded { bytes: TEXT.to_vec(), is_whole: true, ends_early: false };
 
             assert_eq!(decode(encoding, &body), Some(whole), "{encoding}");
             let cut = decode(encoding, &body[..body.len() - 9]).unwrap();
@@ -183,7 +187,7 @@ mod tests {
             for encoding in ["gzip", "deflate", "br", "zstd", "gzip, br"] {
                 let encoded = encode(encoding, body).unwrap();
 
-                let whole = Decoded { bytes: body.to_vec(), is_whole: true };
+                let whole = Decoded { bytes: body.to_vec(), is_whole: true, ends_early: false };
                 assert_eq!(decode(encoding, &encoded), Some(whole), "{encoding}");
             }
         }

@@ -58,7 +58,9 @@ pub enum Unreadable {
     TooLarge,
     /// The worker has no memory left for it.
     NoMemory,
-    /// It is cut off or corrupt.
+    /// Its compressed form ends too early.
+    CutOff,
+    /// It is not what its headers or its first bytes announce.
     Broken,
 }
 
@@ -92,6 +94,10 @@ pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, (Unreadable, Str
     match decode::decode(encoding, &kept.body) {
         Some(decoded) if decoded.bytes.len() > KEPT_BYTES_MAX => too_large(),
         Some(decoded) if decoded.is_whole => Ok(Cow::Owned(decoded.bytes)),
+        Some(decoded) if decoded.ends_early => Err((
+            Unreadable::CutOff,
+            format!("cannot decode the body from `{encoding}`: it is cut off"),
+        )),
         None if is_plain() => Ok(Cow::Borrowed(&kept.body)),
         Some(_) | None => {
             Err((Unreadable::Broken, format!("cannot decode the body from `{encoding}`")))
@@ -240,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_body_that_cannot_be_read_is_told_from_one_without_the_value() {
-        use Unreadable::{Broken, TooLarge};
+        use Unreadable::{Broken, CutOff, TooLarge};
         let cause = |headers: &str, body: &[u8], path: &str| {
             let kept = kept(format!("HTTP/1.1 200 OK\r\n{headers}\r\n\r\n").as_bytes(), body);
             let view = ResponseView::new(&kept, 200, Duration::ZERO, Duration::ZERO);
@@ -255,7 +261,7 @@ mod tests {
             let whole = decode::encode(encoding, json.as_bytes()).unwrap();
             assert_eq!(cause(&header, &whole, "$.a"), (true, None), "{encoding}");
             let cut = kept(format!("\n{header}\n").as_bytes(), &whole[..whole.len() - 9]);
-            assert_eq!(whole_body(&cut).unwrap_err().0, Broken, "{encoding}");
+            assert!(matches!(whole_body(&cut), Err((Broken | CutOff, _))), "{encoding}");
             assert_eq!(cause(&header, b"", "$.a"), (false, None), "{encoding}");
         }
         let frames = [&b"{\"a\""[..], b":1}"].map(|part| decode::encode("zstd", part).unwrap());

@@ -233,6 +233,7 @@ fn awkward() -> (String, Arc<Mutex<Vec<String>>>) {
                     "200 OK\r\ncontent-encoding: gzip",
                     encode("gzip", &json(5_000)).unwrap()[..30].to_vec(),
                 ),
+                "/plain" => ("200 OK\r\ncontent-encoding: gzip", json(10)),
                 "/form" => {
                     let (style, menu) =
                         ("p { color: red }\n".repeat(1_000), "<a>Menu</a>".repeat(500));
@@ -261,6 +262,7 @@ fn a_body_that_could_not_be_read_is_never_not_found() {
         ("/large", by_json, 1, None),
         ("/huge", by_regex, 1, None),
         ("/gzip", by_regex, 1, None),
+        ("/plain", by_json, 1, None),
         ("/cut", by_json, 1, None),
         ("/gzip", check, 1, Some("/page/200")),
         ("/empty", by_json, 0, Some("/page/none")),
@@ -350,7 +352,7 @@ fn pass_error_codes(program: &str) {
         "import http from 'k6/http';\n\
          export const options = {{ blacklistIPs: ['127.0.0.2/32'] }};\n\
          export default function () {{\n\
-           const urls = ['http://{closed}/', 'http://127.0.0.2:1/', 'http://[invalid/', '{url}/gzip'];\n\
+           const urls = ['http://{closed}/', 'http://127.0.0.2:1/', 'http://[invalid/', '{url}/gzip', '{url}/plain'];\n\
            console.log('codes', urls.map((url) => http.get(url)).map((r) => `${{r.status}}/${{r.error_code}}`).join(' '));\n\
          }}\n"
     );
@@ -359,7 +361,7 @@ fn pass_error_codes(program: &str) {
 
     let ended = Process::start(&mut command).end(WITHIN).to_string();
 
-    assert!(ended.contains("codes 0/1212 0/1110 0/1020 0/1701"), "{ended}");
+    assert!(ended.contains("codes 0/1212 0/1110 0/1020 0/1000 0/1701"), "{ended}");
 }
 
 #[test]

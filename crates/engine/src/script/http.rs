@@ -382,6 +382,9 @@ impl Caller for Fetch<'_> {
             None => (Body::Unwanted, None),
             Some(Ok(Cow::Borrowed(_))) => (Body::AsKept, None),
             Some(Ok(Cow::Owned(decoded))) => (Body::Decoded(decoded), None),
+            Some(Err((Unreadable::CutOff, why))) => {
+                return failed(Failure::new(Outcome::Protocol, why), measured);
+            }
             Some(Err((Unreadable::Broken, why))) => {
                 let kind = FailureKind::Undecodable;
                 return failed(Failure { kind, ..Failure::new(Outcome::Protocol, why) }, measured);

@@ -39,7 +39,7 @@ pub(crate) const fn limit_behind(unreadable: Unreadable) -> Option<OwnLimit> {
     match unreadable {
         Unreadable::TooLarge => Some(OwnLimit::BodySize),
         Unreadable::NoMemory => Some(OwnLimit::WorkerMemory),
-        Unreadable::Broken => None,
+        Unreadable::CutOff | Unreadable::Broken => None,
     }
 }
 
