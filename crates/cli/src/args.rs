@@ -224,6 +224,10 @@ pub(crate) struct LoadArgs {
     /// Number of cores that send load [default: all]
     #[arg(long, alias = "threads", value_name = "N", env = "HYPERSCALE_CORES")]
     pub(crate) cores: Option<u32>,
+    /// Share of a workflow's planned load that may be missing before the verdict is inconclusive
+    /// (exit code 115) [default: 10%, or as in the file]
+    #[arg(long, value_name = "SHARE", value_parser = share, env = "HYPERSCALE_MAX_MISSING")]
+    pub(crate) max_missing: Option<f64>,
     #[command(flatten)]
     pub(crate) script: ScriptArgs,
 }
@@ -672,6 +676,15 @@ pub(crate) fn rate_text(text: &str) -> Result<String, String> {
         Ok(rate) if rate > 0.0 && text.contains('/') => Ok(text.to_owned()),
         Ok(rate) if rate > 0.0 => Ok(format!("{text}/s")),
         _ => Err("expected a rate such as 500/s".to_owned()),
+    }
+}
+
+/// A percentage, as a share from 0 to 1. The sign is required, because `1` could mean either.
+fn share(text: &str) -> Result<f64, String> {
+    let number = text.trim().strip_suffix('%').or((text == "0").then_some(text));
+    match number.map(|number| number.trim_end().parse::<f64>()) {
+        Some(Ok(percent)) if (0.0..=100.0).contains(&percent) => Ok(percent / 100.0),
+        _ => Err("expected a percentage from 0% to 100%, such as 10%".to_owned()),
     }
 }
 

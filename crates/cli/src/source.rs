@@ -153,6 +153,7 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
         insecure,
         sets: _,
         cores: _,
+        max_missing: _,
         script,
     } = args;
     let ScriptArgs {
@@ -319,10 +320,13 @@ impl From<Compiled> for Test {
 
 /// The test that a command names.
 pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
-    if let Some(url) = as_url(source) {
-        return of_url(&url, args).map(Test::from);
-    }
-    of_path(source, args)
+    let mut test = match as_url(source) {
+        Some(url) => of_url(&url, args)?.into(),
+        None => of_path(source, args)?,
+    };
+    let run = &mut test.compiled.plan.run;
+    run.max_missing = args.max_missing.or(run.max_missing);
+    Ok(test)
 }
 
 /// The test in a file, or from standard input.
@@ -732,6 +736,25 @@ mod tests {
         assert_eq!(compiled.blobs.len(), 1, "the file travels with the plan");
         let load = &compiled.plan.workflows[0].load;
         assert_eq!(load.duration().as_secs(), 1, "a number without a unit is seconds");
+    }
+
+    #[test]
+    fn max_missing_applies_to_urls_files_and_scripts() {
+        let directory = tempfile::tempdir().unwrap();
+        let script = directory.path().join("test.js");
+        std::fs::write(&script, "export default function () {}").unwrap();
+        let of_script = of_line(&format!("{} --max-missing 0", script.display()));
+        let share = |test: Result<Compiled, String>| test.unwrap().plan.run.max_missing;
+
+        assert_eq!(share(of_line("http://a/ --max-missing 25%")), Some(0.25));
+        assert_eq!(share(compiled(TWO, &["--max-missing", "100 %"])), Some(1.0));
+        assert_eq!(share(of_script), Some(0.0));
+        assert_eq!(share(of_line("http://a/")), None);
+        for bad in ["10", "0.1", "101%", "-1%", "NaN%", "%"] {
+            let line = ["hyperscale", "run", "a.yaml", &format!("--max-missing={bad}")];
+            let error = Args::try_parse_from(line).unwrap_err().to_string();
+            assert!(error.contains("from 0% to 100%"), "{bad}: {error}");
+        }
     }
 
     #[test]
