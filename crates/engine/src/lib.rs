@@ -13,6 +13,7 @@ mod alarm;
 mod captured;
 mod control;
 mod core;
+mod cpu_quota;
 mod draws;
 mod executor;
 mod flight;
@@ -48,6 +49,7 @@ pub use hyperscale_plan::TargetRule;
 pub use hyperscale_protocols::PluginRule;
 
 pub use crate::core::CoreError;
+pub use crate::cpu_quota::CpuQuota;
 pub use crate::transcript::{RequestEntry, Transcript, TranscriptEntry};
 pub use crate::windows::AttemptNews;
 

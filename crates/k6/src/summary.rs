@@ -412,7 +412,14 @@ mod tests {
             limited: Limited::default(),
         });
         let figures = recorder.take();
-        let point = SeriesPoint { at_ms: 0, length_ms: 5_000, vus: 3, busiest_core: 0, figures };
+        let point = SeriesPoint {
+            at_ms: 0,
+            length_ms: 5_000,
+            vus: 3,
+            busiest_core: 0,
+            figures,
+            strain: Default::default(),
+        };
         let result = JobResult {
             format: 2,
             written_by: None,

@@ -4,14 +4,76 @@ use serde::{Deserialize, Serialize};
 
 /// Shares of a window in which a load thread could not send load, in thousandths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Strain {
     /// It ran the init code of new VUs.
     pub init: u16,
+    /// The CPU quota of its process was used up.
+    pub throttled: u16,
+    /// It was ready to run, and waited for a core.
+    pub waiting: u16,
+    /// It ran or waited for a core; in the rest of the time, it had nothing to do.
+    pub runnable: u16,
+    /// The CPU quota in thousandths of a core; 0 without one.
+    pub quota: u32,
+    /// The time that the shares refer to. It exceeds a window if the thread was held up for longer.
+    pub over_ms: u32,
 }
 
 impl Strain {
     /// Keeps the worse of two threads or windows.
     pub fn join(&mut self, other: Self) {
-        self.init = self.init.max(other.init);
+        *self = Self {
+            init: self.init.max(other.init),
+            throttled: self.throttled.max(other.throttled),
+            waiting: self.waiting.max(other.waiting),
+            runnable: self.runnable.max(other.runnable),
+            quota: self.tighter_quota(other),
+            over_ms: self.over_ms.max(other.over_ms),
+        };
+    }
+
+    /// Adds a later stretch of time. Shares are averaged, so that a bad moment does not become a
+    /// bad minute when windows are merged.
+    pub(crate) fn extend(&mut self, later: Self) {
+        let (first, second) = (u64::from(self.over_ms), u64::from(later.over_ms));
+        let both = (first + second).max(1);
+        let mean = |a: u16, b: u16| {
+            let sum = u64::from(a) * first + u64::from(b) * second;
+            u16::try_from((sum + both / 2) / both).unwrap_or(u16::MAX)
+        };
+        *self = Self {
+            init: mean(self.init, later.init),
+            throttled: mean(self.throttled, later.throttled),
+            waiting: mean(self.waiting, later.waiting),
+            runnable: mean(self.runnable, later.runnable),
+            quota: self.tighter_quota(later),
+            over_ms: self.over_ms.saturating_add(later.over_ms),
+        };
+    }
+
+    /// The quota of the one that was throttled more, or else the smaller one.
+    fn tighter_quota(self, other: Self) -> u32 {
+        let limited = [self, other].into_iter().filter(|strain| strain.quota > 0);
+        let tighter = limited.min_by_key(|strain| (u16::MAX - strain.throttled, strain.quota));
+        tighter.map_or(0, |strain| strain.quota)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threads_keep_the_worst_and_time_the_mean() {
+        let calm = Strain { waiting: 40, quota: 100, over_ms: 750, ..Strain::default() };
+        let held = Strain { throttled: 800, quota: 2_000, over_ms: 250, ..Strain::default() };
+        let (mut threads, mut time) = (calm, calm);
+
+        threads.join(held);
+        time.extend(held);
+
+        assert_eq!((threads.throttled, threads.waiting, threads.quota), (800, 40, 2_000));
+        assert_eq!((time.throttled, time.waiting, time.over_ms), (200, 30, 1_000));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Delta, Figures, SparseHistogram};
+use crate::{Delta, Figures, SparseHistogram, Strain};
 
 /// How long windows of each length are kept; the first length is the job's own.
 const TIERS: [(Duration, Duration); 4] = [
@@ -27,6 +27,9 @@ pub struct Point {
     pub vus: u32,
     /// The busiest core of all, in thousandths.
     pub busiest_core: u16,
+    /// What held back the most strained core.
+    #[serde(default)]
+    pub strain: Strain,
 }
 
 /// What a [`Timeline`] keeps of a stretch of time.
@@ -43,12 +46,14 @@ impl Stretch for Point {
         self.figures.merge(&delta.figures.figures);
         self.vus += delta.figures.vus;
         self.busiest_core = self.busiest_core.max(delta.figures.busiest_core);
+        self.strain.join(delta.figures.strain);
     }
 
     fn join(&mut self, other: &Self) {
         self.figures.merge(&other.figures);
         self.vus = self.vus.max(other.vus);
         self.busiest_core = self.busiest_core.max(other.busiest_core);
+        self.strain.extend(other.strain);
     }
 }
 

@@ -169,6 +169,6 @@ impl Point {
             figures.series.push((key, custom.convert(metric.kind, Duration::from_millis(at_ms))?));
         }
         figures.series.sort_by(|(one, _), (other, _)| one.cmp(other));
-        Ok(SeriesPoint { at_ms, length_ms, vus, busiest_core, figures })
+        Ok(SeriesPoint { at_ms, length_ms, vus, busiest_core, figures, strain: Default::default() })
     }
 }

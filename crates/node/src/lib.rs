@@ -64,7 +64,7 @@ pub use crate::timers::Timers;
 pub use crate::tls::{Certificates, make_authority, make_node, revoke};
 pub use crate::traces::TraceId;
 pub use hyperscale_engine::{
-    PluginRule, RequestEntry, TargetRule, Targets, Transcript, TranscriptEntry,
+    CpuQuota, PluginRule, RequestEntry, TargetRule, Targets, Transcript, TranscriptEntry,
 };
 pub use hyperscale_history::{History, HistoryError, Retention};
 pub use hyperscale_membership::KeyId;

@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use hyperscale_metrics::Point;
+use hyperscale_metrics::{Histogram, Point, Strain};
 use serde::{Deserialize, Serialize};
 
 use crate::terminal::us;
-use crate::{Summary, SummaryInput};
+use crate::{Summary, SummaryInput, duration};
 
 /// Schedule lag above which an iteration starts late.
 const LAG_LIMIT: Duration = Duration::from_millis(20);
@@ -18,6 +18,16 @@ const BUSY_LIMIT: u16 = 950;
 /// The generator was the bottleneck if it was at its limit for longer than this, and for a tenth of
 /// the test. A single late start is a hiccup of the machine.
 const LIMITED_FOR: Duration = Duration::from_secs(1);
+/// Share of a window, in thousandths, for which one cause may hold a thread back before the generator
+/// is at its limit.
+const HELD_LIMIT: u16 = 250;
+/// Delays for this share of the time reach the 99th percentile.
+const DELAYS_SHOWN: f64 = 0.01;
+/// Every thread waits a little whenever it wakes up. Below this share of the time, waiting counts only
+/// if it is long beside the latency.
+const WAITING_SHOWN: f64 = 0.1;
+/// Timers alone cause less lag than this.
+const LAG_SHOWN: Duration = Duration::from_millis(3);
 
 /// The load generator.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -26,8 +36,14 @@ pub struct GeneratorView {
     pub limited: bool,
     /// Why, in words.
     pub reason: Option<String>,
-    /// The busiest core of all, from 0 to 1.
+    /// The busiest core of all, from 0 to 1, relative to what its CPU quota allows.
     pub busy_share: f64,
+    /// The cause, if delays of the generator are in the percentiles. A bottleneck always has one.
+    #[serde(default)]
+    pub own_delays: Option<String>,
+    /// Share of the time for which the most strained core was throttled, waited, or ran init code.
+    #[serde(default)]
+    pub delayed_share: f64,
 }
 
 /// Time for which the generator was at its limit.
@@ -37,12 +53,35 @@ pub struct Limited {
     pub busy: Duration,
     /// Iterations started late.
     pub late: Duration,
+    throttled: Held,
+    waiting: Held,
+    init: Held,
+    /// The quota that throttled most, in thousandths of a core.
+    quota: u32,
+}
+
+/// The effect of one cause of [`Strain`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct Held {
+    /// Time that load threads lost.
+    lost: Duration,
+    /// Length of the windows in which that put the generator at its limit.
+    at_limit: Duration,
+}
+
+impl Held {
+    fn add(&mut self, share: u16, over: Duration, is_at_limit: bool) {
+        self.lost += over * u32::from(share) / 1_000;
+        if is_at_limit {
+            self.at_limit += over;
+        }
+    }
 }
 
 impl Limited {
     /// Of windows with their lengths.
     pub fn of<'a>(points: impl Iterator<Item = (Duration, &'a Point)>) -> Self {
-        let mut limited = Self::default();
+        let (mut limited, mut worst) = (Self::default(), Strain::default());
         for (length, point) in points {
             if point.busiest_core >= BUSY_LIMIT {
                 limited.busy += length;
@@ -53,50 +92,117 @@ impl Limited {
             if max.duration() > LAG_LIMIT && lag.to_dense().percentile(LAG_PERCENTILE) > LAG_LIMIT {
                 limited.late += length;
             }
+            let Strain { init, throttled, waiting, runnable, over_ms, .. } = point.strain;
+            let over = Duration::from_millis(over_ms.into());
+            limited.throttled.add(throttled, over, throttled >= HELD_LIMIT);
+            limited.init.add(init, over, init >= HELD_LIMIT);
+            // A thread that still has time to sleep keeps up, however busy the machine is.
+            limited.waiting.add(waiting, over, waiting >= HELD_LIMIT && runnable >= BUSY_LIMIT);
+            worst.join(point.strain);
         }
-        limited
+        Self { quota: worst.quota, ..limited }
     }
 
     /// Whether that was long enough to matter within `of`.
     #[must_use]
     pub fn is_bottleneck(self, of: Duration) -> bool {
-        self.busy.max(self.late) > LIMITED_FOR.max(of / 10)
+        self.longest() > LIMITED_FOR.max(of / 10)
+    }
+
+    fn longest(self) -> Duration {
+        let held = [self.throttled, self.init, self.waiting].map(|held| held.at_limit);
+        held.into_iter().fold(self.busy.max(self.late), Duration::max)
+    }
+
+    /// Each cause in words. One can look like those after it: a throttled thread also waits.
+    fn causes(self) -> [(Held, String); 3] {
+        let quota = f64::from(self.quota) / 1e3;
+        [
+            (self.throttled, format!("its quota of {quota} CPU stopped it")),
+            (self.init, "it ran the init code of new VUs".to_owned()),
+            (self.waiting, "it waited for a core of a busy machine".to_owned()),
+        ]
+    }
+
+    /// Late starts and a full core are only symptoms, if a cause explains most of their time.
+    fn reason(self) -> String {
+        let Self { busy, late, .. } = self;
+        match self.causes().into_iter().find(|(held, _)| held.at_limit >= self.longest() / 2) {
+            Some((held, cause)) => format!("{cause} for {}", duration(held.lost)),
+            None if late >= busy => format!("iterations started late for {}", duration(late)),
+            None if (1..1_000).contains(&self.quota) => {
+                let quota = f64::from(self.quota) / 1e3;
+                format!("its quota of {quota} CPU was used up for {}", duration(busy))
+            }
+            None => format!("a core had no time left for {}", duration(busy)),
+        }
+    }
+
+    /// Some kernels count throttled time as waiting too.
+    fn lost(self) -> Duration {
+        self.throttled.lost.max(self.waiting.lost) + self.init.lost
+    }
+
+    /// The cause of delays that are large enough to show in `latency`.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn own_delays(self, of: Duration, latency: &Histogram, lag: &Histogram) -> Option<String> {
+        if latency.is_empty() {
+            return None;
+        }
+        let share = |held: Held| share_of(held.lost, of);
+        let per_request = self.waiting.lost.div_f64(latency.len() as f64);
+        let is_waiting_long = share(self.waiting) >= WAITING_SHOWN
+            || per_request >= latency.percentile(50.0).mul_f64(DELAYS_SHOWN);
+        let causes = self.causes().into_iter().zip([true, true, is_waiting_long]);
+        let mut causes =
+            causes.filter(|((held, _), counts)| *counts && share(*held) >= DELAYS_SHOWN);
+        if let Some(((held, cause), _)) = causes.next() {
+            return Some(format!("{cause} for {:.0} % of the time", 100.0 * share(held)));
+        }
+        let lag = lag.percentile(99.0);
+        let is_late = lag > LAG_SHOWN.max(latency.percentile(99.0) / 10);
+        is_late.then(|| "some iterations started late".to_owned())
     }
 }
 
+fn share_of(time: Duration, all: Duration) -> f64 {
+    (time.as_secs_f64() / all.as_secs_f64().max(1e-3)).min(1.0)
+}
+
 pub(crate) fn generator(input: &SummaryInput<'_>) -> GeneratorView {
-    let Limited { busy, late } = input.limited;
-    let reason = input.limited.is_bottleneck(input.duration).then(|| {
-        if late >= busy {
-            format!("iterations started late for {}", crate::duration(late))
-        } else {
-            format!("a core had no time left for {}", crate::duration(busy))
-        }
-    });
+    let SummaryInput { limited, duration, figures, .. } = *input;
+    let reason = limited.is_bottleneck(duration).then(|| limited.reason());
+    let mut latency = Histogram::new();
+    figures.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
     GeneratorView {
         limited: reason.is_some(),
+        own_delays: reason.clone().or_else(|| limited.own_delays(duration, &latency, &figures.lag)),
         reason,
         busy_share: f64::from(input.busiest_core) / 1_000.0,
+        delayed_share: (share_of(limited.lost(), duration) * 1e3).round() / 1e3,
     }
 }
 
 /// The last lines of the summary in a terminal.
 pub(crate) fn write_generator(text: &mut String, summary: &Summary) -> std::fmt::Result {
-    let busy = format!("busiest core {:.0} %", summary.generator.busy_share * 100.0);
+    let GeneratorView { reason, own_delays, busy_share, .. } = &summary.generator;
     let lag = us(summary.lag_us.p99);
-    match &summary.generator.reason {
-        None => writeln!(text, " generator ok: lag p99 {lag}, {busy}"),
-        Some(reason) => writeln!(
-            text,
-            " ! THE GENERATOR WAS THE BOTTLENECK, not the target:\n   {reason} (lag p99 {lag}, \
-             {busy})"
-        ),
+    let figures = format!("lag p99 {lag}, busiest core {:.0} %", busy_share * 100.0);
+    let (verdict, cause) = match (reason, own_delays) {
+        (None, None) => return writeln!(text, " generator ok: {figures}"),
+        (None, Some(cause)) => ("generator ok, but its own delays are in the percentiles", cause),
+        (Some(reason), _) => ("! THE GENERATOR WAS THE BOTTLENECK, not the target", reason),
+    };
+    let line = format!("   {cause} ({figures})");
+    match line.chars().count() <= 80 {
+        true => writeln!(text, " {verdict}:\n{line}"),
+        false => writeln!(text, " {verdict}:\n   {cause}\n   ({figures})"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_metrics::{Figures, Histogram};
+    use hyperscale_metrics::Figures;
 
     use super::*;
 
@@ -106,7 +212,7 @@ mod tests {
         (late..25).for_each(|_| histogram.record(Duration::ZERO));
         (0..late).for_each(|_| histogram.record(Duration::from_millis(25)));
         let figures = Figures { lag: histogram.to_sparse(), ..Figures::default() };
-        Point { figures, vus: 1, busiest_core: 10 }
+        Point { figures, vus: 1, busiest_core: 10, strain: Strain::default() }
     }
 
     #[test]
@@ -122,5 +228,81 @@ mod tests {
         assert!(!is_bottleneck(1, 40, 10), "one start of each window");
         assert!(is_bottleneck(5, 8, 10), "2 s of 10 s");
         assert!(!is_bottleneck(5, 8, 60), "2 s of a minute");
+    }
+
+    const TEST: Duration = Duration::from_secs(10);
+
+    /// A test in which each window is like this.
+    fn strained(busiest_core: u16, late: usize, strain: Strain) -> Limited {
+        let strain = Strain { over_ms: 250, ..strain };
+        let point = Point { busiest_core, strain, ..window(late) };
+        Limited::of(std::iter::repeat_n((Duration::from_millis(250), &point), 40))
+    }
+
+    #[test]
+    fn a_bottleneck_is_named_by_its_cause() {
+        let none = Strain::default();
+        let starved = Strain { waiting: 600, runnable: 990, ..none };
+        let rows = [
+            (1_000, 25, Strain { throttled: 880, quota: 100, ..starved }, "quota of 0.1 CPU stop"),
+            (300, 0, Strain { throttled: 400, quota: 2_000, ..none }, "quota of 2 CPU stopped"),
+            (990, 0, Strain { throttled: 20, quota: 900, ..none }, "quota of 0.9 CPU was used up"),
+            (390, 25, starved, "waited for a core"),
+            (1_000, 25, Strain { init: 900, ..none }, "init code"),
+            (1_000, 0, Strain { quota: 4_000, ..none }, "a core had no time left"),
+            (100, 25, none, "started late"),
+        ];
+        for (busy, late, strain, words) in rows {
+            let limited = strained(busy, late, strain);
+
+            assert!(limited.is_bottleneck(TEST), "{words}");
+            assert!(limited.reason().contains(words), "{words}: {}", limited.reason());
+        }
+    }
+
+    #[test]
+    fn init_code_that_blocks_a_thread_counts_for_all_of_its_time() {
+        let strain = Strain { init: 990, over_ms: 4_000, ..Strain::default() };
+        let point = Point { strain, ..window(0) };
+
+        let limited = Limited::of([(Duration::from_millis(250), &point)].into_iter());
+
+        assert!(limited.is_bottleneck(TEST));
+    }
+
+    #[test]
+    fn smaller_delays_are_no_bottleneck_and_are_told_if_they_show() {
+        let times = |micros: u64| {
+            let mut histogram = Histogram::new();
+            (0..2_000).for_each(|_| histogram.record(Duration::from_micros(micros)));
+            histogram
+        };
+        let told = |strain, latency, lag| {
+            let limited = strained(50, 0, strain);
+            assert!(!limited.is_bottleneck(TEST), "{strain:?}");
+            limited.own_delays(TEST, &times(latency), &times(lag)).unwrap_or_default()
+        };
+        let waiting = |waiting| Strain { waiting, runnable: waiting + 50, ..Strain::default() };
+        let throttled = Strain { throttled: 50, quota: 500, ..Strain::default() };
+
+        assert_eq!(told(waiting(20), 40_000, 900), "", "0.1 ms of 40 ms");
+        assert!(told(waiting(20), 1_000, 900).contains("waited for a core"));
+        assert!(told(waiting(500), 900_000, 900).ends_with("for 50 % of the time"));
+        assert_eq!(
+            told(throttled, 40_000, 0),
+            "its quota of 0.5 CPU stopped it for 5 % of the time"
+        );
+        assert_eq!(told(waiting(0), 40_000, 15_000), "some iterations started late");
+    }
+
+    #[test]
+    fn the_summary_says_ok_beside_its_own_delays() {
+        let (mut summary, mut text) = (crate::sample::result().summary, String::new());
+        summary.generator.own_delays = Some("some iterations started late".to_owned());
+
+        write_generator(&mut text, &summary).unwrap();
+
+        assert!(text.starts_with(" generator ok, but its own delays are in the percentiles:\n"));
+        assert!(text.contains("some iterations started late (lag p99 "), "{text}");
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::{BuiltIn, Definition, Exchange, Figures, SparseHistogram, Timeline};
+use hyperscale_metrics::{
+    BuiltIn, Definition, Exchange, Figures, SparseHistogram, Strain, Timeline,
+};
 use hyperscale_model::{ClientId, Format, WallTime};
 use hyperscale_plan::Plan;
 use serde::{Deserialize, Serialize};
@@ -63,6 +65,9 @@ pub struct SeriesPoint {
     pub busiest_core: u16,
     /// Metrics of the range.
     pub figures: Figures<SparseHistogram>,
+    /// What held back the most strained core.
+    #[serde(default)]
+    pub strain: Strain,
 }
 
 /// Something that happened to a job.
@@ -119,6 +124,7 @@ impl SeriesPoint {
                 vus: point.vus,
                 busiest_core: point.busiest_core,
                 figures: point.figures.clone(),
+                strain: point.strain,
             })
             .collect()
     }

@@ -77,6 +77,7 @@ pub(crate) fn result() -> JobResult {
             length_ms: 1_000,
             vus: 5,
             busiest_core: 410,
+            strain: Default::default(),
             figures,
         });
     }
