@@ -1,14 +1,14 @@
 //! Flags of all commands.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::FalseyValueParser;
 use clap::{Parser, Subcommand};
 use hyperscale_model::NodeId;
 use hyperscale_node::{OtlpEndpoint, PluginRule, TargetRule};
-use hyperscale_report::RunOutcome;
+use hyperscale_report::{RunOutcome, Tolerance};
 
 use crate::console::Display;
 use crate::terminal;
@@ -154,6 +154,7 @@ pub(crate) enum Command {
   hyperscale run http://127.0.0.1:8080 --rate 500/s --duration 1m --out html=report.html
   hyperscale run test.yaml --vus 5 --duration 10s
   hyperscale run test.yaml --debug
+  hyperscale run test.yaml --baseline=main.json --tolerance 10%
   hyperscale run test.yaml --set workflows.browse.load.max_vus=50")]
 pub(crate) struct RunArgs {
     /// Test file (`-` for standard input), or URL to send requests to
@@ -363,10 +364,14 @@ pub(crate) struct OutputArgs {
     /// as the test runs, such as influxdb=http://HOST:8086/write?db=load; repeatable
     #[arg(long = "out", short = 'o', value_name = "KIND=PATH")]
     pub(crate) outs: Vec<String>,
-    /// Compare the result with the baseline of this test, or the run before it; end with exit code 99 if something
-    /// got worse
-    #[arg(long)]
-    pub(crate) baseline: bool,
+    /// Compare the result with the baseline of this test, or with a file that --out json wrote; end with exit code
+    /// 99 if something got worse. With a file, end with 115 if the comparison cannot tell
+    #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true)]
+    baseline: Option<Option<PathBuf>>,
+    /// Share by which a latency may grow, such as 10%; implies --baseline, and exit code 115 if the comparison
+    /// cannot tell [default: 5% to 10%, depending on the noise]
+    #[arg(long, value_name = "SHARE")]
+    pub(crate) tolerance: Option<Tolerance>,
     /// Show only the summary
     #[arg(long, alias = "no-tui", env = "HYPERSCALE_QUIET", value_parser = FalseyValueParser::new())]
     pub(crate) quiet: bool,
@@ -376,6 +381,15 @@ pub(crate) struct OutputArgs {
 }
 
 impl OutputArgs {
+    /// Whether the result is compared with a baseline.
+    pub(crate) const fn compares(&self) -> bool {
+        self.baseline.is_some() || self.tolerance.is_some()
+    }
+
+    pub(crate) fn baseline_file(&self) -> Option<&Path> {
+        self.baseline.as_ref()?.as_deref()
+    }
+
     /// How a job is shown as it runs.
     pub(crate) fn display(&self) -> Display {
         if self.quiet {
@@ -404,7 +418,7 @@ pub(crate) struct DemoArgs {
     #[arg(long, short = 'd', value_name = "DURATION", default_value = "20s", value_parser = duration_text)]
     pub(crate) duration: String,
     /// Print the demo's test file instead of running it
-    #[arg(long, conflicts_with_all = ["duration", "outs", "baseline"])]
+    #[arg(long, conflicts_with_all = ["duration", "outs", "baseline", "tolerance"])]
     pub(crate) print: bool,
     #[command(flatten)]
     pub(crate) outputs: OutputArgs,
@@ -1019,15 +1033,20 @@ pub(crate) struct BaselineArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   hyperscale compare
-  hyperscale compare job_01m8a17v99eebbzvsdzyjrxshv last --check")]
+  hyperscale compare job_01m8a17v99eebbzvsdzyjrxshv last --check
+  hyperscale compare main.json branch.json --tolerance 10% --check")]
 pub(crate) struct CompareArgs {
-    /// Job ID of the first run [default: the baseline of the second one's test, or the run before it]
+    /// Job ID or result file of the first run [default: the baseline of the second one's test, or the run before it]
     pub(crate) before: Option<String>,
-    /// Job ID of the second run [default: the last run on this machine]
+    /// Job ID or result file of the second run [default: the last run on this machine]
     pub(crate) after: Option<String>,
     /// End with exit code 99 if something got worse
     #[arg(long)]
     pub(crate) check: bool,
+    /// Share by which a latency may grow, such as 10%. With it or a file, end with exit code 115 if the comparison
+    /// cannot tell [default: 5% to 10%, depending on the noise]
+    #[arg(long, value_name = "SHARE")]
+    pub(crate) tolerance: Option<Tolerance>,
     /// Output format: text or json
     #[arg(long, default_value = "text", value_parser = ["text", "json"])]
     pub(crate) output: String,

@@ -67,6 +67,12 @@ pub(crate) fn unreadable(error: &HistoryError) -> Failure {
     Failure::caused(Exit::Io, "cannot read the history of this machine", error)
 }
 
+/// The history of this machine, if it has this run.
+pub(crate) fn with_run(job: JobId) -> Result<Option<History>, Failure> {
+    let Some(history) = known()? else { return Ok(None) };
+    Ok(history.run(job).map_err(|error| unreadable(&error))?.map(|_run| history))
+}
+
 /// The result of a run on this machine, if it was one.
 pub(crate) fn result(job: JobId) -> Result<Option<JobResult>, Failure> {
     let Some(history) = known()? else { return Ok(None) };

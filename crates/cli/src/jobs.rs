@@ -14,13 +14,14 @@ use crate::args::{
     CancelArgs, GateArgs, JobArgs, JobsArgs, JobsCommand, ListArgs, OutputArgs, ScaleArgs,
     ScriptArgs, SubmitArgs, WatchArgs,
 };
+use crate::baseline::{self, Baseline, Kept};
 use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::follow::Followed;
 use crate::source::Test;
 use crate::stream::Streaming;
 use crate::terminal::Interrupt;
-use crate::{compare, follow, history, k6, output, run, source};
+use crate::{follow, history, k6, output, run, source};
 
 /// How long gates may take to hear of what others have decided: one that comes back at that moment
 /// takes seconds.
@@ -67,6 +68,11 @@ pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
             "--console-output is for `run`: what a script logs is in the log of its workers";
         return Err(Failure::new(Exit::Invalid, message));
     }
+    let baseline = Baseline::of(&args.outputs, Some(&compiled.plan))?;
+    if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
+        let message = "--baseline=FILE and --tolerance need the result of the job; add --watch";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
@@ -76,18 +82,22 @@ pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
         if !outs.is_empty() {
             say("outputs are written with --watch only; later, `hyperscale results` writes files");
         }
+        if baseline.is_some() {
+            say("--baseline compares with --watch only; later, `hyperscale compare` does");
+        }
         print(&job.to_string())?;
         return Ok(Exit::Passed);
     }
     say(&job.to_string());
     let script = script.as_ref().map(|script| (script, &args.load.script));
-    finish(&api, job, HEARD_WITHIN, &args.outputs, outs, script).await
+    finish(&api, job, HEARD_WITHIN, &args.outputs, outs, baseline, script).await
 }
 
 pub(crate) async fn watch(args: WatchArgs) -> Result<Exit, Failure> {
     let outs = output::parse(&args.outputs.outs)?;
     let job = parse(&args.job)?;
-    finish(&api(&args.gate), job, Duration::ZERO, &args.outputs, outs, None).await
+    let baseline = Baseline::of(&args.outputs, None)?;
+    finish(&api(&args.gate), job, Duration::ZERO, &args.outputs, outs, baseline, None).await
 }
 
 async fn finish(
@@ -96,6 +106,7 @@ async fn finish(
     unheard: Duration,
     outputs: &OutputArgs,
     outs: Vec<output::Out>,
+    baseline: Option<Baseline>,
     script: Option<(&Script, &ScriptArgs)>,
 ) -> Result<Exit, Failure> {
     let streaming = Streaming::start(&outs, api, job)?;
@@ -122,11 +133,7 @@ async fn finish(
         streaming.finish(result.as_ref().ok()).await?;
     }
     let mut result = result.map_err(|error| refused(&error))?;
-    let compared = match outputs.baseline {
-        true => Some(compare::with_baseline_at(api, job).await?),
-        false => None,
-    };
-    compare::note(&mut result, compared.as_ref().and_then(Option::as_ref));
+    let compared = baseline::judge(baseline, &mut result, Kept::At(api)).await?;
     let no_color = outputs.is_colorless();
     let is_taken = script.is_some_and(|(script, _)| script.has_summary());
     let exit = output::finish_beside(is_taken, &outs, &result, no_color, Some(&results_of(api)))?;
@@ -134,7 +141,7 @@ async fn finish(
         Some((script, args)) => k6::finish(script, &result, args, no_color, exit)?,
         None => exit,
     };
-    compared.map_or(Ok(exit), |comparison| compare::judge(comparison.as_ref(), exit))
+    compared.show().map(|()| exit)
 }
 
 /// The results of a job that has ended, as one gate has said: another may hear of it a little later.
@@ -158,22 +165,17 @@ pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Invalid, message));
     }
     let (job, no_color) = (named(&args.job, &args.gate).await?, args.outputs.is_colorless());
-    let has_baseline = args.outputs.baseline;
-    let (mut result, compared, again) = if let Some(result) = history::result(job)? {
-        let compared = has_baseline.then(|| compare::with_baseline_here(job)).transpose()?;
-        (result, compared, "hyperscale results".to_owned())
-    } else {
-        let api = api(&args.gate);
-        let result = api.results(job).await.map_err(|error| refused(&error))?;
-        let compared = match has_baseline {
-            true => Some(compare::with_baseline_at(&api, job).await?),
-            false => None,
-        };
-        (result, compared, results_of(&api))
+    let (baseline, api) = (Baseline::of(&args.outputs, None)?, api(&args.gate));
+    let (mut result, kept, again) = match history::result(job)? {
+        Some(result) => (result, Kept::Here, "hyperscale results".to_owned()),
+        None => {
+            let result = api.results(job).await.map_err(|error| refused(&error))?;
+            (result, Kept::At(&api), results_of(&api))
+        }
     };
-    compare::note(&mut result, compared.as_ref().and_then(Option::as_ref));
+    let compared = baseline::judge(baseline, &mut result, kept).await?;
     let exit = output::finish(&outs, &result, no_color, Some(&again))?;
-    compared.map_or(Ok(exit), |comparison| compare::judge(comparison.as_ref(), exit))
+    compared.show().map(|()| exit)
 }
 
 /// The command that shows results of a gate.

@@ -5,6 +5,7 @@
 
 mod api;
 mod args;
+mod baseline;
 mod cluster;
 mod compare;
 mod completions;
@@ -26,6 +27,7 @@ mod plan;
 mod playground;
 mod process;
 mod reach;
+mod result_file;
 mod run;
 mod serve;
 mod source;

@@ -14,7 +14,7 @@ use hyperscale_gate::DatacenterView;
 use hyperscale_history::History;
 use hyperscale_k6::Script;
 use hyperscale_model::{ClientId, JobId};
-use hyperscale_node::{Node, NodeConfig, TraceId, Transcript, TranscriptEntry};
+use hyperscale_node::{CpuQuota, Node, NodeConfig, TraceId, Transcript, TranscriptEntry};
 use hyperscale_plan::Plan;
 use hyperscale_report::{JobResult, plain};
 use hyperscale_testfile::Compiled;
@@ -24,6 +24,7 @@ use tokio::net::TcpListener;
 
 use crate::api::{Api, ApiError, refused};
 use crate::args::{LoadArgs, OutputArgs, RunArgs};
+use crate::baseline::{self, Baseline, Kept};
 use crate::console::{Display, say};
 use crate::exit::{Exit, Failure};
 use crate::follow::Followed;
@@ -31,7 +32,7 @@ use crate::output::Out;
 use crate::source::Test;
 use crate::stream::Streaming;
 use crate::terminal::{Interrupt, Log};
-use crate::{compare, debug, follow, history, k6, output, reach, source};
+use crate::{debug, follow, history, k6, output, reach, source};
 
 /// How long a system within this process may take to be ready.
 const READY_WITHIN: Duration = Duration::from_secs(10);
@@ -42,21 +43,46 @@ pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
     let test = source::of(&args.source, &args.load)?;
     let outs = output::parse_with(&args.outputs.outs, &test.compiled.outputs, &args.source)?;
     if args.debug {
-        if !args.outputs.outs.is_empty() || args.outputs.baseline {
+        if !args.outputs.outs.is_empty() || args.outputs.compares() {
             let message = "--debug has no results: leave out --out and --baseline";
             return Err(Failure::new(Exit::Invalid, message));
         }
         return debug::debug(test.compiled, args.step.as_deref(), &args.outputs).await;
     }
-    output::clear(&outs)?;
+    let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+    output::clear(&without_baseline(&outs, &args.outputs, &test.compiled)?)?;
     if !args.force {
         reach::check(&test.compiled).await?;
     }
-    run_here(test, &args.load, &args.outputs, &outs, args.open).await
+    run_against(baseline, test, &args.load, &args.outputs, &outs, args.open).await
+}
+
+/// The outputs that do not replace the baseline file, which must outlive a run without a result.
+fn without_baseline(outs: &[Out], args: &OutputArgs, test: &Compiled) -> Result<Vec<Out>, Failure> {
+    let baseline = args.baseline_file().and_then(|file| std::fs::canonicalize(file).ok());
+    let is_baseline = |path| baseline.is_some() && std::fs::canonicalize(path).ok() == baseline;
+    let given = args.outs.iter().filter_map(|out| out.split_once('='));
+    let all = given.chain(test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str())));
+    let kept =
+        all.filter(|(_, path)| is_baseline(*path)).map(|(kind, path)| format!("{kind}={path}"));
+    let kept = output::parse(&kept.collect::<Vec<_>>())?;
+    Ok(outs.iter().filter(|out| !kept.contains(out)).cloned().collect())
 }
 
 /// Runs a test within this process.
 pub(crate) async fn run_here(
+    test: Test,
+    load: &LoadArgs,
+    outputs: &OutputArgs,
+    outs: &[Out],
+    opens: bool,
+) -> Result<Exit, Failure> {
+    let baseline = Baseline::of(outputs, Some(&test.compiled.plan))?;
+    run_against(baseline, test, load, outputs, outs, opens).await
+}
+
+async fn run_against(
+    baseline: Option<Baseline>,
     test: Test,
     load: &LoadArgs,
     outputs: &OutputArgs,
@@ -81,9 +107,7 @@ pub(crate) async fn run_here(
     };
     let local = Local::start(cores(load.cores), history, log.clone()).await?;
     let mut result = local.run(compiled, display, outs, opens).await?;
-    let job = result.summary.job;
-    let compared = outputs.baseline.then(|| compare::with_baseline_here(job)).transpose()?;
-    compare::note(&mut result, compared.as_ref().and_then(Option::as_ref));
+    let compared = baseline::judge(baseline, &mut result, Kept::Here).await?;
     if opens {
         follow::until_stopped().await?;
     }
@@ -106,7 +130,7 @@ pub(crate) async fn run_here(
         Some(script) => k6::finish(script, &result, &load.script, no_color, exit?)?,
         None => exit?,
     };
-    compared.map_or(Ok(exit), |comparison| compare::judge(comparison.as_ref(), exit))
+    compared.show().map(|()| exit)
 }
 
 /// Shows the lines of `log` steps, or writes them to a file; a screen holds them back until it closes.
@@ -211,10 +235,31 @@ impl Local {
     }
 }
 
-/// The cores of a worker: those that were asked for, or all of this machine.
+/// The cores of a worker: those that were asked for, or all of this machine, as far as the CPU
+/// quota covers them.
 pub(crate) fn cores(asked: Option<u32>) -> u32 {
     let all = || std::thread::available_parallelism().map_or(1, usize::from);
-    asked.unwrap_or_else(|| u32::try_from(all()).unwrap_or(1)).max(1)
+    let wanted = asked.unwrap_or_else(|| u32::try_from(all()).unwrap_or(1)).max(1);
+    let (cores, warning) = within_quota(wanted, CpuQuota::of_this_process().cores());
+    warning.iter().for_each(|warning| tracing::warn!("{warning}"));
+    cores
+}
+
+/// The kernel stops threads beyond the quota in the middle of requests, which then look slow.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "whole cores")]
+fn within_quota(wanted: u32, quota: Option<f64>) -> (u32, Option<String>) {
+    let Some(quota) = quota.filter(|quota| *quota < f64::from(wanted)) else {
+        return (wanted, None);
+    };
+    let cores = (quota as u32).max(1);
+    let mut warning = format!("the CPU quota is {}", (quota * 1e3).round() / 1e3);
+    if cores < wanted {
+        warning.push_str(&format!(", so load runs on {cores} of {wanted} cores"));
+    }
+    if quota < 1.0 {
+        warning.push_str("; less than 1 CPU can add up to a scheduler period to each latency");
+    }
+    (cores, Some(warning))
 }
 
 /// Serves the node's API to this process only: the port is local, the token random.
@@ -289,4 +334,19 @@ pub(crate) async fn submit(api: &Api, compiled: Compiled) -> Result<JobId, Failu
         }
     }
     Err(Failure::new(Exit::Refused, "the gate does not respond"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_cores_that_the_quota_covers_send_load() {
+        assert_eq!(within_quota(8, None), (8, None));
+        assert_eq!(within_quota(2, Some(2.0)), (2, None));
+        let warning = "the CPU quota is 2.5, so load runs on 2 of 8 cores".to_owned();
+        assert_eq!(within_quota(8, Some(2.5)), (2, Some(warning)));
+        let (cores, warning) = within_quota(1, Some(0.1));
+        assert!(cores == 1 && warning.unwrap().contains("0.1; less than 1 CPU"));
+    }
 }

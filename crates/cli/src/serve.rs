@@ -72,7 +72,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         data_dir: args.data_dir.clone(),
         history: None,
         retention: Retention { age: args.history, bytes: u64::from(args.history_mib) << 20 },
-        cores: run::cores(args.cores),
+        cores: if roles.contains(&Role::Worker) { run::cores(args.cores) } else { 1 },
         memory: args.memory,
         targets: Targets {
             allow: args.allow_target.clone(),

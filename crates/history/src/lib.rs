@@ -6,6 +6,7 @@
 //!
 //! `schema.sql` and `schema-2.sql` explain its tables. Several processes may use the file at once.
 
+mod baseline;
 mod format;
 mod list;
 
@@ -18,9 +19,7 @@ use hyperscale_blobs::hash_of;
 use hyperscale_metrics::Histogram;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::{JobId, NewerFormat, WallTime};
-use hyperscale_report::{
-    Comparison, JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary, compare,
-};
+use hyperscale_report::{JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary};
 use rusqlite::{
     Connection, ErrorCode, OpenFlags, OptionalExtension as _, Transaction, TransactionBehavior,
     params,
@@ -31,10 +30,6 @@ pub use crate::list::{Counts, Page, Query, Run, TestRuns};
 
 /// How long another process may keep the file to itself.
 const BUSY_MAX: Duration = Duration::from_secs(10);
-/// Earlier runs that say how much the figures of a test change by themselves.
-const EQUAL_MAX: usize = 8;
-/// Earlier runs of a test among which its baseline is looked for, if nobody has named one.
-const BEFORE_MAX: i64 = 20;
 /// Tables with rows of a run.
 const TABLES: [&str; 7] = ["runs", "labels", "steps", "thresholds", "series", "results", "notes"];
 
@@ -189,82 +184,6 @@ impl History {
             Err(ReadError::Newer(newer)) => Err(newer.into()),
             Err(_) => Err(HistoryError::Damaged(job)),
         }
-    }
-
-    /// The latest completed runs of the same test, the newest first, without these.
-    ///
-    /// # Errors
-    ///
-    /// If the history cannot be read.
-    pub fn equal_to(
-        &self,
-        to: &JobResult,
-        most: usize,
-        without: &[JobId],
-    ) -> Result<Vec<JobResult>> {
-        let jobs: Vec<JobId> = {
-            let db = self.db();
-            let mut query = db.prepare(
-                "SELECT job FROM runs WHERE test = ?1 AND outcome <> 'stopped' AND cause IS NULL ORDER BY job DESC LIMIT ?2",
-            )?;
-            let most = i64::try_from(most + without.len()).unwrap_or(i64::MAX);
-            let rows = query.query_map(params![test_of(to)?, most], |row| job_at(row, 0))?;
-            rows.collect::<std::result::Result<_, _>>()?
-        };
-        let wanted = jobs.into_iter().filter(|job| !without.contains(job)).take(most);
-        wanted.filter_map(|job| self.result(job).transpose()).collect()
-    }
-
-    /// What changed from one run to another. Without the first, it is the baseline of the second one's test, or
-    /// else the run of that test before it.
-    ///
-    /// # Errors
-    ///
-    /// If the history cannot be read.
-    pub fn compare(&self, before: Option<JobId>, after: JobId) -> Result<Option<Comparison>> {
-        let Some(after) = self.result(after)? else { return Ok(None) };
-        let own = after.summary.job;
-        let find =
-            |job: Option<JobId>| job.map(|job| self.result(job)).transpose().map(Option::flatten);
-        let before = match before {
-            Some(before) => find(Some(before))?,
-            None => {
-                let baseline = self.baseline(&after.summary.name)?;
-                match find(baseline.filter(|baseline| *baseline != own))? {
-                    Some(baseline) => Some(baseline),
-                    None => find(self.before(&after)?)?,
-                }
-            }
-        };
-        let Some(before) = before else { return Ok(None) };
-        let others = self.equal_to(&before, EQUAL_MAX, &[before.summary.job, own])?;
-        let mut equal: Vec<&JobResult> = others.iter().chain([&before]).collect();
-        equal.sort_by_key(|run| run.summary.job);
-        Ok(Some(compare(&before, &after, &equal)))
-    }
-
-    /// The last run of a test with the same name before this one that was not worse than those before it:
-    /// else what got slower would be what is normal with the next run.
-    fn before(&self, run: &JobResult) -> Result<Option<JobId>> {
-        let (name, job) = (&run.summary.name, run.summary.job.to_string());
-        let mut jobs = {
-            let db = self.db();
-            let mut query = db.prepare(
-                "SELECT job FROM runs WHERE name = ?1 AND job < ?2 AND outcome <> 'stopped' \
-                 ORDER BY job DESC LIMIT ?3",
-            )?;
-            let jobs = query.query_map(params![name, job, BEFORE_MAX], |row| job_at(row, 0))?;
-            jobs.collect::<std::result::Result<Vec<JobId>, _>>()?
-        };
-        jobs.reverse();
-        let mut best: Option<JobResult> = None;
-        for job in jobs {
-            let Some(next) = self.result(job)? else { continue };
-            if best.as_ref().is_none_or(|best| !compare(best, &next, &[best]).is_worse) {
-                best = Some(next);
-            }
-        }
-        Ok(best.map(|best| best.summary.job))
     }
 
     /// The files of the tests that ran last, by the names of these tests.

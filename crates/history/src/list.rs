@@ -250,11 +250,12 @@ fn labels(db: &Connection, job: JobId) -> Result<BTreeMap<String, String>> {
 /// By which part the p95 of a test changes by itself.
 fn noise(db: &Connection, test: &str) -> Result<f64> {
     let mut query = db.prepare(
-        "SELECT p95 FROM runs WHERE test = ?1 AND p95 > 0 AND cause IS NULL ORDER BY job DESC LIMIT ?2",
+        "SELECT p95 FROM runs WHERE test = ?1 AND p95 > 0 AND outcome IN ('passed', 'finished') \
+         AND NOT is_limited AND NOT is_partial ORDER BY job DESC LIMIT ?2",
     )?;
     let usual = query.query_map(params![test, EQUAL_MAX], |row| row.get::<_, f64>(0))?;
     let usual: Vec<f64> = usual.collect::<std::result::Result<_, _>>()?;
-    Ok(usual_change(&usual).exp_m1())
+    Ok(usual_change(&usual))
 }
 
 /// All runs by outcome, and the tests that ran last.

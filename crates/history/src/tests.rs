@@ -1,6 +1,6 @@
 use hyperscale_metrics::{Figures, Recorder, Sample, StepIndex};
-use hyperscale_model::{EndStatus, Outcome, Verdict};
-use hyperscale_report::{Limited, SeriesPoint, SummaryInput};
+use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
+use hyperscale_report::{Comparison, Limited, SeriesPoint, SummaryInput};
 use hyperscale_testfile::{CompileOptions, compile};
 
 use super::*;
@@ -9,6 +9,12 @@ const NOW: u64 = 1_800_000_000_000;
 
 /// A run without requests that was accepted so many minutes ago.
 fn run(name: &str, minutes: u64, verdict: Verdict) -> JobResult {
+    run_with(name, minutes, verdict, Vec::new())
+}
+
+fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>) -> JobResult {
+    let mut figures = Figures::default();
+    series.iter().for_each(|point| Figures::<Histogram>::merge(&mut figures, &point.figures));
     let test = format!(
         "name: {name}\nlabels: {{ commit: 4be19c7 }}\nworkflows: {{ main: {{ load: once, steps: [ {{ get: http://h/ }} ] }} }}\n"
     );
@@ -34,7 +40,7 @@ fn run(name: &str, minutes: u64, verdict: Verdict) -> JobResult {
         is_incomplete: false,
         duration: Duration::from_secs(5),
         running: &[],
-        figures: &Figures::default(),
+        figures: &figures,
         datacenters: &[],
         busiest_core: 0,
         limited: Limited::default(),
@@ -47,7 +53,7 @@ fn run(name: &str, minutes: u64, verdict: Verdict) -> JobResult {
         plan,
         started: Some(WallTime(created)),
         workflow_starts_ms: Vec::new(),
-        series: Vec::new(),
+        series,
         exchanges: Vec::new(),
         events: Vec::new(),
         charts: hyperscale_report::Charts::default(),
@@ -56,9 +62,12 @@ fn run(name: &str, minutes: u64, verdict: Verdict) -> JobResult {
 
 /// A run whose requests took so long.
 fn slow_run(minutes: u64, millis: u64) -> JobResult {
-    let mut result = run("shop", minutes, Verdict::Passed);
-    let latency = Duration::from_millis(millis);
-    for second in 0..40 {
+    timed_run(minutes, Duration::from_millis(millis), 40, Verdict::Passed)
+}
+
+fn timed_run(minutes: u64, latency: Duration, seconds: u64, verdict: Verdict) -> JobResult {
+    let mut series = Vec::new();
+    for second in 0..seconds {
         let mut recorder = Recorder::new(1, 0);
         for n in 0..20 {
             let latency = latency + Duration::from_micros(n * 50 + second);
@@ -77,10 +86,17 @@ fn slow_run(minutes: u64, millis: u64) -> JobResult {
         }
         let figures = recorder.take();
         let at_ms = second * 1_000;
-        let point = SeriesPoint { at_ms, length_ms: 1_000, vus: 1, busiest_core: 0, figures };
-        result.series.push(point);
+        let strain = Default::default();
+        series.push(SeriesPoint {
+            at_ms,
+            length_ms: 1_000,
+            vus: 1,
+            busiest_core: 0,
+            figures,
+            strain,
+        });
     }
-    result
+    run_with("shop", minutes, verdict, series)
 }
 
 #[test]
@@ -91,10 +107,51 @@ fn a_run_that_got_worse_is_not_what_the_next_one_is_compared_with() {
     }
     let last = slow_run(1, 60).summary.job;
 
-    let comparison = history.compare(None, last).unwrap().unwrap();
+    let comparison = history.compare(None, last, None).unwrap().unwrap();
 
     assert!(comparison.is_worse, "{comparison:?}");
     assert_eq!(comparison.before, slow_run(3, 25).summary.job);
+}
+
+/// Adds a run, and compares it with the implicit baseline.
+fn add(history: &History, run: &JobResult) -> Option<Comparison> {
+    history.put(run).unwrap();
+    history.compare(None, run.summary.job, None).unwrap()
+}
+
+#[test]
+fn earlier_regressions_hide_no_later_one() {
+    let (history, mut random) = (History::in_memory().unwrap(), SplitMix::new(2));
+    let earlier = [40.0, 60.0, 40.0, 120.0, 300.0];
+    let runs = earlier.into_iter().chain([40.0, 40.0, 46.0].repeat(10));
+
+    for (ms, minutes) in runs.zip((0..100).rev()) {
+        let latency = Duration::from_secs_f64(ms * (0.99 + 0.02 * random.unit()) / 1e3);
+        let found = add(&history, &timed_run(minutes, latency, 20, Verdict::Passed));
+
+        let Some(found) = found else { continue };
+        assert_eq!((found.is_worse, &found.inconclusive), (ms > 40.0, &None), "{ms}: {found:?}");
+        assert!(found.tolerance <= 0.1, "{found:?}");
+    }
+}
+
+#[test]
+fn only_a_sound_run_replaces_the_implicit_baseline() {
+    let like = |minutes, verdict| timed_run(minutes, Duration::from_millis(40), 40, verdict);
+    let mut limited = like(5, Verdict::Passed);
+    limited.summary.generator.limited = true;
+    let mut few = like(4, Verdict::Passed);
+    (few.summary.totals.requests, few.summary.steps[0].latency_us.count) = (3, 3);
+    let history = History::in_memory().unwrap();
+
+    add(&history, &like(9, Verdict::Inconclusive));
+    let good = like(8, Verdict::Passed);
+    assert_eq!(add(&history, &good), None, "an inconclusive run is not even a stand-in");
+    for run in [like(7, Verdict::Inconclusive), like(6, Verdict::Broken), limited, few] {
+        add(&history, &run);
+    }
+
+    assert_eq!(add(&history, &like(1, Verdict::Passed)).unwrap().before, good.summary.job);
 }
 
 fn filled() -> History {
@@ -196,10 +253,10 @@ fn what_people_say_is_kept_once_and_the_last_baseline_holds() {
     assert_eq!(history.notes(old).unwrap().len(), 1);
     let runs = history.list(&Query::default()).unwrap().runs;
     assert_eq!(runs.iter().filter(|run| run.is_baseline).count(), 1);
-    let compared = history.compare(None, old).unwrap().unwrap();
+    let compared = history.compare(None, old, None).unwrap().unwrap();
     assert_eq!((compared.before, compared.after), (new, old));
     let search = JobId::from_parts(NOW - 3 * 60_000, 0);
-    let compared = history.compare(None, search).unwrap().unwrap();
+    let compared = history.compare(None, search, None).unwrap().unwrap();
     assert_eq!(compared.before, JobId::from_parts(NOW - 5 * 60_000, 0), "the one before");
 }
 

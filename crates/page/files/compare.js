@@ -58,7 +58,7 @@ async function load(source, id) {
   };
 }
 
-function draw({ headline, conditions, changes }, runs, others) {
+function draw({ headline, conditions, changes, tolerance }, runs, others) {
   const [first, second] = runs,
     { tone, word, text } = comparison({ headline }),
     worst = changes.find(({ isReal, isWorse }) => isReal && isWorse),
@@ -74,7 +74,7 @@ function draw({ headline, conditions, changes }, runs, others) {
   show("because", before !== now && `Latency climbs ${now} in the second run, ${before} in the first.`);
   show("conditions-say", conditions.length ? "These differences may explain the changes." : "No known differences.");
   show("conditions", conditions.map(text => h("li", text)));
-  drawChanges(changes, !changes.some(({ isReal }) => isReal));
+  drawChanges(changes, !changes.some(({ isReal }) => isReal), tolerance);
   for (const part of [$("charts"), $("spread").closest(".part")]) part.hidden = !both;
   if (!both) return;
   drawCharts(runs, step);
@@ -115,7 +115,7 @@ const WIDTH = 260,
   MARKS = [[0.5, "half"], [1, "same"], [2, "2×"], [4, "4×"], [8, "8×"]],
   [RATIOS, onRatios] = rules("change", WIDTH, MARKS.map(([ratio, name]) => [place(ratio), name]));
 
-function drawChanges(changes, isAll) {
+function drawChanges(changes, isAll, tolerance) {
   const real = changes.filter(({ isReal }) => isReal),
     tone = ({ isReal, isWorse }) => (isReal ? (isWorse ? "bad" : "data") : "quiet"),
     toned = text => change => h("span", { class: tone(change) }, text(change)),
@@ -126,12 +126,14 @@ function drawChanges(changes, isAll) {
     ["second run", "n", value("b")],
     ["change", "n", toned(change => (change.unit === "ms" ? changeOf(change) : ""))],
     [RATIOS, "w2", change => change.unit === "ms" && dots(change, tone(change))],
-    [unseen("verdict"), "w2", toned(({ isReal, isWorse }) => (isReal ? (isWorse ? "✗ worse" : "✓ better") : "noise"))],
+    [unseen("verdict"), "w2", toned(({ isReal, isWorse, isUncertain }) =>
+      isReal ? (isWorse ? "✗ worse" : "✓ better") : isUncertain ? "? cannot tell" : "noise")],
   ], isAll ? changes : real));
-  const onclick = () => drawChanges(changes, !isAll);
+  const onclick = () => drawChanges(changes, !isAll, tolerance);
   show("changes-say",
     h("b", `${real.length} of ${changes.length} metrics`),
     " changed beyond normal run-to-run variation (gray band). ",
+    `The tolerance is ${+(tolerance * 100).toFixed(1)} %. `,
     real.length > 0 && h("button.plain.data", { onclick }, isAll ? "Show only these" : `Show all ${changes.length}`));
 }
 

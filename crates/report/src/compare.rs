@@ -1,38 +1,34 @@
-//! Comparison of two runs: changes beyond normal run-to-run variation.
+//! Comparison of two runs: changes beyond a tolerance that chance does not explain.
 //!
-//! Both are cut into the same parts of their time. Whatever load does to a target it does to both, so only the
-//! differences between equal parts count: their mean is the change, their spread says how sure it is. Equal
-//! runs of the same test say how much its figures change by themselves.
+//! Each figure has changed, has not, or cannot be judged. The comparison as a whole cannot tell if a run
+//! is unsound, if no median can be judged, or if one with enough requests cannot.
+
+mod measured;
+mod noise;
+#[cfg(test)]
+mod tests;
+mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_metrics::{Histogram, Unit};
-use hyperscale_model::JobId;
+use hyperscale_metrics::Unit;
+use hyperscale_model::{JobId, Verdict};
 use serde::{Deserialize, Serialize};
 
+use self::measured::Measured;
+pub use self::measured::Side;
+use self::noise::{Percentile, REQUESTS_MIN, Step};
+pub use self::tolerance::{Tolerance, usual_change};
+use self::tolerance::{USUAL_MAX, USUAL_MIN};
 use crate::terminal::amount;
-use crate::{JobResult, count};
+use crate::{Summary, count, many};
 
-/// Parts into which the time of a run is cut; also half of them, and a quarter, where there are few requests.
-const PARTS: usize = 20;
-/// Fewer differences say nothing.
-const PARTS_MIN: usize = 5;
-/// Percentiles of fewer requests say little.
-const REQUESTS_MIN: u64 = 20;
-/// Changes below this matter to nobody, and below the second only if equal runs say how much is usual.
-const CHANGE_MIN: f64 = 0.03;
-const CHANGE_USUAL: f64 = 0.05;
-/// So few runs say little of what is usual.
-const RUNS_MIN: usize = 8;
-/// The noise of a figure of which nobody can say how it changes by itself.
+/// The noise of a figure with too few requests.
 const NOISE_UNKNOWN: f64 = 9.99;
 /// What the generator's own machine adds or saves from run to run.
 const SECONDS_MIN: f64 = 1e-4;
-/// How far a mean of so many differences strays from zero by chance, in its standard errors: once in two
-/// thousand times, since a test has many figures. From five differences on.
-const CHANCE: [f64; 16] = [
-    8.61, 6.87, 5.96, 5.41, 5.04, 4.78, 4.59, 4.44, 4.32, 4.22, 4.14, 4.07, 4.01, 3.97, 3.92, 3.88,
-];
+/// Lines of each kind in a terminal.
+const LINES_MAX: usize = 12;
 
 /// How two runs differ.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,10 +41,21 @@ pub struct Comparison {
     pub headline: String,
     /// Set if something got worse.
     pub is_worse: bool,
+    /// The reason, if the comparison cannot tell whether something got worse.
+    #[serde(default)]
+    pub inconclusive: Option<String>,
+    /// The share by which a latency may grow: as given, or the largest that the noise of a step led to.
+    #[serde(default = "unstated_tolerance")]
+    pub tolerance: f64,
     /// What else differs between the runs.
     pub conditions: Vec<String>,
     /// All figures, the largest real change first.
     pub changes: Vec<Change>,
+}
+
+/// That of gates before 0.2.0.
+const fn unstated_tolerance() -> f64 {
+    USUAL_MIN
 }
 
 /// How a figure changed.
@@ -62,189 +69,237 @@ pub struct Change {
     pub before: f64,
     /// Its value in the second.
     pub after: f64,
-    /// The part by which it may change without a reason.
+    /// The part by which it may change without a reason: tolerance and chance together.
     pub noise: f64,
     /// Set if it changed by more than that.
     pub is_real: bool,
     /// Set if the change is for the worse.
     pub is_worse: bool,
+    /// Set if noise or too few requests could hide a change beyond the tolerance.
+    #[serde(default)]
+    pub is_uncertain: bool,
 }
 
-/// What was counted in a part of a run's time.
-#[derive(Debug, Default)]
-struct Part {
-    requests: u64,
-    failed: u64,
-    steps: BTreeMap<String, Histogram>,
+/// A percentile of a step, with what the verdict needs to know of it.
+struct Judged {
+    change: Change,
+    percentile: Percentile,
+    has_enough_requests: bool,
+    tolerance: f64,
 }
 
-/// A run, whole and in parts.
-#[derive(Debug)]
-struct Measured {
-    whole: Part,
-    /// Its time in parts, from fine to coarse.
-    cuts: [Vec<Part>; 3],
-    seconds: f64,
+/// Why a comparison cannot tell.
+enum Doubt<'a> {
+    Run { which: &'static str, flaw: Flaw<'a> },
+    NoCommonStep,
+    FewRequests,
+    Noise { change: &'a Change, tolerance: f64 },
 }
 
-impl Part {
-    fn join(parts: &[Self]) -> Self {
-        let mut joined = Self::default();
-        for Self { requests, failed, steps } in parts {
-            joined.requests += requests;
-            joined.failed += failed;
-            for (name, latency) in steps {
-                joined.steps.entry(name.clone()).or_default().merge_dense(latency);
-            }
+/// Why the latencies of a run say nothing about its target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flaw<'a> {
+    /// It has this status instead of `completed`.
+    Incomplete(&'a str),
+    /// The test did not take place as written.
+    Inconclusive,
+    /// The generator was the bottleneck.
+    Limited,
+    /// No request succeeded.
+    OnlyFailures,
+}
+
+impl<'a> Flaw<'a> {
+    /// That of a run, if it has one.
+    #[must_use]
+    pub fn of(summary: &'a Summary) -> Option<Self> {
+        // A run whose own comparison could not tell is sound; else no file could replace a bad baseline.
+        let is_inconclusive = match &summary.inconclusive {
+            Some(reason) => summary.not_compared.as_ref() != Some(reason),
+            None => summary.verdict == Verdict::Inconclusive,
+        };
+        let flaws = [
+            (summary.status != "completed", Self::Incomplete(&summary.status)),
+            (is_inconclusive, Self::Inconclusive),
+            (summary.generator.limited, Self::Limited),
+            (summary.totals.has_only_failures(), Self::OnlyFailures),
+        ];
+        flaws.into_iter().find_map(|(applies, flaw)| applies.then_some(flaw))
+    }
+
+    /// A clause about `run`, such as "the first run".
+    #[must_use]
+    pub fn in_words(self, run: &str) -> String {
+        match self {
+            Self::Incomplete(status) => format!("{run} ended as {}", status.replace('_', " ")),
+            Self::Inconclusive => format!("{run} is inconclusive"),
+            Self::Limited => format!("the load generator was the bottleneck in {run}"),
+            Self::OnlyFailures => format!("all requests of {run} failed"),
         }
-        joined
     }
 }
 
-impl Measured {
-    fn of(result: &JobResult) -> Self {
-        let end = result.series.iter().map(|point| point.at_ms + point.length_ms).max();
-        let start = result.series.iter().find(|point| point.figures.requests() > 0);
-        let start = start.map_or(0, |point| point.at_ms);
-        let length = end.unwrap_or_default().saturating_sub(start).max(1);
-        let (mut whole, mut parts) = (Part::default(), Vec::new());
-        parts.resize_with(PARTS, Part::default);
-        for point in result.series.iter().filter(|point| point.at_ms >= start) {
-            let middle = point.at_ms + point.length_ms / 2 - start;
-            let part = usize::try_from(middle * PARTS as u64 / length).unwrap_or(0).min(PARTS - 1);
-            for (step, name, figures) in point.figures.steps_and_parts() {
-                let name = result.plan.names().step_or_part(step, name);
-                for into in [&mut whole, &mut parts[part]] {
-                    into.requests += figures.outcomes.total();
-                    into.failed += figures.outcomes.failed();
-                    into.steps.entry(name.clone()).or_default().merge(&figures.latency);
-                }
-            }
+impl Doubt<'_> {
+    fn in_words(&self) -> String {
+        match self {
+            Self::Run { which, flaw } => flaw.in_words(which),
+            Self::NoCommonStep => "the runs have no step in common".to_owned(),
+            Self::FewRequests => format!(
+                "there are too few requests to compare latencies; a step needs {REQUESTS_MIN} in each run"
+            ),
+            Self::Noise { change, tolerance } => format!(
+                "the noise of {} is {}, above the tolerance of {}; run the test longer, or raise \
+                 --tolerance",
+                change.name,
+                percent(change.noise),
+                percent(*tolerance)
+            ),
         }
-        #[expect(clippy::cast_precision_loss, reason = "a run's length")]
-        let seconds = length as f64 / 1e3;
-        let halves: Vec<Part> = parts.chunks(2).map(Part::join).collect();
-        let quarters = halves.chunks(2).map(Part::join).collect();
-        Self { whole, cuts: [parts, halves, quarters], seconds }
     }
 }
 
-/// Compares two runs. `equal` are earlier runs of the test, which say how much its figures change by
-/// themselves.
+/// Compares two runs. Without a tolerance, it follows the noise within the runs and among `equal`, which
+/// are earlier runs of the test in their order.
 #[must_use]
-pub fn compare(before: &JobResult, after: &JobResult, equal: &[&JobResult]) -> Comparison {
-    let equal: Vec<Measured> = equal.iter().map(|result| Measured::of(result)).collect();
-    let runs = (Measured::of(before), Measured::of(after));
-    let mut changes: Vec<Change> = Vec::new();
-    for step in runs.0.whole.steps.keys().filter(|step| runs.1.whole.steps.contains_key(*step)) {
-        for percent in [50.0, 95.0, 99.0] {
-            let latency = |part: &Part| {
-                let latency = part.steps.get(step).filter(|all| all.len() >= REQUESTS_MIN)?;
-                Some(latency.percentile(percent).as_secs_f64()).filter(|value| *value > 0.0)
-            };
-            let name = format!("p{percent} of {step}");
-            changes.extend(change(name, &runs, &equal, latency));
-        }
-    }
-    changes.extend(failures(&runs));
+pub fn compare(
+    before: Side<'_>,
+    after: Side<'_>,
+    tolerance: Option<Tolerance>,
+    equal: &[&Summary],
+) -> Comparison {
+    let runs = [before, after].map(Measured::of);
+    let latencies = latencies(&runs, tolerance, equal);
+    let medians = || latencies.iter().filter(|judged| judged.percentile == Percentile::P50);
+    let least = tolerance.map_or(USUAL_MIN, Tolerance::share);
+    let tolerance = medians().map(|judged| judged.tolerance).fold(least, f64::max);
+    let all = latencies.iter().map(|judged| judged.change.clone());
+    let mut changes: Vec<Change> = all.chain(failures(&runs)).collect();
     let size = |change: &Change| match change.is_real {
         true => (change.after / change.before.max(1e-9)).ln().abs(),
         false => 0.0,
     };
     changes.sort_by(|a, b| size(b).total_cmp(&size(a)));
-    let limited = [before, after].iter().any(|result| result.summary.generator.limited);
+
     let worst = changes.iter().find(|change| change.is_real && change.is_worse);
-    let headline = match (worst, changes.iter().find(|change| change.is_real)) {
-        _ if !changes.iter().any(|change| change.unit == Unit::SECONDS) => {
-            "NOT COMPARABLE: the runs have no step in common with enough requests".to_owned()
-        }
-        _ if limited => {
-            "NOT CONCLUSIVE: the load generator was the bottleneck in one of the runs".to_owned()
-        }
-        (Some(worst), _) => format!("WORSE: {}", worst.in_words()),
-        (None, Some(best)) => format!("BETTER: {}", best.in_words()),
-        _ if !changes.iter().any(Change::is_judged) => {
-            "NOT CONCLUSIVE: there are too few requests to compare latencies".to_owned()
-        }
-        (None, None) => "NO CHANGE: all changes are within normal run-to-run variation".to_owned(),
+    let doubt = doubt(&runs, &medians().collect::<Vec<_>>(), worst.is_some());
+    let headline = match (&doubt, worst, changes.iter().find(|change| change.is_real)) {
+        (Some(doubt @ Doubt::NoCommonStep), ..) => format!("NOT COMPARABLE: {}", doubt.in_words()),
+        (Some(doubt), ..) => format!("NOT CONCLUSIVE: {}", doubt.in_words()),
+        (None, Some(worst), _) => format!("WORSE: {}", worst.in_words()),
+        (None, None, Some(best)) => format!("BETTER: {}", best.in_words()),
+        (None, None, None) => match changes.iter().filter(|change| change.is_uncertain).count() {
+            0 => "NO CHANGE: all metrics are within the tolerance".to_owned(),
+            uncertain => format!(
+                "NO CHANGE: {} of {} metrics are within the tolerance, and {uncertain} cannot be judged",
+                changes.len() - uncertain,
+                changes.len()
+            ),
+        },
     };
-    let is_worse = worst.is_some() && !limited;
     Comparison {
-        before: before.summary.job,
-        after: after.summary.job,
+        before: before.summary().job,
+        after: after.summary().job,
         headline,
-        is_worse,
+        is_worse: worst.is_some() && doubt.is_none(),
+        inconclusive: doubt.map(|doubt| doubt.in_words()),
+        tolerance,
         conditions: conditions(before, after, &runs),
         changes,
     }
 }
 
-/// A latency in both runs.
-#[expect(clippy::cast_precision_loss, reason = "there are few parts and runs")]
-fn change(
-    name: String,
-    (before, after): &(Measured, Measured),
-    equal: &[Measured],
-    value: impl Fn(&Part) -> Option<f64>,
-) -> Option<Change> {
-    let (from, to) = (value(&before.whole)?, value(&after.whole)?);
-    let cuts = before.cuts.iter().zip(&after.cuts).map(|(before, after)| -> Vec<f64> {
-        let both = before.iter().zip(after);
-        both.filter_map(|(a, b)| Some((value(b)? / value(a)?).ln())).collect()
-    });
-    let differences = cuts.max_by_key(Vec::len).unwrap_or_default();
-    let (mean, spread) = mean_and_spread(&differences);
-    let chance = differences.len().checked_sub(PARTS_MIN).and_then(|more| CHANCE.get(more));
-    let by_chance = chance.map(|chance| chance * spread / (differences.len() as f64).sqrt());
-    let usual: Vec<f64> = equal.iter().filter_map(|run| value(&run.whole)).collect();
-    let usual = usual_change(&usual);
-    let change = (to / from).ln();
-    // The parts must say it together, and the whole run by more than is usual.
-    let is_sure = by_chance.is_some_and(|by_chance| mean.abs() > by_chance && change * mean > 0.0);
-    let is_real = is_sure && change.abs() > usual && (to - from).abs() > SECONDS_MIN;
-    let noise = by_chance.map_or(f64::INFINITY, |by_chance| by_chance.max(usual));
-    Some(Change {
-        name,
-        unit: Unit::SECONDS,
-        before: from,
-        after: to,
-        noise: noise.exp_m1().min(NOISE_UNKNOWN),
-        is_real,
-        is_worse: to > from,
-    })
-}
-
-/// By how much a figure changes by itself, from its values in runs of a test in their order; as a logarithm, so that it
-/// is the same in both directions.
-///
-/// What counts is the typical step from one run to the next. Runs that a regression has made slower are among them: it
-/// is one large step, which must not make the regression usual.
-#[must_use]
-pub fn usual_change(values: &[f64]) -> f64 {
-    let mut steps: Vec<f64> =
-        values.windows(2).map(|pair| (pair[1] / pair[0]).ln().abs()).collect();
-    steps.sort_by(f64::total_cmp);
-    let least = if values.len() < RUNS_MIN { CHANGE_USUAL } else { CHANGE_MIN };
-    match steps.len() {
-        0..2 => least,
-        // The smaller one of two. Three times the standard deviation, and a half for what few values leave open.
-        n => (4.5 * steps[(n - 1) / 2]).max(least),
+fn doubt<'a>(
+    runs: &[Measured<'a>; 2],
+    medians: &[&'a Judged],
+    is_worse: bool,
+) -> Option<Doubt<'a>> {
+    let [first, second] = runs.each_ref().map(|run| Flaw::of(run.summary));
+    // Failures of the second run are a change, and no flaw.
+    let second = second.filter(|flaw| !(is_worse && *flaw == Flaw::OnlyFailures));
+    let flaws = [("the first run", first), ("the second run", second)];
+    let flawed =
+        flaws.into_iter().find_map(|(which, flaw)| Some(Doubt::Run { which, flaw: flaw? }));
+    if flawed.is_some() || is_worse {
+        return flawed;
+    }
+    // A step that runs rarely, such as a login, must not make each comparison of its test inconclusive.
+    let mut frequent = medians.iter().filter(|median| median.has_enough_requests);
+    match frequent.find(|median| median.change.is_uncertain) {
+        Some(Judged { change, tolerance, .. }) => {
+            Some(Doubt::Noise { change, tolerance: *tolerance })
+        }
+        None if medians.is_empty() => Some(Doubt::NoCommonStep),
+        None => {
+            medians.iter().all(|median| median.change.is_uncertain).then_some(Doubt::FewRequests)
+        }
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "there are few values")]
-fn mean_and_spread(values: &[f64]) -> (f64, f64) {
-    let n = values.len().max(1) as f64;
-    let mean = values.iter().sum::<f64>() / n;
-    let squares: f64 = values.iter().map(|value| (value - mean).powi(2)).sum();
-    (mean, (squares / (n - 1.0).max(1.0)).sqrt())
+/// The percentiles of all steps that both runs have.
+fn latencies(
+    runs: &[Measured<'_>; 2],
+    given: Option<Tolerance>,
+    equal: &[&Summary],
+) -> Vec<Judged> {
+    let equal: Vec<_> = equal.iter().map(|summary| measured::steps(summary)).collect();
+    let mut all = Vec::new();
+    for (name, first) in &runs[0].steps {
+        let Some(second) = runs[1].steps.get(name) else { continue };
+        let steps =
+            [Step { run: &runs[0], latency: first }, Step { run: &runs[1], latency: second }];
+        for percentile in [Percentile::P50, Percentile::P95, Percentile::P99] {
+            let earlier = equal.iter().filter_map(|steps| Some(percentile.of(steps.get(name)?)));
+            let bounds = match given {
+                Some(given) => (given.share(), given.share()),
+                None => (usual_change(&earlier.collect::<Vec<_>>()), USUAL_MAX),
+            };
+            let judged = judge(name, percentile, steps, bounds);
+            if judged.has_enough_requests || percentile == Percentile::P50 {
+                all.push(judged);
+            }
+        }
+    }
+    all
+}
+
+/// The tolerance grows with the noise from `least` to `most`.
+fn judge(
+    step: &str,
+    percentile: Percentile,
+    steps: [Step<'_>; 2],
+    (least, most): (f64, f64),
+) -> Judged {
+    let [before, after] = steps.map(|step| percentile.of(step.latency));
+    let rise = (after / before).ln();
+    let chance = noise::by_chance(step, percentile, steps);
+    let has_enough_requests = steps.iter().all(|step| step.latency.count >= REQUESTS_MIN);
+    let tolerance = if has_enough_requests { chance.exp_m1().clamp(least, most) } else { least };
+    let allowed = |share: f64| share.max(SECONDS_MIN / before.min(after)).ln_1p();
+    let bar = match percentile {
+        Percentile::P50 => allowed(least).max(chance),
+        // High percentiles vary between runs by more than a run shows, so chance comes on top.
+        Percentile::P95 | Percentile::P99 => allowed(least) + chance,
+    };
+    let is_real = rise.abs() > bar;
+    let is_within = rise <= allowed(tolerance) && chance + rise.min(0.0) <= allowed(most);
+    let change = Change {
+        name: format!("p{} of {step}", percentile.percent()),
+        unit: Unit::SECONDS,
+        before,
+        after,
+        noise: bar.exp_m1().min(NOISE_UNKNOWN),
+        is_real,
+        is_worse: after > before,
+        is_uncertain: !is_real && !is_within,
+    };
+    Judged { change, percentile, has_enough_requests, tolerance }
 }
 
 /// The share of failed requests: a change is real if that many more would hardly fail by chance.
 #[expect(clippy::cast_precision_loss, reason = "shares")]
-fn failures((before, after): &(Measured, Measured)) -> Option<Change> {
-    let share = |run: &Measured| {
-        let Part { requests, failed, .. } = run.whole;
+fn failures([before, after]: &[Measured<'_>; 2]) -> Option<Change> {
+    let share = |run: &Measured<'_>| {
+        let (requests, failed) = (run.summary.totals.requests, run.summary.totals.failed);
         (requests > 0).then(|| (failed as f64 / requests as f64, 1.0 / requests as f64))
     };
     let ((from, a), (to, b)) = (share(before)?, share(after)?);
@@ -258,26 +313,30 @@ fn failures((before, after): &(Measured, Measured)) -> Option<Change> {
         noise,
         is_real: (to - from).abs() > noise,
         is_worse: to > from,
+        is_uncertain: false,
     })
 }
 
-fn conditions(before: &JobResult, after: &JobResult, (a, b): &(Measured, Measured)) -> Vec<String> {
-    let cores = |result: &JobResult| -> u32 {
-        result.summary.datacenters.iter().map(|place| place.cores).sum()
+/// Summaries have no plans, so only their names tell.
+fn is_same_test(before: Side<'_>, after: Side<'_>) -> bool {
+    let (Side::Result(before), Side::Result(after)) = (before, after) else {
+        return before.summary().name == after.summary().name;
     };
-    let mut differ = Vec::new();
     let (old, new) = (&before.plan, &after.plan);
-    // Results of format 1 have no datacenters, and the settings that were the defaults then.
-    let is_converted = [before, after].iter().any(|run| run.summary.datacenters.is_empty());
-    let has_same_settings = match is_converted {
-        true => old.source == new.source,
-        false => old.net == new.net && old.protocols == new.protocols,
-    };
-    let is_same = old.workflows == new.workflows && has_same_settings;
-    if !is_same {
+    // Another release compiles the same file with other defaults.
+    let is_same_file =
+        before.written_by != after.written_by && old.source.is_some() && old.source == new.source;
+    let has_same_settings = old.net == new.net && old.protocols == new.protocols;
+    old.workflows == new.workflows && (is_same_file || has_same_settings)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a ratio")]
+fn conditions(before: Side<'_>, after: Side<'_>, [a, b]: &[Measured<'_>; 2]) -> Vec<String> {
+    let mut differ = Vec::new();
+    if !is_same_test(before, after) {
         differ.push("the tests differ".to_owned());
     }
-    let (first, second) = (&before.summary.labels, &after.summary.labels);
+    let (first, second) = (&a.summary.labels, &b.summary.labels);
     let names: BTreeSet<&String> = first.keys().chain(second.keys()).collect();
     for name in names.into_iter().filter(|name| first.get(*name) != second.get(*name)) {
         let value = |labels: &BTreeMap<String, String>| {
@@ -285,30 +344,46 @@ fn conditions(before: &JobResult, after: &JobResult, (a, b): &(Measured, Measure
         };
         differ.push(format!("{name}: {} and {}", value(first), value(second)));
     }
-    if !is_converted && cores(before) != cores(after) {
-        differ.push(format!("cores: {} and {}", cores(before), cores(after)));
+    let cores = [a, b].map(|run| -> u64 {
+        run.summary.datacenters.iter().map(|place| u64::from(place.cores)).sum()
+    });
+    // Without datacenters, the number is unknown.
+    if cores[0] != cores[1] && !cores.contains(&0) {
+        differ.push(format!("cores: {} and {}", cores[0], cores[1]));
     }
-    if (a.seconds / b.seconds).ln().abs() > 0.05 {
-        differ.push(format!("duration: {:.0} s and {:.0} s", a.seconds, b.seconds));
+    if (a.seconds() / b.seconds()).ln().abs() > 0.05 {
+        differ.push(format!("duration: {:.0} s and {:.0} s", a.seconds(), b.seconds()));
     }
-    if (a.whole.requests.max(1) as f64 / b.whole.requests.max(1) as f64).ln().abs() > 0.05 {
-        let (a, b) = (count(a.whole.requests), count(b.whole.requests));
-        differ.push(format!("requests: {a} and {b}"));
+    let requests = [a, b].map(|run| run.summary.totals.requests);
+    if (requests[0].max(1) as f64 / requests[1].max(1) as f64).ln().abs() > 0.05 {
+        differ.push(format!("requests: {} and {}", count(requests[0]), count(requests[1])));
     }
-    for (result, which) in [(before, "first"), (after, "second")] {
-        if result.summary.partial {
+    for (run, other, which) in [(a, b, "first"), (b, a, "second")] {
+        let mut own = run.steps.keys().filter(|name| !other.steps.contains_key(*name));
+        if let Some(name) = own.next() {
+            let steps = match own.count() {
+                0 => name.clone(),
+                more => format!("{name} and {}", many(more as u64, "other step")),
+            };
+            differ.push(format!("only the {which} run has requests of {steps}"));
+        }
+        if run.summary.partial {
             differ.push(format!("the result of the {which} run is partial"));
         }
+    }
+    if a.summary.verdict == Verdict::Broken {
+        differ.push("the first run failed".to_owned());
     }
     differ
 }
 
-impl Change {
-    /// Whether there are enough requests to say something of a latency.
-    fn is_judged(&self) -> bool {
-        self.unit == Unit::SECONDS && self.noise < NOISE_UNKNOWN
-    }
+/// A share as `5 %` or `7.5 %`.
+fn percent(share: f64) -> String {
+    let digits = if share < 0.01 { 1e3 } else { 10.0 };
+    format!("{} %", (share * 100.0 * digits).round() / digits)
+}
 
+impl Change {
     /// What changed, from what to what, and by how much.
     #[must_use]
     pub fn in_words(&self) -> String {
@@ -333,6 +408,20 @@ impl Comparison {
         self.headline.split_once(": ").map_or(&self.headline, |(_, reason)| reason)
     }
 
+    /// The tolerance for people.
+    #[must_use]
+    pub fn tolerance_in_words(&self) -> String {
+        let is_tiny = |change: &Change| {
+            change.unit == Unit::SECONDS && change.before * self.tolerance < SECONDS_MIN
+        };
+        match self.changes.iter().any(is_tiny) {
+            true => {
+                format!("{} or {}", percent(self.tolerance), amount(SECONDS_MIN, &Unit::SECONDS))
+            }
+            false => percent(self.tolerance),
+        }
+    }
+
     /// The comparison for a terminal.
     #[must_use]
     pub fn in_words(&self) -> String {
@@ -340,130 +429,22 @@ impl Comparison {
         for condition in &self.conditions {
             text.push_str(&format!(" ! {condition}\n"));
         }
-        for change in self.changes.iter().filter(|change| change.is_real).take(12) {
+        for change in self.changes.iter().filter(|change| change.is_real).take(LINES_MAX) {
             let sign = if change.is_worse { "✗" } else { "✓" };
             text.push_str(&format!(" {sign} {}\n", change.in_words()));
         }
-        let same = self.changes.iter().filter(|change| !change.is_real).count();
-        text.push_str(&format!(" {same} of {} metrics did not change\n", self.changes.len()));
-        text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use hyperscale_metrics::{Figures, SparseHistogram, StepFigures, StepIndex};
-    use hyperscale_model::{Outcome, SplitMix};
-
-    use super::*;
-    use crate::{SeriesPoint, sample};
-
-    /// A run of 40 s with two steps. `slow` is by how much the second one is slower; a run as a whole is up to
-    /// 1.5 % faster or slower, as on real machines.
-    fn run(random: &mut SplitMix, slow: f64) -> JobResult {
-        let mut result = sample::result();
-        result.summary.partial = false;
-        let mood = 1.0 + (random.unit() - 0.5) * 0.03;
-        let point = |second: u64, random: &mut SplitMix| {
-            let busy = 1.0 + second as f64 / 40.0;
-            let mut step = |slow: f64| {
-                let mut latency = Histogram::new();
-                let mut figures = StepFigures::<SparseHistogram>::default();
-                for _ in 0..200 {
-                    let tail = if random.below(20) == 0 { 3.0 } else { 1.0 };
-                    let ms = 8.0 * busy * mood * slow * tail * (0.8 + 0.4 * random.unit());
-                    latency.record(std::time::Duration::from_secs_f64(ms / 1e3));
-                    figures.outcomes[Outcome::Ok] += 1;
-                }
-                StepFigures { latency: latency.to_sparse(), ..figures }
+        for change in self.changes.iter().filter(|change| change.is_uncertain).take(LINES_MAX) {
+            let why = match change.noise < NOISE_UNKNOWN {
+                true => format!("noise {}", percent(change.noise)),
+                false => "too few requests".to_owned(),
             };
-            let steps = vec![(StepIndex(0), step(1.0)), (StepIndex(1), step(slow))];
-            let figures = Figures { steps, ..Figures::default() };
-            SeriesPoint {
-                at_ms: second * 1_000,
-                length_ms: 1_000,
-                vus: 5,
-                busiest_core: 100,
-                figures,
-            }
-        };
-        result.series = (0..40).map(|second| point(second, random)).collect();
-        result
-    }
-
-    #[test]
-    fn equal_runs_are_called_equal_and_a_tenth_is_found() {
-        let mut random = SplitMix::new(11);
-        let pairs = |random: &mut SplitMix, slow: f64, n: usize| {
-            let found = (0..n).filter(|_| {
-                let (before, after) = (run(random, 1.0), run(random, slow));
-                compare(&before, &after, &[]).changes.iter().any(|change| change.is_real)
-            });
-            found.count()
-        };
-
-        assert!(pairs(&mut random, 1.0, 40) <= 2, "equal runs differ");
-        assert!(pairs(&mut random, 1.1, 20) >= 18, "a change of a tenth is missed");
-    }
-
-    #[test]
-    fn a_regression_never_becomes_usual() {
-        let values = |runs: &[f64]| -> Vec<f64> {
-            runs.iter().enumerate().map(|(n, ms)| ms * (1.0 + 0.01 * (n % 3) as f64)).collect()
-        };
-        let good_then_bad = |good: usize, bad: usize| {
-            let runs = [vec![12.0; good], vec![100.0; bad]].concat();
-            usual_change(&values(&runs))
-        };
-
-        for (good, bad) in [(1, 2), (1, 7), (8, 1), (8, 3), (2, 2)] {
-            assert!(good_then_bad(good, bad) < 0.2, "{good} good and {bad} bad runs");
+            text.push_str(&format!(" ? {}: {why}\n", change.in_words()));
         }
-        // A test that really is that restless.
-        assert!(usual_change(&[10.0, 20.0, 9.0, 22.0, 11.0, 19.0]) > 1.0);
-    }
-
-    #[test]
-    fn few_requests_show_a_large_change_and_too_few_none() {
-        let mut random = SplitMix::new(3);
-        // Each second has five requests of each step.
-        let short = |slow: f64, seconds: usize, random: &mut SplitMix| {
-            let mut result = run(random, slow);
-            for point in &mut result.series {
-                for (_, step) in &mut point.figures.steps {
-                    let mut latency = Histogram::new();
-                    for _ in 0..5 {
-                        let ms = 8.0 * slow * (0.8 + 0.4 * random.unit());
-                        latency.record(std::time::Duration::from_secs_f64(ms / 1e3));
-                    }
-                    step.latency = latency.to_sparse();
-                }
-            }
-            result.series.truncate(seconds);
-            result
-        };
-
-        let (before, after) = (short(1.0, 40, &mut random), short(8.0, 40, &mut random));
-        let comparison = compare(&before, &after, &[]);
-        assert!(comparison.is_worse, "{comparison:?}");
-
-        let (before, after) = (short(1.0, 6, &mut random), short(8.0, 6, &mut random));
-        let comparison = compare(&before, &after, &[]);
-        assert!(comparison.headline.contains("too few requests"), "{comparison:?}");
-    }
-
-    #[test]
-    fn what_got_worse_is_said_first() {
-        let mut random = SplitMix::new(5);
-        let (before, mut after) = (run(&mut random, 1.0), run(&mut random, 1.5));
-
-        let comparison = compare(&before, &after, &[]);
-        after.summary.generator.limited = true;
-        let doubtful = compare(&before, &after, &[]);
-
-        assert!(comparison.is_worse, "{comparison:?}");
-        let headline = &comparison.headline;
-        assert!(headline.starts_with("WORSE: p") && headline.contains(" of browse/pay rose from "));
-        assert!(!doubtful.is_worse && doubtful.headline.starts_with("NOT CONCLUSIVE"));
+        let same = self.changes.iter().filter(|change| !change.is_real && !change.is_uncertain);
+        let (same, all, tolerance) = (same.count(), self.changes.len(), self.tolerance_in_words());
+        text.push_str(&format!(
+            " {same} of {all} metrics did not change (tolerance {tolerance})\n"
+        ));
+        text
     }
 }

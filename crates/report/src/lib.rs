@@ -24,7 +24,7 @@ pub use charts::{
     ChartPlace, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
     PlannedStep, Schedule, Share, Turn,
 };
-pub use compare::{Change, Comparison, compare, usual_change};
+pub use compare::{Change, Comparison, Flaw, Side, Tolerance, compare, usual_change};
 pub use csv::{csv, csv_field};
 pub use generator::{GeneratorView, Limited};
 pub use junit::junit;

@@ -226,12 +226,18 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         is_limited: true,
         class: Class::Progress,
         summary: "Compare a finished run with the baseline of its test, or with the run before it.",
-        query: &[("with", "Job ID of another run to compare it with.")],
+        query: &[
+            ("with", "Job ID of another run to compare it with."),
+            (
+                "tolerance",
+                "Percentage by which a latency may grow, such as `10%` (in a URL, `10%25`). Default: 5 % to 10 %, depending on the noise.",
+            ),
+        ],
         body: None,
         answer: Answer {
             status: 200,
             content: Content::Json("Comparison"),
-            text: "Changes beyond normal run-to-run variation; `null` if there is no earlier run.",
+            text: "Changes beyond the tolerance; `null` if there is no earlier run.",
         },
         handler: || get(runs::compare),
     },

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use hyperscale_gate::{Reply, Request as Ask};
 use hyperscale_model::{ClientId, JobId};
 use hyperscale_node::{History, HistoryError, Part};
-use hyperscale_report::Remark;
+use hyperscale_report::{Remark, Tolerance};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +36,7 @@ pub struct Note {
 #[serde(deny_unknown_fields, default)]
 struct With {
     with: Option<JobId>,
+    tolerance: Option<Tolerance>,
 }
 
 /// What stands behind the question mark of a URL.
@@ -87,9 +88,9 @@ pub(crate) async fn list(State(api): State<Api>, uri: Uri) -> Answer {
 }
 
 pub(crate) async fn compare(State(api): State<Api>, NamedJob(job): NamedJob, uri: Uri) -> Answer {
-    let With { with } = query(&uri)?;
+    let With { with, tolerance } = query(&uri)?;
     let found = api.recall(move |history| {
-        let comparison = history.compare(with, job)?;
+        let comparison = history.compare(with, job, tolerance)?;
         // The first run of a test has nothing to be compared with.
         let is_first = comparison.is_none() && with.is_none() && history.run(job)?.is_some();
         Ok((comparison, is_first))

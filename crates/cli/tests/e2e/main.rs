@@ -12,6 +12,7 @@
 )]
 
 mod bad_input;
+mod baselines;
 mod chaos;
 mod commands;
 mod conservation;
@@ -19,6 +20,7 @@ mod demo;
 mod faults;
 mod first_hour;
 mod gates;
+mod generator;
 mod jobs;
 mod keys;
 mod libraries;

@@ -41,6 +41,10 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
         }
         for option in options(&help) {
             let long = option.split(' ').find(|word| word.starts_with("--")).unwrap();
+            // A value that is optional and follows `=` leaves the flag a switch too.
+            if let Some((switch, _)) = long.split_once("[=") {
+                found.insert(format!("flag {name} {switch}: switch"));
+            }
             let long = long.split(['[', '=']).next().unwrap();
             let note = |name| Some(option.split_once(name)?.1.split_once(']')?.0);
             if let Some((short, _)) =

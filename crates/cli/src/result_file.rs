@@ -1,0 +1,168 @@
+//! Reads a run from a file: the summary of `--out json`, or a full result, of any release.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::path::Path;
+
+use hyperscale_migrate::ReadError;
+use hyperscale_model::Outcome;
+use hyperscale_report::{JobResult, Latency, SUMMARY_SCHEMA, Side, Summary};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use crate::exit::{Exit, Failure};
+
+const MIB_MAX: u64 = 256;
+/// No latency is longer than a year, in microseconds.
+const MICROS_MAX: f64 = 3.2e13;
+
+/// What is known of a run.
+#[derive(Debug)]
+pub(crate) enum Stored {
+    Summary(Box<Summary>),
+    Result(Box<JobResult>),
+}
+
+impl Stored {
+    pub(crate) fn side(&self) -> Side<'_> {
+        match self {
+            Self::Summary(summary) => Side::Summary(summary),
+            Self::Result(result) => Side::Result(result),
+        }
+    }
+}
+
+/// Why the contents of a file are not a run.
+#[derive(Debug, thiserror::Error)]
+enum Unusable {
+    #[error("it is empty")]
+    Empty,
+    #[error("it has more than {MIB_MAX} MiB")]
+    TooLarge,
+    #[error("it is {0}")]
+    Other(&'static str),
+    #[error("its text is neither UTF-8 nor UTF-16")]
+    Encoding,
+    #[error("it ends in the middle of its JSON, so it was cut off")]
+    Truncated,
+    #[error("it is not valid JSON: {0}")]
+    Syntax(serde_json::Error),
+    #[error("it has schema {0}, which needs a later release of Hyperscale")]
+    Newer(u32),
+    #[error("its contents are invalid: {0}")]
+    Shape(#[from] serde_json::Error),
+    #[error("{0}")]
+    Result(#[from] ReadError),
+    #[error("the figures of `{0}` contradict each other")]
+    Figures(String),
+}
+
+pub(crate) fn read(path: &Path) -> Result<Stored, Failure> {
+    let name = path.display();
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path)
+        .and_then(|file| file.take((MIB_MAX << 20) + 1).read_to_end(&mut bytes));
+    read.map_err(|error| {
+        let hint = match error.kind() {
+            std::io::ErrorKind::NotFound => format!("; a run with `--out json={name}` creates it"),
+            _ => String::new(),
+        };
+        Failure::new(Exit::Io, format!("cannot read the result file {name}: {error}{hint}"))
+    })?;
+    parse(&bytes).map_err(|why| {
+        let expected = "expected a file that `--out json=FILE` wrote";
+        Failure::new(Exit::Invalid, format!("cannot compare with {name}: {why}; {expected}"))
+    })
+}
+
+fn parse(bytes: &[u8]) -> Result<Stored, Unusable> {
+    #[derive(Deserialize)]
+    struct Stamp {
+        schema: u32,
+    }
+    if bytes.len() as u64 > MIB_MAX << 20 {
+        return Err(Unusable::TooLarge);
+    }
+    let text = decode(bytes)?;
+    // Editors of DOS end a file with Ctrl-Z.
+    let text = text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{feff}' | '\u{1a}'));
+    let keys = keys(text)?;
+    let has = |key| keys.contains_key(key);
+    let stored = if has("summary") && has("plan") {
+        Stored::Result(hyperscale_migrate::result_from_json(text.as_bytes())?.into())
+    } else if has("schema") && has("job") {
+        let Stamp { schema } = serde_json::from_str(text)?;
+        if schema > SUMMARY_SCHEMA {
+            return Err(Unusable::Newer(schema));
+        }
+        Stored::Summary(with_failures(serde_json::from_str(text)?).into())
+    } else if has("root_group") {
+        return Err(Unusable::Other("a summary in the format of k6"));
+    } else if has("headline") {
+        return Err(Unusable::Other("the output of `compare`"));
+    } else {
+        return Err(Unusable::Other("JSON, but not a result of Hyperscale"));
+    };
+    check(stored.side().summary())?;
+    Ok(stored)
+}
+
+/// PowerShell 5 redirects into UTF-16. JSON starts with an ASCII character, so a zero byte shows the
+/// byte order even without a mark.
+fn decode(bytes: &[u8]) -> Result<String, Unusable> {
+    let unit: fn([u8; 2]) -> u16 = match bytes {
+        [0x1f, 0x8b, ..] | [b'P', b'K', 3, 4, ..] => {
+            return Err(Unusable::Other("a compressed archive"));
+        }
+        _ if bytes.starts_with(b"SQLite format 3") => return Err(Unusable::Other("a database")),
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => return Err(Unusable::Encoding),
+        [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] | [0, _, ..] => u16::from_be_bytes,
+        _ => return str::from_utf8(bytes).map(str::to_owned).map_err(|_where| Unusable::Encoding),
+    };
+    let units = bytes.as_chunks().0.iter().copied().map(unit);
+    char::decode_utf16(units).collect::<Result<_, _>>().map_err(|_which| Unusable::Encoding)
+}
+
+/// The keys of the one JSON object that a file must have.
+fn keys(text: &str) -> Result<BTreeMap<String, IgnoredAny>, Unusable> {
+    match text.chars().next() {
+        None => return Err(Unusable::Empty),
+        Some('{') => {}
+        Some('<') => return Err(Unusable::Other("HTML or XML")),
+        Some('[') => return Err(Unusable::Other("a list, not a single run")),
+        Some(_) => return Err(Unusable::Other("text or CSV, not JSON")),
+    }
+    let mut objects = serde_json::Deserializer::from_str(text).into_iter();
+    match (objects.next().ok_or(Unusable::Empty)?, objects.next()) {
+        (Ok(keys), None) => Ok(keys),
+        (Ok(_), Some(Ok(_))) => Err(Unusable::Other("several JSON documents, not a single run")),
+        (Err(error), _) if error.is_eof() => Err(Unusable::Truncated),
+        (Err(error), _) | (_, Some(Err(error))) => Err(Unusable::Syntax(error)),
+    }
+}
+
+/// Summaries of the first release count failures only by outcome.
+fn with_failures(mut summary: Summary) -> Summary {
+    let totals = &mut summary.totals;
+    let failures = Outcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
+    let failures = failures.filter_map(|outcome| totals.outcomes.get(outcome.as_str()));
+    totals.failed = totals.failed.max(failures.fold(0, |sum, count| count.saturating_add(sum)));
+    summary
+}
+
+fn check(summary: &Summary) -> Result<(), Unusable> {
+    let is_sound = |latency: &Latency| {
+        let Latency { min, p50, p90, p95, p99, p99_9, max, .. } = *latency;
+        [0.0, min, p50, p90, p95, p99, p99_9, max, MICROS_MAX].is_sorted()
+    };
+    let steps = summary.steps.iter().map(|step| (step.name.as_str(), is_sound(&step.latency_us)));
+    let others = [
+        ("totals", summary.totals.failed <= summary.totals.requests),
+        ("lag_us", is_sound(&summary.lag_us)),
+    ];
+    match steps.chain(others).find(|(_, is_sound)| !is_sound) {
+        Some((name, _)) => Err(Unusable::Figures(name.to_owned())),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,147 @@
+//! The choice of the run with which another is compared.
+
+use hyperscale_model::JobId;
+use hyperscale_report::{
+    Comparison, Flaw, JobResult, RunOutcome, Side, Summary, Tolerance, compare,
+};
+use rusqlite::params;
+
+use crate::{History, Result, job_at, test_of};
+
+/// Earlier runs that say how much the figures of a test change by themselves.
+const EQUAL_MAX: usize = 8;
+/// Earlier runs of a test among which its baseline is looked for, if none was chosen.
+const BEFORE_MAX: i64 = 30;
+
+/// The runs that were the implicit baseline of a test, one after another.
+#[derive(Default)]
+struct Line {
+    last: Option<JobResult>,
+    /// The sound ones, each with the hash of its test.
+    sound: Vec<(String, Summary)>,
+}
+
+impl History {
+    /// What changed from one run to another. Without the first, it is the baseline of the second one's test, or
+    /// else the last good run of that test before it.
+    ///
+    /// # Errors
+    ///
+    /// If the history cannot be read.
+    pub fn compare(
+        &self,
+        before: Option<JobId>,
+        after: JobId,
+        tolerance: Option<Tolerance>,
+    ) -> Result<Option<Comparison>> {
+        let Some(after) = self.result(after)? else { return Ok(None) };
+        let chosen = match before {
+            Some(before) => Some(before),
+            None => self.baseline(&after.summary.name)?.filter(|job| *job != after.summary.job),
+        };
+        let chosen = chosen.map(|job| self.result(job)).transpose()?.flatten();
+        if before.is_some() && chosen.is_none() {
+            return Ok(None);
+        }
+        // With both given, earlier runs have no say.
+        let line = match (&chosen, tolerance) {
+            (Some(_), Some(_)) => Line::default(),
+            _ => self.line_before(&after.summary, tolerance)?,
+        };
+        let before = chosen.as_ref().or(line.last.as_ref());
+        before.map(|before| line.compare(before, &after, tolerance)).transpose()
+    }
+
+    fn line_before(&self, run: &Summary, tolerance: Option<Tolerance>) -> Result<Line> {
+        let jobs = {
+            let db = self.db();
+            let mut query = db.prepare(
+                "SELECT job FROM runs WHERE name = ?1 AND job < ?2 AND cause IS NULL \
+                 AND outcome NOT IN ('stopped', 'inconclusive') ORDER BY job DESC LIMIT ?3",
+            )?;
+            let values = params![run.name, run.job.to_string(), BEFORE_MAX];
+            let jobs = query.query_map(values, |row| job_at(row, 0))?;
+            jobs.collect::<std::result::Result<Vec<JobId>, _>>()?
+        };
+        let mut line = Line::default();
+        for job in jobs.into_iter().rev() {
+            if let Some(next) = self.result(job)? {
+                line.offer(next, tolerance)?;
+            }
+        }
+        Ok(line)
+    }
+}
+
+impl Line {
+    fn compare(
+        &self,
+        before: &JobResult,
+        after: &JobResult,
+        tolerance: Option<Tolerance>,
+    ) -> Result<Comparison> {
+        let test = test_of(before)?;
+        let equal = self.sound.iter().filter(|(other, _)| *other == test);
+        let equal: Vec<&Summary> = equal.map(|(_, summary)| summary).collect();
+        let latest = &equal[equal.len().saturating_sub(EQUAL_MAX)..];
+        Ok(compare(Side::Result(before), Side::Result(after), tolerance, latest))
+    }
+
+    /// Makes `next` the baseline unless it may be worse: else what got slower would be normal with the
+    /// next run. A run that failed stands in only until there is a better one.
+    fn offer(&mut self, next: JobResult, tolerance: Option<Tolerance>) -> Result<()> {
+        let rank = Rank::of(&next.summary);
+        let is_taken = match &self.last {
+            _ if rank == Rank::Never => false,
+            None => true,
+            Some(last) if Rank::of(&last.summary) != rank => rank > Rank::of(&last.summary),
+            Some(_) if rank == Rank::Flawed => true,
+            Some(last) => {
+                let comparison = self.compare(last, &next, tolerance)?;
+                replaces(&comparison, &last.summary, &next.summary)
+            }
+        };
+        if is_taken {
+            if rank == Rank::Sound && !next.summary.partial {
+                self.sound.push((test_of(&next)?, next.summary.clone()));
+            }
+            self.last = Some(next);
+        }
+        Ok(())
+    }
+}
+
+/// The fitness of a run as a baseline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Never,
+    /// A comparison with it says why it cannot tell.
+    Flawed,
+    /// A threshold failed.
+    Failed,
+    Sound,
+}
+
+impl Rank {
+    fn of(summary: &Summary) -> Self {
+        match Flaw::of(summary) {
+            Some(Flaw::Incomplete(_) | Flaw::Inconclusive) => Self::Never,
+            Some(Flaw::Limited | Flaw::OnlyFailures) => Self::Flawed,
+            None if RunOutcome::of(summary) == RunOutcome::Failed => Self::Failed,
+            None => Self::Sound,
+        }
+    }
+}
+
+/// If the comparison could not tell, the second run replaces the first only where the first is the
+/// obstacle: it has other steps, far fewer requests, or as many and is the slower one.
+fn replaces(comparison: &Comparison, last: &Summary, next: &Summary) -> bool {
+    if comparison.inconclusive.is_none() {
+        return !comparison.is_worse;
+    }
+    let (old, new) = (last.totals.requests, next.totals.requests);
+    let is_known = |name: &String| last.steps.iter().any(|step| step.name == *name);
+    let has_other_steps = new > 0 && !next.steps.iter().any(|step| is_known(&step.name));
+    let is_no_slower = next.latency_us.p50 <= last.latency_us.p50;
+    has_other_steps || new / 2 > old || (new >= old / 2 && is_no_slower)
+}

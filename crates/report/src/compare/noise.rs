@@ -1,0 +1,175 @@
+//! How much a percentile can differ between two runs by chance.
+//!
+//! Changes are natural logarithms of ratios, so that they are the same in both directions.
+//!
+//! With metrics over time, both runs are cut into the same parts. Whatever load does to a target it does
+//! to both, so only the differences between equal parts count. A summary has no parts; there, the number of
+//! requests says how far the rank of a percentile can be off.
+
+use super::measured::{Measured, Part};
+use crate::Latency;
+
+/// Fewer requests show only a drastic change.
+pub(super) const REQUESTS_MIN: u64 = 20;
+/// A part's median needs fewer requests than its high percentiles.
+const MEDIAN_REQUESTS_MIN: u64 = 5;
+/// The spread of fewer parts says less than the number of requests.
+const PARTS_MIN: usize = 14;
+/// How far a mean strays by chance, in its standard errors: once in two thousand times, since a test has
+/// many figures. Student's t, for 10, 11, and 12 or more values.
+const CHANCE: [f64; 3] = [4.78, 4.59, 4.44];
+/// The same for a rank among many requests.
+const CHANCE_OF_RANK: f64 = 3.29;
+/// A high percentile is uncertain by at least this many requests.
+const TAIL_REQUESTS: f64 = 10.0;
+/// How much steeper than on average latencies can rise between two high percentiles.
+const STEEPNESS: f64 = 5.0;
+/// A stall of either machine, in seconds, that must not count as a change.
+const STALL: f64 = 0.25;
+/// A latency that surely grew by this factor has changed, however few or restless the requests are.
+const DRASTIC: f64 = 1.5;
+/// A smaller rise of a median, as a share, is not taken for a jump.
+const JUMP_MIN: f64 = 0.05;
+
+/// A percentile that is compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Percentile {
+    P50,
+    P95,
+    P99,
+}
+
+impl Percentile {
+    pub(super) const fn percent(self) -> f64 {
+        match self {
+            Self::P50 => 50.0,
+            Self::P95 => 95.0,
+            Self::P99 => 99.0,
+        }
+    }
+
+    const fn rank(self) -> f64 {
+        self.percent() / 100.0
+    }
+
+    /// Moves a rank further from a high percentile, at most to the next one that a summary has. Between
+    /// the two, latencies can jump instead of rising evenly.
+    fn steepest(self, rank: f64) -> f64 {
+        let (below, above) = match self {
+            Self::P50 => return rank,
+            Self::P95 => (0.9, 0.99),
+            Self::P99 => (0.95, 0.999),
+        };
+        (self.rank() + STEEPNESS * (rank - self.rank())).clamp(rank.min(below), rank.max(above))
+    }
+
+    /// In seconds.
+    pub(super) fn of(self, latency: &Latency) -> f64 {
+        at_rank(latency, self.rank())
+    }
+}
+
+/// A step in one run.
+#[derive(Clone, Copy)]
+pub(super) struct Step<'a> {
+    pub(super) run: &'a Measured<'a>,
+    pub(super) latency: &'a Latency,
+}
+
+/// The largest change of a percentile that chance explains; infinite if there are too few requests.
+pub(super) fn by_chance(name: &str, percentile: Percentile, steps: [Step<'_>; 2]) -> f64 {
+    let [from, to] = steps.map(|step| percentile.of(step.latency));
+    let [fast, slow] = if from <= to { steps } else { [steps[1], steps[0]] };
+    let (low, high) = (from.min(to), from.max(to));
+    let requests = fast.latency.count.min(slow.latency.count);
+    // The worst case: the faster run was lucky, the slower one unlucky.
+    let at = |step: Step<'_>, rank: f64| at_rank(step.latency, percentile.steepest(rank));
+    let fast_at_most = at(fast, percentile.rank() + margin(fast, percentile, requests));
+    let slow_from = |rank: f64| at(slow, rank - margin(slow, percentile, requests));
+    let slow_at_least = slow_from(percentile.rank() * (1.0 - stalled(slow, percentile)));
+    // A late generator is late twice: when it sends, and when it reads the response.
+    let [lag_fast, lag_slow] = [fast, slow].map(|step| percentile.of(&step.run.summary.lag_us));
+    let lag = 2.0 * (lag_slow - lag_fast).max(0.0);
+
+    let of_ranks =
+        |slow_at_least: f64| (fast_at_most / low).ln().hypot((high / slow_at_least).ln());
+    let noise = match (of_parts(name, percentile, [fast, slow], (high / low).ln()), percentile) {
+        _ if requests < REQUESTS_MIN => f64::INFINITY,
+        (None, _) => of_ranks(slow_at_least),
+        (Some(noise), Percentile::P50) => noise,
+        // At the edge of a slow group of requests, most parts can jump the same way by chance.
+        (Some(noise), _) => noise.max(of_ranks(slow_from(percentile.rank()))),
+    };
+    let noise = noise.max((lag / low).ln_1p());
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    let drastic = DRASTIC * fast_at_most + STALL / requests as f64 + lag;
+    let noise = if slow_at_least > drastic { noise.min((fast_at_most / low).ln()) } else { noise };
+    match percentile == Percentile::P50 && is_jump(fast.latency, slow.latency) {
+        true => noise.max(2.0 * (high / low).ln()),
+        false => noise,
+    }
+}
+
+/// Whether only the median rose. If half of the requests hit a cache, it jumps between both groups by chance.
+fn is_jump(fast: &Latency, slow: &Latency) -> bool {
+    let others = [slow.min - fast.min, slow.mean - fast.mean, slow.p90 - fast.p90];
+    let rise = slow.p50 - fast.p50;
+    rise > JUMP_MIN * fast.p50 && others.iter().all(|other| *other < rise / 4.0)
+}
+
+/// How far the rank of a percentile can be from that in an endless run. `fewer` is the smaller number of
+/// requests of both runs.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn margin(step: Step<'_>, percentile: Percentile, fewer: u64) -> f64 {
+    let rank = percentile.rank();
+    let margin = CHANCE_OF_RANK * (rank * (1.0 - rank) / step.latency.count as f64).sqrt();
+    if percentile == Percentile::P50 { margin } else { margin.max(TAIL_REQUESTS / fewer as f64) }
+}
+
+/// The share of requests that may be slow only because a machine stalled.
+fn stalled(Step { run, .. }: Step<'_>, percentile: Percentile) -> f64 {
+    let delayed =
+        if percentile == Percentile::P50 { 0.0 } else { run.summary.generator.delayed_share };
+    (STALL / run.seconds() + delayed).clamp(0.0, 0.5)
+}
+
+/// The latency in seconds at a rank, between the percentiles that a summary has.
+fn at_rank(latency: &Latency, rank: f64) -> f64 {
+    let Latency { min, p50, p90, p95, p99, p99_9, max, .. } = *latency;
+    let known =
+        [(0.0, min), (0.5, p50), (0.9, p90), (0.95, p95), (0.99, p99), (0.999, p99_9), (1.0, max)];
+    let rank = rank.max(0.0);
+    let around = known.iter().zip(&known[1..]).find(|(_, (above, _))| rank < *above);
+    let micros = around.map_or(max, |((below, from), (above, to))| {
+        from + (to - from) * (rank - below) / (above - below)
+    });
+    micros / 1e6
+}
+
+/// The noise by the differences between equal parts. The share of the whole run's `rise` that most parts
+/// do not show is noise too.
+#[expect(clippy::cast_precision_loss, reason = "there are few parts")]
+fn of_parts(name: &str, percentile: Percentile, steps: [Step<'_>; 2], rise: f64) -> Option<f64> {
+    let enough = if percentile == Percentile::P50 { MEDIAN_REQUESTS_MIN } else { REQUESTS_MIN };
+    let value = |part: &Part| {
+        let latency = part.get(name).filter(|latency| latency.len() >= enough)?;
+        Some(latency.percentile(percentile.percent()).as_secs_f64()).filter(|value| *value > 0.0)
+    };
+    let pairs = steps[0].run.parts.iter().zip(&steps[1].run.parts);
+    let mut rises: Vec<f64> =
+        pairs.filter_map(|(a, b)| Some((value(b)? / value(a)?).ln())).collect();
+    if rises.len() < PARTS_MIN {
+        return None;
+    }
+    rises.sort_by(f64::total_cmp);
+    // A trimmed mean with its standard error by Yuen: a stall in a few parts hides no change in all.
+    let trimmed = rises.len() / 5;
+    let kept = &rises[trimmed..rises.len() - trimmed];
+    let (least, most, n) = (*kept.first()?, *kept.last()?, kept.len() as f64);
+    let clamped = || rises.iter().map(|rise| rise.clamp(least, most));
+    let center = clamped().sum::<f64>() / rises.len() as f64;
+    let squares: f64 = clamped().map(|rise| (rise - center).powi(2)).sum();
+    let chance = CHANCE[kept.len().saturating_sub(10).min(CHANCE.len() - 1)];
+    let mean = kept.iter().sum::<f64>() / n;
+    Some(chance * (squares / (n * (n - 1.0))).sqrt() + (rise - mean).max(0.0))
+}

@@ -1,0 +1,205 @@
+use std::time::Duration;
+
+use hyperscale_metrics::{Figures, Histogram, SparseHistogram, StepFigures, StepIndex, Strain};
+use hyperscale_model::{Outcome, SplitMix};
+
+use super::*;
+use crate::{JobResult, Latency, SeriesPoint, sample};
+
+/// A run with two steps, with `rate` requests of each in each second. `ms` gives a latency by step and
+/// second.
+fn run_of(seconds: u64, rate: u64, mut ms: impl FnMut(usize, u64) -> f64) -> JobResult {
+    let mut result = sample::result();
+    let mut whole = [Histogram::new(), Histogram::new()];
+    let point = |second: u64| {
+        let steps = [0, 1].map(|step: u16| {
+            let mut latency = Histogram::new();
+            let mut figures = StepFigures::<SparseHistogram>::default();
+            for _ in 0..rate {
+                latency.record(Duration::from_secs_f64(ms(step.into(), second) / 1e3));
+                figures.outcomes[Outcome::Ok] += 1;
+            }
+            whole[usize::from(step)].merge_dense(&latency);
+            (StepIndex(step), StepFigures { latency: latency.to_sparse(), ..figures })
+        });
+        let figures = Figures { steps: steps.into(), ..Figures::default() };
+        let (at_ms, strain) = (second * 1_000, Strain::default());
+        SeriesPoint { at_ms, length_ms: 1_000, vus: 5, busiest_core: 100, figures, strain }
+    };
+    result.series = (0..seconds).map(point).collect();
+    let summary = &mut result.summary;
+    for (step, latency) in summary.steps.iter_mut().zip(&whole) {
+        step.latency_us = Latency::of(latency);
+    }
+    (summary.partial, summary.verdict, summary.duration_ms) =
+        (false, Verdict::Passed, seconds * 1_000);
+    (summary.totals.requests, summary.totals.failed) = (2 * seconds * rate, 0);
+    result
+}
+
+/// 40 s under a growing load, with a slow tail and a stall. `slow` is by how much the second step is slower; a
+/// run as a whole is up to 1.5 % faster or slower, as on real machines.
+fn run(random: &mut SplitMix, slow: f64) -> JobResult {
+    let mood = 1.0 + (random.unit() - 0.5) * 0.03;
+    let stalled = random.below(40);
+    run_of(40, 200, |step, second| {
+        let tail = if random.below(20) == 0 { 3.0 } else { 1.0 };
+        let stall =
+            if second == stalled && random.below(5) == 0 { 200.0 * random.unit() } else { 0.0 };
+        let load = 1.0 + second as f64 / 40.0;
+        8.0 * load * mood * [1.0, slow][step] * tail * (0.8 + 0.4 * random.unit()) + stall
+    })
+}
+
+fn steady(seconds: u64, rate: u64, ms: f64) -> JobResult {
+    let mut random = SplitMix::new(seconds + rate);
+    run_of(seconds, rate, |_, _| ms * (0.99 + 0.02 * random.unit()))
+}
+
+/// As full results, and as summaries.
+fn both_ways(before: &JobResult, after: &JobResult, tolerance: Option<&str>) -> [Comparison; 2] {
+    let tolerance = tolerance.map(|text| text.parse().unwrap());
+    [
+        compare(Side::Result(before), Side::Result(after), tolerance, &[]),
+        compare(Side::Summary(&before.summary), Side::Summary(&after.summary), tolerance, &[]),
+    ]
+}
+
+#[test]
+fn equal_runs_are_called_equal_and_a_tenth_is_found() {
+    let mut random = SplitMix::new(11);
+    for _ in 0..20 {
+        let [before, equal, slower] = [1.0, 1.0, 1.1].map(|slow| run(&mut random, slow));
+
+        for comparison in both_ways(&before, &equal, None) {
+            assert!(comparison.headline.starts_with("NO CHANGE"), "{}", comparison.in_words());
+        }
+        for comparison in both_ways(&before, &slower, None) {
+            assert!(comparison.is_worse, "{}", comparison.in_words());
+            assert!(comparison.headline.contains(" of browse/pay rose from "));
+        }
+    }
+}
+
+#[test]
+fn real_changes_never_become_usual_and_noise_is_bounded() {
+    let is = |values: &[f64], share: f64| (usual_change(values) - share).abs() < 1e-9;
+
+    assert!(is(&[40.0, 60.0, 40.0], 0.05));
+    assert!(is(&[40.0, 46.0, 40.0, 46.0, 40.0, 120.0, 40.0], 0.05));
+    assert!(is(&[40.0, 40.1, 40.0, 43.0, 43.1], 0.05));
+    assert!(is(&[40.0, 41.6, 43.3, 45.0, 46.8], 0.05));
+    assert!(is(&[40.0, 43.0, 40.0, 43.0, 40.0], 0.1));
+}
+
+#[test]
+fn the_tolerance_decides_and_is_shown() {
+    let (before, after) = (steady(20, 50, 40.0), steady(20, 51, 46.0));
+
+    for (tolerance, is_worse) in [("10%", true), ("20 %", false)] {
+        for comparison in both_ways(&before, &after, Some(tolerance)) {
+            assert_eq!((comparison.is_worse, &comparison.inconclusive), (is_worse, &None));
+            let shown = format!("(tolerance {} %)", &tolerance[..2]);
+            assert!(comparison.in_words().contains(&shown), "{}", comparison.in_words());
+        }
+    }
+    for bad in ["10", "0.1", "0%", "-5%", "inf%", "NaN%", "%", ""] {
+        assert!(bad.parse::<Tolerance>().is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn few_requests_show_a_drastic_change_and_cannot_tell_otherwise() {
+    for (before, after) in [((20, 50), (3, 1)), ((5, 1), (5, 1)), ((4, 4), (4, 4))] {
+        let before = steady(before.0, before.1, 40.0);
+
+        for comparison in both_ways(&before, &steady(after.0, after.1, 300.0), None) {
+            assert!(comparison.is_worse, "{}", comparison.in_words());
+        }
+        for comparison in both_ways(&before, &steady(after.0, after.1, 41.0), None) {
+            assert!(comparison.inconclusive.unwrap().contains("too few requests"));
+        }
+    }
+}
+
+#[test]
+fn noise_above_the_tolerance_cannot_tell() {
+    let mut random = SplitMix::new(7);
+    let [before, after] = [(); 2].map(|()| run_of(20, 10, |_, _| 10.0 + 190.0 * random.unit()));
+
+    for comparison in both_ways(&before, &after, Some("5%")) {
+        let reason = comparison.inconclusive.unwrap();
+        assert!(reason.contains("above the tolerance of 5 %"), "{reason}");
+    }
+    for comparison in both_ways(&before, &after, Some("100%")) {
+        assert!(comparison.headline.starts_with("NO CHANGE"), "{}", comparison.in_words());
+    }
+}
+
+#[test]
+fn a_slow_tail_is_found_also_in_a_part_of_the_run() {
+    let after = run_of(20, 50, |_, second| if second < 16 { 40.0 } else { 400.0 });
+
+    for comparison in both_ways(&steady(20, 50, 40.0), &after, None) {
+        assert!(comparison.headline.starts_with("WORSE: p9"), "{}", comparison.in_words());
+    }
+}
+
+#[test]
+fn a_median_between_two_groups_of_requests_is_no_regression() {
+    let cached = |hits: u64| {
+        let mut number = 0;
+        run_of(20, 100, |_, _| {
+            number += 1;
+            if number % 100 < hits { 5.0 } else { 100.0 }
+        })
+    };
+
+    for comparison in both_ways(&cached(51), &cached(49), None) {
+        assert!(comparison.headline.starts_with("NOT CONCLUSIVE"), "{}", comparison.in_words());
+    }
+}
+
+#[test]
+fn a_rare_step_is_named_and_does_not_block_the_others() {
+    let (before, mut after) = (steady(20, 50, 40.0), steady(20, 50, 40.0));
+    after.summary.steps[1].latency_us.count = 1;
+
+    for comparison in both_ways(&before, &after, None) {
+        assert_eq!(comparison.inconclusive, None);
+        assert!(comparison.headline.ends_with("1 cannot be judged"), "{}", comparison.headline);
+        assert!(comparison.in_words().contains(" ? p50 of browse/pay "));
+    }
+}
+
+#[test]
+fn an_unsound_run_on_either_side_cannot_tell() {
+    type Spoil = fn(&mut Summary);
+    let flaws: [(Spoil, &str); 4] = [
+        (|run| run.generator.limited = true, "bottleneck"),
+        (|run| run.status = "timed_out".to_owned(), "ended as timed out"),
+        (|run| run.inconclusive = Some("load is missing".to_owned()), "is inconclusive"),
+        (|run| run.steps.iter_mut().for_each(|step| step.name.push('2')), "no step in common"),
+    ];
+    for (spoil, words) in flaws {
+        for side in 0..2 {
+            let mut runs = [steady(20, 50, 40.0), steady(20, 50, 80.0)];
+            spoil(&mut runs[side].summary);
+
+            for comparison in both_ways(&runs[0], &runs[1], None) {
+                assert!(!comparison.is_worse && comparison.headline.starts_with("NOT CO"));
+                assert!(comparison.inconclusive.unwrap().contains(words), "{words}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_run_whose_own_comparison_could_not_tell_is_sound() {
+    let mut summary = steady(1, 1, 40.0).summary;
+    summary.verdict = Verdict::Inconclusive;
+    summary.inconclusive = Some("there is no earlier run".to_owned());
+    summary.not_compared.clone_from(&summary.inconclusive);
+
+    assert_eq!(Flaw::of(&summary), None);
+}

@@ -1,0 +1,74 @@
+//! The change of a latency that is accepted.
+
+use std::str::FromStr;
+
+use serde::Deserialize;
+
+/// Unless a tolerance is given, it follows the noise within these bounds.
+pub(super) const USUAL_MIN: f64 = 0.05;
+pub(super) const USUAL_MAX: f64 = 0.1;
+/// Fewer steps from one run to the next say nothing of what is usual.
+const STEPS_MIN: usize = 3;
+const PERCENT_MAX: f64 = 900.0;
+
+/// The share by which a latency may grow, written as `10%`.
+#[derive(Debug, Clone, Copy, PartialEq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Tolerance {
+    percent: f64,
+}
+
+impl Tolerance {
+    pub(super) fn share(self) -> f64 {
+        self.percent / 100.0
+    }
+}
+
+impl FromStr for Tolerance {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // The sign is required, because `1` could mean 1 % or 100 %.
+        match text.trim().strip_suffix('%').map(|number| number.trim_end().parse::<f64>()) {
+            Some(Ok(percent)) if percent > 0.0 && percent <= PERCENT_MAX => Ok(Self { percent }),
+            _ => {
+                Err(format!("expected a percentage above 0% and up to {PERCENT_MAX}%, such as 10%"))
+            }
+        }
+    }
+}
+
+impl TryFrom<String> for Tolerance {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl std::fmt::Display for Tolerance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}%", self.percent)
+    }
+}
+
+/// The share by which a figure changes by itself, 5 % to 10 %, from its values in runs of a test in their
+/// order.
+///
+/// What counts is the typical step from one run to the next. A step beyond the upper bound is a real
+/// change, however often it occurs, and is left out. So is a drift in one direction.
+#[must_use]
+#[expect(clippy::cast_precision_loss, reason = "there are few runs")]
+pub fn usual_change(values: &[f64]) -> f64 {
+    let steps = values.windows(2).map(|pair| (pair[1] / pair[0]).ln());
+    let steps: Vec<f64> = steps.filter(|step| step.abs() <= USUAL_MAX.ln_1p()).collect();
+    if steps.len() < STEPS_MIN {
+        return USUAL_MIN;
+    }
+    let drift = steps.iter().sum::<f64>() / steps.len() as f64;
+    let mut steps: Vec<f64> =
+        steps.iter().map(|step| step.abs().min((step - drift).abs())).collect();
+    steps.sort_by(f64::total_cmp);
+    // Three standard deviations are 4.5 typical steps.
+    (4.5 * steps[(steps.len() - 1) / 2]).exp_m1().clamp(USUAL_MIN, USUAL_MAX)
+}
