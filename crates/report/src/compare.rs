@@ -334,7 +334,10 @@ fn is_same_test(before: Side<'_>, after: Side<'_>) -> bool {
 fn conditions(before: Side<'_>, after: Side<'_>, [a, b]: &[Measured<'_>; 2]) -> Vec<String> {
     let mut differ = Vec::new();
     if !is_same_test(before, after) {
-        differ.push("the tests differ".to_owned());
+        differ.push(match (&a.summary.name, &b.summary.name) {
+            (first, second) if first == second => "the tests differ".to_owned(),
+            (first, second) => format!("the tests differ: {first} and {second}"),
+        });
     }
     let (first, second) = (&a.summary.labels, &b.summary.labels);
     let names: BTreeSet<&String> = first.keys().chain(second.keys()).collect();

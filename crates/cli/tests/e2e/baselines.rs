@@ -3,7 +3,7 @@
 use hyperscale_model::SplitMix;
 use serde_json::{Value, json};
 
-use crate::system::{Ended, Process, Target, WITHIN, World, http, is_long, read_json};
+use crate::system::{Ended, Target, World, http, read_json};
 
 /// Writes a test with two steps. The first always takes 40 ms.
 fn write_test(world: &World, target: &Target, load: &str, pay_ms: u32) {
@@ -225,16 +225,15 @@ fn a_gate_takes_the_tolerance() {
 
 /// The seeded form is `earlier_regressions_hide_no_later_one` in the crate `history`.
 #[test]
-#[ignore = "measures real time for four minutes; see docs/benchmarks.md"]
+#[ignore = "measures real time for three minutes; see docs/benchmarks.md"]
 fn a_small_regression_is_found_in_a_history_with_earlier_ones() {
     let world = World::alone();
     let target = world.target();
-    let load = format!("{{ rate: 50/s, duration: {}s }}", if is_long() { 30 } else { 5 });
     // Exit codes with the history, and with the file of the first run.
     let gate = |pay_ms: u32| {
-        write_test(&world, &target, &load, pay_ms);
+        write_test(&world, &target, "{ rate: 50/s, duration: 5s }", pay_ms);
         let line = "run shop.yaml --quiet --cores 1 --baseline --out json=new.json";
-        let run = Process::start(world.command().args(line.split(' '))).end(WITHIN);
+        let run = hyperscale(&world, line);
         if !world.path("first.json").exists() {
             std::fs::copy(world.path("new.json"), world.path("first.json")).unwrap();
         }

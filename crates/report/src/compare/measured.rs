@@ -39,6 +39,8 @@ pub(super) struct Measured<'a> {
     pub(super) steps: BTreeMap<String, &'a Latency>,
     /// None for a summary.
     pub(super) parts: Vec<Part>,
+    /// All parts together.
+    pub(super) whole: Part,
 }
 
 impl<'a> Measured<'a> {
@@ -47,7 +49,11 @@ impl<'a> Measured<'a> {
             Side::Summary(_) => Vec::new(),
             Side::Result(result) => cut(result),
         };
-        Self { summary: side.summary(), steps: steps(side.summary()), parts }
+        let mut whole = Part::new();
+        for (name, latency) in parts.iter().flatten() {
+            whole.entry(name.clone()).or_default().merge_dense(latency);
+        }
+        Self { summary: side.summary(), steps: steps(side.summary()), parts, whole }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a run's length")]

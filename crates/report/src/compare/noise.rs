@@ -83,7 +83,13 @@ pub(super) fn by_chance(name: &str, percentile: Percentile, steps: [Step<'_>; 2]
     let (low, high) = (from.min(to), from.max(to));
     let requests = fast.latency.count.min(slow.latency.count);
     // The worst case: the faster run was lucky, the slower one unlucky.
-    let at = |step: Step<'_>, rank: f64| at_rank(step.latency, percentile.steepest(rank));
+    let at = |step: Step<'_>, rank: f64| {
+        // Old windows of a long run are gone, and steps can share a name.
+        match step.run.whole.get(name).filter(|all| all.len() == step.latency.count) {
+            Some(all) => all.percentile(100.0 * rank.clamp(0.0, 1.0)).as_secs_f64(),
+            None => at_rank(step.latency, percentile.steepest(rank)),
+        }
+    };
     let fast_at_most = at(fast, percentile.rank() + margin(fast, percentile, requests));
     let slow_from = |rank: f64| at(slow, rank - margin(slow, percentile, requests));
     let slow_at_least = slow_from(percentile.rank() * (1.0 - stalled(slow, percentile)));

@@ -146,6 +146,20 @@ fn a_slow_tail_is_found_also_in_a_part_of_the_run() {
 }
 
 #[test]
+fn three_slow_requests_in_a_hundred_are_found() {
+    let (before, mut number) = (steady(30, 50, 40.0), 0);
+    let after = run_of(30, 50, |_, _| {
+        number += 1;
+        if number % 33 == 0 { 400.0 } else { 40.0 }
+    });
+
+    for before in [Side::Result(&before), Side::Summary(&before.summary)] {
+        let comparison = compare(before, Side::Result(&after), None, &[]);
+        assert!(comparison.headline.starts_with("WORSE: p99"), "{}", comparison.in_words());
+    }
+}
+
+#[test]
 fn a_median_between_two_groups_of_requests_is_no_regression() {
     let cached = |hits: u64| {
         let mut number = 0;
