@@ -255,7 +255,7 @@ fn noise(db: &Connection, test: &str) -> Result<f64> {
     )?;
     let usual = query.query_map(params![test, EQUAL_MAX], |row| row.get::<_, f64>(0))?;
     let usual: Vec<f64> = usual.collect::<std::result::Result<_, _>>()?;
-    Ok(usual_change(&usual))
+    Ok(usual_change(&usual).exp_m1())
 }
 
 /// All runs by outcome, and the tests that ran last.

@@ -251,7 +251,7 @@ fn latencies(
             let earlier = equal.iter().filter_map(|steps| Some(percentile.of(steps.get(name)?)));
             let bounds = match given {
                 Some(given) => (given.share(), given.share()),
-                None => (usual_change(&earlier.collect::<Vec<_>>()), USUAL_MAX),
+                None => (tolerance::learned(&earlier.collect::<Vec<_>>()), USUAL_MAX),
             };
             let judged = judge(name, percentile, steps, bounds);
             if judged.has_enough_requests || percentile == Percentile::P50 {

@@ -83,7 +83,7 @@ fn equal_runs_are_called_equal_and_a_tenth_is_found() {
 
 #[test]
 fn real_changes_never_become_usual_and_noise_is_bounded() {
-    let is = |values: &[f64], share: f64| (usual_change(values) - share).abs() < 1e-9;
+    let is = |values: &[f64], share: f64| (tolerance::learned(values) - share).abs() < 1e-9;
 
     assert!(is(&[40.0, 60.0, 40.0], 0.05));
     assert!(is(&[40.0, 46.0, 40.0, 46.0, 40.0, 120.0, 40.0], 0.05));

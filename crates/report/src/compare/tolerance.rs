@@ -52,23 +52,32 @@ impl std::fmt::Display for Tolerance {
     }
 }
 
-/// The share by which a figure changes by itself, 5 % to 10 %, from its values in runs of a test in their
-/// order.
+/// The tolerance that the values of a figure in earlier runs of a test lead to, in their order.
+pub(super) fn learned(values: &[f64]) -> f64 {
+    between_runs(values).exp_m1().clamp(USUAL_MIN, USUAL_MAX)
+}
+
+/// The same as a logarithm, so that it is equal in both directions, for lists of runs.
+#[must_use]
+pub fn usual_change(values: &[f64]) -> f64 {
+    between_runs(values).clamp(USUAL_MIN, USUAL_MAX.ln_1p())
+}
+
+/// By how much a figure changes by itself, as a logarithm; 0 if that is unknown.
 ///
 /// What counts is the typical step from one run to the next. A step beyond the upper bound is a real
 /// change, however often it occurs, and is left out. So is a drift in one direction.
-#[must_use]
 #[expect(clippy::cast_precision_loss, reason = "there are few runs")]
-pub fn usual_change(values: &[f64]) -> f64 {
+fn between_runs(values: &[f64]) -> f64 {
     let steps = values.windows(2).map(|pair| (pair[1] / pair[0]).ln());
     let steps: Vec<f64> = steps.filter(|step| step.abs() <= USUAL_MAX.ln_1p()).collect();
     if steps.len() < STEPS_MIN {
-        return USUAL_MIN;
+        return 0.0;
     }
     let drift = steps.iter().sum::<f64>() / steps.len() as f64;
     let mut steps: Vec<f64> =
         steps.iter().map(|step| step.abs().min((step - drift).abs())).collect();
     steps.sort_by(f64::total_cmp);
     // Three standard deviations are 4.5 typical steps.
-    (4.5 * steps[(steps.len() - 1) / 2]).exp_m1().clamp(USUAL_MIN, USUAL_MAX)
+    4.5 * steps[(steps.len() - 1) / 2]
 }

@@ -49,7 +49,12 @@ fn fields(value: &Value, place: &str, found: &mut BTreeSet<String>) {
             return;
         }
         // Whether these have a value depends on the machine's speed; the API's schemas have them.
-        _ if place.ends_with(".reason") || place.ends_with(".broken_since_ms") => "any",
+        _ if [".reason", ".own_delays", ".broken_since_ms"]
+            .iter()
+            .any(|end| place.ends_with(end)) =>
+        {
+            "any"
+        }
         Value::Null => "null",
         Value::Bool(_) => "boolean",
         Value::Number(_) => "number",
