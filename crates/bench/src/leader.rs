@@ -157,6 +157,7 @@ impl Leader {
         let attempts = self.attempts.get(&worker).map(|&attempt| {
             let phase = AttemptPhase::Running;
             AttemptReport {
+                hands_over_at: None,
                 attempt,
                 phase,
                 cores: 1,

@@ -608,7 +608,7 @@ pub(crate) struct TimerArgs {
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = retention,
           env = "HYPERSCALE_RETENTION")]
     pub(crate) retention: Duration,
-    /// Maximum time for a worker to drain; running load stops after three quarters of it
+    /// Maximum time for a worker to drain; without a free core elsewhere, its load moves after three quarters of it
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration,
           env = "HYPERSCALE_DRAIN")]
     pub(crate) drain: Duration,

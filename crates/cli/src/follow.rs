@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyperscale_gate::JobView;
 use hyperscale_model::JobId;
-use hyperscale_report::{LiveView, count, duration, job_time, plain, rate, share};
+use hyperscale_report::{LiveView, count, duration, in_flight, job_time, live_rate, plain, share};
 use hyperscale_web::{Cancellation, Steering};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -327,12 +327,13 @@ fn progress(view: &LiveView) -> String {
         .map_or_else(String::new, |planned| format!(" of {}", &job_time(planned)[1..]));
     let (time, vus, vus_max) = (job_time(view.elapsed_ms), view.vus, view.vus_max);
     let line = format!("{time}{planned}  VUs {vus}/{vus_max}  requests {}", count(view.requests));
+    let sent = live_rate(view, view.request_rate);
+    let in_flight = in_flight(view).map_or_else(String::new, |text| format!("  {text}"));
     if view.latency_us.count == 0 {
-        return format!("{line}  no responses yet");
+        return format!("{line}  no responses yet{in_flight}");
     }
     format!(
-        "{line} ({})  failed {}  p50 {}  p95 {}  p99 {}",
-        rate(view.request_rate),
+        "{line} ({sent})  failed {}  p50 {}  p95 {}  p99 {}{in_flight}",
         share(view.failed, view.requests),
         us(view.latency_us.p50),
         us(view.latency_us.p95),

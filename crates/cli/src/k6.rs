@@ -192,6 +192,7 @@ pub(crate) fn compile(
     let compiled = hyperscale_k6::compile(Path::new(source), text, given);
     let (compiled, script) = compiled.map_err(|error| {
         let exit = match &error {
+            CompileError::Aborted(why) => return Failure::new(Exit::Aborted, why),
             CompileError::Code(_) => Exit::ScriptFailed,
             CompileError::Options(_) => Exit::Invalid,
         };
@@ -484,16 +485,8 @@ pub(crate) fn finish(
             }
         }
     }
-    let cause = result.summary.cause.as_deref().unwrap_or_default();
     Ok(match exit {
-        Exit::Aborted if cause.contains("setup() failed: it timed out") => Exit::SetupTimedOut,
-        Exit::Aborted if cause.contains("teardown() failed: it timed out") => {
-            Exit::TeardownTimedOut
-        }
-        Exit::Aborted if cause.contains("setup() failed") => Exit::ScriptFailed,
-        Exit::Aborted if cause.contains("teardown() failed") => Exit::ScriptFailed,
-        Exit::Aborted if cause.contains("the init code failed") => Exit::ScriptFailed,
-        Exit::Passed if !shown.fails.is_empty() => Exit::MarkedFailed,
+        Exit::Passed | Exit::Inconclusive if !shown.fails.is_empty() => Exit::MarkedFailed,
         other => other,
     })
 }

@@ -3,7 +3,7 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use hyperscale_model::Verdict;
+use hyperscale_model::{Abort, Verdict};
 use hyperscale_outputs::{Output, without_login};
 use hyperscale_page::html;
 use hyperscale_report::{JobResult, Summary, csv, junit, summary_text};
@@ -293,6 +293,8 @@ fn show(
 /// How a command ends after a job.
 pub(crate) fn exit_of(summary: &Summary) -> Exit {
     match (summary.status.as_str(), summary.verdict) {
+        // As in k6: thresholds say little about a script that has not run to its end.
+        _ if let Some(exit) = summary.abort.and_then(exit_of_script) => exit,
         (_, Verdict::Broken) => Exit::Broken,
         ("completed", Verdict::Inconclusive) => Exit::Inconclusive,
         ("completed", _) => Exit::Passed,
@@ -301,6 +303,16 @@ pub(crate) fn exit_of(summary: &Summary) -> Exit {
         ("failed", _) if summary.cause_kind.as_deref() == Some("test") => Exit::Aborted,
         _ => Exit::Failed,
     }
+}
+
+const fn exit_of_script(abort: Abort) -> Option<Exit> {
+    Some(match abort {
+        Abort::Step => return None,
+        Abort::Script => Exit::Aborted,
+        Abort::InitFailed | Abort::SetupFailed | Abort::TeardownFailed => Exit::ScriptFailed,
+        Abort::SetupTimedOut => Exit::SetupTimedOut,
+        Abort::TeardownTimedOut => Exit::TeardownTimedOut,
+    })
 }
 
 /// Whether there is nobody left at the other end: a closed pipe, or a terminal that hung up.

@@ -10,6 +10,8 @@ use std::time::Instant;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Start {
     /// When it should happen.
+    pub(crate) due: Instant,
+    /// From when the latency of its first request counts.
     pub(crate) intended: Instant,
     /// Its number over the whole load.
     pub(crate) number: u64,
@@ -60,6 +62,11 @@ impl Control {
     pub(crate) fn assign(&self, start: Start) {
         self.start.set(Some(start));
         self.wake();
+    }
+
+    /// Takes back a start that the user has not made.
+    pub(crate) fn take_start(&self) -> Option<Start> {
+        self.start.take()
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

@@ -15,6 +15,7 @@ use tokio::runtime::LocalOptions;
 use tokio::sync::mpsc;
 
 use crate::lease::Lease;
+use crate::prepare::prepare;
 use crate::run::Run;
 use crate::{Command, CoreEvent, CoreNews, EngineConfig, Transcript};
 
@@ -129,8 +130,10 @@ async fn serve(
                 let (attempt, secrets) = (work.attempt, work.secrets.clone());
                 let what = match Run::new(core, work, slice, shared, &common, events.clone()) {
                     Ok(run) => {
-                        runs.insert(attempt, Rc::new(run));
-                        CoreNews::Prepared
+                        let run = Rc::new(run);
+                        runs.insert(attempt, Rc::clone(&run));
+                        tokio::task::spawn_local(prepare(run));
+                        continue;
                     }
                     Err(message) => CoreNews::Unprepared(secrets.mask(&message)),
                 };
@@ -153,6 +156,11 @@ async fn serve(
             Command::Rows { attempt } => {
                 if let Some(run) = runs.get(&attempt) {
                     run.on_rows();
+                }
+            }
+            Command::HandOver { attempt, at, by } => {
+                if let Some(run) = runs.get(&attempt) {
+                    run.hand_over(at, by);
                 }
             }
             Command::Stop { attempt, stop, by } => {

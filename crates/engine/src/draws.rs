@@ -3,6 +3,9 @@
 //! Cores share it while they run: one number that is counted up once an
 //! iteration, and only by attempts that read unique rows: a row that a fast core needs must not be
 //! left over on a slow one.
+//!
+//! A fixed number of iterations is leased and drawn in the same way, with or without rows: after a loss,
+//! the leader knows how many may have run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -37,9 +40,18 @@ impl Draws {
     pub(crate) fn of(work: &Work) -> Option<Self> {
         let unique = UniqueRows::of(&work.plan, work.workflow());
         let RowLease { slice, from, until } = work.rows.clone();
-        let end = unique.draws(&slice);
+        let count = work.plan.workflow(work.workflow())?.load.iterations_of(&work.slice);
+        let has_partial_lease = count.is_some_and(|count| (1..count).contains(&until));
+        let end = unique.draws(&slice).min(count.filter(|_| unique.is_empty()).unwrap_or(u64::MAX));
         let (next, until) = (AtomicU64::new(from), AtomicU64::new(until.min(end)));
-        (!unique.is_empty()).then_some(Self { unique, slice, from, end, next, until })
+        (!unique.is_empty() || has_partial_lease).then_some(Self {
+            unique,
+            slice,
+            from,
+            end,
+            next,
+            until,
+        })
     }
 
     /// Makes the next draw; gives its number over the whole run.
@@ -53,6 +65,10 @@ impl Draws {
             Err(next) if next < self.end => Err(NoRows::Yet),
             Err(_) => Err(NoRows::Left),
         }
+    }
+
+    pub(crate) const fn has_rows(&self) -> bool {
+        !self.unique.is_empty()
     }
 
     /// Whether no draw can be made any more, whatever is leased.

@@ -8,13 +8,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_model::SplitMix;
-use hyperscale_plan::{Amount, Arrivals, Distribution, Load, LoadKind, Slice, Workflow};
+use hyperscale_metrics::LoadCause;
+use hyperscale_plan::{Load, LoadKind, Slice, Workflow};
 use tokio::task::JoinSet;
 
-use crate::alarm::Alarm;
-use crate::control::{Control, Start};
-use crate::draws::NoRows;
+use crate::control::Control;
 use crate::life::{Left, Quota};
 use crate::run::{Run, Stopping};
 use crate::script::is_scenario;
@@ -25,19 +23,11 @@ use hyperscale_net::clock;
 /// How often users are counted anew along a ramp.
 const RAMP_STEP: Duration = Duration::from_millis(20);
 
-/// Starts are handed out at most this often: what falls due in between goes out together, so that
-/// high rates cost few wake-ups and low ones are on time.
-const START_STEP: Duration = Duration::from_micros(50);
-
 /// Users are hired for so long without a pause; then the core does other things, such as to hear of a
 /// stop. Each pause lets all users that are there take a step, so there must be few.
 const HIRING_MAX: Duration = Duration::from_millis(100);
 /// The clock is read once for so many users.
 const HIRED_AT_ONCE: u64 = 1_000;
-
-/// A start that is later than this because its core was busy or frozen is dropped, and its lag
-/// counted: the target never gets more than the plan says, not even to catch up.
-const LATE_MAX: Duration = Duration::from_millis(25);
 
 /// The fewest VUs on a core for a script with an arrival rate. Scripts size one pool of VUs tightly, and a core
 /// cannot use those that are idle on another.
@@ -59,12 +49,11 @@ pub(crate) fn useful_cores(slice: &Slice, workflow: &Workflow, cores: usize) -> 
 /// A core's share of the iterations that earlier attempts have done, such that the cores' shares
 /// sum to it and none has more than its load.
 pub(crate) fn done_before(work: &Work, slice: &Slice, workflow: &Workflow) -> u64 {
-    let Some(total) = workflow.load.iterations() else { return 0 };
+    let Some(all) = workflow.load.iterations_of(&work.slice) else { return 0 };
     let cores = useful_cores(&work.slice, workflow, work.cores.len());
-    let all = work.slice.count(total);
     let mut before = 0;
     for share in work.slice.split_evenly(cores) {
-        let mine = share.count(total);
+        let mine = workflow.load.due_in_all(&share);
         if share == *slice {
             let done = u128::from(work.iterations_done.min(all));
             let until = |units: u64| done * u128::from(units) / u128::from(all.max(1));
@@ -75,36 +64,61 @@ pub(crate) fn done_before(work: &Work, slice: &Slice, workflow: &Workflow) -> u6
     0
 }
 
-/// Runs a load to its end, beginning where it stands at an instant, which is so much `late`.
+/// Where an attempt begins.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Begin {
+    /// The load's time.
+    pub(crate) position: Duration,
+    /// When the core received its start, if that was too late to send all its load.
+    pub(crate) told_at: Option<Instant>,
+}
+
+/// Runs a load to its end.
 ///
 /// # Errors
 ///
 /// If the task of a VU panicked, or the system gives no timer.
-pub(crate) async fn execute(run: &Rc<Run>, begin: Instant, late: Duration) -> Result<(), String> {
+pub(crate) async fn execute(run: &Rc<Run>, mut begin: Begin) -> Result<(), String> {
     let mut crew = Crew::new(Rc::clone(run));
+    let (work, kind) = (&run.work, crew.load.kind());
+    if kind == LoadKind::Arrivals {
+        // What an earlier attempt may have sent already is left out.
+        begin.position = begin.position.max(work.load_sent);
+    }
+    let begins_at = match crew.load.iterations_of(&work.slice) {
+        Some(all) => work.iterations_done.min(all),
+        None => crew.load.due_before(&work.slice, begin.position),
+    };
+    run.tally.borrow_mut().begin(begins_at, begin.position, run.lease.lapsed(clock::now()));
     crew.follow_pauses();
-    match run.workflow().load.kind() {
-        LoadKind::Looping => crew.loop_users().await,
-        LoadKind::Iterations => crew.iterate().await,
-        LoadKind::Arrivals => crew.arrive(begin, late).await,
+    let mut quota = None;
+    match kind {
+        LoadKind::Looping => crew.loop_users(begin).await,
+        LoadKind::Iterations => quota = crew.iterate().await,
+        LoadKind::Arrivals => crew.arrive(begin).await,
     }
     crew.settle().await;
+    crew.count_unstarted(quota);
     crew.failure.map_or(Ok(()), Err)
 }
 
 /// The users of a run.
-struct Crew {
-    run: Rc<Run>,
-    load: Load,
+pub(crate) struct Crew {
+    pub(crate) run: Rc<Run>,
+    pub(crate) load: Load,
     /// By their number within the slice. Those that have left stay, so that they are not hired
     /// again.
-    users: BTreeMap<u64, Hired>,
-    tasks: JoinSet<Left>,
+    pub(crate) users: BTreeMap<u64, Hired>,
+    pub(crate) tasks: JoinSet<Left>,
+    /// Users that have ended by themselves, by cause.
+    pub(crate) ended: Vec<(LoadCause, u64)>,
+    /// Set once no further iteration starts.
+    is_settling: bool,
     /// Why it cannot go on.
-    failure: Option<String>,
+    pub(crate) failure: Option<String>,
 }
 
-struct Hired {
+pub(crate) struct Hired {
     control: Rc<Control>,
     /// What it continues with if it comes back.
     left: Option<Left>,
@@ -116,14 +130,24 @@ impl Crew {
     fn new(run: Rc<Run>) -> Self {
         let load = run.workflow().load.clone();
         let tasks = JoinSet::new();
-        Self { run, load, users: BTreeMap::new(), tasks, failure: None }
+        Self {
+            run,
+            load,
+            users: BTreeMap::new(),
+            tasks,
+            ended: Vec::new(),
+            is_settling: false,
+            failure: None,
+        }
     }
 
-    fn hire(&mut self, number: u64, quota: Quota) -> Rc<Control> {
+    pub(crate) fn hire(&mut self, number: u64, quota: Quota) -> Rc<Control> {
         let control = Rc::new(Control::default());
         let mut user = User::new(Rc::clone(&self.run), Rc::clone(&control), number);
         if let Some(left) = self.users.remove(&number).and_then(|before| before.left) {
             user.resume(left);
+        } else {
+            user.script = self.run.prepared.borrow_mut().remove(&number);
         }
         self.tasks.spawn_local(user.work(quota));
         let hired = Hired { control: Rc::clone(&control), left: None, cut_at: None };
@@ -131,9 +155,13 @@ impl Crew {
         control
     }
 
-    fn on_left(&mut self, left: Result<Left, tokio::task::JoinError>) {
+    pub(crate) fn on_left(&mut self, left: Result<Left, tokio::task::JoinError>) {
+        if self.is_settling {
+            self.run.count_time(|tally| tally.finishing = Some(self.tasks.len() as u64));
+        }
         match left {
             Ok(left) => {
+                left.cause.into_iter().for_each(|cause| count_one(&mut self.ended, cause));
                 if let Some(user) = self.users.get_mut(&left.number) {
                     user.left = Some(left);
                 }
@@ -147,7 +175,7 @@ impl Crew {
 
     /// Waits until an instant, or until something has changed, or the load stops or goes on. Without
     /// an instant something must change.
-    async fn wait(&mut self, until: Option<Instant>) {
+    pub(crate) async fn wait(&mut self, until: Option<Instant>) {
         let turn = self.run.next_turn(clock::now());
         let until = until.into_iter().chain(turn).min();
         let run = Rc::clone(&self.run);
@@ -177,16 +205,16 @@ impl Crew {
         }
     }
 
-    fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.run.stopping().is_some() || self.failure.is_some()
     }
 
     /// When the load is over; `None` while it stands still.
-    fn end(&self) -> Option<Instant> {
+    pub(crate) fn end(&self) -> Option<Instant> {
         self.run.instant_of(self.load.duration())
     }
 
-    fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.end().is_some_and(|end| clock::now() >= end)
     }
 
@@ -195,7 +223,26 @@ impl Crew {
         self.run.slice.count(u64::from(planned.unwrap_or(0)))
     }
 
-    async fn loop_users(&mut self) {
+    /// Tells the tally which of the wanted users have ended by themselves.
+    fn count_ended(&self, wanted: u64) {
+        if self.ended.is_empty() {
+            return;
+        }
+        let mut ended = Vec::new();
+        let causes = self.users.range(..wanted).filter_map(|(_, user)| user.left.as_ref()?.cause);
+        causes.for_each(|cause| count_one(&mut ended, cause));
+        if self.run.tally.borrow().ended != ended {
+            self.run.count_time(|tally| tally.ended = ended);
+        }
+    }
+
+    async fn loop_users(&mut self, begin: Begin) {
+        let run = Rc::clone(&self.run);
+        let skip = |to, cause| run.tally.borrow_mut().skip_until(run.share(), to, cause);
+        if let Some(told_at) = begin.told_at {
+            skip(run.load_time(told_at), LoadCause::LateStart);
+            skip(run.load_time(clock::now()), LoadCause::GeneratorLate);
+        }
         // VUs that replace those of a lost worker cannot know how far these had come.
         let lost = u64::from(self.run.work.attempt.number.0).saturating_sub(1);
         self.run.iterations.skip_to(lost * ITERATIONS_PER_ATTEMPT);
@@ -208,7 +255,9 @@ impl Crew {
                 return;
             }
             if self.run.lacks_rows() && self.tasks.is_empty() {
-                return; // Nobody would do anything until the end.
+                // No user would do anything until the end.
+                run.count_time(|_| {});
+                return skip(self.load.duration(), LoadCause::RowsUsedUp);
             }
             let now = clock::now();
             // A load that stands still hires nobody: there would be a user's setup to run.
@@ -244,6 +293,7 @@ impl Crew {
                     user.control.cut();
                 }
             }
+            self.count_ended(wanted);
             let step = (is_ramp && !is_paused).then(|| now + RAMP_STEP);
             let next = [self.end(), self.next_cut(), step].into_iter().flatten().min();
             self.wait(next).await;
@@ -268,118 +318,71 @@ impl Crew {
         cuts.filter(|&at| at > now).min()
     }
 
-    async fn iterate(&mut self) {
+    /// Returns how the iterations were handed out, unless the load was stopped.
+    async fn iterate(&mut self) -> Option<Quota> {
         while self.run.is_paused.get() && !self.is_stopped() {
             self.wait(None).await;
         }
         let run = Rc::clone(&self.run);
-        let all = run.slice.count(self.load.iterations().unwrap_or(0));
+        let all = self.load.due_in_all(&run.slice);
         let left = all.saturating_sub(run.iterations_done);
         let users = run.slice.count(u64::from(self.load.vus_max())).min(left);
         // An attempt that goes on where another was lost no longer knows which user did what.
-        let each = match self.load {
+        let quota = match self.load {
             Load::PerVuIterations { iterations, .. } if run.work.iterations_done == 0 => {
-                Some(iterations)
+                Quota::Each(iterations)
             }
-            _ => None,
+            _ => Quota::Shared,
         };
+        // The cores of a script share their iterations, so any may have some left.
+        let users = users.max(u64::from(quota == Quota::Shared && run.iterations.has_more()));
         let mut since = clock::now();
         for number in 0..users {
-            self.hire(number, each.map_or(Quota::Shared, Quota::Each));
+            self.hire(number, quota);
             if !self.may_go_on(number, &mut since).await {
-                return;
+                break;
             }
         }
         while !self.tasks.is_empty() && !self.is_stopped() && !self.is_over() {
             self.wait(self.end()).await;
         }
-        // A core without VUs must not take the rest from the others.
-        if !self.is_stopped() && users > 0 {
-            let (ended, cut, busy) = run.so_far();
-            run.drop_iterations(match each {
-                Some(each) => each.saturating_mul(users).saturating_sub(ended + cut + busy),
-                None => run.iterations.take_rest(),
-            });
-        }
+        (!self.is_stopped()).then_some(quota)
     }
 
-    async fn arrive(&mut self, begin: Instant, late: Duration) {
-        let Some(arrivals) = self.load.arrivals() else { return };
-        let run = Rc::clone(&self.run);
-        let users_max = run.slice.count(u64::from(self.load.vus_max())).max(1);
-        let due_since = begin.checked_sub(late).unwrap_or(begin);
-        let mut schedule = Schedule::new(&run, arrivals, run.load_time(due_since));
-        let mut alarm = match Alarm::new() {
-            Ok(alarm) => alarm,
-            Err(error) => {
-                self.failure = Some(format!("cannot create a timer: {error}"));
-                return;
+    /// Counts iterations that no user has begun, once all have left. What a stop has kept from
+    /// beginning is for the gate to account for.
+    fn count_unstarted(&self, quota: Option<Quota>) {
+        let run = &self.run;
+        let users = || self.users.values();
+        for user in users().filter(|user| user.control.take_start().is_some()) {
+            let cause = user.left.as_ref().and_then(|left| left.cause);
+            run.drop_start(cause.unwrap_or(LoadCause::NoFreeVu), Duration::ZERO);
+        }
+        let mut left = match quota {
+            None => return,
+            Some(Quota::Each(_)) => {
+                let (ended, cut, busy) = run.so_far();
+                self.load.due_in_all(&run.slice).saturating_sub(ended + cut + busy)
             }
+            Some(_) => run.iterations.take_rest(),
         };
-        let mut handed_out = begin;
-        let mut next = schedule.next();
-        while let Some(due) = next {
-            let now = clock::now();
-            if self.is_stopped() {
-                return;
-            }
-            let Some(intended) = run.instant_of(due.after) else {
-                self.wait(None).await; // The load stands still.
-                continue;
-            };
-            if intended > now {
-                let at = intended.max(handed_out + START_STEP);
-                tokio::select! {
-                    () = alarm.at(at) => {}
-                    () = run.changed.notified() => {}
-                    Some(left) = self.tasks.join_next(), if !self.tasks.is_empty() => {
-                        self.on_left(left);
-                    }
-                }
-                handed_out = clock::now();
-                continue;
-            }
-            let lag = now - intended;
-            if !schedule.is_sent(&due, run.amount()) {
-                // Scaled down: this one is left out.
-            } else if !run.lease.holds(now) {
-                run.drop_start();
-            } else if lag > LATE_MAX && intended < begin {
-                // Nobody had told this core to begin.
-                run.drop_start();
-            } else if lag > LATE_MAX {
-                // The core was away. Sent now, these starts would be a burst that nobody planned.
-                run.recorder.borrow_mut().drop_late_start(lag);
-                run.drop_iterations(1);
-            } else if run.idle.borrow().is_empty() && self.users.len() as u64 >= users_max {
-                run.drop_start();
-            } else {
-                match run.draw() {
-                    Ok(draw) => self.give(Start { intended, number: due.number, draw }),
-                    // A start that finds no row is never made later.
-                    Err(NoRows::Yet | NoRows::Left) => run.drop_start(),
-                }
-                run.tell_rows_wanted();
-            }
-            next = schedule.next();
-            // Starts that are due together are handed out together, but responses are not kept
-            // waiting for a long row of them.
-            if schedule.handed_out.is_multiple_of(64) {
-                tokio::task::yield_now().await;
+        run.drop_iterations(left);
+        let mut tally = run.tally.borrow_mut();
+        if let Some(Quota::Each(each)) = quota {
+            for gone in users().filter_map(|user| user.left.as_ref()) {
+                let Some(cause) = gone.cause else { continue };
+                let own = each.saturating_sub(gone.begun).min(left);
+                tally.skip(cause, own);
+                left -= own;
             }
         }
-        while !self.is_over() && !self.is_stopped() {
-            self.wait(self.end()).await;
-        }
-    }
-
-    /// Gives a start to a user that is idle, or to a new one.
-    fn give(&mut self, start: Start) {
-        let idle = self.run.idle.borrow_mut().pop();
-        match idle {
-            Some(idle) => idle.assign(start),
-            None => self.hire(self.users.len() as u64, Quota::Assigned).assign(start),
-        }
+        let cause = match self.ended.iter().max_by_key(|(_, users)| *users) {
+            Some((cause, _)) if !self.is_over() => *cause,
+            _ if tally.has_lacked_lease => LoadCause::NoLeader,
+            _ if self.is_over() => LoadCause::MaxDuration,
+            _ => LoadCause::Unexplained,
+        };
+        tally.skip(cause, left);
     }
 
     /// Lets running iterations finish within the workflow's `graceful_stop`, then cuts them and
@@ -387,6 +390,8 @@ impl Crew {
     /// says.
     async fn settle(&mut self) {
         let grace = self.run.workflow().graceful_stop.min(self.run.stop_limit);
+        self.is_settling = true;
+        self.run.count_time(|tally| tally.finishing = Some(self.tasks.len() as u64));
         for user in self.users.values().filter(|user| user.left.is_none()) {
             user.control.leave();
         }
@@ -436,89 +441,17 @@ impl Crew {
     }
 }
 
+fn count_one(counts: &mut Vec<(LoadCause, u64)>, cause: LoadCause) {
+    match counts.iter_mut().find(|(known, _)| *known == cause) {
+        Some((_, count)) => *count += 1,
+        None => counts.push((cause, 1)),
+    }
+}
+
 /// Sleeps until an instant, or for ever.
 async fn sleep_until(instant: Option<Instant>) {
     match instant {
         Some(instant) => clock::sleep_until(instant).await,
         None => std::future::pending().await,
-    }
-}
-
-/// The starts of an arrival rate on one core, in their order.
-struct Schedule {
-    arrivals: Arrivals,
-    slice: Slice,
-    /// The number of the next start within the slice.
-    local: u64,
-    handed_out: u64,
-    poisson: Option<Poisson>,
-}
-
-struct Poisson {
-    random: SplitMix,
-    /// Decides which starts are left out of a load that is scaled down.
-    left_out: SplitMix,
-    share: f64,
-    area: f64,
-}
-
-/// A start that is due when the load's time is `after`.
-#[derive(Debug, Clone, Copy)]
-struct Due {
-    after: Duration,
-    number: u64,
-    /// Its number within the slice.
-    local: u64,
-}
-
-impl Schedule {
-    fn new(run: &Run, arrivals: Arrivals, begin: Duration) -> Self {
-        // What an earlier attempt may have sent already is left out.
-        let begin = begin.max(run.work.load_sent);
-        let slice = run.slice.clone();
-        let local = slice.count(arrivals.due_before(begin));
-        run.iterations.skip_to(arrivals.due_before(begin));
-        let is_poisson = matches!(
-            run.workflow().load,
-            Load::ConstantArrivalRate { distribution: Distribution::Poisson, .. }
-                | Load::RampingArrivalRate { distribution: Distribution::Poisson, .. }
-        );
-        let seed = |kind| SplitMix::new(run.seed_of(slice.global(0).unwrap_or(0), kind));
-        let poisson = is_poisson.then(|| Poisson {
-            random: seed(1),
-            left_out: seed(2),
-            share: slice.share(),
-            area: arrivals.area_at(begin),
-        });
-        Self { arrivals, slice, local, handed_out: 0, poisson }
-    }
-
-    fn next(&mut self) -> Option<Due> {
-        let number = self.slice.global(self.local)?;
-        let after = match &mut self.poisson {
-            None => self.arrivals.time_of(number)?,
-            Some(poisson) => {
-                // Gaps of the area are exponential, whatever the rate is.
-                poisson.area += -(1.0 - poisson.random.unit()).ln() / poisson.share;
-                self.arrivals.time_of_area(poisson.area)?
-            }
-        };
-        let local = self.local;
-        self.local += 1;
-        self.handed_out += 1;
-        Some(Due { after, number, local })
-    }
-
-    /// Whether a start is among those that a scaled load sends: evenly, or at random where starts
-    /// come at random, which leaves them independent.
-    fn is_sent(&mut self, due: &Due, amount: Option<Amount>) -> bool {
-        let Some(amount) = amount else { return true };
-        match &mut self.poisson {
-            Some(poisson) => poisson.left_out.chance(amount.share()),
-            None => {
-                let sent = |local| amount.of_starts(&self.slice, local);
-                sent(due.local + 1) > sent(due.local)
-            }
-        }
     }
 }

@@ -16,9 +16,9 @@ pub(crate) struct Iterations {
 }
 
 impl Iterations {
-    /// The slice's share of `total`, without the first `done`.
-    pub(crate) fn new(slice: &Slice, total: Option<u64>, done: u64) -> Self {
-        let end = total.map_or(u64::MAX, |total| slice.count(total));
+    /// The slice's `count` iterations, without the first `done`.
+    pub(crate) fn new(slice: &Slice, count: Option<u64>, done: u64) -> Self {
+        let end = count.unwrap_or(u64::MAX);
         Self { slice: slice.clone(), next: AtomicU64::new(done), end }
     }
 

@@ -10,6 +10,7 @@
 //! used up.
 
 mod alarm;
+mod arrivals;
 mod captured;
 mod control;
 mod core;
@@ -21,12 +22,15 @@ mod in_flight;
 mod iterations;
 mod lease;
 mod life;
+mod prepare;
 mod program;
 mod reporter;
 mod run;
+mod schedule;
 mod scope;
 mod script;
 mod strain;
+mod tally;
 mod transcript;
 mod user;
 mod watchdog;
@@ -181,6 +185,7 @@ pub(crate) enum Command {
     Lease { until: Instant },
     Steer { attempt: AttemptId, steering: Arc<LoadSteering> },
     Rows { attempt: AttemptId },
+    HandOver { attempt: AttemptId, at: Duration, by: Instant },
     Stop { attempt: AttemptId, stop: Stop, by: Instant },
 }
 
@@ -249,6 +254,8 @@ pub struct Engine {
 struct Running {
     cores: Vec<u32>,
     draws: Option<Arc<Draws>>,
+    /// Iterations in the windows so far, if their number is fixed.
+    iterations: Option<u64>,
 }
 
 impl Engine {
@@ -284,9 +291,11 @@ impl Engine {
         }
         let slices = work.slice.split_evenly(cores.len());
         let draws = Draws::of(&work).map(Arc::new);
+        let workflow = work.plan.workflow(work.workflow());
+        let iterations = workflow.and_then(|workflow| workflow.load.iterations()).map(|_| 0);
         let work = Arc::new(work);
         let shared = Shared { draws: draws.clone(), ..Shared::default() };
-        self.attempts.insert(attempt, Running { cores: cores.clone(), draws });
+        self.attempts.insert(attempt, Running { cores: cores.clone(), draws, iterations });
         self.windows.expect(attempt, &cores);
         (cores.iter().zip(slices)).all(|(core, slice)| {
             let (work, shared) = (Arc::clone(&work), shared.clone());
@@ -295,8 +304,8 @@ impl Engine {
     }
 
     /// Runs a prepared attempt: in `start_in` the job's time is `job_elapsed` and that of the load,
-    /// if it never stood still, `load_elapsed`. It was to begin `late` before that: starts that were due
-    /// since then count as dropped, but for the last moment's. False if one of its cores takes no commands any more.
+    /// if it never stood still, `load_elapsed`. It was to begin `late` before that: after a short delay, all
+    /// its load is shifted; after a long one, what was due meanwhile is missing. False if one of its cores takes no commands any more.
     pub fn run(
         &self,
         attempt: AttemptId,
@@ -340,10 +349,17 @@ impl Engine {
         self.tell(attempt, &Command::Rows { attempt })
     }
 
-    /// Number of unique rows that an attempt has drawn.
+    /// Number of draws that an attempt has made. Each of a fixed number of iterations is one.
     #[must_use]
     pub fn draws_made(&self, attempt: AttemptId) -> u64 {
-        self.draws(attempt).map_or(0, Draws::made)
+        let iterations = || self.attempts.get(&attempt)?.iterations;
+        self.draws(attempt).map(Draws::made).or_else(iterations).unwrap_or(0)
+    }
+
+    /// Lets an arrival rate make the starts before `at` of the load's time, and then stop gracefully,
+    /// all `within` this time. False as above.
+    pub fn hand_over(&self, attempt: AttemptId, at: Duration, within: Duration) -> bool {
+        self.tell(attempt, &Command::HandOver { attempt, at, by: clock::now() + within })
     }
 
     fn draws(&self, attempt: AttemptId) -> Option<&Draws> {
@@ -374,6 +390,11 @@ impl Engine {
         }
         let mut news = self.windows.on(event);
         for news in &mut news {
+            if let (AttemptNews::Window(_, window), Some(Running { iterations: Some(sum), .. })) =
+                (&*news, self.attempts.get_mut(&attempt))
+            {
+                *sum += window.figures.iterations + window.figures.iterations_cut;
+            }
             if let AttemptNews::Ended { draws_made, .. } = news {
                 *draws_made = self.draws_made(attempt);
                 self.attempts.remove(&attempt);

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 use hyperscale_protocols::Sessions;
 
@@ -20,7 +21,7 @@ const SETUPS_MAX: u32 = 5;
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 
 /// Which iterations a user runs.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Quota {
     /// One after the other until it is told to leave.
     Unlimited,
@@ -36,7 +37,10 @@ pub(crate) enum Quota {
 pub(crate) struct Left {
     /// Its number within the slice.
     pub(crate) number: u64,
-    begun: u64,
+    /// Iterations that it has begun.
+    pub(crate) begun: u64,
+    /// Why it ended, unless it was told to or had done its part.
+    pub(crate) cause: Option<LoadCause>,
     /// As in k6, a script keeps its variables and its cookies.
     script: Option<(Box<ScriptVu>, Box<Sessions>)>,
 }
@@ -46,14 +50,14 @@ impl User {
     #[expect(clippy::manual_async_fn, reason = "an async function would store the VU twice")]
     pub(crate) fn work(mut self, quota: Quota) -> impl Future<Output = Left> {
         async move {
-            self.iterate(quota).await;
+            let cause = self.iterate(quota).await;
             let can_return = matches!(quota, Quota::Unlimited) && is_scenario(self.run.workflow());
             let script = self.script.take().filter(|_| can_return);
             let script =
                 script.map(|script| (script, Box::new(std::mem::take(&mut self.net.sessions))));
             // A script that was cut starts over, and must see `__ITER` do the same.
             let begun = if can_return && script.is_none() { 0 } else { self.begun };
-            Left { number: self.number, begun, script }
+            Left { number: self.number, begun, cause, script }
         }
     }
 
@@ -65,19 +69,26 @@ impl User {
         }
     }
 
-    async fn iterate(&mut self, quota: Quota) {
+    /// Returns the cause if the VU ends by itself.
+    async fn iterate(&mut self, quota: Quota) -> Option<LoadCause> {
         let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
-        let mut flow = Flow::Next;
+        let mut cause = None;
         if !run.program.setup.is_empty() {
             // Done once: it must not make every user's task larger.
-            flow = Box::pin(self.set_up(quota)).await;
+            if let Err(failed) = Box::pin(self.set_up(quota)).await {
+                cause = failed;
+                control.leave();
+            }
             self.net.sessions.keep_cookies();
         }
-        while flow != Flow::EndVu && self.next_iteration(quota).await {
+        while cause.is_none() && self.next_iteration(quota).await {
             self.begun += 1;
             run.begin_iteration();
             let ended = control.until_cut(pin!(self.iteration(&run))).await;
             run.end_iteration(ended.is_none());
+            if let Some(limit) = self.limit.take().filter(|_| ended.is_some()) {
+                run.tally.borrow_mut().counts.limit(limit);
+            }
             if ended.is_some() && !self.has_requested && run.program.has_requests {
                 run.recorder.borrow_mut().idle_iteration();
             }
@@ -88,11 +99,14 @@ impl User {
                 self.intended = None;
                 self.steps(&run.program.finally).await;
             }
-            let Some(ended) = ended else { return };
-            flow = ended;
-            if matches!(quota, Quota::Assigned) && flow != Flow::EndVu {
+            if ended? == Flow::EndVu {
+                cause = Some(self.end_cause());
+            } else if quota == Quota::Assigned {
                 run.idle.borrow_mut().push(Rc::clone(&control));
             }
+        }
+        if cause.is_none() && !control.is_leaving() && run.draws_rows() && run.lacks_rows() {
+            cause = Some(LoadCause::RowsUsedUp);
         }
         if !run.program.teardown.is_empty() {
             self.intended = None;
@@ -103,27 +117,42 @@ impl User {
             // Whatever does not end in time is cut.
             let _ended = control.until_cut(pin!(close)).await;
         }
+        cause
+    }
+
+    fn end_cause(&self) -> LoadCause {
+        if self.has_stopped { LoadCause::VuStopped } else { LoadCause::VuFailed }
     }
 
     /// Runs the VU's setup until it succeeds: without what it gives, no iteration could do its work. If the
-    /// load counts iterations instead of time, the VU ends after some tries.
-    async fn set_up(&mut self, quota: Quota) -> Flow {
+    /// load counts iterations instead of time, the VU ends after some tries. The error has no cause if the
+    /// first try was cut.
+    async fn set_up(&mut self, quota: Quota) -> Result<(), Option<LoadCause>> {
         let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
         let has_time = matches!(quota, Quota::Unlimited | Quota::Assigned);
         let mut tries = 0;
-        loop {
+        let result = loop {
             let ended = control.until_cut(pin!(self.setup(&run))).await;
             tries += 1;
             let is_over = control.is_leaving() || (!has_time && tries == SETUPS_MAX);
             match ended {
                 Some(Flow::EndIteration) if !is_over => {
+                    if tries == 1 {
+                        run.count_time(|tally| tally.failing += 1);
+                    }
                     let pause = pin!(clock::sleep_until(clock::now() + SETUP_PAUSE));
                     control.until_cut(pause).await;
                 }
-                Some(Flow::Next) => return Flow::Next,
-                Some(Flow::EndIteration | Flow::EndVu) | None => return Flow::EndVu,
+                Some(Flow::Next) => break Ok(()),
+                None if tries == 1 => break Err(None),
+                Some(Flow::EndIteration | Flow::EndVu) | None => break Err(Some(self.end_cause())),
             }
+        };
+        if tries > 1 {
+            run.count_time(|tally| tally.failing -= 1);
         }
+        self.limit = None;
+        result
     }
 
     /// Waits for the next iteration; false if there is none. Its number decides its rows and all
@@ -133,9 +162,11 @@ impl User {
         let (row, draw) = match quota {
             Quota::Assigned => {
                 let Some(start) = self.control.next_start().await else { return false };
-                let lag = clock::now().saturating_duration_since(start.intended);
-                run.recorder.borrow_mut().lag(lag);
-                self.intended = Some(start.intended);
+                let now = clock::now();
+                run.recorder.borrow_mut().lag(now.saturating_duration_since(start.due));
+                // The time that a new VU needs for its setup is lag, not latency.
+                let is_new = self.begun == 0 && !run.program.setup.is_empty();
+                self.intended = Some(if is_new { now } else { start.intended });
                 (start.number, start.draw)
             }
             Quota::Unlimited | Quota::Each(_) | Quota::Shared => {

@@ -10,6 +10,9 @@ use crate::CoreNews;
 use crate::run::Run;
 use crate::strain::StrainMeter;
 
+/// A thread that does not run for longer than this was frozen: its looping VUs are missing for that time.
+const AWAY_MIN: Duration = Duration::from_secs(1);
+
 /// The clock of an attempt's windows on one core.
 pub(crate) struct Reporter {
     run: Rc<Run>,
@@ -37,7 +40,13 @@ impl Reporter {
     pub(crate) async fn tell_each(mut self) {
         let mut window = self.number(clock::now());
         loop {
-            clock::sleep_until(self.begin(window + 1)).await;
+            let (due, busy) = (self.begin(window + 1), clock::thread_busy());
+            clock::sleep_until(due).await;
+            let late = clock::now().saturating_duration_since(due);
+            let away = late.saturating_sub(clock::thread_busy().saturating_sub(busy));
+            if away > AWAY_MIN {
+                self.run.tally.borrow_mut().away += away;
+            }
             // What a late clock finds belongs to the window that has just ended.
             let ended = self.begin(self.number(clock::now())).checked_sub(Duration::from_nanos(1));
             self.tell(ended.unwrap_or(self.zero), false).await;
@@ -62,7 +71,7 @@ impl Reporter {
             busiest_core,
             exchanges: run.take_samples(),
             strain,
-            load: None,
+            load: Some(run.take_counts()),
             in_flight,
             oldest,
             is_last,

@@ -6,31 +6,37 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, Recorder};
+use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Recorder};
 use hyperscale_model::{Abort, Outcome, SplitMix};
 use hyperscale_net::{Dialer, clock};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Amount, DataIndex, LoadSteering, Plan, Slice, StepIndex, Workflow};
+use hyperscale_plan::{
+    Amount, DataIndex, LoadKind, LoadSteering, Plan, Slice, StepIndex, Workflow,
+};
 use hyperscale_protocols::{self as protocols, BodyBudget, Context, PluginRule, Protocols};
 use tokio::sync::{Notify, mpsc};
 
 use crate::control::Control;
 use crate::core::Common;
 use crate::draws::NoRows;
-use crate::executor;
+use crate::executor::{self, Begin};
 use crate::in_flight::InFlight;
 use crate::iterations::Iterations;
 use crate::lease::Lease;
 use crate::program::Program;
 use crate::reporter::Reporter;
 use crate::scope::Rows;
-use crate::script::{Known, Meters, is_scenario};
+use crate::script::{Known, Meters, ScriptVu, is_scenario};
+use crate::tally::{Share, Tally};
 use crate::{CoreEvent, CoreNews, RunEnd, Shared, Stop, Transcript, Work};
 
 /// Lines that a test may log in a second on a core.
 const LOG_LINES_PER_SECOND: u32 = 10;
 /// Longer lines are cut.
 const LOG_LINE_BYTES_MAX: usize = 1 << 10;
+
+/// An attempt that begins late by no more than this sends all its load, later by that time.
+const SHIFT_MAX: Duration = Duration::from_millis(500);
 
 /// What the users of an attempt share on a core.
 pub(crate) struct Run {
@@ -44,6 +50,13 @@ pub(crate) struct Run {
     pub(crate) program: Program,
     pub(crate) recorder: RefCell<Recorder>,
     pub(crate) in_flight: RefCell<InFlight>,
+    pub(crate) tally: RefCell<Tally>,
+    /// Whether the load is a fixed number of iterations, each of which is due when it begins.
+    has_fixed_count: bool,
+    /// Scripts whose init code has run, by the number of their VU within the slice.
+    pub(crate) prepared: RefCell<BTreeMap<u64, Box<ScriptVu>>>,
+    /// The load's time from which another attempt makes the starts, and when this one must be over.
+    pub(crate) handover: Cell<Option<(Duration, Instant)>>,
     /// Metrics of scripts.
     pub(crate) meters: RefCell<Meters>,
     pub(crate) lease: Rc<Lease>,
@@ -143,7 +156,9 @@ impl Run {
             return Err(message.clone());
         }
         let iterations_done = executor::done_before(&work, &slice, workflow);
-        let of = |slice, done| Arc::new(Iterations::new(slice, workflow.load.iterations(), done));
+        let of = |slice, done| {
+            Arc::new(Iterations::new(slice, workflow.load.iterations_of(slice), done))
+        };
         let iterations = if is_scenario(workflow) {
             Arc::clone(shared.iterations.get_or_init(|| of(&work.slice, work.iterations_done)))
         } else {
@@ -158,6 +173,10 @@ impl Run {
             program,
             recorder: RefCell::new(recorder),
             in_flight: RefCell::default(),
+            tally: RefCell::default(),
+            has_fixed_count: workflow.load.kind() == LoadKind::Iterations,
+            prepared: RefCell::default(),
+            handover: Cell::new(None),
             meters: RefCell::new(meters),
             lease: Rc::clone(&common.lease),
             protocols,
@@ -206,8 +225,8 @@ impl Run {
     }
 
     /// Whether iterations draw unique rows.
-    pub(crate) const fn draws_rows(&self) -> bool {
-        self.shared.draws.is_some()
+    pub(crate) fn draws_rows(&self) -> bool {
+        self.shared.draws.as_ref().is_some_and(|draws| draws.has_rows())
     }
 
     /// Draws the unique rows of an iteration, if it needs any; gives the number of the draw.
@@ -276,6 +295,9 @@ impl Run {
     }
 
     pub(crate) fn begin_iteration(&self) {
+        if self.has_fixed_count {
+            self.tally.borrow_mut().counts.due += 1;
+        }
         let busy = self.busy.get() + 1;
         self.busy.set(busy);
         self.most_busy.set(self.most_busy.get().max(busy));
@@ -301,10 +323,35 @@ impl Run {
         (vus, None)
     }
 
-    /// Counts a start that finds no free user.
-    pub(crate) fn drop_start(&self) {
-        self.recorder.borrow_mut().drop_starts(1);
+    /// Counts a start of an arrival rate that is not made.
+    pub(crate) fn drop_start(&self, cause: LoadCause, lag: Duration) {
+        match cause {
+            LoadCause::GeneratorLate => self.recorder.borrow_mut().drop_late_start(lag),
+            _ => self.recorder.borrow_mut().drop_starts(1),
+        }
+        self.tally.borrow_mut().counts.miss(cause, 1);
         self.drop_iterations(1);
+    }
+
+    pub(crate) fn share(&self) -> Share<'_> {
+        Share { load: &self.workflow().load, slice: &self.slice, amount: self.amount() }
+    }
+
+    /// Counts the time up to now, and then changes what the next stretch depends on.
+    pub(crate) fn count_time(&self, change: impl FnOnce(&mut Tally)) {
+        let (now, mut tally) = (clock::now(), self.tally.borrow_mut());
+        tally.advance(self.share(), self.load_time(now), self.lease.lapsed(now));
+        change(&mut tally);
+    }
+
+    pub(crate) fn take_counts(&self) -> LoadCounts {
+        self.count_time(|_| {});
+        self.tally.borrow_mut().take()
+    }
+
+    pub(crate) fn hand_over(&self, at: Duration, by: Instant) {
+        self.handover.set(Some((at, by)));
+        self.changed.notify_one();
     }
 
     /// Counts iterations of a script that never start, as k6 does.
@@ -335,6 +382,7 @@ impl Run {
 
     pub(crate) fn steer(&self, steering: LoadSteering) {
         if steering.version > self.steering.borrow().version {
+            self.count_time(|_| {});
             *self.steering.borrow_mut() = steering;
             if self.stands_still(clock::now()) {
                 self.is_paused.set(true); // At once; going on is the executor's matter.
@@ -429,7 +477,7 @@ impl Run {
     }
 
     /// Stops more strictly or earlier than before, never less so.
-    fn set_stopping(&self, stop: Stop, by: Instant) {
+    pub(crate) fn set_stopping(&self, stop: Stop, by: Instant) {
         let now = clock::now();
         // `finally` steps clean up after iterations that were cut, and need time for it.
         let for_finally = if self.program.finally.is_empty() {
@@ -451,9 +499,15 @@ impl Run {
 
     pub(crate) async fn stop(&self, stop: Stop, by: Instant) {
         self.set_stopping(stop, by);
+        self.end_unstarted().await;
+    }
+
+    /// Ends an attempt that is stopping, unless its load has started.
+    pub(crate) async fn end_unstarted(&self) {
         if self.phase.get() == Phase::Prepared {
             self.phase.set(Phase::Over);
-            self.tell_end(RunEnd::Stopped).await;
+            let aborted = self.aborted.take().map(|(abort, why)| RunEnd::Aborted(abort, why));
+            self.tell_end(aborted.unwrap_or(RunEnd::Stopped)).await;
         }
     }
 
@@ -494,7 +548,14 @@ impl Run {
                 () = self.changed.notified() => {}
             }
         }
-        let outcome = executor::execute(&self, at, late).await;
+        let (due_since, now) = (at.checked_sub(late).unwrap_or(at), clock::now());
+        let position = self.load_time(due_since);
+        let delay = now.saturating_duration_since(due_since);
+        if delay <= SHIFT_MAX {
+            self.zeros.set(Some((job_zero, load_zero + delay)));
+        }
+        let begin = Begin { position, told_at: (delay > SHIFT_MAX).then_some(at) };
+        let outcome = executor::execute(&self, begin).await;
         self.phase.set(Phase::Over);
         self.changed.notify_waiters();
         windows.abort();
@@ -516,6 +577,8 @@ impl Run {
     }
 
     async fn tell_end(&self, end: RunEnd) {
+        // These refer to the run, which would never be freed.
+        drop(self.prepared.take());
         let published = self.published.take();
         let stop = self.stopping().map(|stopping| stopping.stop);
         self.tell(CoreNews::Ended { end, published, stop }).await;

@@ -13,16 +13,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_expr::{EvalError, Render as _};
+use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Abort;
 use hyperscale_net::clock;
 use hyperscale_plan::expr::{Expr, Value, Var};
 use hyperscale_plan::{Action, JsonTemplate, LoadKind, ScriptPart, ScriptStep, Workflow};
-use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown};
+use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown, ThrownCause};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
 use crate::Stop;
 use crate::run::Run;
+use crate::strain::note_init;
 use crate::user::{Flow, User};
 pub(crate) use host::ScriptVu;
 use host::VuHost;
@@ -30,9 +32,6 @@ pub(crate) use meters::{Known, Meters};
 use numbers::{Numbers, Vus};
 use source::Source;
 pub(crate) use source::Sources;
-
-/// How messages about `setup()` and `teardown()` that took too long begin.
-const TIMED_OUT: &str = "it timed out after";
 
 /// A call of a script, ready to be made.
 pub(crate) struct ScriptOp {
@@ -63,6 +62,17 @@ pub(crate) fn is_scenario(workflow: &Workflow) -> bool {
 }
 
 impl ScriptOp {
+    /// The VUs of its workflow that exist from the start.
+    pub(crate) fn first_vus(&self, run: &Run) -> u64 {
+        self.first_vus_of(run.workflow()).unwrap_or(1)
+    }
+
+    fn first_vus_of(&self, workflow: &Workflow) -> Option<u64> {
+        let first = &self.source.settings.scenarios[&workflow.name]["preAllocatedVUs"];
+        let first = first.as_u64().or_else(|| first.as_str()?.parse().ok());
+        first.map(|first| first.min(u64::from(workflow.load.vus_max())))
+    }
+
     /// The numbers of its VUs. Who asks first also tells how many there are.
     fn numbers(&self, run: &Run) -> Numbers {
         *self.numbers.get_or_init(|| {
@@ -72,11 +82,9 @@ impl ScriptOp {
             };
             let vus = |workflow: &Workflow| {
                 let all = u64::from(workflow.load.vus_max());
-                let first = &self.source.settings.scenarios[&workflow.name]["preAllocatedVUs"];
-                let first = first.as_u64().or_else(|| first.as_str()?.parse().ok());
                 let from = workflow.start_after;
                 let until = from + workflow.load.duration() + workflow.graceful_stop;
-                Vus { first: first.map_or(all, |first| first.min(all)), all, from, until }
+                Vus { first: self.first_vus_of(workflow).unwrap_or(all), all, from, until }
             };
             let loads = || run.plan().workflows.iter().filter(is_load);
             let (numbers, first) = Numbers::of_all(&loads().map(vus).collect::<Vec<_>>());
@@ -121,21 +129,17 @@ impl User {
         let mut script =
             match self.script.take().filter(|known| Rc::ptr_eq(&known.source, &op.source)) {
                 Some(script) => script,
-                None => match self.load_script(op).await {
+                None => match Box::pin(self.load_script_late(op)).await {
                     Ok(script) => script,
                     // This VU would use up iterations without running them.
                     Err(thrown) if op.step.part == ScriptPart::Iteration => {
-                        run.abort(
-                            Abort::InitFailed,
-                            format!("the init code failed: {thrown}"),
-                            Stop::Graceful,
-                        );
+                        abort_for_init(&run, &thrown);
                         return Ok(Flow::EndVu);
                     }
                     Err(thrown) => return self.on_thrown(op, &thrown),
                 },
             };
-        let begun = clock::now();
+        let (begun, limit) = (clock::now(), self.limit);
         script.host.place.set(self.script_place(&run, op));
         let wants_result = op.step.result.is_some();
         let called = script.vu.call(&op.step.function, argument, wants_result);
@@ -163,6 +167,8 @@ impl User {
         }
         let flow = match result {
             Ok(result) => {
+                // A response that was too large ends no call that does not read it.
+                self.limit = limit;
                 if op.step.part == ScriptPart::Setup
                     && let (Some(transcript), Some(json)) = (&run.transcript, &result)
                 {
@@ -175,7 +181,7 @@ impl User {
                 }
                 Ok(Flow::Next)
             }
-            Err(thrown) if thrown.is_stopped && run.stopping().is_some() => {
+            Err(thrown) if thrown.cause == ThrownCause::Stopped && run.stopping().is_some() => {
                 Ok(Flow::EndVu) // It has ended the test.
             }
             Err(thrown) => {
@@ -188,18 +194,42 @@ impl User {
     }
 
     fn on_thrown(&mut self, op: &ScriptOp, thrown: &Thrown) -> Result<Flow, EvalError> {
-        match op.step.part {
-            ScriptPart::Iteration => Ok(Flow::Next),
-            ScriptPart::Setup | ScriptPart::Teardown => {
-                self.run.abort(
-                    Abort::SetupFailed,
-                    format!("{}() failed: {thrown}", op.step.function),
-                    Stop::Graceful,
-                );
-                Ok(Flow::EndVu)
-            }
-            ScriptPart::Step => Err(EvalError(thrown.to_string())),
+        match thrown.cause {
+            ThrownCause::ComputeTime => self.limit = Some(OwnLimit::ComputeTime),
+            ThrownCause::Memory => self.limit = Some(OwnLimit::ScriptMemory),
+            ThrownCause::Exception | ThrownCause::Stopped | ThrownCause::TimedOut => {}
         }
+        let abort = match (op.step.part, thrown.cause) {
+            (ScriptPart::Iteration, _) => return Ok(Flow::Next),
+            (ScriptPart::Step, _) => return Err(EvalError(thrown.to_string())),
+            (ScriptPart::Setup, ThrownCause::TimedOut) => Abort::SetupTimedOut,
+            (ScriptPart::Setup, _) => Abort::SetupFailed,
+            (ScriptPart::Teardown, ThrownCause::TimedOut) => Abort::TeardownTimedOut,
+            (ScriptPart::Teardown, _) => Abort::TeardownFailed,
+        };
+        self.run.abort(abort, format!("{}() failed: {thrown}", op.step.function), Stop::Graceful);
+        Ok(Flow::EndVu)
+    }
+
+    /// Runs the VU's init code before the load starts. If that fails, a scenario ends its job; any
+    /// other call runs the code again, and reports the failure as its own.
+    pub(crate) async fn prepare_script(&mut self, op: &ScriptOp) -> Option<Box<ScriptVu>> {
+        let loaded = self.load_script(op).await;
+        if let (Err(thrown), ScriptPart::Iteration) = (&loaded, op.step.part) {
+            abort_for_init(&self.run, thrown);
+        }
+        loaded.ok()
+    }
+
+    /// Runs the init code of a VU that was not prepared. That time is lag, not latency.
+    async fn load_script_late(&mut self, op: &ScriptOp) -> Result<Box<ScriptVu>, Thrown> {
+        let began = clock::now();
+        let loaded = self.load_script(op).await;
+        let took = clock::now().saturating_duration_since(began);
+        note_init(took);
+        self.run.recorder.borrow_mut().lag(took);
+        self.intended = self.intended.map(|intended| intended + took);
+        loaded
     }
 
     /// The argument of a call, as JSON. What another workflow has published stays the same.
@@ -246,7 +276,8 @@ impl User {
         {
             record_vus_max(&self.run, host.place.get().vu);
         }
-        let failed = |message: String| Thrown { message, stack: Vec::new(), is_stopped: false };
+        let failed =
+            |message: String| Thrown { message, stack: Vec::new(), cause: ThrownCause::Exception };
         let program = op.source.program(self.place.user).map_err(failed)?;
         let as_host: Rc<dyn Host> = Rc::<VuHost>::clone(&host);
         let vu = program.vu(as_host).map_err(|error| failed(error.to_string()))?;
@@ -278,8 +309,8 @@ impl User {
             Ok(result) => result,
             Err(_late) => {
                 script.vu.cut();
-                let message = format!("{TIMED_OUT} {limit:?}");
-                Err(Thrown { message, stack: Vec::new(), is_stopped: false })
+                let message = format!("it timed out after {limit:?}");
+                Err(Thrown { message, stack: Vec::new(), cause: ThrownCause::TimedOut })
             }
         }
     }
@@ -338,10 +369,14 @@ fn let_others_go_first() -> impl Future<Output = ()> {
     })
 }
 
+fn abort_for_init(run: &Run, thrown: &Thrown) {
+    run.abort(Abort::InitFailed, format!("the init code failed: {thrown}"), Stop::Graceful);
+}
+
 fn no_stack(error: &std::io::Error) -> Thrown {
     let message = format!(
         "no memory for the stack of another VU: {error}; the system may limit the number of mappings \
          (sysctl vm.max_map_count)"
     );
-    Thrown { message, stack: Vec::new(), is_stopped: false }
+    Thrown { message, stack: Vec::new(), cause: ThrownCause::Memory }
 }

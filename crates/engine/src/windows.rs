@@ -92,7 +92,9 @@ impl Windows {
                 }
             }
             CoreNews::Window { window, figures, ended_vus } => {
-                let since = joining.open.insert(event.core, window + 1).unwrap_or(window);
+                // The last window of the attempt must be known as that when it is handed out.
+                let next = if figures.is_last { u64::MAX } else { window + 1 };
+                let since = joining.open.insert(event.core, next).unwrap_or(window);
                 if let Some(vus) = ended_vus {
                     *joining.ended_vus.entry(since).or_default() += vus;
                 } else {
@@ -147,6 +149,8 @@ impl Joining {
                 let later = self.ended_vus.split_off(&(window + 1));
                 figures.vus += std::mem::replace(&mut self.ended_vus, later).values().sum::<u32>();
             }
+            // One core may end a window before the others.
+            figures.is_last = open == u64::MAX && self.waiting.is_empty();
             news.push(AttemptNews::Window(window, Box::new(figures)));
         }
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyperscale_engine::{AttemptNews, Engine, EngineConfig, PluginRule, RunEnd, Stop, Work};
-use hyperscale_metrics::{Figures, Histogram, WindowFigures};
+use hyperscale_metrics::{Figures, Histogram, LoadCause, LoadCounts, WindowFigures};
 use hyperscale_model::{
     AttemptId, AttemptNumber, DatacenterId, JobId, Outcome, PartIndex, ShardId, ShardIndex,
     WorkflowIndex,
@@ -312,18 +312,74 @@ fn dsp_13_starts_that_were_due_before_a_late_beginning_are_dropped_and_counted()
     let target = World::new();
     let load = Load::ConstantArrivalRate {
         rate: 20.0,
-        duration: Duration::from_secs(1),
-        max_vus: 20,
+        duration: Duration::from_secs(3),
+        max_vus: 60,
         distribution: Distribution::Even,
     };
+    let run =
+        |late| target.run_late(work(plan(load.clone(), vec![target.get(0, "/")]), 2), late, |_| {});
 
-    let late = Duration::from_millis(490);
-    let seen = target.run_late(work(plan(load, vec![target.get(0, "/")]), 2), late, |_| {});
+    let seen = run(Duration::from_millis(1_990));
 
-    // Those of the first 465 ms: what is late by no more than 25 ms is made.
-    assert!((9..=10).contains(&seen.figures.dropped), "{:?}", seen.figures.dropped);
-    assert_eq!(seen.figures.iterations + seen.figures.dropped, 20, "each start is accounted for");
-    assert_eq!(seen.figures.dropped_late, 0, "that was not this core's fault");
+    // Ten starts may follow at once.
+    let late = counts(&seen).missing_for(LoadCause::LateStart);
+    assert!((30..=40).contains(&late), "{:?}", counts(&seen));
+    assert_eq!(seen.figures.iterations + seen.figures.dropped, 60, "each start is accounted for");
+    assert_eq!(seen.figures.dropped - seen.figures.dropped_late, late, "not this core's fault");
+    assert_eq!(
+        run(Duration::from_millis(100)).figures.iterations,
+        60,
+        "a short delay shifts the load"
+    );
+}
+
+/// What an attempt has counted for the account of load.
+fn counts(seen: &Seen) -> LoadCounts {
+    let mut sum = LoadCounts::default();
+    seen.windows.iter().for_each(|(_, window)| sum.join(window.load.as_ref().unwrap(), false));
+    sum
+}
+
+#[test]
+fn a_handover_divides_the_starts_exactly() {
+    let world = World::new();
+    for distribution in [Distribution::Even, Distribution::Poisson] {
+        let load =
+            Load::ConstantArrivalRate { rate: 30.0, duration: SECOND, max_vus: 30, distribution };
+        let (first, at) =
+            (work(plan(load, vec![world.get(0, "/")]), 2), Duration::from_millis(700));
+        let (attempt, second) =
+            (first.attempt, Work { load_sent: at, cores: vec![0], ..first.clone() });
+
+        let first =
+            world.run_with(first, |engine| assert!(engine.hand_over(attempt, at, 30 * SECOND)));
+        let second = world.run_with(second, |_| {});
+
+        assert_eq!((&first.end, &second.end), (&RunEnd::Stopped, &RunEnd::Finished));
+        assert_eq!(
+            [counts(&first).due, counts(&second).begins_at, counts(&second).due],
+            [21, 21, 9]
+        );
+        for seen in [first, second] {
+            let starts = counts(&seen).due.saturating_add_signed(counts(&seen).surplus);
+            assert_eq!(seen.figures.iterations + seen.figures.dropped, starts);
+            assert_eq!(seen.windows.iter().filter(|(_, window)| window.is_last).count(), 1);
+        }
+    }
+}
+
+#[test]
+fn an_attempt_that_goes_on_runs_what_is_left_of_its_own_vus() {
+    let world = World::new();
+    let load = Load::PerVuIterations { vus: 3, iterations: 10, max_duration: 60 * SECOND };
+    let slice = Slice::whole().split_evenly(2).remove(1);
+    let work = Work { slice, iterations_done: 4, ..work(plan(load, vec![world.get(0, "/")]), 1) };
+
+    assert_eq!(
+        world.run_with(work, |_| {}).figures.iterations,
+        6,
+        "one of the three VUs is its own"
+    );
 }
 
 #[test]

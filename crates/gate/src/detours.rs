@@ -69,7 +69,7 @@ impl Gate {
         }
         match message {
             Message::ManagerToGate(message) => self.on_manager_message(now, from, message),
-            Message::Delta(delta) => self.on_delta(from, delta),
+            Message::Delta(delta) => self.on_delta(now, from, delta),
             Message::GateToManager(_)
             | Message::WorkerToManager(_)
             | Message::ManagerToWorker(_)

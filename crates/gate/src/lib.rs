@@ -19,6 +19,7 @@ mod federation;
 mod io;
 mod marks;
 mod owner;
+mod pace;
 mod places;
 mod proposals;
 mod quota;
@@ -348,7 +349,7 @@ impl Gate {
             Message::GateToGate(message) => self.on_gate_message(now, from, message),
             Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
-            Message::Delta(delta) => self.on_delta(from, delta),
+            Message::Delta(delta) => self.on_delta(now, from, delta),
             Message::Drain { node } => {
                 if node == self.config.node {
                     self.outputs.push(Output::Leave);

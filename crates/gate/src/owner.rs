@@ -1,5 +1,6 @@
 //! Tasks of a job's owner: parts, metrics, thresholds, completion, and events.
 
+mod account;
 mod decide;
 mod ending;
 mod news;
@@ -18,6 +19,7 @@ use hyperscale_report::{EventRecord, ThresholdView};
 use hyperscale_wire::{CopyMark, Gap, Message, PartReport, PartResult, RowsUsed, WorkflowState};
 
 use crate::copies::{Acknowledgement, Change, Checkpoint, Copies, keep_event};
+use crate::pace::Pace;
 use crate::seal::open;
 use crate::spread::Spread;
 use crate::state::{Entry, Job, LeftOut};
@@ -42,6 +44,7 @@ pub(crate) struct OwnedJob {
     lost: Option<String>,
     secrets: Secrets,
     statistics: Statistics,
+    pace: Pace,
     /// What was added to statistics, events and reports since the last checkpoint.
     changes: Vec<Change>,
     pub(crate) copies: Copies,
@@ -309,6 +312,7 @@ impl Gate {
         let mut live = OwnedJob {
             fence,
             statistics,
+            pace: Pace::default(),
             changes: Vec::new(),
             copies: Copies::new(is_new),
             parts: (state.parts.iter())

@@ -117,8 +117,11 @@ pub enum Entry {
         /// Blob with the results.
         result: BlobHash,
         status: EndStatus,
-        /// Verdict of the thresholds.
+        /// Never inconclusive, which gates before 0.2.0 could not read.
         verdict: Verdict,
+        /// Replaces the verdict.
+        #[serde(default)]
+        is_inconclusive: bool,
         /// Load or metrics are incomplete.
         partial: bool,
         at: WallTime,
@@ -276,7 +279,7 @@ pub struct Job {
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct JobEnd {
     pub status: EndStatus,
-    /// Verdict of the thresholds.
+    /// Its verdict.
     pub verdict: Verdict,
     /// Load or metrics are incomplete.
     pub partial: bool,
@@ -508,12 +511,21 @@ impl State {
                 known.is_none().then_some(())?;
                 *known = Some(end.clone());
             }
-            Entry::JobEnded { job, fence, result, status, verdict, partial, at } => {
+            Entry::JobEnded {
+                job,
+                fence,
+                result,
+                status,
+                verdict,
+                is_inconclusive,
+                partial,
+                at,
+            } => {
                 let job = self.owned(*job, *fence)?;
                 job.parts.iter().all(|(_, end)| end.is_some()).then_some(())?;
                 job.ended = Some(JobEnd {
                     status: status.clone(),
-                    verdict: *verdict,
+                    verdict: if *is_inconclusive { Verdict::Inconclusive } else { *verdict },
                     partial: *partial,
                     at: *at,
                     result: *result,

@@ -4,17 +4,32 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Arrival, ChartPoint, Delta, Exchange, Figures, Histogram, Scoped, Timeline, Watermark, judge,
+    Arrival, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, Reported, Scoped,
+    Timeline, Watermark, judge,
 };
-use hyperscale_model::{AttemptId, DeltaSeq, Outcome, PartIndex};
+use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex, Threshold};
 use hyperscale_report::{ExampleView, Latency, LiveStep, ThresholdView, threshold_scope};
+use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
+
+use crate::pace::Present;
 
 /// How many exchanges of each step and outcome are kept: the first ones, and the last.
 const EXCHANGES_KEPT: usize = 4;
 /// Windows that live figures wait for an attempt that is behind.
 const WINDOWS_LATE: u32 = 2;
+/// Times without a lease that are kept apart for each attempt; later ones prolong the last.
+const STALLS_MAX: usize = 100;
+
+/// A time of the job in which an attempt had no lease.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct Stall {
+    from: Duration,
+    to: Duration,
+    /// In the unit of the account of load.
+    missing: u64,
+}
 
 /// What one attempt has told.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -26,6 +41,33 @@ pub(crate) struct Source {
     vus: u32,
     /// What the manager was told is counted for good.
     pub(crate) acknowledged: DeltaSeq,
+    #[serde(default)]
+    reported: Reported,
+    #[serde(default)]
+    stalls: Vec<Stall>,
+    /// Whether its last window has arrived.
+    #[serde(default)]
+    has_ended: bool,
+}
+
+impl Source {
+    /// Takes what a delta, which lasts until `end`, has for the account of load.
+    fn account_for(&mut self, delta: &Delta, end: Duration, length: Duration) {
+        let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
+        self.reported.add(&delta.figures, delta.seq == DeltaSeq::NONE.next(), micros);
+        self.has_ended |= delta.figures.is_last;
+        let Some(counts) = &delta.figures.load else { return };
+        let (lasted, missing) = (counts.without_lease, counts.missing_for(LoadCause::NoLeader));
+        let is_full = self.stalls.len() == STALLS_MAX;
+        match self.stalls.last_mut() {
+            Some(last) if lasted.is_zero() => last.missing += missing,
+            Some(last) if is_full || last.to + length * 3 / 2 >= end => {
+                (last.to, last.missing) = (last.to + lasted, last.missing + missing);
+            }
+            _ if lasted.is_zero() => {}
+            _ => self.stalls.push(Stall { from: end.saturating_sub(lasted), to: end, missing }),
+        }
+    }
 }
 
 /// Everything that was counted of one job.
@@ -84,6 +126,7 @@ impl Statistics {
         source.iterations += delta.figures.figures.iterations;
         let end = delta.window.saturating_add(u64::from(delta.span));
         let end = self.series.window().saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));
+        source.account_for(delta, end, self.series.window().saturating_mul(delta.span));
         if end >= source.until {
             source.until = end;
             source.vus = delta.figures.vus;
@@ -163,6 +206,50 @@ impl Statistics {
     pub(crate) fn vus(&self, elapsed: Duration) -> u32 {
         let oldest = elapsed.saturating_sub(Duration::from_secs(5));
         self.sources.values().filter(|source| source.until >= oldest).map(|source| source.vus).sum()
+    }
+
+    /// What each attempt of a workflow in a datacenter has reported for the account of load.
+    pub(crate) fn reported(
+        &self,
+        part: PartIndex,
+        workflow: WorkflowIndex,
+    ) -> impl Iterator<Item = (AttemptId, &Reported)> {
+        let own = self
+            .sources
+            .iter()
+            .filter(move |(id, _)| (id.shard.part, id.shard.workflow) == (part, workflow));
+        own.map(|(id, source)| (*id, &source.reported))
+    }
+
+    /// The times in which attempts had no lease. Their workers are not known here.
+    pub(crate) fn stalls<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = Gap> + 'a {
+        self.sources.iter().flat_map(move |(id, source)| {
+            source.stalls.iter().filter_map(move |&Stall { from, to, missing }| {
+                let gap = Gap {
+                    shard: id.shard,
+                    from,
+                    to,
+                    starts: 0,
+                    vu_seconds: 0.0,
+                    cause: LoadCause::NoLeader,
+                    worker: NodeId(0),
+                    worker_name: String::new(),
+                    stretch: None,
+                };
+                Some(gap.with_amount(plan.workflow(id.shard.workflow)?.load.kind(), missing))
+            })
+        })
+    }
+
+    /// The attempts whose last window has not arrived.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = AttemptId> + '_ {
+        self.sources.iter().filter(|(_, source)| !source.has_ended).map(|(id, _)| *id)
+    }
+
+    /// Whether an attempt has reported nothing after the end of a gap.
+    pub(crate) fn precedes(&self, attempt: AttemptId, gap: &Gap) -> bool {
+        gap.stretch.is_some()
+            || self.sources.get(&attempt).is_none_or(|source| source.until <= gap.to)
     }
 
     /// The figures of one datacenter.
@@ -263,19 +350,18 @@ impl Statistics {
     }
 
     /// The steps as they run.
-    #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
-    pub(crate) fn live_steps(&self, plan: &Plan, merged: &Figures<Histogram>) -> Vec<LiveStep> {
-        let second = Duration::from_secs(1);
-        let newest = self.complete_until();
-        let recent = self.series.between(newest.saturating_sub(second), newest);
-        let seconds = second.min(newest).as_secs_f64().max(1e-3);
+    pub(crate) fn live_steps(
+        plan: &Plan,
+        merged: &Figures<Histogram>,
+        present: &Present,
+    ) -> Vec<LiveStep> {
         merged
             .steps_and_parts()
             .map(|(index, part, step)| LiveStep {
                 name: plan.names().step_or_part(index, part),
                 requests: step.outcomes.total(),
                 failed: step.outcomes.failed(),
-                rate: recent.count_of(index, part) as f64 / seconds,
+                rate: present.requests.get(&(index, part.map(Into::into))).copied().unwrap_or(0.0),
                 latency_us: Latency::of(&step.latency),
                 failures: (step.outcomes.iter())
                     .filter(|(outcome, count)| *count > 0 && *outcome != Outcome::Ok)

@@ -363,6 +363,8 @@ fn a_lost_worker_is_called_by_its_name() {
     let mut report = desk.report(part, 1, 1, WorkflowState::Running);
     let (job, number) = (part.job, part.part);
     let gap = |worker| Gap {
+        worker_name: String::new(),
+        stretch: None,
         shard: ShardId {
             job,
             part: number,
@@ -382,7 +384,8 @@ fn a_lost_worker_is_called_by_its_name() {
     desk.message(Message::ManagerToGate(ManagerToGate::PartReport(Box::new(report))));
 
     let texts: Vec<String> = desk.news(job, 0).into_iter().map(|event| event.text).collect();
-    let is_told = |name: &str| texts.iter().any(|text| text.contains(&format!("{name} was lost")));
+    let is_told =
+        |name: &str| texts.iter().any(|text| text.contains(&format!("was lost ({name})")));
     assert!(is_told("eu-worker-7"), "{texts:?}");
     assert!(is_told("node_0000000000000008"), "one without a name has its ID: {texts:?}");
 }

@@ -37,6 +37,8 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         gaps: &[],
         rows: &[],
         late_requests: 0,
+        inconclusive: None,
+        account: &[],
         is_incomplete: false,
         duration: Duration::from_secs(5),
         running: &[],

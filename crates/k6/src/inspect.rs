@@ -12,6 +12,8 @@ use hyperscale_script::{
 };
 use serde_json::Value;
 
+use crate::CompileError;
+
 /// Most bytes of all files that a script opens.
 const FILES_BYTES_MAX: usize = 256 << 20;
 
@@ -37,6 +39,8 @@ pub trait Outside {
 
 /// Stands in for a VU. Numbers are 0, as k6 has them here.
 struct Inspector {
+    /// The message of `exec.test.abort()`.
+    aborted: RefCell<Option<String>>,
     outside: Option<Rc<dyn Outside>>,
     folders: BTreeMap<String, PathBuf>,
     entry: String,
@@ -120,7 +124,9 @@ impl Host for Inspector {
         "{}".to_owned()
     }
 
-    fn abort(&self, _: &str) {}
+    fn abort(&self, why: &str) {
+        self.aborted.borrow_mut().get_or_insert_with(|| why.to_owned());
+    }
 
     fn fail(&self, _: &str) {}
 }
@@ -162,8 +168,9 @@ pub(crate) fn inspect(
     bundle: &Rc<Bundle>,
     folders: BTreeMap<String, PathBuf>,
     variables: &BTreeMap<String, String>,
-) -> Result<Inspected, String> {
+) -> Result<Inspected, CompileError> {
     let inspector = Rc::new(Inspector {
+        aborted: RefCell::default(),
         outside: None,
         folders,
         entry: bundle.entry.clone(),
@@ -171,7 +178,18 @@ pub(crate) fn inspect(
         files: RefCell::default(),
         secrets: variables.clone(),
     });
-    let mut vu = started(bundle, Rc::<Inspector>::clone(&inspector), variables)?;
+    read(bundle, &inspector, variables).map_err(|why| match inspector.aborted.take() {
+        Some(message) => CompileError::Aborted(message),
+        None => CompileError::Code(why),
+    })
+}
+
+fn read(
+    bundle: &Rc<Bundle>,
+    inspector: &Rc<Inspector>,
+    variables: &BTreeMap<String, String>,
+) -> Result<Inspected, String> {
+    let mut vu = started(bundle, Rc::<Inspector>::clone(inspector), variables)?;
     vu.export("options").map_err(|error| error.to_string())?;
     let options = match finish(&mut vu, None).map_err(|thrown| thrown.to_string())? {
         Some(json) => serde_json::from_str(&json).map_err(|error| error.to_string())?,
@@ -197,6 +215,7 @@ pub(crate) fn call(
 ) -> Result<Option<String>, String> {
     let inspector = Rc::new(Inspector {
         outside: outside.clone(),
+        aborted: RefCell::default(),
         folders: BTreeMap::new(),
         entry: bundle.entry.clone(),
         metrics: RefCell::default(),

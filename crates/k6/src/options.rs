@@ -119,6 +119,9 @@ pub enum CompileError {
     /// Its code cannot be read, or throws.
     #[error("{0}")]
     Code(String),
+    /// The init code called `exec.test.abort()`.
+    #[error("{0}")]
+    Aborted(String),
     /// Its options are wrong.
     #[error("{0}")]
     Options(String),
@@ -175,8 +178,7 @@ pub fn compile(
     }
     variables.extend(given.variables);
     let mut made = bundled.bundle;
-    let inspected = inspect(&Rc::new(made.clone()), bundled.folders, &variables);
-    let inspected = inspected.map_err(CompileError::Code)?;
+    let inspected = inspect(&Rc::new(made.clone()), bundled.folders, &variables)?;
     let mut of_script = match inspected.options {
         Value::Object(options) => options,
         Value::Null => Map::new(),
@@ -351,7 +353,8 @@ pub fn code(
     let value = |name: &String| Some((name.clone(), environment(name)?));
     let variables: BTreeMap<String, String> = bundled.variables.iter().filter_map(value).collect();
     let mut made = bundled.bundle;
-    let inspected = inspect(&Rc::new(made.clone()), bundled.folders, &variables)?;
+    let inspected = inspect(&Rc::new(made.clone()), bundled.folders, &variables)
+        .map_err(|error| error.to_string())?;
     for (name, bytes) in &inspected.files {
         made.files.insert(name.clone(), BlobHash(Sha256::digest(bytes).into()).to_string());
     }

@@ -403,6 +403,8 @@ mod tests {
             gaps: &[],
             rows: &[],
             late_requests: 0,
+            inconclusive: None,
+            account: &[],
             is_incomplete: false,
             duration: Duration::from_secs(5),
             running: &[],

@@ -13,7 +13,7 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Option<Decision> {
             Decision { job: Some(part.job), node: Some(*gate), ..new("part_accepted") }
         }
         Entry::PartStarted { part, .. } => Decision { job: Some(part.job), ..new("part_started") },
-        Entry::AttemptOpened { attempt, placement } => {
+        Entry::AttemptOpened { attempt, placement, .. } => {
             let (job, node) = (Some(attempt.shard.job), Some(placement.worker));
             Decision { job, node, detail: attempt.to_string(), ..new("attempt_opened") }
         }

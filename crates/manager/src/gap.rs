@@ -1,77 +1,100 @@
-//! Computes gaps, the planned load that was not sent, from the state of the ledger.
+//! Computes gaps, the interruptions of shards, from the state of the ledger.
 
 use std::time::Duration;
 
-use hyperscale_model::{PartId, WorkflowIndex};
+use hyperscale_model::{AttemptNumber, PartId, WorkflowIndex};
 use hyperscale_plan::{Amount, Load, LoadKind, Plan};
-use hyperscale_wire::Gap;
+use hyperscale_wire::{Gap, GapStretch};
 
-use crate::state::{Part, shard_id};
+use crate::state::{Part, Shard, shard_id};
 
-/// Steps in which users are summed over a gap.
-const STEPS: u32 = 100;
-
-/// The gaps of a part up to `elapsed` of the job's time.
+/// The gaps of a part up to `elapsed` of the job's time: one for each attempt that was closed early,
+/// even if no load is missing because of it.
+#[expect(clippy::cast_precision_loss, reason = "VU-seconds are shown with one decimal")]
 pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> Vec<Gap> {
     let mut gaps = Vec::new();
     for ((workflow, planned), index) in part.workflows.iter().zip(&plan.workflows).zip(0..) {
         let Some(started) = workflow.started else { continue };
-        let load = &planned.load;
-        if load.kind() == LoadKind::Iterations {
-            continue; // Its remaining iterations are done later, none is left out.
-        }
-        let pauses = &part.pauses;
+        let (load, pauses) = (&planned.load, &part.pauses);
         let load_end = pauses.job_time(started, load.duration()).unwrap_or(elapsed);
         let end = workflow.ended.as_ref().map_or(elapsed, |(_, at)| *at).min(load_end);
         let amount = part.steering.amounts.get(&WorkflowIndex(index)).copied();
         for (shard_index, shard) in workflow.shards() {
-            for (number, attempt) in shard.attempts.iter().enumerate() {
+            let mut begins_at = 0;
+            for ((at, attempt), number) in shard.attempts.iter().enumerate().zip(1..) {
                 let Some(closed) = &attempt.closed else { continue };
                 let Some(cause) = closed.why.gap_cause() else { continue };
-                let Some(attempt_started) = attempt.started else { continue };
-                let resumed = shard.attempts[number + 1..].iter().find_map(|next| next.started);
-                let from = closed.until.max(attempt_started);
-                let to = resumed.unwrap_or(end).min(end);
-                if to <= from {
+                // Without having started, it only prolongs the gap before it, if there is one.
+                let Some(began) = attempt.started.or((at == 0).then_some(started)) else {
                     continue;
-                }
-                // What the next attempt leaves out, since this one may have sent it.
-                let skipped = shard.attempts[number + 1..]
-                    .first()
-                    .map_or(Duration::ZERO, |_| closed.load_sent);
-                let load_to = pauses.load_time(started, to).max(skipped);
-                let window = (pauses.load_time(started, from), load_to);
-                if window.1 <= window.0 {
-                    continue; // Its load stood still.
-                }
-                let (starts, vu_seconds) = planned_between(load, &shard.slice, window, amount);
-                let shard = shard_id(id, WorkflowIndex(index), shard_index);
-                let worker = attempt.worker;
-                gaps.push(Gap { shard, from, to, starts, vu_seconds, cause, worker });
+                };
+                let resumed = shard.attempts[at + 1..].iter().find_map(|next| next.started);
+                let from = closed.until.max(began).min(end);
+                let to = resumed.unwrap_or(end).min(end).max(from);
+                let resumes = pauses.load_time(started, resumed.unwrap_or(end));
+                let stretch = (pauses.load_time(started, from), resumes);
+                let is_final = resumed.is_none() && end == load_end;
+                let (until, missing) = missing(load, shard, at, stretch, is_final);
+                let scale = scale(load, stretch, amount);
+                let missing = missing as f64 * scale;
+                let is_time = load.kind() == LoadKind::Looping;
+                gaps.push(Gap {
+                    shard: shard_id(id, WorkflowIndex(index), shard_index),
+                    from,
+                    to,
+                    starts: if is_time { 0 } else { whole(missing) },
+                    vu_seconds: if is_time { missing / 1e6 } else { 0.0 },
+                    cause,
+                    worker: attempt.worker,
+                    worker_name: attempt.worker_name.clone(),
+                    stretch: Some(GapStretch {
+                        attempt: AttemptNumber(number),
+                        begins_at,
+                        until,
+                        scale,
+                    }),
+                });
+                begins_at = until;
             }
         }
     }
     gaps
 }
 
-#[expect(clippy::cast_precision_loss, reason = "users are far below 2^53")]
-fn planned_between(
+/// The planned load of a shard before the end of the gap after its attempt at index `at`, and an
+/// estimate of the load within the gap. `is_final` says that the load's time ended in the gap.
+fn missing(
     load: &Load,
-    slice: &hyperscale_plan::Slice,
+    shard: &Shard,
+    at: usize,
     (from, to): (Duration, Duration),
-    amount: Option<Amount>,
-) -> (u64, f64) {
-    if let Some(arrivals) = load.arrivals() {
-        let due = |at| {
-            let local = slice.count(arrivals.due_before(at));
-            amount.map_or(local, |amount| amount.of_starts(slice, local))
-        };
-        return (due(to).saturating_sub(due(from)), 0.0);
+    is_final: bool,
+) -> (u64, u64) {
+    let (slice, attempts) = (&shard.slice, &shard.attempts[..=at]);
+    let Some(all) = load.iterations_of(slice) else {
+        // The next attempt leaves out what this one may have sent.
+        let is_followed = load.kind() == LoadKind::Arrivals && at + 1 < shard.attempts.len();
+        let to = if is_followed { to.max(Shard::load_sent_by(attempts)) } else { to };
+        return (load.due_before(slice, to), load.due_between(slice, from, to));
+    };
+    let used = |attempts| Shard::iterations_used_by(attempts, load).min(all);
+    let until = if is_final { all } else { used(attempts) };
+    let counted = attempts[at].closed.as_ref().map_or(0, |closed| closed.iterations);
+    (until, until.saturating_sub(used(&attempts[..at]) + counted))
+}
+
+/// The share of the plan that a scaled load sends between two of its times.
+fn scale(load: &Load, (from, to): (Duration, Duration), amount: Option<Amount>) -> f64 {
+    let Some(amount) = amount else { return 1.0 };
+    let middle = from + to.saturating_sub(from) / 2;
+    let vus = |amount| load.scaled_vus_at(middle, amount).unwrap_or(0);
+    match vus(None) {
+        0 => amount.share(),
+        planned => f64::from(vus(Some(amount))) / f64::from(planned),
     }
-    let step = (to - from) / STEPS;
-    let users: f64 = (0..STEPS)
-        .filter_map(|n| load.scaled_vus_at(from + step * n + step / 2, amount))
-        .map(|vus| slice.count(u64::from(vus)) as f64)
-        .sum();
-    (0, users * step.as_secs_f64())
+}
+
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share of a count")]
+fn whole(count: f64) -> u64 {
+    count.round() as u64
 }

@@ -5,6 +5,7 @@
 //! everything that was lost or unfinished.
 
 mod dispatch;
+mod handover;
 mod upward;
 mod workflows;
 
@@ -83,6 +84,8 @@ pub(crate) struct AttemptState {
     /// When its worker was last told to stop it, and how.
     stop_sent: Option<(Time, StopMode)>,
     absent_since: Option<Time>,
+    /// The load's time from which it makes no start, because its worker leaves.
+    hands_over_at: Option<Duration>,
     /// The newest version of its steering that its worker has heard of, and the job's time when that
     /// was known.
     pub(crate) steered: (u64, Duration),
@@ -100,6 +103,7 @@ impl AttemptState {
             start_sent_at: None,
             stop_sent: None,
             absent_since: None,
+            hands_over_at: None,
             steered: (0, Duration::ZERO),
             relay,
         }
@@ -192,6 +196,13 @@ impl Leading {
     /// Whether an entry that closes the attempt, and says what of it counts, is on its way.
     fn is_closing(&self, attempt: AttemptId) -> bool {
         self.proposed.values().any(|(about, _)| *about == ProposalSubject::AttemptClose(attempt))
+    }
+
+    /// Whether an entry that places the workflow is on its way.
+    fn is_placing(&self, part: PartId, workflow: WorkflowIndex) -> bool {
+        self.proposed
+            .values()
+            .any(|(about, _)| *about == ProposalSubject::Placement(part, workflow))
     }
 
     /// Cores of a worker that proposals on their way give away.
@@ -324,6 +335,7 @@ impl Manager {
                 Some(closed) => closed_ones.push((attempt, closed.last_delta, reported.phase)),
             }
         }
+        let hand_over = if report.is_draining { self.to_hand_over(now, &open) } else { Vec::new() };
         for reported in &open {
             self.on_rows_reported(reported);
         }
@@ -343,7 +355,7 @@ impl Manager {
         let lease = self.config.execution_lease;
         self.send(
             worker,
-            ManagerToWorker::LeaseGranted { sent_at, fence, lease, stop, forget, steer },
+            ManagerToWorker::LeaseGranted { sent_at, fence, lease, stop, forget, steer, hand_over },
         );
     }
 
@@ -412,7 +424,7 @@ impl Manager {
                 });
                 self.track_opened(*part, *workflow);
             }
-            Entry::AttemptOpened { attempt, placement } if applied == Applied::Changed => {
+            Entry::AttemptOpened { attempt, placement, .. } if applied == Applied::Changed => {
                 let (attempt, worker) = (*attempt, placement.worker);
                 self.event(Event::AttemptOpened { attempt, worker });
                 self.track_opened(attempt.shard.part_id(), attempt.shard.workflow);
@@ -627,8 +639,8 @@ impl Manager {
             && view.last_granted.is_some()
             && now < view.last_heard + self.config.stale_after;
         let goes_on = |(was, is): (&AttemptReport, &AttemptReport)| {
-            (was.attempt, was.phase, was.cores, was.steered)
-                == (is.attempt, is.phase, is.cores, is.steered)
+            (was.attempt, was.phase, was.cores, was.steered, was.hands_over_at)
+                == (is.attempt, is.phase, is.cores, is.steered, is.hands_over_at)
                 && runs(&is.attempt)
         };
         is_well
@@ -746,7 +758,7 @@ impl Leading {
             if !runs_there {
                 continue;
             }
-            live.absent_since = None;
+            (live.absent_since, live.hands_over_at) = (None, reported.hands_over_at);
             if let Some(job) = reported.job_time {
                 let part = reported.attempt.shard.part_id();
                 self.job_times.entry(part).or_insert(JobClock::new(now, job)).hear(now, job);

@@ -82,6 +82,9 @@ pub struct ManagerConfig {
     /// Maximum time from a stop to the end of all load of a job. Workers hold to it by themselves;
     /// the leader cuts what goes on beyond it, and ends the lease of a worker that ignores that.
     pub stop_limit: Duration,
+    /// Lease a fixed number of iterations piece by piece, so that few are missing after a worker is
+    /// lost. Otherwise they are leased at once, which costs nothing while they run.
+    pub leases_in_pieces: bool,
     /// How many workers a shard may take down.
     pub poison_after: usize,
     /// How many refusals a shard and a job may cost.
@@ -108,6 +111,7 @@ impl ManagerConfig {
             start_margin: Duration::from_millis(200),
             absent_after: Duration::from_secs(5),
             stop_limit: Duration::from_secs(30),
+            leases_in_pieces: true,
             poison_after: 3,
             retries: (3, 10),
         }

@@ -90,6 +90,7 @@ fn spread(cores: u32, slice: &Slice, free: &mut [Candidate]) -> Vec<Placement> {
     let weights: Vec<u32> = taken.values().copied().collect();
     (taken.iter().zip(slice.split(&weights)))
         .map(|((&index, &cores), slice)| Placement {
+            worker_name: String::new(),
             worker: free[index].worker,
             incarnation: free[index].incarnation,
             cores,
@@ -139,6 +140,7 @@ pub(crate) fn share(
     let weights: Vec<u32> = seats.iter().map(|seat| seat.cores).collect();
     (seats.iter().zip(request.slice.split(&weights)))
         .map(|(seat, slice)| Placement {
+            worker_name: String::new(),
             worker: seat.worker,
             incarnation: seat.incarnation,
             cores: seat.cores,

@@ -3,7 +3,8 @@
 //! The rows of a shard are leased to its attempts, one after the other. Each lease is committed
 //! before the worker receives it, so every leader knows which rows were leased. The next attempt
 //! starts after the last row that the lost worker has reported as used or, without a report, after
-//! everything that was leased.
+//! everything that was leased. A fixed number of iterations is leased in the same way, so that it is
+//! never exceeded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,18 +23,23 @@ const STARTS_AHEAD: Duration = Duration::from_secs(8);
 /// With how many rows each of its users begins otherwise: those that wait for more ask for more.
 const ROWS_EACH: u64 = 4;
 const ROWS_FIRST_MAX: u64 = 1_000;
+const ITERATIONS_SPARE: u64 = 8;
 
 /// How many rows an attempt is leased when it is opened, of which the shard has drawn `from`, when
-/// the load's time is `load_time`.
+/// the load's time is `load_time`. `in_pieces` is as in the manager's settings.
 pub(crate) fn first_rows(
     unique: &UniqueRows,
     load: &Load,
     (slice, draws): (&Slice, &Slice),
     from: u64,
-    load_time: Duration,
+    (load_time, in_pieces): (Duration, bool),
 ) -> u64 {
     if unique.is_empty() {
-        return 0;
+        let count = load.iterations_of(slice).filter(|_| !matches!(load, Load::Once { .. }));
+        let left = count.map_or(0, |count| count.saturating_sub(from));
+        // One for each VU, and a few for those that end first.
+        let piece = slice.count(u64::from(load.vus_max())) + ITERATIONS_SPARE;
+        return if in_pieces { left.min(piece) } else { left };
     }
     let wanted = match load.arrivals() {
         Some(arrivals) => {
@@ -82,11 +88,11 @@ impl Manager {
     pub(crate) fn on_rows_reported(&mut self, reported: &AttemptReport) {
         let id = reported.attempt;
         let Some(known) = self.state.attempt(id) else { return };
-        let leased = known.rows.1;
+        let (leased, is_relieved) = (known.rows.1, known.relieved_at.is_some());
         if reported.rows_until < leased {
             self.tell_rows(id, known.worker, leased);
         }
-        if reported.rows_wanted <= leased {
+        if reported.rows_wanted <= leased || is_relieved {
             return;
         }
         let Some(part) = self.state.parts.get(&id.shard.part_id()) else { return };
@@ -161,6 +167,8 @@ mod tests {
             Default::default(),
         );
         Attempt {
+            worker_name: String::new(),
+            relieved_at: None,
             worker: NodeId(1),
             incarnation: Incarnation(1),
             cores: 1,

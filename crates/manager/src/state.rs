@@ -11,7 +11,7 @@ use hyperscale_model::{
     ShardId, ShardIndex, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Context, LoadSteering, Pauses, Slice, Steering};
+use hyperscale_plan::{Context, Load, LoadKind, LoadSteering, Pauses, Slice, Steering};
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +59,14 @@ pub enum Entry {
         at: Duration,
     },
     /// A shard continues or is retried on another worker.
-    AttemptOpened { attempt: AttemptId, placement: Placement },
+    AttemptOpened {
+        attempt: AttemptId,
+        placement: Placement,
+        /// Time in the load at which it relieves the previous attempt, which may still be open. Only
+        /// proposed if all managers know this field.
+        #[serde(default)]
+        relieves_at: Option<Duration>,
+    },
     /// An attempt starts that is not the first one of its shard.
     AttemptStarted {
         attempt: AttemptId,
@@ -139,6 +146,9 @@ pub enum Entry {
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct Placement {
     pub worker: NodeId,
+    /// Name of the worker, for gaps: it may be gone before a gate has heard of it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub worker_name: String,
     /// Incarnation of the worker. After a restart, it no longer knows the attempt.
     pub incarnation: Incarnation,
     /// Number of cores.
@@ -147,7 +157,7 @@ pub struct Placement {
     pub beside: Option<AttemptId>,
     /// Share of the workflow's load.
     pub slice: Slice,
-    /// Number of unique rows that it may use before it needs another lease.
+    /// Number of unique rows, or of a fixed number of iterations, that it may use before it needs another lease.
     pub rows: u64,
 }
 
@@ -281,6 +291,8 @@ pub struct Shard {
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct Attempt {
     pub worker: NodeId,
+    #[serde(default)]
+    pub worker_name: String,
     pub incarnation: Incarnation,
     /// Number of cores.
     pub cores: u32,
@@ -290,6 +302,9 @@ pub struct Attempt {
     pub rows: (u64, u64),
     /// Start, as time since the start of the job.
     pub started: Option<Duration>,
+    /// Time in the load from which the next attempt makes its starts, if that was opened beside it.
+    #[serde(default)]
+    pub relieved_at: Option<Duration>,
     /// Set once it is closed.
     pub closed: Option<Closed>,
 }
@@ -315,27 +330,46 @@ impl Part {
 }
 
 impl Shard {
-    /// The attempt that is open, with its number.
+    /// The newest attempt with its number, if it is open.
     #[must_use]
     pub fn open(&self) -> Option<(AttemptNumber, &Attempt)> {
         let newest = self.attempts.last().filter(|attempt| attempt.closed.is_none())?;
         Some((number_of(self.attempts.len()), newest))
     }
 
-    /// Iterations that closed attempts have done.
-    #[must_use]
-    pub fn iterations_done(&self) -> u64 {
-        self.attempts
-            .iter()
-            .filter_map(|attempt| attempt.closed.as_ref())
-            .map(|c| c.iterations)
-            .sum()
+    /// All open attempts: the newest, and those that were relieved and finish their iterations.
+    pub fn unclosed(&self) -> impl Iterator<Item = (AttemptNumber, &Attempt)> {
+        let numbered = (1..).map(AttemptNumber).zip(&self.attempts);
+        numbered.filter(|(_, attempt)| attempt.closed.is_none())
     }
 
-    /// The load's time up to which closed attempts may have sent starts ahead of it.
+    /// Iterations of a fixed number that no further attempt runs.
+    #[must_use]
+    pub fn iterations_used(&self, load: &Load) -> u64 {
+        Self::iterations_used_by(&self.attempts, load)
+    }
+
+    /// Iterations that the closed ones among these attempts have begun, or may have. A load that runs
+    /// once is run again unless it has finished: other workflows need what it publishes.
+    pub(crate) fn iterations_used_by(attempts: &[Attempt], load: &Load) -> u64 {
+        let is_leased = load.kind() == LoadKind::Iterations && !matches!(load, Load::Once { .. });
+        attempts.iter().fold(0, |used, attempt| {
+            let Some(closed) = &attempt.closed else { return used };
+            (used + closed.iterations).max(if is_leased { attempt.rows_end() } else { 0 })
+        })
+    }
+
+    /// The load's time up to which earlier attempts may send starts, or may have sent them ahead of it.
     #[must_use]
     pub fn load_sent(&self) -> Duration {
-        self.closed().map(|closed| closed.load_sent).max().unwrap_or_default()
+        Self::load_sent_by(&self.attempts)
+    }
+
+    pub(crate) fn load_sent_by(attempts: &[Attempt]) -> Duration {
+        let sent = |attempt: &Attempt| {
+            attempt.relieved_at.or_else(|| attempt.closed.as_ref().map(|closed| closed.load_sent))
+        };
+        attempts.iter().filter_map(sent).max().unwrap_or_default()
     }
 
     /// The first draw of unique rows that none of its attempts can have made.
@@ -473,16 +507,19 @@ impl State {
                     }
                 }
             }
-            Entry::AttemptOpened { attempt, placement } => {
+            Entry::AttemptOpened { attempt, placement, relieves_at } => {
                 let shard = self.live_shard(attempt.shard)?;
                 let is_next = number_of(shard.attempts.len() + 1) == attempt.number;
-                (is_next && shard.open().is_none()).then_some(())?;
+                (is_next && (shard.open().is_none() || relieves_at.is_some())).then_some(())?;
                 if let Some(seat) = placement.beside {
                     self.is_seat(seat, attempt.shard.part_id(), placement).then_some(())?;
                 }
                 let seat = placement.beside.unwrap_or(*attempt);
                 let shard = self.live_shard(attempt.shard)?;
                 let rows_from = shard.rows_end();
+                if let Some(previous) = shard.attempts.last_mut() {
+                    previous.relieved_at = *relieves_at;
+                }
                 shard.attempts.push(Attempt::new(placement, seat, rows_from));
             }
             Entry::AttemptStarted { attempt, at } => {
@@ -492,7 +529,7 @@ impl State {
             }
             Entry::RowsLeased { attempt, until } => {
                 let attempt = self.open_attempt(*attempt)?;
-                (*until > attempt.rows.1).then_some(())?;
+                (*until > attempt.rows.1 && attempt.relieved_at.is_none()).then_some(())?;
                 attempt.rows.1 = *until;
             }
             Entry::AttemptClosed { attempt, closed } => {
@@ -539,7 +576,11 @@ impl State {
             Entry::WorkflowEnded { part, workflow, status, at, published } => {
                 let index = *workflow;
                 let workflow = self.live_workflow(*part, index)?;
-                workflow.shards.iter().all(|shard| shard.open().is_none()).then_some(())?;
+                workflow
+                    .shards
+                    .iter()
+                    .all(|shard| shard.unclosed().next().is_none())
+                    .then_some(())?;
                 workflow.ended = Some((status.clone(), *at));
                 let part = self.live(*part)?;
                 if part.is_shared {
@@ -601,11 +642,11 @@ impl State {
     pub fn open_attempts(&self) -> impl Iterator<Item = (AttemptId, &Attempt)> + '_ {
         self.parts.iter().flat_map(|(&part, state)| {
             state.workflows.iter().zip(0..).flat_map(move |(workflow, index)| {
-                workflow.shards().filter_map(move |(shard_index, shard)| {
-                    let (number, attempt) = shard.open()?;
-                    let workflow = WorkflowIndex(index);
-                    let shard = shard_id(part, workflow, shard_index);
-                    Some((AttemptId { shard, number }, attempt))
+                workflow.shards().flat_map(move |(shard_index, shard)| {
+                    let id = shard_id(part, WorkflowIndex(index), shard_index);
+                    shard
+                        .unclosed()
+                        .map(move |(number, attempt)| (AttemptId { shard: id, number }, attempt))
                 })
             })
         })
@@ -646,19 +687,23 @@ impl State {
     }
 
     fn open_attempt(&mut self, id: AttemptId) -> Option<&mut Attempt> {
-        let shard = self.live_shard(id.shard)?;
-        let is_newest = number_of(shard.attempts.len()) == id.number;
-        shard.attempts.last_mut().filter(|attempt| is_newest && attempt.closed.is_none())
+        let index = usize::try_from(id.number.0.checked_sub(1)?).ok()?;
+        self.live_shard(id.shard)?
+            .attempts
+            .get_mut(index)
+            .filter(|attempt| attempt.closed.is_none())
     }
 }
 
 impl Attempt {
-    const fn new(placement: &Placement, seat: AttemptId, rows_from: u64) -> Self {
+    fn new(placement: &Placement, seat: AttemptId, rows_from: u64) -> Self {
         Self {
             worker: placement.worker,
+            worker_name: placement.worker_name.clone(),
             incarnation: placement.incarnation,
             cores: placement.cores,
             seat,
+            relieved_at: None,
             rows: (rows_from, rows_from.saturating_add(placement.rows)),
             started: None,
             closed: None,
@@ -685,7 +730,15 @@ mod tests {
         let (gate, worker) = (NodeId(1), NodeId(2));
         let workflow = WorkflowIndex(0);
         let (incarnation, slice) = (Incarnation(1), Slice::whole());
-        let placement = Placement { worker, incarnation, cores: 2, beside: None, slice, rows: 8 };
+        let placement = Placement {
+            worker,
+            worker_name: "w".to_owned(),
+            incarnation,
+            cores: 2,
+            beside: None,
+            slice,
+            rows: 8,
+        };
         let published = BTreeMap::from([("token".to_owned(), Value::Int(7))]);
         let shard = shard_id(part, workflow, ShardIndex(0));
         let attempt = AttemptId { shard, number: AttemptNumber(1) };

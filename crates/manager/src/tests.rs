@@ -16,6 +16,7 @@ use hyperscale_wire::{
 use super::*;
 
 mod dependencies;
+mod handover;
 mod leadership;
 mod stops;
 mod workers;
@@ -76,6 +77,7 @@ pub(crate) fn plan(workflows: Vec<Workflow>) -> Plan {
 
 fn running(attempt: AttemptId) -> AttemptReport {
     AttemptReport {
+        hands_over_at: None,
         attempt,
         phase: AttemptPhase::Running,
         cores: 2,

@@ -15,6 +15,7 @@ pub enum LoadCause {
     Aborted,
     Deadline,
     WorkflowSkipped,
+    TooFewVus,
     GeneratorLate,
     CoreLost,
     Memory,
@@ -27,6 +28,7 @@ pub enum LoadCause {
     NotPlaced,
     DatacenterLost,
     MetricsLost,
+    EarlierRelease,
     BestEffort,
     ScaledDown,
     Cancelled,
@@ -60,7 +62,7 @@ pub struct Words {
 
 impl LoadCause {
     /// All causes, in the order in which they are documented.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 26] = [
         Self::NoFreeVu,
         Self::MaxDuration,
         Self::VuFailed,
@@ -69,6 +71,7 @@ impl LoadCause {
         Self::Aborted,
         Self::Deadline,
         Self::WorkflowSkipped,
+        Self::TooFewVus,
         Self::GeneratorLate,
         Self::CoreLost,
         Self::Memory,
@@ -81,6 +84,7 @@ impl LoadCause {
         Self::NotPlaced,
         Self::DatacenterLost,
         Self::MetricsLost,
+        Self::EarlierRelease,
         Self::BestEffort,
         Self::ScaledDown,
         Self::Cancelled,
@@ -108,6 +112,11 @@ impl LoadCause {
             Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
             Self::Deadline => (Test, "the job exceeded its deadline", "raise `run.deadline`"),
             Self::WorkflowSkipped => (Test, "a workflow that it depends on did not complete", ""),
+            Self::TooFewVus => (
+                Test,
+                "a datacenter had a share of the iterations, but no VU",
+                "give the workflow more VUs, or use fewer datacenters",
+            ),
             Self::GeneratorLate => {
                 (Generator, "the generator was too late", "give it more CPU, or add workers")
             }
@@ -138,6 +147,11 @@ impl LoadCause {
             Self::MetricsLost => {
                 (Cluster, "its metrics did not reach the gate", "see the events of the job")
             }
+            Self::EarlierRelease => (
+                Cluster,
+                "a node of an earlier release did not account for it",
+                "finish the upgrade",
+            ),
             Self::BestEffort => (User, "`best_effort` ended the job without a datacenter", ""),
             Self::ScaledDown => (User, "the load was scaled down", ""),
             Self::Cancelled => (User, "the load was cancelled", ""),
@@ -194,5 +208,20 @@ impl OwnLimit {
             ),
         };
         Words { side: Side::Generator, sentence, advice }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_has_each_cause_in_the_words_of_the_table() {
+        let page = include_str!("../../../docs/results.md");
+        let causes = LoadCause::ALL.map(LoadCause::words);
+
+        for Words { sentence, .. } in causes.into_iter().chain(OwnLimit::ALL.map(OwnLimit::words)) {
+            assert!(page.contains(&format!("| {sentence} |")), "docs/results.md lacks: {sentence}");
+        }
     }
 }

@@ -80,7 +80,10 @@ pub struct ChartCell {
     pub datacenter: PartIndex,
     /// Requests by outcome.
     pub outcomes: OutcomeCounts,
-    /// Their latencies.
+    /// Requests that started. Absent in data before 0.2.0, which has only those that ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent: Option<u64>,
+    /// Latencies of those that ended.
     pub latency: CoarseHistogram,
     /// The sum of them.
     pub time: Duration,
@@ -183,6 +186,7 @@ impl ChartPoint {
                 part: part.map(Arc::from),
                 datacenter,
                 outcomes: OutcomeCounts::default(),
+                sent: None,
                 latency: CoarseHistogram::default(),
                 time: Duration::ZERO,
                 longest: Duration::ZERO,
@@ -208,12 +212,18 @@ impl Stretch for ChartPoint {
         self.changed_ms = u64::try_from(newest.as_millis()).unwrap_or(u64::MAX);
         let window = &delta.figures;
         self.add(delta.attempt.shard.part, &window.figures, window.vus, window.busiest_core);
+        for (step, part, counted) in window.figures.steps_and_parts() {
+            let sent =
+                if window.load.is_some() { counted.started } else { counted.outcomes.total() };
+            *self.cell(step, part, delta.attempt.shard.part).sent.get_or_insert(0) += sent;
+        }
     }
 
     fn join(&mut self, other: &Self) {
         self.changed_ms = self.changed_ms.max(other.changed_ms);
         for cell in &other.cells {
             let mine = self.cell(cell.step, cell.part.as_deref(), cell.datacenter);
+            *mine.sent.get_or_insert(0) += cell.sent.unwrap_or_else(|| cell.outcomes.total());
             mine.outcomes += &cell.outcomes;
             mine.latency.merge(&cell.latency);
             mine.time += cell.time;

@@ -54,7 +54,10 @@ impl WindowFigures {
     /// Whether there is nothing to tell.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.figures == Figures::default() && self.exchanges.is_empty() && self.vus == 0
+        self.figures == Figures::default()
+            && self.exchanges.is_empty()
+            && self.vus == 0
+            && self.load.is_none()
     }
 
     /// Joins what several cores or windows of one attempt did. `later` is not before `self`.

@@ -317,17 +317,6 @@ impl<H> Figures<H> {
         sum
     }
 
-    /// Requests of a step, or of a part of it.
-    #[must_use]
-    pub fn count_of(&self, step: StepIndex, part: Option<&str>) -> u64 {
-        let is_it = |(key, _): &&(PartKey, _)| key.step == step && Some(&*key.name) == part;
-        let figures = match part {
-            Some(_) => self.parts.iter().find(is_it).map(|(_, figures)| figures),
-            None => self.step(step),
-        };
-        figures.map_or(0, |figures| figures.outcomes.total())
-    }
-
     /// The figures of one step, if it had requests.
     #[must_use]
     pub fn step(&self, step: StepIndex) -> Option<&StepFigures<H>> {

@@ -19,6 +19,7 @@
 //! assert_eq!(a.percentile(100.0), Duration::from_millis(3));
 //! ```
 
+mod account;
 mod buckets;
 mod cause;
 mod charts;
@@ -37,6 +38,7 @@ mod threshold;
 mod timeline;
 mod watermark;
 
+pub use account::{Account, AttemptKey, Counting, Evidence, Interruption, Reported};
 pub use cause::{LoadCause, OwnLimit, Side, Words};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
 pub use delta::{Delta, Exchange, WindowFigures};

@@ -15,7 +15,8 @@ pub struct LoadCounts {
     pub begins_at: u64,
     /// Planned load that became due.
     pub due: u64,
-    /// Starts that a Poisson schedule drew beyond those that were due.
+    /// Load beyond what was due, or less: a Poisson schedule draws its starts at random, and users
+    /// can add VUs to an `externally-controlled` load.
     pub surplus: i64,
     /// Time in which looping VUs ran.
     pub vu_time: u64,

@@ -134,7 +134,7 @@ impl Recorder {
         self.iterations_idle += 1;
     }
 
-    /// Counts starts that found no free user.
+    /// Counts starts of an arrival rate that were not made.
     pub fn drop_starts(&mut self, count: u64) {
         self.dropped += count;
     }

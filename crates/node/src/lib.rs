@@ -542,6 +542,8 @@ impl Roles {
             settings.leader_lease = timers.leader_lease;
             settings.managers = config.peers.len() + 1;
             settings.stop_limit = timers.stop_limit;
+            // Without a listener, the only worker is in this process.
+            settings.leases_in_pieces = listener.is_some();
             let (storage, observer) = (storage.clone(), Arc::clone(&observer));
             let mut host = ManagerHost::open(settings, timers.ledger(), storage, observer)?;
             host.traces = traces(Role::Manager, identity);

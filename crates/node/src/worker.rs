@@ -127,6 +127,9 @@ impl WorkerHost {
                 };
                 (attempt, self.engine.stop(attempt, stop, within))
             }
+            EngineCommand::HandOver { attempt, at, within } => {
+                (attempt, self.engine.hand_over(attempt, at, within))
+            }
             EngineCommand::Discard { attempt } => {
                 self.engine.discard(attempt);
                 return;

@@ -31,6 +31,7 @@ fn plan() -> ChartPlan {
 /// A second with this many requests, of which one in ten failed.
 fn window(second: u64, requests: u64) -> ChartWindow {
     let cell = ChartStep {
+        sent: None,
         step: "buy/pay".to_owned(),
         datacenter: 0,
         requests,

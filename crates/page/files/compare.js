@@ -83,7 +83,7 @@ function draw({ headline, conditions, changes, tolerance }, runs, others) {
 
 function drawPair(before, after, others) {
   const go = (before, after) => (location.search = new URLSearchParams({ before, after })),
-    sign = { passed: "✓", failed: "✗", finished: "–", stopped: "■" },
+    sign = { passed: "✓", failed: "✗", finished: "–", stopped: "■", inconclusive: "!" },
     text = run => [sign[run.verdict], day(run.ended, Date.now()), clock(run.ended), ...Object.values(run.labels),
       run.isBaseline && "baseline"].filter(Boolean).join(" ");
   const known = id => others.some(run => run.id === id),

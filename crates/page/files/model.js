@@ -71,6 +71,7 @@ export const isSilent = threshold => threshold.value == null;
 export function distance(threshold) {
   const part = used(threshold);
   if (isSilent(threshold)) return "no data ";
+  if (!Number.isFinite(part)) return isBroken(threshold) ? "over " : "within";
   if (part >= 2) return digits(part) + "× over ";
   return part > 1 ? `${Math.round(part * 100 - 100)} % over ` : `${Math.round(100 - part * 100)} % left`;
 }
@@ -104,7 +105,8 @@ export function verdict(view) {
   const [word, tone, text] =
     view.state === "waiting" ? [view.starts]
     : view.state === "stopped" ? ["■ " + capital(view.cause)]
-    : view.late ? ["! Not conclusive", "ours", `the load generator ${is(view)} the bottleneck`]
+    : view.inconclusive && view.state === "finished" ? ["! Inconclusive", "ours", view.inconclusive]
+    : view.late && !isOver(view) ? ["! Not reliable", "ours", "the load generator is the bottleneck"]
     : worst(view) ? [isOver(view) ? "✗ Failed" : "✗ Failing", "bad", worst(view)]
     : view.state === "failed" ? ["✗ Failed", "bad", view.cause]
     : !view.thresholds.length ? [isOver(view) ? "Finished" : "Running", "", "the test has no thresholds"]
@@ -122,7 +124,8 @@ export function because(plan, view, climbsAt) {
   if (cause && state === "failed" && verdict(view).text !== cause) return capital(cause) + ".";
   if (late) {
     const delayed = worst(view) ? capital(worst(view)) + ", but the load generator caused part of that. " : "";
-    return `${delayed}Use more cores or workers for this load.`;
+    const was = isOver(view) ? "The load generator was the bottleneck. " : "";
+    return `${delayed || was}Use more cores or workers for this load.`;
   }
   const others = rest ? `; the other ${rest > 1 ? `${rest} thresholds` : "threshold"} ${rest > 1 || isOver(view) ? pass(view) : "passes"}` : "",
     start = isOver(view) ? "started" : "starts",
@@ -143,19 +146,29 @@ export function trust(run) {
   const { view, link, events } = run,
     gaps = events.filter(event => event.gap).length,
     good = gaps ? `good, except for ${gaps > 1 ? gaps + " gaps" : "one gap"}` : "good";
-  const bad = view.late ? "latency is not reliable"
+  const bad = view.inconclusive ? "the test did not take place as written"
+    : view.late ? "latency is not reliable"
     : link ? "these metrics are outdated"
     : silentOnes(run).length ? "one datacenter is missing" : view.lacks;
   const rows = { Load: load, Generator: generator, Gaps: gapsOf, Data: data, ...(view.baseline !== undefined && { Baseline: baselineOf }) };
   return { rows: Object.entries(rows).map(([name, text]) => [name, text(run)]), says: bad ?? good, isBad: !!bad };
 }
 
-function load({ plan, view: { iterations, dropped }, total: { sent, planned } }) {
+function load(run) {
+  const { inFlight } = run.view;
+  if (!inFlight?.requests) return sentLoad(run);
+  return [sentLoad(run), `; ${count(inFlight.requests)} in flight, the oldest for ${duration(inFlight.oldest)}`];
+}
+function sentLoad({ plan, view: { account = [], iterations, dropped }, total: { sent, planned } }) {
+  const missing = account.flatMap(({ workflow, planned, causes }) =>
+    causes.filter(({ side }) => side !== "user").map(({ amount, text }) => ({ workflow, part: amount / planned, text })));
+  const [most] = missing.toSorted((a, b) => b.part - a.part);
+  if (most) return ours(`${share(most.part)} of ${most.workflow} is missing`, `: ${most.text}`);
   if (isCounted(plan)) {
     return [h("b", share(sent / Math.round(planned))), ` of the planned load was sent: ${about(sent)} of ${about(planned)} requests`];
   }
   if (!dropped) return `✓ ${many(iterations, "iteration")} completed, none dropped`;
-  return ours(`${share(dropped / (iterations + dropped))} dropped`, `: no VU was free for ${many(dropped, "iteration")}`);
+  return ours(`${share(dropped / (iterations + dropped))} dropped`, `: ${many(dropped, "iteration")}`);
 }
 function generator({ view: { late, lag }, total }) {
   const figures = `lag p99 ${duration(lag)}, busiest core ${share(total.busy)}`;
@@ -187,7 +200,8 @@ function baselineOf({ view: { baseline } }) {
   if (!baseline) return "there is no earlier run of this test";
   const { before, after, headline } = baseline,
     worst = baseline.changes.find(({ isReal, isWorse }) => isReal && isWorse),
-    says = worst ? ["! Worse: ", headline.replace(/^.*?: /, "")] : "✓ nothing got worse";
+    says = worst ? ["! Worse: ", headline.replace(/^.*?: /, "")]
+      : baseline.inconclusive ? "? cannot tell: " + baseline.inconclusive : "✓ nothing got worse";
   return [h(worst ? "span.bad" : "span", says), " ", h("a", { href: `compare.html?before=${before}&after=${after}` }, "Compare")];
 }
 

@@ -13,7 +13,7 @@ const STATES = {
     paused: ["❚❚", "paused"],
     stopping: ["■", "stopping"],
   },
-  VERDICTS = { passed: ["✓", ""], failed: ["✗", "bad"], finished: ["–", "quiet"], stopped: ["■", "quiet"] };
+  VERDICTS = { passed: ["✓", ""], failed: ["✗", "bad"], finished: ["–", "quiet"], stopped: ["■", "quiet"], inconclusive: ["!", "ours"] };
 
 export function page(source) {
   const filter = { test: query.get("test"), outcome: query.get("outcome"), find: query.get("find") },
@@ -53,8 +53,8 @@ export function page(source) {
 }
 
 function drawAll(running, past, choice, source) {
-  const { passed, failed, finished, stopped } = past.counts,
-    isFirstVisit = !running.length && !(passed + failed + finished + stopped);
+  const { passed, failed, finished, stopped, inconclusive = 0 } = past.counts,
+    isFirstVisit = !running.length && !(passed + failed + finished + stopped + inconclusive);
   for (const part of document.querySelectorAll(".part")) part.hidden = isFirstVisit !== (part.id === "start");
   if (isFirstVisit) {
     show("verdict", "No runs yet");

@@ -75,7 +75,7 @@ export class Shaper {
       step: stepOf(c.step),
       datacenter: c.datacenter,
       planned: c.planned ?? 0,
-      sent: c.requests,
+      sent: c.sent ?? c.requests,
       users: c.time_ms / d.length_ms,
       longest: c.longest_ms,
       failed: c.failed,
@@ -98,11 +98,11 @@ export class Shaper {
     return [["event", { id, at: seconds(at), to: null, fault, text, short: short(text), more: "", gap: null }]];
   }
   #gaps(gaps) {
-    return gaps.map(({ from_ms: from, to_ms: to, workflow, worker, datacenter, cause }, i) => {
-      const words = cause.replaceAll("_", " ");
-      const text = `Load of ${workflow} was not sent: ${words} (${worker})`;
+    return gaps.map(({ from_ms: from, to_ms: to, workflow, worker, datacenter, cause, text: sentence }, i) => {
+      const words = sentence || cause.replaceAll("_", " ");
+      const text = `Load of ${workflow} was interrupted: ${words}${worker && ` (${worker})`}`;
       const gap = { datacenter, cause: words };
-      return ["event", { id: "gap " + i, at: seconds(from), to: seconds(to), fault: "ours", text, short: words, more: "", gap }];
+      return ["event", { id: "gap " + i, at: seconds(from), to: seconds(to), fault: "ours", text, short: short(words), more: "", gap }];
     });
   }
 
@@ -123,6 +123,7 @@ export class Shaper {
       ends: d.planned_ms == null ? null : seconds(d.planned_ms),
       iterations: d.iterations,
       dropped: d.dropped,
+      inFlight: d.no_data ? null : { requests: d.in_flight, oldest: d.oldest_request_ms },
       datacenters: this.#datacenters(d.datacenters, d.elapsed_ms),
       scale: Object.fromEntries(scale),
       examples: d.examples.map(({ step, outcome, at_ms, error }) => this.#example(step, outcome, at_ms, { error })),
@@ -164,6 +165,8 @@ export class Shaper {
       starts: null,
       waits: null,
       cause: d.cause,
+      inconclusive: d.inconclusive,
+      account: d.account,
       thresholds: this.#thresholds(d.thresholds),
       late: d.generator.limited ? { why: d.generator.reason } : null,
       lacks: missing.length ? `no results from ${missing.join(" and ")}` : isIncomplete ? "some metrics are missing" : null,

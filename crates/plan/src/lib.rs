@@ -17,6 +17,7 @@
 //! ```
 
 mod context;
+mod due;
 pub mod expr;
 mod flow;
 mod ir;

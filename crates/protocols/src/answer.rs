@@ -238,6 +238,12 @@ impl Keep {
 }
 
 impl KeptResponse {
+    /// Whether its protocol has a status that people know by its number.
+    #[must_use]
+    pub fn has_status_line(&self) -> bool {
+        self.head.starts_with(b"HTTP/")
+    }
+
     /// Nothing yet; what is kept later comes from the budget if it is large.
     #[must_use]
     pub fn new(budget: &Arc<BodyBudget>) -> Self {

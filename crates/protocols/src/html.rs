@@ -119,9 +119,11 @@ mod tests {
     fn secrets_stay_masked_whatever_markup_does_to_them() {
         let named = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         let secrets = Secrets([("a", "first  half<b>x"), ("b", "second-secret")].map(named).into());
-        let mut kept = KeptResponse::default();
-        kept.head = b"HTTP/1.1 403 Forbidden\r\ncontent-type: text/html\r\n\r\n".to_vec();
-        kept.body = b"<p>Denied: first  half<b>x and second-<i>secret</i>".to_vec();
+        let kept = KeptResponse {
+            head: b"HTTP/1.1 403 Forbidden\r\ncontent-type: text/html\r\n\r\n".to_vec(),
+            body: b"<p>Denied: first  half<b>x and second-<i>secret</i>".to_vec(),
+            ..KeptResponse::default()
+        };
 
         let text = page_text(&kept, &secrets, 200).unwrap();
 

@@ -149,6 +149,9 @@ pub struct ChartStep {
     pub datacenter: u16,
     /// Requests, however they ended.
     pub requests: u64,
+    /// Requests that started; absent in results before 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent: Option<u64>,
     /// Requests that were planned; absent if their number is not fixed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub planned: Option<f64>,
@@ -416,6 +419,7 @@ impl<'a> Schedule<'a> {
                 step: self.plan.names().step_or_part(cell.step, cell.part.as_deref()),
                 datacenter: cell.datacenter.0,
                 requests: cell.outcomes.total(),
+                sent: cell.sent,
                 planned: is_counted
                     .then(|| planned_at(cell.step.get(), usize::from(cell.datacenter.0))),
                 time_ms: as_ms(cell.time),
@@ -449,6 +453,7 @@ impl<'a> Schedule<'a> {
                     step: self.plan.steps[step].name.clone(),
                     datacenter: u16::try_from(datacenter).unwrap_or(u16::MAX),
                     requests: 0,
+                    sent: None,
                     planned: Some(planned),
                     time_ms: 0.0,
                     longest_ms: 0.0,

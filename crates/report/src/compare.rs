@@ -93,6 +93,7 @@ enum Doubt<'a> {
     Run { which: &'static str, flaw: Flaw<'a> },
     NoCommonStep,
     FewRequests,
+    Unanswered(&'a str),
     Noise { change: &'a Change, tolerance: f64 },
 }
 
@@ -144,6 +145,7 @@ impl Doubt<'_> {
         match self {
             Self::Run { which, flaw } => flaw.in_words(which),
             Self::NoCommonStep => "the runs have no step in common".to_owned(),
+            Self::Unanswered(step) => format!("no request of {step} ended in the second run"),
             Self::FewRequests => format!(
                 "there are too few requests to compare latencies; a step needs {REQUESTS_MIN} in each run"
             ),
@@ -221,6 +223,12 @@ fn doubt<'a>(
         flaws.into_iter().find_map(|(which, flaw)| Some(Doubt::Run { which, flaw: flaw? }));
     if flawed.is_some() || is_worse {
         return flawed;
+    }
+    // It may be slower than anything that was measured.
+    let mut steps =
+        runs[1].summary.steps.iter().filter(|step| runs[0].steps.contains_key(&step.name));
+    if let Some(step) = steps.find(|step| step.totals.requests > 0 && step.latency_us.count == 0) {
+        return Some(Doubt::Unanswered(&step.name));
     }
     // A step that runs rarely, such as a login, must not make each comparison of its test inconclusive.
     let mut frequent = medians.iter().filter(|median| median.has_enough_requests);
@@ -368,7 +376,7 @@ fn conditions(before: Side<'_>, after: Side<'_>, [a, b]: &[Measured<'_>; 2]) -> 
                 0 => name.clone(),
                 more => format!("{name} and {}", many(more as u64, "other step")),
             };
-            differ.push(format!("only the {which} run has requests of {steps}"));
+            differ.push(format!("only the {which} run has latencies of {steps}"));
         }
         if run.summary.partial {
             differ.push(format!("the result of the {which} run is partial"));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Histogram, SparseHistogram, Values};
 use hyperscale_model::Outcome;
+use hyperscale_plan::{FlowMetric, Plan};
 
 use crate::summary::nine_digits;
 use crate::{ChartPlace, ChartStep, JobResult, Latency};
@@ -49,7 +50,9 @@ pub fn csv(result: &JobResult) -> String {
     };
     for point in &result.series {
         let clock = clock(point.at_ms);
-        for (index, step) in &point.figures.steps {
+        // A step whose requests have only started has nothing to show yet.
+        let steps = point.figures.steps.iter();
+        for (index, step) in steps.filter(|(_, step)| step.outcomes.total() + step.retries > 0) {
             let name = result.plan.steps.get(index.get()).map_or("", |step| step.name.as_str());
             let latency = of(&step.latency);
             let service_time = of(&step.service_time);
@@ -87,7 +90,9 @@ pub fn csv(result: &JobResult) -> String {
             text.push_str(&",".repeat(AGGREGATES.len()));
             text.push('\n');
         }
-        for (key, values) in &point.figures.series {
+        for (key, values) in
+            point.figures.series.iter().filter(|(key, _)| has_rows(&result.plan, &key.metric))
+        {
             let mut all = Values::<Histogram>::new(values.kind());
             all.merge(values);
             let tags = key.tags.iter().map(|(name, value)| format!("{name}={value}"));
@@ -128,6 +133,13 @@ pub fn csv(result: &JobResult) -> String {
         }
     }
     text
+}
+
+/// Metrics of iterations, groups, and loops have rows only if a threshold names them: readers of a test
+/// without custom metrics expect only rows of steps.
+fn has_rows(plan: &Plan, metric: &str) -> bool {
+    FlowMetric::named(metric).is_none_or(|flow| !plan.records(flow))
+        || plan.thresholds.iter().any(|threshold| threshold.metric == metric)
 }
 
 /// The columns of a step in a datacenter, of which only counts, mean, and maximum are known exactly.
@@ -204,6 +216,7 @@ mod tests {
         let mut result = sample::result();
         let before = csv(&result);
         let cell = |datacenter, requests| ChartStep {
+            sent: None,
             step: "browse/list".to_owned(),
             datacenter,
             requests,

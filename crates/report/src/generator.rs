@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use hyperscale_metrics::{Histogram, Point, Strain};
+use hyperscale_plan::{LoadKind, Workflow};
 use serde::{Deserialize, Serialize};
 
 use crate::terminal::us;
@@ -172,6 +173,17 @@ fn share_of(time: Duration, all: Duration) -> f64 {
 pub(crate) fn generator(input: &SummaryInput<'_>) -> GeneratorView {
     let SummaryInput { limited, duration, figures, .. } = *input;
     let reason = limited.is_bottleneck(duration).then(|| limited.reason());
+    let sets_up = |workflow: &Workflow| {
+        workflow.load.kind() == LoadKind::Arrivals && !workflow.vu_setup.is_empty()
+    };
+    let is_only_late = limited.late > limited.busy && limited.lost() < limited.late / 2;
+    let reason =
+        reason.map(|reason| match is_only_late && input.plan.workflows.iter().any(sets_up) {
+            true => format!(
+                "{reason}; new VUs first run `each_vu.setup`, so see the latency of its steps"
+            ),
+            false => reason,
+        });
     let mut latency = Histogram::new();
     figures.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
     GeneratorView {

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use crate::account::sentences;
 use crate::{JobResult, ThresholdView, count, share, threshold_value};
 
 /// Thresholds and checks as test cases: a failed threshold and a check that ever failed
@@ -96,6 +97,10 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
                 format!("failed {} of {} times ({share})", count(check.failed), count(all));
             end_with_problem(text, "failure", "check", &message)?;
         }
+    }
+    let account: Vec<String> = sentences(&summary.account).map(|line| escape(&line)).collect();
+    if !account.is_empty() {
+        writeln!(text, "    <system-out>{}</system-out>", account.join("\n"))?;
     }
     writeln!(text, "  </testsuite>\n</testsuites>")
 }

@@ -3,6 +3,7 @@
 //! [`Summary`] is what scripts read (schema 1), [`JobResult`] holds everything that a report shows,
 //! [`LiveView`] is the job as it runs. All of them are data: whoever shows them needs no cluster.
 
+mod account;
 mod charts;
 mod compare;
 mod csv;
@@ -19,7 +20,9 @@ mod sample;
 mod step_summary;
 mod summary;
 mod terminal;
+mod verdict;
 
+pub use account::{AccountUnit, AccountView, LimitView, MissingView};
 pub use charts::{
     ChartPlace, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
     PlannedStep, Schedule, Share, Turn,
@@ -28,9 +31,11 @@ pub use compare::{Change, Comparison, Flaw, Side, Tolerance, compare, usual_chan
 pub use csv::{csv, csv_field};
 pub use failures::flow_lines;
 pub use generator::{GeneratorView, Limited};
+pub use hyperscale_metrics::{LoadCause, OwnLimit};
 pub use junit::junit;
 pub use live::{
-    ExampleView, LiveStep, LiveView, ScaleView, ThresholdView, threshold_label, threshold_scope,
+    ExampleView, LiveStep, LiveView, ScaleView, ThresholdView, in_flight, live_rate,
+    threshold_label, threshold_scope,
 };
 pub use messages::messages;
 pub use outline::{
@@ -48,3 +53,4 @@ pub use terminal::{
     aligned_duration, bytes, count, duration, headline, job_time, many, metric_text, plain, rate,
     share, shortened, summary_text, threshold_value, utc,
 };
+pub use verdict::verdict;

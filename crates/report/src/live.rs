@@ -4,7 +4,9 @@ use hyperscale_model::{JobId, JobState};
 use hyperscale_plan::{Amount, DatacenterFilter, Load, LoadKind, Threshold, Unit, Workflow};
 use serde::{Deserialize, Serialize};
 
-use crate::{DatacenterFigures, GapView, Latency, MetricSummary, RowsView, job_time};
+use crate::{
+    DatacenterFigures, GapView, Latency, MetricSummary, RowsView, count, duration, job_time, rate,
+};
 
 /// Snapshot of a running job, with everything that a display needs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -30,10 +32,19 @@ pub struct LiveView {
     pub vus_max: u32,
     /// Planned arrival rate at this moment, in iterations per second.
     pub planned_rate: f64,
-    /// Requests per second over the last second.
+    /// Requests that started in the last second.
     pub request_rate: f64,
     /// Iterations per second over the last second.
     pub iteration_rate: f64,
+    /// Set while a running worker has not reported lately. Rates and requests in flight then lack its share.
+    #[serde(default)]
+    pub no_data: bool,
+    /// Requests that have started and not ended.
+    #[serde(default)]
+    pub in_flight: u64,
+    /// The age of the oldest of them.
+    #[serde(default)]
+    pub oldest_request_ms: u64,
     /// Requests in all.
     pub requests: u64,
     /// Failed requests in all.
@@ -76,6 +87,20 @@ pub struct LiveView {
     /// Scale of each workflow's load, in the plan's order.
     #[serde(default)]
     pub scales: Vec<ScaleView>,
+}
+
+/// One of a view's rates, unless a worker is silent.
+#[must_use]
+pub fn live_rate(view: &LiveView, per_second: f64) -> String {
+    if view.no_data { "no data".to_owned() } else { rate(per_second) }
+}
+
+/// The requests in flight, if there are any. Their latency is not in the percentiles yet.
+#[must_use]
+pub fn in_flight(view: &LiveView) -> Option<String> {
+    let oldest = duration(std::time::Duration::from_millis(view.oldest_request_ms));
+    (view.in_flight > 0 && !view.no_data)
+        .then(|| format!("in flight {}, oldest {oldest}", count(view.in_flight)))
 }
 
 /// Scale of a workflow's load.

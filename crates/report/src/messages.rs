@@ -2,14 +2,17 @@
 
 use serde_json::{Value, json};
 
-use crate::terminal::{dropped_text, idle_text, metric_text, rows_text};
+use crate::account::sentences;
+use crate::failures::flow_lines;
+use crate::terminal::{idle_text, metric_text, rows_text, unfinished_texts};
 use crate::{ChartPlan, JobResult, many};
 
 /// The messages, in order: names and values.
 pub fn messages(result: &JobResult) -> impl Iterator<Item = (&'static str, Value)> {
     let JobResult { summary, plan, started, charts, events, exchanges, .. } = result;
     let plan = ChartPlan::of(summary.job, plan, *started, charts.datacenters.clone());
-    let own = summary.metrics.iter().filter(|metric| !metric.is_built_in()).map(metric_text);
+    let own =
+        summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan)).map(metric_text);
     let own: Vec<String> = own.chain(summary.rows.iter().map(rows_text)).collect();
     std::iter::once(("plan", json!(plan)))
         .chain(charts.windows.iter().map(|window| ("window", json!(window))))
@@ -24,23 +27,19 @@ pub fn messages(result: &JobResult) -> impl Iterator<Item = (&'static str, Value
 /// Limits of the results, beside those that pages find themselves.
 fn notes(result: &JobResult) -> Vec<String> {
     let summary = &result.summary;
-    let mut notes = Vec::new();
+    let mut notes: Vec<String> = sentences(&summary.account).map(|text| text + ".").collect();
+    notes.extend(flow_lines(result).into_iter().map(|(_, line)| line + "."));
     if summary.late_requests > 0 {
         let late = many(summary.late_requests, "request");
         notes.push(format!("Reported too late to be counted: {late}."));
     }
-    if summary.totals.dropped_late > 0 {
-        let late = many(summary.totals.dropped_late, "planned iteration");
-        notes.push(format!(
-            "Dropped {late}: the load generator was too late, because its machine was busy or \
-             suspended."
-        ));
+    // Results before 0.2.0 have no account.
+    if summary.account.is_empty() && summary.totals.dropped > 0 {
+        notes.push(format!("Dropped {}.", many(summary.totals.dropped, "planned iteration")));
     }
+    notes.extend(unfinished_texts(summary).into_iter().map(|text| text + "."));
     if let Some(idle) = idle_text(summary) {
         notes.push(format!("{idle}."));
-    }
-    if let Some(dropped) = dropped_text(result) {
-        notes.push(format!("{dropped}. Raise max_vus, or the target is too slow for this rate."));
     }
     if summary.totals.requests == 0 {
         notes.push("No request was sent.".to_owned());

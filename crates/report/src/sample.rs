@@ -115,6 +115,8 @@ pub(crate) fn result() -> JobResult {
         vu_seconds: 0.0,
         cause: LoadCause::WorkerLost,
         worker: NodeId(7),
+        worker_name: String::new(),
+        stretch: None,
     };
     let summary = Summary::build(SummaryInput {
         job,
@@ -125,6 +127,8 @@ pub(crate) fn result() -> JobResult {
         gaps: &[crate::gap_view(&plan, &gap, "eu-worker-7".to_owned())],
         rows: &[],
         late_requests: 0,
+        inconclusive: None,
+        account: &[],
         is_incomplete: false,
         duration: Duration::from_secs(4),
         running: &[],

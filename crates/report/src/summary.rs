@@ -8,13 +8,13 @@ use hyperscale_metrics::{
     BuiltIn, Figures, Filter, Histogram, MetricKind, Scoped, SeriesKey, Source, StepFigures,
     StepIndex, Unit, Values, of_requests, read,
 };
-use hyperscale_model::{EndStatus, JobId, OutcomeCounts, Verdict};
-use hyperscale_plan::{OnEnd, Pick, Plan};
+use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, OutcomeCounts, Verdict};
+use hyperscale_plan::{DataIndex, FlowMetric, OnEnd, Pick, Plan};
 use hyperscale_wire::{Gap, LoadCause, RowsUsed};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::generator::generator;
-use crate::{GeneratorView, Limited, StepSummary, ThresholdView};
+use crate::{AccountView, GeneratorView, Limited, StepSummary, ThresholdView};
 
 /// The version of [`Summary`]'s layout.
 pub const SUMMARY_SCHEMA: u32 = 1;
@@ -38,7 +38,10 @@ pub struct Summary {
     /// or `lost`.
     #[serde(default)]
     pub cause_kind: Option<String>,
-    /// Result of the thresholds.
+    /// The way in which the test stopped its job, if it did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abort: Option<Abort>,
+    /// See [`crate::verdict`].
     pub verdict: Verdict,
     /// The reason, if the verdict is inconclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -48,7 +51,10 @@ pub struct Summary {
     pub not_compared: Option<String>,
     /// Set if load or statistics are missing.
     pub partial: bool,
-    /// Load that was planned and not sent.
+    /// What became of the planned load of each workflow. Results before 0.2.0 have none.
+    #[serde(default)]
+    pub account: Vec<AccountView>,
+    /// Interruptions of the load.
     pub gaps: Vec<GapView>,
     /// Use of the rows of each unique data source that ends.
     #[serde(default)]
@@ -177,26 +183,38 @@ pub struct MetricSummary {
 }
 
 /// JSON has whole numbers without a decimal point.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Number {
+    Whole(i64),
+    Other(f64),
+}
+
+impl Number {
+    #[expect(clippy::cast_possible_truncation, reason = "it is whole, and small enough")]
+    fn of(value: f64, serializer: &impl Serializer) -> Self {
+        // Up to 2^53, floating-point numbers have each whole number.
+        let is_whole = value.fract() == 0.0 && value.abs() < 9e15;
+        if is_whole && serializer.is_human_readable() {
+            Self::Whole(value as i64)
+        } else {
+            Self::Other(value)
+        }
+    }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires it")]
+pub(crate) fn whole_number<S: Serializer>(value: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+    Number::of(*value, &serializer).serialize(serializer)
+}
+
 fn whole_numbers<S: Serializer>(
     values: &BTreeMap<String, f64>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    #[derive(Serialize)]
-    #[serde(untagged)]
-    enum Number {
-        Whole(i64),
-        Other(f64),
-    }
-    if !serializer.is_human_readable() {
-        return values.serialize(serializer);
-    }
-    // Up to 2^53, floating-point numbers have each whole number.
-    let is_whole = |value: f64| value.fract() == 0.0 && value.abs() < 9e15;
-    #[expect(clippy::cast_possible_truncation, reason = "it is whole, and small enough")]
-    serializer.collect_map(values.iter().map(|(name, &value)| match is_whole(value) {
-        true => (name, Number::Whole(value as i64)),
-        false => (name, Number::Other(value)),
-    }))
+    let numbers = values.iter().map(|(name, &value)| (name, Number::of(value, &serializer)));
+    let numbers: Vec<_> = numbers.collect();
+    serializer.collect_map(numbers)
 }
 
 /// A value without the digits that computing has added: `0.03`, not `0.030000000000000002`.
@@ -226,7 +244,12 @@ impl MetricSummary {
         let mut metrics: Vec<Self> = built_in.collect();
         for (series, merged) in Self::of_series(plan, scope, over) {
             metrics.push(merged);
-            let several = series.iter().filter(|_| series.len() > 1);
+            // The name of a lone group, loop, or reason is a result too.
+            let is_named = |name| {
+                FlowMetric::named(name).is_some_and(|it| it.tag().is_some() && plan.records(it))
+            };
+            let several =
+                series.iter().filter(|(key, _)| series.len() > 1 || is_named(&key.metric));
             metrics.extend(several.map(|(key, values)| Self {
                 tags: key.tags.iter().map(|(n, v)| (n.to_owned(), v.to_owned())).collect(),
                 ..Self::new(&key.metric, key.unit.clone(), values, over)
@@ -330,13 +353,16 @@ pub struct GapView {
     pub from_ms: u64,
     /// To this time of the job.
     pub to_ms: u64,
-    /// Planned iterations in the gap, for arrival rates.
+    /// Missing iterations, for arrival rates and fixed numbers of iterations.
     pub starts: u64,
     /// Planned VU-seconds in the gap, for other loads.
     pub vu_seconds: f64,
     /// Why.
     pub cause: LoadCause,
-    /// The worker that was lost.
+    /// The cause, for people.
+    #[serde(default)]
+    pub text: String,
+    /// The worker that was lost; empty if none was.
     pub worker: String,
     /// Index of its datacenter among those of the job.
     #[serde(default)]
@@ -376,7 +402,7 @@ pub struct Totals {
     /// Finished iterations that have sent no request although their workflow has some.
     #[serde(default)]
     pub iterations_idle: u64,
-    /// Dropped iterations: no VU was free, or the generator was too late.
+    /// Dropped iterations: starts of an arrival rate that a running worker did not make.
     pub dropped: u64,
     /// Iterations dropped because the generator was too late.
     #[serde(default)]
@@ -467,8 +493,12 @@ pub struct SummaryInput<'a> {
     pub plan: &'a Plan,
     /// Final status.
     pub status: &'a EndStatus,
-    /// Result of the thresholds.
+    /// The verdict.
     pub verdict: Verdict,
+    /// Its reason, if it is inconclusive.
+    pub inconclusive: Option<&'a str>,
+    /// The account of load.
+    pub account: &'a [AccountView],
     /// Each threshold as it stands.
     pub thresholds: &'a [ThresholdView],
     /// Load that was not sent.
@@ -572,7 +602,12 @@ impl Summary {
                 | EndStatus::Skipped { .. } => None,
             },
             verdict: input.verdict,
-            inconclusive: None,
+            abort: match input.status {
+                EndStatus::Failed { cause: FailureCause::Test { abort, .. } } => *abort,
+                _ => None,
+            },
+            account: input.account.to_vec(),
+            inconclusive: input.inconclusive.map(str::to_owned),
             not_compared: None,
             partial: input.is_incomplete || !input.gaps.is_empty(),
             gaps: input.gaps.to_vec(),
@@ -647,6 +682,7 @@ pub fn gap_view(plan: &Plan, gap: &Gap, worker: String) -> GapView {
         starts: gap.starts,
         vu_seconds: gap.vu_seconds,
         cause: gap.cause,
+        text: gap.cause.words().sentence.to_owned(),
         worker,
         datacenter: gap.shard.part.0,
     }
@@ -657,17 +693,18 @@ pub fn gap_view(plan: &Plan, gap: &Gap, worker: String) -> GapView {
 pub fn rows_views(plan: &Plan, used: &[RowsUsed]) -> Vec<RowsView> {
     let sources = (plan.data.iter().enumerate())
         .filter(|(_, source)| source.pick == Pick::Unique && source.on_end == OnEnd::Stop);
-    let views = sources.map(|(index, source)| {
+    let views = sources.filter_map(|(index, source)| {
+        let rows = plan.rows_to_draw(DataIndex(u16::try_from(index).ok()?))?;
         let of_source = || used.iter().filter(|used| used.source.get() == index);
         let sent: u64 = of_source().map(|used| used.sent).sum();
         let possibly_sent: u64 = of_source().map(|used| used.possibly_sent).sum();
-        RowsView {
+        Some(RowsView {
             source: source.name.clone(),
-            rows: source.rows,
+            rows,
             sent,
-            left: source.rows.saturating_sub(sent).saturating_sub(possibly_sent),
+            left: rows.saturating_sub(sent).saturating_sub(possibly_sent),
             possibly_sent,
-        }
+        })
     });
     views.collect()
 }
@@ -678,7 +715,7 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_plan::{DataIndex, DataSource};
+    use hyperscale_plan::DataSource;
 
     use super::*;
 

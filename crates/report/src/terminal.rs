@@ -4,8 +4,9 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use hyperscale_metrics::{MetricKind, Unit};
-use hyperscale_model::{Verdict, calendar};
+use hyperscale_model::{Outcome, Verdict, calendar};
 
+use crate::account::Remark;
 use crate::failures::write_failures;
 use crate::generator::write_generator;
 use crate::{
@@ -167,7 +168,7 @@ pub(crate) fn amount(value: f64, unit: &Unit) -> String {
 }
 
 /// A number with thousands separators and three decimals at most.
-fn decimal(value: f64) -> String {
+pub(crate) fn decimal(value: f64) -> String {
     let text = format!("{:.3}", value.abs());
     let (whole, decimals) = text.split_once('.').unwrap_or((&text, ""));
     let whole = whole.parse().map_or_else(|_| whole.to_owned(), count);
@@ -236,17 +237,18 @@ fn verdict_text(summary: &Summary) -> String {
 }
 
 /// A gap in words, without its time.
-pub(crate) fn gap_text(gap: &GapView) -> String {
-    let amount = if gap.starts > 0 {
-        many(gap.starts, "iteration")
-    } else {
-        format!("{:.1} VU-seconds", gap.vu_seconds)
+fn gap_text(gap: &GapView) -> String {
+    let amount = match (gap.starts, gap.vu_seconds) {
+        (0, 0.0) => "stood still".to_owned(),
+        (0, seconds) => format!("{seconds:.1} VU-seconds missing"),
+        (starts, _) => format!("{} missing", many(starts, "iteration")),
     };
-    let cause = gap.cause.words().sentence;
-    format!(
-        "{} shard {}: {amount} not sent or not reported, {} {cause}",
-        gap.workflow, gap.shard, gap.worker
-    )
+    let worker = if gap.worker.is_empty() { String::new() } else { format!(" ({})", gap.worker) };
+    let why = gap.cause.words().sentence;
+    plain(&format!("{} shard {}, {amount}:", gap.workflow, gap.shard))
+        + "\n   "
+        + why
+        + &plain(&worker)
 }
 
 /// A metric of the test, in a line.
@@ -275,19 +277,22 @@ pub fn metric_text(metric: &MetricSummary) -> String {
     plain(&format!("metric {}{tags}: {values}", metric.name))
 }
 
-/// Why planned load was not sent, if no VU was free for it.
-pub(crate) fn dropped_text(result: &JobResult) -> Option<String> {
-    let totals = &result.summary.totals;
-    let dropped = totals.dropped.saturating_sub(totals.dropped_late);
-    let planned = totals.iterations + totals.iterations_cut + totals.dropped;
-    let with_arrivals = result.plan.workflows.iter().filter(|w| w.load.arrivals().is_some());
-    let vus: u64 = with_arrivals.map(|workflow| u64::from(workflow.load.vus_max())).sum();
-    (dropped > 0).then(|| {
-        let (part, vus) = (share(dropped, planned), count(vus));
-        let busy =
-            if vus == "1" { "the only VU was".to_owned() } else { format!("all {vus} VUs were") };
-        format!("{part} of the load was not sent: {busy} busy")
-    })
+/// What was still running when the load ended, and so is in no latency and no threshold.
+pub(crate) fn unfinished_texts(summary: &Summary) -> Vec<String> {
+    let totals = &summary.totals;
+    let never_ended = (totals.iterations == 0 && totals.iterations_cut > 0)
+        .then(|| "no iteration ran to its end: all were cut when the load ended".to_owned());
+    let cut = summary.steps.iter().filter(|step| {
+        let cancelled = step.totals.outcomes.get(Outcome::Cancelled.as_str());
+        step.totals.requests > 0 && cancelled == Some(&step.totals.requests)
+    });
+    let cut = cut.map(|step| {
+        format!(
+            "no request of {} ended in time, so thresholds say nothing of it",
+            plain(&step.name)
+        )
+    });
+    never_ended.into_iter().chain(cut.take(METRICS_SHOWN)).collect()
 }
 
 /// Iterations that did nothing to the target.
@@ -346,7 +351,10 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
         writeln!(text, "{}", format!(" {sign} {label:width$}   {value}{since}").trim_end())?;
     }
     write_totals(text, summary)?;
-    write_dropped(text, result)?;
+    write_account(text, summary)?;
+    for unfinished in unfinished_texts(summary) {
+        writeln!(text, " ! {unfinished}")?;
+    }
     if let Some(idle) = idle_text(summary) {
         writeln!(text, " ! {idle}")?;
     }
@@ -360,13 +368,13 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
         writeln!(text, " ✗ check `{name}` of {step}: {failed} of {} failed", count(all))?;
     }
     // Those of scripts have a summary of their own.
-    let own = summary.metrics.iter().filter(|metric| !metric.is_built_in());
+    let own = summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan));
     for metric in own.take(if result.plan.is_script() { 0 } else { METRICS_SHOWN }) {
         writeln!(text, " {}", metric_text(metric))?;
     }
     for gap in &summary.gaps {
         let length = duration(Duration::from_millis(gap.to_ms.saturating_sub(gap.from_ms)));
-        writeln!(text, " ! gap at {} for {length}:\n   {}", job_time(gap.from_ms), gap_text(gap))?;
+        writeln!(text, " ! gap at {} for {length} in {}", job_time(gap.from_ms), gap_text(gap))?;
     }
     for rows in &summary.rows {
         writeln!(text, " {}", rows_text(rows))?;
@@ -430,13 +438,24 @@ fn write_totals(text: &mut String, summary: &Summary) -> std::fmt::Result {
     )
 }
 
-fn write_dropped(text: &mut String, result: &JobResult) -> std::fmt::Result {
-    match dropped_text(result) {
-        Some(dropped) => {
-            writeln!(text, " ! {dropped}\n   (raise `max_vus`, or the target is too slow)")
+/// The account of each workflow whose load did not run as planned.
+fn write_account(text: &mut String, summary: &Summary) -> std::fmt::Result {
+    for account in &summary.account {
+        if let Some(sum) = account.sum_text() {
+            writeln!(text, " {sum}")?;
         }
-        None => Ok(()),
+        for Remark { what, why, advice, is_warning } in account.remarks() {
+            let line = format!(" {} {what}: {why}", if is_warning { "!" } else { " " });
+            match line.chars().count() {
+                0..=80 => writeln!(text, "{line}")?,
+                _ => writeln!(text, "{}", line.replacen(": ", ":\n   ", 1))?,
+            }
+            if !advice.is_empty() {
+                writeln!(text, "   ({advice})")?;
+            }
+        }
     }
+    Ok(())
 }
 
 /// Where the test ran, if that was in several datacenters, or if one was lost.
@@ -667,11 +686,39 @@ mod tests {
     #[test]
     fn load_that_was_not_sent_is_told_with_its_reason() {
         let mut result = sample::result();
-        (result.summary.totals.iterations, result.summary.totals.dropped) = (80, 120);
+        let missing = vec![(hyperscale_metrics::LoadCause::NoFreeVu, 120_000_000)];
+        let account = hyperscale_metrics::Account {
+            planned: 200_000_000,
+            done: 80_000_000,
+            missing,
+            ..Default::default()
+        };
+        let (plan, summary) = (&result.plan, &mut result.summary);
+        let view = crate::AccountView::new(plan, &plan.workflows[0], &account);
+        summary.account = vec![crate::AccountView {
+            unit: crate::AccountUnit::Iterations,
+            planned: 200.0,
+            done: 80.0,
+            missing: 120.0,
+            ..view
+        }];
+        summary.account[0].causes[0].amount = 120.0;
+        (summary.verdict, summary.inconclusive) = crate::verdict(&[], &summary.account, 0.1);
 
-        let text = summary_text(&result);
+        let (text, junit) = (summary_text(&result), crate::junit(&result));
 
-        assert!(text.contains("60.0 % of the load was not sent: all 5 VUs were busy"), "{text}");
+        let reason = "60.0 % of the load is missing: all VUs were busy";
+        assert!(text.starts_with(&format!("INCONCLUSIVE: {reason}")), "{text}");
+        assert!(
+            text.contains("browse: 200 iterations planned = 80 done + 120 missing\n"),
+            "{text}"
+        );
+        assert!(text.contains("were busy\n   (raise `max_vus`"), "{text}");
+        assert!(
+            junit.contains(&format!("<error type=\"inconclusive\" message=\"{reason}\"")),
+            "{junit}"
+        );
+        assert!(junit.contains("<system-out>browse: 200 iterations planned"), "{junit}");
     }
 
     #[test]

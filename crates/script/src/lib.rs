@@ -31,6 +31,6 @@ pub use ask::{
     Reply, Timings,
 };
 pub use bundle::{Bundle, Module, ModuleKind};
-pub use program::{Limits, LoadError, Next, Program, Thrown, Vu};
+pub use program::{Limits, LoadError, Next, Program, Thrown, ThrownCause, Vu};
 pub use realm::RealmError;
 pub use state::{Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, SharedArrays, Tags};

@@ -67,8 +67,23 @@ pub struct Thrown {
     pub message: String,
     /// The calls that led there, one a line, with places in the script's own files.
     pub stack: Vec<String>,
-    /// Whether the script was ended from outside, or has ended its test.
-    pub is_stopped: bool,
+    /// What ended the call.
+    pub cause: ThrownCause,
+}
+
+/// What ended a call early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ThrownCause {
+    /// An exception that the script did not catch.
+    Exception,
+    /// The script was ended from outside, or has ended its test.
+    Stopped,
+    /// It computed for too long without a pause.
+    ComputeTime,
+    /// It reached its limit of memory.
+    Memory,
+    /// `setup()` or `teardown()` took too long.
+    TimedOut,
 }
 
 impl std::fmt::Display for Thrown {
@@ -212,6 +227,7 @@ fn import_of(name: &str) -> Option<String> {
 
 /// What is known of an exception.
 fn thrown(error: CaughtError<'_>) -> Thrown {
+    let mut cause = ThrownCause::Exception;
     let (message, stack) = match &error {
         CaughtError::Exception(exception) => {
             // A script may give its error a name that is no text; the message still counts.
@@ -219,6 +235,10 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
             let mut message = exception.message().unwrap_or_default();
             if name == "InternalError" && message.is_empty() {
                 message.push_str("out of memory"); // There was none left for the message.
+            }
+            // QuickJS has no class of its own for this error.
+            if name == "InternalError" && message.starts_with("out of memory") {
+                cause = ThrownCause::Memory;
             }
             if let Some(import) = message.strip_suffix(" is not defined").and_then(import_of) {
                 message = format!("{message} (add `{import}`)");
@@ -230,6 +250,7 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
         }
         // Without memory there is none for an exception either.
         CaughtError::Value(value) if value.is_null() => {
+            cause = ThrownCause::Memory;
             ("null was thrown, or the VU is out of memory".to_owned(), Vec::new())
         }
         CaughtError::Value(value) => {
@@ -238,7 +259,7 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
         }
         CaughtError::Error(error) => (error.to_string(), Vec::new()),
     };
-    Thrown { message, stack, is_stopped: false }
+    Thrown { message, stack, cause }
 }
 
 type Outcome = Result<Option<String>, Thrown>;
@@ -373,7 +394,7 @@ impl Vu {
         let panicked = || Thrown {
             message: "a function of the script engine panicked".to_owned(),
             stack: Vec::new(),
-            is_stopped: false,
+            cause: ThrownCause::Exception,
         };
         let Some(job) = &mut self.job else { return Next::Over(Err(panicked())) };
         let result = match job.step(&mut self.user, reply) {
@@ -384,15 +405,19 @@ impl Vu {
             self.user.state().has_more.set(true); // Whatever it had begun.
         }
         self.job = None;
+        let was_full = self.user.state().was_full.take();
         Next::Over(result.map_err(|thrown| match self.user.was_endless() {
             true => Thrown {
                 message: format!(
                     "the script computed for {:?} without a pause, and was stopped",
                     self.user.stretch()
                 ),
+                cause: ThrownCause::ComputeTime,
                 ..thrown
             },
-            false => Thrown { is_stopped: self.user.was_stopped(), ..thrown },
+            false if self.user.was_stopped() => Thrown { cause: ThrownCause::Stopped, ..thrown },
+            false if was_full => Thrown { cause: ThrownCause::Memory, ..thrown },
+            false => thrown,
         }))
     }
 

@@ -194,6 +194,8 @@ pub(crate) struct State {
     /// Bytes of responses, documents, and cookies that the script still holds, and how many they may be.
     held: Rc<Cell<usize>>,
     pub(crate) held_max: usize,
+    /// Set when the running call reaches that limit.
+    pub(crate) was_full: Cell<bool>,
     /// Holding more than this triggers a garbage collection.
     collect_at: Cell<usize>,
     zero: Instant,
@@ -235,6 +237,7 @@ impl State {
             has_more: Cell::new(false),
             held: Rc::default(),
             held_max,
+            was_full: Cell::new(false),
             collect_at: Cell::new(COLLECT_BYTES_MIN),
             zero,
             exports: RefCell::default(),
@@ -250,6 +253,7 @@ impl State {
         }
         let total = self.held.get() + bytes;
         if total > self.held_max {
+            self.was_full.set(true);
             let most = self.held_max >> 20;
             let why = format!(
                 "out of memory: the script holds more than {most} MiB of responses, documents, and cookies"

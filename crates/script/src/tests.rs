@@ -830,7 +830,7 @@ fn a_failed_expectation_ends_the_test_unless_it_is_soft() {
 
     let (result, lines) =
         run(&format!("{expect} try {{ expect(1).toBe(2) }} catch {{ console.log('caught') }}"));
-    assert!(result.unwrap_err().is_stopped);
+    assert_eq!(result.unwrap_err().cause, crate::ThrownCause::Stopped);
     assert_eq!(lines, ["abort: test aborted: expected 1 to be 2"]);
 }
 

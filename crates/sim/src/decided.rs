@@ -170,7 +170,8 @@ impl Decided {
             for (attempt, number) in shard.attempts.iter().zip(1u32..) {
                 let id = AttemptId { shard: shard_id, number: AttemptNumber(number) };
                 let Some(closed) = &attempt.closed else {
-                    if usize::try_from(number).ok() != Some(shard.attempts.len()) {
+                    let is_newest = usize::try_from(number).ok() == Some(shard.attempts.len());
+                    if !is_newest && attempt.relieved_at.is_none() {
                         return Err(format!("INV-4: {id} is open beside a later one"));
                     }
                     continue;
@@ -212,12 +213,13 @@ impl Decided {
         if known != status {
             return Err(format!("INV-2: {id}/{index} ended as {known:?}, then as {status:?}"));
         }
-        let (Some(total), Some(started)) = (planned.load.iterations(), workflow.started) else {
+        let (Some(_), Some(started)) = (planned.load.iterations(), workflow.started) else {
             return Ok(());
         };
         let is_in_time = *at + Duration::from_millis(300) < started + planned.load.duration();
         for shard in &workflow.shards {
-            let (done, wanted) = (shard.iterations_done(), shard.slice.count(total));
+            let (done, wanted) =
+                (shard.iterations_used(&planned.load), planned.load.due_in_all(&shard.slice));
             // Users stop where unique rows are used up.
             let draws = shard.slice.within(&part.rows);
             let has_rows = shard.rows_end() < UniqueRows::of(&plan, index).draws(&draws);
@@ -225,9 +227,9 @@ impl Decided {
                 && has_rows
                 && *status == EndStatus::Completed
                 && is_in_time;
-            if done > wanted || (is_whole && done != wanted) {
+            if is_whole && done < wanted {
                 return Err(format!(
-                    "{id}/{index} ended as {status:?} with {done} of {wanted} iterations of a shard"
+                    "{id}/{index} ended as {status:?} with {done} of {wanted} iterations of {shard:?}"
                 ));
             }
         }

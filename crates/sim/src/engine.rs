@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_metrics::{Recorder, Sample, WindowFigures};
+use hyperscale_metrics::{LoadCause, LoadCounts, Recorder, Sample, WindowFigures};
 use hyperscale_model::{AttemptId, Outcome, SplitMix, Time};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
@@ -52,6 +52,8 @@ pub(crate) struct Sent {
     pub(crate) users: u64,
     pub(crate) requests: u64,
     pub(crate) iterations: u64,
+    /// Iterations that began and were cut.
+    pub(crate) cut: u64,
     /// Starts that were made or dropped, under an arrival rate.
     pub(crate) starts: u64,
     /// The version of its steering that it obeyed.
@@ -96,7 +98,11 @@ struct Run {
     next_step: Time,
     window: u64,
     recorder: Recorder,
+    counts: LoadCounts,
+    /// The load's time from which another attempt makes its starts.
+    hands_over_at: Option<Duration>,
     carry: f64,
+    /// Iterations that it has begun.
     iterations: u64,
     has_published: bool,
     draws: Option<Draws>,
@@ -126,7 +132,30 @@ impl Draws {
 
 impl Run {
     fn draws_made(&self) -> u64 {
-        self.draws.as_ref().map_or(0, |draws| draws.next - draws.lease.from)
+        let counted = self.left().map_or(0, |_| self.iterations);
+        self.draws.as_ref().map_or(counted, |draws| draws.next - draws.lease.from)
+    }
+
+    /// Iterations that it has still to begin, if their number is fixed.
+    fn left(&self) -> Option<u64> {
+        let assignment = &self.preparation.assignment;
+        let all = self.workflow()?.load.iterations_of(&assignment.slice)?;
+        Some(all.saturating_sub(assignment.iterations_done.saturating_add(self.iterations)))
+    }
+
+    /// What is planned between the load's time that it has come to and a later one, which it has
+    /// come to afterwards.
+    fn pass(&mut self, to: Duration) -> u64 {
+        let slice = &self.preparation.assignment.slice;
+        let due = self.workflow().map_or(0, |it| it.load.due_between(slice, self.load_done, to));
+        self.load_done = self.load_done.max(to);
+        self.counts.due += due;
+        due
+    }
+
+    fn skip(&mut self, to: Duration, cause: LoadCause) {
+        let due = self.pass(to);
+        self.counts.miss(cause, due);
     }
 
     /// How many of so many iterations find their rows, with the draws that they make.
@@ -198,12 +227,21 @@ impl Engine {
     pub(crate) fn command(&mut self, now: Time, command: EngineCommand) {
         match command {
             EngineCommand::Prepare(preparation) => self.prepare(now, preparation),
-            EngineCommand::Start { attempt, start_in, job_elapsed, load_elapsed, late: _ } => {
+            EngineCommand::Start { attempt, start_in, job_elapsed, load_elapsed, late } => {
                 if let Some(run) = self.runs.get_mut(&attempt) {
                     run.phase = Phase::Waiting { until: now + start_in };
                     run.started = now + start_in;
                     (run.job_at_start, run.load_at_start) = (job_elapsed, load_elapsed);
                     run.window = run.window_at(run.started);
+                    let (zero, due) =
+                        (job_elapsed - load_elapsed, job_elapsed.saturating_sub(late));
+                    run.pass(run.steering.pauses.load_time(zero, due));
+                    let assignment = &run.preparation.assignment;
+                    let before = run
+                        .workflow()
+                        .map_or(0, |it| it.load.due_before(&assignment.slice, run.load_done));
+                    let begins_at = run.left().map_or(before, |_| assignment.iterations_done);
+                    run.counts = LoadCounts { begins_at, ..LoadCounts::default() };
                 }
             }
             EngineCommand::Lease { until } => {
@@ -228,6 +266,12 @@ impl Engine {
                 }
             }
             EngineCommand::Stop { attempt, mode, within } => self.stop(now, attempt, mode, within),
+            EngineCommand::HandOver { attempt, at, within: _ } => {
+                self.step(now, attempt);
+                if let Some(run) = self.runs.get_mut(&attempt) {
+                    run.hands_over_at = Some(at);
+                }
+            }
             EngineCommand::Discard { .. } if self.habits.ignores_stop_limit => {}
             EngineCommand::Discard { attempt } => {
                 self.step(now, attempt);
@@ -248,6 +292,10 @@ impl Engine {
         let steps = plan.steps.iter().zip(0..);
         let steps = steps.filter(|(step, _)| step.workflow == attempt.shard.workflow);
         let unique = UniqueRows::of(&plan, attempt.shard.workflow);
+        let load = plan.workflow(attempt.shard.workflow).map(|workflow| &workflow.load);
+        let count = load.and_then(|load| load.iterations_of(&preparation.assignment.slice));
+        let is_leased =
+            count.is_some_and(|count| (1..count).contains(&preparation.assignment.rows.until));
         let run = Run {
             steps: steps.map(|(_, index)| StepIndex(index)).collect(),
             arrivals: plan.workflow(attempt.shard.workflow).and_then(|w| w.load.arrivals()),
@@ -263,12 +311,17 @@ impl Engine {
             next_step: now,
             window: 0,
             recorder: Recorder::new(plan.steps.len(), 0),
+            counts: LoadCounts::default(),
+            hands_over_at: None,
             carry: 0.0,
             iterations: 0,
             has_published: false,
-            draws: (!unique.is_empty()).then(|| {
+            draws: (!unique.is_empty() || is_leased).then(|| {
                 let lease = preparation.assignment.rows.clone();
-                Draws { next: lease.from, end: unique.draws(&lease.slice), lease }
+                let end = count
+                    .filter(|_| unique.is_empty())
+                    .unwrap_or_else(|| unique.draws(&lease.slice));
+                Draws { next: lease.from, end, lease }
             }),
             preparation,
         };
@@ -338,15 +391,16 @@ impl Engine {
         let sent_until = now.min(self.lease_until).max(run.last_step);
         // A pause that was heard of late lies behind: what was sent since is not sent again.
         let from = run.load_time(run.last_step).max(run.load_done);
-        let to = run.load_time(sent_until).min(duration);
-        run.load_done = run.load_done.max(to);
-        let (amount, steered) = (run.steering.amount, run.steering.version);
-        let assignment = &run.preparation.assignment;
-        let slice = &assignment.slice;
-        let total = load.iterations().map(|total| slice.count(total));
-        let left = total.map(|total| {
-            total.saturating_sub(assignment.iterations_done.saturating_add(run.iterations))
-        });
+        let end = run.hands_over_at.map_or(duration, |at| at.min(duration));
+        let to = run.load_time(sent_until).min(end);
+        let mut due = 0;
+        if is_stopping.is_none() {
+            run.skip(from.min(end), LoadCause::GeneratorLate);
+            due = run.pass(to);
+            run.skip(run.load_time(now).min(end), LoadCause::NoLeader);
+        }
+        let (amount, steered, left) = (run.steering.amount, run.steering.version, run.left());
+        let slice = &run.preparation.assignment.slice;
         let mut users = 0;
         let mut count = 0;
         let is_active = is_stopping.is_none() && to > from;
@@ -383,6 +437,20 @@ impl Engine {
         let (iterations, draws) = run.draw(count - dropped);
         // Starts without rows are dropped; users without rows wait.
         run.recorder.drop_starts(if run.arrivals.is_some() { count - iterations } else { 0 });
+        match load.kind() {
+            LoadKind::Arrivals => {
+                run.counts.miss(LoadCause::ScaledDown, due - count);
+                run.counts.miss(LoadCause::NoFreeVu, dropped);
+                run.counts.miss(LoadCause::RowsLate, count - dropped - iterations);
+            }
+            LoadKind::Looping => {
+                let micros = u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(0);
+                let time = if amount.is_some() { due.min(users * micros) } else { due };
+                run.counts.vu_time += time;
+                run.counts.miss(LoadCause::ScaledDown, due - time);
+            }
+            LoadKind::Iterations => {}
+        }
         let is_short = is_active && run.draws.as_ref().is_some_and(Draws::waits);
         let between = (run.last_step, sent_until);
         record(&mut self.random, self.habits.failures, run, iterations, false);
@@ -396,6 +464,7 @@ impl Engine {
                 users,
                 requests,
                 iterations,
+                cut: 0,
                 starts: if run.arrivals.is_some() { count } else { 0 },
                 steered,
                 draws,
@@ -408,16 +477,9 @@ impl Engine {
         run.next_step = now + STEP;
         let at = run.window_at(now);
         if at > run.window {
-            let figures = figures(run, users);
-            let window = run.window;
-            run.window = at;
-            // Users that are suspended have nothing to tell.
-            if !figures.is_empty() {
-                let figures = Box::new(figures);
-                let draws_made = run.draws_made();
-                let event = EngineEvent::Window { attempt: id, window, figures, draws_made };
-                self.events.push(event);
-            }
+            let (figures, draws_made) = (Box::new(figures(run, users, false)), run.draws_made());
+            let window = std::mem::replace(&mut run.window, at);
+            self.events.push(EngineEvent::Window { attempt: id, window, figures, draws_made });
         }
         let has_rows = run.draws.as_ref().is_none_or(|draws| draws.next < draws.end);
         let is_done = left.is_some_and(|left| left == iterations || !has_rows)
@@ -426,7 +488,16 @@ impl Engine {
             if now >= until {
                 self.end(now, id, AttemptEnd::Stopped, false);
             }
+        } else if run
+            .hands_over_at
+            .is_some_and(|at| run.load_done >= at.min(duration) || run.steering.pauses.is_open())
+        {
+            run.phase = Phase::Stopping { until: now + STEP };
         } else if is_done {
+            let left = run.left().unwrap_or(0);
+            run.counts.due += left;
+            run.counts
+                .miss(if has_rows { LoadCause::MaxDuration } else { LoadCause::RowsUsedUp }, left);
             self.end(now, id, AttemptEnd::Finished, false);
         } else if self.random.chance(self.habits.core_loss) {
             let message = "a core panicked".to_owned();
@@ -451,12 +522,10 @@ impl Engine {
             let count = self.random.below(3).min(u64::from(run.arrivals.is_none()));
             self.sent.push(cut(&mut self.random, now, id, &mut run, count));
         }
-        let figures = figures(&mut run, 0);
-        if !figures.is_empty() {
-            let figures = Box::new(figures);
+        if has_run || matches!(run.phase, Phase::CleaningUp { .. }) {
+            let figures = Box::new(figures(&mut run, 0, true));
             let (window, draws_made) = (run.window, run.draws_made());
-            let event = EngineEvent::Window { attempt: id, window, figures, draws_made };
-            self.events.push(event);
+            self.events.push(EngineEvent::Window { attempt: id, window, figures, draws_made });
         }
         let mut published = BTreeMap::new();
         if run.has_published
@@ -475,7 +544,7 @@ impl Engine {
 
 /// Iterations that were on their way, cut: counted, neither good nor bad.
 fn cut(random: &mut SplitMix, now: Time, attempt: AttemptId, run: &mut Run, count: u64) -> Sent {
-    let (count, draws) = run.draw(count);
+    let (count, draws) = run.draw(count.min(run.left().unwrap_or(count)));
     record(random, 0.0, run, count, true);
     Sent {
         attempt,
@@ -484,6 +553,7 @@ fn cut(random: &mut SplitMix, now: Time, attempt: AttemptId, run: &mut Run, coun
         users: 0,
         requests: count * run.steps.len() as u64,
         iterations: 0,
+        cut: count,
         starts: 0,
         steered: run.steering.version,
         draws,
@@ -509,12 +579,15 @@ fn whole(users: u64, each: f64, carry: f64) -> (u64, f64) {
     (wanted as u64, wanted.fract())
 }
 
-fn figures(run: &mut Run, users: u64) -> WindowFigures {
+fn figures(run: &mut Run, users: u64, is_last: bool) -> WindowFigures {
+    let next = LoadCounts { begins_at: run.counts.begins_at, ..LoadCounts::default() };
     let vus = u32::try_from(users).unwrap_or(u32::MAX);
     WindowFigures {
         figures: run.recorder.take(),
         vus,
         busiest_core: 100,
+        load: Some(std::mem::replace(&mut run.counts, next)),
+        is_last,
         ..WindowFigures::default()
     }
 }
@@ -545,8 +618,7 @@ fn record(random: &mut SplitMix, failures: f64, run: &mut Run, iterations: u64, 
         }
         run.recorder.iteration(is_cut);
     }
-    if !is_cut && iterations > 0 {
-        run.iterations += iterations;
-        run.has_published = true;
-    }
+    run.counts.due += run.left().map_or(0, |_| iterations);
+    run.iterations += iterations;
+    run.has_published |= !is_cut && iterations > 0;
 }

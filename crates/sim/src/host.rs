@@ -723,6 +723,7 @@ impl Host {
                         }
                         EngineCommand::Start { attempt, .. }
                         | EngineCommand::Steer { attempt, .. }
+                        | EngineCommand::HandOver { attempt, .. }
                         | EngineCommand::Stop { attempt, .. }
                         | EngineCommand::Discard { attempt } => {
                             effects.push(Effect::Commanded { attempt: *attempt });

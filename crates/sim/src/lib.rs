@@ -10,6 +10,7 @@
 //! assert_eq!(outcome.violation, None);
 //! ```
 
+mod account;
 mod client;
 mod clock;
 mod decided;

@@ -103,6 +103,14 @@ mutations! {
     WaitAlone = "wait-alone",
     /// Cores clean up for as long as the test says, and their workers do not tell.
     OutliveStops = "outlive-stops",
+    /// A leader does not say why attempts were closed early.
+    ForgetGaps = "forget-gaps",
+    /// Workers do not say which starts they have left out.
+    ForgetMissing = "forget-missing",
+    /// The attempts of a takeover run a fixed number of iterations from the first one again.
+    RepeatIterations = "repeat-iterations",
+    /// An attempt that relieves another one does not wait for its time.
+    RelieveEarly = "relieve-early",
 }
 
 impl Mutation {
@@ -130,6 +138,10 @@ impl Mutation {
             | Self::OutliveStops
             | Self::StartEmpty
             | Self::ForgetNobody
+            | Self::ForgetGaps
+            | Self::ForgetMissing
+            | Self::RepeatIterations
+            | Self::RelieveEarly
             | Self::ForgetLostRows => Kind::Local,
             Self::ServeUnconfirmed
             | Self::SkipBarrier
@@ -231,6 +243,24 @@ impl Tampering {
                 // As new as it was, and so nothing puts it right.
                 assignment.steering.pauses = Default::default();
                 assignment.steering.amount = None;
+            }
+            (Mutation::ForgetGaps, Message::ManagerToGate(ManagerToGate::PartEnded(result))) => {
+                result.report.gaps.clear();
+            }
+            (Mutation::ForgetMissing, Message::Delta(delta)) => {
+                delta.figures.load.iter_mut().for_each(|counts| counts.missing.clear());
+            }
+            (
+                Mutation::RepeatIterations,
+                Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)),
+            ) => {
+                (assignment.iterations_done, assignment.rows.until) = (0, 0);
+            }
+            (
+                Mutation::RelieveEarly,
+                Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)),
+            ) => {
+                assignment.load_sent = std::time::Duration::ZERO;
             }
             (
                 Mutation::DrawAgain,

@@ -17,6 +17,7 @@ use hyperscale_report::{JobResult, RowsView};
 use hyperscale_wire::{GateToManager, ManagerToWorker, Message, decode_value};
 use hyperscale_worker::Preparation;
 
+use crate::account::{Ran, check_account};
 use crate::client::Learned;
 use crate::decided::{Decided, Trouble, Turn};
 use crate::engine::Sent;
@@ -75,13 +76,14 @@ struct Told {
 struct Attempt {
     requests: u64,
     iterations: u64,
+    cut: u64,
     told: BTreeMap<u64, Told>,
     /// The worker that was told to prepare it, and its life.
     runs_on: Option<(NodeId, u64)>,
     /// Its users until then.
     active: Option<(Time, u64)>,
-    /// The load's time up to which it has sent.
-    load: Duration,
+    /// The load's times between which it has sent.
+    load: Option<(Duration, Duration)>,
     /// Its share of the load.
     slice: Slice,
     /// How it was steered when it sent last.
@@ -374,11 +376,12 @@ impl Oracle {
         let truth = self.attempts.entry(sent.attempt).or_default();
         truth.requests += sent.requests;
         truth.iterations += sent.iterations;
+        truth.cut += sent.cut;
         if sent.users == 0 {
             return Ok(());
         }
         truth.active = Some((between.1, sent.users));
-        truth.load = truth.load.max(sent.load.1);
+        truth.load = Some(truth.load.map_or(sent.load, |(from, to)| (from, to.max(sent.load.1))));
         self.check_steering(trouble, between.0, sent, &load)?;
         let mut users = 0;
         let of_workflow = self.attempts.iter().filter(|(id, _)| {
@@ -392,16 +395,20 @@ impl Oracle {
             if *id == sent.attempt || id.shard != shard {
                 continue;
             }
-            if overlaps {
+            // An arrival rate is handed over at a time of the load, while both attempts run.
+            if overlaps && load.kind() != LoadKind::Arrivals {
                 return Err(format!(
                     "INV-15: {} sends from {}, {id} until {until}",
                     sent.attempt, between.0
                 ));
             }
-            if load.kind() == LoadKind::Arrivals && other.load > sent.load.0 + TOLERANCE {
+            let (first, last) = other.load.unwrap_or_default();
+            let (ends, begins) =
+                if *id < sent.attempt { (last, sent.load.0) } else { (sent.load.1, first) };
+            if load.kind() == LoadKind::Arrivals && ends > begins + TOLERANCE {
                 return Err(format!(
-                    "INV-15: {} sends from {:?} of its load, {id} has sent until {:?}",
-                    sent.attempt, sent.load.0, other.load
+                    "INV-15: of {} and {id}, one sends until {ends:?} of its load, the next from {begins:?}",
+                    sent.attempt
                 ));
             }
         }
@@ -791,6 +798,16 @@ impl Oracle {
             return Err(format!("INV-12: {id} ended without a stored result"));
         };
         self.check_rows(id, result)?;
+        check_account(result, job.parts_kept().count(), |workflow| {
+            let own = self
+                .attempts
+                .iter()
+                .filter(|(it, _)| (it.shard.job, it.shard.workflow) == (id, workflow));
+            own.fold(Ran::default(), |sum, (_, it)| Ran {
+                finished: sum.finished + it.iterations,
+                cut: sum.cut + it.cut,
+            })
+        })?;
         let totals = &result.summary.totals;
         let outcomes: u64 = totals.outcomes.values().sum();
         let steps: u64 = result.summary.steps.iter().map(|step| step.totals.requests).sum();

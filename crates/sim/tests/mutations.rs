@@ -44,6 +44,10 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         Mutation::IgnoreLease => 22,
         Mutation::DropResult => 34,
         Mutation::StartEmpty => 9,
+        Mutation::ForgetGaps
+        | Mutation::ForgetMissing
+        | Mutation::RepeatIterations
+        | Mutation::RelieveEarly => 0,
     })
 }
 

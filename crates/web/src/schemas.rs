@@ -1,5 +1,6 @@
 //! JSON Schemas of all requests and responses. A test compares them with the serialized types.
 
+use hyperscale_report::{LoadCause, OwnLimit};
 use serde_json::{Map, Value, json};
 
 use crate::problem::KINDS;
@@ -35,6 +36,9 @@ pub(crate) fn schemas() -> Map<String, Value> {
         metric_summary(),
         threshold_view(),
         gap_view(),
+        account_view(),
+        missing_view(),
+        limit_view(),
         rows_view(),
         generator_view(),
         series_point(),
@@ -156,7 +160,10 @@ fn wall_time(doc: &str) -> Value {
 }
 
 fn verdict() -> Value {
-    one_of("Verdict of the thresholds.", &["passed", "broken", "not_judged"])
+    one_of(
+        "`broken` if a threshold failed; else `inconclusive` if the test did not take place as written.",
+        &["passed", "broken", "not_judged", "inconclusive"],
+    )
 }
 
 fn problem() -> Named {
@@ -452,7 +459,7 @@ fn summary() -> Named {
         "additionalProperties": { "type": "string" },
         "description": "Labels of the job.",
     });
-    named(
+    let summary = named(
         "Summary",
         "Summary of a job's metrics.",
         [
@@ -469,9 +476,13 @@ fn summary() -> Named {
                      `test`, `context`, or `lost`.",
                 )),
             ),
+            ("abort", one_of("The way in which the test stopped its job, if it did.", &ABORTS)),
             ("verdict", verdict()),
+            ("inconclusive", text("Reason, if the verdict is inconclusive.")),
+            ("not_compared", text("Reason why a comparison with a baseline could not tell.")),
             ("partial", flag("Load or metrics are incomplete.")),
-            ("gaps", list(reference("GapView"), "Planned load that was not sent.")),
+            ("account", list(reference("AccountView"), "Account of load, by workflow.")),
+            ("gaps", list(reference("GapView"), "Interruptions of the load.")),
             ("rows", list(reference("RowsView"), "Use of the rows of unique data sources.")),
             (
                 "late_requests",
@@ -491,6 +502,71 @@ fn summary() -> Named {
             ),
             ("thresholds", list(reference("ThresholdView"), "Results of thresholds.")),
             ("generator", reference("GeneratorView")),
+        ],
+    );
+    optional(summary, &["abort", "inconclusive", "not_compared"])
+}
+
+const ABORTS: [&str; 7] = [
+    "step",
+    "script",
+    "init_failed",
+    "setup_failed",
+    "setup_timed_out",
+    "teardown_failed",
+    "teardown_timed_out",
+];
+
+fn account_view() -> Named {
+    named(
+        "AccountView",
+        "Outcome of the planned load of a workflow: planned = done + cut + missing.",
+        [
+            ("workflow", text("Workflow name.")),
+            ("unit", one_of("Unit of all amounts.", &["iterations", "vu_seconds"])),
+            ("planned", number("Load that the test asks for.")),
+            ("done", number("Iterations that ran to their end, or the time in which VUs ran.")),
+            ("cut", number("Iterations that began, and were cut by a stop or a limit.")),
+            ("missing", number("Load that was not sent or not reported.")),
+            ("repeated", number("Load that ran, or may have run, a second time.")),
+            ("causes", list(reference("MissingView"), "Missing load by cause, the largest first.")),
+            ("iterations", count("Number of iterations that ended in any way.")),
+            ("has_setup", flag("VUs run a setup, whose time counts as done.")),
+            (
+                "limits",
+                list(reference("LimitView"), "Iterations that reached a limit of Hyperscale."),
+            ),
+        ],
+    )
+}
+
+fn missing_view() -> Named {
+    named(
+        "MissingView",
+        "Load that is missing for one cause.",
+        [
+            (
+                "cause",
+                json!({ "type": "string", "enum": LoadCause::ALL.as_slice(), "description": "Cause." }),
+            ),
+            ("amount", number("Amount, in the unit of the account.")),
+            ("side", one_of("Side at fault.", &["target", "test", "generator", "cluster", "user"])),
+            ("counts", flag("It counts toward `max_missing`.")),
+            ("text", text("Cause in words.")),
+            ("advice", text("What to do; may be empty.")),
+        ],
+    )
+}
+
+fn limit_view() -> Named {
+    named(
+        "LimitView",
+        "Iterations that reached one limit of Hyperscale.",
+        [
+            ("limit", json!({ "type": "string", "enum": OwnLimit::ALL, "description": "Limit." })),
+            ("iterations", count("Number of iterations.")),
+            ("text", text("Limit in words.")),
+            ("advice", text("What to do.")),
         ],
     )
 }
@@ -685,10 +761,11 @@ fn gap_view() -> Named {
             ("shard", count("Index of the shard within the workflow.")),
             ("from_ms", count("Start, in milliseconds since the start of the job.")),
             ("to_ms", count("End, in milliseconds since the start of the job.")),
-            ("starts", count("Number of iterations that were not started, for arrival rates.")),
+            ("starts", count("Number of missing iterations, for arrival rates and fixed numbers.")),
             ("vu_seconds", number("Missing VU time in seconds, for other loads.")),
             ("cause", json!({ "description": "Cause of the gap." })),
-            ("worker", text("Worker that was lost.")),
+            ("text", text("Cause in words.")),
+            ("worker", text("Worker that was lost; empty if none was.")),
             ("datacenter", count("Index of its datacenter in the job.")),
         ],
     )
@@ -701,7 +778,12 @@ fn generator_view() -> Named {
         [
             ("limited", flag("The load generator, not the target, was the bottleneck.")),
             ("reason", or_null(text("Explanation."))),
-            ("busy_share", number("Maximum utilization of a core, from 0 to 1.")),
+            ("busy_share", number("Maximum utilization of a core or its quota, from 0 to 1.")),
+            (
+                "own_delays",
+                or_null(text("Cause, if delays of the generator are in the percentiles.")),
+            ),
+            ("delayed_share", number("Share of the time for which a core was held back.")),
         ],
     )
 }
@@ -715,6 +797,7 @@ fn series_point() -> Named {
             ("length_ms", count("Length in milliseconds.")),
             ("vus", count("Number of active VUs.")),
             ("busiest_core", count("Utilization of the busiest core, in thousandths.")),
+            ("strain", any_object("What held back the most strained core.")),
             ("figures", any_object("Counts and sparse histograms by step.")),
         ],
     )
@@ -770,8 +853,14 @@ fn live_view() -> Named {
             ("vus", count("Number of active VUs.")),
             ("vus_max", count("Maximum number of VUs.")),
             ("planned_rate", number("Current target rate, in iterations per second.")),
-            ("request_rate", number("Requests per second, over the last second.")),
+            ("request_rate", number("Requests that started in the last second.")),
             ("iteration_rate", number("Iterations per second, over the last second.")),
+            (
+                "no_data",
+                flag("A running worker is silent: rates and requests in flight lack its share."),
+            ),
+            ("in_flight", count("Number of requests that have started and not ended.")),
+            ("oldest_request_ms", count("Age of the oldest of them, in milliseconds.")),
             ("requests", count("Total number of requests.")),
             ("failed", count("Total number of failed requests.")),
             ("iterations", count("Total number of iterations.")),
@@ -905,7 +994,7 @@ fn example_view() -> Named {
     )
 }
 
-const OUTCOMES: [&str; 4] = ["passed", "failed", "finished", "stopped"];
+const OUTCOMES: [&str; 5] = ["passed", "failed", "finished", "stopped", "inconclusive"];
 
 fn run() -> Named {
     named(
@@ -958,6 +1047,8 @@ fn comparison() -> Named {
             ("after", job_id()),
             ("headline", text("Result in a sentence.")),
             ("is_worse", flag("Something got worse.")),
+            ("inconclusive", or_null(text("Reason, if the comparison cannot tell."))),
+            ("tolerance", number("Share by which a latency may grow.")),
             ("conditions", list(text("Difference."), "What else differs between the runs.")),
             ("changes", list(reference("Change"), "All metrics, the largest real change first.")),
         ],
@@ -977,6 +1068,7 @@ fn change() -> Named {
             ("noise", number("Relative change that is usual between equal runs.")),
             ("is_real", flag("It changed by more than that.")),
             ("is_worse", flag("The second value is worse.")),
+            ("is_uncertain", flag("Noise or too few requests could hide a change.")),
         ],
     )
 }

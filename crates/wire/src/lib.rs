@@ -33,10 +33,10 @@ pub use hyperscale_metrics::LoadCause;
 pub use ledger::{Assembly, LEDGER_BYTES_MAX, ledger_pieces};
 pub use message::{
     Assignment, AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, BLOB_CHUNK_BYTES,
-    BetweenPeers, BlobTransfer, CopyMark, DatacenterStatus, Gap, GateToGate, GateToManager,
-    ManagerToGate, ManagerToWorker, Message, NODES_TOLD_MAX, NodeState, NodeStatus, PartOffer,
-    PartReport, PartResult, PeerStatus, ReachedLeader, RefuseAttempt, RefusePart, RowsUsed,
-    SOFTWARE, StopMode, StopReason, Subject, WorkerReport, WorkerToManager, WorkflowReport,
-    WorkflowState, check_published, end_publishing,
+    BetweenPeers, BlobTransfer, CopyMark, DatacenterStatus, Gap, GapStretch, GateToGate,
+    GateToManager, ManagerToGate, ManagerToWorker, Message, NODES_TOLD_MAX, NodeState, NodeStatus,
+    PartOffer, PartReport, PartResult, PeerStatus, ReachedLeader, RefuseAttempt, RefusePart,
+    RowsUsed, SOFTWARE, StopMode, StopReason, Subject, WorkerReport, WorkerToManager,
+    WorkflowReport, WorkflowState, check_published, end_publishing,
 };
 pub use read::ReadError;

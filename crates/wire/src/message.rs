@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Delta, LoadCause};
 use hyperscale_model::{
-    Abort, AttemptId, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus, FailureCause, Fence,
-    JobId, NodeId, OverloadState, PartId, Pressure, ProgressSeq, ProposalId, Role, ShardId, Time,
-    Version, WallTime, WorkflowIndex,
+    Abort, AttemptId, AttemptNumber, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus,
+    FailureCause, Fence, JobId, NodeId, OverloadState, PartId, Pressure, ProgressSeq, ProposalId,
+    Role, ShardId, Time, Version, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
-    CONTEXT_BYTES_MAX, Context, DataIndex, LoadSteering, Pauses, RowLease, Secrets, Slice, Steering,
+    CONTEXT_BYTES_MAX, Context, DataIndex, LoadKind, LoadSteering, Pauses, RowLease, Secrets,
+    Slice, Steering,
 };
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
@@ -228,6 +229,9 @@ pub enum ManagerToWorker {
         /// Attempts that have not heard how they are steered.
         #[serde(default)]
         steer: Vec<(AttemptId, LoadSteering)>,
+        /// Attempts of a draining worker for which another worker has a free core.
+        #[serde(default)]
+        hand_over: Vec<AttemptId>,
     },
     /// This manager leads: report yourself to it.
     Lead { fence: Fence },
@@ -896,7 +900,7 @@ pub struct Gap {
     pub from: Duration,
     /// To this time of the job.
     pub to: Duration,
-    /// Iterations that would have started, under an arrival rate.
+    /// Missing iterations, under an arrival rate or of a fixed number.
     pub starts: u64,
     /// Users times seconds that would have been active, otherwise.
     pub vu_seconds: f64,
@@ -904,6 +908,39 @@ pub struct Gap {
     pub cause: LoadCause,
     /// The worker that was lost.
     pub worker: NodeId,
+    /// Its name for people; empty if it is not known.
+    #[serde(default)]
+    pub worker_name: String,
+    /// Leaders before 0.2.0 do not report it.
+    #[serde(default)]
+    pub stretch: Option<GapStretch>,
+}
+
+impl Gap {
+    /// The same gap with an amount in the unit of the account of load.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
+    pub fn with_amount(self, kind: LoadKind, amount: u64) -> Self {
+        match kind {
+            LoadKind::Looping => Self { starts: 0, vu_seconds: amount as f64 / 1e6, ..self },
+            LoadKind::Iterations | LoadKind::Arrivals => {
+                Self { starts: amount, vu_seconds: 0.0, ..self }
+            }
+        }
+    }
+}
+
+/// The place of a gap within the planned load of its shard, in the unit of the account of load.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct GapStretch {
+    /// The attempt that the gap follows.
+    pub attempt: AttemptNumber,
+    /// Planned load before the beginning of that attempt.
+    pub begins_at: u64,
+    /// Planned load before the end of the gap.
+    pub until: u64,
+    /// The share of the plan that the user had scaled the load to.
+    pub scale: f64,
 }
 
 /// What became of the rows of a unique source that ends. The rest of them is left.
@@ -968,6 +1005,9 @@ pub struct AttemptReport {
     pub rows_until: u64,
     /// Up to which draw it would like to be leased rows; never less than it was.
     pub rows_wanted: u64,
+    /// The load's time from which it makes no start of its arrival rate, because its worker leaves.
+    #[serde(default)]
+    pub hands_over_at: Option<Duration>,
 }
 
 /// What an attempt does.
@@ -1001,10 +1041,10 @@ pub struct Assignment {
     /// The attempt that these cores were given to first: this one, or one of the same part beside
     /// which it runs.
     pub seat: AttemptId,
-    /// Iterations of the slice that earlier attempts have done.
+    /// Iterations of the slice that earlier attempts have begun, or may have.
     pub iterations_done: u64,
     /// The load's time up to which earlier attempts may have sent its starts, if they may be ahead
-    /// of it: they heard of a pause late, or never.
+    /// of it: they heard of a pause late or never, or are still handing over.
     #[serde(default)]
     pub load_sent: Duration,
     /// Which draws of unique rows it may make.

@@ -42,6 +42,13 @@ pub(crate) struct Attempt {
     pub(crate) rows_wanted: u64,
     /// The first draw that finds no row, once the plan is known.
     pub(crate) rows_end: u64,
+    /// Whether its draws give no unique rows, and only count a fixed number of iterations.
+    pub(crate) only_counts: bool,
+    pub(crate) has_arrivals: bool,
+    /// The job's time at which its workflow started.
+    pub(crate) load_started: Duration,
+    /// The load's time from which another attempt makes its starts.
+    pub(crate) hands_over_at: Option<Duration>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -85,6 +92,10 @@ impl Attempt {
             draws_made: 0,
             rows_wanted,
             rows_end: 0,
+            only_counts: false,
+            has_arrivals: false,
+            load_started: Duration::ZERO,
+            hands_over_at: None,
         }
     }
 
@@ -100,10 +111,14 @@ impl Attempt {
     pub(crate) fn on_drawn(&mut self, draws_made: u64) -> bool {
         let drawn = draws_made.saturating_sub(self.draws_made);
         self.draws_made = self.draws_made.max(draws_made);
+        let next = self.assignment.rows.from.saturating_add(self.draws_made);
+        if self.only_counts {
+            // Leased iterations are missing after a loss, so they last only a little beyond a window.
+            return self.want_rows(next.saturating_add(drawn + drawn / 2 + 1));
+        }
         let window = self.assignment.window.as_nanos().max(1);
         let windows = u64::try_from(ROWS_AHEAD.as_nanos() / window).unwrap_or(u64::MAX).max(1);
         let ahead = drawn.saturating_mul(windows);
-        let next = self.assignment.rows.from.saturating_add(self.draws_made);
         let is_short = self.assignment.rows.until < next.saturating_add(ahead / 2);
         is_short && self.want_rows(next.saturating_add(ahead))
     }
@@ -111,7 +126,12 @@ impl Attempt {
     /// Its users wait for rows: twice as many as it had so far may do.
     pub(crate) fn on_rows_wanted(&mut self) -> bool {
         let rows = &self.assignment.rows;
-        let step = rows.until.saturating_sub(rows.from).clamp(ROWS_STEP_MIN, ROWS_STEP_MAX);
+        let leased = rows.until.saturating_sub(rows.from);
+        let step = match self.only_counts {
+            false => leased.clamp(ROWS_STEP_MIN, ROWS_STEP_MAX),
+            // Half as many as it has begun since its last window.
+            true => (leased.saturating_sub(self.draws_made) / 2).max(ROWS_STEP_MIN),
+        };
         self.want_rows(rows.until.saturating_add(step))
     }
 

@@ -49,6 +49,8 @@ const LAST_FIGURES: Duration = Duration::from_secs(3);
 /// After so long the end of an attempt has freed its memory: it sends its last figures, and its core
 /// then lets go of its data.
 const FREED_WITHIN: Duration = Duration::from_secs(5);
+/// For so long, an arrival rate goes on after its handover has begun: the next attempt must be ready.
+const HANDOVER_LEAD: Duration = Duration::from_secs(1);
 /// Hints at another leader that are followed between two renewals: two deposed leaders may name each
 /// other.
 const HINTS_MAX: u8 = 2;
@@ -69,8 +71,8 @@ pub struct WorkerConfig {
     pub renewal: Duration,
     /// Time after which unacknowledged metrics and ends are sent again.
     pub resend: Duration,
-    /// Maximum time from the request to leave until the worker leaves. Running attempts are stopped
-    /// when three quarters of it are over.
+    /// Maximum time from the request to leave until the worker leaves. Running attempts are handed
+    /// over as soon as another worker has a free core, or when three quarters of it are over.
     pub drain_limit: Duration,
     /// Maximum time from a stop to the end of all load of the attempt, whatever its plan says and
     /// whatever the engine does. Also the time without a lease after which attempts are stopped.
@@ -173,6 +175,14 @@ pub enum EngineCommand {
     Stop {
         attempt: AttemptId,
         mode: StopMode,
+        /// Time after which everything that is still running is aborted.
+        within: Duration,
+    },
+    /// Make the starts of an arrival rate up to a time of the load, then stop gracefully and report
+    /// the end.
+    HandOver {
+        attempt: AttemptId,
+        at: Duration,
         /// Time after which everything that is still running is aborted.
         within: Duration,
     },
@@ -499,6 +509,7 @@ impl Worker {
                     job_time: state.job_time(now),
                     rows_until: state.assignment.rows.until,
                     rows_wanted: state.rows_wanted,
+                    hands_over_at: state.hands_over_at,
                 })
                 .collect(),
         };
@@ -551,7 +562,15 @@ impl Worker {
 
     fn on_manager_message(&mut self, now: Time, from: NodeId, message: ManagerToWorker) {
         match message {
-            ManagerToWorker::LeaseGranted { sent_at, fence, lease, stop, forget, steer } => {
+            ManagerToWorker::LeaseGranted {
+                sent_at,
+                fence,
+                lease,
+                stop,
+                forget,
+                steer,
+                hand_over,
+            } => {
                 if self.accepts(from, fence) {
                     self.last_granted = now;
                     let until = sent_at + lease;
@@ -563,6 +582,7 @@ impl Worker {
                         .for_each(|(attempt, mode)| self.stop_for_leader(now, attempt, mode));
                     forget.into_iter().for_each(|attempt| self.forget(attempt));
                     steer.into_iter().for_each(|(attempt, steering)| self.steer(attempt, steering));
+                    hand_over.into_iter().for_each(|attempt| self.hand_over(now, attempt));
                 }
             }
             ManagerToWorker::NotLeader { leader } => {
@@ -758,7 +778,17 @@ impl Worker {
         }
         attempt.phase = Phase::Preparing;
         let draws = &attempt.assignment.rows.slice;
-        attempt.rows_end = UniqueRows::of(&plan, id.shard.workflow).draws(draws);
+        let unique = UniqueRows::of(&plan, id.shard.workflow);
+        let count = workflow.load.iterations_of(&attempt.assignment.slice);
+        let count = count.filter(|_| unique.is_empty());
+        attempt.only_counts = count.is_some();
+        attempt.rows_end = match count {
+            // A leader that leases no iteration at first does not count them.
+            Some(_) if attempt.assignment.rows.until == 0 => 0,
+            Some(count) => count,
+            None => unique.draws(draws),
+        };
+        attempt.has_arrivals = workflow.load.kind() == LoadKind::Arrivals;
         let (assignment, cores) = (attempt.assignment.clone(), attempt.cores.clone());
         let preparation = Preparation { assignment, plan, blobs, cores };
         self.outputs.push(Output::Engine(EngineCommand::Prepare(Box::new(preparation))));
@@ -799,6 +829,7 @@ impl Worker {
         }
         attempt.phase = Phase::Running { stopping: None };
         attempt.start = Some((now + start_in, job_elapsed));
+        attempt.load_started = job_elapsed.saturating_sub(load_elapsed);
         self.outputs.push(Output::Event(Event::AttemptStarted { attempt: id, start_in }));
         self.outputs.push(Output::Engine(EngineCommand::Start {
             attempt: id,
@@ -858,6 +889,10 @@ impl Worker {
     fn stop_for_leader(&mut self, now: Time, id: AttemptId, mode: StopMode) {
         if let Some(attempt) = self.attempts.get_mut(&id) {
             attempt.was_stopped_by_leader = true;
+            // The engine has not been told to stop yet.
+            if attempt.hands_over_at.take().is_some() && attempt.is_running() {
+                attempt.phase = Phase::Running { stopping: None };
+            }
         }
         self.stop(now, id, mode);
     }
@@ -868,8 +903,10 @@ impl Worker {
             StopMode::Kill => LAST_FIGURES.min(self.config.stop_limit),
         };
         let latest = match self.drain {
-            Some(Drain::Stopping { leave_by }) => leave_by.min(now + limit),
-            Some(Drain::Waiting { .. } | Drain::Done) | None => now + limit,
+            Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }) => {
+                leave_by.min(now + limit)
+            }
+            Some(Drain::Done) | None => now + limit,
         };
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         match &mut attempt.phase {
@@ -897,6 +934,30 @@ impl Worker {
             }
             Phase::Ended { .. } => {}
         }
+    }
+
+    /// Ends an attempt so that another worker continues its load, and lets running iterations finish.
+    fn hand_over(&mut self, now: Time, id: AttemptId) {
+        let (Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }), Some(attempt)) =
+            (self.drain, self.attempts.get_mut(&id))
+        else {
+            return;
+        };
+        let (Some((start, job_time)), true) =
+            (attempt.start, attempt.has_arrivals && attempt.is_going_on())
+        else {
+            return self.stop(now, id, StopMode::Graceful);
+        };
+        let by = leave_by.min(now + self.config.stop_limit);
+        let from = job_time + (now + HANDOVER_LEAD.min(by.since(now) / 4)).since(start);
+        let at = attempt.assignment.steering.pauses.load_time(attempt.load_started, from);
+        attempt.hands_over_at = Some(at);
+        attempt.phase =
+            Phase::Running { stopping: Some(Stopping { mode: StopMode::Graceful, by }) };
+        // The rest of the time is for the engine's last figures.
+        let within = by.since(now) * 9 / 10;
+        self.outputs.push(Output::Engine(EngineCommand::HandOver { attempt: id, at, within }));
+        self.renew_soon(now, true);
     }
 
     /// The leader has closed the attempt without us: whatever we still hold counts no more.
@@ -1148,7 +1209,7 @@ impl Worker {
         {
             self.drain = Some(Drain::Stopping { leave_by });
             let ids: Vec<AttemptId> = self.attempts.keys().copied().collect();
-            ids.into_iter().for_each(|id| self.stop(now, id, StopMode::Now));
+            ids.into_iter().for_each(|id| self.hand_over(now, id));
         }
         let is_over = match self.drain {
             Some(Drain::Waiting { .. }) => self.attempts.is_empty(),

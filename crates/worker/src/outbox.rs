@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use hyperscale_metrics::{Delta, Figures, SparseHistogram, Values, WindowFigures};
+use hyperscale_metrics::{Delta, Figures, LoadCounts, SparseHistogram, Values, WindowFigures};
 use hyperscale_model::{AttemptId, DeltaSeq, Time};
 
 /// Figures larger than this, in buckets, travel as several deltas, each far below a frame.
@@ -160,6 +160,7 @@ fn split(mut figures: WindowFigures) -> Vec<WindowFigures> {
     let parts = all.parts.split_off(all.parts.len().div_ceil(2));
     let rest = WindowFigures {
         figures: Figures { steps, parts, series, ..Figures::default() },
+        load: figures.load.as_ref().map(|_| LoadCounts::default()),
         ..WindowFigures::default()
     };
     let mut all = split(figures);

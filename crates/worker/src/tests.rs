@@ -116,6 +116,7 @@ impl Bench {
 
     fn grant(&mut self) -> Vec<Output> {
         self.hear(Message::ManagerToWorker(ManagerToWorker::LeaseGranted {
+            hand_over: Vec::new(),
             sent_at: self.now,
             fence: FENCE,
             lease: LEASE,
@@ -232,6 +233,7 @@ fn a_late_answer_stretches_no_lease() {
     bench.now = Time::from_millis(9_500);
 
     bench.hear(Message::ManagerToWorker(ManagerToWorker::LeaseGranted {
+        hand_over: Vec::new(),
         sent_at: Time::from_millis(1_000),
         fence: FENCE,
         lease: LEASE,
@@ -373,7 +375,7 @@ fn shd_03_a_draining_worker_hands_its_load_back_and_leaves() {
             ..
         }
     )));
-    assert_eq!(stops(&stopped), [(attempt, StopMode::Now)]);
+    assert_eq!(stops(&stopped), [(attempt, StopMode::Graceful)]);
     assert!(told.iter().any(|o| matches!(
         o,
         Output::Send { message: Message::WorkerToManager(WorkerToManager::AttemptEnded { end, .. }), .. }
@@ -473,6 +475,7 @@ fn dat_02_a_worker_follows_the_newest_value_by_whichever_way_it_comes() {
     };
     let lease = |now, version| {
         Message::ManagerToWorker(ManagerToWorker::LeaseGranted {
+            hand_over: Vec::new(),
             sent_at: now,
             fence: FENCE,
             lease: LEASE,

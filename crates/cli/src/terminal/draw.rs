@@ -8,7 +8,8 @@ use std::time::Duration;
 use hyperscale_model::JobState;
 use hyperscale_report::{
     DatacenterFigures, Latency, LiveStep, LiveView, ThresholdView, aligned_duration, count,
-    duration, job_time, many, metric_text, plain, rate, share, shortened, threshold_value,
+    duration, in_flight, job_time, live_rate, many, metric_text, plain, rate, share, shortened,
+    threshold_value,
 };
 use ratatui::Frame;
 use ratatui::style::{Color, Modifier, Style};
@@ -52,6 +53,10 @@ fn waiting(state: &State, height: usize) -> Vec<Line<'static>> {
 
 fn lines(view: &LiveView, state: &State, width: usize, height: usize) -> Vec<Line<'static>> {
     let mut lines = vec![headline(view, state, width), load(view, width), latency(view, width)];
+    // A stalled target shows here long before it shows in the percentiles.
+    let style = if view.oldest_request_ms >= 1_000 { WARN } else { SOFT };
+    let waiting = in_flight(view).map(|text| format!(" {text}"));
+    lines.push(text(&waiting.unwrap_or_default(), style));
     let bottom = bottom(view, state, width);
     let room = height.saturating_sub(lines.len() + bottom.len());
     match state.panel {
@@ -59,7 +64,7 @@ fn lines(view: &LiveView, state: &State, width: usize, height: usize) -> Vec<Lin
             // Half of the room at most, lest many thresholds hide all steps.
             lines.extend(thresholds(&view.thresholds, width, (room / 2).max(1)));
             let room = height.saturating_sub(lines.len() + bottom.len());
-            lines.extend(steps(&view.steps, width, room));
+            lines.extend(steps(view, width, room));
             let room = height.saturating_sub(lines.len() + bottom.len());
             lines.extend(causes(view, width, room));
             let room = height.saturating_sub(lines.len() + bottom.len());
@@ -162,9 +167,13 @@ fn progress(view: &LiveView, width: usize) -> Option<String> {
 
 fn load(view: &LiveView, width: usize) -> Line<'static> {
     let starts = if view.planned_rate > 0.0 {
-        format!("iterations {} (planned {})", rate(view.iteration_rate), rate(view.planned_rate))
+        format!(
+            "iterations {} (planned {})",
+            live_rate(view, view.iteration_rate),
+            rate(view.planned_rate)
+        )
     } else {
-        format!("iterations {}", rate(view.iteration_rate))
+        format!("iterations {}", live_rate(view, view.iteration_rate))
     };
     let starts = match view.planned_iterations {
         Some(planned) => {
@@ -176,7 +185,7 @@ fn load(view: &LiveView, width: usize) -> Line<'static> {
     let mut spans = vec![
         Span::raw(format!(" VUs {}/{}{apart}", view.vus, view.vus_max)),
         Span::raw(format!("{starts}{apart}")),
-        Span::raw(format!("requests {}{apart}", rate(view.request_rate))),
+        Span::raw(format!("requests {}{apart}", live_rate(view, view.request_rate))),
         failed(view.failed, view.requests),
     ];
     if view.dropped > 0 {
@@ -184,7 +193,8 @@ fn load(view: &LiveView, width: usize) -> Line<'static> {
         let is_cut = |spans: &[Span<'_>]| spans.iter().map(Span::width).sum::<usize>() > width;
         // What went wrong is never cut: first the plan gives way, then the iterations.
         if is_cut(&spans) {
-            spans[1] = Span::raw(format!("iterations {}{apart}", rate(view.iteration_rate)));
+            spans[1] =
+                Span::raw(format!("iterations {}{apart}", live_rate(view, view.iteration_rate)));
         }
         if is_cut(&spans) {
             spans.remove(1);
@@ -348,7 +358,8 @@ fn thresholds(views: &[ThresholdView], width: usize, room: usize) -> Vec<Line<'s
     lines
 }
 
-fn steps(steps: &[LiveStep], width: usize, room: usize) -> Vec<Line<'static>> {
+fn steps(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
+    let steps: &[LiveStep] = &view.steps;
     if steps.is_empty() || room < 2 {
         return Vec::new();
     }
@@ -374,8 +385,11 @@ fn steps(steps: &[LiveStep], width: usize, room: usize) -> Vec<Line<'static>> {
     let mut lines = vec![text(&heads, SOFT)];
     let shown = if steps.len() < room { steps.len() } else { room - 2 };
     for step in &steps[..shown] {
-        let mut row =
-            format!(" {:name$} {:>11}", shortened(&plain(&step.name), name), bare_rate(step.rate));
+        let mut row = format!(
+            " {:name$} {:>11}",
+            shortened(&plain(&step.name), name),
+            if view.no_data { "no data".to_owned() } else { bare_rate(step.rate) }
+        );
         if is_wide {
             row.push_str(&format!(" {:>11}", count(step.requests)));
         }
@@ -564,9 +578,14 @@ fn details(view: &LiveView, room: usize) -> Vec<Line<'static>> {
             format!("{:.1} VU-seconds", gap.vu_seconds)
         };
         let (from, to) = (job_time(gap.from_ms), job_time(gap.to_ms));
-        let (workflow, shard, worker) = (plain(&gap.workflow), gap.shard, &gap.worker);
+        let (workflow, shard, why) = (plain(&gap.workflow), gap.shard, gap.cause.words().sentence);
+        let worker = if gap.worker.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", plain(&gap.worker))
+        };
         lines.push(text(
-            &format!("   {from} to {to} {workflow} shard {shard}: {amount} ({worker})"),
+            &format!("   {from} to {to} {workflow} shard {shard}: {amount}, {why}{worker}"),
             WARN,
         ));
     }

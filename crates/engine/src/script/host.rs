@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_metrics::MetricKind;
-use hyperscale_model::BlobHash;
+use hyperscale_model::{Abort, BlobHash};
 use hyperscale_net::clock;
 use hyperscale_plan::Load;
 use hyperscale_script::{Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags, Thrown, Vu};
@@ -204,7 +204,7 @@ impl Host for VuHost {
     }
 
     fn abort(&self, why: &str) {
-        self.run.abort(hyperscale_model::Abort::Script, why.to_owned(), Stop::Now);
+        self.run.abort(Abort::Script, why.to_owned(), Stop::Now);
     }
 
     fn fail(&self, why: &str) {

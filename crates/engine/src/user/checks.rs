@@ -100,7 +100,7 @@ impl User {
             (findings.lacks_value, findings.limit) = (true, Some(OwnLimit::WorkerMemory));
             "the worker has no memory left for the captured values".clone_into(&mut findings.why);
         }
-        if findings.has_failed() && !findings.tells_status && net.kept.head.starts_with(b"HTTP/") {
+        if findings.has_failed() && !findings.tells_status && net.kept.has_status_line() {
             findings.why = format!("status {status}, {}", findings.why);
         }
         findings

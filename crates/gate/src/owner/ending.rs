@@ -8,12 +8,12 @@ use bytes::Bytes;
 use hyperscale_model::{
     EndStatus, JobId, Outcome, PartId, PartIndex, RELEASE, Time, Verdict, WorkflowIndex,
 };
-use hyperscale_plan::{Aggregate, BuiltIn, Threshold};
+use hyperscale_plan::{Aggregate, BuiltIn, MAX_MISSING_DEFAULT, Threshold};
 use hyperscale_report::{
-    DatacenterFigures, GapView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
-    SummaryInput, ThresholdView, gap_view, threshold_label, workflows_without_requests,
+    DatacenterFigures, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary, SummaryInput,
+    ThresholdView, threshold_label, verdict, workflows_without_requests,
 };
-use hyperscale_wire::{Gap, GateToManager, RowsUsed, WorkflowState};
+use hyperscale_wire::{GateToManager, RowsUsed, WorkflowState};
 
 use super::{Ending, OwnedJob, millis};
 use crate::copies::as_blob;
@@ -171,31 +171,34 @@ impl Gate {
             .is_some_and(|effort| reported >= usize::from(effort.min_datacenters.max(1)));
         let deciding = ends().filter(|end| !(is_enough && end.is_missing));
         let status = EndStatus::combine(deciding.map(|end| &end.status));
+        let (account, gaps) = live.account(state, &|worker| self.places.name_of(worker));
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
-            || ends().any(|end| end.is_missing || !end.gaps.is_empty());
+            || !gaps.is_empty()
+            || ends().any(|end| end.is_missing);
         let names: Vec<String> =
             state.parts.iter().map(|(target, _)| target.datacenter.to_string()).collect();
         let (started, at) = (state.started, self.wall(now));
         let late_requests = ends().map(|end| end.late_requests).sum();
-        let gaps: Vec<Gap> = ends().flat_map(|end| end.gaps.clone()).collect();
         let rows: Vec<RowsUsed> = ends().flat_map(|end| end.rows.clone()).collect();
         let Some(state) = self.state.jobs.get(&job) else { return };
         let Some(live) = self.live.get_mut(&job) else { return };
-        let gap_of = |gap| gap_view(&live.plan, gap, self.places.name_of(gap.worker));
-        let gaps: Vec<GapView> = gaps.iter().map(gap_of).collect();
         let length = live.load_time().unwrap_or(elapsed);
         live.judge(&names, length, true);
         let running = live.running(length);
         let load = length_of(running.iter().flatten().copied()).unwrap_or(length);
-        let load = if live.plan.is_script() { length } else { load };
+        let load = if live.plan.is_script() {
+            length.saturating_sub(live.preparation(length))
+        } else {
+            load
+        };
         if status == EndStatus::Completed {
             live.judge_load(&names, length);
         }
-        let verdict = match live.thresholds.iter().all(|threshold| threshold.passed) {
-            _ if live.thresholds.is_empty() || started.is_none() => Verdict::NotJudged,
-            true => Verdict::Passed,
-            false => Verdict::Broken,
+        let max_missing = live.plan.run.max_missing.unwrap_or(MAX_MISSING_DEFAULT);
+        let (verdict, inconclusive) = match started {
+            Some(_) => verdict(&live.thresholds, &account, max_missing),
+            None => (Verdict::NotJudged, None),
         };
         live.note(elapsed, "ended", format!("the job ended: {}", status.as_str()));
         let datacenters = live.datacenters(state);
@@ -204,6 +207,8 @@ impl Gate {
             plan: &live.plan,
             status: &status,
             verdict,
+            inconclusive: inconclusive.as_deref(),
+            account: &account,
             thresholds: &live.thresholds,
             gaps: &gaps,
             rows: &rows,
@@ -247,7 +252,18 @@ impl Gate {
             Ok(blob) => blob,
             Err(error) => return self.malformed("result", &error),
         };
-        let entry = Entry::JobEnded { job, fence, result: hash, status, verdict, partial, at };
+        let is_inconclusive = verdict == Verdict::Inconclusive;
+        let verdict = if is_inconclusive { Verdict::NotJudged } else { verdict };
+        let entry = Entry::JobEnded {
+            job,
+            fence,
+            result: hash,
+            status,
+            verdict,
+            is_inconclusive,
+            partial,
+            at,
+        };
         live.ending = Some(Ending { entry, spread: Spread::new(BTreeSet::from([hash])) });
         self.blobs.insert(bytes.clone());
         self.outputs.push(Output::StoreBlob { hash, bytes });
@@ -311,6 +327,7 @@ impl OwnedJob {
         let mut views = Vec::with_capacity(self.plan.thresholds.len());
         let mut news = Vec::new();
         let running = self.running(elapsed);
+        let whole = elapsed.saturating_sub(self.preparation(elapsed));
         for (threshold, broken_since) in self.plan.thresholds.iter().zip(&mut self.broken_since) {
             // k6 divides by the time of the whole test.
             let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.as_counted;
@@ -318,7 +335,7 @@ impl OwnedJob {
             let steps = steps.filter(|step| is_rate && threshold.filter.chooses(step));
             let run =
                 length_of(steps.filter_map(|step| *running.get(usize::from(step.workflow.0))?));
-            let times = (elapsed, run.unwrap_or(elapsed));
+            let times = (elapsed, run.unwrap_or(whole));
             let judged = self.statistics.judge(threshold, &self.plan, &names, times, is_final);
             let counts = is_final || (elapsed >= threshold.after && !judged.is_tentative);
             let is_broken = !judged.holds && counts;
@@ -383,6 +400,13 @@ impl OwnedJob {
         let reports = self.parts.iter().filter_map(|part| part.report.as_ref());
         let mut known = reports.filter_map(|report| report.workflows.get(usize::from(workflow.0)));
         known.all(|known| known.state == WorkflowState::Ended(EndStatus::Completed))
+    }
+
+    /// The job's time before its first workflows were prepared, which is no part of the test's.
+    fn preparation(&self, now: Duration) -> Duration {
+        let workflows = self.plan.workflows.iter().zip(self.running(now));
+        let delays = workflows.filter_map(|(it, ran)| Some(ran?.0.saturating_sub(it.start_after)));
+        delays.min().unwrap_or_default()
     }
 
     /// From the job's start to the end of its last workflow, as the datacenters report it.

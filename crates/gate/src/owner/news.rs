@@ -6,13 +6,14 @@ use hyperscale_metrics::Histogram;
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
 use hyperscale_report::{
     ChartPlan, Charts, DatacenterFigures, Latency, Limited, LiveView, MetricSummary, ScaleView,
-    Schedule, Share, gap_view,
+    Schedule, Share,
 };
 use hyperscale_wire::WorkflowState;
 
 use super::{OwnedJob, RECENT_WINDOWS, millis};
 use crate::Gate;
 use crate::state::Job;
+use crate::statistics::Statistics;
 use crate::watching::{Asker, ChartsSeen, NewCharts, News, Question};
 
 /// Time over which the state of the generator is judged while a job runs.
@@ -66,7 +67,6 @@ impl Gate {
         told.into_iter().for_each(|(asker, news)| self.tell(asker, Ok(news)));
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
     fn live_view(&self, now: Time, job: JobId) -> Option<LiveView> {
         let state = self.state.jobs.get(&job)?;
         let live = self.live.get(&job)?;
@@ -77,8 +77,7 @@ impl Gate {
         merged.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
         let second = Duration::from_secs(1);
         let newest = statistics.complete_until();
-        let last = statistics.series().between(newest.saturating_sub(second), newest);
-        let seconds = second.min(newest).as_secs_f64().max(1e-3);
+        let present = live.pace.present(now, live.running_attempts(state).into_iter());
         let from = newest.saturating_sub(self.config.window * 60);
         let recent = statistics.series().recent(from, newest).map(|(_, point)| {
             let mut latency = Histogram::new();
@@ -139,22 +138,21 @@ impl Gate {
             vus: statistics.vus(elapsed),
             vus_max: plan.workflows.iter().map(|workflow| workflow.load.vus_max()).sum(),
             planned_rate: planned_rate.fold(0.0, |sum, rate| sum + rate), // The sum of nothing is -0.
-            request_rate: last.requests() as f64 / seconds,
-            iteration_rate: last.iterations as f64 / seconds,
+            request_rate: present.requests.values().fold(0.0, |sum, rate| sum + rate),
+            iteration_rate: present.iterations,
+            no_data: present.lacks_data,
+            in_flight: present.in_flight,
+            oldest_request_ms: millis(present.oldest),
             requests: outcomes.total(),
             failed: outcomes.failed(),
             iterations: merged.iterations,
             dropped: merged.dropped,
             latency_us: Latency::of(&latency),
             recent,
-            steps: statistics.live_steps(plan, &merged),
+            steps: Statistics::live_steps(plan, &merged, &present),
             metrics: MetricSummary::recorded(plan, &merged, elapsed),
             thresholds: live.thresholds.clone(),
-            gaps: live
-                .gaps(state)
-                .iter()
-                .map(|gap| gap_view(plan, gap, self.places.name_of(gap.worker)))
-                .collect(),
+            gaps: live.live_gaps(state, &|worker| self.places.name_of(worker)),
             rows: hyperscale_report::rows_views(plan, &live.rows(state)),
             datacenters: (live.datacenters(state).into_iter())
                 .map(|figures| {

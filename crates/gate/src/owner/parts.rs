@@ -9,12 +9,13 @@ use hyperscale_model::{
     AttemptId, BlobHash, DatacenterId, DeltaSeq, EndStatus, FailureCause, Fence, JobClock, JobId,
     NodeId, PartId, PartIndex, Pressure, Time, WorkflowIndex,
 };
-use hyperscale_plan::{DataIndex, Datacenters, Plan, Slice, UniqueRows};
+use hyperscale_plan::{DataIndex, Datacenters, Load, Plan, Slice, UniqueRows};
 use hyperscale_wire::{
-    GateToManager, Message, PartOffer, PartReport, PartResult, RefusePart, RowsUsed, StopMode,
-    StopReason, WorkflowState,
+    Gap, GateToManager, LoadCause, Message, PartOffer, PartReport, PartResult, RefusePart,
+    RowsUsed, StopMode, StopReason, WorkflowState,
 };
 
+use super::account::worker_of;
 use super::decide::{Command, PartAction, PartFacts, decide};
 use super::{LivePart, OwnedJob, WORKFLOW_ENDED};
 use crate::copies::Change;
@@ -228,7 +229,7 @@ impl Gate {
         live.told_end = Some((since, result, from));
     }
 
-    pub(crate) fn on_delta(&mut self, from: NodeId, delta: Box<Delta>) {
+    pub(crate) fn on_delta(&mut self, now: Time, from: NodeId, delta: Box<Delta>) {
         let id = delta.attempt.shard;
         if !self.may_tell_of(from, id.part_id()) {
             return;
@@ -243,6 +244,7 @@ impl Gate {
             && !is_beyond_end
             && live.statistics.add(&delta)
         {
+            live.pace.add(now, &delta, live.statistics.series().window());
             live.changes.push(Change::Delta(delta));
         }
     }
@@ -576,11 +578,26 @@ fn changes(
             }
         }
     }
-    let known_gaps = before.map_or(0, |before| before.gaps.len());
-    for gap in report.gaps.iter().skip(known_gaps) {
-        let from = gap.from.as_secs_f64();
-        let worker = name_of(gap.worker);
-        news.push(("gap", format!("{worker} was lost, load is missing from +{from:.1} s")));
+    // Their order is that of the shards, not that of their times.
+    let key = |gap: &Gap| (gap.shard, gap.worker, gap.stretch.map(|stretch| stretch.attempt));
+    let is_known =
+        |gap: &&Gap| before.is_some_and(|it| it.gaps.iter().any(|old| key(old) == key(gap)));
+    for gap in report.gaps.iter().filter(|gap| !is_known(gap)) {
+        let (worker, from) = (worker_of(gap, &name_of), gap.from.as_secs_f64());
+        let (name, load) = match plan.workflow(gap.shard.workflow) {
+            Some(workflow) => (workflow.name.as_str(), &workflow.load),
+            None => continue,
+        };
+        let why = format!("{} ({worker})", gap.cause.words().sentence);
+        news.push(match (load, gap.cause) {
+            (Load::Once { .. }, _) => {
+                ("repeat", format!("{why}; {name} runs again unless it had finished"))
+            }
+            (_, LoadCause::WorkerDrained) => {
+                ("handover", format!("{worker} handed its load of {name} back"))
+            }
+            _ => ("gap", format!("{why}; load of {name} is missing from +{from:.1} s")),
+        });
     }
     news
 }

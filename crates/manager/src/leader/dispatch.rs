@@ -40,6 +40,12 @@ impl Manager {
         })
     }
 
+    /// A worker's name for people; empty if it has not said it.
+    pub(super) fn name_of(&self, worker: NodeId) -> String {
+        let report = self.workers.get(&worker).and_then(|view| view.report.as_ref());
+        report.map(|report| report.name.clone()).unwrap_or_default()
+    }
+
     /// Workers that may be given cores, with how many.
     pub(crate) fn candidates(&self, now: Time) -> Vec<Candidate> {
         let rests = |worker: &NodeId| match &self.leadership {
@@ -83,6 +89,8 @@ impl Manager {
         let needs_secrets = plan.is_some_and(|plan| !plan.secrets.is_empty());
         let has_blobs =
             plan.is_some_and(|plan| plan.blobs().iter().all(|h| self.blobs.get(*h).is_some()));
+        let planned = plan.and_then(|plan| plan.workflow(attempt.shard.workflow));
+        let iterations_done = planned.map_or(0, |planned| shard.iterations_used(&planned.load));
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         let fence = leading.fence;
         let Some(live) = leading.live.get_mut(&attempt) else { return };
@@ -100,7 +108,7 @@ impl Manager {
                     slice: shard.slice.clone(),
                     cores: known.cores,
                     seat: known.seat,
-                    iterations_done: shard.iterations_done(),
+                    iterations_done,
                     load_sent: shard.load_sent(),
                     rows: RowLease {
                         slice: shard.slice.within(&part.rows),
@@ -189,7 +197,14 @@ impl Manager {
                 for shard in &mut shards {
                     let draws = shard.slice.within(&part.rows);
                     let slices = (&shard.slice, &draws);
-                    shard.rows = first_rows(&unique, load, slices, 0, Duration::ZERO);
+                    shard.rows = first_rows(
+                        &unique,
+                        load,
+                        slices,
+                        0,
+                        (Duration::ZERO, self.config.leases_in_pieces),
+                    );
+                    shard.worker_name = self.name_of(shard.worker);
                 }
                 // Whatever else has ended by now may have ended later elsewhere.
                 let context = part.context.of(&plan.before(*workflow));

@@ -76,8 +76,10 @@ impl Subject<'_> {
             )
             | CloseReason::Refused(_)
             | CloseReason::Lost(_) => {
-                let is_counted_out = (self.planned.load.iterations())
-                    .is_some_and(|total| shard.iterations_done() >= shard.slice.count(total));
+                let load = &self.planned.load;
+                let count = load.iterations_of(&shard.slice);
+                let is_counted_out =
+                    count.is_some_and(|count| shard.iterations_used(load) >= count);
                 self.stop().is_some() || has_failed || self.is_over() || is_counted_out
             }
         }
@@ -239,7 +241,10 @@ impl Manager {
             entries.push(stop_all((message, *abort)));
             return;
         }
-        if shards().all(|(_, shard)| subject.is_shard_done(shard, failure.is_some())) {
+        let is_over = |shard: &Shard| {
+            shard.unclosed().next().is_none() && subject.is_shard_done(shard, failure.is_some())
+        };
+        if shards().all(|(_, shard)| is_over(shard)) {
             let closes = || shards().filter_map(|(_, s)| s.attempts.last()?.closed.as_ref());
             let was_stopped = closes()
                 .any(|closed| !matches!(closed.why, CloseReason::Ended(AttemptEnd::Finished)));
@@ -272,7 +277,7 @@ impl Manager {
             let Some((number, attempt)) = shard.open() else {
                 all_accepted = false;
                 if !subject.is_shard_done(shard, failure.is_some()) {
-                    entries.extend(self.reopen(now, subject, plan, (shard_index, shard)));
+                    entries.extend(self.reopen(now, subject, plan, (shard_index, shard), None));
                 }
                 continue;
             };
@@ -309,6 +314,15 @@ impl Manager {
             if live.ended.is_some() {
                 continue;
             }
+            if live.hands_over_at.is_some() && self.may_relieve(subject, plan) {
+                entries.extend(self.reopen(
+                    now,
+                    subject,
+                    plan,
+                    (shard_index, shard),
+                    live.hands_over_at,
+                ));
+            }
             if !live.is_accepted {
                 if live.refusal.is_none() && is_due(live.offered_at) {
                     dispatches.push(Dispatch::Offer { attempt: id, worker: attempt.worker });
@@ -326,10 +340,29 @@ impl Manager {
                 (Some(_) | None, _) => {}
             }
         }
-        if all_accepted && stop.is_none() && subject.workflow.started.is_none() {
+        let is_due = all_accepted && stop.is_none() && subject.workflow.started.is_none();
+        if is_due && !self.prepares_others(subject) {
             let at = subject.elapsed + self.config.start_margin;
             entries.push(Entry::WorkflowStarted { part, workflow, at });
         }
+    }
+
+    /// Whether other workflows of the part are being prepared, and have not started. Workflows that are
+    /// ready together start together: the init code of one would delay the first starts of another.
+    fn prepares_others(&self, subject: &Subject<'_>) -> bool {
+        let Leadership::Leading(leading) = &self.leadership else { return false };
+        let workflows = subject.part.workflows.iter().zip((0..).map(WorkflowIndex));
+        workflows.filter(|(workflow, _)| workflow.started.is_none()).any(|(workflow, index)| {
+            let is_being_placed = leading.is_placing(subject.part_id, index);
+            let mut open = workflow.shards().filter_map(|(shard, state)| {
+                Some(AttemptId {
+                    shard: shard_id(subject.part_id, index, shard),
+                    number: state.open()?.0,
+                })
+            });
+            is_being_placed
+                || open.any(|id| leading.live.get(&id).is_some_and(|live| !live.is_accepted))
+        })
     }
 
     /// The next attempt of a shard, if a worker can take it.
@@ -339,6 +372,7 @@ impl Manager {
         subject: &Subject<'_>,
         plan: &Plan,
         (shard_index, shard): (ShardIndex, &Shard),
+        relieves_at: Option<Duration>,
     ) -> Option<Entry> {
         let last = shard.attempts.last()?;
         let has_failed = |worker| shard.attempts.iter().any(|attempt| attempt.worker == worker);
@@ -350,11 +384,18 @@ impl Manager {
             let started = subject.workflow.started.unwrap_or(subject.elapsed);
             let load_time = subject.part.pauses.load_time(started, subject.elapsed);
             let load = &subject.planned.load;
-            first_rows(&unique, load, (&slice, &draws), shard.rows_end(), load_time)
+            first_rows(
+                &unique,
+                load,
+                (&slice, &draws),
+                shard.rows_end(),
+                (load_time, self.config.leases_in_pieces),
+            )
         };
         let placement = match choose(&candidates, last.cores, has_failed) {
             Some(chosen) => Placement {
                 worker: chosen.worker,
+                worker_name: self.name_of(chosen.worker),
                 incarnation: chosen.incarnation,
                 cores: chosen.free,
                 beside: None,
@@ -367,6 +408,7 @@ impl Manager {
                 let sibling = self.sibling(subject, &candidates, has_failed)?;
                 Placement {
                     worker: sibling.worker,
+                    worker_name: self.name_of(sibling.worker),
                     incarnation: sibling.incarnation,
                     cores: sibling.cores,
                     beside: Some(sibling.id),
@@ -379,7 +421,7 @@ impl Manager {
         let number = u32::try_from(shard.attempts.len() + 1).ok()?;
         let attempt =
             AttemptId { shard: shard_id, number: hyperscale_model::AttemptNumber(number) };
-        Some(Entry::AttemptOpened { attempt, placement })
+        Some(Entry::AttemptOpened { attempt, placement, relieves_at })
     }
 
     /// The cores beside whose attempts a lost shard costs least: where its own workflow runs if it

@@ -175,6 +175,17 @@ fn a_median_between_two_groups_of_requests_is_no_regression() {
 }
 
 #[test]
+fn a_step_whose_requests_no_longer_end_is_no_sign_of_no_change() {
+    let before = steady(10, 50, 40.0);
+    let mut after = before.clone();
+    after.summary.steps[0].latency_us = Default::default();
+
+    for comparison in both_ways(&before, &after, None) {
+        assert!(comparison.inconclusive.unwrap().contains("ended in the second run"));
+    }
+}
+
+#[test]
 fn a_rare_step_is_named_and_does_not_block_the_others() {
     let (before, mut after) = (steady(20, 50, 40.0), steady(20, 50, 40.0));
     after.summary.steps[1].latency_us.count = 1;

@@ -11,6 +11,7 @@ impl Bench {
         let (sent_at, lease) = (self.now, LEASE);
         let (stop, steer) = (Vec::new(), Vec::new());
         let message = Message::ManagerToWorker(ManagerToWorker::LeaseGranted {
+            hand_over: Vec::new(),
             sent_at,
             fence,
             lease,

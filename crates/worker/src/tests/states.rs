@@ -155,6 +155,7 @@ impl Bench {
             }
             Happens::Forgotten => {
                 self.hear(Message::ManagerToWorker(ManagerToWorker::LeaseGranted {
+                    hand_over: Vec::new(),
                     sent_at: self.now,
                     fence: FENCE,
                     lease: LEASE,

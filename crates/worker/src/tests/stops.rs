@@ -83,7 +83,7 @@ fn shd_04_a_drain_ends_within_its_limit_whatever_engine_and_leader_do() {
 
     assert_eq!(bench.now, Time::from_secs(60));
     assert!(outputs.contains(&Output::Drained), "nobody has acknowledged its end");
-    assert_eq!(stops(&outputs), [(attempt, StopMode::Now)]);
+    assert_eq!(stops(&outputs), [(attempt, StopMode::Graceful)]);
 }
 
 #[test]

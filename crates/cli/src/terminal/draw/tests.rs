@@ -55,6 +55,9 @@ fn view() -> LiveView {
         broken_since_ms: since,
     };
     LiveView {
+        no_data: false,
+        in_flight: 0,
+        oldest_request_ms: 0,
         job: JobId::from_parts(1, 1),
         name: "webshop".to_owned(),
         state: JobState::Running,
@@ -93,6 +96,7 @@ fn view() -> LiveView {
         ],
         rows: Vec::new(),
         gaps: vec![GapView {
+            text: String::new(),
             workflow: "browse".to_owned(),
             shard: 1,
             from_ms: 100_000,

@@ -1,0 +1,155 @@
+//! One core's part of the account of load.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{LoadCause, LoadCounts};
+use hyperscale_plan::{Amount, Load, LoadKind, Slice};
+
+/// What a core has counted since its last window, and what it needs to go on counting.
+#[derive(Debug, Default)]
+pub(crate) struct Tally {
+    pub(crate) counts: LoadCounts,
+    /// The load's time up to which it has counted; `None` before the start and after the end.
+    position: Option<Duration>,
+    /// The core's time without a lease, when it last counted.
+    lapsed: Duration,
+    /// Set once the load has stood still for lack of a lease.
+    pub(crate) has_lacked_lease: bool,
+    /// Time since it last counted in which the core did not run at all.
+    pub(crate) away: Duration,
+    /// VUs that should loop, and have ended.
+    pub(crate) ended: Vec<(LoadCause, u64)>,
+    /// VUs whose setup has failed, and is tried again.
+    pub(crate) failing: u64,
+    /// After a stop, the VUs that still finish an iteration. The gate accounts for the others.
+    pub(crate) finishing: Option<u64>,
+}
+
+/// The load of a core, and how the user has scaled it.
+#[derive(Clone, Copy)]
+pub(crate) struct Share<'a> {
+    pub(crate) load: &'a Load,
+    pub(crate) slice: &'a Slice,
+    pub(crate) amount: Option<Amount>,
+}
+
+impl Tally {
+    pub(crate) fn begin(&mut self, begins_at: u64, position: Duration, lapsed: Duration) {
+        (self.counts.begins_at, self.position, self.lapsed) = (begins_at, Some(position), lapsed);
+    }
+
+    /// Counts load that became due and was not sent.
+    pub(crate) fn skip(&mut self, cause: LoadCause, amount: u64) {
+        self.counts.due += amount;
+        self.counts.miss(cause, amount);
+    }
+
+    /// Counts looping VUs as missing up to a time of the load.
+    pub(crate) fn skip_until(&mut self, share: Share<'_>, to: Duration, cause: LoadCause) {
+        if let Some(from) = self.position.filter(|from| *from < to) {
+            self.skip(cause, share.load.due_between(share.slice, from, to));
+            self.position = Some(to);
+        }
+    }
+
+    /// Counts the time up to `to` of the load, in which nothing but the lease has changed.
+    pub(crate) fn advance(&mut self, share: Share<'_>, to: Duration, lapsed: Duration) {
+        let unleased = lapsed.saturating_sub(std::mem::replace(&mut self.lapsed, lapsed));
+        let (away, to) = (std::mem::take(&mut self.away), to.min(share.load.duration()));
+        let Some(from) = self.position.filter(|from| *from < to) else { return };
+        self.position = Some(to);
+        let unleased = unleased.min(to - from);
+        self.counts.without_lease += unleased;
+        self.has_lacked_lease |= !unleased.is_zero();
+        if share.load.kind() == LoadKind::Looping {
+            self.count_vus(share, (from, to), unleased, away.saturating_sub(unleased));
+        }
+    }
+
+    fn count_vus(
+        &mut self,
+        Share { load, slice, amount }: Share<'_>,
+        (from, to): (Duration, Duration),
+        unleased: Duration,
+        away: Duration,
+    ) {
+        let length = (to.as_micros() - from.as_micros()).max(1);
+        let of_vus = |vus: u64| u64::try_from(u128::from(vus) * length).unwrap_or(u64::MAX);
+        let mut due = load.due_between(slice, from, to);
+        let mut wanted = match load.scaled_vus_at(from + (to - from) / 2, amount) {
+            Some(vus) if amount.is_some() => of_vus(slice.count(u64::from(vus))),
+            Some(_) | None => due,
+        };
+        if let Some(vus) = self.finishing {
+            due = due.min(wanted).min(of_vus(vus));
+            wanted = due;
+        }
+        // Only such a load can be scaled beyond its plan.
+        if !matches!(load, Load::ExternallyControlled { .. }) {
+            wanted = wanted.min(due);
+        }
+        let counts = &mut self.counts;
+        counts.due += due;
+        counts.surplus += wanted.saturating_sub(due).cast_signed();
+        counts.miss(LoadCause::ScaledDown, due.saturating_sub(wanted));
+        let mut left = wanted;
+        let ended = self.ended.iter().copied().filter(|_| self.finishing.is_none());
+        for (cause, vus) in ended.chain([(LoadCause::VuFailed, self.failing)]) {
+            let missing = of_vus(vus).min(left);
+            counts.miss(cause, missing);
+            left -= missing;
+        }
+        let running = u128::from(left);
+        for (cause, time) in [(LoadCause::NoLeader, unleased), (LoadCause::GeneratorLate, away)] {
+            let missing =
+                u64::try_from(running * time.as_micros() / length).unwrap_or(left).min(left);
+            counts.miss(cause, missing);
+            left -= missing;
+        }
+        counts.vu_time += left;
+    }
+
+    /// Takes the counts of a window.
+    pub(crate) fn take(&mut self) -> LoadCounts {
+        let next = LoadCounts { begins_at: self.counts.begins_at, ..LoadCounts::default() };
+        std::mem::replace(&mut self.counts, next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn counted(amount: Option<Amount>, change: impl FnOnce(&mut Tally), lapsed: u32) -> LoadCounts {
+        let (load, slice) = (Load::ConstantVus { vus: 10, duration: 4 * SECOND }, Slice::whole());
+        let mut tally = Tally::default();
+        tally.begin(0, Duration::ZERO, Duration::ZERO);
+        change(&mut tally);
+        tally.advance(Share { load: &load, slice: &slice, amount }, 9 * SECOND, lapsed * SECOND);
+        tally.take()
+    }
+
+    #[test]
+    fn the_time_of_looping_vus_is_divided_among_its_causes() {
+        let ended = |tally: &mut Tally| tally.ended = vec![(LoadCause::VuStopped, 2)];
+
+        let counts = counted(Some(Amount::Users(6)), ended, 1);
+
+        let missing = [
+            (LoadCause::VuStopped, 8_000_000),
+            (LoadCause::NoLeader, 4_000_000),
+            (LoadCause::ScaledDown, 16_000_000),
+        ];
+        assert_eq!((counts.due, counts.vu_time), (40_000_000, 12_000_000));
+        assert_eq!((counts.missing, counts.without_lease), (missing.to_vec(), SECOND));
+    }
+
+    #[test]
+    fn after_a_stop_only_the_vus_that_still_run_are_counted() {
+        let counts = counted(None, |tally| tally.finishing = Some(3), 0);
+
+        assert_eq!((counts.due, counts.vu_time, counts.missing), (12_000_000, 12_000_000, vec![]));
+    }
+}

@@ -1,0 +1,145 @@
+//! Gathers the evidence for a job's account of load, and shows its gaps.
+
+use std::collections::BTreeMap;
+
+use hyperscale_metrics::{Account, Counting, Evidence, Interruption, LoadCause};
+use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
+use hyperscale_plan::{Load, LoadKind, Workflow};
+use hyperscale_report::{AccountView, GapView, gap_view};
+use hyperscale_wire::{Gap, WorkflowState};
+
+use super::OwnedJob;
+use crate::state::{Job, PartEnd};
+
+impl OwnedJob {
+    /// The account of each workflow of a job whose parts have all ended, and its gaps with exact amounts.
+    pub(super) fn account(
+        &self,
+        job: &Job,
+        name_of: &impl Fn(NodeId) -> String,
+    ) -> (Vec<AccountView>, Vec<GapView>) {
+        let (mut accounts, mut gaps) = (Vec::new(), Vec::new());
+        for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
+            let mut whole = Account::default();
+            for part in job.parts_kept() {
+                let Some((target, Some(end))) = job.parts.get(usize::from(part.0)) else {
+                    continue;
+                };
+                let own: Vec<&Gap> =
+                    end.gaps.iter().filter(|gap| gap.shard.workflow == index).collect();
+                let attempts = self.statistics.reported(part, index);
+                let key = |id: AttemptId| (id.shard.shard.0, id.number.0);
+                let (account, exact) = Account::of(&Evidence {
+                    counting: counting(workflow),
+                    planned: workflow.load.due_in_all(&target.slice),
+                    attempts: attempts.map(|(id, it)| (key(id), it)).collect::<BTreeMap<_, _>>(),
+                    interruptions: own.iter().map(|gap| interruption(gap)).collect(),
+                    rest: match self.cause_of_rest(part, index, end) {
+                        LoadCause::Unexplained if workflow.load.cores_max(&target.slice) == 0 => {
+                            LoadCause::TooFewVus
+                        }
+                        cause => cause,
+                    },
+                });
+                whole.add(&account);
+                for (gap, (cause, amount)) in own.into_iter().zip(exact) {
+                    let gap =
+                        Gap { cause, ..gap.clone() }.with_amount(workflow.load.kind(), amount);
+                    gaps.extend(self.shown(&gap, name_of));
+                }
+            }
+            accounts.push(AccountView::new(&self.plan, workflow, &whole));
+        }
+        (accounts, self.with_stalls(gaps))
+    }
+
+    /// The gaps of a running job, with the leaders' estimates.
+    pub(super) fn live_gaps(&self, job: &Job, name_of: &impl Fn(NodeId) -> String) -> Vec<GapView> {
+        self.with_stalls(self.gaps(job).iter().filter_map(|gap| self.shown(gap, name_of)).collect())
+    }
+
+    /// A handover that lost nothing is no gap, nor is a loss after the load's end.
+    fn shown(&self, gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> Option<GapView> {
+        let has_load = gap.starts > 0 || gap.vu_seconds > 0.0;
+        let stood_still = gap.from < gap.to && gap.cause != LoadCause::WorkerDrained;
+        (has_load || stood_still).then(|| gap_view(&self.plan, gap, worker_of(gap, name_of)))
+    }
+
+    /// Adds the times without a lease, which only workers know.
+    fn with_stalls(&self, mut gaps: Vec<GapView>) -> Vec<GapView> {
+        let stalls = self.statistics.stalls(&self.plan);
+        gaps.extend(stalls.map(|gap| gap_view(&self.plan, &gap, String::new())));
+        gaps.sort_by_key(|gap| gap.from_ms);
+        gaps
+    }
+
+    /// The attempts that have reported and are not known to be over.
+    pub(super) fn running_attempts(&self, job: &Job) -> Vec<AttemptId> {
+        let gaps = self.gaps(job);
+        let is_running = |id: &AttemptId| {
+            let part = usize::from(id.shard.part.0);
+            let closes = |gap: &Gap| {
+                gap.shard == id.shard && gap.stretch.is_none_or(|it| it.attempt == id.number)
+            };
+            job.parts.get(part).is_some_and(|(_, end)| end.is_none())
+                && self.parts.get(part).is_some_and(|known| known.runs(id.shard.workflow))
+                && !gaps.iter().any(|gap| closes(gap) && self.statistics.precedes(*id, gap))
+        };
+        self.statistics.unfinished().filter(is_running).collect()
+    }
+
+    /// Why the load of a workflow is missing that neither an attempt nor a gap accounts for.
+    fn cause_of_rest(&self, part: PartIndex, workflow: WorkflowIndex, end: &PartEnd) -> LoadCause {
+        if end.is_missing {
+            return match self.plan.run.best_effort {
+                Some(_) => LoadCause::BestEffort,
+                None => LoadCause::DatacenterLost,
+            };
+        }
+        if !self.statistics.is_complete(&end.attempts) {
+            return LoadCause::MetricsLost;
+        }
+        let report = self.report(usize::from(part.0));
+        let status = match report.and_then(|it| it.workflows.get(usize::from(workflow.0))) {
+            Some(known) if let WorkflowState::Ended(status) = &known.state => status,
+            Some(_) | None => &end.status,
+        };
+        match status {
+            EndStatus::Completed => LoadCause::Unexplained,
+            EndStatus::Cancelled { .. } => LoadCause::Cancelled,
+            EndStatus::TimedOut => LoadCause::Deadline,
+            EndStatus::Skipped { .. } => LoadCause::WorkflowSkipped,
+            EndStatus::Failed { cause } => match cause {
+                FailureCause::Threshold { .. } | FailureCause::Test { .. } => LoadCause::Aborted,
+                FailureCause::Context { .. } => LoadCause::WorkflowSkipped,
+                FailureCause::Placement { .. } | FailureCause::Poison { .. } => {
+                    LoadCause::NotPlaced
+                }
+                FailureCause::Lost { .. } => LoadCause::DatacenterLost,
+            },
+        }
+    }
+}
+
+/// The name of the worker that a gap is due to.
+pub(super) fn worker_of(gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> String {
+    if gap.worker_name.is_empty() { name_of(gap.worker) } else { gap.worker_name.clone() }
+}
+
+const fn counting(workflow: &Workflow) -> Counting {
+    match (&workflow.load, workflow.load.kind()) {
+        (Load::Once { .. }, _) => Counting::Once,
+        (_, LoadKind::Looping) => Counting::VuTime,
+        (_, LoadKind::Iterations | LoadKind::Arrivals) => Counting::Iterations,
+    }
+}
+
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive time")]
+fn interruption(gap: &Gap) -> Interruption {
+    Interruption {
+        cause: gap.cause,
+        stretch: gap.stretch.map(|it| ((gap.shard.shard.0, it.attempt.0), it.begins_at, it.until)),
+        estimate: gap.starts + (gap.vu_seconds * 1e6).round() as u64,
+        scale: gap.stretch.map_or(1.0, |it| it.scale),
+    }
+}

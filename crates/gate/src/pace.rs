@@ -1,0 +1,152 @@
+//! The present of a running job: its rates and its requests in flight.
+//!
+//! Each attempt contributes its own newest second, so it does not matter how far attempts are apart in
+//! their time or on their way to the gate. If one that should report is silent, the sums are not known.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyperscale_metrics::Delta;
+use hyperscale_model::{AttemptId, Time};
+use hyperscale_plan::StepIndex;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A step, or a part of it.
+pub(crate) type StepKey = (StepIndex, Option<Arc<str>>);
+
+/// The newest windows of each running attempt, since this gate has owned the job.
+#[derive(Debug, Default)]
+pub(crate) struct Pace(BTreeMap<AttemptId, Recent>);
+
+#[derive(Debug, Default)]
+struct Recent {
+    heard: Time,
+    windows: VecDeque<Window>,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    number: u64,
+    length: Duration,
+    iterations: u64,
+    requests: Vec<(StepKey, u64)>,
+    in_flight: u32,
+    oldest: Duration,
+}
+
+/// The sums over all attempts that have reported lately.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Present {
+    /// Set if a running attempt has not, so that the sums may be too low.
+    pub(crate) lacks_data: bool,
+    /// Per second.
+    pub(crate) iterations: f64,
+    /// Started per second.
+    pub(crate) requests: BTreeMap<StepKey, f64>,
+    pub(crate) in_flight: u64,
+    pub(crate) oldest: Duration,
+}
+
+impl Pace {
+    /// Takes a delta that was counted.
+    pub(crate) fn add(&mut self, now: Time, delta: &Delta, window: Duration) {
+        let recent = self.0.entry(delta.attempt).or_default();
+        recent.heard = now;
+        // Large windows come as several deltas.
+        if recent.windows.back().is_none_or(|last| last.number != delta.window) {
+            let (number, length) = (delta.window, window.saturating_mul(delta.span));
+            recent.windows.push_back(Window { number, length, ..Window::default() });
+        }
+        while recent.windows.iter().skip(1).map(|it| it.length).sum::<Duration>() >= SECOND {
+            recent.windows.pop_front();
+        }
+        let Some(last) = recent.windows.back_mut() else { return };
+        let told = &delta.figures;
+        last.iterations += told.figures.iterations;
+        last.in_flight += told.in_flight;
+        last.oldest = last.oldest.max(told.oldest);
+        last.requests.extend(told.figures.steps_and_parts().map(|(index, part, step)| {
+            // Nodes before 0.2.0 count a request only at its end.
+            let started = if told.load.is_some() { step.started } else { step.outcomes.total() };
+            ((index, part.map(Arc::from)), started)
+        }));
+    }
+
+    /// The present of the attempts that are running, as far as the gate knows.
+    #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
+    pub(crate) fn present(&self, now: Time, running: impl Iterator<Item = AttemptId>) -> Present {
+        let mut present = Present::default();
+        for attempt in running {
+            let newest = self.0.get(&attempt).and_then(|it| Some((it, it.windows.back()?)));
+            let is_fresh =
+                |(it, last): &(&Recent, &Window)| now < it.heard + last.length * 2 + SECOND;
+            let Some((recent, last)) = newest.filter(is_fresh) else {
+                present.lacks_data = true;
+                continue;
+            };
+            let seconds = recent.windows.iter().map(|it| it.length).sum::<Duration>().as_secs_f64();
+            for window in &recent.windows {
+                present.iterations += window.iterations as f64 / seconds;
+                for (step, started) in &window.requests {
+                    *present.requests.entry(step.clone()).or_default() += *started as f64 / seconds;
+                }
+            }
+            present.in_flight += u64::from(last.in_flight);
+            present.oldest = present.oldest.max(last.oldest);
+        }
+        present
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_metrics::{LoadCounts, Recorder, WindowFigures};
+    use hyperscale_model::{AttemptNumber, DeltaSeq, JobId, PartIndex, ShardId};
+
+    use super::*;
+
+    fn attempt(part: u16) -> AttemptId {
+        let (job, part) = (JobId::from_parts(1, 1), PartIndex(part));
+        let shard = ShardId { job, part, workflow: Default::default(), shard: Default::default() };
+        AttemptId { shard, number: AttemptNumber(1) }
+    }
+
+    /// 25 requests start, and none ends.
+    fn delta(part: u16, window: u64) -> Delta {
+        let mut recorder = Recorder::new(1, 0);
+        (0..25).for_each(|_| recorder.start(StepIndex(0), None));
+        let figures = WindowFigures {
+            figures: recorder.take(),
+            load: Some(LoadCounts::default()),
+            in_flight: 25,
+            oldest: SECOND * u32::from(part + 1),
+            ..WindowFigures::default()
+        };
+        Delta { attempt: attempt(part), seq: DeltaSeq(window), window, span: 1, figures }
+    }
+
+    #[test]
+    fn attempts_that_are_seconds_apart_add_up_and_a_silent_one_leaves_no_data() {
+        let at = |seconds| Time::ZERO + SECOND * seconds;
+        let both = || [attempt(0), attempt(1)].into_iter();
+        let mut pace = Pace::default();
+        for second in 0..5 {
+            pace.add(at(second), &delta(0, u64::from(second) + 20), SECOND);
+            pace.add(at(second), &delta(1, u64::from(second)), SECOND);
+        }
+
+        let present = pace.present(at(5), both());
+        assert_eq!(present.requests.values().collect::<Vec<_>>(), [&50.0]);
+        assert_eq!(
+            (present.lacks_data, present.in_flight, present.oldest),
+            (false, 50, SECOND * 2)
+        );
+
+        pace.add(at(8), &delta(0, 28), SECOND);
+        assert!(pace.present(at(8), both()).lacks_data);
+        let present = pace.present(at(8), both().take(1));
+        assert_eq!((present.lacks_data, present.requests.values().sum()), (false, 25.0));
+    }
+}

@@ -1,0 +1,115 @@
+//! Load that moves from a draining or lost worker to another one.
+
+use hyperscale_plan::Distribution;
+use hyperscale_wire::Assignment;
+
+use super::*;
+
+const OTHER: NodeId = NodeId(11);
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Desk {
+    /// Runs a load on the only worker.
+    fn run_load(&mut self, load: Load) -> AttemptId {
+        self.connect_gate();
+        self.connect_worker(WORKER);
+        self.offer(&plan(vec![Workflow { load, ..workflow("a", After::default()) }]));
+        self.start();
+        let [(attempt, _)] = self.open()[..] else { panic!("{:?}", self.open()) };
+        self.accept(WORKER, attempt);
+        self.renew(WORKER, vec![running(attempt)]);
+        attempt
+    }
+
+    /// The worker reports that it drains. Returns the attempts that it shall hand over.
+    fn drain(&mut self, attempt: AttemptReport) -> Vec<AttemptId> {
+        self.version += 1;
+        let report = WorkerReport {
+            version: Version(self.version),
+            cores: 2,
+            is_draining: true,
+            software: String::new(),
+            name: String::new(),
+            attempts: vec![attempt],
+        };
+        let renewal = WorkerToManager::RenewLease { sent_at: Time::ZERO, report };
+        self.message(WORKER, Message::WorkerToManager(renewal));
+        let granted = self.sent.iter().rev().find_map(|(to, message)| match message {
+            Message::ManagerToWorker(ManagerToWorker::LeaseGranted { hand_over, .. })
+                if *to == WORKER =>
+            {
+                Some(hand_over.clone())
+            }
+            _ => None,
+        });
+        granted.unwrap()
+    }
+
+    fn offered_to(&self, worker: NodeId) -> Option<&Assignment> {
+        self.sent.iter().rev().find_map(|(to, message)| match message {
+            Message::ManagerToWorker(ManagerToWorker::OfferAttempt(offer)) if *to == worker => {
+                Some(&**offer)
+            }
+            _ => None,
+        })
+    }
+}
+
+fn rate() -> Load {
+    Load::ConstantArrivalRate {
+        rate: 10.0,
+        duration: 20 * SECOND,
+        max_vus: 10,
+        distribution: Distribution::Even,
+    }
+}
+
+#[test]
+fn an_arrival_rate_is_relieved_at_the_time_that_its_worker_names_once_a_core_is_free() {
+    let mut desk = Desk::new();
+    let first = desk.run_load(rate());
+    assert_eq!(desk.drain(running(first)), [], "there is nowhere to go");
+    desk.connect_worker(OTHER);
+    assert_eq!(desk.drain(running(first)), [first]);
+
+    desk.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
+
+    let second = desk.offered_to(OTHER).unwrap().clone();
+    assert_eq!(second.load_sent, 3 * SECOND);
+    assert_eq!(desk.open(), [(first, WORKER), (second.attempt, OTHER)]);
+    desk.accept(OTHER, second.attempt);
+    desk.attempt_ended(OTHER, second.attempt, AttemptEnd::Finished);
+    assert_eq!(desk.part().ended, None, "the first still finishes its iterations");
+    desk.attempt_ended(WORKER, first, AttemptEnd::Drained);
+    assert_eq!(desk.part().ended, Some(hyperscale_model::EndStatus::Completed));
+}
+
+#[test]
+fn no_attempt_is_relieved_while_a_manager_could_not_apply_that() {
+    let mut desk = Desk::new();
+    let first = desk.run_load(rate());
+    desk.connect_worker(OTHER);
+    let status =
+        PeerStatus { software: "0.1.0".to_owned(), is_founded: true, ..PeerStatus::default() };
+    desk.input(Input::ManagerConnected { manager: NodeId(3) });
+    desk.message(NodeId(3), Message::BetweenPeers(BetweenPeers::PeerStatus(status)));
+
+    desk.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
+
+    assert_eq!(desk.open(), [(first, WORKER)]);
+}
+
+#[test]
+fn after_a_loss_the_next_attempt_runs_no_iteration_that_was_leased() {
+    let mut desk = Desk::new();
+    let first =
+        desk.run_load(Load::SharedIterations { vus: 4, total: 400, max_duration: 600 * SECOND });
+    assert_eq!(desk.offered_to(WORKER).unwrap().rows.until, 12);
+    desk.renew(WORKER, vec![AttemptReport { rows_until: 12, rows_wanted: 60, ..running(first) }]);
+
+    desk.wait(15 * SECOND);
+    desk.connect_worker(OTHER);
+
+    let second = desk.offered_to(OTHER).unwrap();
+    assert_eq!((second.iterations_done, second.rows.from, second.rows.until), (60, 60, 72));
+}

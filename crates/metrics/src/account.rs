@@ -1,0 +1,361 @@
+//! The account of load: planned = done + cut + missing, for one workflow.
+//!
+//! The plan says what was due. Each attempt reports the stretch of its shard that it has come to, and the
+//! leader reports why attempts were closed early. What lies between the end of one stretch and the
+//! beginning of the next is missing for that cause. What then remains is missing for the cause that
+//! ended the workflow, which for a completed one is [`LoadCause::Unexplained`].
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::load_counts::add_to;
+use crate::{LoadCause, LoadCounts, OwnLimit, WindowFigures};
+
+/// A shard's index, and the number of one of its attempts.
+pub type AttemptKey = (u16, u32);
+
+/// Amounts are in the unit of [`LoadCounts`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Account {
+    /// What the plan asks for.
+    pub planned: u64,
+    /// Iterations that ran to their end, or the time in which VUs ran.
+    pub done: u64,
+    /// Iterations that began, and were cut by a stop or a limit.
+    pub cut: u64,
+    /// Load that was not sent or not reported.
+    pub missing: Vec<(LoadCause, u64)>,
+    /// Load that ran, or may have run, a second time. It is not part of the sum.
+    pub repeated: u64,
+    /// Iterations that ended in any way, whatever the unit.
+    pub iterations: u64,
+    /// Those of them that reached a limit of Hyperscale.
+    pub limited: Vec<(OwnLimit, u64)>,
+}
+
+/// All that one attempt has reported.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reported {
+    counts: LoadCounts,
+    finished: u64,
+    cut: u64,
+    /// Set if all its windows had counts. Nodes before 0.2.0 send none.
+    is_exact: bool,
+    /// Set if its load stood still for lack of a lease in its newest window.
+    lacks_lease: bool,
+}
+
+impl Reported {
+    /// Adds the next window, which lasted `micros`.
+    pub fn add(&mut self, window: &WindowFigures, is_first: bool, micros: u64) {
+        let figures = &window.figures;
+        self.finished += figures.iterations;
+        self.cut += figures.iterations_cut;
+        self.is_exact = window.load.is_some() && (is_first || self.is_exact);
+        match &window.load {
+            Some(counts) => {
+                self.counts.join(counts, false);
+                let is_empty = counts.due == 0 && window.is_last;
+                self.lacks_lease =
+                    !counts.without_lease.is_zero() || (self.lacks_lease && is_empty);
+            }
+            None => {
+                let busy = figures.dropped.saturating_sub(figures.dropped_late);
+                self.counts.miss(LoadCause::NoFreeVu, busy);
+                self.counts.miss(LoadCause::GeneratorLate, figures.dropped_late);
+                self.counts.vu_time += u64::from(window.vus).saturating_mul(micros);
+            }
+        }
+    }
+}
+
+/// An attempt that was closed before its shard was done, as the leader saw it.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Interruption {
+    /// Why it was closed.
+    pub cause: LoadCause,
+    /// The attempt, with the planned load of the shard before its beginning and before the end of the
+    /// interruption. Leaders before 0.2.0 do not report it.
+    pub stretch: Option<(AttemptKey, u64, u64)>,
+    /// The leader's estimate of the missing load.
+    pub estimate: u64,
+    /// The share of the plan that the user had scaled the load to.
+    pub scale: f64,
+}
+
+/// How a load is counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Counting {
+    /// In iterations.
+    Iterations,
+    /// As one iteration, which runs again if it is interrupted.
+    Once,
+    /// In VU-microseconds.
+    VuTime,
+}
+
+/// All that is known of one workflow in one datacenter.
+#[derive(Debug)]
+pub struct Evidence<'a> {
+    /// How its load is counted.
+    pub counting: Counting,
+    /// The datacenter's share of the plan.
+    pub planned: u64,
+    /// Each attempt that has reported.
+    pub attempts: BTreeMap<AttemptKey, &'a Reported>,
+    /// Each attempt that was closed early.
+    pub interruptions: Vec<Interruption>,
+    /// The cause of whatever no attempt and no interruption accounts for.
+    pub rest: LoadCause,
+}
+
+impl Account {
+    /// The account of one datacenter, and for each interruption its true cause and the load that is
+    /// missing because of it.
+    #[must_use]
+    pub fn of(evidence: &Evidence<'_>) -> (Self, Vec<(LoadCause, u64)>) {
+        let mut account = Self { planned: evidence.planned, ..Self::default() };
+        evidence.attempts.values().for_each(|reported| account.count(reported, evidence.counting));
+        let is_exact = evidence.attempts.values().all(|reported| reported.is_exact)
+            && evidence.interruptions.iter().all(|gap| gap.stretch.is_some());
+        let gaps = (evidence.interruptions.iter())
+            .map(|gap| account.interrupt(evidence, gap, is_exact))
+            .collect();
+        let rest = account.planned.saturating_sub(account.accounted());
+        match (evidence.rest, evidence.counting) {
+            // Without exact counts, VUs are taken to have run unless a gap says otherwise.
+            (LoadCause::Unexplained, Counting::VuTime) if !is_exact => account.done += rest,
+            (LoadCause::Unexplained, _) if !is_exact => {
+                add_to(&mut account.missing, LoadCause::EarlierRelease, rest);
+            }
+            (cause, _) => add_to(&mut account.missing, cause, rest),
+        }
+        let excess = account.accounted().saturating_sub(account.planned);
+        let repeated = account.take_back(excess);
+        account.repeated += if is_exact { repeated } else { 0 };
+        // Only an estimate can exceed the plan by more than what was done.
+        account.planned += excess - repeated;
+        (account, gaps)
+    }
+
+    /// Adds the account of another datacenter.
+    pub fn add(&mut self, other: &Self) {
+        self.planned += other.planned;
+        self.done += other.done;
+        self.cut += other.cut;
+        self.repeated += other.repeated;
+        self.iterations += other.iterations;
+        other.missing.iter().for_each(|&(cause, n)| add_to(&mut self.missing, cause, n));
+        other.limited.iter().for_each(|&(limit, n)| add_to(&mut self.limited, limit, n));
+    }
+
+    fn accounted(&self) -> u64 {
+        self.done + self.cut + total(&self.missing)
+    }
+
+    fn count(&mut self, reported: &Reported, counting: Counting) {
+        let Reported { counts, finished, cut, .. } = reported;
+        let limited = total(&counts.limited).min(*finished);
+        let (done, cut_short) = match counting {
+            Counting::VuTime => (counts.vu_time, 0),
+            Counting::Iterations | Counting::Once => (finished - limited, cut + limited),
+        };
+        self.planned = self.planned.saturating_add_signed(counts.surplus);
+        self.add(&Self {
+            done,
+            cut: cut_short,
+            missing: counts.missing.clone(),
+            iterations: finished + cut,
+            limited: counts.limited.clone(),
+            ..Self::default()
+        });
+    }
+
+    /// Removes load that was counted twice, as far as it was done or cut. Returns how much that was.
+    fn take_back(&mut self, amount: u64) -> u64 {
+        let cut = amount.min(self.cut);
+        let done = (amount - cut).min(self.done);
+        (self.cut, self.done) = (self.cut - cut, self.done - done);
+        cut + done
+    }
+
+    #[expect(
+        clippy::cast_precision_loss,
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "a share of an amount"
+    )]
+    fn interrupt(
+        &mut self,
+        evidence: &Evidence<'_>,
+        gap: &Interruption,
+        is_exact: bool,
+    ) -> (LoadCause, u64) {
+        let Some((key, begins_at, until)) = gap.stretch.filter(|_| is_exact) else {
+            add_to(&mut self.missing, gap.cause, gap.estimate);
+            return (gap.cause, gap.estimate);
+        };
+        let reported = evidence.attempts.get(&key);
+        let (reached, open) = reported.map_or((begins_at, 0), |reported| {
+            let mut own = Self { planned: reported.counts.due, ..Self::default() };
+            own.count(reported, evidence.counting);
+            let reached = reported.counts.begins_at + reported.counts.due;
+            (reached, own.planned.saturating_sub(own.accounted()))
+        });
+        let next = evidence.next_after(key);
+        let resumes_at = match next.map(|next| evidence.attempts.get(&next)) {
+            Some(Some(next)) => next.counts.begins_at,
+            Some(None) => until,
+            None => until.max(reached),
+        };
+        let skipped = resumes_at.saturating_sub(reached);
+        let overlap = reached.saturating_sub(resumes_at);
+        self.take_back(overlap.saturating_sub(open));
+        // It may have begun without having reported so.
+        let runs_again = evidence.counting == Counting::Once && next.is_some() && resumes_at == 0;
+        self.repeated += overlap.max(u64::from(runs_again));
+        let scaled = ((skipped as f64 * gap.scale).round() as u64).min(skipped);
+        let missing = scaled + open.saturating_sub(overlap);
+        // A worker that reaches no leader for long gives its load back, as if it were drained.
+        let cause = match gap.cause {
+            LoadCause::WorkerDrained if reported.is_some_and(|it| it.lacks_lease) => {
+                LoadCause::NoLeader
+            }
+            cause => cause,
+        };
+        add_to(&mut self.missing, LoadCause::ScaledDown, skipped - scaled);
+        add_to(&mut self.missing, cause, missing);
+        (cause, missing)
+    }
+}
+
+impl Evidence<'_> {
+    /// The next attempt of the same shard that has started.
+    fn next_after(&self, (shard, number): AttemptKey) -> Option<AttemptKey> {
+        let later = (shard, number + 1)..=(shard, u32::MAX);
+        let reported = self.attempts.range(later.clone()).next().map(|(key, _)| *key);
+        let interrupted = self.interruptions.iter().filter_map(|gap| Some(gap.stretch?.0));
+        interrupted.filter(|key| later.contains(key)).chain(reported).min()
+    }
+}
+
+fn total<K>(amounts: &[(K, u64)]) -> u64 {
+    amounts.iter().map(|(_, amount)| amount).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::LoadCause::{
+        Cancelled, EarlierRelease, NoFreeVu, NoLeader, ScaledDown, Unexplained, WorkerDrained,
+        WorkerLost,
+    };
+    use super::*;
+
+    fn attempt(begins_at: u64, due: u64, finished: u64) -> Reported {
+        let counts = LoadCounts { begins_at, due, ..LoadCounts::default() };
+        Reported { counts, finished, is_exact: true, ..Reported::default() }
+    }
+
+    fn gap(cause: LoadCause, number: u32, begins_at: u64, until: u64) -> Interruption {
+        Interruption {
+            cause,
+            stretch: Some(((0, number), begins_at, until)),
+            estimate: 7,
+            scale: 1.0,
+        }
+    }
+
+    fn account(
+        (counting, planned): (Counting, u64),
+        attempts: &[(u32, &Reported)],
+        gaps: &[Interruption],
+        rest: LoadCause,
+    ) -> Account {
+        let attempts = attempts.iter().map(|&(number, it)| ((0, number), it)).collect();
+        let evidence = Evidence { counting, planned, attempts, interruptions: gaps.to_vec(), rest };
+        let (account, _) = Account::of(&evidence);
+        assert_eq!(account.accounted(), account.planned, "{account:?}");
+        account
+    }
+
+    const HUNDRED: (Counting, u64) = (Counting::Iterations, 100);
+
+    #[test]
+    fn silence_is_missing_load_without_a_cause() {
+        let found = account(HUNDRED, &[(1, &attempt(0, 60, 60))], &[], Unexplained);
+
+        assert_eq!(found.missing, [(Unexplained, 40)]);
+    }
+
+    #[test]
+    fn a_gap_explains_its_own_stretch_and_no_more() {
+        // 2 were running when the first was lost; the second has 5 fewer than it should.
+        let attempts = [(1, &attempt(0, 20, 18)), (2, &attempt(50, 50, 45))];
+
+        let found = account(HUNDRED, &attempts, &[gap(WorkerLost, 1, 0, 49)], Unexplained);
+
+        assert_eq!(found.missing, [(WorkerLost, 32), (Unexplained, 5)]);
+    }
+
+    #[test]
+    fn each_interruption_has_its_cause_also_if_an_attempt_never_reported() {
+        let gaps = [gap(WorkerDrained, 1, 0, 30), gap(WorkerLost, 3, 30, 70)];
+
+        let found = account(HUNDRED, &[(1, &attempt(0, 20, 20))], &gaps, Cancelled);
+
+        assert_eq!(found.missing, [(WorkerLost, 40), (WorkerDrained, 10), (Cancelled, 30)]);
+    }
+
+    #[test]
+    fn load_that_two_attempts_sent_is_repeated() {
+        let attempts = [(1, &attempt(0, 53, 53)), (2, &attempt(50, 50, 50))];
+
+        let found = account(HUNDRED, &attempts, &[gap(WorkerDrained, 1, 0, 50)], Unexplained);
+
+        assert_eq!((found.done, found.repeated), (100, 3));
+    }
+
+    #[test]
+    fn a_setup_that_runs_again_is_repeated_even_if_its_first_run_was_never_reported() {
+        let (lost, again) = ([gap(WorkerLost, 1, 0, 0)], attempt(0, 1, 1));
+
+        for first in [vec![], vec![(1, &attempt(0, 1, 0))]] {
+            let attempts = [first, vec![(2, &again)]].concat();
+            let found = account((Counting::Once, 1), &attempts, &lost, Unexplained);
+
+            assert_eq!((found.done, found.repeated, &found.missing), (1, 1, &Vec::new()));
+        }
+    }
+
+    #[test]
+    fn a_gap_in_a_scaled_load_misses_only_the_scaled_share() {
+        let lost = Interruption { scale: 0.25, ..gap(WorkerLost, 1, 0, 100) };
+
+        let found = account(HUNDRED, &[(1, &attempt(0, 20, 20))], &[lost], Unexplained);
+
+        assert_eq!(found.missing, [(WorkerLost, 20), (ScaledDown, 60)]);
+    }
+
+    #[test]
+    fn a_worker_that_gave_up_without_a_lease_was_not_drained() {
+        let first = Reported { lacks_lease: true, ..attempt(0, 20, 20) };
+
+        let found = account(HUNDRED, &[(1, &first)], &[gap(WorkerDrained, 1, 0, 100)], Unexplained);
+
+        assert_eq!(found.missing, [(NoLeader, 80)]);
+    }
+
+    #[test]
+    fn windows_of_an_earlier_release_give_an_estimate() {
+        let mut window = WindowFigures::default();
+        (window.figures.iterations, window.figures.dropped) = (80, 10);
+        let mut old = Reported::default();
+        old.add(&window, true, 1_000);
+
+        let found = account(HUNDRED, &[(1, &old)], &[gap(WorkerLost, 1, 0, 99)], Unexplained);
+
+        assert_eq!(found.missing, [(NoFreeVu, 10), (WorkerLost, 7), (EarlierRelease, 3)]);
+    }
+}

@@ -1,0 +1,127 @@
+//! The planned amount of a load, in the unit of the account of load: iterations, or VU-microseconds
+//! if VUs loop for a duration. Amounts add up exactly over slices and over consecutive times.
+
+use std::time::Duration;
+
+use crate::{Load, LoadKind, Slice, Stage};
+
+impl Load {
+    /// A slice's iterations, if their number is fixed.
+    #[must_use]
+    pub fn iterations_of(&self, slice: &Slice) -> Option<u64> {
+        match self {
+            // Iterations go where their VU goes.
+            Self::PerVuIterations { vus, iterations, .. } => {
+                Some(slice.count(u64::from(*vus)).saturating_mul(*iterations))
+            }
+            _ => self.iterations().map(|total| slice.count(total)),
+        }
+    }
+
+    /// All that is planned for a slice.
+    #[must_use]
+    pub fn due_in_all(&self, slice: &Slice) -> u64 {
+        self.iterations_of(slice).unwrap_or_else(|| self.due_before(slice, self.duration()))
+    }
+
+    /// What is planned for a slice before a time of the load.
+    #[must_use]
+    pub fn due_before(&self, slice: &Slice, at: Duration) -> u64 {
+        self.due_between(slice, Duration::ZERO, at)
+    }
+
+    /// What is planned for a slice between two times of the load. A fixed number of iterations is not
+    /// due at any time.
+    #[must_use]
+    pub fn due_between(&self, slice: &Slice, from: Duration, to: Duration) -> u64 {
+        if let Some(arrivals) = self.arrivals() {
+            let due = |at| slice.count(arrivals.due_before(at));
+            return due(to).saturating_sub(due(from));
+        }
+        if self.kind() != LoadKind::Looping {
+            return 0;
+        }
+        let within = (from.as_micros(), to.as_micros());
+        let time = match self {
+            Self::RampingVus { start_vus, stages, .. } => {
+                vu_time(*start_vus, stages, slice, within)
+            }
+            _ => {
+                let vus = self.vus_at(Duration::ZERO).unwrap_or(0);
+                vu_time(vus, &[Stage { to: vus, over: self.duration() }], slice, within)
+            }
+        };
+        u64::try_from(time).unwrap_or(u64::MAX)
+    }
+}
+
+/// The area under a ramp of whole VUs, which changes where the line crosses a half.
+fn vu_time(start: u32, stages: &[Stage<u32>], slice: &Slice, (from, to): (u128, u128)) -> u128 {
+    let (mut time, mut begin, mut first) = (0, 0, start);
+    for stage in stages {
+        let (length, changes) = (stage.over.as_micros(), stage.to.abs_diff(first));
+        let end = begin + length;
+        let level_begins = |level: u32| match level {
+            0 => begin,
+            _ if level > changes => end,
+            _ => begin + length * (2 * u128::from(level) - 1) / (2 * u128::from(changes)),
+        };
+        if from < end && begin < to && length > 0 {
+            let passed = from.saturating_sub(begin) * u128::from(changes) / length;
+            let levels = u32::try_from(passed).unwrap_or(changes)..=changes;
+            for level in levels.take_while(|level| level_begins(*level) < to) {
+                let vus = if stage.to > first { first + level } else { first - level };
+                let lasts =
+                    level_begins(level + 1).min(to).saturating_sub(level_begins(level).max(from));
+                time += u128::from(slice.count(u64::from(vus))) * lasts;
+            }
+        }
+        (begin, first) = (end, stage.to);
+    }
+    time
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn ramp(start_vus: u32, stages: &[(u32, u64)]) -> Load {
+        let stage = |&(to, ms): &(u32, u64)| Stage { to, over: Duration::from_millis(ms) };
+        let stages = stages.iter().map(stage).collect();
+        Load::RampingVus { start_vus, stages, graceful_ramp_down: Duration::ZERO }
+    }
+
+    proptest! {
+        #[test]
+        fn vu_time_adds_up_over_times_and_slices_and_follows_the_ramp(
+            start in 0u32..40,
+            stages in proptest::collection::vec((0u32..40, 0u64..900), 1..4),
+            weights in proptest::collection::vec(1u32..4, 1..4),
+            cut in 0u64..3_000_000,
+        ) {
+            let (load, whole) = (ramp(start, &stages), Slice::whole());
+            let (cut, end) = (Duration::from_micros(cut), Duration::from_secs(9));
+            let all = load.due_in_all(&whole);
+
+            let pieces = whole.split(&weights).into_iter().map(|slice| {
+                load.due_before(&slice, cut) + load.due_between(&slice, cut, end)
+            });
+            prop_assert_eq!(pieces.sum::<u64>(), all);
+
+            let samples = (0..27_000).map(|n| load.vus_at(Duration::from_micros(n * 100 + 50)));
+            let sampled: u64 = samples.map(|vus| u64::from(vus.unwrap()) * 100).sum();
+            prop_assert!(sampled.abs_diff(all) <= 120 * 100, "{} by samples, {}", sampled, all);
+        }
+    }
+
+    #[test]
+    fn iterations_of_each_vu_belong_to_the_slice_of_that_vu() {
+        let load = Load::PerVuIterations { vus: 3, iterations: 10, max_duration: Duration::MAX };
+
+        let halves = Slice::whole().split_evenly(2);
+
+        assert_eq!([load.due_in_all(&halves[0]), load.due_in_all(&halves[1])], [20, 10]);
+    }
+}

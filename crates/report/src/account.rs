@@ -1,0 +1,228 @@
+//! The account of load as it is shown.
+
+use hyperscale_metrics::{Account, LoadCause, OwnLimit, Side};
+use hyperscale_plan::{LoadKind, Plan, Workflow};
+use serde::{Deserialize, Serialize};
+
+use crate::summary::whole_number;
+use crate::terminal::decimal;
+use crate::{count, many, plain, share};
+
+/// What became of the planned load of a workflow: `planned = done + cut + missing`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AccountView {
+    /// Name of the workflow.
+    pub workflow: String,
+    /// The unit of all amounts.
+    pub unit: AccountUnit,
+    /// Load that the test asks for.
+    #[serde(serialize_with = "whole_number")]
+    pub planned: f64,
+    /// Iterations that ran to their end, or the time in which VUs ran.
+    #[serde(serialize_with = "whole_number")]
+    pub done: f64,
+    /// Iterations that began, and were cut by a stop or a limit.
+    #[serde(serialize_with = "whole_number")]
+    pub cut: f64,
+    /// Load that was not sent or not reported.
+    #[serde(serialize_with = "whole_number")]
+    pub missing: f64,
+    /// Load that ran, or may have run, a second time. It is not part of the sum.
+    #[serde(serialize_with = "whole_number")]
+    pub repeated: f64,
+    /// The missing load by cause, the largest first.
+    pub causes: Vec<MissingView>,
+    /// Iterations that ended in any way, whatever the unit.
+    pub iterations: u64,
+    /// Those of them that reached a limit of Hyperscale.
+    pub limits: Vec<LimitView>,
+    /// Set if VUs run a setup, whose time counts as done.
+    pub has_setup: bool,
+}
+
+/// What an account counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AccountUnit {
+    /// For arrival rates and fixed numbers of iterations.
+    Iterations,
+    /// For VUs that loop for a duration.
+    VuSeconds,
+}
+
+/// Load that is missing for one cause.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct MissingView {
+    /// The cause, for programs.
+    pub cause: LoadCause,
+    /// In the unit of the account.
+    #[serde(serialize_with = "whole_number")]
+    pub amount: f64,
+    /// The side at fault.
+    pub side: Side,
+    /// Set if it counts toward `max_missing`.
+    pub counts: bool,
+    /// The cause, for people.
+    pub text: String,
+    /// What to do; may be empty.
+    pub advice: String,
+}
+
+/// Iterations that reached one limit of Hyperscale.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LimitView {
+    /// The limit, for programs.
+    pub limit: OwnLimit,
+    /// Their number.
+    pub iterations: u64,
+    /// The limit, for people.
+    pub text: String,
+    /// What to do.
+    pub advice: String,
+}
+
+/// A line about an account, and what to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Remark {
+    /// The amount.
+    pub(crate) what: String,
+    pub(crate) why: String,
+    pub(crate) advice: String,
+    /// Set unless the user or the test asked for it.
+    pub(crate) is_warning: bool,
+}
+
+impl std::fmt::Display for Remark {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.what, self.why)?;
+        if self.advice.is_empty() { Ok(()) } else { write!(f, " ({})", self.advice) }
+    }
+}
+
+/// All that there is to say of the accounts, a sentence each.
+pub(crate) fn sentences(accounts: &[AccountView]) -> impl Iterator<Item = String> + '_ {
+    accounts.iter().flat_map(|account| {
+        let remarks = account.remarks().into_iter().map(|remark| remark.to_string());
+        account.sum_text().into_iter().chain(remarks)
+    })
+}
+
+impl AccountView {
+    /// The account of one of a plan's workflows.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
+    pub fn new(plan: &Plan, workflow: &Workflow, account: &Account) -> Self {
+        // VU time is shown in whole milliseconds.
+        let (unit, step, per) = match workflow.load.kind() {
+            LoadKind::Looping => (AccountUnit::VuSeconds, 1_000, 1e3),
+            LoadKind::Iterations | LoadKind::Arrivals => (AccountUnit::Iterations, 1, 1.0),
+        };
+        let steps = |amount: u64| (amount + step / 2) / step;
+        let amount = |steps: u64| steps as f64 / per;
+        let missing = account.missing.iter().map(|&(cause, amount)| (cause, steps(amount)));
+        let mut missing: Vec<_> = missing.filter(|(_, steps)| *steps > 0).collect();
+        let (planned, cut) = (steps(account.planned), steps(account.cut));
+        let all_missing: u64 = missing.iter().map(|(_, steps)| steps).sum();
+        // What is rounded must still add up.
+        let done = if step == 1 { account.done } else { planned.saturating_sub(cut + all_missing) };
+        missing.sort_by_key(|(_, amount)| std::cmp::Reverse(*amount));
+        let causes = missing.iter().map(|&(cause, missing)| {
+            let words = cause.words();
+            // k6 leaves these to thresholds on `dropped_iterations`.
+            let is_as_in_k6 =
+                plan.is_script() && matches!(cause, LoadCause::NoFreeVu | LoadCause::MaxDuration);
+            MissingView {
+                cause,
+                amount: amount(missing),
+                side: words.side,
+                counts: !cause.is_intended() && !is_as_in_k6 && cause != LoadCause::EarlierRelease,
+                text: words.sentence.to_owned(),
+                advice: words.advice.to_owned(),
+            }
+        });
+        let limits = account.limited.iter().map(|&(limit, iterations)| {
+            let words = limit.words();
+            let (text, advice) = (words.sentence.to_owned(), words.advice.to_owned());
+            LimitView { limit, iterations, text, advice }
+        });
+        Self {
+            workflow: workflow.name.clone(),
+            unit,
+            planned: amount(planned),
+            done: amount(done),
+            cut: amount(cut),
+            missing: amount(all_missing),
+            repeated: amount(steps(account.repeated)),
+            causes: causes.collect(),
+            iterations: account.iterations,
+            limits: limits.collect(),
+            has_setup: !workflow.vu_setup.is_empty(),
+        }
+    }
+
+    /// An amount with the account's unit.
+    fn amount_text(&self, amount: f64) -> String {
+        let one = match self.unit {
+            AccountUnit::Iterations => "iteration",
+            AccountUnit::VuSeconds => "VU-second",
+        };
+        let number = rounded(amount);
+        format!("{number} {one}{}", if number == "1" { "" } else { "s" })
+    }
+
+    /// The sum in words, if not all that was planned was done.
+    pub(crate) fn sum_text(&self) -> Option<String> {
+        let parts = [(self.cut, "cut"), (self.missing, "missing")];
+        // A part that one decimal would hide needs all of them to add up.
+        let is_fine = [self.done, self.missing].iter().any(|amount| (0.001..0.1).contains(amount));
+        let rounded = |amount| if is_fine { decimal(amount) } else { rounded(amount) };
+        let more = parts.iter().filter(|(amount, _)| *amount > 0.0);
+        let more: String = more.map(|(n, name)| format!(" + {} {name}", rounded(*n))).collect();
+        (!more.is_empty()).then(|| {
+            let (name, planned) = (plain(&self.workflow), self.amount_text(self.planned));
+            format!("{name}: {planned} planned = {} done{more}", rounded(self.done))
+        })
+    }
+
+    /// Each cause, limit, and repetition in words.
+    pub(crate) fn remarks(&self) -> Vec<Remark> {
+        let name = plain(&self.workflow);
+        let missing = self.causes.iter().map(|missing| Remark {
+            what: format!(
+                "{} of the load of {name} is missing",
+                percent(missing.amount, self.planned)
+            ),
+            why: missing.text.clone(),
+            advice: missing.advice.clone(),
+            is_warning: !missing.cause.is_intended(),
+        });
+        let limits = self.limits.iter().map(|limit| Remark {
+            what: format!(
+                "{} of {} of {name} reached a limit",
+                count(limit.iterations),
+                many(self.iterations, "iteration")
+            ),
+            why: limit.text.clone(),
+            advice: limit.advice.clone(),
+            is_warning: true,
+        });
+        let repeated = (self.repeated > 0.0).then(|| Remark {
+            what: format!("{} of {name} ran again", self.amount_text(self.repeated)),
+            why: "a worker had begun it, and did not finish".to_owned(),
+            advice: "the target may have received its requests twice".to_owned(),
+            is_warning: true,
+        });
+        missing.chain(limits).chain(repeated).collect()
+    }
+}
+
+/// With one decimal, or with three if it would be zero.
+fn rounded(amount: f64) -> String {
+    decimal(if amount < 0.1 { amount } else { (amount * 10.0).round() / 10.0 })
+}
+
+/// The share of one amount in another.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "amounts are positive")]
+pub(crate) fn percent(part: f64, all: f64) -> String {
+    share((part * 1e6).round() as u64, (all * 1e6).round() as u64)
+}
