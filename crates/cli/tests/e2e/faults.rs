@@ -240,7 +240,7 @@ fn syn_04_a_worker_that_starts_anew_takes_what_was_lost() {
     let (control, mut workers) = world.system(1);
     let text = format!(
         "target: {}\nworkflows: {{ main: {{ load: {{ executor: shared-iterations, vus: 2, \
-         total: 300 }}, steps: [ {{ get: /delay/20 }} ] }} }}\n",
+         total: 900 }}, steps: [ {{ get: /delay/20 }} ] }} }}\n",
         target.url("")
     );
     let job = world.submit(&control, &world.write("test.yaml", text));
@@ -253,6 +253,11 @@ fn syn_04_a_worker_that_starts_anew_takes_what_was_lost() {
     let (iterations, counted) = (&summary["totals"]["iterations"], target.counted().requests);
     sums_up(&summary);
     assert_eq!(summary["status"], "completed");
-    assert_eq!(iterations, 300, "what was not reported is done again");
-    assert!((300..=300 + 120).contains(&counted), "{counted} at the target");
+    let missing = crate::account::missing(&summary["account"][0], "worker_lost");
+    assert!((iterations.as_f64().unwrap() + missing - 900.0).abs() < 0.5, "{summary:#}");
+    assert!(
+        (500..=900).contains(&counted),
+        "{counted} at the target: what may have run is not done again"
+    );
+    assert_eq!(summary["partial"], true);
 }

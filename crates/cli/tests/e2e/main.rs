@@ -11,6 +11,7 @@
     reason = "a test that cannot go on has failed; what it measured is told"
 )]
 
+mod account;
 mod bad_input;
 mod baselines;
 mod chaos;
@@ -20,6 +21,7 @@ mod demo;
 mod faults;
 mod first_hour;
 mod gates;
+mod generated;
 mod generator;
 mod jobs;
 mod keys;
@@ -35,7 +37,9 @@ mod readme;
 mod recorder;
 mod releases;
 mod scripts;
+mod small_cluster;
 mod soak;
 mod system;
 mod together;
 mod traces;
+mod verdicts;

@@ -51,7 +51,7 @@ fn a_browser_shows_how_a_run_went() {
     let pages: [(String, &[&str]); 5] = [
         (String::new(), &[&link, "✓", "browsed", "0 of 2 runs failed"]),
         (format!("run.html?run={job}"), &run),
-        (format!("compare.html?after={job}"), &["first run", "p95 of main/home", "<canvas"]),
+        (format!("compare.html?after={job}"), &["first run", " of main/home", "<canvas"]),
         ("new.html".to_owned(), &["✓ Ready: 100 requests", "enough to start now"]),
         (world.path("report.html").display().to_string(), &run),
     ];

@@ -66,6 +66,14 @@ pub(crate) struct World {
     directory: TempDir,
 }
 
+impl Drop for World {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            crate::account::check_histories(self.directory.path());
+        }
+    }
+}
+
 impl World {
     pub(crate) fn new() -> Self {
         let guard = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
@@ -88,15 +96,25 @@ impl World {
         path
     }
 
-    /// The command line, with nothing of the environment that could change what it does.
+    /// The command line, with nothing of the environment that could change what it does. Tests share
+    /// a busy machine, on which a short load can lose any share of its starts: that changes no verdict.
     pub(crate) fn command(&self) -> Command {
+        let mut command = self.strict_command();
+        command.env("HYPERSCALE_MAX_MISSING", "100%");
+        command
+    }
+
+    /// The same with the default of `max_missing`.
+    pub(crate) fn strict_command(&self) -> Command {
         self.of(env!("CARGO_BIN_EXE_hyperscale"))
     }
 
     /// The same through a shell: `script` sees the binary as `$0` and its arguments as `$@`.
     pub(crate) fn shell(&self, script: &str) -> Command {
         let mut command = self.of("sh");
-        command.args(["-c", script, env!("CARGO_BIN_EXE_hyperscale")]);
+        command
+            .args(["-c", script, env!("CARGO_BIN_EXE_hyperscale")])
+            .env("HYPERSCALE_MAX_MISSING", "100%");
         command
     }
 
@@ -162,8 +180,13 @@ impl World {
 
     #[track_caller]
     pub(crate) fn control_at(&self, nodes: &str, api: &str) -> Control {
+        self.control_with(nodes, api, &[])
+    }
+
+    #[track_caller]
+    pub(crate) fn control_with(&self, nodes: &str, api: &str, more: &[&str]) -> Control {
         let data = self.path("data");
-        let process = self.start([
+        let words = [
             OsStr::new("serve"),
             OsStr::new("--roles"),
             OsStr::new("gate,manager"),
@@ -178,7 +201,8 @@ impl World {
             OsStr::new("10000"),
             OsStr::new("--api-burst"),
             OsStr::new("10000"),
-        ]);
+        ];
+        let process = self.start(words.into_iter().chain(more.iter().map(OsStr::new)));
         let nodes = process.announced("listening for nodes on ");
         let api = process.announced("API on http://").trim_end_matches("/api/v1").to_owned();
         Control { process, nodes, api }

@@ -1,0 +1,61 @@
+//! The account of load of every job that any test has run: each world checks its histories at its end.
+
+use std::path::{Path, PathBuf};
+
+use hyperscale_history::{History, Query};
+use serde_json::Value;
+
+/// Checks each result that a gate or `run` has stored below a directory.
+pub(crate) fn check_histories(directory: &Path) {
+    for path in histories(directory) {
+        // Some tests damage a history, or bring one of another release.
+        let Ok(history) = History::open_read_only(&path) else { continue };
+        let Ok(page) = history.list(&Query { limit: Some(200), ..Query::default() }) else {
+            continue;
+        };
+        for run in page.runs {
+            let Ok(Some(result)) = history.result(run.job) else { continue };
+            // Results of earlier releases have no account.
+            if !result.summary.account.is_empty() {
+                adds_up(&serde_json::to_value(&result.summary).unwrap());
+            }
+        }
+    }
+}
+
+fn histories(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let found = entries.flat_map(|entry| match entry.file_type() {
+        Ok(kind) if kind.is_dir() => histories(&entry.path()),
+        Ok(kind) if kind.is_file() && entry.file_name() == "history.db" => vec![entry.path()],
+        _ => Vec::new(),
+    });
+    found.collect()
+}
+
+/// Planned = done + cut + missing, each missing part has a cause, and nothing is repeated without a gap.
+#[track_caller]
+pub(crate) fn adds_up(summary: &Value) {
+    let accounts = summary["account"].as_array().unwrap();
+    let told = || format!("{:#} with the gaps {}", summary["account"], summary["gaps"]);
+    for account in accounts {
+        let of = |name: &str| account[name].as_f64().unwrap();
+        let causes = account["causes"].as_array().unwrap();
+        let missing: f64 = causes.iter().map(|it| it["amount"].as_f64().unwrap()).sum();
+        assert!((of("missing") - missing).abs() < 1e-3, "{}", told());
+        assert!((of("planned") - of("done") - of("cut") - missing).abs() < 1e-3, "{}", told());
+        assert!(causes.iter().all(|it| it["cause"] != "unexplained"), "{}", told());
+        assert!(of("repeated") == 0.0 || summary["partial"] == true, "{}", told());
+    }
+    let iterations: u64 = accounts.iter().map(|it| it["iterations"].as_u64().unwrap()).sum();
+    let total = |name: &str| summary["totals"][name].as_u64().unwrap();
+    let is_mixed = summary["account"].to_string().contains("earlier_release");
+    assert!(is_mixed || iterations == total("iterations") + total("iterations_cut"), "{}", told());
+}
+
+/// The load of a workflow that is missing for a cause.
+#[track_caller]
+pub(crate) fn missing(account: &Value, cause: &str) -> f64 {
+    let mut causes = account["causes"].as_array().unwrap().iter();
+    causes.find(|it| it["cause"] == cause).map_or(0.0, |it| it["amount"].as_f64().unwrap())
+}

@@ -1,0 +1,81 @@
+//! A gate with its manager, and workers of one core, whose lease is short enough for many faults a minute.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::system::{
+    Control, Ended, Process, WITHIN, World, free_addresses, now, read_json, until,
+};
+
+pub(crate) const LEASE: Duration = Duration::from_secs(3);
+const TIMERS: [&str; 10] = [
+    "--execution-lease",
+    "3s",
+    "--renewal",
+    "250ms",
+    "--leader-lease",
+    "750ms",
+    "--election",
+    "750ms",
+    "--window",
+    "250ms",
+];
+
+pub(crate) struct SmallCluster<'a> {
+    world: &'a World,
+    pub(crate) control: Control,
+    /// Named `w0`, `w1`, and so on.
+    pub(crate) workers: Vec<Process>,
+}
+
+impl<'a> SmallCluster<'a> {
+    pub(crate) fn start(world: &'a World, workers: usize) -> Self {
+        // These ports are still free when the leader comes back.
+        let addresses = free_addresses(2);
+        let control = world.control_with(&addresses[0], &addresses[1], &TIMERS);
+        let mut cluster = Self { world, control, workers: Vec::new() };
+        (0..workers).for_each(|_| cluster.add_worker());
+        cluster.control.until_free(workers);
+        cluster
+    }
+
+    pub(crate) fn add_worker(&mut self) {
+        let name = format!("w{}", self.workers.len());
+        let words = [&["--cores", "1", "--name", &name, "--drain", "20s"][..], &TIMERS].concat();
+        self.workers.push(self.world.worker_with(&self.control, &words));
+    }
+
+    /// Submits a test with the default of `max_missing`.
+    #[track_caller]
+    pub(crate) fn submit(&self, test: &Path) -> String {
+        let mut command = self.world.strict_command();
+        command.arg("submit").arg(test).arg("--gate").arg(self.control.gate());
+        let ended = Process::start(&mut command).end(WITHIN);
+        ended.expect(0);
+        ended.stdout.trim().to_owned()
+    }
+
+    /// Kills the leader, and starts it again after a time.
+    pub(crate) fn lose_leader(&mut self, outage: Duration) {
+        self.control.process.kill();
+        pass(outage);
+        self.control = self.world.control_with(&self.control.nodes, &self.control.api, &TIMERS);
+    }
+
+    /// Watches a job to its end. Its JUnit report is in `junit.xml`.
+    #[track_caller]
+    pub(crate) fn watch(&self, job: &str) -> (Ended, Value) {
+        let outs = ["--out", "json=summary.json", "--out", "junit=junit.xml"];
+        let ended = self.world.run(["watch", job, "--gate", &self.control.api].iter().chain(&outs));
+        assert!(self.world.path("summary.json").exists(), "{ended}");
+        (ended, read_json(&self.world.path("summary.json")))
+    }
+}
+
+/// Lets a fault last.
+pub(crate) fn pass(time: Duration) {
+    let since = now();
+    until("the end of a fault", time + WITHIN, || (since.elapsed() >= time).then_some(()));
+}
