@@ -78,6 +78,8 @@ struct Attempt {
     iterations: u64,
     cut: u64,
     told: BTreeMap<u64, Told>,
+    /// The last delta that a gate has acknowledged.
+    acknowledged: u64,
     /// The worker that was told to prepare it, and its life.
     runs_on: Option<(NodeId, u64)>,
     /// Its users until then.
@@ -230,6 +232,10 @@ impl Oracle {
         if needs_confirmation && host.is_up() && host.clock.local(now) >= host.confirmed_until {
             let name = message.name();
             return Err(format!("INV-1: {node} says {name} and is not confirmed"));
+        }
+        if let (Message::DeltaAck { attempt, through, .. }, Role::Gate) = (message, host.role) {
+            let truth = self.attempts.entry(*attempt).or_default();
+            truth.acknowledged = truth.acknowledged.max(through.0);
         }
         let Message::Delta(delta) = message else { return Ok(()) };
         let truth = self.attempts.entry(delta.attempt).or_default();
@@ -824,7 +830,7 @@ impl Oracle {
         if requests > executed {
             return Err(format!("INV-7: {id} counts {requests} requests, {executed} were sent"));
         }
-        let mut accounted = 0;
+        let (mut accounted, mut acknowledged) = (0, 0);
         let mut is_known = true;
         let mut has_lost_workers = false;
         for (_, end) in &job.parts {
@@ -834,6 +840,8 @@ impl Oracle {
                 let Some(truth) = self.attempts.get(attempt) else { continue };
                 let told = truth.told.range(..=last.0).map(|(_, told)| told.requests);
                 accounted += told.sum::<u64>();
+                let safe = truth.told.range(..=last.0.min(truth.acknowledged));
+                acknowledged += safe.map(|(_, told)| told.requests).sum::<u64>();
                 has_lost_workers |= truth.runs_on.is_some_and(|(node, life)| {
                     let is_cut_off = cuts.iter().any(|(a, b)| *a == node || *b == node);
                     let host = hosts.get(&node);
@@ -848,6 +856,11 @@ impl Oracle {
                         })
                 });
             }
+        }
+        if requests < acknowledged {
+            return Err(format!(
+                "INV-12: {id} counts {requests} requests, {acknowledged} were acknowledged"
+            ));
         }
         // The leader that had a worker's last figures may die while the worker is dead or cut off:
         // then they are missing, and the result says so.

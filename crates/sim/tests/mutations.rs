@@ -19,16 +19,17 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::AwaitSilent
         | Mutation::ForgetUnheard
         | Mutation::KeepJobs => return None,
-        Mutation::ForgetBlobs => 0,
+        Mutation::ForgetBlobs | Mutation::EarlyCompletion | Mutation::ForgetCopies => 0,
         Mutation::EarlyRedispatch
         | Mutation::CountDuplicates
         | Mutation::ReleaseTwice
-        | Mutation::ForgetCopies
         | Mutation::ForgetNobody
         | Mutation::SkipBarrier
-        | Mutation::ProgressByFence => 1,
-        Mutation::ServeUnconfirmed
         | Mutation::ForgetSteering
+        | Mutation::ForgetMissing
+        | Mutation::ProgressByFence => 1,
+        Mutation::ForgetGaps => 2,
+        Mutation::ServeUnconfirmed
         | Mutation::OldSteering
         | Mutation::IgnoreLeadershipLoss
         | Mutation::StretchLease
@@ -37,17 +38,13 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::LoseWrites
         | Mutation::SentProbeIsLife
         | Mutation::WaitAlone => 5,
-        Mutation::LoseCheckpoints | Mutation::LoseChanges => 6,
-        Mutation::EarlyCompletion | Mutation::ForgetLostRows => 12,
-        Mutation::RecomputeContext => 2,
-        Mutation::ForgetAbort | Mutation::DrawAgain => 8,
-        Mutation::IgnoreLease => 22,
-        Mutation::DropResult => 34,
+        Mutation::ForgetLostRows | Mutation::LoseCheckpoints | Mutation::LoseChanges => 6,
+        Mutation::ForgetAbort | Mutation::DrawAgain | Mutation::RecomputeContext => 8,
         Mutation::StartEmpty => 9,
-        Mutation::ForgetGaps
-        | Mutation::ForgetMissing
-        | Mutation::RepeatIterations
-        | Mutation::RelieveEarly => 0,
+        Mutation::IgnoreLease => 17,
+        Mutation::DropResult => 36,
+        Mutation::RepeatIterations => 45,
+        Mutation::RelieveEarly => 162,
     })
 }
 

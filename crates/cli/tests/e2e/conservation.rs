@@ -219,13 +219,15 @@ fn wrk_07_vus_on_three_workers_follow_the_planned_curve() {
     let csv = std::fs::read_to_string(world.path("series.csv")).unwrap();
     let mut rows = csv.lines().map(|line| line.split(',').collect::<Vec<_>>());
     let vus = rows.next().unwrap().iter().position(|name| *name == "vus").unwrap();
+    let result = control.get(&format!("/jobs/{job}/results"));
+    let start = result["workflow_starts_ms"][0].as_f64().unwrap() / 1_000.0;
     let planned = |second: f64| (second.min(23.0 - second) * PEAK / 10.0).clamp(0.0, PEAK);
     let mut seconds = 0;
     for row in rows {
         let (at, active): (f64, f64) =
             (row[0].parse::<f64>().unwrap() / 1_000.0, row[vus].parse().unwrap());
         // The most that were active within the second. A VU that leaves finishes its iteration first.
-        let most = planned(at - 0.2).max(planned(at + 1.0));
+        let most = planned(at - start - 0.05).max(planned(at - start + 1.0));
         assert!(
             (active - most).abs() <= PEAK * 0.02,
             "{active} VUs at {at} s, planned {most}:\n{csv}"
