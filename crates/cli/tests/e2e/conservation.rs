@@ -228,8 +228,10 @@ fn wrk_07_vus_on_three_workers_follow_the_planned_curve() {
             (row[0].parse::<f64>().unwrap() / 1_000.0, row[vus].parse().unwrap());
         // The most that were active within the second. A VU that leaves finishes its iteration first.
         let most = planned(at - start - 0.05).max(planned(at - start + 1.0));
+        // The window in which a workflow ends leaves its VUs out, for those of the next workflow.
+        let least = if at - start + 1.0 >= 23.0 { 0.0 } else { most };
         assert!(
-            (active - most).abs() <= PEAK * 0.02,
+            (least - PEAK * 0.02..=most + PEAK * 0.02).contains(&active),
             "{active} VUs at {at} s, planned {most}:\n{csv}"
         );
         seconds += 1;

@@ -29,17 +29,16 @@ impl OwnedJob {
                     end.gaps.iter().filter(|gap| gap.shard.workflow == index).collect();
                 let attempts = self.statistics.reported(part, index);
                 let key = |id: AttemptId| (id.shard.shard.0, id.number.0);
+                let mut rest = self.cause_of_rest(part, index, end);
+                if rest == LoadCause::Unexplained && workflow.load.cores_max(&target.slice) == 0 {
+                    rest = LoadCause::TooFewVus;
+                }
                 let (account, exact) = Account::of(&Evidence {
                     counting: counting(workflow),
                     planned: workflow.load.due_in_all(&target.slice),
                     attempts: attempts.map(|(id, it)| (key(id), it)).collect::<BTreeMap<_, _>>(),
                     interruptions: own.iter().map(|gap| interruption(gap)).collect(),
-                    rest: match self.cause_of_rest(part, index, end) {
-                        LoadCause::Unexplained if workflow.load.cores_max(&target.slice) == 0 => {
-                            LoadCause::TooFewVus
-                        }
-                        cause => cause,
-                    },
+                    rest,
                 });
                 whole.add(&account);
                 for (gap, (cause, amount)) in own.into_iter().zip(exact) {
