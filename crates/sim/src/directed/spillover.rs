@@ -35,6 +35,8 @@ struct Told {
 /// What was said of each job, in the order of their submission.
 fn forecasts(world: &World) -> BTreeMap<JobId, Told> {
     let mut all: BTreeMap<JobId, Told> = BTreeMap::new();
+    // A manager repeats a start until it hears that the attempt runs.
+    let mut started = BTreeSet::new();
     for (at, _, _, message) in &world.heard {
         match message {
             Message::ManagerToGate(ManagerToGate::PartReport(report)) => {
@@ -42,7 +44,9 @@ fn forecasts(world: &World) -> BTreeMap<JobId, Told> {
                     all.entry(report.part.job).or_default().waits.push((*at, wait));
                 }
             }
-            Message::ManagerToWorker(ManagerToWorker::StartAttempt { attempt, .. }) => {
+            Message::ManagerToWorker(ManagerToWorker::StartAttempt { attempt, .. })
+                if started.insert(*attempt) =>
+            {
                 let job = attempt.shard.job;
                 all.entry(job).or_default().begun.push(*at);
             }
