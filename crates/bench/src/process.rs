@@ -41,6 +41,8 @@ pub(crate) fn hyperscale() -> anyhow::Result<Command> {
     let binary = own.with_file_name("hyperscale");
     anyhow::ensure!(binary.exists(), "{} is missing: build it first", binary.display());
     let mut command = Command::new(binary);
+    // The benchmarks report load that is missing as a figure; it must not end them.
+    command.env("HYPERSCALE_MAX_MISSING", "100%");
     command.env("HYPERSCALE_LOG", "error");
     Ok(command)
 }
