@@ -213,12 +213,12 @@ impl Statistics {
         &self,
         part: PartIndex,
         workflow: WorkflowIndex,
-    ) -> impl Iterator<Item = (AttemptId, &Reported)> {
+    ) -> impl Iterator<Item = (AttemptId, Reported)> {
         let own = self
             .sources
             .iter()
             .filter(move |(id, _)| (id.shard.part, id.shard.workflow) == (part, workflow));
-        own.map(|(id, source)| (*id, &source.reported))
+        own.map(|(id, source)| (*id, source.reported.with_finished(source.iterations)))
     }
 
     /// The times in which attempts had no lease. Their workers are not known here.

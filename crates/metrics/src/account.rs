@@ -48,6 +48,14 @@ pub struct Reported {
 }
 
 impl Reported {
+    /// The same with all iterations that are known to have finished. Gates before 0.2.0 keep only this
+    /// count, so a job that was taken over from one has more of them than its windows show.
+    #[must_use]
+    pub fn with_finished(&self, finished: u64) -> Self {
+        let is_exact = self.is_exact && finished <= self.finished;
+        Self { finished: finished.max(self.finished), is_exact, ..self.clone() }
+    }
+
     /// Adds the next window, which lasted `micros`.
     pub fn add(&mut self, window: &WindowFigures, is_first: bool, micros: u64) {
         let figures = &window.figures;
@@ -287,6 +295,15 @@ mod tests {
         let found = account(HUNDRED, &[(1, &attempt(0, 60, 60))], &[], Unexplained);
 
         assert_eq!(found.missing, [(Unexplained, 40)]);
+    }
+
+    #[test]
+    fn what_a_gate_of_an_earlier_release_counted_is_done() {
+        let taken_over = attempt(50, 10, 10).with_finished(60);
+
+        let found = account(HUNDRED, &[(1, &taken_over)], &[], Cancelled);
+
+        assert_eq!((found.done, found.missing), (60, vec![(Cancelled, 40)]));
     }
 
     #[test]

@@ -27,7 +27,7 @@ impl OwnedJob {
                 };
                 let own: Vec<&Gap> =
                     end.gaps.iter().filter(|gap| gap.shard.workflow == index).collect();
-                let attempts = self.statistics.reported(part, index);
+                let attempts: Vec<_> = self.statistics.reported(part, index).collect();
                 let key = |id: AttemptId| (id.shard.shard.0, id.number.0);
                 let mut rest = self.cause_of_rest(part, index, end);
                 if rest == LoadCause::Unexplained && workflow.load.cores_max(&target.slice) == 0 {
@@ -36,7 +36,10 @@ impl OwnedJob {
                 let (account, exact) = Account::of(&Evidence {
                     counting: counting(workflow),
                     planned: workflow.load.due_in_all(&target.slice),
-                    attempts: attempts.map(|(id, it)| (key(id), it)).collect::<BTreeMap<_, _>>(),
+                    attempts: attempts
+                        .iter()
+                        .map(|(id, it)| (key(*id), it))
+                        .collect::<BTreeMap<_, _>>(),
                     interruptions: own.iter().map(|gap| interruption(gap)).collect(),
                     rest,
                 });
