@@ -99,6 +99,8 @@ impl CpuQuota {
 impl Group {
     /// `None` without a limit, which version 1 writes as `-1` and version 2 as `max`.
     fn read(directory: &Path, version: Version) -> Option<Self> {
+        // Root groups and groups without the CPU controller lack these files. A limit that cannot be
+        // read counts as none too, since a run must work where the groups are hidden.
         let file = |name| read_to_string(directory.join(name)).ok();
         let text = match version {
             Version::One => format!("{} {}", file("cpu.cfs_quota_us")?, file("cpu.cfs_period_us")?),
