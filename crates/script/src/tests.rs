@@ -206,9 +206,17 @@ fn first_ask(code: &str) -> Ask {
     let program = program(&code, Limits::default()).unwrap();
     let mut vu = vu(&program, 1, &Rc::default());
     vu.call("default", None, false).unwrap();
-    match vu.step(Reply::Done) {
-        Next::Asks(ask) => ask,
-        Next::Over(result) => panic!("{code} asks for nothing: {result:?}"),
+    next_ask(&mut vu).unwrap_or_else(|result| panic!("{code} asks for nothing: {result:?}"))
+}
+
+/// What a VU asks for next, or its result. On a busy machine, a turn can end anywhere.
+fn next_ask(vu: &mut Vu) -> Result<Ask, Result<Option<String>, Thrown>> {
+    loop {
+        match vu.step(Reply::Done) {
+            Next::Asks(Ask::Turn) => {}
+            Next::Asks(ask) => return Ok(ask),
+            Next::Over(result) => return Err(result),
+        }
     }
 }
 
@@ -422,7 +430,7 @@ fn a_cut_vu_ends_without_finally_and_hurts_nobody() {
         let lines = Rc::default();
         let (mut cut, mut other) = (vu(&program, 1, &lines), vu(&program, 2, &lines));
         cut.call("default", None, false).unwrap();
-        assert!(matches!(cut.step(Reply::Done), Next::Asks(Ask::Sleep(_))), "{deep}");
+        assert!(matches!(next_ask(&mut cut), Ok(Ask::Sleep(_))), "{deep}");
         other.call("other", None, true).unwrap();
         drop(cut);
         assert_eq!(finish(&mut other).unwrap().unwrap(), "7", "{deep}");
