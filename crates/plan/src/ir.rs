@@ -15,6 +15,7 @@ pub use hyperscale_metrics::{
 use hyperscale_model::{BlobHash, Format, JobId, NewerFormat, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
+pub use crate::data::*;
 use crate::expr::{Expr, Template, Value};
 use crate::load::Load;
 use crate::net::NetSettings;
@@ -575,7 +576,7 @@ pub enum OnMax {
     Fail,
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -746,65 +747,6 @@ pub struct Retry {
     pub on: Vec<String>,
     /// The delay before the first retry; it doubles with each.
     pub backoff: Duration,
-}
-
-/// A source of rows.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DataSource {
-    /// Its name.
-    pub name: String,
-    /// Its rows: a blob of JSON values, one a line.
-    pub blob: BlobHash,
-    /// How many.
-    pub rows: u64,
-    /// Field names, if rows are lists. Without them, rows are whole values.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub columns: Option<Vec<String>>,
-    /// Order in which iterations get rows.
-    pub pick: Pick,
-    /// What to do when all `unique` rows are used.
-    #[serde(default)]
-    pub on_end: OnEnd,
-    /// Owner of the row that an iteration reads.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub per: Per,
-}
-
-/// Owner of the row that an iteration reads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Per {
-    /// Each iteration has another row.
-    #[default]
-    Iteration,
-    /// All iterations of a VU have the row of its setup.
-    Vu,
-}
-
-/// Order in which iterations get rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Pick {
-    /// One after the other, from the start again at the end.
-    #[default]
-    Sequential,
-    /// Any.
-    Random,
-    /// Each once in a random order, then again.
-    Shuffle,
-    /// Each row once in the whole test.
-    Unique,
-}
-
-/// What to do when all unique rows are used.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum OnEnd {
-    /// From the start again.
-    Recycle,
-    /// End the VU.
-    #[default]
-    Stop,
 }
 
 /// A custom metric.

@@ -17,6 +17,7 @@
 //! ```
 
 mod context;
+mod data;
 mod due;
 pub mod expr;
 mod flow;

@@ -1,12 +1,20 @@
 //! The one table of keys. What is checked, the JSON Schema and the reference all come from here,
 //! so that they cannot disagree.
 
+mod data;
+mod net;
+mod output;
+
 use hyperscale_protocols::ALL;
 use hyperscale_protocols::spec::Kind::{
     self, Bool, Choice, Count, Duration, Expr, File, Instant, Json, List, Map, OneOf, Rate, Share,
     Template, Text, Unsupported,
 };
 use hyperscale_protocols::spec::{Section, key, sub};
+
+pub(crate) use data::{DATA, SECRET};
+pub(crate) use net::{DNS, HTTP, NET, TLS};
+pub(crate) use output::OUTPUT;
 
 const TEXTS: Kind = List(&Text);
 const TEXT_OR_TEXTS: Kind = OneOf(&[Text, TEXTS]);
@@ -152,18 +160,6 @@ pub(crate) static ENV: Section = Section {
     keys: &[key("default", Text, "", "Value if the variable is not set")],
 };
 
-pub(crate) static SECRET: Section = Section {
-    name: "secret",
-    heading: "Secrets",
-    anchor: "secrets",
-    doc: "Read as `${secrets.NAME}`. Secret values are sent to workers separately from the test and masked in all outputs.",
-    required: &[],
-    keys: &[
-        key("env", Text, "", "Environment variable with the value"),
-        key("file", File, "", "File with the value; a trailing line break is removed"),
-    ],
-};
-
 pub(crate) static DEFAULTS: Section = Section {
     name: "defaults",
     heading: "Defaults",
@@ -187,162 +183,6 @@ pub(crate) static DEFAULTS: Section = Section {
             Count,
             "5",
             "Number of failed requests kept as examples, per step and outcome; 0 keeps none",
-        ),
-    ],
-};
-
-pub(crate) static HTTP: Section = Section {
-    name: "http",
-    heading: "HTTP",
-    anchor: "http",
-    doc: "Under `defaults.http`.",
-    required: &[],
-    keys: &[
-        key(
-            "version",
-            Choice(&["auto", "1.1", "2", "3"]),
-            "auto",
-            "HTTP version. `auto`: HTTP/2 if the server offers it over TLS, else HTTP/1.1. `2` also works without TLS, if the server supports it. `3` needs TLS, and workers from a package or a build with `--features full`",
-        ),
-        key(
-            "connections",
-            Choice(&["per-vu", "pool"]),
-            "per-vu",
-            "`per-vu`: each VU has its own connections, like a browser. `pool`: VUs share a connection pool per core, like a service",
-        ),
-        key("pool_size", Count, "100", "Maximum number of pooled connections per core and host"),
-        key(
-            "max_requests",
-            Count,
-            "",
-            "Maximum number of requests per connection; 1 disables keep-alive",
-        ),
-        key("max_age", Duration, "", "Maximum age of a connection"),
-        key("idle", Duration, "", "Maximum idle time of a connection"),
-        key(
-            "redirects",
-            Count,
-            "5",
-            "Maximum number of redirects to follow. More are a failure; 0 does not follow any",
-        ),
-        key(
-            "cookies",
-            OneOf(&[Bool, Choice(&["per-vu", "per-iteration"])]),
-            "true",
-            "Cookie jars. `per-iteration`: each iteration is a new visitor, with the cookies of `each_vu.setup` only. `per-vu`: a VU keeps its cookies. `true`: `per-iteration` under arrival rates, otherwise `per-vu`. `false`: no cookies",
-        ),
-        key(
-            "compression",
-            Bool,
-            "true",
-            "Request compressed responses (gzip, deflate, br, zstd) and decompress them",
-        ),
-        key("connect_timeout", Duration, "10s", "Maximum time to connect"),
-        key("first_byte_timeout", Duration, "", "Maximum time to first byte"),
-    ],
-};
-
-pub(crate) static NET: Section = Section {
-    name: "net",
-    heading: "Network",
-    anchor: "network",
-    doc: "Under `defaults.net`.",
-    required: &[],
-    keys: &[
-        key("source_ips", TEXTS, "", "Local IP addresses to send from, in round-robin order"),
-        key(
-            "resolve",
-            Map(&TEXT_OR_TEXTS),
-            "",
-            "IP addresses for host names, instead of DNS, with or without a port; `*.example.com` stands for all names below `example.com`",
-        ),
-        key("dns", sub("dns"), "", "DNS settings"),
-        key(
-            "proxy",
-            Text,
-            "",
-            "HTTP proxy, such as `http://10.0.0.7:3128`; HTTPS uses a `CONNECT` tunnel",
-        ),
-    ],
-};
-
-pub(crate) static DNS: Section = Section {
-    name: "dns",
-    heading: "DNS",
-    anchor: "dns",
-    doc: "Under `defaults.net.dns`.",
-    required: &[],
-    keys: &[
-        key("family", Choice(&["auto", "v4", "v6"]), "auto", "IP address family"),
-        key("ttl", Duration, "the whole test", "Time to cache DNS responses"),
-        key(
-            "select",
-            Choice(&["first", "round-robin", "random"]),
-            "round-robin",
-            "Address to use if a name has several",
-        ),
-    ],
-};
-
-pub(crate) static TLS: Section = Section {
-    name: "tls",
-    heading: "TLS",
-    anchor: "tls",
-    doc: "Under `defaults.tls`.",
-    required: &[],
-    keys: &[
-        key("ca", File, "system CAs", "Trusted CA certificates (PEM)"),
-        key("cert", File, "", "Client certificate chain (PEM)"),
-        key(
-            "key",
-            Template,
-            "",
-            "Private key of the client certificate (PEM, not encrypted): a file, or a secret as `${secrets.NAME}`",
-        ),
-        key(
-            "server_name",
-            Text,
-            "host of the URL",
-            "Server name for SNI and certificate verification",
-        ),
-        key("min", Choice(&["1.2", "1.3"]), "1.2", "Minimum TLS version"),
-        key("max", Choice(&["1.2", "1.3"]), "1.3", "Maximum TLS version"),
-        key("handshake_timeout", Duration, "10s", "Maximum time for the TLS handshake"),
-        key("insecure", Bool, "false", "Skip TLS certificate verification"),
-    ],
-};
-
-pub(crate) static DATA: Section = Section {
-    name: "data",
-    heading: "Data",
-    anchor: "data",
-    doc: "Each iteration gets one row of each data source that it uses; `${users.name}` is a field of the row. Specify exactly one of `csv`, `json`, `jsonl` and `values`. Files can have up to 64 MiB. With `pick: unique`, no row is used twice in the whole test, across all workers and datacenters, even if nodes fail: rows that a lost worker may have sent are not used again, and the report counts them as possibly sent. The rows are divided among datacenters, workers, and the workflows that use the data source; the report shows how many were left over. With `on_end: recycle`, the rows are reused from the start.\n\nA row that `each_vu.setup` reads belongs to the VU: its teardown reads the same one, and with `per: vu` its iterations do too. VUs have different rows while the rows last, across workflows, workers, and datacenters. With `pick: unique` they never share one, iterations do not draw the rows of VUs, and too few rows for all VUs are an error. See [Log in with an account for each VU](guides/accounts.md).",
-    required: &[],
-    keys: &[
-        key("csv", File, "", "CSV file; all fields are text"),
-        key("columns", TEXTS, "header row", "Column names, for CSV files without a header row"),
-        key("delimiter", Text, ",", "Column delimiter of the CSV file"),
-        key("json", File, "", "JSON file"),
-        key("at", Text, "$", "JSONPath of the rows in the JSON file"),
-        key("jsonl", File, "", "File with one JSON value per line"),
-        key("values", List(&Json), "", "Inline rows"),
-        key(
-            "pick",
-            Choice(&["sequential", "random", "shuffle", "unique"]),
-            "sequential",
-            "Order in which iterations or VUs get rows. For VUs, `random` is the same as `shuffle`",
-        ),
-        key(
-            "per",
-            Choice(&["iteration", "vu"]),
-            "iteration",
-            "`iteration`: each iteration gets another row. `vu`: each VU keeps one row for all its steps",
-        ),
-        key(
-            "on_end",
-            Choice(&["stop", "recycle"]),
-            "stop",
-            "What to do when all `unique` rows are used: stop the VUs, or start over",
         ),
     ],
 };
@@ -988,49 +828,6 @@ pub(crate) static BEST_EFFORT: Section = Section {
     keys: &[
         key("min_datacenters", Count, "", "Minimum number of datacenters that must report"),
         key("deadline", Duration, "", "Maximum time to wait for the other datacenters"),
-    ],
-};
-
-pub(crate) static OUTPUT: Section = Section {
-    name: "output",
-    heading: "Outputs",
-    anchor: "outputs",
-    doc: "Result files, written when the job has ended, and receivers that get the figures as the test runs. Paths are relative to the current directory. The address of a receiver can contain secrets, as `${secrets.NAME}`. Specify exactly one key per output.",
-    required: &[],
-    keys: &[
-        key("json", Text, "", "Summary"),
-        key("csv", Text, "", "Metrics over time"),
-        key("html", Text, "", "Report"),
-        key("junit", Text, "", "Thresholds and checks as test cases"),
-        key(
-            "influxdb",
-            Template,
-            "",
-            "InfluxDB, as `http://HOST:8086/write?db=NAME` or with the path of version 2",
-        ),
-        key("prometheus", Template, "", "Prometheus (remote write), as `http://HOST:9090`"),
-        key("otlp", Template, "", "OpenTelemetry collector, as `http://HOST:4318`"),
-        key("statsd", Template, "", "StatsD, as `HOST:8125`"),
-        key("datadog", Template, "", "Datadog agent or another StatsD with tags, as `HOST:8125`"),
-        key("graphite", Template, "", "Graphite, as `HOST:2003`"),
-        key("jsonl", Template, "", "Lines of JSON, into a file or to a URL"),
-        key("live-csv", Template, "", "The same rows as CSV"),
-        key(
-            "http",
-            Template,
-            "",
-            "File with a request that is sent with the figures of each second",
-        ),
-        key("webhook", Template, "", "File with a request that is sent when the test has ended"),
-        key("postgres", Template, "", "PostgreSQL, as `postgres://USER:PASSWORD@HOST/DATABASE`"),
-        key("mysql", Template, "", "MySQL or MariaDB, as `mysql://USER:PASSWORD@HOST/DATABASE`"),
-        key("kafka", Template, "", "Kafka, as `HOST:9092/TOPIC`"),
-        key(
-            "parquet",
-            Template,
-            "",
-            "Parquet files in `s3://BUCKET/PATH`, `gs://…`, `az://…`, or a directory",
-        ),
     ],
 };
 

@@ -1,0 +1,53 @@
+//! The keys of data files and secrets.
+
+use hyperscale_protocols::spec::Kind::{Choice, File, Json, List, Text};
+use hyperscale_protocols::spec::{Section, key};
+
+use super::TEXTS;
+
+pub(crate) static SECRET: Section = Section {
+    name: "secret",
+    heading: "Secrets",
+    anchor: "secrets",
+    doc: "Read as `${secrets.NAME}`. Secret values are sent to workers separately from the test and masked in all outputs.",
+    required: &[],
+    keys: &[
+        key("env", Text, "", "Environment variable with the value"),
+        key("file", File, "", "File with the value; a trailing line break is removed"),
+    ],
+};
+
+pub(crate) static DATA: Section = Section {
+    name: "data",
+    heading: "Data",
+    anchor: "data",
+    doc: "Each iteration gets one row of each data source that it uses; `${users.name}` is a field of the row. Specify exactly one of `csv`, `json`, `jsonl` and `values`. Files can have up to 64 MiB. With `pick: unique`, no row is used twice in the whole test, across all workers and datacenters, even if nodes fail: rows that a lost worker may have sent are not used again, and the report counts them as possibly sent. The rows are divided among datacenters, workers, and the workflows that use the data source; the report shows how many were left over. With `on_end: recycle`, the rows are reused from the start.\n\nA row that `each_vu.setup` reads belongs to the VU: its teardown reads the same one, and with `per: vu` its iterations do too. VUs have different rows while the rows last, across workflows, workers, and datacenters. With `pick: unique` they never share one, iterations do not draw the rows of VUs, and too few rows for all VUs are an error. See [Log in with an account for each VU](guides/accounts.md).",
+    required: &[],
+    keys: &[
+        key("csv", File, "", "CSV file; all fields are text"),
+        key("columns", TEXTS, "header row", "Column names, for CSV files without a header row"),
+        key("delimiter", Text, ",", "Column delimiter of the CSV file"),
+        key("json", File, "", "JSON file"),
+        key("at", Text, "$", "JSONPath of the rows in the JSON file"),
+        key("jsonl", File, "", "File with one JSON value per line"),
+        key("values", List(&Json), "", "Inline rows"),
+        key(
+            "pick",
+            Choice(&["sequential", "random", "shuffle", "unique"]),
+            "sequential",
+            "Order in which iterations or VUs get rows. For VUs, `random` is the same as `shuffle`",
+        ),
+        key(
+            "per",
+            Choice(&["iteration", "vu"]),
+            "iteration",
+            "`iteration`: each iteration gets another row. `vu`: each VU keeps one row for all its steps",
+        ),
+        key(
+            "on_end",
+            Choice(&["stop", "recycle"]),
+            "stop",
+            "What to do when all `unique` rows are used: stop the VUs, or start over",
+        ),
+    ],
+};

@@ -1,0 +1,129 @@
+//! The keys of connections: HTTP, addresses, names and TLS.
+
+use hyperscale_protocols::spec::Kind::{
+    Bool, Choice, Count, Duration, File, Map, OneOf, Template, Text,
+};
+use hyperscale_protocols::spec::{Section, key, sub};
+
+use super::{TEXT_OR_TEXTS, TEXTS};
+
+pub(crate) static HTTP: Section = Section {
+    name: "http",
+    heading: "HTTP",
+    anchor: "http",
+    doc: "Under `defaults.http`.",
+    required: &[],
+    keys: &[
+        key(
+            "version",
+            Choice(&["auto", "1.1", "2", "3"]),
+            "auto",
+            "HTTP version. `auto`: HTTP/2 if the server offers it over TLS, else HTTP/1.1. `2` also works without TLS, if the server supports it. `3` needs TLS, and workers from a package or a build with `--features full`",
+        ),
+        key(
+            "connections",
+            Choice(&["per-vu", "pool"]),
+            "per-vu",
+            "`per-vu`: each VU has its own connections, like a browser. `pool`: VUs share a connection pool per core, like a service",
+        ),
+        key("pool_size", Count, "100", "Maximum number of pooled connections per core and host"),
+        key(
+            "max_requests",
+            Count,
+            "",
+            "Maximum number of requests per connection; 1 disables keep-alive",
+        ),
+        key("max_age", Duration, "", "Maximum age of a connection"),
+        key("idle", Duration, "", "Maximum idle time of a connection"),
+        key(
+            "redirects",
+            Count,
+            "5",
+            "Maximum number of redirects to follow. More are a failure; 0 does not follow any",
+        ),
+        key(
+            "cookies",
+            OneOf(&[Bool, Choice(&["per-vu", "per-iteration"])]),
+            "true",
+            "Cookie jars. `per-iteration`: each iteration is a new visitor, with the cookies of `each_vu.setup` only. `per-vu`: a VU keeps its cookies. `true`: `per-iteration` under arrival rates, otherwise `per-vu`. `false`: no cookies",
+        ),
+        key(
+            "compression",
+            Bool,
+            "true",
+            "Request compressed responses (gzip, deflate, br, zstd) and decompress them",
+        ),
+        key("connect_timeout", Duration, "10s", "Maximum time to connect"),
+        key("first_byte_timeout", Duration, "", "Maximum time to first byte"),
+    ],
+};
+
+pub(crate) static NET: Section = Section {
+    name: "net",
+    heading: "Network",
+    anchor: "network",
+    doc: "Under `defaults.net`.",
+    required: &[],
+    keys: &[
+        key("source_ips", TEXTS, "", "Local IP addresses to send from, in round-robin order"),
+        key(
+            "resolve",
+            Map(&TEXT_OR_TEXTS),
+            "",
+            "IP addresses for host names, instead of DNS, with or without a port; `*.example.com` stands for all names below `example.com`",
+        ),
+        key("dns", sub("dns"), "", "DNS settings"),
+        key(
+            "proxy",
+            Text,
+            "",
+            "HTTP proxy, such as `http://10.0.0.7:3128`; HTTPS uses a `CONNECT` tunnel",
+        ),
+    ],
+};
+
+pub(crate) static DNS: Section = Section {
+    name: "dns",
+    heading: "DNS",
+    anchor: "dns",
+    doc: "Under `defaults.net.dns`.",
+    required: &[],
+    keys: &[
+        key("family", Choice(&["auto", "v4", "v6"]), "auto", "IP address family"),
+        key("ttl", Duration, "the whole test", "Time to cache DNS responses"),
+        key(
+            "select",
+            Choice(&["first", "round-robin", "random"]),
+            "round-robin",
+            "Address to use if a name has several",
+        ),
+    ],
+};
+
+pub(crate) static TLS: Section = Section {
+    name: "tls",
+    heading: "TLS",
+    anchor: "tls",
+    doc: "Under `defaults.tls`.",
+    required: &[],
+    keys: &[
+        key("ca", File, "system CAs", "Trusted CA certificates (PEM)"),
+        key("cert", File, "", "Client certificate chain (PEM)"),
+        key(
+            "key",
+            Template,
+            "",
+            "Private key of the client certificate (PEM, not encrypted): a file, or a secret as `${secrets.NAME}`",
+        ),
+        key(
+            "server_name",
+            Text,
+            "host of the URL",
+            "Server name for SNI and certificate verification",
+        ),
+        key("min", Choice(&["1.2", "1.3"]), "1.2", "Minimum TLS version"),
+        key("max", Choice(&["1.2", "1.3"]), "1.3", "Maximum TLS version"),
+        key("handshake_timeout", Duration, "10s", "Maximum time for the TLS handshake"),
+        key("insecure", Bool, "false", "Skip TLS certificate verification"),
+    ],
+};
