@@ -2,21 +2,25 @@
 
 use std::process::Command;
 
+use anyhow::Context as _;
+
 use crate::Effort;
 use crate::process::{Core, is_installed, run};
 
-/// A command that completes a known number of operations.
+/// A command that completes a number of operations.
 #[derive(Debug)]
 pub(crate) struct Side {
     pub(crate) command: Command,
-    pub(crate) count: u32,
+    /// `None` for wrk, which runs for a time and prints its count.
+    pub(crate) count: Option<u32>,
 }
 
 impl Side {
     /// Total and user CPU time per operation in microseconds, including the start of the process.
     fn round(&mut self) -> anyhow::Result<(f64, f64)> {
-        let (_, used) = run(&mut self.command, Core::Last)?;
-        let scale = 1e6 / f64::from(self.count);
+        let (text, used) = run(&mut self.command, Core::Last)?;
+        let printed = || text.split_once(" requests in ")?.0.rsplit(' ').next()?.parse().ok();
+        let scale = 1e6 / f64::from(self.count.or_else(printed).context("a number of requests")?);
         Ok((used.total().as_secs_f64() * scale, used.user.as_secs_f64() * scale))
     }
 }

@@ -17,9 +17,11 @@ mod honest;
 mod http;
 mod leader;
 mod memory;
+mod nginx;
 mod peers;
 mod process;
 mod protocols;
+mod reading;
 mod scripts;
 mod start;
 
@@ -53,6 +55,10 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("tls", "the same over TLS 1.3", peers::tls),
     ("body", "CPU of a gigabyte in bodies of 100 KiB", peers::body),
     ("scenario", "CPU of a request of a test with checks, captures and data", peers::scenario),
+    ("nginx", "CPU of a request with a tiny body against nginx, beside wrk", reading::plain),
+    ("json", "the same with a capture from 18 KB of JSON", reading::json_capture),
+    ("css", "CPU of a capture from a page of 30 KB, beside k6", reading::css_capture),
+    ("upload", "memory of 100 VUs that upload 5 MB each", reading::upload),
     ("http2", "CPU of an HTTP/2 request over TLS, beside h2load", protocols::http2),
     ("grpc", "CPU of a unary gRPC call, beside k6", protocols::grpc),
     ("websocket", "CPU of a WebSocket round trip, beside k6", protocols::websocket),

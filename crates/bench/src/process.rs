@@ -92,6 +92,22 @@ pub(crate) fn run(command: &mut Command, core: Core) -> anyhow::Result<(String, 
     Ok((text, used))
 }
 
+/// Runs a process to its end; returns the most memory that it had.
+pub(crate) fn peak_kib(command: &mut Command) -> anyhow::Result<u64> {
+    let mut running = Running(spawn(command.stdout(Stdio::null()), Core::Last)?);
+    let (path, mut peak) = (format!("/proc/{}/status", running.0.id()), 0);
+    let mut ended = None;
+    crate::clock::until("the test has ended", Duration::from_secs(300), || {
+        let status = std::fs::read_to_string(&path).context("the status of a process")?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+        peak = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse().ok()).unwrap_or(peak);
+        ended = running.0.try_wait().context("waiting for a process")?;
+        Ok(ended.is_some())
+    })?;
+    anyhow::ensure!(ended.is_some_and(|status| status.success()), "it ended with {ended:?}");
+    Ok(peak)
+}
+
 /// What children that have ended have used so far.
 fn children() -> anyhow::Result<Used> {
     let usage = getrusage(UsageWho::RUSAGE_CHILDREN).context("the usage of children")?;

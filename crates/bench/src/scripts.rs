@@ -51,7 +51,7 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
         let side = |mut command: Command, more: &str, count: u32| {
             command.args(["run", "--quiet", more, "--vus", "50", "-e", &variable]);
             command.args(["--iterations", &count.to_string()]).arg(&script);
-            Side { command, count }
+            Side { command, count: Some(count) }
         };
         // Both run for about the same time, so that their starts weigh the same.
         let ours = side(hyperscale()?, "--cores=1", count * effort.choose(1, 6));

@@ -247,8 +247,11 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
     if let Some(agent) = user_agent {
         settings["defaults"]["headers"]["user-agent"] = json!(agent);
     }
-    for (name, value) in self::headers(headers)? {
-        settings["defaults"]["headers"][name] = json!(value);
+    let headers = self::headers(headers)?;
+    for (name, value) in &headers {
+        let all: Vec<_> = headers.iter().filter(|other| other.0 == *name).map(|it| &it.1).collect();
+        settings["defaults"]["headers"][name] =
+            if all.len() > 1 { json!(all) } else { json!(value) };
     }
     for (name, value) in k6::pairs(tags, "--tag")? {
         settings["tags"][name] = json!(value);

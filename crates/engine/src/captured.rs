@@ -44,6 +44,7 @@ impl CapturedMemory {
 fn heap_bytes(value: &Value) -> usize {
     match value {
         Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => 0,
+        Value::Written(number) => number.as_str().len(),
         Value::Text(text) => text.len(),
         Value::List(items) => items.iter().map(|item| size_of::<Value>() + heap_bytes(item)).sum(),
         Value::Map(entries) => {

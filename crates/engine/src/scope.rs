@@ -32,18 +32,19 @@ fn read_source(
     blobs: &std::collections::BTreeMap<hyperscale_model::BlobHash, bytes::Bytes>,
 ) -> Result<Vec<Value>, String> {
     let bytes = blobs.get(&source.blob).ok_or("the data file is missing on this worker")?;
-    let rows = serde_json::Deserializer::from_slice(bytes).into_iter::<serde_json::Value>();
-    rows.map(|row| {
-        let row = row.map_err(|error| format!("data `{}`: {error}", source.name))?;
-        Ok(match (&source.columns, row) {
-            (Some(columns), serde_json::Value::Array(fields)) => {
-                let fields = fields.iter().map(Value::from_json);
-                Value::Map(Arc::new(columns.iter().cloned().zip(fields).collect()))
-            }
-            (_, row) => Value::from_json(&row),
+    let text = std::str::from_utf8(bytes).map_err(|error| error.to_string())?;
+    text.lines()
+        .map(|row| {
+            let row = hyperscale_expr::parse_json(row)
+                .map_err(|error| format!("data `{}`: {error}", source.name))?;
+            Ok(match (&source.columns, row) {
+                (Some(columns), Value::List(fields)) => Value::Map(Arc::new(
+                    columns.iter().cloned().zip(fields.iter().cloned()).collect(),
+                )),
+                (_, row) => row,
+            })
         })
-    })
-    .collect()
+        .collect()
 }
 
 /// What stays the same within an iteration.

@@ -12,11 +12,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_expr::{EvalError, Render as _};
+use hyperscale_expr::{EvalError, Render as _, parse_json};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Abort;
 use hyperscale_net::clock;
-use hyperscale_plan::expr::{Expr, Value, Var};
+use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, JsonTemplate, LoadKind, ScriptPart, ScriptStep, Workflow};
 use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown, ThrownCause};
 use tokio::task::coop::consume_budget;
@@ -142,7 +142,10 @@ impl User {
         let (begun, limit) = (clock::now(), self.limit);
         script.host.place.set(self.script_place(&run, op));
         let wants_result = op.step.result.is_some();
-        let called = script.vu.call(&op.step.function, argument, wants_result);
+        let called = match op.step.part {
+            ScriptPart::Step => script.vu.call_exactly(&op.step.function, argument, wants_result),
+            _ => script.vu.call(&op.step.function, argument, wants_result),
+        };
         let result = match called {
             Ok(()) => match op.step.part {
                 // What is rare must not make every call larger.
@@ -176,8 +179,7 @@ impl User {
                 }
                 if let Some(local) = op.step.result {
                     let json = result.as_deref().unwrap_or("null"); // It has returned nothing.
-                    let value = serde_json::from_str(json).map_err(|e| EvalError(e.to_string()))?;
-                    self.set(local, Value::from_json(&value));
+                    self.set(local, parse_json(json).map_err(|e| EvalError(e.to_string()))?);
                 }
                 Ok(Flow::Next)
             }
@@ -239,7 +241,7 @@ impl User {
             JsonTemplate::Constant(json) => Some(json.clone()),
             JsonTemplate::Placeholder(Expr::Var(Var::Published(workflow, name))) => {
                 let published = self.run.work.context.get(*workflow, name);
-                published.map(|value| value.to_json().to_string())
+                published.map(|value| value.json_text())
             }
             other => {
                 let mut json = String::new();

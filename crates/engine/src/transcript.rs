@@ -105,7 +105,7 @@ pub(crate) fn variables(
     let named = names.iter().zip(values);
     named
         .filter_map(|(name, value)| {
-            let text = value.as_ref()?.to_json().to_string();
+            let text = value.as_ref()?.json_text();
             Some((name.clone(), secrets.mask_cut(text.as_bytes(), 1 << 10)))
         })
         .collect()

@@ -3,15 +3,19 @@
 use hyperscale_model::SplitMix;
 use regex::Regex;
 
-use super::pattern::{Path, compile_path, compile_regex};
-use super::{EvalError, ResponseFields, Value};
+use super::json::{JsonPath, list_of, value_of};
+use super::markup::{Css, XPath};
+use super::pattern::compile_regex;
+use super::{EvalError, ResponseFields, Unreadable, Value};
 use hyperscale_plan::{CaptureFrom, CaptureIndex};
 
 /// A capture ready for use: patterns are compiled.
 pub struct CompiledCapture(From);
 
 enum From {
-    Json(Path),
+    Json(JsonPath),
+    Css(Box<Css>),
+    XPath(Box<XPath>),
     Regex(Regex),
     Header(String),
     Cookie(String),
@@ -33,7 +37,9 @@ impl CompiledCapture {
     /// If a pattern is malformed, which no plan of our compiler has.
     pub fn new(from: &CaptureFrom) -> Result<Self, EvalError> {
         Ok(Self(match from {
-            CaptureFrom::Json(path) => From::Json(compile_path(path).map_err(EvalError)?),
+            CaptureFrom::Json(path) => From::Json(JsonPath::new(path).map_err(EvalError)?),
+            CaptureFrom::Css(selector) => From::Css(Css::new(selector).map_err(EvalError)?.into()),
+            CaptureFrom::Xpath(path) => From::XPath(XPath::new(path).map_err(EvalError)?.into()),
             CaptureFrom::Regex(pattern) => From::Regex(compile_regex(pattern).map_err(EvalError)?),
             CaptureFrom::Header(name) => From::Header(name.clone()),
             CaptureFrom::Cookie(name) => From::Cookie(name.clone()),
@@ -54,41 +60,47 @@ impl CompiledCapture {
     ) -> Option<Value> {
         match &self.0 {
             From::Json(path) => {
-                let found = path.all(response.json().ok()?);
-                let found = found.inspect_err(|EvalError(why)| response.note_limit(why)).ok()?;
-                match index {
-                    CaptureIndex::First => found.first().copied().map(Value::from_json),
-                    CaptureIndex::All if found.is_empty() => None,
-                    CaptureIndex::All => Value::list_from_json(&found).or_else(|| {
-                        response.note_limit("the JSONPath finds too many values");
-                        None
-                    }),
-                    CaptureIndex::Random => {
-                        let at = usize::try_from(random.below(found.len() as u64)).ok()?;
-                        found.get(at).copied().map(Value::from_json)
+                let json = response.json().ok()?;
+                let mut find = || match index {
+                    CaptureIndex::First => path.first(json)?.map(value_of).transpose(),
+                    CaptureIndex::All => {
+                        let found = path.all(json)?;
+                        (!found.is_empty()).then(|| list_of(&found)).transpose()
                     }
-                }
+                    CaptureIndex::Random => {
+                        any_of(path.all(json)?, random).map(value_of).transpose()
+                    }
+                };
+                find().inspect_err(|why| response.note_unread(Unreadable::TooLarge, &why.0)).ok()?
+            }
+            From::Css(css) => {
+                let found = css.find(response, index == CaptureIndex::First).ok()?;
+                choose(found.into_iter(), index, random)
+            }
+            From::XPath(path) => {
+                let found = path.find(response, index == CaptureIndex::First).ok()?;
+                choose(found.into_iter(), index, random)
             }
             From::Regex(regex) => {
-                let body = String::from_utf8_lossy(response.body().ok()?);
-                let found = regex.captures_iter(&body).filter_map(|groups| {
+                let found = regex.captures_iter(response.text().ok()?).filter_map(|groups| {
                     Some(Value::text(groups.get(1).or_else(|| groups.get(0))?.as_str()))
                 });
                 choose(found, index, random)
             }
             From::Header(name) => {
-                choose(response.header(name).map(Value::text).into_iter(), index, random)
+                let mut lines = Vec::new();
+                response.headers(name, &mut |value| lines.push(Value::text(&value)));
+                choose(lines.into_iter(), index, random)
             }
             From::Cookie(name) => {
-                choose(response.cookie(name).map(Value::text).into_iter(), index, random)
+                choose(response.cookie(name).as_deref().map(Value::text).into_iter(), index, random)
             }
             From::Status => {
                 let status = Value::Int(i64::from(response.status()));
                 choose(std::iter::once(status), index, random)
             }
             From::Body => {
-                let body = String::from_utf8_lossy(response.body().ok()?);
-                choose(std::iter::once(Value::text(&body)), index, random)
+                choose(std::iter::once(Value::text(response.text().ok()?)), index, random)
             }
         }
     }
@@ -105,10 +117,11 @@ fn choose(
             let all: Vec<Value> = found.collect();
             (!all.is_empty()).then(|| Value::List(all.into()))
         }
-        CaptureIndex::Random => {
-            let mut all: Vec<Value> = found.collect();
-            let at = usize::try_from(random.below(all.len() as u64)).ok()?;
-            (at < all.len()).then(|| all.swap_remove(at))
-        }
+        CaptureIndex::Random => any_of(found.collect(), random),
     }
+}
+
+fn any_of<T>(mut all: Vec<T>, random: &mut SplitMix) -> Option<T> {
+    let at = usize::try_from(random.below(all.len() as u64)).ok()?;
+    (at < all.len()).then(|| all.swap_remove(at))
 }

@@ -9,32 +9,22 @@ use hyperscale_model::{SplitMix, WorkflowIndex, calendar};
 use super::eval::DIGESTS;
 use super::lex::ExprError;
 use super::parse::{Ast, AstKind, parse};
-use super::pattern::{check_json_path, check_regex};
+use super::pattern::PatternKind;
 use super::suggest::{nearest, one_of};
 use super::{
     BinaryOp, EvalError, Evaluate, Expr, Function, Piece, Scope, Template, UnaryOp, Value, Var,
 };
 use hyperscale_plan::expr::functions::{Form, SIGNATURES, Signature, Ty};
-use hyperscale_plan::limits::{JSON_PATHS_MAX, REGEXES_MAX};
 use hyperscale_plan::{DataIndex, LocalIndex};
 
 /// Longest text that folding makes; longer ones stay expressions.
 const FOLDED_BYTES_MAX: usize = 16 << 10;
 
-/// What a pattern is written in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PatternKind {
-    /// A JSONPath.
-    Json,
-    /// A regular expression.
-    Regex,
-}
-
 /// What the constants of a test may cost, so that a small file does not become a huge test.
 #[derive(Debug)]
 pub struct Budget {
     bytes: Cell<usize>,
-    /// Regular expressions and JSONPaths that were looked at.
+    /// Patterns that were looked at.
     patterns: RefCell<BTreeMap<PatternKind, BTreeSet<String>>>,
 }
 
@@ -53,7 +43,7 @@ impl Budget {
         })
     }
 
-    /// Counts a pattern, each once. Whether it is a new one, which must be checked.
+    /// Checks and counts a pattern, each once. Of those beyond the limit, the first is refused.
     ///
     /// # Errors
     ///
@@ -63,20 +53,17 @@ impl Budget {
         at: &Range<usize>,
         kind: PatternKind,
         text: &str,
-    ) -> Result<bool, ExprError> {
+    ) -> Result<(), ExprError> {
         let mut patterns = self.patterns.borrow_mut();
-        let (what, max) = match kind {
-            PatternKind::Json => ("JSONPaths", JSON_PATHS_MAX),
-            PatternKind::Regex => ("regular expressions", REGEXES_MAX),
-        };
+        let (what, max) = kind.name_and_max();
         let known = patterns.entry(kind).or_default();
-        if known.contains(text) {
-            return Ok(false);
+        if known.len() > max || !known.insert(text.to_owned()) {
+            return Ok(());
         }
-        if known.len() >= max {
-            return Err(ExprError::new(at.clone(), format!("a test can have up to {max} {what}")));
+        if known.len() > max {
+            return Err(ExprError::new(at.clone(), format!("a test can have up to {max} {what}s")));
         }
-        Ok(known.insert(text.to_owned()))
+        kind.check(text).map_err(|why| ExprError::new(at.clone(), why))
     }
 }
 
@@ -89,6 +76,8 @@ pub struct Names<'a> {
     pub env: &'a BTreeMap<String, String>,
     /// What is there only while the test runs; absent where a value must be known before.
     pub runtime: Option<&'a Runtime>,
+    /// Names of data sources and variables, for messages where `runtime` is absent.
+    pub declared: &'a BTreeSet<String>,
     /// Whether a response is looked at.
     pub response: bool,
     /// What is left for expressions and patterns.
@@ -284,6 +273,8 @@ fn type_of(value: &Value) -> Ty {
         Value::Bool(_) => Ty::Bool,
         Value::Int(_) => Ty::Int,
         Value::Float(_) => Ty::Float,
+        Value::Written(number) if number.whole().is_some() => Ty::Int,
+        Value::Written(_) => Ty::Float,
         Value::Text(_) => Ty::Text,
         Value::List(_) => Ty::List,
         Value::Map(_) => Ty::Map,
@@ -292,6 +283,18 @@ fn type_of(value: &Value) -> Ty {
 
 fn boxed(typed: Typed) -> Box<Expr> {
     Box::new(typed.expr)
+}
+
+/// Only the value of an operand counts, and workers of earlier releases know `1.5` but not `1.50`.
+fn operand(typed: Typed) -> Box<Expr> {
+    Box::new(match typed.expr {
+        Expr::Literal(Value::Written(number))
+            if number.as_str().len() < 16 && !number.is_code() =>
+        {
+            Expr::Literal(Value::Written(number).plain())
+        }
+        other => other,
+    })
 }
 
 fn check(ast: &Ast, names: &Names<'_>) -> Result<Typed, ExprError> {
@@ -334,13 +337,13 @@ fn check(ast: &Ast, names: &Names<'_>) -> Result<Typed, ExprError> {
         AstKind::Binary(op, left, right) => {
             let (l, r) = (check(left, names)?, check(right, names)?);
             let ty = binary_type(*op, (left, &l), (right, &r))?;
-            (Expr::Binary(*op, boxed(l), boxed(r)), ty)
+            (Expr::Binary(*op, operand(l), operand(r)), ty)
         }
         AstKind::InRange(value, low, high) => {
             let (v, l, h) = (check(value, names)?, check(low, names)?, check(high, names)?);
             binary_type(BinaryOp::GreaterEqual, (value, &v), (low, &l))?;
             binary_type(BinaryOp::LessEqual, (value, &v), (high, &h))?;
-            (Expr::InRange(boxed(v), boxed(l), boxed(h)), Ty::Bool)
+            (Expr::InRange(boxed(v), operand(l), operand(h)), Ty::Bool)
         }
         AstKind::Conditional(condition, then, otherwise) => {
             let c = check(condition, names)?;
@@ -448,7 +451,10 @@ fn binary_type(
                     }
                 }
             }
-            if is_either_any || is_null || comparable(l, r) {
+            let is_code = |typed: &Typed| matches!(&typed.expr, Expr::Literal(Value::Written(number)) if number.is_code());
+            let is_code_and_text =
+                (is_code(left) && r == Ty::Text) || (is_code(right) && l == Ty::Text);
+            if is_either_any || is_null || comparable(l, r) || (is_equality && is_code_and_text) {
                 return Ok(Ty::Bool);
             }
             Err(mismatch("cannot be compared with"))
@@ -532,7 +538,7 @@ fn name_of(name: &str, at: &Range<usize>, names: &Names<'_>) -> Result<Typed, Ex
         if let Some(at) = runtime.data.iter().position(|source| source.name == name) {
             return var(Var::Row(DataIndex(index(at))), Ty::Any);
         }
-    } else if PLAIN_NAMES.contains(&name) {
+    } else if PLAIN_NAMES.contains(&name) || names.declared.contains(name) {
         return Err(late(at, name));
     }
     if NAMESPACES.contains(&name) {
@@ -748,7 +754,14 @@ fn member(
                 let known: Vec<&str> = fields.iter().map(String::as_str).collect();
                 let error =
                     ExprError::new(name_at.clone(), format!("`{space}` has no field `{name}`"));
-                return Err(suggest(error, name, &known, "known"));
+                let is_cut = |field: &&&str| {
+                    let rest = field.strip_prefix(name).unwrap_or_default();
+                    rest.starts_with(|c: char| !c.is_alphanumeric() && c != '_')
+                };
+                return Err(match known.iter().find(is_cut) {
+                    Some(field) => error.note(format!("write `{space}[\"{field}\"]`")),
+                    None => suggest(error, name, &known, "known"),
+                });
             }
             let ty = source.map_or(Ty::Any, |source| source.ty);
             field(ast, check(of, names)?, (name, name_at), ty, names)
@@ -836,26 +849,17 @@ fn check_constants(
         _ => None,
     };
     let refused = |at: usize, message: String| Err(ExprError::new(asts[at].at.clone(), message));
-    let pattern = match function {
-        Function::Json => text(0).map(|path| (PatternKind::Json, path)),
-        Function::Matches => text(1).map(|regex| (PatternKind::Regex, regex)),
-        _ => None,
+    let constant = |kind: PatternKind| match text(0) {
+        Some(pattern) => names.budget.take_pattern(&asts[0].at, kind, pattern),
+        None => refused(0, format!("the {} must be constant text", kind.name_and_max().0)),
     };
-    if let Some((kind, pattern)) = pattern
-        && !names.budget.take_pattern(&asts[0].at, kind, pattern)?
-    {
-        return Ok(());
-    }
     match function {
-        Function::Json => match text(0) {
-            None => refused(0, "the JSONPath must be constant text".to_owned()),
-            Some(path) => check_json_path(path)
-                .or_else(|error| refused(0, format!("invalid JSONPath `{path}`: {error}"))),
-        },
-        Function::Matches => match text(1).map(check_regex) {
-            Some(Err(error)) => refused(1, format!("invalid regular expression: {error}")),
-            Some(Ok(())) | None => Ok(()),
-        },
+        Function::Json => constant(PatternKind::Json),
+        Function::Css | Function::CssAll => constant(PatternKind::Css),
+        Function::Xpath | Function::XpathAll => constant(PatternKind::XPath),
+        Function::Matches => text(1).map_or(Ok(()), |regex| {
+            names.budget.take_pattern(&asts[1].at, PatternKind::Regex, regex)
+        }),
         Function::Hash | Function::Hmac => match text(0) {
             Some(name) if !DIGESTS.contains(&name) => {
                 refused(0, format!("unknown hash algorithm `{name}`"))

@@ -3,7 +3,6 @@
 //! Conditions over numbers allocate nothing, nor do text methods on the body, on a header or on
 //! constants: those look at the response in place.
 
-use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
@@ -13,13 +12,13 @@ use hyperscale_model::calendar;
 use md5::Md5;
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 
-use super::pattern::{kept_path, kept_regex};
+use super::pattern::{kept_css, kept_path, kept_regex, kept_xpath};
 use super::{
     BinaryOp, EvalError, Evaluate, Expr, Function, Piece, Render, ResponseFields, Scope, Template,
-    UnaryOp, Value, Var,
+    UnaryOp, Unreadable, Value, Var,
 };
 use hyperscale_plan::JsonTemplate;
-use hyperscale_plan::expr::TEXT_BYTES_MAX;
+use hyperscale_plan::expr::{TEXT_BYTES_MAX, quote};
 use hyperscale_plan::units::shorten;
 
 /// Longest random text.
@@ -61,6 +60,13 @@ impl Evaluate for Expr {
                     .map(Value::Int)
                     .ok_or_else(|| EvalError("the number is too large".to_owned())),
                 Value::Float(number) => Ok(Value::Float(-number)),
+                Value::Written(number) => Ok(match (number.whole(), number.as_str()) {
+                    (Some(whole), _) => Value::number(&whole.saturating_neg().to_string()),
+                    (None, text) => match text.strip_prefix('-') {
+                        Some(positive) => Value::number(positive),
+                        None => Value::number(&format!("-{}", text.trim_start_matches('+'))),
+                    },
+                }),
                 other => failed(format!("`-` cannot be applied to {}", other.kind())),
             },
             Self::Conditional(condition, then, otherwise) => {
@@ -83,7 +89,7 @@ impl Evaluate for Expr {
             },
             Self::Index(of, index) => {
                 let of = of.eval(scope)?;
-                element(&of, &index.eval(scope)?)
+                element(&of, &index.eval(scope)?.plain())
             }
             Self::List(items) => {
                 let items: Result<Vec<Value>, EvalError> =
@@ -147,7 +153,7 @@ fn variable(var: &Var, scope: &dyn Scope) -> Result<Value, EvalError> {
         Var::Latency => Value::Float(response(scope)?.latency().as_secs_f64()),
         Var::FirstByte => Value::Float(response(scope)?.first_byte().as_secs_f64()),
         Var::Size => Value::Int(i64::try_from(response(scope)?.size()).unwrap_or(i64::MAX)),
-        Var::Body => Value::text(&body(scope)?),
+        Var::Body => Value::text(body(scope)?),
         Var::Secret(_)
         | Var::VuId
         | Var::VuIteration
@@ -201,7 +207,28 @@ fn binary(op: BinaryOp, left: &Value, right: &Value) -> Result<Value, EvalError>
     }
 }
 
+/// A sum, a difference or a remainder of whole numbers, with all its digits.
+fn exactly(op: BinaryOp, left: &Value, right: &Value) -> Option<Value> {
+    let whole = |value: &Value| match value {
+        Value::Int(number) => Some(i128::from(*number)),
+        Value::Written(number) => number.whole(),
+        _ => None,
+    };
+    let (a, b) = (whole(left)?, whole(right)?);
+    let result = match op {
+        BinaryOp::Add => a.checked_add(b),
+        BinaryOp::Subtract => a.checked_sub(b),
+        BinaryOp::Remainder => a.checked_rem(b),
+        _ => None,
+    };
+    Some(Value::number(&result?.to_string()))
+}
+
 fn arithmetic(op: BinaryOp, left: &Value, right: &Value) -> Result<Value, EvalError> {
+    if matches!(left, Value::Written(_)) || matches!(right, Value::Written(_)) {
+        let nearly = || arithmetic(op, &left.clone().plain(), &right.clone().plain());
+        return exactly(op, left, right).map_or_else(nearly, Ok);
+    }
     if let (Value::Int(a), Value::Int(b)) = (left, right) {
         let result = match op {
             BinaryOp::Add => a.checked_add(*b),
@@ -247,8 +274,20 @@ fn arithmetic(op: BinaryOp, left: &Value, right: &Value) -> Result<Value, EvalEr
     }
 }
 
-fn body(scope: &dyn Scope) -> Result<Cow<'_, str>, EvalError> {
-    Ok(String::from_utf8_lossy(response(scope)?.body().map_err(EvalError)?))
+fn body(scope: &dyn Scope) -> Result<&str, EvalError> {
+    response(scope)?.text().map_err(EvalError)
+}
+
+/// Calls `look` with the bytes of the body as they came, or with those of any other text.
+fn with_bytes<R>(
+    expr: &Expr,
+    scope: &mut dyn Scope,
+    look: impl FnOnce(&[u8]) -> R,
+) -> Result<R, EvalError> {
+    match expr {
+        Expr::Var(Var::Body) => Ok(look(response(scope)?.body().map_err(EvalError)?)),
+        _ => with_text(expr, scope, |text| look(text.unwrap_or_default().as_bytes())),
+    }
 }
 
 /// Calls `look` with the expression's text, in place where that is possible. `null` is `None`.
@@ -259,11 +298,11 @@ fn with_text<R>(
 ) -> Result<R, EvalError> {
     match expr {
         Expr::Literal(Value::Text(text)) => Ok(look(Some(text))),
-        Expr::Var(Var::Body) => Ok(look(Some(&body(scope)?))),
+        Expr::Var(Var::Body) => Ok(look(Some(body(scope)?))),
         Expr::Call(Function::Header, args) if args.len() == 1 => {
             let name = args[0].eval(scope)?;
             let Value::Text(name) = &name else { return failed("the header name must be text") };
-            Ok(look(response(scope)?.header(name)))
+            Ok(look(response(scope)?.header(name).as_deref()))
         }
         _ => match expr.eval(scope)? {
             Value::Null => Ok(look(None)),
@@ -304,9 +343,14 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
         (Function::Upper, [text]) => with_text(text, scope, |text| {
             text.map_or(Value::Null, |t| t.to_uppercase().as_str().into())
         }),
-        (Function::Base64, [text]) => with_text(text, scope, |text| {
-            let text = text.unwrap_or_default();
-            Value::Text(base64::engine::general_purpose::STANDARD.encode(text).into())
+        (Function::Base64, [text]) => with_bytes(text, scope, |bytes| {
+            Value::Text(base64::engine::general_purpose::STANDARD.encode(bytes).into())
+        }),
+        (Function::HtmlDecode, [text]) => with_text(text, scope, |text| {
+            Value::text(&htmlize::unescape_attribute(text.unwrap_or_default()))
+        }),
+        (Function::HtmlEncode, [text]) => with_text(text, scope, |text| {
+            Value::text(&htmlize::escape_all_quotes(text.unwrap_or_default()))
         }),
         (Function::UrlEncode, [text]) => with_text(text, scope, |text| {
             let mut out = String::new();
@@ -315,17 +359,17 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
         }),
         (Function::Hash, [name, text]) => {
             let name = name.eval(scope)?.to_string();
-            with_text(text, scope, |text| digest(&name, None, text.unwrap_or_default()))?
+            with_bytes(text, scope, |bytes| digest(&name, None, bytes))?
         }
         (Function::Hmac, [name, key, text]) => {
             let name = name.eval(scope)?.to_string();
             let key = key.eval(scope)?.to_string();
-            with_text(text, scope, |text| digest(&name, Some(&key), text.unwrap_or_default()))?
+            with_bytes(text, scope, |bytes| digest(&name, Some(&key), bytes))?
         }
         (Function::Header, [name]) => {
             let name = name.eval(scope)?;
             let Value::Text(name) = &name else { return failed("the header name must be text") };
-            Ok(response(scope)?.header(name).map_or(Value::Null, Value::text))
+            Ok(response(scope)?.header(name).as_deref().map_or(Value::Null, Value::text))
         }
         (Function::Json, [path]) => {
             let path = path.eval(scope)?;
@@ -333,7 +377,21 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
             let path = kept_path(path).map_err(EvalError)?;
             let response = response(scope)?;
             let found = path.find(response.json().map_err(EvalError)?);
-            found.inspect_err(|EvalError(why)| response.note_limit(why))
+            found.inspect_err(|EvalError(why)| response.note_unread(Unreadable::TooLarge, why))
+        }
+        (Function::Css | Function::CssAll | Function::Xpath | Function::XpathAll, [pattern]) => {
+            let pattern = pattern.eval(scope)?;
+            let Value::Text(pattern) = &pattern else { return failed("the pattern must be text") };
+            let is_first = matches!(function, Function::Css | Function::Xpath);
+            let found = if matches!(function, Function::Css | Function::CssAll) {
+                kept_css(pattern).map_err(EvalError)?.find(response(scope)?, is_first)?
+            } else {
+                kept_xpath(pattern).map_err(EvalError)?.find(response(scope)?, is_first)?
+            };
+            Ok(match is_first {
+                true => found.into_iter().next().unwrap_or_default(),
+                false => Value::List(found.into()),
+            })
         }
         (Function::Size, [of]) => {
             let size = match of {
@@ -352,7 +410,7 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
         }
         (Function::Uuid, []) => Ok(Value::Text(uuid(scope).into())),
         (Function::RandomInt, [low, high]) => {
-            let (low, high) = (low.eval(scope)?, high.eval(scope)?);
+            let (low, high) = (low.eval(scope)?.plain(), high.eval(scope)?.plain());
             let (Value::Int(low), Value::Int(high)) = (low, high) else {
                 return failed("random_int requires whole numbers");
             };
@@ -370,7 +428,7 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
         (Function::RandomString, [count]) => {
             const LETTERS: &[u8; 62] =
                 b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
-            let count = count.eval(scope)?;
+            let count = count.eval(scope)?.plain();
             let Value::Int(count @ 0..=RANDOM_CHARS_MAX) = count else {
                 return failed(format!(
                     "random_string requires a length from 0 to {RANDOM_CHARS_MAX}"
@@ -395,11 +453,9 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
             Value::List(_) => failed("pick: the list is empty"),
             other => failed(format!("pick requires a list, not {}", other.kind())),
         },
-        (Function::JsonEncode, [value]) => {
-            Ok(Value::Text(value.eval(scope)?.to_json().to_string().into()))
-        }
+        (Function::JsonEncode, [value]) => Ok(Value::Text(value.eval(scope)?.json_text().into())),
         (Function::TimeFormat, [millis, format]) => {
-            let millis = millis.eval(scope)?;
+            let millis = millis.eval(scope)?.plain();
             let Value::Int(millis) = millis else {
                 return failed("a time must be a whole number of milliseconds");
             };
@@ -429,7 +485,14 @@ fn to_int(value: &Value) -> Result<Value, EvalError> {
     let number = match value {
         Value::Int(number) => Some(*number),
         Value::Float(number) if number.abs() < 9e15 => Some(number.trunc() as i64),
-        Value::Text(text) => text.trim().parse().ok(),
+        Value::Written(number) => match number.whole() {
+            Some(whole) => return Ok(Value::number(&whole.to_string())),
+            None => return to_int(&value.clone().plain()),
+        },
+        Value::Text(text) => match text.trim().parse::<i128>() {
+            Ok(whole) => return Ok(Value::number(&whole.to_string())),
+            Err(_) => None,
+        },
         Value::Bool(value) => Some(i64::from(*value)),
         _ => None,
     };
@@ -447,14 +510,14 @@ fn hex(bytes: &[u8]) -> Value {
 /// Digests that `hash` and `hmac` know.
 pub(crate) const DIGESTS: [&str; 4] = ["md5", "sha256", "sha384", "sha512"];
 
-fn digest(name: &str, key: Option<&str>, text: &str) -> Result<Value, EvalError> {
+fn digest(name: &str, key: Option<&str>, bytes: &[u8]) -> Result<Value, EvalError> {
     macro_rules! with {
         ($kind:ty) => {
             match key {
-                None => Ok(hex(&<$kind>::digest(text))),
+                None => Ok(hex(&<$kind>::digest(bytes))),
                 Some(key) => match Hmac::<$kind>::new_from_slice(key.as_bytes()) {
                     Ok(mut mac) => {
-                        mac.update(text.as_bytes());
+                        mac.update(bytes);
                         Ok(hex(&mac.finalize().into_bytes()))
                     }
                     Err(error) => failed(error.to_string()),
@@ -516,10 +579,7 @@ impl Render for JsonTemplate {
                 template.render(scope, &mut text)?;
                 quote(&text, out);
             }
-            Self::Placeholder(expr) => match expr.eval(scope)? {
-                Value::Text(text) => quote(&text, out),
-                value => write!(out, "{}", value.to_json()).unwrap_or_default(),
-            },
+            Self::Placeholder(expr) => expr.eval(scope)?.write_json(out),
             Self::List(items) => {
                 out.push('[');
                 for (at, item) in items.iter().enumerate() {
@@ -545,21 +605,4 @@ impl Render for JsonTemplate {
         }
         Ok(())
     }
-}
-
-/// Appends `text` as a JSON string.
-fn quote(text: &str, out: &mut String) {
-    out.push('"');
-    for c in text.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            c if c < ' ' => write!(out, "\\u{:04x}", u32::from(c)).unwrap_or_default(),
-            c => out.push(c),
-        }
-    }
-    out.push('"');
 }

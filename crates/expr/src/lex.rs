@@ -178,14 +178,10 @@ fn number(rest: &str, at: usize) -> Result<(Token, usize), ExprError> {
         return Err(error.note("units: ns, us, ms, s, m, h, d, B, KiB, MiB, GiB, KB, MB, GB"));
     }
     let word = &rest[..end];
-    let too_large = || ExprError::new(at..at + end, format!("the number `{word}` is too large"));
-    let token = if is_float {
-        let number = word.parse::<f64>().ok().filter(|n| n.is_finite()).ok_or_else(too_large)?;
-        Token::Literal(Value::Float(number), Ty::Float)
-    } else {
-        let number = word.parse::<i64>().ok().ok_or_else(too_large)?;
-        Token::Literal(Value::Int(number), Ty::Int)
-    };
+    if !word.parse::<f64>().is_ok_and(f64::is_finite) {
+        return Err(ExprError::new(at..at + end, format!("the number `{word}` is too large")));
+    }
+    let token = Token::Literal(Value::number(word), if is_float { Ty::Float } else { Ty::Int });
     Ok((token, end))
 }
 

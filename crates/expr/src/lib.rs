@@ -4,11 +4,14 @@
 mod capture;
 mod check;
 mod eval;
+mod json;
 mod lex;
+mod markup;
 mod parse;
 mod pattern;
 mod suggest;
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use hyperscale_model::SplitMix;
@@ -18,11 +21,13 @@ use hyperscale_plan::expr::{
 
 pub use capture::CompiledCapture;
 pub use check::{
-    Budget, Names, PatternKind, Runtime, SourceNames, Typed, compile_condition, compile_expr,
-    compile_template, compile_whole, is_reserved,
+    Budget, Names, Runtime, SourceNames, Typed, compile_condition, compile_expr, compile_template,
+    compile_whole, is_reserved,
 };
+pub use json::{Children, Json, JsonError, JsonFault, JsonIndex, JsonPath, Key, parse_json};
 pub use lex::ExprError;
-pub use pattern::{check_json_path, check_regex, select};
+pub use markup::Trees;
+pub use pattern::{PatternKind, select};
 pub use suggest::{nearest, one_of};
 
 /// Longest expression, in bytes.
@@ -92,22 +97,48 @@ pub trait ResponseFields {
     ///
     /// If it is too large to be kept whole: its beginning must not pass for all of it.
     fn body(&self) -> Result<&[u8], String>;
-    /// Notes that a limit of Hyperscale kept a check or a capture from searching the body.
-    fn note_limit(&self, why: &str);
-    /// The first header of that name, whatever its case.
-    fn header(&self, name: &str) -> Option<&str>;
+    /// The body, decoded by its character set.
+    ///
+    /// # Errors
+    ///
+    /// As [`ResponseFields::body`], or if the character set is unknown.
+    fn text(&self) -> Result<&str, String>;
+    /// Notes what kept a check or a capture from searching the body.
+    fn note_unread(&self, cause: Unreadable, why: &str);
+    /// The values of all header lines of that name, whatever its case.
+    fn headers<'a>(&'a self, name: &str, each: &mut dyn FnMut(Cow<'a, str>));
+    /// The values of that header, joined with commas (RFC 9110, section 5.3).
+    fn header(&self, name: &str) -> Option<Cow<'_, str>> {
+        let mut all: Option<Cow<'_, str>> = None;
+        self.headers(name, &mut |value| match &mut all {
+            Some(all) => all.to_mut().extend([", ", &value]),
+            None => all = Some(value),
+        });
+        all
+    }
     /// The body as JSON.
     ///
     /// # Errors
     ///
     /// Why it is none, in words.
-    fn json(&self) -> Result<&serde_json::Value, String>;
-    /// The value of a cookie that the response sets. Looks at one `set-cookie` header only unless
-    /// the implementor knows more.
-    fn cookie(&self, name: &str) -> Option<&str> {
-        let (found, rest) = self.header("set-cookie")?.split_once('=')?;
-        (found.trim() == name).then(|| rest.split(';').next().unwrap_or_default().trim())
-    }
+    fn json(&self) -> Result<Json<'_>, String>;
+    /// Where the body is kept once it has been parsed as HTML or XML.
+    fn trees(&self) -> &Trees;
+    /// The value that the response gives a cookie last.
+    fn cookie(&self, name: &str) -> Option<Cow<'_, str>>;
+}
+
+/// Why a body cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unreadable {
+    /// It is beyond a limit of Hyperscale.
+    TooLarge,
+    /// The worker has no memory left for it.
+    NoMemory,
+    /// Its compressed form ends too early.
+    CutOff,
+    /// It is not what its headers or its first bytes announce.
+    Broken,
 }
 
 /// An expression that has no value.

@@ -1,43 +1,75 @@
-//! Regular expressions and JSONPaths: checked once, compiled once per thread, under limits, since
-//! they come from test files and from other nodes.
+//! Regular expressions, paths and selectors: checked once, compiled once per thread, under limits,
+//! since they come from test files and from other nodes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use hyperscale_plan::limits::{JSON_PATHS_MAX, REGEXES_MAX};
+use hyperscale_plan::units::shorten;
 use regex::{Regex, RegexBuilder};
-use serde_json_path::JsonPath;
 
-use super::{EvalError, Value};
+use crate::json::JsonPath;
+use crate::markup::{Css, XPath};
 
 /// Longest pattern.
 const PATTERN_BYTES_MAX: usize = 4 << 10;
 /// Largest compiled regular expression.
 const REGEX_BYTES_MAX: usize = 512 << 10;
-/// Deepest nesting in a path: the library's parser tries alternatives at each level.
-const PATH_NESTING_MAX: usize = 6;
 
-/// Most `..` in a path: each looks at all of what the one before found.
-const DESCENTS_MAX: usize = 2;
-/// Values that a path with two `..` may have to visit: some tenths of a second, in which the core does
-/// nothing else.
-const VISITS_MAX: usize = 4_000_000;
-/// How many times the same place can be found by several selectors in brackets: they multiply.
-const SELECTORS_MAX: usize = 64;
-
-/// A path and whether it can match one place only.
-pub(crate) struct Path {
-    path: JsonPath,
-    is_singular: bool,
-    /// With two `..`: how many times its selectors repeat the work.
-    repeats: Option<usize>,
+/// What a pattern is written in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PatternKind {
+    /// A JSONPath.
+    Json,
+    /// A regular expression.
+    Regex,
+    /// A CSS selector.
+    Css,
+    /// An XPath.
+    XPath,
 }
 
-pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, String> {
+impl PatternKind {
+    /// Its name, and how many a test can have.
+    pub(crate) const fn name_and_max(self) -> (&'static str, usize) {
+        match self {
+            Self::Json => ("JSONPath", JSON_PATHS_MAX),
+            Self::Regex => ("regular expression", REGEXES_MAX),
+            Self::Css => ("CSS selector", JSON_PATHS_MAX),
+            Self::XPath => ("XPath", JSON_PATHS_MAX),
+        }
+    }
+
+    /// Whether a pattern will compile.
+    ///
+    /// # Errors
+    ///
+    /// What is wrong with it, in words.
+    pub fn check(self, pattern: &str) -> Result<(), String> {
+        let checked = match self {
+            Self::Regex => {
+                let invalid = |error| format!("invalid regular expression: {error}");
+                return compile_regex(pattern).map(drop).map_err(invalid);
+            }
+            Self::Json => JsonPath::new(pattern).map(drop),
+            Self::Css => Css::new(pattern).map(drop),
+            Self::XPath => XPath::new(pattern).map(drop),
+        };
+        let (name, _) = self.name_and_max();
+        checked.map_err(|error| format!("invalid {name} `{}`: {error}", shorten(pattern)))
+    }
+}
+
+pub(crate) fn check_length(pattern: &str) -> Result<(), String> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(format!("it has more than {PATTERN_BYTES_MAX} bytes"));
     }
+    Ok(())
+}
+
+pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, String> {
+    check_length(pattern)?;
     RegexBuilder::new(pattern)
         .size_limit(REGEX_BYTES_MAX)
         .dfa_size_limit(1 << 20)
@@ -52,134 +84,29 @@ pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, String> {
         })
 }
 
-/// A regular expression that will compile, else why not.
-///
-/// # Errors
-///
-/// What is wrong with the pattern, in words.
-pub fn check_regex(pattern: &str) -> Result<(), String> {
-    compile_regex(pattern).map(drop)
-}
-
-pub(crate) fn compile_path(path: &str) -> Result<Path, String> {
-    if path.len() > PATTERN_BYTES_MAX {
-        return Err(format!("it has more than {PATTERN_BYTES_MAX} bytes"));
-    }
-    let mut quote = None;
-    let mut bare = String::new();
-    // Selectors of each bracket that is open; none for parentheses.
-    let mut open: Vec<usize> = Vec::new();
-    let (mut selectors, mut negations) = (1usize, 0);
-    for c in path.chars() {
-        match (quote, c) {
-            (Some(end), c) if c == end => quote = None,
-            (Some(_), _) => {}
-            (None, '"' | '\'') => quote = Some(c),
-            (None, c) => {
-                bare.push(c);
-                match (c, open.last_mut()) {
-                    ('[', _) => open.push(1),
-                    ('(', _) => open.push(0),
-                    ('!', _) => negations += 1,
-                    (',', Some(count)) if *count > 0 => *count += 1,
-                    (']' | ')', Some(count)) => {
-                        selectors = selectors.saturating_mul((*count).max(1));
-                        open.pop();
-                        negations = 0;
-                    }
-                    _ => {}
-                }
-            }
-        }
-        if open.len() + negations > PATH_NESTING_MAX {
-            return Err("it is nested too deeply".to_owned());
-        }
-    }
-    let descents = bare.matches("..").count();
-    if descents > DESCENTS_MAX {
-        return Err(format!("it can contain `..` at most {DESCENTS_MAX} times"));
-    }
-    if selectors > SELECTORS_MAX {
-        return Err(format!("its selectors can multiply the matches by at most {SELECTORS_MAX}"));
-    }
-    // Within a filter such a path would be followed again for each value that is looked at.
-    let is_costly = |path: &str| {
-        let end = path.find([' ', ')', '&', '|', '=', '<', '>']).unwrap_or(path.len());
-        path[..end].contains(['*', ':', '?']) || path[..end].contains("..")
-    };
-    if bare.split('$').skip(2).any(is_costly) {
-        return Err("in a filter, a path from `$` must match at most one value".to_owned());
-    }
-    let is_singular = !bare.contains(['*', '?', ':', ',']) && !bare.contains("..");
-    match JsonPath::parse(path) {
-        Ok(path) => Ok(Path { path, is_singular, repeats: (descents > 1).then_some(selectors) }),
-        Err(_) if !path.starts_with('$') => Err("a JSONPath starts with `$`".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-/// A path that will compile, else why not.
-///
-/// # Errors
-///
-/// What is wrong with the pattern, in words.
-pub fn check_json_path(path: &str) -> Result<(), String> {
-    compile_path(path).map(drop)
-}
-
-impl Path {
-    /// What the path finds: the value or null, or a list if it can match several.
-    pub(crate) fn find(&self, json: &serde_json::Value) -> Result<Value, EvalError> {
-        let found = self.all(json)?;
-        if self.is_singular {
-            Ok(found.first().copied().map_or(Value::Null, Value::from_json))
-        } else {
-            let is_too_much = || EvalError("the JSONPath finds too many values".to_owned());
-            Value::list_from_json(&found).ok_or_else(is_too_much)
-        }
-    }
-
-    /// All places that match.
-    pub(crate) fn all<'j>(
-        &self,
-        json: &'j serde_json::Value,
-    ) -> Result<Vec<&'j serde_json::Value>, EvalError> {
-        if self.repeats.is_some_and(|repeats| visits(json, 1).saturating_mul(repeats) > VISITS_MAX)
-        {
-            let message = "the JSON is too large or too deep for a JSONPath with two `..`";
-            return Err(EvalError(message.to_owned()));
-        }
-        Ok(self.path.query(json).all())
-    }
-}
-
-/// Two `..` visit each value at most once for each value around it.
-fn visits(json: &serde_json::Value, depth: usize) -> usize {
-    let below = |value| visits(value, depth + 1);
-    depth
-        + match json {
-            serde_json::Value::Array(items) => items.iter().map(below).sum(),
-            serde_json::Value::Object(fields) => fields.values().map(below).sum(),
-            _ => 0,
-        }
-}
-
 /// The rows that a path selects: the elements of a list, or all matches.
 ///
 /// # Errors
 ///
 /// What is wrong with the pattern, in words.
 pub fn select(path: &str, json: &serde_json::Value) -> Result<Vec<serde_json::Value>, String> {
-    let path = compile_path(path)?;
-    Ok(match path.all(json).map_err(|EvalError(why)| why)?.as_slice() {
-        [serde_json::Value::Array(items)] if path.is_singular => items.clone(),
-        matches => matches.iter().map(|&value| value.clone()).collect(),
-    })
+    let (path, text) = (JsonPath::new(path)?, json.to_string());
+    let index = crate::JsonIndex::of(&text).map_err(|error| error.to_string())?;
+    let mut found = path.all(index.root(&text)).map_err(|error| error.0)?;
+    if let [list] = found[..]
+        && list.is_list()
+        && path.is_singular()
+    {
+        found = list.children().map(|(_, item)| item).collect();
+    }
+    found.iter().map(|row| serde_json::from_str(row.text()).map_err(|e| e.to_string())).collect()
 }
 
 thread_local! {
     static REGEXES: RefCell<BTreeMap<String, Rc<Regex>>> = RefCell::default();
-    static PATHS: RefCell<BTreeMap<String, Rc<Path>>> = RefCell::default();
+    static PATHS: RefCell<BTreeMap<String, Rc<JsonPath>>> = RefCell::default();
+    static SELECTORS: RefCell<BTreeMap<String, Rc<Css>>> = RefCell::default();
+    static XPATHS: RefCell<BTreeMap<String, Rc<XPath>>> = RefCell::default();
 }
 
 /// Keeps what was compiled, as much as a test can have: its patterns never push each other out.
@@ -205,6 +132,14 @@ pub(crate) fn kept_regex(pattern: &str) -> Result<Rc<Regex>, String> {
     REGEXES.with(|map| kept(map, pattern, REGEXES_MAX, compile_regex))
 }
 
-pub(crate) fn kept_path(path: &str) -> Result<Rc<Path>, String> {
-    PATHS.with(|map| kept(map, path, JSON_PATHS_MAX, compile_path))
+pub(crate) fn kept_path(path: &str) -> Result<Rc<JsonPath>, String> {
+    PATHS.with(|map| kept(map, path, JSON_PATHS_MAX, JsonPath::new))
+}
+
+pub(crate) fn kept_css(selector: &str) -> Result<Rc<Css>, String> {
+    SELECTORS.with(|map| kept(map, selector, JSON_PATHS_MAX, Css::new))
+}
+
+pub(crate) fn kept_xpath(path: &str) -> Result<Rc<XPath>, String> {
+    XPATHS.with(|map| kept(map, path, JSON_PATHS_MAX, XPath::new))
 }

@@ -1,5 +1,5 @@
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use hyperscale_model::{SplitMix, WorkflowIndex};
@@ -13,7 +13,32 @@ use super::*;
 use hyperscale_plan::expr::functions::Ty;
 use hyperscale_plan::{CaptureFrom, CaptureIndex, DataIndex, LocalIndex};
 
-struct Page;
+/// A property test with the same cases in each run; `PROPTEST_CASES` asks for more.
+pub(crate) fn seeded(cases: u32) -> ProptestConfig {
+    let cases = std::env::var("PROPTEST_CASES").map_or(cases, |cases| cases.parse().unwrap());
+    let rng_seed = proptest::test_runner::RngSeed::Fixed(31);
+    ProptestConfig { cases, rng_seed, failure_persistence: None, ..ProptestConfig::default() }
+}
+
+pub(crate) struct Page {
+    content_type: String,
+    text: String,
+    index: Option<JsonIndex>,
+    trees: Trees,
+    pub(crate) unread: Cell<Option<Unreadable>>,
+}
+
+impl Page {
+    pub(crate) fn of(content_type: &str, text: &str) -> Self {
+        let (index, trees, unread) = (JsonIndex::of(text).ok(), Trees::default(), Cell::new(None));
+        Self { content_type: content_type.to_owned(), text: text.to_owned(), index, trees, unread }
+    }
+
+    fn new() -> Self {
+        let text = r#"{ "id": 7, "name": "Ann", "items": [ { "p": 1 }, { "p": 2 } ] }"#;
+        Self::of("application/json", text)
+    }
+}
 
 impl ResponseFields for Page {
     fn status(&self) -> u16 {
@@ -29,25 +54,33 @@ impl ResponseFields for Page {
         2_048
     }
     fn body(&self) -> Result<&[u8], String> {
-        Ok(br#"{ "id": 7, "name": "Ann", "items": [ { "p": 1 }, { "p": 2 } ] }"#)
+        Ok(self.text.as_bytes())
     }
-    fn note_limit(&self, _: &str) {}
-    fn json(&self) -> Result<&serde_json::Value, String> {
-        static JSON: OnceLock<serde_json::Value> = OnceLock::new();
-        Ok(JSON.get_or_init(|| serde_json::from_slice(self.body().unwrap()).unwrap()))
+    fn text(&self) -> Result<&str, String> {
+        Ok(&self.text)
     }
-    fn header(&self, name: &str) -> Option<&str> {
-        match name.to_ascii_lowercase().as_str() {
-            "content-type" => Some("application/json"),
-            "set-cookie" => Some("sid=abc; Path=/"),
-            _ => None,
+    fn note_unread(&self, cause: Unreadable, _: &str) {
+        self.unread.set(Some(cause));
+    }
+    fn json(&self) -> Result<Json<'_>, String> {
+        Ok(self.index.as_ref().ok_or("no JSON")?.root(&self.text))
+    }
+    fn trees(&self) -> &Trees {
+        &self.trees
+    }
+    fn headers<'a>(&'a self, name: &str, each: &mut dyn FnMut(Cow<'a, str>)) {
+        if name.eq_ignore_ascii_case("content-type") {
+            each(self.content_type.as_str().into());
         }
+    }
+    fn cookie(&self, name: &str) -> Option<Cow<'_, str>> {
+        (name == "sid").then(|| "abc".into())
     }
 }
 
 struct World {
     random: SplitMix,
-    has_answer: bool,
+    page: Option<Page>,
 }
 
 impl Scope for World {
@@ -59,14 +92,14 @@ impl Scope for World {
             Var::Datacenter => Value::text("eu"),
             Var::Now => Value::Int(951_782_400_123),
             Var::Secret(0) => Value::text("s3cret"),
-            Var::Row(DataIndex(0)) => Value::from_json(&serde_json::json!({ "name": "Ann" })),
+            Var::Row(DataIndex(0)) => parse_json(r#"{ "name": "Ann" }"#).unwrap(),
             Var::Local(LocalIndex(0)) => Value::Int(41),
             Var::Published(WorkflowIndex(0), _) => Value::text("T"),
             other => return Err(EvalError(format!("{other:?} is not there"))),
         })
     }
     fn response(&self) -> Option<&dyn ResponseFields> {
-        self.has_answer.then_some(&Page as &dyn ResponseFields)
+        self.page.as_ref().map(|page| page as &dyn ResponseFields)
     }
     fn random(&mut self) -> &mut SplitMix {
         &mut self.random
@@ -94,11 +127,18 @@ fn with_names<R>(response: bool, look: impl FnOnce(&Names<'_>) -> R) -> R {
         elsewhere: [("cart".to_owned(), "shop".to_owned())].into(),
     };
     let budget = Budget::default();
-    look(&Names { vars: &vars, env: &env, runtime: Some(&runtime), response, budget: &budget })
+    look(&Names {
+        vars: &vars,
+        env: &env,
+        runtime: Some(&runtime),
+        declared: &Default::default(),
+        response,
+        budget: &budget,
+    })
 }
 
 fn world(has_answer: bool) -> World {
-    World { random: SplitMix::new(1), has_answer }
+    World { random: SplitMix::new(1), page: has_answer.then(Page::new) }
 }
 
 #[track_caller]
@@ -394,7 +434,14 @@ fn constants_have_a_budget() {
         [("big".to_owned(), Value::text(&"x".repeat(1 << 20)))].into();
     let env = BTreeMap::new();
     let budget = Budget::default();
-    let names = Names { vars: &vars, env: &env, runtime: None, response: false, budget: &budget };
+    let names = Names {
+        vars: &vars,
+        env: &env,
+        runtime: None,
+        declared: &Default::default(),
+        response: false,
+        budget: &budget,
+    };
 
     let error = compile_template(&"${vars.big}".repeat(100), &names).unwrap_err();
 
@@ -438,7 +485,7 @@ fn a_condition_that_is_no_truth_value_is_an_error() {
 #[test]
 fn captures_take_what_they_name() {
     let take = |from: &CaptureFrom, index| {
-        CompiledCapture::new(from).unwrap().extract(&Page, index, &mut SplitMix::new(4))
+        CompiledCapture::new(from).unwrap().extract(&Page::new(), index, &mut SplitMix::new(4))
     };
     let prices = CaptureFrom::Json("$.items[*].p".to_owned());
 
@@ -515,10 +562,10 @@ fn a_path_that_could_find_much_more_than_the_text_holds_is_refused() {
         "$[?$..a]",
     ];
     for path in good {
-        assert_eq!(super::pattern::check_json_path(path), Ok(()), "{path}");
+        assert_eq!(PatternKind::Json.check(path), Ok(()), "{path}");
     }
     for path in bad {
-        assert!(super::pattern::check_json_path(path).is_err(), "{path}");
+        assert!(PatternKind::Json.check(path).is_err(), "{path}");
     }
 }
 
@@ -529,9 +576,10 @@ fn what_is_found_many_times_over_is_refused_before_it_takes_memory() {
     for _ in 0..100 {
         json = serde_json::Value::Array(vec![json]);
     }
-    let path = super::pattern::compile_path("$..*").unwrap();
+    let path = JsonPath::new("$..*").unwrap();
+    let text = json.to_string();
 
-    let error = path.find(&json).unwrap_err();
+    let error = path.find(JsonIndex::of(&text).unwrap().root(&text)).unwrap_err();
 
     assert!(error.0.contains("finds too many"), "{error}");
 }
@@ -544,6 +592,6 @@ fn two_descents_work_unless_the_json_makes_them_take_seconds() {
 
     assert_eq!(super::pattern::select("$..cart..price", &shop), Ok(vec![json!(2), json!(3)]));
     let refused = super::pattern::select("$..*..*", &deep).unwrap_err();
-    assert!(refused.contains("two `..`"), "{refused}");
+    assert!(refused.contains("too many values"), "{refused}");
     assert_eq!(super::pattern::select("$..price", &deep), Ok(Vec::new()));
 }

@@ -1,6 +1,7 @@
 //! Expressions as data: what the parser makes and the engine evaluates.
 
 pub mod functions;
+mod number;
 mod value;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ir::{DataIndex, LocalIndex};
 
-pub use value::TEXT_BYTES_MAX;
+pub use number::Written;
+pub use value::{NODES_MAX, TEXT_BYTES_MAX, quote};
 
 /// Deepest nesting of an expression.
 pub const EXPR_DEPTH_MAX: usize = 32;
@@ -33,6 +35,8 @@ pub enum Value {
     Text(Arc<str>),
     /// A list.
     List(Arc<Vec<Value>>),
+    /// A number that keeps its text. It is read after lists and before maps, which both could pass for it.
+    Written(Written),
     /// Named values, sorted by name.
     Map(Arc<BTreeMap<String, Value>>),
 }
@@ -172,6 +176,18 @@ pub enum Function {
     Header,
     /// `json("$.path")` of the response's body; null if nothing matches.
     Json,
+    /// `css("h1")`: the first match in the response's page; null if there is none.
+    Css,
+    /// `css_all("li")`: all matches.
+    CssAll,
+    /// `xpath("//id")`: the first match in the response's XML or HTML; null if there is none.
+    Xpath,
+    /// `xpath_all("//id")`: all matches.
+    XpathAll,
+    /// `html_decode(text)`.
+    HtmlDecode,
+    /// `html_encode(text)`.
+    HtmlEncode,
     /// `x.size()` or `size(x)`.
     Size,
     /// `text.contains(text)`.

@@ -715,6 +715,10 @@ pub enum CaptureFrom {
     Json(String),
     /// A regular expression's first group, or its whole match.
     Regex(String),
+    /// A CSS selector, which may end with `::attr(NAME)`.
+    Css(String),
+    /// An `XPath` 1.0.
+    Xpath(String),
     /// A header.
     Header(String),
     /// A cookie.
@@ -723,6 +727,17 @@ pub enum CaptureFrom {
     Body,
     /// The status.
     Status,
+}
+
+impl CaptureFrom {
+    /// Whether the value is in the response's body.
+    #[must_use]
+    pub const fn is_in_body(&self) -> bool {
+        match self {
+            Self::Json(_) | Self::Regex(_) | Self::Css(_) | Self::Xpath(_) | Self::Body => true,
+            Self::Header(_) | Self::Cookie(_) | Self::Status => false,
+        }
+    }
 }
 
 /// Which of several matches a capture takes.

@@ -18,7 +18,7 @@ pub const STEPS_MAX: usize = 10_000;
 pub const NESTING_MAX: usize = 8;
 /// Regular expressions of a test. Each can take a millisecond and 512 KiB to compile.
 pub const REGEXES_MAX: usize = 256;
-/// JSONPaths of a test.
+/// JSONPaths of a test; as many CSS selectors, and as many XPaths.
 pub const JSON_PATHS_MAX: usize = 1_024;
 /// Named requests: the series of a test.
 pub const NAMED_STEPS_MAX: usize = 2_048;

@@ -158,12 +158,14 @@ impl Plan {
     }
 }
 
-/// Regular expressions and JSONPaths of a plan, each once. Whoever uses one compiles it, under
+/// Regular expressions, paths and selectors of a plan, each once. Whoever uses one compiles it, under
 /// limits of its own.
 #[derive(Debug, Default)]
 struct Patterns<'p> {
     regexes: BTreeSet<&'p str>,
     json_paths: BTreeSet<&'p str>,
+    selectors: BTreeSet<&'p str>,
+    xpaths: BTreeSet<&'p str>,
 }
 
 impl<'p> Patterns<'p> {
@@ -175,6 +177,8 @@ impl<'p> Patterns<'p> {
         };
         match function {
             Function::Json => self.json_paths.extend(text(0)),
+            Function::Css | Function::CssAll => self.selectors.extend(text(0)),
+            Function::Xpath | Function::XpathAll => self.xpaths.extend(text(0)),
             Function::Matches => self.regexes.extend(text(1)),
             _ => {}
         }
@@ -184,6 +188,8 @@ impl<'p> Patterns<'p> {
         for capture in &request.captures {
             match &capture.from {
                 CaptureFrom::Json(path) => drop(self.json_paths.insert(path)),
+                CaptureFrom::Css(selector) => drop(self.selectors.insert(selector)),
+                CaptureFrom::Xpath(path) => drop(self.xpaths.insert(path)),
                 CaptureFrom::Regex(regex) => drop(self.regexes.insert(regex)),
                 CaptureFrom::Header(_)
                 | CaptureFrom::Cookie(_)
@@ -197,8 +203,13 @@ impl<'p> Patterns<'p> {
         if self.regexes.len() > REGEXES_MAX {
             return Err(format!("it has more than {REGEXES_MAX} regular expressions"));
         }
-        if self.json_paths.len() > JSON_PATHS_MAX {
-            return Err(format!("it has more than {JSON_PATHS_MAX} JSONPaths"));
+        let paths = [
+            (&self.json_paths, "JSONPaths"),
+            (&self.selectors, "CSS selectors"),
+            (&self.xpaths, "XPaths"),
+        ];
+        if let Some((_, what)) = paths.iter().find(|(all, _)| all.len() > JSON_PATHS_MAX) {
+            return Err(format!("it has more than {JSON_PATHS_MAX} {what}"));
         }
         Ok(())
     }

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::expr::{Expr, Function, Var};
-use crate::ir::{
-    Action, CaptureFrom, DataIndex, JsonTemplate, LocalIndex, RequestStep, Step, Workflow,
-};
+use crate::ir::{Action, DataIndex, JsonTemplate, LocalIndex, RequestStep, Step, Workflow};
 
 /// Looks at these steps and at all within them, inner ones after those around them.
 fn below<'p>(steps: &'p [Step], look: &mut impl FnMut(&'p Step)) {
@@ -53,13 +51,14 @@ impl RequestStep {
     /// Whether a check or a capture looks at the response's body.
     #[must_use]
     pub fn reads_body(&self) -> bool {
-        let mut reads = self.captures.iter().any(|capture| match capture.from {
-            CaptureFrom::Json(_) | CaptureFrom::Regex(_) | CaptureFrom::Body => true,
-            CaptureFrom::Header(_) | CaptureFrom::Cookie(_) | CaptureFrom::Status => false,
-        });
+        use Function::{Css, CssAll, Json, Xpath, XpathAll};
+        let mut reads = self.captures.iter().any(|capture| capture.from.is_in_body());
         for check in &self.checks {
             of_expr(&check.condition, &mut |expr| {
-                reads |= matches!(expr, Expr::Var(Var::Body) | Expr::Call(Function::Json, _));
+                reads |= matches!(
+                    expr,
+                    Expr::Var(Var::Body) | Expr::Call(Json | Css | CssAll | Xpath | XpathAll, _)
+                );
             });
         }
         reads

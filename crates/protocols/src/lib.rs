@@ -1,6 +1,7 @@
 //! What load is made of: one module for each protocol.
 
 mod answer;
+mod charset;
 mod context;
 mod decode;
 mod grpc;
@@ -17,18 +18,22 @@ pub mod spec;
 mod step;
 mod tcp;
 mod udp;
+mod url_template;
 mod view;
 mod websocket;
 
 pub use answer::{Answer, BodyBudget, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Trace};
+pub use charset::{BodyText, body_text};
 pub use context::{Context, ParsePluginRuleError, PluginRule};
 pub use decode::encode;
 pub use html::page_text;
 pub use http::{Address, PlainRequest};
+pub use hyperscale_expr::Unreadable;
 pub use notes::{Notes, as_spoken, without_credentials};
 pub use protocol::{
     ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, find, metrics,
     metrics_of, ping, prepare,
 };
 pub use step::{Planned, Ready, VariableCall, check};
-pub use view::{ResponseView, Unreadable, readable_body, whole_body};
+pub use url_template::Base;
+pub use view::{ResponseView, readable_body, whole_body};

@@ -35,8 +35,6 @@ pub enum Kind {
     List(&'static Kind),
     Map(&'static Kind),
     OneOf(&'static [Kind]),
-    /// Part of the language, but refused until it works.
-    Unsupported,
 }
 
 /// A key.

@@ -3,13 +3,15 @@
 use hyperscale_expr::{EvalError, Render as _, Scope};
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_net::Failure;
+use hyperscale_plan::expr::quote;
 use hyperscale_plan::{Action, Call, JsonTemplate, Plan, Secrets, walk};
 
 use crate::answer::{Answer, KeptResponse};
 use crate::context::{Context, PluginRule};
 use crate::http::{HttpCall, HttpSettings, PlainRequest, PreparedRequest, Redirect, outcome_of};
-use crate::plugin;
-use crate::protocol::{AnyCall, Protocols, Sessions, find, prepare};
+use crate::protocol::{ALL, AnyCall, Protocols, Sessions, find, prepare};
+use crate::spec::Kind;
+use crate::{plugin, url_template};
 
 /// Refuses programs that no rule allows with all their files.
 fn check_plugin(call: &Call, rules: &[PluginRule]) -> Result<(), EvalError> {
@@ -92,13 +94,33 @@ impl VariableCall {
     pub fn render(&self, context: Context<'_>, scope: &mut dyn Scope) -> Result<Ready, EvalError> {
         match self {
             Self::Http(http) => Ok(Ready::Http(PreparedRequest::render(http, context, scope)?)),
-            Self::Other(call) => {
-                let mut keys = String::new();
-                call.keys.render(scope, &mut keys)?;
-                ready(call, keys, context)
-            }
+            Self::Other(call) => ready(call, render_keys(call, scope)?, context),
         }
     }
+}
+
+/// The keys of a call as JSON. Its URLs are rendered as those of HTTP are.
+fn render_keys(call: &Call, scope: &mut dyn Scope) -> Result<String, EvalError> {
+    let mut text = String::new();
+    let (JsonTemplate::Object(keys), Some(slot)) = (&call.keys, find(&call.protocol)) else {
+        return call.keys.render(scope, &mut text).map(|()| text);
+    };
+    let known = ALL[slot].spec.section.keys;
+    let is_url =
+        |name: &str| known.iter().any(|key| key.name == name && matches!(key.kind, Kind::Url(_)));
+    text.push('{');
+    for (at, (name, value)) in keys.iter().enumerate() {
+        text.push_str(if at > 0 { "," } else { "" });
+        quote(name, &mut text);
+        text.push(':');
+        match value {
+            JsonTemplate::Text(url) if is_url(name) => {
+                quote(url_template::render(url, None, scope)?.as_str(), &mut text);
+            }
+            _ => value.render(scope, &mut text)?,
+        }
+    }
+    Ok(text + "}")
 }
 
 /// A step, ready to be carried out.
@@ -194,7 +216,11 @@ fn ready(call: &Call, keys: String, context: Context<'_>) -> Result<Ready, EvalE
     let protocol = &call.protocol;
     let slot = find(protocol)
         .ok_or_else(|| EvalError(format!("this worker does not support `{protocol}`")))?;
-    let values = serde_json::from_str(&keys).map_err(|error| EvalError(error.to_string()))?;
+    let invalid = |error: serde_json::Error| EvalError(error.to_string());
+    let mut values = serde_json::from_str(&keys).map_err(invalid)?;
+    if protocol == plugin::NAME {
+        plugin::keep_text(&keys, &mut values).map_err(invalid)?;
+    }
     // Only its own: a plan that somebody made up must not name others in its keys, and run them.
     let own = |hash: &BlobHash| Some((*hash, context.blobs.get(hash)?.clone()));
     let files = call.files.iter().filter_map(own).collect();

@@ -4,64 +4,59 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::time::Duration;
 
-use hyperscale_expr::ResponseFields;
+use hyperscale_expr::{Json, JsonFault, JsonIndex, ResponseFields, Trees, Unreadable};
 
 use crate::answer::{KEPT_BYTES_MAX, KeptResponse};
+use crate::charset::{BodyText, body_text, header_text};
 use crate::decode;
 
-/// The largest body that is read as JSON: as a tree it takes up to thirty times as much memory, and
-/// a path over it some tenths of a second, in which the core does nothing else.
-const JSON_BYTES_MAX: usize = 2 << 20;
-
-/// The headers of a response.
-fn headers(head: &[u8]) -> impl Iterator<Item = (&str, &str)> {
-    // Line by line: one header that is no UTF-8 must not hide the others.
-    head.split(|&byte| byte == b'\n').skip(1).filter_map(|line| {
-        let (name, value) = std::str::from_utf8(line).ok()?.split_once(':')?;
-        Some((name.trim(), value.trim()))
-    })
-}
-
-/// The first header of a name. This runs for each response of a script, so other lines are not decoded.
-fn header<'a>(head: &'a [u8], wanted: &str) -> Option<&'a str> {
-    head.split(|&byte| byte == b'\n').skip(1).find_map(|line| {
+/// The values of all header lines of a name. This runs for each response of a script, so other lines
+/// are not decoded.
+fn headers<'a>(head: &'a [u8], wanted: &str) -> impl DoubleEndedIterator<Item = Cow<'a, str>> {
+    // The first line is that of the status.
+    let lines = head.splitn(2, |&byte| byte == b'\n').nth(1).unwrap_or_default();
+    lines.split(|&byte| byte == b'\n').filter_map(move |line| {
         let (name, rest) = line.split_at_checked(wanted.len())?;
         let value =
             rest.strip_prefix(b":").filter(|_| name.eq_ignore_ascii_case(wanted.as_bytes()))?;
-        std::str::from_utf8(value).ok().map(str::trim)
+        Some(header_text(value.trim_ascii()))
     })
+}
+
+/// The first header of a name.
+fn header<'a>(head: &'a [u8], wanted: &str) -> Option<Cow<'a, str>> {
+    headers(head, wanted).next()
+}
+
+/// The codings of a body, which several lines can list.
+fn content_encoding(head: &[u8]) -> Option<Cow<'_, str>> {
+    headers(head, "content-encoding").reduce(|first, next| format!("{first}, {next}").into())
 }
 
 impl KeptResponse {
     /// The first header of that name, whatever its case.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<String> {
-        header(&self.head, name).map(str::to_owned)
+        header(&self.head, name).map(Cow::into_owned)
+    }
+
+    /// The text of its body, once that is decompressed.
+    ///
+    /// # Errors
+    ///
+    /// If its character set is unknown.
+    pub fn text_of<'a>(&self, body: &'a [u8]) -> Result<BodyText<'a>, String> {
+        body_text(&headers(&self.head, "content-type").next_back().unwrap_or_default(), body)
     }
 }
 
 /// What a person can read of a body of which perhaps only the beginning was kept, and whether
 /// decoding came to its end.
 pub fn readable_body(kept: &KeptResponse) -> (Cow<'_, [u8]>, bool) {
-    match header(&kept.head, "content-encoding")
-        .and_then(|encoding| decode::decode(encoding, &kept.body))
-    {
+    match content_encoding(&kept.head).and_then(|encoding| decode::decode(&encoding, &kept.body)) {
         Some(decoded) if !decoded.bytes.is_empty() => (Cow::Owned(decoded.bytes), decoded.is_whole),
         Some(_) | None => (Cow::Borrowed(&kept.body), true),
     }
-}
-
-/// Why a body cannot be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unreadable {
-    /// It is beyond a limit of Hyperscale.
-    TooLarge,
-    /// The worker has no memory left for it.
-    NoMemory,
-    /// Its compressed form ends too early.
-    CutOff,
-    /// It is not what its headers or its first bytes announce.
-    Broken,
 }
 
 /// The body as its author wrote it.
@@ -84,14 +79,14 @@ pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, (Unreadable, Str
         return too_large();
     }
     // The response to HEAD names the encoding of a body that it does not have.
-    let encoding = header(&kept.head, "content-encoding").filter(|_| !kept.body.is_empty());
+    let encoding = content_encoding(&kept.head).filter(|_| !kept.body.is_empty());
     let Some(encoding) = encoding else { return Ok(Cow::Borrowed(&kept.body)) };
     let is_plain = || {
         // Some servers put a character set here, or `none`.
         matches!(&*encoding.to_ascii_lowercase(), "" | "identity")
             || std::str::from_utf8(&kept.body).is_ok()
     };
-    match decode::decode(encoding, &kept.body) {
+    match decode::decode(&encoding, &kept.body) {
         Some(decoded) if decoded.bytes.len() > KEPT_BYTES_MAX => too_large(),
         Some(decoded) if decoded.is_whole => Ok(Cow::Owned(decoded.bytes)),
         Some(decoded) if decoded.ends_early => Err((
@@ -114,7 +109,9 @@ pub struct ResponseView<'a> {
     size: u64,
     body: OnceCell<Result<Cow<'a, [u8]>, String>>,
     unreadable: OnceCell<(Unreadable, String)>,
-    json: OnceCell<Result<serde_json::Value, String>>,
+    text: OnceCell<Result<BodyText<'a>, String>>,
+    json: OnceCell<Result<JsonIndex, String>>,
+    trees: Trees,
 }
 
 impl<'a> ResponseView<'a> {
@@ -126,13 +123,18 @@ impl<'a> ResponseView<'a> {
         latency: Duration,
         first_byte: Duration,
     ) -> Self {
-        let size = kept.size;
-        let (body, json) = (OnceCell::new(), OnceCell::new());
-        Self { kept, status, latency, first_byte, size, body, unreadable: OnceCell::new(), json }
-    }
-
-    fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
-        headers(&self.kept.head)
+        Self {
+            kept,
+            status,
+            latency,
+            first_byte,
+            size: kept.size,
+            body: OnceCell::new(),
+            unreadable: OnceCell::new(),
+            text: OnceCell::new(),
+            json: OnceCell::new(),
+            trees: Trees::default(),
+        }
     }
 
     /// The first reason why a check or a capture could not read the body. A value that such a body
@@ -147,30 +149,50 @@ impl<'a> ResponseView<'a> {
         why
     }
 
-    fn parse(&self) -> Result<serde_json::Value, String> {
-        let body = self.body()?;
-        let bytes = body.len();
-        if bytes > JSON_BYTES_MAX {
-            let why =
-                format!("the body has {bytes} bytes; the maximum for JSON is {JSON_BYTES_MAX}");
-            return Err(self.refuse(Unreadable::TooLarge, why));
-        }
-        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii_end();
-        serde_json::from_slice(body).map_err(|error| {
-            let why = format!("the body is not valid JSON: {error}");
-            let is_declared = self.header("content-type").is_some_and(|kind| {
-                let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-                kind.ends_with("/json") || kind.ends_with("+json")
-            });
-            let is_begun = matches!(body.trim_ascii_start().first(), Some(b'{' | b'['));
-            // Skipping values has no limit on their depth or on the size of numbers.
-            if serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok() {
-                self.refuse(Unreadable::TooLarge, format!("cannot read the JSON: {error}"))
-            } else if is_begun && (is_declared || error.is_eof()) {
-                self.refuse(Unreadable::Broken, why)
-            } else {
-                why // It is something else, such as an empty body or a page, and has no JSON values.
+    fn whole(&self) -> Result<&Cow<'a, [u8]>, String> {
+        let read = || whole_body(self.kept).map_err(|(cause, why)| self.refuse(cause, why));
+        self.body.get_or_init(read).as_ref().map_err(Clone::clone)
+    }
+
+    fn decoded(&self) -> Result<&BodyText<'a>, String> {
+        let decode = || {
+            let text = match self.whole()? {
+                Cow::Borrowed(body) => self.kept.text_of(body),
+                Cow::Owned(body) => self.kept.text_of(body).map(|BodyText { text, has_errors }| {
+                    BodyText { text: text.into_owned().into(), has_errors }
+                }),
+            };
+            text.map_err(|why| self.refuse(Unreadable::Broken, why))
+        };
+        self.text.get_or_init(decode).as_ref().map_err(Clone::clone)
+    }
+
+    fn index(&self) -> Result<JsonIndex, String> {
+        let BodyText { text, has_errors } = self.decoded()?;
+        let error = match JsonIndex::of(text) {
+            Ok(_) if *has_errors => {
+                let why = "the JSON has bytes that its character set lacks".to_owned();
+                return Err(self.refuse(Unreadable::Broken, why));
             }
+            Ok(index) => return Ok(index),
+            Err(error) => error,
+        };
+        let why = format!("the body is not valid JSON: {error}");
+        let is_declared = self.header("content-type").is_some_and(|kind| {
+            let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+            kind.ends_with("/json") || kind.ends_with("+json")
+        });
+        let is_begun = text.trim_ascii_start().starts_with(['{', '[']);
+        Err(match error.fault {
+            JsonFault::Limit => {
+                self.refuse(Unreadable::TooLarge, format!("cannot read the JSON: {error}"))
+            }
+            JsonFault::EndsEarly if is_begun => self.refuse(Unreadable::Broken, why),
+            JsonFault::Expected(_) if is_begun && is_declared => {
+                self.refuse(Unreadable::Broken, why)
+            }
+            // It is something else, such as an empty body or a page, and has no JSON values.
+            JsonFault::EndsEarly | JsonFault::Expected(_) => why,
         })
     }
 }
@@ -193,30 +215,36 @@ impl ResponseFields for ResponseView<'_> {
     }
 
     fn body(&self) -> Result<&[u8], String> {
-        let read = || whole_body(self.kept).map_err(|(cause, why)| self.refuse(cause, why));
-        self.body.get_or_init(read).as_deref().map_err(Clone::clone)
+        self.whole().map(|body| &**body)
     }
 
-    fn note_limit(&self, why: &str) {
-        self.refuse(Unreadable::TooLarge, why.to_owned());
+    fn text(&self) -> Result<&str, String> {
+        self.decoded().map(|decoded| &*decoded.text)
     }
 
-    fn header(&self, name: &str) -> Option<&str> {
-        self.headers().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    fn note_unread(&self, cause: Unreadable, why: &str) {
+        self.refuse(cause, why.to_owned());
     }
 
-    fn json(&self) -> Result<&serde_json::Value, String> {
-        self.json.get_or_init(|| self.parse()).as_ref().map_err(Clone::clone)
+    fn headers<'v>(&'v self, name: &str, each: &mut dyn FnMut(Cow<'v, str>)) {
+        headers(&self.kept.head, name).for_each(each);
     }
 
-    fn cookie(&self, name: &str) -> Option<&str> {
-        (self.headers())
-            .filter(|(known, _)| known.eq_ignore_ascii_case("set-cookie"))
-            .map(|(_, value)| value)
-            .chain(self.kept.earlier_cookies.iter().rev().map(String::as_str))
-            .filter_map(|value| value.split(';').next()?.split_once('='))
-            .find(|(known, _)| known.trim() == name)
-            .map(|(_, value)| value.trim())
+    fn json(&self) -> Result<Json<'_>, String> {
+        let index = self.json.get_or_init(|| self.index()).as_ref().map_err(Clone::clone)?;
+        Ok(index.root(self.text()?))
+    }
+
+    fn trees(&self) -> &Trees {
+        &self.trees
+    }
+
+    fn cookie(&self, name: &str) -> Option<Cow<'_, str>> {
+        let earlier = self.kept.earlier_cookies.iter().map(|line| Cow::Borrowed(line.as_str()));
+        earlier.chain(headers(&self.kept.head, "set-cookie")).rev().find_map(|line| {
+            let (known, value) = line.split(';').next()?.split_once('=')?;
+            (known.trim() == name).then(|| value.trim().to_owned().into())
+        })
     }
 }
 
@@ -236,12 +264,19 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_is_no_text_does_not_hide_the_others() {
-        let kept = kept(b"HTTP/1.1 200 OK\r\nx-name: Andr\xe9\r\nx-id: 7\r\n\r\n", b"");
+    fn no_header_line_is_lost() {
+        let head = b"HTTP/1.1 200 OK\r\nx-name: Andr\xe9\r\nLink: a\r\nlink: b\r\n\
+            set-cookie: sid=; Max-Age=0\r\nset-cookie: sid=new\r\n\r\n";
+        let kept = kept(head, b"");
         let view = ResponseView::new(&kept, 200, Duration::ZERO, Duration::ZERO);
+        let links = CompiledCapture::new(&CaptureFrom::Header("link".to_owned())).unwrap();
 
-        assert_eq!(view.header("x-id"), Some("7"));
-        assert_eq!(view.header("x-name"), None);
+        let links = links.extract(&view, CaptureIndex::All, &mut SplitMix::new(1)).unwrap();
+
+        assert_eq!(links.json_text(), r#"["a","b"]"#);
+        assert_eq!(view.header("link").unwrap(), "a, b");
+        assert_eq!(view.header("x-name").unwrap(), "André");
+        assert_eq!(view.cookie("sid").unwrap(), "new");
     }
 
     #[test]
@@ -266,7 +301,9 @@ mod tests {
         }
         let frames = [&b"{\"a\""[..], b":1}"].map(|part| decode::encode("zstd", part).unwrap());
         let wide = nested(100, &("1,".repeat(50_000) + "1"));
-        let rows: [(&str, &[u8], &str, _); 9] = [
+        let rows: [(&str, &[u8], &str, _); 11] = [
+            ("content-type: a/b; charset=x", b"\xff", "$.a", (false, Some(Broken))),
+            ("", b"{\"a\":\"\xc3\xa9\xff\"}", "$.a", (false, Some(Broken))),
             ("content-encoding: zstd", &frames.concat(), "$.a", (true, None)),
             ("content-encoding: utf-8", json.as_bytes(), "$.a", (true, None)),
             ("content-encoding: compress", b"\x1f\x9d\x90", "$.a", (false, Some(Broken))),
@@ -275,7 +312,7 @@ mod tests {
             ("", b"{\"a\":1,", "$.a", (false, Some(Broken))),
             ("content-type: application/json", b"{\"a\":1}x", "$.a", (false, Some(Broken))),
             ("", &nested(200, "1").into_bytes(), "$[0]", (false, Some(TooLarge))),
-            ("", wide.as_bytes(), "$..a..b", (false, Some(TooLarge))),
+            ("", wide.as_bytes(), "$..*..*", (false, Some(TooLarge))),
         ];
         for (number, (headers, body, path, expected)) in rows.into_iter().enumerate() {
             assert_eq!(cause(headers, body, path), expected, "row {number}");
@@ -303,6 +340,8 @@ mod tests {
                 CaptureFrom::Header("x".to_owned()),
                 CaptureFrom::Cookie("x".to_owned()),
                 CaptureFrom::Body,
+                CaptureFrom::Css("*".to_owned()),
+                CaptureFrom::Xpath("//*".to_owned()),
             ] {
                 let capture = CompiledCapture::new(&from).unwrap();
                 let _found = capture.extract(&view, all, &mut random);

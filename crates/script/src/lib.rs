@@ -11,6 +11,7 @@ mod bundle;
 mod clock;
 mod csv;
 mod digests;
+mod digits;
 mod html;
 mod jar;
 mod library;

@@ -11,6 +11,7 @@ use crate::api;
 use crate::ask::{Ask, Reply};
 use crate::bundle::Bundle;
 use crate::clock::now;
+use crate::digits::Digits;
 use crate::realm::{self, Job, Kept, Realm, RealmError, Step, User};
 use crate::state::{Host, Level, SharedArrays, State, Tags};
 
@@ -347,6 +348,32 @@ impl Vu {
         argument: Option<Arc<str>>,
         wants_result: bool,
     ) -> std::io::Result<()> {
+        self.call_with(function, argument, wants_result, None)
+    }
+
+    /// The same for a step of a test file, whose numbers keep their digits: whole ones that a
+    /// `Number` would round are a `BigInt`, and others return as they were if they are only passed on.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::load`].
+    pub fn call_exactly(
+        &mut self,
+        function: &str,
+        argument: Option<Arc<str>>,
+        wants_result: bool,
+    ) -> std::io::Result<()> {
+        let digits = Digits::of(argument.as_deref().unwrap_or_default());
+        self.call_with(function, argument, wants_result, Some(digits))
+    }
+
+    fn call_with(
+        &mut self,
+        function: &str,
+        argument: Option<Arc<str>>,
+        wants_result: bool,
+        digits: Option<Digits>,
+    ) -> std::io::Result<()> {
         let (functions, state) = (Rc::clone(&self.functions), Rc::clone(self.user.state()));
         let function = function.to_owned();
         let stretch = match function.as_str() {
@@ -363,6 +390,9 @@ impl Vu {
             state.group.borrow_mut().clone_from(&group);
             let called: Function<'_> = exports(ctx, &state)?.get(function)?;
             let argument = match argument {
+                Some(_) if let Some(value) = digits.as_ref().and_then(|it| it.argument(ctx)) => {
+                    value?
+                }
                 Some(json) => parsed(ctx, &state, &functions, json)?,
                 None => Value::new_undefined(ctx.clone()),
             };
@@ -374,7 +404,10 @@ impl Vu {
             if !wants_result {
                 return Ok(None);
             }
-            ctx.json_stringify(result)?.map(|text| text.to_string()).transpose()
+            match &digits {
+                Some(digits) => digits.result(ctx, result),
+                None => ctx.json_stringify(result)?.map(|text| text.to_string()).transpose(),
+            }
         })
     }
 

@@ -6,6 +6,7 @@
 //! a file without errors becomes a plan.
 
 mod call;
+mod checks;
 mod data;
 mod load;
 mod overrides;
@@ -14,6 +15,7 @@ mod script;
 mod settings;
 mod steps;
 mod threshold;
+mod values;
 mod workflows;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,7 @@ use hyperscale_model::BlobHash;
 use sha2::{Digest as _, Sha256};
 
 use crate::diagnostics::{Collector, Diagnostic, Diagnostics, Draft, SourceText, Span};
-use crate::shape::{Consts, Shape, expected, place};
+use crate::shape::{Consts, Shape, expected};
 use crate::yaml::{self, FILE_BYTES_MAX, Kind, Node};
 use crate::{habits, keys};
 use hyperscale_expr::nearest;
@@ -256,6 +258,8 @@ struct Compiler<'n> {
     used_blocks: BTreeSet<&'n str>,
     /// What the steps that are being compiled may name.
     runtime: Runtime,
+    /// Variables that were last set to something that comes from no response.
+    written_locals: BTreeSet<String>,
     steps: Vec<StepName>,
     /// Steps by workflow and name, with the place of the first of that name.
     step_places: BTreeMap<(u16, String), (StepIndex, Span)>,
@@ -272,8 +276,12 @@ struct Compiler<'n> {
 
 impl<'n> Compiler<'n> {
     fn new(options: &'n CompileOptions<'n>, collector: Collector) -> Self {
-        let consts =
-            Consts { vars: BTreeMap::new(), env: BTreeMap::new(), budget: Budget::default() };
+        let consts = Consts {
+            vars: BTreeMap::new(),
+            env: BTreeMap::new(),
+            declared: BTreeSet::new(),
+            budget: Budget::default(),
+        };
         Self {
             options,
             collector,
@@ -290,6 +298,7 @@ impl<'n> Compiler<'n> {
             blocks: BTreeMap::new(),
             used_blocks: BTreeSet::new(),
             runtime: Runtime::default(),
+            written_locals: BTreeSet::new(),
             steps: Vec::new(),
             step_places: BTreeMap::new(),
             scripts: Vec::new(),
@@ -338,13 +347,23 @@ impl<'n> Compiler<'n> {
             vars: &self.consts.vars,
             env: &self.consts.env,
             runtime: Some(&self.runtime),
+            declared: &self.consts.declared,
             response,
             budget: &self.consts.budget,
         }
     }
 
-    /// A name that expressions can use.
+    /// A name that expressions can use by itself.
     fn identifier(&mut self, key: &Node, what: &str) -> Option<String> {
+        self.word_name(key, what, is_reserved)
+    }
+
+    /// A name that expressions use after a dot, as in `vars.size`, or not at all.
+    fn field_name(&mut self, key: &Node, what: &str) -> Option<String> {
+        self.word_name(key, what, |name| ["true", "false", "null"].contains(&name))
+    }
+
+    fn word_name(&mut self, key: &Node, what: &str, is_taken: fn(&str) -> bool) -> Option<String> {
         let name = key.as_text().unwrap_or_default();
         let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
             && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
@@ -359,7 +378,7 @@ impl<'n> Compiler<'n> {
             );
             return None;
         }
-        if is_reserved(name) {
+        if is_taken(name) {
             self.collector.push_once(
                 Draft::error(key.span, format!("`{name}` is a reserved name in expressions"))
                     .note(format!("choose another name for {what}"))
@@ -378,6 +397,7 @@ impl<'n> Compiler<'n> {
             ));
         }
         let file = Fields::of(root);
+        values::declared_names(root, &mut self.consts.declared);
         self.environment(file);
         self.vars(file);
         let start = Span { end: root.span.start.saturating_add(1), ..root.span };
@@ -505,7 +525,7 @@ impl<'n> Compiler<'n> {
 
     fn environment(&mut self, file: Fields<'n>) {
         for (name, key, node) in file.below("env").iter() {
-            if self.identifier(key, "an environment variable").is_none() {
+            if self.field_name(key, "an environment variable").is_none() {
                 continue;
             }
             let default = self.read(Fields::of(node).get("default"), Consts::text);
@@ -524,16 +544,17 @@ impl<'n> Compiler<'n> {
 
     fn vars(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("vars").iter() {
-            let Some(name) = self.identifier(key, "a constant") else { continue };
-            let json = self.constant_json(node);
-            if let Some(json) = self.ok(json) {
+            let Some(name) = self.field_name(key, "a constant") else { continue };
+            self.warn_empty(key, node);
+            let value = self.constant_value(node);
+            if let Some(value) = self.ok(value) {
                 let is_secret = ["password", "passwd", "secret", "token", "api_key", "apikey"]
                     .iter()
                     .any(|word| name.to_lowercase().contains(word));
-                if is_secret && json.as_str().is_some_and(|text| !text.is_empty()) {
+                if is_secret && matches!(&value, Value::Text(text) if !text.is_empty()) {
                     self.warn_secret(node.span, &format!("`{name}`"));
                 }
-                self.consts.vars.insert(name, Value::from_json(&json));
+                self.consts.vars.insert(name, value);
             }
         }
     }
@@ -545,44 +566,6 @@ impl<'n> Compiler<'n> {
                 .note("declare it under `secrets` and write `${secrets.NAME}` to mask it in all outputs")
                 .link("secrets"),
         );
-    }
-
-    /// A value that is known before the test runs; its placeholders are filled.
-    fn constant_json(&self, node: &Node) -> Result<serde_json::Value, Draft> {
-        use hyperscale_expr::{compile_template, compile_whole};
-        use hyperscale_plan::expr::{Expr, Piece};
-        match &node.kind {
-            Kind::List(items) => items.iter().map(|item| self.constant_json(item)).collect(),
-            Kind::Map(entries) => {
-                let entries: Result<serde_json::Map<_, _>, Draft> = entries
-                    .iter()
-                    .map(|(key, value)| {
-                        let key = key.as_text().unwrap_or_default().to_owned();
-                        Ok((key, self.constant_json(value)?))
-                    })
-                    .collect();
-                entries.map(serde_json::Value::Object)
-            }
-            Kind::Scalar(scalar) if scalar.text.contains("${") => {
-                let names = self.consts.names();
-                let late =
-                    || Draft::error(node.span, "the value must be known before the test runs");
-                let whole = compile_whole(&scalar.text, &names).map_err(|e| place(node, e))?;
-                if let Some(whole) = whole {
-                    return match whole.expr {
-                        Expr::Literal(value) => Ok(value.to_json()),
-                        _ => Err(late()),
-                    };
-                }
-                let template =
-                    compile_template(&scalar.text, &names).map_err(|e| place(node, e))?;
-                match template.0.as_slice() {
-                    [Piece::Text(text)] => Ok(text.as_str().into()),
-                    _ => Err(late()),
-                }
-            }
-            Kind::Scalar(scalar) => Ok(scalar_json(scalar)),
-        }
     }
 
     fn outputs(&mut self, file: Fields<'n>) {
@@ -649,7 +632,7 @@ impl<'n> Compiler<'n> {
 
     fn secrets(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("secrets").iter() {
-            let Some(name) = self.identifier(key, "a secret") else { continue };
+            let Some(name) = self.field_name(key, "a secret") else { continue };
             let fields = Fields::of(node);
             let value = match (fields.get("env"), fields.get("file")) {
                 (Some(node), None) => self.read(Some(node), Consts::text).and_then(|variable| {
@@ -713,7 +696,7 @@ impl<'n> Compiler<'n> {
 
     fn metrics(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("metrics").iter() {
-            let Some(mut name) = self.identifier(key, "a metric") else { continue };
+            let Some(mut name) = self.field_name(key, "a metric") else { continue };
             if RESERVED_METRICS.contains(&name.as_str()) {
                 self.error(key.span, format!("`{name}` is already the name of a built-in metric"));
                 continue;
@@ -750,9 +733,15 @@ impl<'n> Compiler<'n> {
     /// The tags under a key, added to those that are inherited.
     fn tags(&mut self, fields: Fields<'n>, inherited: &Tags) -> Tags {
         let mut tags = inherited.clone();
-        for (_, key, node) in fields.below("tags").iter() {
-            let Some(name) = self.identifier(key, "a tag") else { continue };
-            if threshold::FILTERS.contains(&name.as_str()) {
+        for (name, key, node) in fields.below("tags").iter() {
+            let is_allowed = |c: char| c.is_alphanumeric() || "_-./".contains(c);
+            if name.is_empty() || name.len() > 64 || !name.chars().all(is_allowed) {
+                let message = format!("`{}` is not a valid name for a tag", shorten(name));
+                let note = "use up to 64 letters, digits, `_`, `-`, `.` and `/`";
+                self.collector.push_once(Draft::error(key.span, message).note(note).link("values"));
+                continue;
+            }
+            if threshold::FILTERS.contains(&name) {
                 self.error(key.span, format!("all metrics already have the tag `{name}`"));
                 continue;
             }
@@ -800,23 +789,6 @@ fn cannot_read(node: &Node, path: &str, error: &str) -> Draft {
     Draft::error(node.span, format!("cannot read the file `{}`: {error}", shorten(path)))
         .note("paths are relative to the test file")
         .link("values")
-}
-
-/// A scalar without placeholders as JSON.
-fn scalar_json(scalar: &yaml::Scalar) -> serde_json::Value {
-    // JSON has whole numbers that our own do not reach: ids, for example.
-    if scalar.is_plain
-        && let Ok(number) = scalar.text.parse::<u64>()
-    {
-        return number.into();
-    }
-    match scalar.meaning() {
-        yaml::Plain::Null => serde_json::Value::Null,
-        yaml::Plain::Bool(value) => value.into(),
-        yaml::Plain::Int(number) => number.into(),
-        yaml::Plain::Float(number) => number.into(),
-        yaml::Plain::Text(text) => text.into(),
-    }
 }
 
 /// Counts bytes up to the largest plan.

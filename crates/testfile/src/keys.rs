@@ -8,7 +8,7 @@ mod output;
 use hyperscale_protocols::ALL;
 use hyperscale_protocols::spec::Kind::{
     self, Bool, Choice, Count, Duration, Expr, File, Instant, Json, List, Map, OneOf, Rate, Share,
-    Template, Text, Unsupported,
+    Template, Text,
 };
 use hyperscale_protocols::spec::{Section, key, sub};
 
@@ -19,7 +19,8 @@ pub(crate) use output::OUTPUT;
 const TEXTS: Kind = List(&Text);
 const TEXT_OR_TEXTS: Kind = OneOf(&[Text, TEXTS]);
 const STEPS: Kind = List(&sub("step"));
-const HEADERS: Kind = Map(&Template);
+/// Names with one value or several.
+const HEADERS: Kind = Map(&OneOf(&[Template, List(&Template)]));
 const METRIC_KIND: Kind = Choice(&["counter", "gauge", "rate", "distribution"]);
 const PAUSE: Kind = OneOf(&[Text, sub("pause")]);
 
@@ -363,7 +364,7 @@ pub(crate) static STEP: Section = Section {
     name: "step",
     heading: "Steps",
     anchor: "steps",
-    doc: "Each step has exactly one action. All other keys except `when` are for requests. Values in URLs and headers are inserted unencoded; use `url_encode()` to escape them. A URL that starts with a placeholder must result in an absolute URL. Steps with the same name in the same workflow share their metrics.",
+    doc: "Each step has exactly one action. All other keys except `when` are for requests. Steps with the same name in the same workflow share their metrics.\n\nA value in a URL can add segments and parameters with `/`, `?`, `&` and `%`; use `url_encode()` if it must not. Spaces, `#` and `\\` are encoded, and so is a `?` before a fixed part of the path. The request is not sent if a value contains a control character or credentials, or is the segment `..`.\n\nA URL that starts with a placeholder can be absolute or relative. A captured value is a link: `/` is the root of the server of `target`, and a fragment is dropped. Any other path is appended to `target`, unless it already starts with the path of `target`.",
     required: &[],
     keys: &[
         key(
@@ -437,9 +438,9 @@ pub(crate) static STEP: Section = Section {
             "headers",
             HEADERS,
             "",
-            "Headers, in addition to those of `defaults`. With `expect: 100-continue`, an HTTP/1.1 body waits up to 1 s for the server's consent",
+            "Headers, in addition to those of `defaults`; a list sends several lines. With `expect: 100-continue`, an HTTP/1.1 body waits up to 1 s for the server's consent",
         ),
-        key("query", Map(&Template), "", "Query parameters, URL-encoded"),
+        key("query", HEADERS, "", "Query parameters, URL-encoded; a list repeats its name"),
         key(
             "json",
             Json,
@@ -447,7 +448,12 @@ pub(crate) static STEP: Section = Section {
             "JSON body. A placeholder that is a whole value keeps its type. The default `content-type` is `application/json`",
         ),
         key("graphql", sub("graphql"), "", "GraphQL operation, as JSON body"),
-        key("form", Map(&Template), "", "URL-encoded form, with its `content-type`"),
+        key(
+            "form",
+            HEADERS,
+            "",
+            "URL-encoded form, with its `content-type`; a list repeats its name",
+        ),
         key(
             "multipart",
             Map(&OneOf(&[Template, sub("part"), List(&OneOf(&[Template, sub("part")]))])),
@@ -630,7 +636,12 @@ pub(crate) static GRAPHQL: Section = Section {
     doc: "`post: /graphql` with `graphql: { query: \"query Product($id: ID!) { product(id: $id) { price } }\", variables: { id: 7 } }`. The name of the operation is part of the step's default name. A response with errors or without data fails the request even if its status is 200, unless a check reads `$.errors`.",
     required: &["query"],
     keys: &[
-        key("query", Template, "", "Query or mutation"),
+        key(
+            "query",
+            Template,
+            "",
+            "Query or mutation. Values are inserted unescaped, so prefer `variables`",
+        ),
         key("variables", Json, "", "Variables of the operation"),
         key("operation", Text, "", "Name of the operation to run, if the query has several"),
     ],
@@ -684,27 +695,38 @@ pub(crate) static CAPTURE: Section = Section {
     name: "capture",
     heading: "Captures",
     anchor: "captures",
-    doc: "Specify exactly one of `json`, `regex`, `header`, `cookie`, `body` and `status`. If the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it.",
+    doc: "Specify exactly one of `json`, `css`, `xpath`, `regex`, `header`, `cookie`, `body` and `status`. If the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it.\n\nBodies are decoded by their byte order mark, the `charset` of their `content-type`, or their own `meta` or XML declaration. Without any, they are UTF-8, or Windows-1252 if they cannot be that. `css` and `xpath` see a page as a browser without scripts does, decode entities, and trim the text of elements. `xpath` also reads XML: prefixes are those of the document, and a name without one matches in any namespace.",
     required: &[],
     keys: &[
         key("json", Text, "", "JSONPath (RFC 9535)"),
+        key(
+            "css",
+            Text,
+            "",
+            "CSS selector; captures the text of an element, the `value` of an `input`, or the `content` of a `meta`",
+        ),
+        key(
+            "attribute",
+            Text,
+            "",
+            "With `css`: attribute to capture instead. A selector can also end with `::attr(NAME)`",
+        ),
+        key("xpath", Text, "", "XPath 1.0, such as `//order/@id`"),
         key(
             "regex",
             Text,
             "",
             "Regular expression; captures the first group, or the whole match if there is no group",
         ),
-        key("header", Text, "", "Name of a response header"),
+        key("header", Text, "", "Name of a response header; each of its lines is a match"),
         key(
             "cookie",
             Text,
             "",
-            "Name of a cookie that the response, or a redirect before it, sets",
+            "Name of a cookie that the response, or a redirect before it, sets; the last value counts",
         ),
         key("body", Bool, "", "`true` captures the whole body"),
         key("status", Bool, "", "`true` captures the status, such as 404"),
-        key("css", Unsupported, "", "CSS selector"),
-        key("xpath", Unsupported, "", "XPath"),
         key("default", Json, "", "Value if the response does not contain one"),
         key(
             "index",
@@ -879,7 +901,7 @@ pub(crate) static LIMITS: Section = Section {
     name: "limits",
     heading: "Limits",
     anchor: "limits",
-    doc: "- Test file: 1 MiB, 64 levels, 100,000 values with aliases expanded.\n- Test: 256 workflows, 2,048 named requests, 10,000 steps with blocks expanded, 256 regular expressions, 1,024 JSONPaths, 1 MiB as a compiled plan.\n- Nesting: 8 levels of steps, 32 levels of expressions.\n- Thresholds: 500,000 series in total; a series counts once for each pattern that it is compared with.\n- Responses: 2 MiB for JSON, 16 MiB for other bodies, after decompression. Checks and captures that read a larger body fail.\n- JSONPaths contain `..` at most twice.",
+    doc: "- Test file: 1 MiB, 64 levels, 100,000 values with aliases expanded.\n- Test: 256 workflows, 2,048 named requests, 10,000 steps with blocks expanded, 256 regular expressions, 1,024 each of JSONPaths, CSS selectors and XPaths, 1 MiB as a compiled plan.\n- Nesting: 8 levels of steps, 32 levels of expressions.\n- Thresholds: 500,000 series in total; a series counts once for each pattern that it is compared with.\n- Responses: 16 MiB after decompression, 128 levels of JSON, 512 levels and a million nodes of HTML or XML. Checks and captures that read a larger body fail.\n- JSONPaths contain `..` at most twice. A filter tests values of up to 2 MiB each.",
     required: &[],
     keys: &[],
 };

@@ -28,11 +28,8 @@ pub fn json_schema() -> Value {
 }
 
 fn section_schema(section: &Section) -> Value {
-    let properties: Map<String, Value> = section
-        .all_keys()
-        .filter(|key| !matches!(key.kind, Kind::Unsupported))
-        .map(|key| (key.name.to_owned(), key_schema(key)))
-        .collect();
+    let properties: Map<String, Value> =
+        section.all_keys().map(|key| (key.name.to_owned(), key_schema(key))).collect();
     let kind = if section.name == "env" { json!(["object", "null"]) } else { json!("object") };
     let mut schema = json!({
         "type": kind,
@@ -108,7 +105,6 @@ fn kind_schema(kind: &Kind) -> Value {
         Kind::List(inner) => json!({ "type": "array", "items": kind_schema(inner) }),
         Kind::Map(inner) => json!({ "type": "object", "additionalProperties": kind_schema(inner) }),
         Kind::OneOf(kinds) => json!({ "anyOf": kinds.iter().map(kind_schema).collect::<Vec<_>>() }),
-        Kind::Unsupported => json!(false),
     }
 }
 
@@ -137,6 +133,9 @@ put text with `,` or brackets in quotes, as in `{ get: \"/users/${vu.id}\" }`.
 - Durations: `250ms`, `1m30s` (units: ns, us, ms, s, m, h, d).
 - Sizes: `10KiB`, `5MB`. Rates: `500/s`, `30/m`. Percentages: `1%`. Ranges: `1s..3s`.
 - Template string: text that can contain `${…}` placeholders, which are replaced while the test runs.
+- Numbers keep their digits wherever they are only passed on: `1.10`, `007`, and IDs of any length. JSON has no \
+numbers such as `007`, `+49` and `0x1F`, so they are strings there. A `script` step gets whole numbers above 2^53 as \
+`BigInt`.
 - File paths are relative to the test file.
 - Names used in expressions have up to 64 letters, digits and `_`, and start with a letter. Names of workflows can \
 also contain `-`.
@@ -303,7 +302,6 @@ fn key_row(out: &mut String, section: &Section, key: &Key) {
         default => default,
     };
     let kind = match key.kind {
-        Kind::Unsupported => "not supported yet".to_owned(),
         kind => linked(&kind),
     };
     let (kind, default, doc) = (cell(&kind), cell(default), cell(key.doc));

@@ -1,7 +1,7 @@
 //! What the table of keys says about a file: unknown keys, missing keys, values of the wrong kind.
 //! And the readers of single values, which the compiler uses too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::diagnostics::{Collector, Draft, Span};
@@ -22,6 +22,8 @@ use hyperscale_protocols::spec::{Kind, Section};
 pub(crate) struct Consts {
     pub(crate) vars: BTreeMap<String, Value>,
     pub(crate) env: BTreeMap<String, String>,
+    /// Names that have a value only while the test runs.
+    pub(crate) declared: BTreeSet<String>,
     pub(crate) budget: Budget,
 }
 
@@ -58,6 +60,7 @@ impl Consts {
             vars: &self.vars,
             env: &self.env,
             runtime: None,
+            declared: &self.declared,
             response: false,
             budget: &self.budget,
         }
@@ -290,17 +293,6 @@ impl Shape<'_> {
                 }
             }
             (Kind::OneOf(kinds), _) => self.alternatives(node, kinds, key, link),
-            (Kind::Unsupported, _) => {
-                let name = key.as_text().unwrap_or_default();
-                let message = format!("`{name}` is not supported yet");
-                let draft = Draft::error(key.span, message).link(link);
-                self.collector.push(match name {
-                    "css" | "xpath" => {
-                        draft.note("use `regex`, such as `name=\"csrf\" value=\"([^\"]+)\"`")
-                    }
-                    _ => draft,
-                });
-            }
             (Kind::List(_) | Kind::Map(_), _) => {
                 let draft = expected(node, &words(kind)).link(link);
                 self.collector.push(match (kind, &node.kind) {
@@ -379,8 +371,7 @@ impl Shape<'_> {
             | Kind::Section(_)
             | Kind::List(_)
             | Kind::Map(_)
-            | Kind::OneOf(_)
-            | Kind::Unsupported => Err(expected(node, &words(kind))),
+            | Kind::OneOf(_) => Err(expected(node, &words(kind))),
         }
     }
 }
@@ -420,11 +411,11 @@ fn has_lines(kind: &Kind) -> bool {
 }
 
 /// Whether a node looks like a kind: a list, a mapping, or neither.
-fn has_form(kind: &Kind, node: &Node) -> bool {
+pub(crate) fn has_form(kind: &Kind, node: &Node) -> bool {
     match kind {
         Kind::Section(_) | Kind::Map(_) => matches!(node.kind, yaml::Kind::Map(_)),
         Kind::List(_) => matches!(node.kind, yaml::Kind::List(_)),
-        Kind::Json | Kind::Unsupported => true,
+        Kind::Json => true,
         Kind::OneOf(kinds) => kinds.iter().any(|kind| has_form(kind, node)),
         Kind::Text
         | Kind::Template
@@ -466,6 +457,5 @@ pub(crate) fn words(kind: &Kind) -> String {
         },
         Kind::Map(_) => "a mapping".to_owned(),
         Kind::OneOf(kinds) => kinds.iter().map(words).collect::<Vec<_>>().join(" or "),
-        Kind::Unsupported => "nothing yet".to_owned(),
     }
 }

@@ -79,7 +79,7 @@ impl User {
         }
         for (capture, compiled) in request.step.captures.iter().zip(&request.captures) {
             let found = compiled.extract(&view, capture.index, random);
-            let is_unread = reads_body(capture) && view.unreadable().is_some();
+            let is_unread = capture.from.is_in_body() && view.unreadable().is_some();
             let found = found.or_else(|| capture.default.clone().filter(|_| !is_unread));
             if found.is_none() {
                 (findings.lacks_value, findings.tells_status) = (true, false);
@@ -117,16 +117,12 @@ impl User {
             && matches!(outcome, Outcome::Reset | Outcome::Timeout | Outcome::Protocol);
         let mut findings = Findings::default();
         for capture in &request.step.captures {
-            let value = capture.default.clone().filter(|_| !(is_cut && reads_body(capture)));
+            let value = capture.default.clone().filter(|_| !(is_cut && capture.from.is_in_body()));
             findings.lacks_value |= value.is_none();
             self.locals[capture.local.get()] = value;
         }
         findings
     }
-}
-
-const fn reads_body(capture: &Capture) -> bool {
-    matches!(capture.from, CaptureFrom::Json(_) | CaptureFrom::Regex(_) | CaptureFrom::Body)
 }
 
 /// Whether the message of a failed condition has the status as the value that was found.
@@ -141,7 +137,7 @@ fn compares_status(condition: &Expr) -> bool {
 
 fn nothing_captured(run: &Run, capture: &Capture, view: &ResponseView<'_>) -> String {
     let name = run.workflow().locals.get(capture.local.get()).map_or("?", String::as_str);
-    if let Some((_, why)) = view.unreadable().filter(|_| reads_body(capture)) {
+    if let Some((_, why)) = view.unreadable().filter(|_| capture.from.is_in_body()) {
         return format!("capture `{name}` cannot read the response: {why}");
     }
     let is_json = matches!(capture.from, CaptureFrom::Json(_));

@@ -109,7 +109,7 @@ impl User {
                 flow
             }
             OpKind::Repeat { times, ops } => {
-                let times = match self.evaluate(|scope| times.eval(scope))? {
+                let times = match self.evaluate(|scope| times.eval(scope))?.plain() {
                     Value::Int(times) => times,
                     other => {
                         return Err(EvalError(format!(
@@ -174,11 +174,11 @@ impl User {
                 Flow::EndVu
             }
             OpKind::Record { series, value } => {
-                let value = match self.evaluate(|scope| value.eval(scope))? {
+                let value = match self.evaluate(|scope| value.eval(scope))?.plain() {
                     Value::Bool(value) => f64::from(u8::from(value)),
                     #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
                     Value::Int(value) => value as f64,
-                    Value::Float(value) => value,
+                    Value::Float(value) if value.is_finite() => value,
                     other => {
                         return Err(EvalError(format!(
                             "a metric records numbers, found `{other}`"

@@ -97,7 +97,7 @@ const BASE: Signature = Signature {
 };
 
 /// All functions, in the order of the reference.
-pub static SIGNATURES: [Signature; 22] = [
+pub static SIGNATURES: [Signature; 28] = [
     Signature {
         name: "uuid",
         function: Function::Uuid,
@@ -176,6 +176,22 @@ pub static SIGNATURES: [Signature; 22] = [
         ..BASE
     },
     Signature {
+        name: "html_encode",
+        function: Function::HtmlEncode,
+        params: &[Ty::Any],
+        example: "html_encode(users.name)",
+        doc: "Text escaped for HTML and XML.",
+        ..BASE
+    },
+    Signature {
+        name: "html_decode",
+        function: Function::HtmlDecode,
+        params: &[Ty::Any],
+        example: "html_decode(\"a=1&amp;b=2\")",
+        doc: "Text with its HTML entities decoded.",
+        ..BASE
+    },
+    Signature {
         name: "time_format",
         function: Function::TimeFormat,
         params: &[Ty::Int, Ty::Text],
@@ -191,7 +207,7 @@ pub static SIGNATURES: [Signature; 22] = [
         needs_response: true,
         is_pure: false,
         example: "header(\"content-type\")",
-        doc: "A response header, or `null` if there is none.",
+        doc: "A response header, or `null` if there is none. The values of several lines are joined with `, `.",
         ..BASE
     },
     Signature {
@@ -203,6 +219,50 @@ pub static SIGNATURES: [Signature; 22] = [
         is_pure: false,
         example: "json(\"$.items[0].id\")",
         doc: "The value that a JSONPath (RFC 9535) finds in the response body, or `null`; a list if the path can match several values.",
+        ..BASE
+    },
+    Signature {
+        name: "css",
+        function: Function::Css,
+        params: &[Ty::Text],
+        returns: Ty::Any,
+        needs_response: true,
+        is_pure: false,
+        example: "css(\"a.next::attr(href)\")",
+        doc: "The first value that a CSS selector finds in the response body, or `null`; see [captures](#captures).",
+        ..BASE
+    },
+    Signature {
+        name: "css_all",
+        function: Function::CssAll,
+        params: &[Ty::Text],
+        returns: Ty::List,
+        needs_response: true,
+        is_pure: false,
+        example: "css_all(\"li.item\")",
+        doc: "All values that a CSS selector finds, as a list.",
+        ..BASE
+    },
+    Signature {
+        name: "xpath",
+        function: Function::Xpath,
+        params: &[Ty::Text],
+        returns: Ty::Any,
+        needs_response: true,
+        is_pure: false,
+        example: "xpath(\"//order/@id\")",
+        doc: "The first value that an XPath finds in the response body, or `null`.",
+        ..BASE
+    },
+    Signature {
+        name: "xpath_all",
+        function: Function::XpathAll,
+        params: &[Ty::Text],
+        returns: Ty::List,
+        needs_response: true,
+        is_pure: false,
+        example: "xpath_all(\"//item/name\")",
+        doc: "All values that an XPath finds, as a list.",
         ..BASE
     },
     Signature {

@@ -1,17 +1,16 @@
 //! Values: truth, text, JSON.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
-use super::Value;
+use super::{Value, Written};
 
 /// Deepest value: JSON as it is read, with room for what expressions wrap around it.
 const DEPTH_MAX: usize = 256;
 /// Most values in a value, and most bytes of its text, with shared parts written out: a variable
 /// that is doubled in a loop must not become a terabyte of JSON.
-const NODES_MAX: usize = 1 << 18;
+pub const NODES_MAX: usize = 1 << 18;
 /// Most bytes of text in a value.
 pub const TEXT_BYTES_MAX: usize = 16 << 20;
 
@@ -22,62 +21,43 @@ impl Value {
         Self::Text(Arc::from(text))
     }
 
-    /// The value as JSON. Numbers that JSON lacks become null.
+    /// The value as JSON.
     #[must_use]
-    pub fn to_json(&self) -> serde_json::Value {
+    pub fn json_text(&self) -> String {
+        let mut text = String::new();
+        self.write_json(&mut text);
+        text
+    }
+
+    /// Appends the value as JSON. Numbers that JSON lacks become null.
+    pub fn write_json(&self, out: &mut String) {
         match self {
-            Self::Null => serde_json::Value::Null,
-            Self::Bool(value) => (*value).into(),
-            Self::Int(number) => (*number).into(),
-            Self::Float(number) => (*number).into(),
-            Self::Text(text) => text.as_ref().into(),
-            Self::List(items) => items.iter().map(Self::to_json).collect(),
-            Self::Map(entries) => serde_json::Value::Object(
-                entries.iter().map(|(key, value)| (key.clone(), value.to_json())).collect(),
-            ),
-        }
-    }
-
-    /// The value that JSON stands for. Whole numbers beyond 64 bits become floating.
-    #[must_use]
-    pub fn from_json(json: &serde_json::Value) -> Self {
-        match json {
-            serde_json::Value::Null => Self::Null,
-            serde_json::Value::Bool(value) => Self::Bool(*value),
-            serde_json::Value::Number(number) => match number.as_i64() {
-                Some(whole) => Self::Int(whole),
-                None => Self::Float(number.as_f64().unwrap_or_default()),
-            },
-            serde_json::Value::String(text) => Self::text(text),
-            serde_json::Value::Array(items) => {
-                Self::List(Arc::new(items.iter().map(Self::from_json).collect()))
+            Self::Null => out.push_str("null"),
+            Self::Bool(_) | Self::Int(_) => write!(out, "{self}").unwrap_or_default(),
+            Self::Float(number) => {
+                write!(out, "{}", serde_json::Value::from(*number)).unwrap_or_default();
             }
-            serde_json::Value::Object(entries) => {
-                let entries: BTreeMap<String, Self> = entries
-                    .iter()
-                    .map(|(key, value)| (key.clone(), Self::from_json(value)))
-                    .collect();
-                Self::Map(Arc::new(entries))
+            Self::Written(number) => number.write_json(out),
+            Self::Text(text) => quote(text, out),
+            Self::List(items) => {
+                out.push('[');
+                for (at, item) in items.iter().enumerate() {
+                    out.push_str(if at > 0 { "," } else { "" });
+                    item.write_json(out);
+                }
+                out.push(']');
+            }
+            Self::Map(entries) => {
+                out.push('{');
+                for (at, (key, value)) in entries.iter().enumerate() {
+                    out.push_str(if at > 0 { "," } else { "" });
+                    quote(key, out);
+                    out.push(':');
+                    value.write_json(out);
+                }
+                out.push('}');
             }
         }
-    }
-
-    /// A list of what several places of a JSON text hold. One may be within another: all together
-    /// can be much more than the text.
-    pub fn list_from_json(found: &[&serde_json::Value]) -> Option<Self> {
-        fn take(json: &serde_json::Value, left: &mut usize) -> bool {
-            let Some(rest) = left.checked_sub(1) else { return false };
-            *left = rest;
-            match json {
-                serde_json::Value::Array(items) => items.iter().all(|item| take(item, left)),
-                serde_json::Value::Object(entries) => entries.values().all(|item| take(item, left)),
-                _ => true,
-            }
-        }
-        let mut left = NODES_MAX;
-        let is_bounded = found.iter().all(|json| take(json, &mut left));
-        let items = || found.iter().map(|json| Self::from_json(json)).collect();
-        is_bounded.then(|| Self::List(Arc::new(items())))
     }
 
     /// What kind of value it is, in words.
@@ -85,7 +65,7 @@ impl Value {
         match self {
             Self::Null => "nothing",
             Self::Bool(_) => "true or false",
-            Self::Int(_) | Self::Float(_) => "a number",
+            Self::Int(_) | Self::Float(_) | Self::Written(_) => "a number",
             Self::Text(_) => "text",
             Self::List(_) => "a list",
             Self::Map(_) => "a map",
@@ -94,10 +74,11 @@ impl Value {
 
     /// The number, as far as an `f64` can hold it.
     #[expect(clippy::cast_precision_loss, reason = "for comparison with a floating number")]
-    pub const fn as_f64(&self) -> Option<f64> {
+    pub fn as_f64(&self) -> Option<f64> {
         match self {
             Self::Int(number) => Some(*number as f64),
             Self::Float(number) => Some(*number),
+            Self::Written(number) => Some(number.to_f64()),
             _ => None,
         }
     }
@@ -106,8 +87,11 @@ impl Value {
     pub fn equals(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Int(a), Self::Int(b)) => a == b,
-            (Self::Int(_) | Self::Float(_), Self::Int(_) | Self::Float(_)) => {
-                self.as_f64() == other.as_f64()
+            (Self::Written(code), Self::Text(text)) | (Self::Text(text), Self::Written(code)) => {
+                code.is_code() && code.as_str() == &**text
+            }
+            (Self::Int(_) | Self::Float(_) | Self::Written(_), _) => {
+                self.order(other) == Some(Ordering::Equal)
             }
             (Self::List(a), Self::List(b)) => {
                 a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| a.equals(b))
@@ -125,6 +109,9 @@ impl Value {
         match (self, other) {
             (Self::Int(a), Self::Int(b)) => Some(a.cmp(b)),
             (Self::Text(a), Self::Text(b)) => Some(a.cmp(b)),
+            (Self::Written(a), Self::Written(b)) => Some(a.order(b)),
+            (Self::Written(a), Self::Int(b)) => Some(a.order(&i128::from(*b).into())),
+            (Self::Int(a), Self::Written(b)) => Some(Written::from(i128::from(*a)).order(b)),
             _ => self.as_f64()?.partial_cmp(&other.as_f64()?),
         }
     }
@@ -144,6 +131,7 @@ impl Value {
             };
             match value {
                 Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => true,
+                Value::Written(number) => take(number.as_str().len()),
                 Value::Text(text) => take(text.len()),
                 Value::List(items) => {
                     depth > 0 && items.iter().all(|item| walk(item, depth - 1, nodes, text))
@@ -163,6 +151,7 @@ impl Value {
     pub fn weight(&self) -> usize {
         match self {
             Self::Null | Self::Bool(_) | Self::Int(_) | Self::Float(_) => 8,
+            Self::Written(number) => number.as_str().len() + 24,
             Self::Text(text) => text.len() + 8,
             Self::List(items) => items.iter().map(Self::weight).sum::<usize>() + 8,
             Self::Map(entries) => {
@@ -170,6 +159,25 @@ impl Value {
             }
         }
     }
+}
+
+/// Appends `text` as a JSON string.
+pub fn quote(text: &str, out: &mut String) {
+    out.push('"');
+    for c in text.chars() {
+        match c {
+            '"' => out.push_str("\\\""),
+            '\\' => out.push_str("\\\\"),
+            '\n' => out.push_str("\\n"),
+            '\r' => out.push_str("\\r"),
+            '\u{8}' => out.push_str("\\b"),
+            '\u{c}' => out.push_str("\\f"),
+            '\t' => out.push_str("\\t"),
+            c if c < ' ' => write!(out, "\\u{:04x}", u32::from(c)).unwrap_or_default(),
+            c => out.push(c),
+        }
+    }
+    out.push('"');
 }
 
 /// As it stands in a template: text as it is, `null` as nothing, lists and maps as JSON.
@@ -180,8 +188,9 @@ impl fmt::Display for Value {
             Self::Bool(value) => write!(f, "{value}"),
             Self::Int(number) => write!(f, "{number}"),
             Self::Float(number) => write!(f, "{number}"),
+            Self::Written(number) => f.write_str(number.as_str()),
             Self::Text(text) => f.write_str(text),
-            Self::List(_) | Self::Map(_) => write!(f, "{}", self.to_json()),
+            Self::List(_) | Self::Map(_) => f.write_str(&self.json_text()),
         }
     }
 }

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::NAME;
+use crate::Base;
 
 /// Maximum number of redirects that a step can follow.
 pub const REDIRECTS_MAX: u32 = 100;
@@ -49,8 +50,8 @@ pub struct HttpCall {
     pub method: String,
     /// The URL: absolute, or relative to `base`.
     pub url: Template,
-    /// The test's target, if the URL begins with a placeholder: its value may be a link of a response.
-    pub base: Option<String>,
+    /// The test's target, if the URL begins with a placeholder.
+    pub base: Option<Base>,
     /// Headers, those of `defaults` included.
     pub headers: Vec<(String, Template)>,
     /// Query parameters; encoded when they are sent.
@@ -177,7 +178,7 @@ impl HttpCall {
         let keys = object([
             Some(("method", constant(method))),
             Some(("url", text(url))),
-            base.as_ref().map(|base| ("base", constant(base))),
+            base.as_ref().map(|base| ("base", constant(&base.to_text()))),
             (!headers.is_empty()).then(|| ("headers", texts(headers))),
             (!query.is_empty()).then(|| ("query", texts(query))),
             body.to_key(),
@@ -208,7 +209,7 @@ impl HttpCall {
         match key {
             "method" => self.method = read_constant(value)?,
             "url" => self.url = read_text(value)?,
-            "base" => self.base = read_constant(value)?,
+            "base" => self.base = Some(Base::of_text(read_constant(value)?)),
             "headers" => self.headers = read_texts(value)?,
             "query" => self.query = read_texts(value)?,
             "json" => self.body = Body::Json(value.clone()),
@@ -397,6 +398,7 @@ mod tests {
             events in any::<Option<(Option<String>, Option<u64>)>>(),
         ) {
             let events = events.map(|(until, count)| EventLimit { until, count });
+            let base = base.map(Base::of_text);
             let call = HttpCall { method, url, base, headers, query, body, auth, redirects, events };
 
             prop_assert_eq!(HttpCall::read(&call.to_call()), Ok(Some(call)));

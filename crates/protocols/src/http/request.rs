@@ -16,7 +16,7 @@ use super::digest::Credentials;
 use super::multipart;
 use super::redirect::Redirect;
 use super::{Auth, Body, EventLimit, HttpCall, is_connection_header, is_header_name, is_method};
-use crate::{Context, decode, http2};
+use crate::{Context, decode, http2, url_template};
 
 /// A request that is ready to be sent.
 #[derive(Debug, Clone)]
@@ -122,14 +122,7 @@ impl PreparedRequest {
         context: Context<'_>,
         scope: &mut dyn Scope,
     ) -> Result<Self, EvalError> {
-        let text = rendered(&step.url, scope)?;
-        let url = match (Url::parse(&text), &step.base) {
-            (Err(url::ParseError::RelativeUrlWithoutBase), Some(base)) => {
-                Url::parse(base).and_then(|base| base.join(&text))
-            }
-            (parsed, _) => parsed,
-        };
-        let mut url = url.map_err(|error| EvalError(format!("invalid URL `{text}`: {error}")))?;
+        let mut url = url_template::render(&step.url, step.base.as_ref(), scope)?;
         for (name, value) in &step.query {
             url.query_pairs_mut().append_pair(name, &rendered(value, scope)?);
         }

@@ -5,11 +5,11 @@ use hyperscale_plan::{Call, JsonTemplate, Metric, RequestStep, StepIndex};
 use hyperscale_protocols::spec::{Kind, Section};
 use hyperscale_protocols::{ALL, Files, metrics_of, prepare};
 
-use super::request::BODY_DEPTH_MAX;
 use super::steps::Place;
+use super::values::{BODY_DEPTH_MAX, constant_text};
 use super::{Compiler, Fields, items_or_one};
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
+use crate::shape::{Consts, has_form};
 use crate::yaml::{self, Node};
 
 impl<'n> Compiler<'n> {
@@ -82,8 +82,8 @@ impl<'n> Compiler<'n> {
                 }
                 JsonTemplate::Constant(serde_json::Value::from(named).to_string())
             } else {
-                let mut value = self.json_template(node, BODY_DEPTH_MAX)?;
                 let known = section.keys.iter().find(|key| key.name == name).map(|key| &key.kind);
+                let mut value = self.key_value(known.unwrap_or(&Kind::Json), node)?;
                 if let (Some(Kind::Url(scheme)), Some(target)) = (known, &self.target) {
                     complete(&mut value, scheme, target);
                 }
@@ -91,17 +91,39 @@ impl<'n> Compiler<'n> {
             };
             values.push((name.to_owned(), value));
         }
-        let constants = values.iter().map(|(name, value)| match value {
-            JsonTemplate::Constant(text) => Some((name.clone(), serde_json::from_str(text).ok()?)),
-            _ => None,
-        });
-        let keys = match constants.collect::<Option<serde_json::Map<_, _>>>() {
-            Some(constant) => {
-                JsonTemplate::Constant(serde_json::Value::Object(constant).to_string())
+        let keys = JsonTemplate::Object(values);
+        Some((constant_text(&keys).map_or(keys, JsonTemplate::Constant), files))
+    }
+
+    /// The value of a key. Text stays text, also where YAML reads a number.
+    fn key_value(&mut self, kind: &Kind, node: &Node) -> Option<JsonTemplate> {
+        match (kind, &node.kind) {
+            (Kind::Template | Kind::Url(_) | Kind::Text, yaml::Kind::Scalar(scalar)) => {
+                if scalar.text.contains("${") {
+                    self.warn_placeholders(node, &scalar.text);
+                }
+                self.json_string(node)
             }
-            None => JsonTemplate::Object(values),
-        };
-        Some((keys, files))
+            (Kind::Count, _) => self
+                .read(Some(node), Consts::count)
+                .map(|count| JsonTemplate::Constant(count.to_string())),
+            (Kind::List(kind), yaml::Kind::List(items)) => {
+                let items = items.iter().map(|item| self.key_value(kind, item));
+                items.collect::<Option<_>>().map(JsonTemplate::List)
+            }
+            (Kind::Map(kind), yaml::Kind::Map(_)) => {
+                let entries = Fields::of(node).iter().map(|(name, key, value)| {
+                    self.refuse_placeholder(key, name);
+                    Some((name.to_owned(), self.key_value(kind, value)?))
+                });
+                entries.collect::<Option<_>>().map(JsonTemplate::Object)
+            }
+            (Kind::OneOf(kinds), _) => {
+                let kind = kinds.iter().find(|kind| has_form(kind, node));
+                self.key_value(kind.unwrap_or(&Kind::Json), node)
+            }
+            _ => self.json_template(node, BODY_DEPTH_MAX),
+        }
     }
 }
 

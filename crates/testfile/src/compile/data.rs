@@ -230,8 +230,9 @@ impl<'n> Compiler<'n> {
     fn values(&mut self, node: &Node) -> Rows {
         let mut rows = Rows::new();
         for item in items(node) {
-            let row = self.constant_json(item).and_then(|row| {
-                rows.push(&row).map_err(|problem| Draft::error(item.span, problem))
+            let row = self.constant_value(item).and_then(|row| {
+                rows.push(&serde_json::from_str(&row.json_text()).unwrap_or_default())
+                    .map_err(|problem| Draft::error(item.span, problem))
             });
             self.ok(row);
         }

@@ -14,7 +14,13 @@ pub(super) fn apply(root: &mut Node, sets: &[(String, String)], collector: &mut 
             let at = to_u32(begin);
             Ok(Node::text(value, Span { source, start: at, end: at + 1 }))
         } else {
-            yaml::parse(source, &format!("{}{value}", " ".repeat(begin)))
+            let parsed = yaml::parse(source, &format!("{}{value}", " ".repeat(begin)));
+            let span = Span { source, start: to_u32(begin), end: to_u32(begin + value.len()) };
+            if is_yaml(path, value, parsed.as_ref().ok()) {
+                parsed
+            } else {
+                Ok(Node::text(value, span))
+            }
         };
         let outcome =
             read.and_then(|value| put(root, source, path, value).map_err(|draft| vec![draft]));
@@ -22,6 +28,16 @@ pub(super) fn apply(root: &mut Node, sets: &[(String, String)], collector: &mut 
             drafts.into_iter().for_each(|draft| collector.push(draft));
         }
     }
+}
+
+/// Whether a value is meant as YAML. Other text is taken as it was typed: `#fff`, `*x`, `a #1`.
+fn is_yaml(path: &str, value: &str, parsed: Option<&Node>) -> bool {
+    let is_one_value = path.starts_with("vars.");
+    value.trim_start().starts_with(['[', '{', '"', '\''])
+        || parsed.is_some_and(|node| match &node.kind {
+            Kind::Scalar(scalar) => *scalar.text == *value.trim(),
+            Kind::List(_) | Kind::Map(_) => !is_one_value,
+        })
 }
 
 fn put(root: &mut Node, source: u16, path: &str, value: Node) -> Result<(), Draft> {

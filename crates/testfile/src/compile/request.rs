@@ -1,4 +1,4 @@
-//! Requests: URL, headers, body, checks, captures.
+//! Requests: URL, headers, body.
 
 use std::time::Duration;
 
@@ -6,30 +6,26 @@ use base64::Engine as _;
 use hyperscale_model::{BlobHash, Outcome};
 
 use super::steps::Place;
-use super::{Compiler, DATA_BYTES_MAX, Fields, cannot_read, items_or_one, scalar_json};
-use crate::diagnostics::{Draft, Span};
+use super::values::BODY_DEPTH_MAX;
+use super::{Compiler, DATA_BYTES_MAX, Fields, cannot_read, items_or_one};
+use crate::diagnostics::Draft;
 use crate::habits;
-use crate::keys::{AUTH, BODIES, CAPTURE, METHODS};
+use crate::keys::{AUTH, BODIES, METHODS};
 use crate::shape::{Consts, expected, place};
 use crate::yaml::{Kind, Node};
-use hyperscale_expr::{PatternKind, compile_condition, compile_template, compile_whole};
-use hyperscale_expr::{check_json_path, check_regex};
+use hyperscale_expr::{compile_condition, compile_template};
 use hyperscale_model::WorkflowIndex;
-use hyperscale_plan::expr::{Expr, Piece, Template, Value};
-use hyperscale_plan::limits::{CHECKS_MAX, NAME_CHARS_MAX, NAMED_STEPS_MAX, RETRIES_MAX, is_name};
+use hyperscale_plan::expr::{Expr, Piece, Template, Var};
+use hyperscale_plan::limits::{NAME_CHARS_MAX, NAMED_STEPS_MAX, RETRIES_MAX, is_name};
 use hyperscale_plan::units::shorten;
-use hyperscale_plan::{
-    Capture, CaptureFrom, CaptureIndex, Check, CheckIndex, CheckName, JsonTemplate, RequestStep,
-    Retry, StepIndex, StepName,
-};
+use hyperscale_plan::{Check, JsonTemplate, RequestStep, Retry, StepIndex, StepName};
+use hyperscale_protocols::Base;
 use hyperscale_protocols::http::{
     Auth, Body, EventLimit, HttpCall, Part, PartContent, REDIRECTS_MAX, is_connection_header,
     is_header_name, is_method,
 };
 
 const BACKOFF_DEFAULT: Duration = Duration::from_millis(100);
-/// Deepest body with placeholders in it.
-pub(super) const BODY_DEPTH_MAX: usize = 24;
 
 impl<'n> Compiler<'n> {
     pub(super) fn request(
@@ -136,7 +132,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// Warns of placeholders as other tools write them, which would be sent as they are.
-    fn warn_placeholders(&mut self, node: &Node, text: &str) {
+    pub(super) fn warn_placeholders(&mut self, node: &Node, text: &str) {
         let braces = habits::placeholder_in_braces(text)
             .filter(|(written, _)| written.starts_with("{{"))
             .map(|(written, name)| (written.to_owned(), name.to_owned()));
@@ -185,14 +181,13 @@ impl<'n> Compiler<'n> {
         let mut found = Vec::new();
         for (name, key, node) in node.map(Fields::of).into_iter().flat_map(Fields::iter) {
             self.refuse_placeholder(key, name);
-            if let Some(template) = self.template(node) {
-                found.push((name.to_owned(), template));
-            }
+            let values = items_or_one(node).iter().filter_map(|item| self.template(item));
+            found.extend(values.map(|template| (name.to_owned(), template)));
         }
         found
     }
 
-    fn refuse_placeholder(&mut self, key: &Node, name: &str) {
+    pub(super) fn refuse_placeholder(&mut self, key: &Node, name: &str) {
         if name.contains("${") {
             self.collector.push_once(
                 Draft::error(key.span, "keys cannot contain placeholders")
@@ -203,9 +198,22 @@ impl<'n> Compiler<'n> {
     }
 
     /// What a URL may be relative to.
-    fn base_of(&self, url: &Template) -> Option<String> {
-        let is_open = matches!(url.0.first(), Some(Piece::Placeholder(_)));
-        self.target.clone().filter(|_| is_open)
+    fn base_of(&self, url: &Template) -> Option<Base> {
+        let Some(Piece::Placeholder(expr)) = url.0.first() else { return None };
+        self.target.clone().map(if self.is_captured(expr) { Base::Link } else { Base::Target })
+    }
+
+    /// Whether a value comes from a response.
+    pub(super) fn is_captured(&self, expr: &Expr) -> bool {
+        match expr {
+            Expr::Var(Var::Local(local)) => self
+                .runtime
+                .locals
+                .get(local.get())
+                .is_some_and(|name| !self.written_locals.contains(name)),
+            Expr::Var(Var::Published(..)) => true,
+            _ => expr.children().into_iter().any(|child| self.is_captured(child)),
+        }
     }
 
     fn url(&mut self, node: &Node) -> Option<Template> {
@@ -339,28 +347,43 @@ impl<'n> Compiler<'n> {
                 continue;
             }
             if headers.iter().any(|(other, _)| other.eq_ignore_ascii_case(name)) {
-                let message = format!("duplicate header `{name}`");
-                self.collector.push_once(Draft::error(key.span, message).link("steps"));
+                let draft = Draft::error(key.span, format!("duplicate header `{name}`"));
+                self.collector
+                    .push_once(draft.note("write a list for several values").link("steps"));
                 continue;
             }
-            let Some(template) = self.template(node) else { continue };
-            let is_broken = template.0.iter().any(|piece| {
-                matches!(piece, Piece::Text(text) if text.chars().any(|c| c.is_control() && c != '\t'))
-            });
-            if is_broken {
-                let message = "header values cannot contain line breaks";
-                self.collector.push_once(Draft::error(node.span, message).link("steps"));
-            }
-            let is_secret = ["authorization", "cookie", "x-api-key", "proxy-authorization"]
+            let mut values: Vec<Template> = items_or_one(node)
                 .iter()
-                .any(|secret| secret.eq_ignore_ascii_case(name));
-            let is_written = node.as_text().is_some_and(|text| !text.contains("${"));
-            if is_secret && is_written {
-                self.warn_secret(node.span, &format!("the header `{name}`"));
+                .filter_map(|item| self.header_value(name, item))
+                .collect();
+            // RFC 6265, section 5.4, allows only one line.
+            if name.eq_ignore_ascii_case("cookie") && values.len() > 1 {
+                let values_pieces: Vec<Vec<Piece>> =
+                    values.into_iter().map(|value| value.0).collect();
+                values = vec![Template(values_pieces.join(&Piece::Text("; ".to_owned())))];
             }
-            headers.push((name.to_owned(), template));
+            headers.extend(values.into_iter().map(|value| (name.to_owned(), value)));
         }
         headers
+    }
+
+    fn header_value(&mut self, name: &str, node: &Node) -> Option<Template> {
+        let template = self.template(node)?;
+        let is_broken = template.0.iter().any(|piece| {
+            matches!(piece, Piece::Text(text) if text.chars().any(|c| c.is_control() && c != '\t'))
+        });
+        if is_broken {
+            let message = "header values cannot contain line breaks";
+            self.collector.push_once(Draft::error(node.span, message).link("steps"));
+        }
+        let is_secret = ["authorization", "cookie", "x-api-key", "proxy-authorization"]
+            .iter()
+            .any(|secret| secret.eq_ignore_ascii_case(name));
+        let is_written = node.as_text().is_some_and(|text| !text.contains("${"));
+        if is_secret && is_written {
+            self.warn_secret(node.span, &format!("the header `{name}`"));
+        }
+        Some(template)
     }
 
     fn auth(&mut self, node: &'n Node) -> Option<Auth> {
@@ -441,8 +464,8 @@ impl<'n> Compiler<'n> {
     fn graphql(&mut self, fields: Fields<'n>) -> Option<JsonTemplate> {
         let node = fields.get("query")?;
         // Not as other texts: `$id` is a variable of GraphQL here, not a forgotten placeholder.
-        let text = self.read(Some(node), Consts::text)?;
-        let query = compile_template(&text, &self.names(false)).map_err(|e| place(node, e));
+        let text = node.as_text()?;
+        let query = compile_template(text, &self.names(false)).map_err(|e| place(node, e));
         let mut object = vec![("query".to_owned(), JsonTemplate::Text(self.ok(query)?))];
         if let Some(node) = fields.get("variables") {
             self.warn_placeholders_in_json(node);
@@ -517,194 +540,6 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    /// A JSON body. Parts without placeholders become text at once.
-    pub(super) fn json_template(&mut self, node: &Node, depth: usize) -> Option<JsonTemplate> {
-        if depth == 0 {
-            let message =
-                format!("a body with placeholders can have up to {BODY_DEPTH_MAX} levels");
-            self.collector.push_once(Draft::error(node.span, message).link("limits"));
-            return None;
-        }
-        if !has_placeholder(node) {
-            return Some(JsonTemplate::Constant(constant(node).to_string()));
-        }
-        match &node.kind {
-            Kind::List(items) => {
-                let items: Option<Vec<_>> =
-                    items.iter().map(|item| self.json_template(item, depth - 1)).collect();
-                items.map(JsonTemplate::List)
-            }
-            Kind::Map(entries) => {
-                let mut object = Vec::with_capacity(entries.len());
-                for (key, value) in entries {
-                    let name = key.as_text().unwrap_or_default();
-                    self.refuse_placeholder(key, name);
-                    object.push((name.to_owned(), self.json_template(value, depth - 1)?));
-                }
-                Some(JsonTemplate::Object(object))
-            }
-            Kind::Scalar(scalar) => {
-                let whole = compile_whole(&scalar.text, &self.names(false));
-                let whole = self.ok(whole.map_err(|error| place(node, error)))?;
-                match whole.map(|typed| typed.expr) {
-                    Some(Expr::Literal(value)) => {
-                        Some(JsonTemplate::Constant(value.to_json().to_string()))
-                    }
-                    Some(expr) => Some(JsonTemplate::Placeholder(expr)),
-                    None => {
-                        let template = self.template(node)?;
-                        Some(match template.as_literal() {
-                            Some(text) => {
-                                JsonTemplate::Constant(serde_json::Value::from(text).to_string())
-                            }
-                            None => JsonTemplate::Text(template),
-                        })
-                    }
-                }
-            }
-        }
-    }
-
-    pub(super) fn checks(&mut self, step: StepIndex, node: Option<&'n Node>) -> Vec<Check> {
-        let mut checks = Vec::new();
-        for item in node.map(items_or_one).unwrap_or_default() {
-            let (expect, name, warn) = match &item.kind {
-                Kind::Map(_) => {
-                    let fields = Fields::of(item);
-                    let name = self.read(fields.get("name"), Consts::text);
-                    let warn = self.read(fields.get("warn"), Consts::bool).unwrap_or(false);
-                    let Some(expect) = fields.get("expect") else { continue };
-                    (expect, name, warn)
-                }
-                Kind::Scalar(_) => (item, None, false),
-                Kind::List(_) => continue,
-            };
-            let Some(condition) = self.condition(expect, true) else { continue };
-            let name = name.unwrap_or_else(|| {
-                let text = expect.as_text().unwrap_or_default();
-                text.split_whitespace()
-                    .collect::<Vec<_>>()
-                    .join(" ")
-                    .chars()
-                    .take(NAME_CHARS_MAX)
-                    .collect()
-            });
-            if !is_name(&name) {
-                self.error(
-                    item.span,
-                    format!(
-                        "the name of a check must have 1 to {NAME_CHARS_MAX} printable characters"
-                    ),
-                );
-                continue;
-            }
-            let Some(check) = self.check_index(step, name, item.span) else { return checks };
-            checks.push(Check { check, condition, warn });
-        }
-        checks
-    }
-
-    fn check_index(&mut self, step: StepIndex, name: String, span: Span) -> Option<CheckIndex> {
-        let key = (step, name);
-        if let Some(index) = self.check_places.get(&key) {
-            return Some(*index);
-        }
-        if self.checks.len() >= CHECKS_MAX {
-            let message = format!("a test can have up to {CHECKS_MAX} checks");
-            self.collector.push_once(Draft::error(span, message).link("limits"));
-            return None;
-        }
-        let index = CheckIndex(u16::try_from(self.checks.len()).unwrap_or(u16::MAX));
-        self.checks.push(CheckName { step, name: key.1.clone() });
-        self.check_places.insert(key, index);
-        Some(index)
-    }
-
-    pub(super) fn captures(&mut self, node: Option<&'n Node>) -> Vec<Capture> {
-        let mut captures = Vec::new();
-        for (name, key, node) in node.map(Fields::of).into_iter().flat_map(Fields::iter) {
-            let fields = Fields::of(node);
-            let Some(from) = self.capture_from(key, node) else { continue };
-            let default = fields.get("default").and_then(|node| {
-                let json = self.constant_json(node);
-                self.ok(json).map(|json| Value::from_json(&json))
-            });
-            let index = match self.word(fields.get("index")).as_deref() {
-                Some("all") => CaptureIndex::All,
-                Some("random") => CaptureIndex::Random,
-                _ => CaptureIndex::First,
-            };
-            // Without an index the name was refused before.
-            if let Some(local) = self.local_index(name) {
-                captures.push(Capture { local, from, default, index });
-            }
-        }
-        captures
-    }
-
-    fn capture_from(&mut self, key: &Node, node: &'n Node) -> Option<CaptureFrom> {
-        const SOURCES: &[&str] = &["json", "regex", "header", "cookie", "body", "status"];
-        let fields = Fields::of(node);
-        let mut found = SOURCES.iter().filter_map(|name| fields.entry(name));
-        let (Some((source, value)), None) = (found.next(), found.next()) else {
-            let is_known = fields.iter().all(|(name, ..)| CAPTURE.has(name));
-            let is_mapping = matches!(node.kind, Kind::Map(_));
-            if is_known
-                && is_mapping
-                && fields.get("css").is_none()
-                && fields.get("xpath").is_none()
-            {
-                self.collector.push_once(
-                    Draft::error(key.span, "a capture needs exactly one source")
-                        .note("specify one of: json, regex, header, cookie, body, status; for example `{ json: \"$.id\" }`")
-                        .link("captures"),
-                );
-            }
-            return None;
-        };
-        if let Some(name @ ("body" | "status")) = source.as_text() {
-            if self.read(Some(value), Consts::bool) == Some(false) {
-                self.error(value.span, format!("`{name}` must be `true`"));
-            }
-            return Some(if name == "body" { CaptureFrom::Body } else { CaptureFrom::Status });
-        }
-        let text = self.read(Some(value), Consts::text)?;
-        let refuse = |problem: String| Draft::error(value.span, problem).link("captures");
-        let kind = match source.as_text() {
-            Some("json") => Some(PatternKind::Json),
-            Some("regex") => Some(PatternKind::Regex),
-            _ => None,
-        };
-        let is_new = if let Some(kind) = kind {
-            let whole = 0..text.len().max(1);
-            let taken = self.consts.budget.take_pattern(&whole, kind, &text);
-            self.ok(taken.map_err(|error| place(value, error)))?
-        } else {
-            false
-        };
-        let from = match source.as_text().unwrap_or_default() {
-            "json" if !is_new => Ok(CaptureFrom::Json(text)),
-            "regex" if !is_new => Ok(CaptureFrom::Regex(text)),
-            "json" => match check_json_path(&text) {
-                Ok(()) => Ok(CaptureFrom::Json(text)),
-                Err(error) => {
-                    Err(refuse(format!("invalid JSONPath `{}`: {error}", shorten(&text))))
-                }
-            },
-            "regex" => match check_regex(&text) {
-                Ok(()) => Ok(CaptureFrom::Regex(text)),
-                Err(error) => Err(refuse(format!("invalid regular expression: {error}"))),
-            },
-            "header" if !is_header_name(&text) => {
-                Err(refuse(format!("`{}` is not a valid header name", shorten(&text))))
-            }
-            "header" => Ok(CaptureFrom::Header(text)),
-            _ if text.is_empty() => Err(refuse("the cookie name is missing".to_owned())),
-            _ => Ok(CaptureFrom::Cookie(text)),
-        };
-        self.ok(from)
-    }
-
     pub(super) fn retry(&mut self, node: &'n Node) -> Retry {
         let fields = Fields::of(node);
         let times = self
@@ -766,29 +601,6 @@ fn reads_errors(check: &Node) -> bool {
         Kind::Scalar(scalar) => scalar.text.contains("$.errors"),
         Kind::List(items) => items.iter().any(reads_errors),
         Kind::Map(entries) => entries.iter().any(|(_, value)| reads_errors(value)),
-    }
-}
-
-fn has_placeholder(node: &Node) -> bool {
-    match &node.kind {
-        Kind::Scalar(scalar) => scalar.text.contains("${"),
-        Kind::List(items) => items.iter().any(has_placeholder),
-        Kind::Map(entries) => entries.iter().any(|(key, value)| {
-            key.as_text().is_some_and(|text| text.contains("${")) || has_placeholder(value)
-        }),
-    }
-}
-
-fn constant(node: &Node) -> serde_json::Value {
-    match &node.kind {
-        Kind::Scalar(scalar) => scalar_json(scalar),
-        Kind::List(items) => items.iter().map(constant).collect(),
-        Kind::Map(entries) => serde_json::Value::Object(
-            entries
-                .iter()
-                .map(|(key, value)| (key.as_text().unwrap_or_default().to_owned(), constant(value)))
-                .collect(),
-        ),
     }
 }
 

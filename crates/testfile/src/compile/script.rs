@@ -6,8 +6,8 @@ use hyperscale_expr::nearest;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{Script, ScriptIndex, ScriptPart, ScriptStep};
 
-use super::request::BODY_DEPTH_MAX;
 use super::steps::Place;
+use super::values::BODY_DEPTH_MAX;
 use super::{Compiler, Fields};
 use crate::diagnostics::Draft;
 use crate::shape::Consts;

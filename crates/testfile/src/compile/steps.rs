@@ -229,6 +229,11 @@ impl<'n> Compiler<'n> {
                     let value = self.expression(node);
                     let local = self.local_index(name);
                     if let (Some(local), Some(value)) = (local, value) {
+                        if self.is_captured(&value.expr) {
+                            self.written_locals.remove(name);
+                        } else {
+                            self.written_locals.insert(name.to_owned());
+                        }
                         sets.push(Action::Set { local, value: value.expr });
                     }
                 }

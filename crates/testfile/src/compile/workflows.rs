@@ -302,7 +302,7 @@ impl<'n> Compiler<'n> {
             Kind::Map(_) => {
                 let mut wanted = Vec::new();
                 for (name, name_key, value) in Fields::of(node).iter() {
-                    if self.identifier(name_key, "a published value").is_none() {
+                    if self.field_name(name_key, "a published value").is_none() {
                         continue;
                     }
                     let inner = Fields::of(value);

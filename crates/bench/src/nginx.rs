@@ -1,0 +1,47 @@
+//! nginx as the target, on the first core.
+
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::Context as _;
+
+use crate::clock;
+use crate::process::{Core, Running, run, spawn};
+
+/// Starts nginx with HTTP/2 over TLS; returns it and its URL.
+pub(crate) fn with_tls(directory: &Path) -> anyhow::Result<(Running, String)> {
+    let request = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=bench";
+    run(Command::new("openssl").args(request.split(' ')).current_dir(directory), Core::Any)?;
+    let server = " ssl http2; ssl_protocols TLSv1.3; ssl_certificate cert.pem; \
+                  ssl_certificate_key key.pem; return 200 ok;";
+    start(directory, "https", server)
+}
+
+/// Starts nginx with the files of a directory, and a tiny response at `/`; returns it and its URL.
+pub(crate) fn with_files(directory: &Path) -> anyhow::Result<(Running, String)> {
+    let server = "; root .; open_file_cache max=9; types { application/json json; text/html html; } \
+                  location = / { return 200 ok; }";
+    start(directory, "http", server)
+}
+
+fn start(directory: &Path, scheme: &str, server: &str) -> anyhow::Result<(Running, String)> {
+    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
+    let address = address.context("a free port")?;
+    let config = format!(
+        "daemon off; master_process off; pid nginx.pid; error_log error.log; events {{}} http {{ \
+         access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; \
+         uwsgi_temp_path .; scgi_temp_path .; keepalive_requests 100000000; \
+         http2_max_concurrent_streams 16; server {{ listen {address}{server} }} }}"
+    );
+    let file = directory.join("nginx.conf");
+    std::fs::write(&file, config).context("writing the configuration of nginx")?;
+    let mut command = Command::new("nginx");
+    command.arg("-p").arg(directory).arg("-c").arg(file);
+    let nginx = Running(spawn(&mut command, Core::First)?);
+    clock::until("nginx listens", Duration::from_secs(10), || {
+        Ok(TcpStream::connect(address).is_ok())
+    })?;
+    Ok((nginx, format!("{scheme}://{address}/")))
+}

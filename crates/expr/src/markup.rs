@@ -1,0 +1,93 @@
+//! Values in HTML and XML, by CSS selectors and XPaths.
+
+mod css;
+mod nodes;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod xml;
+mod xpath;
+
+use std::cell::OnceCell;
+
+use html5ever::tendril::TendrilSink as _;
+use scraper::{Html, HtmlTreeSink};
+
+use crate::{EvalError, ResponseFields, Unreadable};
+use nodes::Nodes;
+
+pub(crate) use css::Css;
+pub(crate) use xpath::XPath;
+
+/// Deepest nesting of elements, as in browsers. The work of the HTML parser grows with it.
+const DEPTH_MAX: usize = 512;
+/// Most nodes of a tree; each takes about 150 bytes.
+const NODES_MAX: usize = 1 << 20;
+/// Bytes of HTML that are parsed between two looks at the limits.
+const CHUNK_BYTES: usize = 8 << 10;
+
+type Refusal = (Unreadable, String);
+
+fn too_large() -> Refusal {
+    let why = format!("the document has more than {DEPTH_MAX} levels or {NODES_MAX} nodes");
+    (Unreadable::TooLarge, why)
+}
+
+/// Tells the response that it could not be searched, so that no `default` hides that.
+fn refuse(response: &dyn ResponseFields, (cause, why): &Refusal) -> EvalError {
+    response.note_unread(*cause, why);
+    EvalError(why.clone())
+}
+
+/// The trees of a response, which all checks and captures of its step share.
+#[derive(Debug, Default)]
+pub struct Trees {
+    html: OnceCell<Result<Box<Html>, Refusal>>,
+    nodes: OnceCell<Result<Nodes, Refusal>>,
+}
+
+impl Trees {
+    /// The page as a browser without scripts builds it.
+    fn html(&self, text: &str) -> Result<&Html, &Refusal> {
+        self.html.get_or_init(|| parse_html(text).map(Box::new)).as_deref()
+    }
+
+    /// The nodes of XML, or of HTML.
+    fn nodes(&self, text: &str, content_type: &str) -> Result<&Nodes, &Refusal> {
+        let html = || self.html(text).map_err(Clone::clone).and_then(Nodes::of_html);
+        let read = || {
+            let kind = content_type.split(';').next().unwrap_or_default().trim();
+            let (kind, text) = (kind.to_ascii_lowercase(), text.trim_ascii_start());
+            let is_declared = text.starts_with("<?xml");
+            if kind.contains("html") {
+                // Many servers call everything HTML.
+                let xml = is_declared.then(|| xml::parse(text).ok()).flatten();
+                return xml.map_or_else(html, Ok);
+            }
+            if is_declared || (kind.ends_with("xml") && text.starts_with('<')) {
+                return xml::parse(text);
+            }
+            xml::parse(text).or_else(|_not_xml| html())
+        };
+        self.nodes.get_or_init(read).as_ref()
+    }
+}
+
+fn parse_html(mut text: &str) -> Result<Html, Refusal> {
+    let sink = HtmlTreeSink::new(Html::new_document());
+    let mut parser = html5ever::parse_document(sink, html5ever::ParseOpts::default());
+    while !text.is_empty() {
+        let chunk;
+        (chunk, text) = text.split_at(text.ceil_char_boundary(CHUNK_BYTES));
+        parser.process(chunk.into());
+        let page = parser.tokenizer.sink.sink.0.borrow();
+        let mut nodes = page.tree.nodes();
+        let count = nodes.len();
+        let is_deep =
+            nodes.next_back().is_some_and(|last| last.ancestors().nth(DEPTH_MAX).is_some());
+        if count > NODES_MAX || is_deep {
+            return Err(too_large());
+        }
+    }
+    Ok(parser.finish())
+}

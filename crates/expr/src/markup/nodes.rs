@@ -1,0 +1,186 @@
+//! A document as XPaths see it: a table of nodes in document order, from HTML or from XML.
+
+use std::cell::Cell;
+use std::cmp::Ordering;
+use std::rc::Rc;
+
+use scraper::{Html, Node};
+use xpath_eval::{ExpandedName, NodeKind};
+
+use super::{DEPTH_MAX, NODES_MAX, Refusal, too_large};
+
+#[derive(Debug)]
+struct Entry {
+    kind: NodeKind,
+    namespace: Option<Rc<str>>,
+    name: String,
+    text: String,
+    parent: usize,
+    /// The place after its last descendant. The attributes of an element follow it directly.
+    end: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Nodes {
+    entries: Vec<Entry>,
+    /// The elements that are open while it is built.
+    open: Vec<usize>,
+    /// Each prefix of the document, with the first namespace that it stands for.
+    pub(super) prefixes: Vec<(String, Rc<str>)>,
+    /// How many more nodes a search may visit. After that, nodes seem to have no children.
+    pub(super) visits: Cell<usize>,
+}
+
+impl Nodes {
+    pub(super) fn new() -> Self {
+        let (name, text) = (String::new(), String::new());
+        let root = Entry { kind: NodeKind::Root, namespace: None, name, text, parent: 0, end: 1 };
+        Self { entries: vec![root], open: vec![0], prefixes: Vec::new(), visits: Cell::new(0) }
+    }
+
+    pub(super) fn of_html(page: &Html) -> Result<Self, Refusal> {
+        let mut nodes = Self::new();
+        let mut levels = vec![page.tree.root().children()];
+        while let Some(level) = levels.last_mut() {
+            let Some(node) = level.next() else {
+                levels.pop();
+                nodes.close();
+                continue;
+            };
+            match node.value() {
+                Node::Element(element) => {
+                    nodes.add(NodeKind::Element, (None, element.name()), "")?;
+                    for (name, value) in element.attrs() {
+                        nodes.add(NodeKind::Attribute, (None, name), value)?;
+                    }
+                    levels.push(node.children());
+                }
+                Node::Text(text) => nodes.add(NodeKind::Text, (None, ""), text)?,
+                Node::Comment(text) => nodes.add(NodeKind::Comment, (None, ""), text)?,
+                _ => {}
+            }
+        }
+        Ok(nodes)
+    }
+
+    /// Adds a node to the open element. An element stays open itself.
+    pub(super) fn add(
+        &mut self,
+        kind: NodeKind,
+        (namespace, name): (Option<Rc<str>>, &str),
+        text: &str,
+    ) -> Result<(), Refusal> {
+        let (at, parent) = (self.entries.len(), self.open.last().copied().unwrap_or(0));
+        if at >= NODES_MAX || self.open.len() > DEPTH_MAX {
+            return Err(too_large());
+        }
+        let last = &mut self.entries[at - 1];
+        if (kind, last.kind, last.parent) == (NodeKind::Text, NodeKind::Text, parent) {
+            last.text.push_str(text);
+            return Ok(());
+        }
+        let (name, text) = (name.to_owned(), text.to_owned());
+        self.entries.push(Entry { kind, namespace, name, text, parent, end: at + 1 });
+        if kind == NodeKind::Element {
+            self.open.push(at);
+        }
+        Ok(())
+    }
+
+    /// Ends the open element, or at last the document.
+    pub(super) fn close(&mut self) {
+        if let Some(at) = self.open.pop() {
+            self.entries[at].end = self.entries.len();
+        }
+    }
+
+    pub(super) const fn root(&self) -> NodeRef<'_> {
+        NodeRef { nodes: self, at: 0 }
+    }
+
+    fn visit(&self, count: usize) -> bool {
+        self.visits.set(self.visits.get().saturating_sub(count));
+        self.visits.get() > 0
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NodeRef<'a> {
+    nodes: &'a Nodes,
+    at: usize,
+}
+
+impl PartialEq for NodeRef<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.at == other.at
+    }
+}
+
+impl Eq for NodeRef<'_> {}
+
+impl<'a> NodeRef<'a> {
+    fn entry(self) -> &'a Entry {
+        &self.nodes.entries[self.at]
+    }
+
+    /// Its attributes, and then its children.
+    fn below(self) -> impl Iterator<Item = Self> + 'a {
+        let (nodes, end) = (self.nodes, self.entry().end);
+        let within = move |at: usize| (at < end && nodes.visit(1)).then_some(Self { nodes, at });
+        std::iter::successors(within(self.at + 1), move |node| within(node.entry().end))
+    }
+}
+
+impl<'a> xpath_eval::Node<'a> for NodeRef<'a> {
+    fn kind(self) -> NodeKind {
+        self.entry().kind
+    }
+
+    fn parent(self) -> Option<Self> {
+        (self.at > 0 && self.nodes.visit(1)).then(|| Self { at: self.entry().parent, ..self })
+    }
+
+    fn children(self) -> impl Iterator<Item = Self> + 'a {
+        self.below().skip_while(|node| node.kind() == NodeKind::Attribute)
+    }
+
+    fn attributes(self) -> impl Iterator<Item = Self> + 'a {
+        self.below().take_while(|node| node.kind() == NodeKind::Attribute)
+    }
+
+    fn namespaces(self) -> impl Iterator<Item = Self> + 'a {
+        std::iter::empty()
+    }
+
+    fn expanded_name(self) -> Option<ExpandedName> {
+        let Entry { namespace, name, .. } = self.entry();
+        let namespace_uri = namespace.as_deref().map(str::to_owned);
+        (!name.is_empty()).then(|| ExpandedName { namespace_uri, local_name: name.clone() })
+    }
+
+    /// A name without a prefix matches in any namespace: a test cannot declare a default one.
+    fn has_expanded_name(self, namespace: Option<&str>, name: &str) -> bool {
+        let entry = self.entry();
+        entry.name == name && (namespace.is_none() || namespace == entry.namespace.as_deref())
+    }
+
+    fn string_value(self) -> String {
+        let entry = self.entry();
+        let within = &self.nodes.entries[self.at + 1..entry.end];
+        if !self.nodes.visit(1 + within.len()) {
+            return String::new();
+        }
+        let texts = within.iter().filter(|entry| entry.kind == NodeKind::Text);
+        let text: String = [entry].into_iter().chain(texts).map(|entry| &*entry.text).collect();
+        self.nodes.visit(text.len() / 16);
+        text
+    }
+
+    fn document_order(self, other: Self) -> Ordering {
+        self.at.cmp(&other.at)
+    }
+
+    fn is_id_attribute(self) -> bool {
+        self.entry().name == "id"
+    }
+}

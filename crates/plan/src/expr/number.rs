@@ -1,0 +1,203 @@
+//! Numbers that keep the text in which they were written.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Value;
+
+/// A number that neither an `i64` nor an `f64` would print as it was written: `1.10`, `007`, `0x1F`,
+/// or an ID of twenty digits. It is passed on as that text, and counts by its value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Written {
+    #[serde(rename = "$written_number")]
+    text: Arc<str>,
+}
+
+impl Value {
+    /// The number that JSON, YAML or an expression writes like this.
+    #[must_use]
+    pub fn number(text: &str) -> Self {
+        let digits = text.strip_prefix('-').unwrap_or(text);
+        if let Ok(whole) = text.parse::<i64>() {
+            if text == "0" || !digits.starts_with(['0', '+']) {
+                return Self::Int(whole);
+            }
+        } else if let Ok(float) = text.parse::<f64>()
+            && prints_as(float, text)
+        {
+            return Self::Float(float);
+        }
+        Self::Written(Written { text: text.into() })
+    }
+
+    /// The value for calculations: a written number becomes the nearest ordinary one.
+    #[must_use]
+    pub fn plain(self) -> Self {
+        let Self::Written(number) = &self else { return self };
+        match number.whole().map(i64::try_from) {
+            Some(Ok(whole)) => Self::Int(whole),
+            Some(Err(_)) | None => Self::Float(number.to_f64()),
+        }
+    }
+}
+
+/// Whether a template and JSON both write a number like this.
+fn prints_as(float: f64, text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    let Some((whole, fraction)) = digits.split_once('.') else { return false };
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
+    let is_shortest = is_digits(whole)
+        && is_digits(fraction)
+        && !fraction.ends_with('0')
+        && (whole == "0" || !whole.starts_with('0'));
+    // An `f64` keeps any fifteen digits. JSON has an exponent outside this range.
+    is_shortest
+        && (1e-5..1e15).contains(&float.abs())
+        && (digits.len() <= 16 || float.to_string() == text)
+}
+
+impl Written {
+    /// The number as it was written.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// Its value, if it is written as a whole number of at most 38 digits.
+    #[must_use]
+    pub fn whole(&self) -> Option<i128> {
+        match self.text.strip_prefix("0x") {
+            Some(digits) => i128::from_str_radix(digits, 16).ok(),
+            None => self.text.parse().ok(),
+        }
+    }
+
+    /// The nearest `f64`.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "it is the nearest one")]
+    pub fn to_f64(&self) -> f64 {
+        self.text.parse().unwrap_or_else(|_| self.whole().map_or(f64::NAN, |whole| whole as f64))
+    }
+
+    /// Whether it is a code that only looks like a number, and that JSON can only carry as a
+    /// string: `01234`, `+4915112345678`, `0x1F`.
+    #[must_use]
+    pub fn is_code(&self) -> bool {
+        match self.text.strip_prefix('-').unwrap_or(&self.text).as_bytes() {
+            [b'0', b'0'..=b'9' | b'x', ..] => true,
+            [b'+', digits @ ..] => digits.iter().all(u8::is_ascii_digit),
+            _ => false,
+        }
+    }
+
+    /// Appends it as JSON, which has no `+` in front and needs digits on both sides of a point.
+    pub(super) fn write_json(&self, out: &mut String) {
+        if self.is_code() {
+            return super::value::quote(&self.text, out);
+        }
+        let (is_negative, whole, fraction, exponent) = self.parts();
+        let whole = Some(whole.trim_start_matches('0')).filter(|digits| !digits.is_empty());
+        out.extend([if is_negative { "-" } else { "" }, whole.unwrap_or("0")]);
+        match fraction {
+            Some("") => out.push_str(".0"),
+            Some(digits) => out.extend([".", digits]),
+            None => {}
+        }
+        out.push_str(exponent);
+    }
+
+    /// Whether it is negative, the digits before and after the point, and the exponent with its `e`.
+    fn parts(&self) -> (bool, &str, Option<&str>, &str) {
+        let unsigned = self.text.trim_start_matches(['+', '-']);
+        let (digits, exponent) =
+            unsigned.split_at(unsigned.find(['e', 'E']).unwrap_or(unsigned.len()));
+        let (whole, fraction) =
+            digits.split_once('.').map_or((digits, None), |(a, b)| (a, Some(b)));
+        (self.text.starts_with('-'), whole, fraction, exponent)
+    }
+
+    /// The sign, the power of ten of the first digit, and the digits without zeros around them.
+    fn scientific(&self) -> (i8, i64, String) {
+        if let Some(whole) = self.whole().filter(|_| self.text.starts_with("0x")) {
+            return Self::from(whole).scientific();
+        }
+        let (is_negative, whole, fraction, exponent) = self.parts();
+        let all = [whole, fraction.unwrap_or_default()].concat();
+        let digits = all.trim_start_matches('0');
+        if digits.is_empty() {
+            return (0, 0, String::new());
+        }
+        let length = |text: &str| i64::try_from(text.len()).unwrap_or(i64::MAX);
+        let exponent = exponent.get(1..).and_then(|digits| digits.parse().ok()).unwrap_or(0);
+        let power = (length(whole) - length(&all) + length(digits)).saturating_add(exponent);
+        (if is_negative { -1 } else { 1 }, power, digits.trim_end_matches('0').to_owned())
+    }
+
+    /// Compares by value, with all digits.
+    #[must_use]
+    pub fn order(&self, other: &Self) -> Ordering {
+        let (ours, theirs) = (self.scientific(), other.scientific());
+        if ours.0 < 0 && theirs.0 < 0 { theirs.cmp(&ours) } else { ours.cmp(&theirs) }
+    }
+}
+
+impl From<i128> for Written {
+    fn from(whole: i128) -> Self {
+        Self { text: whole.to_string().into() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn codes_are_strings_in_json_and_fractions_get_their_digits() {
+        let rows = [
+            ("01234", "\"01234\""),
+            ("+4915112345678", "\"+4915112345678\""),
+            ("0x1F", "\"0x1F\""),
+            (".5", "0.5"),
+            ("+5.", "5.0"),
+            ("-.5e3", "-0.5e3"),
+        ];
+        for (text, json) in rows {
+            assert_eq!(Value::number(text).to_string(), text);
+            assert_eq!(Value::number(text).json_text(), json);
+        }
+    }
+
+    #[test]
+    fn numbers_are_compared_with_all_their_digits() {
+        let rising = ["-1e30", "-1.50", "-0", "0.10", "007", "0x1F", "9007199254740993"];
+        let rising = [&rising[..], &["18446744073709551557", "18446744073709551558"]].concat();
+        for (i, a) in rising.iter().enumerate() {
+            for (j, b) in rising.iter().enumerate() {
+                assert_eq!(Value::number(a).order(&Value::number(b)), Some(i.cmp(&j)), "{a} {b}");
+            }
+        }
+        for (a, b) in [("1.10", "1.1"), ("1e3", "1000"), ("007", "7"), ("100e-2", "1.0")] {
+            assert!(Value::number(a).equals(&Value::number(b)), "{a} {b}");
+        }
+        assert!(!Value::number("9007199254740993.0").equals(&Value::Int(9_007_199_254_740_992)));
+    }
+
+    proptest! {
+        #[test]
+        fn a_number_of_json_keeps_its_text_in_templates_json_and_plans(
+            text in "-?(0|[1-9][0-9]{0,24})(\\.0{0,7}[0-9]{1,20})?([eE][+-]?[0-9]{1,3})?",
+        ) {
+            let value = Value::number(&text);
+            let stored = serde_json::to_string(&value).unwrap();
+
+            prop_assert_eq!(&value.to_string(), &text);
+            prop_assert_eq!(&value.json_text(), &text);
+            prop_assert_eq!(serde_json::from_str::<Value>(&stored).unwrap(), value);
+        }
+    }
+}

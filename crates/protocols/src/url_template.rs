@@ -1,0 +1,248 @@
+//! URLs with placeholders. A value may add segments and parameters, but it never removes or cuts
+//! off a part of what the test wrote.
+
+use std::ops::Range;
+
+use hyperscale_expr::{EvalError, Evaluate as _, Scope};
+use hyperscale_plan::expr::{Expr, Piece, Template, Var};
+use url::Url;
+
+/// What a URL that begins with a placeholder may be relative to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Base {
+    /// The value is a link of a response: `/` is the root of this URL's server.
+    Link(String),
+    /// The value is a path below this URL, like a fixed one.
+    Target(String),
+}
+
+impl Base {
+    /// As a plan has it. A target never ends with `/`, and earlier releases know only links.
+    pub(crate) fn to_text(&self) -> String {
+        match self {
+            Self::Link(url) => url.clone(),
+            Self::Target(url) => format!("{url}/"),
+        }
+    }
+
+    pub(crate) fn of_text(text: String) -> Self {
+        text.strip_suffix('/').map(str::to_owned).map_or(Self::Link(text), Self::Target)
+    }
+
+    fn join(&self, text: &str) -> Result<Url, String> {
+        let (Self::Link(base) | Self::Target(base)) = self;
+        let url = Url::parse(base).map_err(|error| error.to_string())?;
+        let path = url.path().trim_end_matches('/');
+        let has_path = text
+            .strip_prefix(path)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']));
+        let joined = match self {
+            _ if has_path || path.is_empty() || text.starts_with("//") || text.starts_with('?') => {
+                url.join(text)
+            }
+            Self::Target(_) => {
+                Url::parse(&format!("{base}/{}", text.strip_prefix('/').unwrap_or(text)))
+            }
+            Self::Link(_) if text.starts_with('/') => url.join(text),
+            Self::Link(_) => {
+                return Err("it is relative to a page, which is not known here".to_owned());
+            }
+        };
+        joined.map_err(|error| error.to_string())
+    }
+}
+
+/// Whether a value can come from a response.
+fn is_learned(expr: &Expr) -> bool {
+    matches!(expr, Expr::Var(Var::Local(_) | Var::Published(..)))
+        || expr.children().into_iter().any(is_learned)
+}
+
+/// Whether a URL that begins like this has reached its path.
+fn has_reached_path(text: &str) -> bool {
+    text.split_once("://").map_or(text, |(_, rest)| rest).contains(['/', '?'])
+}
+
+/// Fills in the placeholders of a URL.
+///
+/// # Errors
+///
+/// If a placeholder has no value, or the result would not be sent as it is.
+pub(crate) fn render(
+    template: &Template,
+    base: Option<&Base>,
+    scope: &mut dyn Scope,
+) -> Result<Url, EvalError> {
+    let mut text = String::new();
+    // Where values with a `.` are, which could be a step back.
+    let mut dotted: Vec<Range<usize>> = Vec::new();
+    // Only text that is unchanged is shown: secrets in it can still be masked.
+    let mut is_unchanged = true;
+    let invalid = |why: &str| EvalError(format!("invalid URL: {why}"));
+    for (at, piece) in template.0.iter().enumerate() {
+        let expr = match piece {
+            Piece::Text(fixed) => {
+                text.push_str(fixed);
+                continue;
+            }
+            Piece::Placeholder(expr) => expr,
+        };
+        let (start, later) = (text.len(), &template.0[at + 1..]);
+        std::fmt::Write::write_fmt(&mut text, format_args!("{}", expr.eval(scope)?))
+            .unwrap_or_default();
+        if !text[start..].contains(|c: char| c <= ' ' || "#\\?.%\u{7f}".contains(c)) {
+            continue;
+        }
+        let written = text.split_off(start);
+        let is_whole = !has_reached_path(&text);
+        let is_link = is_whole && is_learned(expr);
+        // Browsers drop the blanks around a link, and never send its fragment.
+        let value = if is_whole { written.trim_ascii() } else { &written };
+        let value = if is_link { value.split('#').next().unwrap_or_default() } else { value };
+        if value.contains(|c: char| c.is_ascii_control()) {
+            return Err(invalid("a value contains a line break or another control character"));
+        }
+        if is_whole && value.contains('#') {
+            return Err(invalid("a value contains `#`; fragments are never sent"));
+        }
+        let has_path_later = || {
+            let fixed = |piece: &Piece| matches!(piece, Piece::Text(fixed) if fixed.starts_with('/') || fixed.contains('?'));
+            later.iter().any(fixed)
+        };
+        let mut in_query = text.contains('?');
+        for c in value.chars() {
+            match c {
+                '#' => text.push_str("%23"),
+                ' ' => text.push_str("%20"),
+                '\\' if !in_query => text.push_str("%5C"),
+                '?' if !in_query && has_path_later() => text.push_str("%3F"),
+                _ => {
+                    in_query |= c == '?';
+                    text.push(c);
+                }
+            }
+        }
+        is_unchanged &= text[start..] == written;
+        if !is_link && value.contains(['.', '%']) {
+            dotted.push(start..text.len());
+        }
+    }
+    if dotted.iter().any(|value| has_dot_segment(&text, value)) {
+        return Err(invalid("a value is the segment `.` or `..`, which would be removed"));
+    }
+    let url = match (Url::parse(&text), base) {
+        (Err(url::ParseError::RelativeUrlWithoutBase), Some(base)) => base.join(&text),
+        (parsed, _) => parsed.map_err(|error| error.to_string()),
+    };
+    let url = url.map_err(|why| match is_unchanged && !text.contains('@') {
+        true => EvalError(format!("invalid URL `{text}`: {why}")),
+        false => invalid(&why),
+    })?;
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(EvalError("the URL contains credentials; use `auth`".to_owned()));
+    }
+    Ok(url)
+}
+
+/// Whether a segment of the path that a value is part of is `.` or `..`.
+fn has_dot_segment(text: &str, value: &Range<usize>) -> bool {
+    let mut start = 0;
+    text.split('?').next().unwrap_or_default().split('/').any(|segment| {
+        let place = start..start + segment.len();
+        start = place.end + 1;
+        let is = |dots: &&str| segment.eq_ignore_ascii_case(dots);
+        place.start < value.end
+            && value.start < place.end
+            && [".", "..", "%2e", "%2e%2e", ".%2e", "%2e."].iter().any(is)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_model::SplitMix;
+    use hyperscale_plan::expr::Value;
+    use hyperscale_plan::{DataIndex, LocalIndex};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    struct One<'a>(&'a str, SplitMix);
+
+    impl Scope for One<'_> {
+        fn variable(&self, _: &Var) -> Result<Value, EvalError> {
+            Ok(Value::text(self.0))
+        }
+
+        fn random(&mut self) -> &mut SplitMix {
+            &mut self.1
+        }
+    }
+
+    /// `ROW` is a value of a data file, and `LINK` a captured one. The target has the path `/api`.
+    fn rendered(url: &str, value: &str) -> Result<String, String> {
+        let target = "http://h/api".to_owned();
+        let (mark, var, base) = match url.contains("ROW") {
+            true => ("ROW", Var::Row(DataIndex(0)), Base::Target(target)),
+            false => ("LINK", Var::Local(LocalIndex(0)), Base::Link(target)),
+        };
+        let (before, after) = url.split_once(mark).unwrap();
+        let hole = vec![Piece::Placeholder(Expr::Var(var))];
+        let template =
+            Template([Template::literal(before).0, hole, Template::literal(after).0].concat());
+        let base = Base::of_text(base.to_text());
+        let url = render(&template, Some(&base), &mut One(value, SplitMix::new(0)));
+        url.map(String::from).map_err(|error| error.0)
+    }
+
+    #[test]
+    fn values_arrive_as_they_are() {
+        let rows = [
+            ("http://h/b/ROW/r?p=1", "C# basics", "http://h/b/C%23%20basics/r?p=1"),
+            ("http://h/b/ROW/r", "CORP\\jo", "http://h/b/CORP%5Cjo/r"),
+            ("http://h/b/ROW/r", "why?", "http://h/b/why%3F/r"),
+            ("http://h/b/ROW", "a/b.txt?x=1 ", "http://h/b/a/b.txt?x=1%20"),
+            ("http://h/?q=ROW&p=1", "#1/../", "http://h/?q=%231/../&p=1"),
+            ("ROW", "/items", "http://h/api/items"),
+            ("ROW", "items/7", "http://h/api/items/7"),
+            ("ROW", "/api/items", "http://h/api/items"),
+            ("ROW", "/apiary", "http://h/api/apiary"),
+            ("ROW/x", " https://other/a\n", "https://other/a/x"),
+            ("LINK", "/login?next=1#top", "http://h/login?next=1"),
+            ("http://hLINK", "/a/../pay#top", "http://h/pay"),
+        ];
+        for (url, value, expected) in rows {
+            assert_eq!(rendered(url, value).as_deref(), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn what_would_be_sent_as_something_else_is_not_sent() {
+        let rows = [
+            ("http://h/b/ROW/r", "..", "`.` or `..`"),
+            ("http://h/b/LINK/r", "%2E%2e", "`.` or `..`"),
+            ("http://h/b/.ROW", ".", "`.` or `..`"),
+            ("http://h/b/ROW", "a\tb", "control character"),
+            ("ROW", "/b/C# basics", "fragments"),
+            ("ROW", "http://ann:secret@h/", "credentials"),
+            ("http://LINK/", "ann@h", "credentials"),
+            ("LINK", "items/7", "relative to a page"),
+        ];
+        for (url, value, expected) in rows {
+            let error = rendered(url, value).unwrap_err();
+            assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_value_never_changes_what_stands_around_it(value in "[a./\\\\#?@: \té]{1,6}") {
+            if let Ok(url) = rendered("http://h/b/ROW/r?p=1", &value) {
+                let inner = url.strip_prefix("http://h/b/").and_then(|it| it.strip_suffix("/r?p=1"));
+                let inner = percent_encoding::percent_decode_str(inner.unwrap()).decode_utf8().unwrap();
+                prop_assert_eq!(inner, value);
+            } else {
+                prop_assert!(value.contains(['.', '\t']));
+            }
+        }
+    }
+}

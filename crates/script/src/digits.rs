@@ -1,0 +1,113 @@
+//! Numbers on their way from a test file through a script and back.
+
+use std::ops::Range;
+
+use rquickjs::{Ctx, Function, Result, Value};
+
+/// Begins a string that stands for a `BigInt`. Unicode keeps this character for such uses.
+const MARK: char = '\u{fdd0}';
+/// A `Number` holds all whole numbers up to this one.
+const SAFE_MAX: u64 = (1 << 53) - 1;
+
+/// What JavaScript would lose of the numbers in an argument.
+pub(crate) struct Digits {
+    /// The argument with strings in place of its large whole numbers, if it has any.
+    marked: Option<String>,
+    /// The fractions that have more digits than a `Number` keeps, each with that `Number`.
+    long: Vec<(f64, String)>,
+}
+
+/// The places of the strings and numbers in valid JSON.
+fn tokens(json: &str) -> impl Iterator<Item = Range<usize>> {
+    let (bytes, mut at) = (json.as_bytes(), 0);
+    std::iter::from_fn(move || {
+        let start =
+            at + bytes.get(at..)?.iter().position(|b| matches!(b, b'"' | b'-' | b'0'..=b'9'))?;
+        at = start + 1;
+        if bytes[start] == b'"' {
+            while *bytes.get(at)? != b'"' {
+                at += 1 + usize::from(bytes[at] == b'\\');
+            }
+            at += 1;
+        } else {
+            at += bytes[at..].iter().take_while(|b| b"0123456789.eE+-".contains(b)).count();
+        }
+        Some(start..at)
+    })
+}
+
+/// JSON with some of its strings and numbers replaced; `None` if none was.
+fn replaced(json: &str, mut new: impl FnMut(&str) -> Option<String>) -> Option<String> {
+    let (mut text, mut done) = (String::new(), 0);
+    for token in tokens(json) {
+        if let Some(new) = new(&json[token.clone()]) {
+            text.extend([&json[done..token.start], &new]);
+            done = token.end;
+        }
+    }
+    (done > 0).then(|| text + &json[done..])
+}
+
+impl Digits {
+    pub(crate) fn of(json: &str) -> Self {
+        let mut long = Vec::new();
+        let marked = replaced(json, |token| {
+            let digits = token.strip_prefix('-').unwrap_or(token);
+            if digits.len() < 16 || token.starts_with('"') {
+                return None;
+            }
+            if digits.bytes().all(|byte| byte.is_ascii_digit()) {
+                let is_safe = digits.parse::<u64>().is_ok_and(|number| number <= SAFE_MAX);
+                return (!is_safe).then(|| format!("\"{MARK}{token}\""));
+            }
+            long.extend(token.parse().map(|number| (number, token.to_owned())));
+            None
+        });
+        Self { marked, long }
+    }
+
+    /// The argument, if it has a `BigInt`.
+    pub(crate) fn argument<'js>(&self, ctx: &Ctx<'js>) -> Option<Result<Value<'js>>> {
+        fn revive<'js>(value: Value<'js>, big_int: &Function<'js>) -> Result<Value<'js>> {
+            if let Some(text) = value.as_string() {
+                let text = text.to_string()?;
+                return text.strip_prefix(MARK).map_or(Ok(value), |digits| big_int.call((digits,)));
+            }
+            if let Some(object) = value.as_object() {
+                for member in object.props::<rquickjs::Atom<'js>, Value<'js>>() {
+                    let (key, inner) = member?;
+                    object.set(key, revive(inner, big_int)?)?;
+                }
+            }
+            Ok(value)
+        }
+        let json = self.marked.as_deref()?;
+        Some(ctx.json_parse(json).and_then(|value| revive(value, &ctx.globals().get("BigInt")?)))
+    }
+
+    /// What the script returns, as JSON.
+    pub(crate) fn result<'js>(&self, ctx: &Ctx<'js>, result: Value<'js>) -> Result<Option<String>> {
+        fn mark<'js>(ctx: Ctx<'js>, _key: Value<'js>, value: Value<'js>) -> Result<Value<'js>> {
+            if !value.is_big_int() {
+                return Ok(value);
+            }
+            let digits: rquickjs::Coerced<String> = value.get()?;
+            Ok(rquickjs::String::from_str(ctx, &format!("{MARK}{}", digits.0))?.into_value())
+        }
+        let json = ctx.json_stringify_replacer(result, Function::new(ctx.clone(), mark)?)?;
+        let Some(json) = json.map(|text| text.to_string()).transpose()? else { return Ok(None) };
+        let exact = replaced(&json, |token| match token.strip_prefix('"') {
+            Some(text) => {
+                let digits = text.strip_prefix(MARK)?.strip_suffix('"')?;
+                let is_number = digits.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
+                is_number.then(|| digits.to_owned())
+            }
+            None => {
+                let number = token.parse::<f64>().ok()?.to_bits();
+                let (_, text) = self.long.iter().find(|(known, _)| known.to_bits() == number)?;
+                Some(text.clone())
+            }
+        });
+        Ok(Some(exact.unwrap_or(json)))
+    }
+}
