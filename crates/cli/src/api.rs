@@ -12,7 +12,7 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use hyperscale_model::JobId;
-use hyperscale_net::{ConnectOptions, Origin, Stream};
+use hyperscale_net::{Origin, Stream};
 use hyperscale_plan::{Secrets, Tls};
 use hyperscale_report::{ChartPlan, ChartWindow, EventRecord, JobResult, LiveView};
 use hyperscale_resilience::{Backoff, ErrorClass, Retry, RetryDecision};
@@ -251,8 +251,7 @@ impl Api {
         let origin = Origin { is_tls: true, host: host.to_owned(), port };
         let mut failure = io::Error::from(io::ErrorKind::NotFound);
         for address in tokio::net::lookup_host((host, port)).await? {
-            let options = ConnectOptions::default();
-            let opened = Stream::open(&origin, address, Some(&connector), options, TLS_WITHIN);
+            let opened = Stream::open(&origin, address, Some(&connector), TLS_WITHIN);
             match opened.await {
                 Ok((stream, _)) => return Ok(stream),
                 Err(failed) => failure = io::Error::other(failed.message),

@@ -14,8 +14,8 @@ use hyperscale_k6::{
 use hyperscale_plan::{NetSettings, Secrets, units};
 use hyperscale_protocols::http::HttpSettings;
 use hyperscale_protocols::{
-    Address, Answer, Files, KEPT_BYTES_MAX, Keep, KeptResponse, PlainRequest, Protocols, Ready,
-    Sessions, Trace, readable_body,
+    Address, Answer, KEPT_BYTES_MAX, Keep, KeptResponse, PlainRequest, Protocols, Ready, Sessions,
+    Trace, readable_body,
 };
 use hyperscale_report::{JobResult, plain};
 use hyperscale_testfile::{Compiled, ScriptCode};
@@ -70,6 +70,15 @@ const IGNORED: &[(&str, &str)] = &[
     ("K6_LOG_OUTPUT", "add `2> PATH`"),
     ("K6_LOCAL_IPS", "requests leave from the addresses that the system chooses"),
     ("K6_EXECUTION_SEGMENT", "the load is divided automatically"),
+    ("K6_EXECUTION_SEGMENT_SEQUENCE", "the load is divided automatically"),
+    ("K6_HOSTS", "use the option `hosts`"),
+    ("K6_TAGS", "use --tag"),
+    ("K6_THRESHOLDS", "use the option `thresholds`"),
+    ("K6_TLSAUTH", "use the option `tlsAuth`"),
+    ("K6_TLS_CIPHER_SUITES", "use the option `tlsVersion`"),
+    ("K6_PAUSED", "use `hyperscale jobs pause`"),
+    ("K6_LINGER", "results are kept in `hyperscale history`"),
+    ("K6_INCLUDE_SYSTEM_ENV_VARS", "use --include-system-env-vars"),
     ("K6_TRACES_OUTPUT", "use --out"),
 ];
 
@@ -358,6 +367,7 @@ fn send(request: HttpRequest, is_insecure: bool) -> HttpAnswer {
             headers: more.headers.clone(),
             body: request.body.clone(),
             is_digest: more.auth.as_deref() == Some("digest"),
+            replaced_cookies: Vec::new(),
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| error.to_string())?;
@@ -393,9 +403,8 @@ async fn exchange(
     let (mut settings, secrets) = (NetSettings::default(), Secrets::default());
     settings.tls.insecure = is_insecure;
     let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &secrets);
-    let blobs = Files::new();
-    let context = protocols.context(&blobs, &[]);
-    let mut ready = Ready::plain(plain, context)?;
+    protocols.dialer().use_environment();
+    let mut ready = Ready::plain(plain)?;
     let (mut kept, mut sessions) = (KeptResponse::default(), Sessions::default());
     loop {
         let trace = Trace::default();

@@ -10,9 +10,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{
-    ConnectOptions, Failure as Lost, Origin, SCRATCH_BYTES, Session, Stream, probe_connector,
-};
+use hyperscale_net::{Failure as Lost, Origin, SCRATCH_BYTES, Session, Stream, probe_connector};
 use hyperscale_plan::Tls;
 use hyperscale_protocols::http::{Connection, Redirect};
 use hyperscale_protocols::{Answer, Keep, KeptResponse, Trace};
@@ -247,8 +245,7 @@ async fn exchange(wanted: &Wanted, args: &PingArgs, hop: &mut Hop) -> Result<(),
     let mut opened = None;
     for address in addresses {
         hop.address = Some(address.to_string());
-        let open =
-            Stream::open(&origin, address, connector.as_ref(), ConnectOptions::default(), timeouts);
+        let open = Stream::open(&origin, address, connector.as_ref(), timeouts);
         match open.await {
             Ok(connection) => {
                 opened = Some(connection);

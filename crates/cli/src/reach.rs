@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure as Lost, Origin};
+use hyperscale_net::{Failure as Lost, Origin, Traffic};
 use hyperscale_plan::expr::Piece;
 use hyperscale_plan::{Action, Plan, RequestStep, Step};
 use hyperscale_protocols::http::{HttpCall, HttpSettings, HttpVersion};
@@ -85,7 +85,9 @@ async fn ask(compiled: &Compiled, request: &RequestStep, url: &Url) -> Result<()
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let port = url.port_or_known_default().unwrap_or(80);
         let origin = Origin { is_tls: url.scheme() == "https", host, port };
-        return protocols.dialer().dial(&origin, &[b"h2", b"http/1.1"]).await.map(drop);
+        let traffic = if http.version == HttpVersion::V2 { Traffic::Web } else { Traffic::Http1 };
+        let dialed = protocols.dialer().dial_for(&origin, traffic, &[b"h2", b"http/1.1"], None);
+        return dialed.await.map(drop);
     };
     let (trace, mut kept, mut sessions) =
         (Trace::default(), KeptResponse::default(), Sessions::default());

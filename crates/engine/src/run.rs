@@ -143,6 +143,9 @@ impl Run {
         let workflow = plan.workflow(work.workflow()).ok_or("unknown workflow")?;
         let owner = work.attempt.to_string();
         let dialer = Rc::new(Dialer::new(owner, &plan.net, &work.secrets, &common.targets));
+        if crate::script::is_whole_script(workflow) {
+            dialer.use_environment();
+        }
         let shared_by_all = protocols::Shared { dialer, scratch: Rc::clone(&common.scratch) };
         let protocols = Protocols::new(shared_by_all, &plan.protocols, &work.secrets)?;
         let context = protocols.context(&work.blobs, &common.plugins);

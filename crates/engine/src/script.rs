@@ -42,6 +42,14 @@ pub(crate) struct ScriptOp {
     numbers: OnceCell<Numbers>,
 }
 
+/// Whether a workflow comes from a k6 script, not from a test file that calls functions of one.
+pub(crate) fn is_whole_script(workflow: &Workflow) -> bool {
+    matches!(
+        workflow.steps.first().map(|step| &step.action),
+        Some(Action::Script(step)) if step.part != ScriptPart::Step
+    )
+}
+
 impl std::fmt::Debug for ScriptOp {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ScriptOp").field("step", &self.step).finish_non_exhaustive()

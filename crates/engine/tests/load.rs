@@ -27,6 +27,8 @@ use hyperscale_testfile::{CompileOptions, compile};
 
 #[path = "load/flow.rs"]
 mod flow;
+#[path = "load/http1.rs"]
+mod http1;
 #[path = "load/http2.rs"]
 mod http2;
 #[path = "load/logs.rs"]
@@ -35,6 +37,8 @@ mod logs;
 mod outcomes;
 #[path = "load/protocols.rs"]
 mod protocols;
+#[path = "load/proxies.rs"]
+mod proxies;
 #[path = "load/requests.rs"]
 mod requests;
 #[path = "load/secrets.rs"]
@@ -675,7 +679,7 @@ fn written(world: &World, text: &str) -> Work {
     };
     let compiled = compile(text.as_bytes(), &options).unwrap_or_else(|errors| panic!("{errors}"));
     let blobs = compiled.blobs.into_iter().map(|(hash, bytes)| (hash, bytes.into())).collect();
-    Work { blobs, ..work(compiled.plan, 2) }
+    Work { blobs, secrets: compiled.secrets, ..work(compiled.plan, 2) }
 }
 
 #[test]

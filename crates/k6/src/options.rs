@@ -41,6 +41,7 @@ const IGNORED: &[(&str, &str)] = &[
     ("executionSegment", "the load is divided automatically"),
     ("paused", "use `hyperscale jobs pause`"),
     ("tlsCipherSuites", "use tlsVersion"),
+    ("executionSegmentSequence", "the load is divided automatically"),
 ];
 
 /// All options of k6.
@@ -261,7 +262,7 @@ pub fn compile(
     let script = hyperscale_plan::Script { bundle: add(code), files: files.into_iter().collect() };
 
     let name = path.file_stem().map_or("script".into(), |name| name.to_string_lossy());
-    let mut plan = base_plan(&name, &options, &given.sets)?;
+    let (mut plan, mut secrets) = base_plan(&name, &options, &given.sets)?;
     plan.scripts = vec![script];
     let all = Value::Object(options.clone());
     if !given.no_thresholds {
@@ -280,15 +281,19 @@ pub fn compile(
         teardown: has("teardown") && !is_set("noTeardown"),
     };
     add_workflows(&mut plan, &scenarios, parts, &options)?;
-    connection_settings(&mut plan, &options)?;
+    connection_settings(&mut plan, &options, &mut warnings)?;
 
-    let mut secrets = Secrets::default();
     if let Some(Value::Array(certificates)) = client_certificates
         && let Some(first) = certificates.first()
     {
         let text = |name: &str| first.get(name).and_then(Value::as_str).map(str::to_owned);
         if certificates.len() > 1 {
             warnings.push("`tlsAuth`: only the first certificate is used".to_owned());
+        }
+        if first.get("domains").and_then(Value::as_array).is_some_and(|all| !all.is_empty()) {
+            let warning =
+                "`tlsAuth`: `domains` has no effect; any server that asks gets the certificate";
+            warnings.push(warning.to_owned());
         }
         if text("password").is_some() {
             return Err("`tlsAuth`: encrypted keys do not work; decrypt it first, such as with \
@@ -303,7 +308,8 @@ pub fn compile(
     secrets.0.extend(given.secrets);
     for (name, value) in &variables {
         let lower = name.to_ascii_lowercase();
-        if SECRET_WORDS.iter().any(|word| lower.contains(word)) {
+        let has_proxy_password = lower.contains("proxy") && value.contains('@');
+        if has_proxy_password || SECRET_WORDS.iter().any(|word| lower.contains(word)) {
             secrets.0.insert(name.clone(), value.clone());
         } else {
             plan.env.insert(name.clone(), value.clone());
@@ -378,7 +384,7 @@ fn base_plan(
     name: &str,
     options: &Map<String, Value>,
     sets: &[(String, String)],
-) -> Result<Plan, String> {
+) -> Result<(Plan, Secrets), String> {
     let own = options.get("ext").and_then(|ext| ext.get("hyperscale")).and_then(Value::as_object);
     let mut test = json!({
         "name": name,
@@ -389,6 +395,14 @@ fn base_plan(
             test[key] = value.clone();
         }
     }
+    let proxy = test.pointer("/defaults/net/proxy").and_then(Value::as_str);
+    if proxy.is_some_and(|proxy| proxy.contains('@')) {
+        return Err(
+            "`ext.hyperscale`: options are stored with the test, so the proxy cannot have a \
+                    password there; use HTTP_PROXY and HTTPS_PROXY, or --set defaults.net.proxy=URL"
+                .to_owned(),
+        );
+    }
     let options = CompileOptions {
         name: "ext.hyperscale",
         sets,
@@ -397,11 +411,11 @@ fn base_plan(
         read_script: &no_scripts,
     };
     let compiled = compile_test(test.to_string().as_bytes(), &options);
-    let mut plan = compiled.map_err(|errors| errors.to_string())?.plan;
+    let Compiled { mut plan, secrets, .. } = compiled.map_err(|errors| errors.to_string())?;
     plan.workflows.clear();
     plan.steps.clear();
     plan.source = None;
-    Ok(plan)
+    Ok((plan, secrets))
 }
 
 /// Functions that run once.
@@ -539,17 +553,23 @@ fn dns_settings(dns: &Map<String, Value>) -> Result<Dns, String> {
         Some("random") | None => DnsSelect::Random,
         Some(other) => return Err(format!("`dns.select`: unknown value `{other}`")),
     };
-    let family = match word("policy").as_deref() {
-        Some("onlyipv4") => DnsFamily::V4,
-        Some("onlyipv6") => DnsFamily::V6,
-        Some("preferipv4" | "preferipv6" | "any") | None => DnsFamily::Auto,
+    let (family, prefer) = match word("policy").as_deref() {
+        Some("onlyipv4") => (DnsFamily::V4, DnsFamily::Auto),
+        Some("onlyipv6") => (DnsFamily::V6, DnsFamily::Auto),
+        Some("preferipv4") => (DnsFamily::Auto, DnsFamily::V4),
+        Some("preferipv6") => (DnsFamily::Auto, DnsFamily::V6),
+        Some("any") | None => (DnsFamily::Auto, DnsFamily::Auto),
         Some(other) => return Err(format!("`dns.policy`: unknown value `{other}`")),
     };
-    Ok(Dns { family, select, ttl })
+    Ok(Dns { family, prefer, select, ttl })
 }
 
 /// What k6's options say about connections.
-fn connection_settings(plan: &mut Plan, options: &Map<String, Value>) -> Result<(), String> {
+fn connection_settings(
+    plan: &mut Plan,
+    options: &Map<String, Value>,
+    warnings: &mut Vec<String>,
+) -> Result<(), String> {
     let is_set = |name: &str| options.get(name) == Some(&Value::Bool(true));
     let (mut http, net) = (HttpSettings::read(&plan.protocols)?, &mut plan.net);
     http.compression = false;
@@ -566,7 +586,7 @@ fn connection_settings(plan: &mut Plan, options: &Map<String, Value>) -> Result<
             .unwrap_or_default()
             .parse()
             .map_err(|error| format!("`hosts`: {name}: {error}"))?;
-        net.resolve.insert(name.clone(), vec![address]);
+        net.resolve.insert(name.to_ascii_lowercase(), vec![address]);
     }
     for name in ["blockHostnames", "blacklistIPs"] {
         for rule in options.get(name).and_then(Value::as_array).into_iter().flatten() {
@@ -577,16 +597,16 @@ fn connection_settings(plan: &mut Plan, options: &Map<String, Value>) -> Result<
     if let Some(dns) = options.get("dns").and_then(Value::as_object) {
         net.dns = dns_settings(dns)?;
     }
-    let version = |text: Option<&Value>| match text.and_then(Value::as_str) {
+    let Some(given) = options.get("tlsVersion") else { return Ok(()) };
+    let bound = |name: &str| given.get(name).unwrap_or(given).as_str();
+    let version = |name: &str| match bound(name) {
         Some("tls1.2") => Some(TlsVersion::V1_2),
         Some("tls1.3") => Some(TlsVersion::V1_3),
         _ => None,
     };
-    match options.get("tlsVersion") {
-        Some(range @ Value::Object(_)) => {
-            (net.tls.min, net.tls.max) = (version(range.get("min")), version(range.get("max")));
-        }
-        one => (net.tls.min, net.tls.max) = (version(one), version(one)),
+    (net.tls.min, net.tls.max) = (version("min"), version("max"));
+    if let (Some(max), None) = (bound("max"), net.tls.max) {
+        warnings.push(format!("`tlsVersion`: `{max}` has no effect here; TLS 1.2 or 1.3 is used"));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Connections to whatever a test names, by its settings and within what the worker allows.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,18 +8,31 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hyperscale_model::Outcome;
-use hyperscale_plan::{NetSettings, Secrets};
+use hyperscale_plan::{NetSettings, ProxyKind, Secrets};
 use rustls::ClientConfig;
 use tokio::net::UdpSocket;
 use tokio_rustls::TlsConnector;
 
+use crate::proxy::{Configured, Environment, ProxyServer};
 use crate::resolve::Resolver;
-use crate::stream::{ConnectOptions, Failure, Opened, Origin, Stream};
+use crate::stream::{self, Failure, Opened, Origin, Stream};
 use crate::targets::{Targets, shown};
-use crate::tls;
+use crate::tls::{self, Tickets};
+use crate::{clock, race, tunnel};
 
 /// Protocols that a TLS handshake offers (ALPN), the preferred one first.
 pub type Offer = &'static [&'static [u8]];
+
+/// What a connection carries, which decides how it passes a proxy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Traffic {
+    /// HTTP/1.1, which an HTTP proxy forwards without a tunnel unless it has TLS.
+    Http1,
+    /// HTTP/2 or WebSocket.
+    Web,
+    /// Any other protocol. Proxies of the environment do not apply, as for gRPC in k6.
+    Other,
+}
 
 /// Opens the connections of an attempt on a core.
 pub struct Dialer {
@@ -27,8 +40,10 @@ pub struct Dialer {
     owner: String,
     pub(crate) settings: NetSettings,
     secrets: Secrets,
+    proxy: Option<Configured>,
+    environment: OnceCell<Environment>,
     pub(crate) resolver: Resolver,
-    pub(crate) targets: Rc<Targets>,
+    targets: Rc<Targets>,
     /// Whether a target was refused, which is logged once.
     has_refused: Cell<bool>,
     /// For each list of protocols that is offered.
@@ -57,6 +72,8 @@ impl Dialer {
             owner,
             settings: settings.clone(),
             secrets: secrets.clone(),
+            proxy: settings.proxy.as_ref().map(|proxy| ProxyServer::of_plan(proxy, secrets)),
+            environment: OnceCell::new(),
             resolver: Resolver::new(settings),
             targets: Rc::clone(targets),
             has_refused: Cell::new(false),
@@ -66,60 +83,96 @@ impl Dialer {
         }
     }
 
-    /// Whether connections go through a proxy.
-    #[must_use]
-    pub const fn is_proxied(&self) -> bool {
-        self.settings.proxy.is_some()
+    /// Uses the proxies in the environment of this process, unless the test names one.
+    pub fn use_environment(&self) {
+        if let Some(environment) = Environment::read(&|name| std::env::var(name).ok()) {
+            self.environment.get_or_init(|| environment);
+        }
     }
 
-    /// Opens a connection, and offers protocols in its TLS handshake.
+    pub(crate) fn proxy_for(&self, origin: &Origin, traffic: Traffic) -> Option<&Configured> {
+        let environment = || self.environment.get().filter(|_| traffic != Traffic::Other);
+        self.proxy.as_ref().or_else(|| environment()?.proxy_for(origin))
+    }
+
+    /// The proxy that forwards requests of HTTP/1.1 to an origin, so that they need their whole URL.
+    #[must_use]
+    pub fn forwarder(&self, origin: &Origin) -> Option<&ProxyServer> {
+        let proxy = self.proxy_for(origin, Traffic::Http1)?.as_ref().ok();
+        proxy.filter(|proxy| proxy.kind == ProxyKind::Http && !origin.is_tls)
+    }
+
+    /// Opens a connection that belongs to no VU, and offers protocols in its TLS handshake.
     ///
     /// # Errors
     ///
     /// With the outcome `dns`, `connect` or `tls`.
     pub async fn dial(&self, origin: &Origin, offer: Offer) -> Result<(Stream, Opened), Failure> {
-        let settings = &self.settings;
-        let connector = if origin.is_tls {
-            Some(self.connector(offer).map_err(|message| Failure::new(Outcome::Tls, message))?)
-        } else {
-            None
-        };
-        let timeouts = (settings.connect_timeout, settings.tls_timeout);
-        let proxy = settings.proxy.as_ref().map(|proxy| Origin {
-            is_tls: false,
-            host: proxy.host.clone(),
-            port: proxy.port,
-        });
+        self.dial_for(origin, Traffic::Other, offer, None).await
+    }
+
+    /// Opens a connection, with the TLS sessions of the VU that needs it.
+    ///
+    /// # Errors
+    ///
+    /// With the outcome `dns`, `connect` or `tls`.
+    pub async fn dial_for(
+        &self,
+        origin: &Origin,
+        traffic: Traffic,
+        offer: Offer,
+        tickets: Option<&Tickets>,
+    ) -> Result<(Stream, Opened), Failure> {
+        let NetSettings { connect_timeout, tls_timeout, tls, .. } = &self.settings;
+        let connector = origin.is_tls.then(|| self.connector(offer)).transpose();
+        let mut connector = connector.map_err(|message| Failure::new(Outcome::Tls, message))?;
+        if let Some(tickets) = tickets.filter(|_| tls.resume) {
+            connector = connector.map(|connector| tickets.resuming(&connector));
+        }
+        let proxy = self.proxy_for(origin, traffic).map(Result::as_ref).transpose();
+        let proxy = proxy.map_err(|why| Failure::new(Outcome::Connect, why))?;
         if proxy.is_some() {
             let checked = self.targets.check_proxied(&origin.host, origin.port);
             checked.map_err(|why| self.refused(why))?;
+            self.check_blocked(origin, origin.host.parse().ok())?;
         }
-        let to = proxy.as_ref().unwrap_or(origin);
-        let mut failure = None;
-        self.check_blocked(origin, None)?;
-        for address in self.resolver.resolve(to).await? {
-            self.check_blocked(to, Some(address.ip()))?;
-            if let Err(why) = self.targets.check(&to.host, address) {
-                failure = Some(self.refused(why));
-                continue;
-            }
-            let options = ConnectOptions {
-                server_name: settings.tls.server_name.as_deref(),
-                source: self.resolver.source(address),
-                is_proxied: proxy.is_some(),
+        let addresses = self.addresses(proxy.map_or(origin, |proxy| &proxy.origin)).await?;
+        let start = clock::now();
+        let connect = |address| stream::connect(address, self.resolver.source(address));
+        let mut stream = race::first(&addresses, *connect_timeout, connect).await?;
+        let is_forwarded = traffic == Traffic::Http1 && self.forwarder(origin).is_some();
+        if let Some(proxy) = proxy.filter(|_| !is_forwarded) {
+            let failed = |why: String| {
+                let Origin { host, port, .. } = &proxy.origin;
+                Failure::new(Outcome::Connect, format!("{}: {why}", shown(host, None, *port)))
             };
-            match Stream::open(origin, address, connector.as_ref(), options, timeouts).await {
-                Ok(opened) => return Ok(opened),
-                // Another address may answer; a bad certificate will not be better there.
-                Err(this) if this.outcome == Outcome::Tls => return Err(this),
-                Err(this) => failure = Some(this),
+            let tunnel = Box::pin(tunnel::open(&mut stream, proxy, origin));
+            (tokio::time::timeout(*connect_timeout, tunnel).await)
+                .map_err(|_elapsed| failed(format!("no tunnel within {connect_timeout:?}")))?
+                .map_err(|error| failed(error.to_string()))?;
+        }
+        let name = tls.server_name.as_deref().unwrap_or(&origin.host);
+        Stream::secure(stream, start, connector.as_ref(), name, *tls_timeout).await
+    }
+
+    /// The addresses of an origin that the test and the worker allow, in the order to try them.
+    pub(crate) async fn addresses(&self, origin: &Origin) -> Result<Vec<SocketAddr>, Failure> {
+        self.check_blocked(origin, None)?;
+        let (mut allowed, mut refusal) = (Vec::new(), None);
+        for address in self.resolver.resolve(origin).await? {
+            let checked = self.check_blocked(origin, Some(address.ip())).and_then(|()| {
+                self.targets.check(&origin.host, address).map_err(|why| self.refused(why))
+            });
+            match checked {
+                Ok(()) => allowed.push(address),
+                Err(failure) => refusal = Some(failure),
             }
         }
-        Err(failure.unwrap_or_else(|| Failure::new(Outcome::Dns, "no IP address to connect to")))
+        refusal.filter(|_| allowed.is_empty()).map_or(Ok(allowed), Err)
     }
 
     /// Checks what the test itself does not want to reach; before a name is looked up, too.
-    pub(crate) fn check_blocked(&self, origin: &Origin, ip: Option<IpAddr>) -> Result<(), Failure> {
+    fn check_blocked(&self, origin: &Origin, ip: Option<IpAddr>) -> Result<(), Failure> {
         let Origin { host, port, .. } = origin;
         match self.settings.blocked.iter().find(|rule| rule.fits(host, ip, *port)) {
             Some(rule) => {
@@ -140,12 +193,9 @@ impl Dialer {
     /// With the outcome `dns` or `connect`.
     pub async fn udp(&self, origin: &Origin) -> Result<UdpSocket, Failure> {
         let lost = |error: io::Error| Failure::new(Outcome::Connect, error.to_string());
-        self.check_blocked(origin, None)?;
-        let addresses = self.resolver.resolve(origin).await?;
+        let addresses = self.addresses(origin).await?;
         let no_address = || Failure::new(Outcome::Dns, "no IP address to send to");
         let address = addresses.into_iter().next().ok_or_else(no_address)?;
-        self.check_blocked(origin, Some(address.ip()))?;
-        self.targets.check(&origin.host, address).map_err(|why| self.refused(why))?;
         let any: IpAddr = match address {
             SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -157,7 +207,7 @@ impl Dialer {
     }
 
     /// Tells the operator, once, that this worker refuses a target.
-    pub(crate) fn refused(&self, why: String) -> Failure {
+    fn refused(&self, why: String) -> Failure {
         if !self.has_refused.replace(true) {
             let reason = self.secrets.mask(&why);
             tracing::warn!(attempt = self.owner, reason, "target refused");

@@ -3,16 +3,18 @@
 
 pub mod clock;
 mod dial;
+mod proxy;
 #[cfg(feature = "http3")]
 mod quic;
+mod race;
 mod resolve;
 mod stream;
 mod targets;
 mod tls;
+mod tunnel;
 
-pub use dial::{Dialer, Offer};
-pub use stream::{
-    ConnectOptions, Failure, FailureKind, Opened, Origin, Peer, SCRATCH_BYTES, Session, Stream,
-};
+pub use dial::{Dialer, Offer, Traffic};
+pub use proxy::{ParseProxyError, ProxyServer};
+pub use stream::{Failure, FailureKind, Opened, Origin, Peer, SCRATCH_BYTES, Session, Stream};
 pub use targets::{Addresses, Targets};
-pub use tls::{check_client_certificate, connector, probe_connector};
+pub use tls::{Tickets, check_client_certificate, connector, probe_connector};

@@ -7,9 +7,9 @@ use hyperscale_model::Outcome;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
 
-use crate::clock;
-use crate::dial::{Dialer, Offer};
+use crate::dial::{Dialer, Offer, Traffic};
 use crate::stream::{Failure, Opened, Origin};
+use crate::{clock, race};
 
 const HTTP3: Offer = &[b"h3"];
 
@@ -20,7 +20,7 @@ impl Dialer {
     ///
     /// With the outcome `dns`, `connect` or `tls`.
     pub async fn quic(&self, origin: &Origin) -> Result<(Connection, Opened), Failure> {
-        if self.settings.proxy.is_some() {
+        if self.proxy_for(origin, Traffic::Web).is_some() {
             return Err(Failure::new(Outcome::Connect, "HTTP/3 does not go through a proxy"));
         }
         let refused = |why: String| Failure::new(Outcome::Tls, why);
@@ -30,43 +30,29 @@ impl Dialer {
         })?;
         let config = ClientConfig::new(Arc::new(tls));
         let name = self.settings.tls.server_name.as_deref().unwrap_or(&origin.host);
-        let mut failure = None;
-        for address in self.resolver.resolve(origin).await? {
-            match self.quic_to(origin, address, name, config.clone()).await {
-                Ok(opened) => return Ok(opened),
-                Err(this) if this.outcome == Outcome::Tls => return Err(this),
-                Err(this) => failure = Some(this),
-            }
-        }
-        Err(failure.unwrap_or_else(|| Failure::new(Outcome::Dns, "no IP address to connect to")))
+        let addresses = self.addresses(origin).await?;
+        let start = clock::now();
+        let limit = self.settings.connect_timeout + self.settings.tls_timeout;
+        let connect = |address| self.quic_to(address, name, config.clone());
+        let connection = race::first(&addresses, limit, connect).await?;
+        Ok((connection, Opened { connect: clock::now() - start, tls: None }))
     }
 
     async fn quic_to(
         &self,
-        origin: &Origin,
         address: SocketAddr,
         name: &str,
         config: ClientConfig,
-    ) -> Result<(Connection, Opened), Failure> {
+    ) -> Result<Connection, Failure> {
         let lost = |why: String| Failure::new(Outcome::Connect, why);
-        self.check_blocked(origin, Some(address.ip()))?;
-        self.targets.check(&origin.host, address).map_err(|why| self.refused(why))?;
-        let start = clock::now();
         let connecting = (self.endpoint(address))
             .map_err(|error| lost(error.to_string()))?
             .connect_with(config, address, name)
             .map_err(|error| lost(error.to_string()))?;
-        let limit = self.settings.connect_timeout + self.settings.tls_timeout;
-        let connection = tokio::time::timeout(limit, connecting)
-            .await
-            .map_err(|_elapsed| lost(format!("no QUIC connection within {limit:?}")))?
-            .map_err(|error| match error {
-                ConnectionError::TransportError(error) => {
-                    Failure::new(Outcome::Tls, error.to_string())
-                }
-                error => lost(error.to_string()),
-            })?;
-        Ok((connection, Opened { connect: clock::now() - start, tls: None }))
+        connecting.await.map_err(|error| match error {
+            ConnectionError::TransportError(error) => Failure::new(Outcome::Tls, error.to_string()),
+            error => lost(error.to_string()),
+        })
     }
 
     fn endpoint(&self, to: SocketAddr) -> std::io::Result<Endpoint> {

@@ -46,33 +46,38 @@ impl Resolver {
 
     /// The addresses of an origin in the order in which they shall be tried.
     pub(crate) async fn resolve(&self, origin: &Origin) -> Result<Vec<SocketAddr>, Failure> {
-        if let Ok(address) = origin.host.parse::<IpAddr>() {
-            return Ok(vec![SocketAddr::new(address, origin.port)]);
-        }
         let Origin { host, port, .. } = origin;
-        let addresses = match self.settings.addresses_of(host, *port) {
-            Some(fixed) => self.of_family(host, fixed.iter().map(|address| address.at(*port))),
-            None => self.addresses(host).await,
+        let addresses = match (self.settings.addresses_of(host, *port), host.parse()) {
+            (Some(fixed), _) => self.of_family(host, fixed.iter().map(|address| address.at(*port))),
+            (None, Ok(ip)) => return Ok(vec![SocketAddr::new(ip, *port)]),
+            (None, Err(_)) => self.addresses(host).await,
         };
         let addresses = addresses.map_err(|message| Failure::new(Outcome::Dns, message))?;
+        let with_port = |address: &SocketAddr| match address.port() {
+            0 => SocketAddr::new(address.ip(), *port),
+            _ => *address,
+        };
+        let is_preferred = |address: &SocketAddr| is_of(self.settings.dns.prefer, address);
+        let (mut in_order, mut others): (Vec<_>, Vec<_>) =
+            addresses.iter().map(with_port).partition(is_preferred);
+        if in_order.is_empty() {
+            in_order.append(&mut others);
+        }
         let first = match self.settings.dns.select {
             DnsSelect::First => 0,
             DnsSelect::RoundRobin => {
                 let mut turn = self.turn.borrow_mut();
                 *turn = turn.wrapping_add(1);
-                turn.wrapping_sub(1) % addresses.len()
+                turn.wrapping_sub(1) % in_order.len()
             }
             DnsSelect::Random => {
-                let drawn = self.random.borrow_mut().below(addresses.len() as u64);
+                let drawn = self.random.borrow_mut().below(in_order.len() as u64);
                 usize::try_from(drawn).unwrap_or(0)
             }
         };
-        let in_order = addresses.iter().cycle().skip(first).take(addresses.len());
-        let with_port = |address: &SocketAddr| match address.port() {
-            0 => SocketAddr::new(address.ip(), *port),
-            _ => *address,
-        };
-        Ok(in_order.map(with_port).collect())
+        in_order.rotate_left(first);
+        in_order.append(&mut others);
+        Ok(in_order)
     }
 
     /// The local address to connect from, each in turn; `None` leaves it to the system.
@@ -115,15 +120,9 @@ impl Resolver {
         host: &str,
         addresses: impl Iterator<Item = SocketAddr>,
     ) -> Result<Rc<[SocketAddr]>, String> {
-        let family = self.settings.dns.family;
         let mut wanted: Vec<SocketAddr> = Vec::new();
         for address in addresses {
-            let fits = match family {
-                DnsFamily::Auto => true,
-                DnsFamily::V4 => address.is_ipv4(),
-                DnsFamily::V6 => address.is_ipv6(),
-            };
-            if fits && !wanted.contains(&address) {
+            if is_of(self.settings.dns.family, &address) && !wanted.contains(&address) {
                 wanted.push(address);
             }
         }
@@ -131,5 +130,55 @@ impl Resolver {
             return Err(format!("`{host}` has no address of the IP family in `dns.family`"));
         }
         Ok(wanted.into())
+    }
+}
+
+const fn is_of(family: DnsFamily, address: &SocketAddr) -> bool {
+    match family {
+        DnsFamily::Auto => true,
+        DnsFamily::V4 => address.is_ipv4(),
+        DnsFamily::V6 => address.is_ipv6(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resolver(entries: &[(&str, &[&str])], prefer: DnsFamily) -> Resolver {
+        let mut settings = NetSettings::default();
+        settings.dns.prefer = prefer;
+        for (name, addresses) in entries {
+            let addresses = addresses.iter().map(|address| address.parse().unwrap());
+            settings.resolve.insert((*name).to_owned(), addresses.collect());
+        }
+        Resolver::new(&settings)
+    }
+
+    async fn resolved(resolver: &Resolver, host: &str) -> Vec<String> {
+        let origin = Origin { is_tls: false, host: host.to_owned(), port: 80 };
+        resolver.resolve(&origin).await.unwrap().iter().map(SocketAddr::to_string).collect()
+    }
+
+    #[tokio::test]
+    async fn entries_replace_addresses_as_well_as_names() {
+        let to: &[&str] = &["127.0.0.1:9"];
+        let entries = ["192.0.2.1", "192.0.2.2:80", "[2001:db8::1]:80", "*.shop.test:80"];
+        let resolver = resolver(&entries.map(|name| (name, to)), DnsFamily::Auto);
+
+        for host in ["192.0.2.1", "192.0.2.2", "2001:db8::1", "www.shop.test"] {
+            assert_eq!(resolved(&resolver, host).await, to, "{host}");
+        }
+        assert_eq!(resolved(&resolver, "192.0.2.3").await, ["192.0.2.3:80"]);
+    }
+
+    #[tokio::test]
+    async fn preferred_addresses_take_turns_before_the_others() {
+        let entries: [(_, &[_]); 2] = [("a", &["::1", "127.0.0.1", "127.0.0.2"]), ("b", &["::1"])];
+        let resolver = resolver(&entries, DnsFamily::V4);
+
+        assert_eq!(resolved(&resolver, "a").await, ["127.0.0.1:80", "127.0.0.2:80", "[::1]:80"]);
+        assert_eq!(resolved(&resolver, "a").await, ["127.0.0.2:80", "127.0.0.1:80", "[::1]:80"]);
+        assert_eq!(resolved(&resolver, "b").await, ["[::1]:80"]);
     }
 }

@@ -2,28 +2,24 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use rustls_pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::{clock, tls};
+use crate::{clock, race, tls};
 
 /// Bytes that a core reads at once.
 pub const SCRATCH_BYTES: usize = 64 << 10;
-/// The largest head of a proxy's response, and its most headers.
-const HEAD_BYTES_MAX: usize = 64 << 10;
-const HEADERS_MAX: usize = 128;
 
 /// Why an exchange failed, in the words of an outcome.
 #[derive(Debug)]
@@ -52,6 +48,12 @@ pub enum FailureKind {
     Refused,
     /// The body cannot be decompressed.
     Undecodable,
+    /// The server has not looked at the request, because its connection was used up.
+    Unprocessed,
+    /// The server has not looked at the request, and may be too busy for it.
+    Declined,
+    /// The server has reset the stream with this error code of HTTP/2.
+    StreamReset(u32),
 }
 
 impl Failure {
@@ -103,45 +105,27 @@ pub struct Opened {
     pub tls: Option<Duration>,
 }
 
-/// How an origin is reached.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct ConnectOptions<'a> {
-    /// The name that its certificate must have, if not its host.
-    pub server_name: Option<&'a str>,
-    /// The local address to connect from.
-    pub source: Option<IpAddr>,
-    /// Whether what is connected to is a proxy.
-    pub is_proxied: bool,
-}
-
-/// Asks a proxy for a tunnel (RFC 9110, section 9.3.6).
-async fn tunnel(stream: &mut TcpStream, origin: &Origin) -> Result<(), String> {
-    let host = if origin.host.contains(':') {
-        format!("[{}]:{}", origin.host, origin.port)
-    } else {
-        format!("{}:{}", origin.host, origin.port)
-    };
-    let request = format!("CONNECT {host} HTTP/1.1\r\nhost: {host}\r\n\r\n");
-    let lost = |error: io::Error| format!("lost the connection to the proxy: {error}");
-    stream.write_all(request.as_bytes()).await.map_err(lost)?;
-    let mut head = Vec::new();
-    // One byte at a time: what follows the head is the tunnel's.
-    while !head.ends_with(b"\r\n\r\n") {
-        if head.len() > HEAD_BYTES_MAX {
-            return Err("the response of the proxy is incomplete".to_owned());
-        }
-        head.push(stream.read_u8().await.map_err(lost)?);
+/// Opens a TCP connection, from a local address if one is given.
+pub(crate) async fn connect(
+    address: SocketAddr,
+    source: Option<IpAddr>,
+) -> Result<TcpStream, Failure> {
+    let failed = |message: String| Failure::new(Outcome::Connect, message);
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let socket = socket.map_err(|error| failed(error.to_string()))?;
+    if let Some(source) = source {
+        let bound = socket.bind(SocketAddr::new(source, 0));
+        bound.map_err(|error| failed(format!("cannot connect from {source}: {error}")))?;
     }
-    let mut response = httparse::Response::new(&mut []);
-    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
-    let parser = httparse::ParserConfig::default();
-    match parser.parse_response_with_uninit_headers(&mut response, &head, &mut headers) {
-        Ok(_) => match response.code.unwrap_or(0) {
-            200..300 => Ok(()),
-            status => Err(format!("the proxy refused the tunnel with status {status}")),
-        },
-        Err(error) => Err(format!("invalid response of the proxy: {error}")),
-    }
+    let stream = socket.connect(address).await.map_err(|error| {
+        let kind = match error.kind() {
+            io::ErrorKind::ConnectionRefused => FailureKind::Refused,
+            _ => FailureKind::Other,
+        };
+        Failure { kind, ..failed(format!("{address}: {error}")) }
+    })?;
+    stream.set_nodelay(true).map_err(|error| failed(error.to_string()))?;
+    Ok(stream)
 }
 
 /// A connection.
@@ -162,64 +146,37 @@ impl Stream {
         origin: &Origin,
         address: SocketAddr,
         connector: Option<&TlsConnector>,
-        options: ConnectOptions<'_>,
         (connect_timeout, tls_timeout): (Duration, Duration),
     ) -> Result<(Self, Opened), Failure> {
         let start = clock::now();
-        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
-        let socket = socket.map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
-        if let Some(source) = options.source
-            && let Err(error) = socket.bind(SocketAddr::new(source, 0))
-        {
-            let message = format!("cannot connect from {source}: {error}");
-            return Err(Failure::new(Outcome::Connect, message));
-        }
-        let stream = tokio::time::timeout(connect_timeout, socket.connect(address)).await;
-        let mut stream = match stream {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => {
-                let kind = match error.kind() {
-                    std::io::ErrorKind::ConnectionRefused => FailureKind::Refused,
-                    _ => FailureKind::Other,
-                };
-                let message = format!("{address}: {error}");
-                return Err(Failure { kind, ..Failure::new(Outcome::Connect, message) });
-            }
-            Err(_) => {
-                let message = format!("{address}: no connection within {connect_timeout:?}");
-                return Err(Failure::new(Outcome::Connect, message));
-            }
-        };
-        if let Err(error) = stream.set_nodelay(true) {
-            return Err(Failure::new(Outcome::Connect, error.to_string()));
-        }
-        if options.is_proxied && connector.is_some() {
-            let opened = tokio::time::timeout(connect_timeout, tunnel(&mut stream, origin)).await;
-            let opened =
-                opened.unwrap_or_else(|_| Err(format!("no tunnel within {connect_timeout:?}")));
-            opened.map_err(|why| Failure::new(Outcome::Connect, format!("{address}: {why}")))?;
-        }
+        let stream = race::first(&[address], connect_timeout, |to| connect(to, None)).await?;
+        Self::secure(stream, start, connector, &origin.host, tls_timeout).await
+    }
+
+    /// Shakes hands, if there is a connector, over a connection whose opening began at `start`.
+    pub(crate) async fn secure(
+        stream: TcpStream,
+        start: Instant,
+        connector: Option<&TlsConnector>,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<(Self, Opened), Failure> {
         let connect = clock::now() - start;
-        let (stream, tls) = if let Some(connector) = connector {
-            let name = options.server_name.unwrap_or(&origin.host).to_owned();
-            let name = ServerName::try_from(name)
-                .map_err(|error| Failure::new(Outcome::Tls, error.to_string()))?;
-            // It is large, and thousands of VUs may connect at once.
-            let handshake = Box::pin(connector.connect(name, stream));
-            let stream = match tokio::time::timeout(tls_timeout, handshake).await {
-                Ok(Ok(stream)) => stream,
-                Ok(Err(error)) => return Err(Failure::new(Outcome::Tls, tls::in_words(&error))),
-                Err(_) => {
-                    let message = format!("no TLS session within {tls_timeout:?}");
-                    return Err(Failure::new(Outcome::Tls, message));
-                }
-            };
-            let tls = clock::now() - start - connect;
-            (Self::Tls(Box::new(stream)), Some(tls))
-        } else {
-            (Self::Tcp(stream), None)
+        let Some(connector) = connector else {
+            return Ok((Self::Tcp(stream), Opened { connect, tls: None }));
         };
-        Ok((stream, Opened { connect, tls }))
+        let failed = |message: String| Failure::new(Outcome::Tls, message);
+        let name =
+            ServerName::try_from(name.to_owned()).map_err(|error| failed(error.to_string()))?;
+        // It is large, and thousands of VUs may connect at once.
+        let handshake = Box::pin(connector.connect(name, stream));
+        let stream = match tokio::time::timeout(timeout, handshake).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => return Err(failed(tls::in_words(&error))),
+            Err(_) => return Err(failed(format!("no TLS session within {timeout:?}"))),
+        };
+        let tls = Some(clock::now() - start - connect);
+        Ok((Self::Tls(Box::new(stream)), Opened { connect, tls }))
     }
 
     /// The protocol that the server chose in the TLS handshake.
@@ -267,6 +224,13 @@ impl Stream {
         self.peek() != Err(Errno::AGAIN)
     }
 
+    /// As [`Stream::is_closed`], but without a system call unless the runtime has seen bytes arrive.
+    #[must_use]
+    pub fn is_known_closed(&self) -> bool {
+        let peeked = self.tcp().try_io(Interest::READABLE, || Ok(self.peek()?));
+        !peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
     /// Whether the other side has closed it, and nothing is left to read.
     #[must_use]
     pub fn has_ended(&self) -> bool {
@@ -274,12 +238,26 @@ impl Stream {
     }
 
     fn peek(&self) -> Result<usize, Errno> {
-        let stream = match self {
+        // The runtime of a busy core learns of it late, so the kernel is asked.
+        recv(self.tcp(), &mut [0; 1], RecvFlags::PEEK).map(|(read, _)| read)
+    }
+
+    fn tcp(&self) -> &TcpStream {
+        match self {
             Self::Tcp(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,
-        };
-        // The runtime of a busy core learns of it late, so the kernel is asked.
-        recv(stream, &mut [0; 1], RecvFlags::PEEK).map(|(read, _)| read)
+        }
+    }
+
+    /// Sends bytes, and takes those that went out off the slice. Ready once the kernel has all of them.
+    pub fn poll_send(&mut self, cx: &mut Context<'_>, bytes: &mut &[u8]) -> Poll<io::Result<()>> {
+        while !bytes.is_empty() {
+            match ready!(Pin::new(&mut *self).poll_write(cx, bytes))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => *bytes = &bytes[written..],
+            }
+        }
+        Pin::new(self).poll_flush(cx)
     }
 
     /// Sends bytes.

@@ -1,20 +1,46 @@
 //! TLS towards the target.
 
+use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
 
 use hyperscale_plan::{Secrets, Tls, TlsVersion};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::{ClientSessionMemoryCache, Resumption};
+use rustls::crypto::{CryptoProvider, ring, verify_tls13_signature_with_raw_key};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore,
+    SignatureScheme,
 };
 use rustls_pki_types::pem::{self, PemObject};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls_pki_types::{
+    CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
+};
 use tokio_rustls::TlsConnector;
 
-/// The connector for a plan's settings.
+/// Sessions that a VU keeps. rustls counts eight for each server.
+const TICKETS_MAX: usize = 64;
+/// What rustls offers with ring.
+const SUPPORTED: &str = "Hyperscale offers TLS 1.2 and 1.3 with ECDHE and AES-GCM or ChaCha20, and \
+                         takes keys of RSA (2048 bits or more), P-256, P-384, and Ed25519";
+
+/// The TLS sessions of one VU. No other VU resumes them: that would spare the target most of the cost
+/// of a new client.
+#[derive(Debug, Default)]
+pub struct Tickets(OnceCell<Arc<ClientSessionMemoryCache>>);
+
+impl Tickets {
+    /// A connector like the given one that keeps its sessions here.
+    pub(crate) fn resuming(&self, connector: &TlsConnector) -> TlsConnector {
+        let store = self.0.get_or_init(|| Arc::new(ClientSessionMemoryCache::new(TICKETS_MAX)));
+        let mut config = ClientConfig::clone(connector.config());
+        config.resumption = Resumption::store(Arc::<ClientSessionMemoryCache>::clone(store));
+        TlsConnector::from(Arc::new(config))
+    }
+}
+
+/// The connector for a plan's settings. It resumes no session.
 ///
 /// # Errors
 ///
@@ -37,10 +63,11 @@ pub fn connector(settings: &Tls, secrets: &Secrets) -> Result<TlsConnector, Stri
     } else {
         builder.with_root_certificates(roots(settings)?)
     };
-    let config = match client_identity(settings, secrets)? {
+    let mut config = match client_identity(settings, secrets)? {
         None => config.with_no_client_auth(),
         Some(identity) => config.with_client_cert_resolver(Arc::new(identity)),
     };
+    config.resumption = Resumption::disabled();
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
@@ -123,13 +150,32 @@ pub(crate) fn in_words(error: &io::Error) -> String {
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         )) => "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE"
             .to_owned(),
-        Some(rustls::Error::InvalidCertificate(CertificateError::Other(why)))
-            if why.to_string().contains("CaUsedAsEndEntity") =>
-        {
-            "the server's own certificate is a CA certificate; create it with \
-             `-addext basicConstraints=CA:FALSE`"
-                .to_owned()
+        Some(rustls::Error::InvalidCertificate(CertificateError::Other(why))) => {
+            match why.0.downcast_ref() {
+                Some(webpki::Error::CaUsedAsEndEntity) => {
+                    "the server's own certificate is a CA certificate; create it with \
+                     `-addext basicConstraints=CA:FALSE`"
+                        .to_owned()
+                }
+                Some(webpki::Error::UnsupportedCertVersion) => {
+                    "the certificate is of X.509 version 1, which cannot be verified; create it with \
+                     `-addext subjectAltName=DNS:HOST`"
+                        .to_owned()
+                }
+                _ => format!("invalid certificate: {why}"),
+            }
         }
+        Some(
+            error @ (rustls::Error::PeerIncompatible(_)
+            | rustls::Error::AlertReceived(
+                AlertDescription::HandshakeFailure
+                | AlertDescription::InsufficientSecurity
+                | AlertDescription::ProtocolVersion,
+            )),
+        ) => format!(
+            "{error}; the server may need a client certificate, or another version, cipher, or key: \
+             {SUPPORTED}"
+        ),
         Some(rustls::Error::InvalidMessage(_)) => {
             "the server does not use TLS on this port; use `http://`".to_owned()
         }
@@ -163,8 +209,19 @@ impl ServerCertVerifier for AnyCertificate {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
+        let key = public_key(certificate)?;
+        let key = webpki::RawPublicKeyEntity::try_from(&key)
+            .map_err(|_invalid| CertificateError::BadEncoding)?;
+        // In TLS 1.2, a scheme does not name its curve, so it has several algorithms.
+        let schemes = self.0.signature_verification_algorithms.mapping.iter();
+        let is_valid = (schemes.filter(|(scheme, _)| *scheme == signature.scheme))
+            .flat_map(|(_, algorithms)| *algorithms)
+            .any(|algorithm| {
+                key.verify_signature(*algorithm, message, signature.signature()).is_ok()
+            });
+        is_valid
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -174,12 +231,25 @@ impl ServerCertVerifier for AnyCertificate {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
+        verify_tls13_signature_with_raw_key(
+            message,
+            &public_key(certificate)?,
+            signature,
+            algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.signature_verification_algorithms.supported_schemes()
     }
+}
+
+/// The key of a certificate. As a trust anchor, webpki also reads X.509 v1 and unknown extensions.
+fn public_key(
+    certificate: &CertificateDer<'_>,
+) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
+    let anchor = webpki::anchor_from_trusted_cert(certificate);
+    Ok(webpki::spki_for_anchor(&anchor.map_err(|_invalid| CertificateError::BadEncoding)?))
 }
 
 #[cfg(test)]

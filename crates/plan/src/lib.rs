@@ -38,7 +38,7 @@ pub mod walk;
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
 pub use ir::*;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Stage};
-pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, Tls, TlsVersion};
+pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, TlsVersion};
 pub use rows::{RowLease, UniqueRows};
 pub use slice::Slice;
 pub use steering::{Amount, LoadSteering, Pauses, ScaleError, Steering};

@@ -29,7 +29,7 @@ pub struct NetSettings {
     pub blocked: Vec<TargetRule>,
     /// DNS settings.
     pub dns: Dns,
-    /// The proxy that everything goes through.
+    /// The proxy for all TCP connections.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<Proxy>,
     /// TLS.
@@ -53,16 +53,27 @@ impl Default for NetSettings {
 }
 
 impl NetSettings {
+    /// Names of the secrets that connections need.
+    pub fn secrets(&self) -> impl Iterator<Item = &String> {
+        let of_proxy = self.proxy.iter().flat_map(|proxy| &proxy.credentials_secret);
+        self.tls.key_secret.iter().chain(of_proxy)
+    }
+
     /// The addresses that the test gives to a host. Of several entries, the most exact one counts.
     #[must_use]
     pub fn addresses_of(&self, host: &str, port: u16) -> Option<&[Address]> {
         if self.resolve.is_empty() {
             return None;
         }
-        let exact =
-            || self.resolve.get(&format!("{host}:{port}")).or_else(|| self.resolve.get(host));
-        let mut parents = host.match_indices('.').map(|(dot, _)| format!("*{}", &host[dot..]));
-        let found = exact().or_else(|| parents.find_map(|parent| self.resolve.get(&parent)));
+        let entry = |name: &str| {
+            self.resolve.get(&format!("{name}:{port}")).or_else(|| self.resolve.get(name))
+        };
+        let found = if host.contains(':') {
+            entry(&format!("[{host}]")).or_else(|| self.resolve.get(host))
+        } else {
+            let mut parents = host.match_indices('.').map(|(dot, _)| format!("*{}", &host[dot..]));
+            entry(host).or_else(|| parents.find_map(|parent| entry(&parent)))
+        };
         found.map(Vec::as_slice)
     }
 }
@@ -74,6 +85,27 @@ pub struct Proxy {
     pub host: String,
     /// Its port.
     pub port: u16,
+    /// Its protocol.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kind: ProxyKind,
+    /// The name of the secret that holds `user:password`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials_secret: Option<String>,
+}
+
+/// The protocol of a proxy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProxyKind {
+    /// HTTP/1.1, with `CONNECT` for tunnels.
+    #[default]
+    Http,
+    /// SOCKS5 (RFC 1928).
+    Socks5,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// DNS settings.
@@ -81,6 +113,9 @@ pub struct Proxy {
 pub struct Dns {
     /// Which addresses count.
     pub family: DnsFamily,
+    /// Addresses that connections try before the others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prefer: DnsFamily,
     /// Which of several addresses a connection takes.
     pub select: DnsSelect,
     /// Time to cache DNS responses; the whole test if absent.
@@ -138,6 +173,9 @@ pub struct Tls {
     /// Skip certificate verification.
     #[serde(default)]
     pub insecure: bool,
+    /// Let a VU resume its own sessions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub resume: bool,
 }
 
 /// A version of TLS.

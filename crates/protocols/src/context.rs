@@ -13,8 +13,6 @@ pub struct Context<'a> {
     pub blobs: &'a BTreeMap<BlobHash, bytes::Bytes>,
     /// Whether compressed responses are asked for.
     pub compression: bool,
-    /// Whether requests go through a proxy.
-    pub is_proxied: bool,
     /// Programs of others that may run here.
     pub plugins: &'a [PluginRule],
 }

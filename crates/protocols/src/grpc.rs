@@ -26,7 +26,7 @@ use url::Url;
 use crate::answer::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace};
 use crate::http::outcome_of;
 use crate::http2::{self, Connection, Duplex, Request};
-use crate::protocol::{Files, Keys, Protocol, Shared, address_of};
+use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of};
 use crate::spec::Kind::{self, Bool, Json, List, Map, OneOf, Template, Text};
 use crate::spec::{Section, Spec, key, sub};
 
@@ -366,6 +366,7 @@ impl Protocol for Grpc {
     async fn call(
         session: &mut Session,
         call: &Call,
+        _vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         match call {

@@ -2,16 +2,20 @@
 
 mod call;
 mod connection;
+mod cookie;
 mod digest;
 mod events;
+mod head;
 mod jar;
 mod lanes;
 mod multipart;
 mod pool;
 mod redirect;
 mod request;
+mod resend;
 mod session;
 mod settings;
+mod upload;
 
 pub use call::{
     Auth, Body, EventLimit, HttpCall, Part, PartContent, REDIRECTS_MAX, is_connection_header,
@@ -20,9 +24,13 @@ pub use call::{
 pub use connection::{Connection, Response};
 pub(crate) use events::Events;
 pub use events::METRICS;
+pub(crate) use head::{has_word, values};
 pub use jar::Jar;
+pub(crate) use jar::Site;
 pub use redirect::Redirect;
+pub(crate) use request::origin_of;
 pub use request::{Address, PlainRequest, PreparedRequest};
+pub(crate) use resend::Resend;
 pub(crate) use session::{Http, Session, outcome_of};
 pub use settings::{Connections, Cookies, HttpSettings, HttpVersion, POOL_MAX};
 

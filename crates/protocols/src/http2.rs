@@ -68,6 +68,14 @@ pub(crate) struct Request {
     pub(crate) is_open: bool,
 }
 
+/// Whether a header is sent as a field: `host` becomes `:authority`, and servers refuse those about the
+/// connection (section 8.2.2).
+pub(crate) fn carries(name: &str, value: &str) -> bool {
+    const OF_HTTP1: [&str; 5] = ["host", "connection", "keep-alive", "proxy-connection", "upgrade"];
+    !OF_HTTP1.iter().any(|other| name.eq_ignore_ascii_case(other))
+        && (!name.eq_ignore_ascii_case("te") || value == "trailers")
+}
+
 /// What came back.
 #[derive(Debug)]
 pub(crate) struct Reply {
@@ -641,15 +649,10 @@ impl Head {
                 self.length = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
                 return self.line(name, value);
             }
-            b"location" => self.response.location = Some(text()),
-            b"set-cookie" => self.response.cookies.push(text()),
-            b"www-authenticate" => self.response.challenges.push(text()),
             b"grpc-status" => self.grpc_status = Some(number()),
             b"grpc-message" => self.grpc_message = text(),
-            _ => {
-                self.line(name, value);
-                return;
-            }
+            _ if self.response.take(name, value) => {}
+            _ => return self.line(name, value),
         }
         self.has_more = true;
         self.line(name, value);

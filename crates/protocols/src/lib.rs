@@ -27,8 +27,8 @@ pub use html::page_text;
 pub use http::{Address, PlainRequest};
 pub use notes::{Notes, as_spoken, without_credentials};
 pub use protocol::{
-    ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, find, metrics,
-    metrics_of, ping, prepare,
+    ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, Vu, find,
+    metrics, metrics_of, ping, prepare,
 };
 pub use step::{Planned, Ready, VariableCall, check};
 pub use view::{ResponseView, Unreadable, readable_body, whole_body};

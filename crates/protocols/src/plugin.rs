@@ -35,7 +35,7 @@ use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::sync::{Mutex, Notify, oneshot};
 
 use crate::answer::{Answer, KEPT_BYTES_MAX};
-use crate::protocol::{Files, Keys, Protocol, Pump, Shared};
+use crate::protocol::{Files, Keys, Protocol, Pump, Shared, Vu};
 use crate::spec::Kind::{File, Json, List, OneOf};
 use crate::spec::{Section, Spec, key, sub};
 
@@ -482,6 +482,7 @@ impl Protocol for Plugin {
     async fn call(
         session: &mut Session,
         call: &Call,
+        _vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let asked = clock::now();

@@ -20,7 +20,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use hyperscale_model::{BlobHash, Outcome};
-use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES};
+use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES, Tickets};
 use hyperscale_plan::{Call, LoadKind, NetSettings, ProtocolSettings, Secrets};
 use serde_json::Value;
 use url::Url;
@@ -53,6 +53,15 @@ pub struct Shared {
     pub scratch: Rc<RefCell<Box<[u8]>>>,
 }
 
+/// What all protocols of a VU share.
+#[derive(Debug, Clone, Copy)]
+pub struct Vu<'a> {
+    /// Its cookies, unless the test ignores cookies.
+    pub(crate) jar: Option<&'a http::Jar>,
+    pub(crate) tickets: &'a Tickets,
+    pub(crate) secrets: &'a Secrets,
+}
+
 /// A protocol: how its steps are made ready and carried out.
 pub trait Protocol: 'static {
     /// Its keys and metrics.
@@ -82,6 +91,7 @@ pub trait Protocol: 'static {
     fn call(
         session: &mut Self::Session,
         call: &Self::Call,
+        vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> impl Future<Output = Result<Outcome, Failure>>;
 
@@ -227,9 +237,7 @@ impl Protocols {
     /// The context for preparing steps.
     #[must_use]
     pub fn context<'a>(&self, blobs: &'a Files, plugins: &'a [PluginRule]) -> Context<'a> {
-        let (compression, is_proxied) =
-            (self.http.settings.compression, self.dialer().is_proxied());
-        Context { blobs, compression, is_proxied, plugins }
+        Context { blobs, compression: self.http.settings.compression, plugins }
     }
 
     /// Whether each iteration of such a load has its own cookie jar.
@@ -355,7 +363,13 @@ impl<P: Protocol> AnyCall for Typed<P> {
             };
             let session: &mut dyn Any = &mut **session;
             let session = session.downcast_mut::<Session<P>>().ok_or_else(lost)?;
-            P::call(&mut session.0, &self.call, answer).await
+            let has_cookies = protocols.http.settings.cookies != Cookies::Off;
+            let vu = Vu {
+                jar: has_cookies.then_some(&sessions.http.cookies),
+                tickets: &sessions.http.tickets,
+                secrets: &protocols.secrets,
+            };
+            P::call(&mut session.0, &self.call, vu, answer).await
         })
     }
 }

@@ -4,13 +4,13 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Stream, clock};
+use hyperscale_net::{Failure, Origin, Stream, Traffic, clock};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use url::Url;
 
 use crate::answer::{Answer, KEPT_BYTES_MAX, Trace};
-use crate::protocol::{Files, Keys, Protocol, Shared, address_of, host_and_port};
+use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of, host_and_port};
 use crate::spec::Kind::{Bool, Count, List, Template};
 use crate::spec::{Section, Spec, key, sub};
 
@@ -121,6 +121,7 @@ impl Protocol for Redis {
     async fn call(
         session: &mut Session,
         call: &Call,
+        vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         // Taken out: if this call is cut, what comes after it must not read its reply.
@@ -132,7 +133,7 @@ impl Protocol for Redis {
         let (server, mut stream) = match found {
             Some((server, stream, _)) => (server, stream),
             None => {
-                let stream = open(&session.shared, &call.server, answer.trace).await?;
+                let stream = open(&session.shared, &call.server, vu, answer.trace).await?;
                 (call.server.clone(), stream)
             }
         };
@@ -159,8 +160,14 @@ impl Protocol for Redis {
     }
 }
 
-async fn open(shared: &Shared, server: &Server, trace: &Trace) -> Result<Stream, Failure> {
-    let (mut stream, opened) = shared.dialer.dial(&server.origin, &[]).await?;
+async fn open(
+    shared: &Shared,
+    server: &Server,
+    vu: Vu<'_>,
+    trace: &Trace,
+) -> Result<Stream, Failure> {
+    let (mut stream, opened) =
+        shared.dialer.dial_for(&server.origin, Traffic::Other, &[], Some(vu.tickets)).await?;
     trace.opened(opened);
     if server.replies > 0 {
         let replies =

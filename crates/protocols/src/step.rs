@@ -116,8 +116,8 @@ impl Ready {
     /// # Errors
     ///
     /// If it is no request of HTTP.
-    pub fn plain(request: PlainRequest<'_>, context: Context<'_>) -> Result<Self, String> {
-        PreparedRequest::plain(request, context).map(Self::Http)
+    pub fn plain(request: PlainRequest<'_>) -> Result<Self, String> {
+        PreparedRequest::plain(request).map(Self::Http)
     }
 
     /// The request that a response to this one redirects to, with its method and URL; `None` if it
@@ -128,7 +128,7 @@ impl Ready {
     /// If the redirect leads nowhere.
     pub fn redirected(&self, status: u16, response: &KeptResponse) -> Option<Result<Self, String>> {
         let Self::Http(request) = self else { return None };
-        let location = Redirect::is_status(status).then(|| response.header("location"))??;
+        let location = Redirect::location_in(status, &response.head)?;
         Some(
             request
                 // As in k6: scripts have all their variables as secrets.
@@ -212,7 +212,7 @@ mod tests {
         let [allowed, other] = [1, 2].map(|byte| BlobHash([byte; 32]));
         let blobs = [allowed, other].map(|hash| (hash, bytes::Bytes::from("#!/bin/sh"))).into();
         let plugins = &[PluginRule::One(allowed)];
-        let context = Context { blobs: &blobs, compression: false, is_proxied: false, plugins };
+        let context = Context { blobs: &blobs, compression: false, plugins };
         let is_ready = |files: &[BlobHash], run: BlobHash| {
             let keys = serde_json::json!({ "run": [["program", run.to_string()]] });
             let (protocol, keys) =
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn a_worker_does_not_rely_on_the_gate_to_check_a_request() {
         let blobs = &crate::Files::new();
-        let context = Context { blobs, compression: false, is_proxied: false, plugins: &[] };
+        let context = Context { blobs, compression: false, plugins: &[] };
         let forged = HttpCall { method: "QUIT\r\nGET".to_owned(), ..HttpCall::default() };
 
         let error = Planned::new(&forged.to_call(), context).unwrap_err();

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Stream};
+use hyperscale_net::{Failure, Origin, Stream, Traffic};
 use serde_json::{Value, json};
 use url::Url;
 
 use crate::answer::{Answer, KEPT_BYTES_MAX};
-use crate::protocol::{Files, Keys, Protocol, Shared, address_of, host_and_port};
+use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of, host_and_port};
 use crate::spec::Kind::{Bool, Count, Template, Text};
 use crate::spec::{Section, Spec, key, sub};
 
@@ -120,6 +120,7 @@ impl Protocol for Tcp {
     async fn call(
         session: &mut Session,
         call: &Call,
+        vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let lost = |error: std::io::Error| Failure::new(Outcome::Reset, error.to_string());
@@ -128,7 +129,9 @@ impl Protocol for Tcp {
         let (mut stream, mut received) = match found {
             Some(found) => session.open.swap_remove(found).1,
             None => {
-                let (stream, opened) = session.shared.dialer.dial(&call.origin, &[]).await?;
+                let (dialer, tickets) = (&session.shared.dialer, Some(vu.tickets));
+                let (stream, opened) =
+                    dialer.dial_for(&call.origin, Traffic::Other, &[], tickets).await?;
                 answer.trace.opened(opened);
                 (stream, Vec::new())
             }

@@ -9,7 +9,7 @@ use tokio::net::UdpSocket;
 use url::Url;
 
 use crate::answer::Answer;
-use crate::protocol::{Files, Keys, Protocol, Shared, address_of, host_and_port};
+use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of, host_and_port};
 use crate::spec::Kind::{Bool, Template, Text};
 use crate::spec::{Section, Spec, key, sub};
 
@@ -86,6 +86,7 @@ impl Protocol for Udp {
     async fn call(
         session: &mut Session,
         call: &Call,
+        _vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         // A closed port answers the next datagram that is sent or awaited.

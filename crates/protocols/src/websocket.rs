@@ -23,8 +23,8 @@ use tokio::sync::Notify;
 use url::Url;
 
 use crate::answer::Answer;
-use crate::protocol::{Files, Keys, Protocol, Pump, Shared};
-use crate::spec::Kind::{Bool, List, Map, Template, Text};
+use crate::protocol::{Files, Keys, Protocol, Pump, Shared, Vu};
+use crate::spec::Kind::{Bool, Count, List, Map, Template, Text};
 use crate::spec::{self, MetricSpec, Section, Spec, key, sub};
 use frames::{Broken, Deflate, Kind, Message, Reader};
 use futures_util::StreamExt as _;
@@ -53,7 +53,7 @@ static SECTION: Section = Section {
     name: "websocket",
     heading: "WebSocket",
     anchor: "websocket",
-    doc: "A connection stays open between steps, and across iterations of a VU, until `close` or the next `connect`. `expect` waits for a message and skips others; checks and captures read it as `body`. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier; expect a text that is unique, so that a late reply cannot answer the next message. Once the server has closed the connection, steps fail until the next `connect`. `examples/subscription.yaml` uses this for a GraphQL subscription.",
+    doc: "A connection stays open between steps, and across iterations of a VU, until `close` or the next `connect`. `connect` uses the cookie jar of the VU, and follows redirects like a GET request. `expect` waits for a message and skips others; checks and captures read it as `body`. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier; expect a text that is unique, so that a late reply cannot answer the next message. Once the server has closed the connection, steps fail until the next `connect`. `examples/subscription.yaml` uses this for a GraphQL subscription.",
     required: &[],
     keys: &[
         key(
@@ -63,6 +63,12 @@ static SECTION: Section = Section {
             "URL that starts with `ws://` or `wss://`, or a path on the server of `target`",
         ),
         key("headers", Map(&Template), "", "Headers of the connection request"),
+        key(
+            "redirects",
+            Count,
+            "`5`",
+            "Maximum number of redirects that the connection request follows",
+        ),
         key("subprotocols", List(&Text), "", "Subprotocols to offer"),
         key(
             "compression",
@@ -395,6 +401,7 @@ impl Protocol for WebSocket {
     async fn call(
         session: &mut Session,
         Call(socket, what): &Call,
+        vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let (message, expect) = match what {
@@ -406,10 +413,10 @@ impl Protocol for WebSocket {
                     let message = format!("a VU can have {SOCKETS_MAX} WebSockets");
                     return Err(Failure::new(Outcome::Connect, message));
                 }
-                let (core, shared) = (&session.core, &session.core.shared);
-                let (mut stream, opened) = shared.dialer.dial(&opening.origin, &[]).await?;
-                answer.trace.opened(opened);
-                let (reader, rest) = opening.ask(&mut stream, &shared.scratch, answer).await?;
+                let core = &session.core;
+                // On the heap: steps that only send or wait need none of it.
+                let (stream, reader, rest) =
+                    Box::pin(opening.open(&core.shared, vu, answer)).await?;
                 let mut new = Socket {
                     stream,
                     reader,

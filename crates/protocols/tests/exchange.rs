@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{ConnectOptions, Failure, Origin, SCRATCH_BYTES, Stream};
+use hyperscale_net::{Failure, Origin, SCRATCH_BYTES, Stream};
 use hyperscale_protocols::http::Connection;
 use hyperscale_protocols::{Answer, Keep, KeptResponse, Trace};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,7 +37,7 @@ async fn exchanges(answers: Vec<Vec<&'static [u8]>>, count: usize) -> Vec<Result
     let origin =
         Rc::new(Origin { is_tls: false, host: "127.0.0.1".to_owned(), port: address.port() });
     let scratch = RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice());
-    let opened = Stream::open(&origin, address, None, ConnectOptions::default(), TIMEOUTS).await;
+    let opened = Stream::open(&origin, address, None, TIMEOUTS).await;
     let (stream, _) = opened.unwrap();
     let mut connection = Connection::new(stream, &origin);
     let mut results = Vec::new();
@@ -88,9 +88,7 @@ async fn a_refused_connection_is_a_connect_failure() {
     let origin =
         Rc::new(Origin { is_tls: false, host: "127.0.0.1".to_owned(), port: address.port() });
 
-    let failure = Stream::open(&origin, address, None, ConnectOptions::default(), TIMEOUTS)
-        .await
-        .unwrap_err();
+    let failure = Stream::open(&origin, address, None, TIMEOUTS).await.unwrap_err();
 
     assert_eq!(failure.outcome, Outcome::Connect);
 }

@@ -425,32 +425,35 @@ fn bytes<'js>(host: &Maker<'_, 'js>) -> Result<()> {
 }
 
 fn protocols<'js>(host: &Maker<'_, 'js>) -> Result<()> {
-    let talk =
-        |ctx: Ctx<'js>, protocol: String, keys: String, timeout: f64, files: Vec<Vec<String>>| {
-            let pair = |mut pair: Vec<String>| Some((pair.pop()?, pair.pop()?));
-            let files = files.into_iter().filter_map(pair).map(|(key, name)| (name, key)).collect();
-            let timeout = seconds(timeout / 1e3);
-            let asked = Ask::Call(Box::new(ProtocolAsk { protocol, keys, timeout, files }));
-            let answer = match ask(&ctx, asked)? {
-                Reply::Call(answer) => *answer,
-                Reply::Refused(error) => CallAnswer { error, ..CallAnswer::default() },
-                Reply::Done | Reply::Http(_) | Reply::Cookies(_) => CallAnswer::default(),
-            };
-            let result = Array::new(ctx.clone())?;
-            result.set(0, (!answer.error.is_empty()).then_some(answer.error))?;
-            result.set(1, answer.status)?;
-            match answer.body {
-                Some(bytes) if answer.is_binary => {
-                    result.set(2, ArrayBuffer::new_copy(ctx, bytes)?)?
-                }
-                Some(bytes) => result.set(2, String::from_utf8_lossy(&bytes).into_owned())?,
-                None => result.set(2, Value::new_undefined(ctx))?,
-            }
-            result.set(3, answer.is_late)?;
-            result.set(4, answer.head)?;
-            result.set(5, answer.is_mistake)?;
-            Ok::<_, rquickjs::Error>(result)
+    let talk = |ctx: Ctx<'js>,
+                protocol: String,
+                keys: String,
+                timeout: f64,
+                files: Vec<Vec<String>>,
+                jar: JarArgument<'js>| {
+        let pair = |mut pair: Vec<String>| Some((pair.pop()?, pair.pop()?));
+        let files = files.into_iter().filter_map(pair).map(|(key, name)| (name, key)).collect();
+        let timeout = seconds(timeout / 1e3);
+        let jar = jar::slot(&jar);
+        let asked = Ask::Call(Box::new(ProtocolAsk { protocol, keys, timeout, files, jar }));
+        let answer = match ask(&ctx, asked)? {
+            Reply::Call(answer) => *answer,
+            Reply::Refused(error) => CallAnswer { error, ..CallAnswer::default() },
+            Reply::Done | Reply::Http(_) | Reply::Cookies(_) => CallAnswer::default(),
         };
+        let result = Array::new(ctx.clone())?;
+        result.set(0, (!answer.error.is_empty()).then_some(answer.error))?;
+        result.set(1, answer.status)?;
+        match answer.body {
+            Some(bytes) if answer.is_binary => result.set(2, ArrayBuffer::new_copy(ctx, bytes)?)?,
+            Some(bytes) => result.set(2, String::from_utf8_lossy(&bytes).into_owned())?,
+            None => result.set(2, Value::new_undefined(ctx))?,
+        }
+        result.set(3, answer.is_late)?;
+        result.set(4, answer.head)?;
+        result.set(5, answer.is_mistake)?;
+        Ok::<_, rquickjs::Error>(result)
+    };
     host.add("talk", talk)?;
     host.add("readFile", |ctx: Ctx<'js>, path: String| {
         let bytes = refused(&ctx, state(&ctx)?.host.open("", &path))?;

@@ -38,6 +38,8 @@ pub struct ProtocolAsk {
     pub timeout: Duration,
     /// Files that it needs: name and key among those of the script.
     pub files: Vec<(String, String)>,
+    /// The cookie jar, unless it is that of the VU.
+    pub jar: Option<JarSlot>,
 }
 
 /// What came of a [`ProtocolAsk`].

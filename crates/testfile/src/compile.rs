@@ -9,6 +9,7 @@ mod call;
 mod data;
 mod load;
 mod overrides;
+mod proxy;
 mod request;
 mod script;
 mod settings;

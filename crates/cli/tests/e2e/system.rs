@@ -121,7 +121,8 @@ impl World {
     pub(crate) fn of(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("HYPERSCALE_") {
+            let upper = name.to_string_lossy().to_uppercase();
+            if upper.starts_with("HYPERSCALE_") || upper.ends_with("_PROXY") {
                 command.env_remove(name);
             }
         }

@@ -25,7 +25,9 @@ impl User {
         };
         let (step, keep) = (op.step.step, Keep::All(KEPT_BYTES_MAX));
         let terms = Terms { step, role, timeout: asked.timeout, limits_first_byte: false, keep };
+        let own_jar = self.use_jar(asked.jar.as_ref());
         let answer = self.exchange(&ready, &Talk(terms)).await;
+        self.return_to_jar(own_jar);
         self.net.kept.free_large();
         answer
     }

@@ -45,6 +45,18 @@ impl User {
         }
     }
 
+    /// Lets requests use a jar of the script, if there is one; returns the jar that they used before.
+    pub(super) fn use_jar(&mut self, jar: Option<&JarSlot>) -> Option<Jar> {
+        let jar = jar.and_then(JarSlot::contents::<Jar>)?;
+        Some(std::mem::replace(self.net.sessions.jar(), jar.clone()))
+    }
+
+    pub(super) fn return_to_jar(&mut self, jar: Option<Jar>) {
+        if let Some(jar) = jar {
+            *self.net.sessions.jar() = jar;
+        }
+    }
+
     pub(super) async fn requests(
         &mut self,
         mut requests: Vec<HttpRequest>,
@@ -126,12 +138,9 @@ impl User {
         }
         let given = request.more.take();
         let more = given.as_deref().unwrap_or(&op.source.no_options);
-        let jar = more.jar.as_ref().and_then(JarSlot::contents::<Jar>);
-        let own_jar = jar.map(|jar| std::mem::replace(self.net.sessions.jar(), jar.clone()));
+        let own_jar = self.use_jar(more.jar.as_ref());
         let mut answer = self.fetch_with(&mut request, more, script, op).await;
-        if let Some(own_jar) = own_jar {
-            *self.net.sessions.jar() = own_jar;
-        }
+        self.return_to_jar(own_jar);
         if answer.status == 0 {
             // Requests that fail before they wait for anything must not keep the core from
             // everything else.
@@ -168,10 +177,13 @@ impl User {
     ) -> Box<HttpAnswer> {
         let (run, settings) = (Rc::clone(&self.run), &op.source.settings);
         let mut headers = more.headers.clone();
-        let (sent_cookies, header) = cookies_of(more, self.net.sessions.jar(), &request.url);
-        if let Some(header) = header {
-            headers.retain(|(name, _)| !name.eq_ignore_ascii_case("cookie"));
-            headers.push(("Cookie".to_owned(), header));
+        let sent_cookies = sent_cookies(more, self.net.sessions.jar(), &request.url);
+        if !more.cookies.is_empty() {
+            let own = own_cookies(more).join("; ");
+            match headers.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case("cookie")) {
+                Some((_, given)) => *given = format!("{given}; {own}"),
+                None => headers.push(("Cookie".to_owned(), own)),
+            }
         }
         if let Some(agent) = &settings.user_agent
             && !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("user-agent"))
@@ -191,8 +203,15 @@ impl User {
         }
         let method = &request.method;
         let ready = op.source.address(&request.url).and_then(|address| {
-            let plain = PlainRequest { method, address: &address, headers, body, is_digest };
-            Ready::plain(plain, run.context())
+            let (address, replaced_cookies) = (&address, replaced_cookies(more).cloned().collect());
+            Ready::plain(PlainRequest {
+                method,
+                address,
+                headers,
+                body,
+                is_digest,
+                replaced_cookies,
+            })
         });
         let mut ready = match ready {
             Ok(ready) => ready,
@@ -241,11 +260,8 @@ impl User {
                 Some(Ok(next)) => {
                     redirects -= 1;
                     (ready, is_redirected) = (next, true);
-                    // The redirect may have set cookies. k6 does not repeat a `Cookie` header of the script.
-                    let (_, url) = ready.method_and_url().unwrap_or_default();
-                    if let (cookies, Some(_)) = cookies_of(more, self.net.sessions.jar(), url) {
-                        ready.replace_cookies(cookies);
-                    }
+                    // k6 does not repeat a `Cookie` header of the script.
+                    ready.replace_cookies(own_cookies(more).join("; "));
                     continue;
                 }
                 Some(Err(why)) => answer.error = format!("invalid redirect: {why}"),
@@ -403,21 +419,22 @@ impl Caller for Fetch<'_> {
     }
 }
 
-/// The cookies of the parameters and of the jar, and the whole `Cookie` header unless the jar alone makes it.
-fn cookies_of(more: &HttpOptions, jar: &Jar, url: &str) -> (String, Option<String>) {
-    let is_replaced =
-        |name: &str| more.cookies.iter().any(|(known, _, replaces)| *replaces && known == name);
-    let own = more.cookies.iter().map(|(name, value, _)| format!("{name}={value}"));
-    let kept = jar.get(url).into_iter().filter(|(name, _)| !is_replaced(name));
-    let pairs: Vec<String> =
-        own.chain(kept.map(|(name, value)| format!("{name}={value}"))).collect();
-    let cookies = pairs.join("; ");
-    let header = match more.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("cookie")) {
-        Some((_, given)) if cookies.is_empty() => Some(given.clone()),
-        Some((_, given)) => Some(format!("{given}; {cookies}")),
-        None => (!more.cookies.is_empty()).then(|| cookies.clone()),
-    };
-    (cookies, header)
+/// The cookies of the parameters, as `name=value`.
+fn own_cookies(more: &HttpOptions) -> Vec<String> {
+    more.cookies.iter().map(|(name, value, _)| format!("{name}={value}")).collect()
+}
+
+/// The names of those that replace cookies of the jar.
+fn replaced_cookies(more: &HttpOptions) -> impl Iterator<Item = &String> {
+    more.cookies.iter().filter(|(.., replaces)| *replaces).map(|(name, ..)| name)
+}
+
+/// The cookies of the parameters and of the jar, as `res.request` shows them.
+fn sent_cookies(more: &HttpOptions, jar: &Jar, url: &str) -> String {
+    let is_kept = |(name, _): &(String, String)| replaced_cookies(more).all(|other| other != name);
+    let mut pairs = own_cookies(more);
+    pairs.extend(jar.get(url).into_iter().filter(is_kept).map(|(name, value)| name + "=" + &value));
+    pairs.join("; ")
 }
 
 fn is_expected(more: &HttpOptions, status: u16) -> bool {
@@ -436,12 +453,12 @@ fn k6_error(failure: &Failure) -> (u16, String) {
         (FailureKind::Blocked, _) => (1_110, message.to_owned()),
         (FailureKind::Refused, _) => (1_212, "dial: connection refused".to_owned()),
         (FailureKind::Undecodable, _) => (1_701, message.to_owned()),
-        (FailureKind::Other, Outcome::Timeout) => (1_050, "request timeout".to_owned()),
-        (FailureKind::Other, Outcome::Dns) => (1_101, "lookup: no such host".to_owned()),
-        (FailureKind::Other, Outcome::Connect) => (1_210, format!("dial: {message}")),
-        (FailureKind::Other, Outcome::Tls) => (1_300, message.to_owned()),
-        (FailureKind::Other, Outcome::Reset) => (1_220, "connection reset by peer".to_owned()),
-        (FailureKind::Other, _) => (1_000, message.to_owned()),
+        (_, Outcome::Timeout) => (1_050, "request timeout".to_owned()),
+        (_, Outcome::Dns) => (1_101, "lookup: no such host".to_owned()),
+        (_, Outcome::Connect) => (1_210, format!("dial: {message}")),
+        (_, Outcome::Tls) => (1_300, message.to_owned()),
+        (_, Outcome::Reset) => (1_220, "connection reset by peer".to_owned()),
+        _ => (1_000, message.to_owned()),
     }
 }
 

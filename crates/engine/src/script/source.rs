@@ -110,7 +110,7 @@ impl Sources {
         let settings = Settings::deserialize(&bundle.options)
             .map_err(|error| EvalError(format!("invalid options: {error}")))?;
         let mut variables = plan.env.clone();
-        let is_variable = |name: &String| Some(name) != plan.net.tls.key_secret.as_ref();
+        let is_variable = |name: &String| plan.net.secrets().all(|own| own != name);
         let secrets = secrets.0.iter().filter(|(name, _)| is_variable(name));
         variables.extend(secrets.map(|(name, value)| (name.clone(), value.clone())));
         variables.extend(step.env.clone());

@@ -5,23 +5,22 @@
 //! somebody asks to keep them.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io;
-use std::mem::MaybeUninit;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, Peer, Stream, clock};
 
-use super::HttpSettings;
-use crate::answer::{Answer, Keep, KeptResponse, Trace};
+use super::head::{Head, parse_head};
+use super::upload::{self, Upload};
+use super::{HttpSettings, Redirect};
+use crate::answer::{Answer, Keep, KeptResponse};
 
 /// The largest head of a response.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// Most headers of a response.
-const HEADERS_MAX: usize = 256;
-/// How long a body waits for `100 Continue`, as in curl.
-const CONTINUE_WAIT: Duration = Duration::from_secs(1);
 
 /// What came back.
 #[derive(Debug, Default)]
@@ -31,9 +30,25 @@ pub struct Response {
     /// Where a redirect points.
     pub location: Option<String>,
     /// Cookies that it sets, as they came.
-    pub cookies: Vec<String>,
+    pub cookies: Vec<Vec<u8>>,
     /// The authentication that a 401 asks for.
     pub challenges: Vec<String>,
+}
+
+impl Response {
+    /// Takes a header of any version of HTTP; false if a client does not act on it.
+    pub(crate) fn take(&mut self, name: &[u8], value: &[u8]) -> bool {
+        if name.eq_ignore_ascii_case(b"location") {
+            self.location = self.location.take().or_else(|| Redirect::location(value));
+        } else if name.eq_ignore_ascii_case(b"set-cookie") {
+            self.cookies.push(value.to_vec());
+        } else if self.status == 401 && name.eq_ignore_ascii_case(b"www-authenticate") {
+            self.challenges.push(String::from_utf8_lossy(value).into_owned());
+        } else {
+            return false;
+        }
+        true
+    }
 }
 
 /// A connection to an origin, kept alive as long as both sides want.
@@ -51,7 +66,7 @@ pub struct Connection {
 
 /// How the end of a body is known (RFC 9112, section 6.3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Framing {
+pub(super) enum Framing {
     Length(u64),
     Chunked(Chunk),
     UntilClose,
@@ -59,7 +74,7 @@ enum Framing {
 
 /// Where in a chunked body the reader stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Chunk {
+pub(super) enum Chunk {
     Size {
         value: u64,
         digits: u32,
@@ -74,16 +89,6 @@ enum Chunk {
         line: u32,
     },
     Done,
-}
-
-struct Head {
-    status: u16,
-    framing: Framing,
-    is_keep_alive: bool,
-    location: Option<String>,
-    cookies: Vec<String>,
-    challenges: Vec<String>,
-    len: usize,
 }
 
 impl Connection {
@@ -113,6 +118,22 @@ impl Connection {
         self.stream.is_closed()
     }
 
+    /// The same without a system call, as far as the runtime knows.
+    pub(crate) fn is_known_closed(&self) -> bool {
+        self.stream.is_known_closed()
+    }
+
+    /// Whether a response with this status says that the server gave up the idle connection while the
+    /// request was on its way (RFC 9110, section 15.5.9).
+    pub(crate) const fn has_timed_out(&self, status: u16) -> bool {
+        status == 408 && self.requests > 1 && !self.is_reusable
+    }
+
+    /// The stream, for the protocol that a response with status 101 has switched to.
+    pub(crate) fn into_stream(self) -> Stream {
+        self.stream
+    }
+
     /// Whether it may carry another request now, by the limits of the plan.
     #[must_use]
     pub fn is_usable(&self, settings: &HttpSettings) -> bool {
@@ -126,15 +147,16 @@ impl Connection {
     }
 
     /// Sends a request and reads its response to the end. `held_back` is a body that is sent only after
-    /// the server has answered `expect: 100-continue`.
+    /// the server has answered `expect: 100-continue`. With status 101, the bytes that came behind the
+    /// head are kept as the body.
     ///
     /// # Errors
     ///
     /// With the outcome `reset` or `protocol`.
     pub async fn exchange(
         &mut self,
-        request: &[u8],
-        mut held_back: &[u8],
+        mut request: &[u8],
+        held_back: &[u8],
         is_head: bool,
         scratch: &RefCell<Box<[u8]>>,
         answer: &mut Answer<'_>,
@@ -148,23 +170,27 @@ impl Connection {
             is_stale: !is_first && !has_response,
             ..Failure::new(Outcome::Reset, error.to_string())
         };
-        self.stream.write(request).await.map_err(|error| lost(&error, false))?;
+        let length = request.len();
+        let sent = poll_fn(|cx| Poll::Ready(self.stream.poll_send(cx, &mut request))).await;
+        // Nearly always the kernel takes all at once. The rest goes out while the response is read.
+        let mut upload = match sent {
+            Poll::Ready(Ok(())) if held_back.is_empty() => None,
+            Poll::Ready(Err(error)) if request.len() == length => return Err(lost(&error, false)),
+            Poll::Ready(_) | Poll::Pending => Some(Box::new(Upload::new(request, held_back))),
+        };
         trace.peer.replace(Some(Rc::clone(&self.peer)));
-        trace.sent(request.len());
+        trace.sent(length - request.len());
         if matches!(keep, Keep::All(_)) {
             trace.sent_at.set(Some(clock::now()));
         }
         kept.clear();
-        let (mut has_response, mut is_wanted) = (false, false);
+        let mut has_response = false;
         // Only a response whose head comes in pieces needs this.
         let mut pieces: Vec<u8> = Vec::new();
-        let (head, mut framing, mut rest_len, limit) = loop {
-            let read = if held_back.is_empty() {
-                self.stream.read(scratch).await
-            } else {
-                Box::pin(self.send_if_wanted(&mut held_back, is_wanted, scratch, trace)).await
-            };
-            let read = read.map_err(|error| lost(&error, has_response))?;
+        let (response, is_keep_alive, mut framing, mut rest_len, limit) = loop {
+            let read =
+                poll_fn(|cx| upload::poll_read(&mut upload, &mut self.stream, cx, scratch, trace));
+            let read = read.await.map_err(|error| lost(&error, has_response))?;
             if read == 0 {
                 return Err(Failure {
                     is_stale: !is_first && !has_response,
@@ -184,22 +210,24 @@ impl Connection {
             let mut begin = 0;
             let whole = loop {
                 match parse_head(&bytes[begin..], is_head)? {
-                    Some(head) if head.status < 200 => {
-                        is_wanted |= head.status == 100;
+                    Some(head) if head.is_interim() => {
+                        if let (Some(upload), 100) = (&mut upload, head.response.status) {
+                            upload.release(trace);
+                        }
                         begin += head.len;
                     }
                     other => break other,
                 }
             };
-            if let Some(head) = whole {
-                trace.status.set(Some(head.status));
-                let limit = keep.limit(head.status);
+            if let Some(Head { response, mut framing, is_keep_alive, len, unfolded }) = whole {
+                trace.status.set(Some(response.status));
+                let limit = keep.limit(response.status);
+                let (head, rest) = bytes[begin..].split_at(len);
                 if limit.is_some() {
-                    kept.head.extend_from_slice(&bytes[begin..begin + head.len]);
+                    kept.head.extend_from_slice(unfolded.as_deref().unwrap_or(head));
                 }
-                let mut framing = head.framing;
-                let left = consume(&mut framing, &bytes[begin + head.len..], kept, limit)?;
-                break (head, framing, left, limit);
+                let left = consume(&mut framing, rest, kept, limit)?;
+                break (response, is_keep_alive, framing, left, limit);
             }
             if pieces.is_empty() {
                 pieces.extend_from_slice(&buffer[begin..read]);
@@ -211,8 +239,17 @@ impl Connection {
                 return Err(Failure::new(Outcome::Protocol, message));
             }
         };
-        while !is_done(framing) && !kept.is_over() {
-            let read = self.stream.read(scratch).await.map_err(|error| lost(&error, true))?;
+        if let Some(upload) = &mut upload {
+            upload.on_response(response.status);
+        }
+        while !is_done(framing) && !kept.is_over() && response.status != 101 {
+            let read =
+                poll_fn(|cx| upload::poll_read(&mut upload, &mut self.stream, cx, scratch, trace));
+            let read = match read.await {
+                // Many servers close TLS without `close_notify`.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+                read => read.map_err(|error| lost(&error, true))?,
+            };
             if read == 0 {
                 if framing == Framing::UntilClose {
                     break;
@@ -227,95 +264,17 @@ impl Connection {
             let message = "unexpected data after the response";
             return Err(Failure::new(Outcome::Protocol, message));
         }
-        self.is_reusable = head.is_keep_alive
+        self.is_reusable = is_keep_alive
             && is_done(framing)
-            && head.framing != Framing::UntilClose
-            && held_back.is_empty();
-        self.last_used = trace.first_byte.get().unwrap_or(self.last_used);
-        let Head { status, location, cookies, challenges, .. } = head;
-        Ok(Response { status, location, cookies, challenges })
-    }
-
-    /// Sends the body if the server wants it or stays silent (RFC 9110, section 10.1.1), then reads.
-    async fn send_if_wanted(
-        &mut self,
-        body: &mut &[u8],
-        is_wanted: bool,
-        scratch: &RefCell<Box<[u8]>>,
-        trace: &Trace,
-    ) -> io::Result<usize> {
-        if !is_wanted
-            && let Ok(read) = tokio::time::timeout(CONTINUE_WAIT, self.stream.read(scratch)).await
-        {
-            return read;
-        }
-        self.stream.write(body).await?;
-        trace.sent(std::mem::take(body).len());
-        trace.first_byte.set(None); // The response is still to come.
-        self.stream.read(scratch).await
-    }
-}
-
-fn parse_head(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> {
-    // Left unwritten: most responses have few headers, and this is done for each.
-    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
-    let mut response = httparse::Response::new(&mut []);
-    let parser = httparse::ParserConfig::default();
-    let len = match parser.parse_response_with_uninit_headers(&mut response, bytes, &mut headers) {
-        Ok(httparse::Status::Complete(len)) => len,
-        Ok(httparse::Status::Partial) => return Ok(None),
-        Err(error) => {
-            return Err(Failure::new(
-                Outcome::Protocol,
-                format!("invalid HTTP/1.1 response: {error}"),
-            ));
-        }
-    };
-    let status = response.code.unwrap_or(0);
-    let mut is_keep_alive = response.version == Some(1);
-    let (mut length, mut is_chunked, mut location) = (None, false, None);
-    let (mut cookies, mut challenges) = (Vec::new(), Vec::new());
-    for header in response.headers.iter() {
-        let name = header.name;
-        if name.eq_ignore_ascii_case("content-length") {
-            let text = std::str::from_utf8(header.value).unwrap_or_default().trim();
-            match text.parse::<u64>() {
-                Ok(value) if length.is_none_or(|known| known == value) => length = Some(value),
-                Ok(_) | Err(_) => {
-                    let message = format!("invalid content length `{text}`");
-                    return Err(Failure::new(Outcome::Protocol, message));
+            && match upload {
+                None => true,
+                Some(mut upload) => {
+                    poll_fn(|cx| upload.poll_send(&mut self.stream, cx, trace)).await
                 }
-            }
-        } else if name.eq_ignore_ascii_case("transfer-encoding") {
-            is_chunked = words(header.value).last().is_some_and(|word| is(word, b"chunked"));
-        } else if name.eq_ignore_ascii_case("connection") {
-            let has = |wanted| words(header.value).any(|word| is(word, wanted));
-            is_keep_alive = (is_keep_alive || has(b"keep-alive")) && !has(b"close");
-        } else if name.eq_ignore_ascii_case("location") {
-            location = std::str::from_utf8(header.value).ok().map(str::to_owned);
-        } else if name.eq_ignore_ascii_case("set-cookie") {
-            cookies.extend(std::str::from_utf8(header.value).ok().map(str::to_owned));
-        } else if status == 401 && name.eq_ignore_ascii_case("www-authenticate") {
-            challenges.extend(std::str::from_utf8(header.value).ok().map(str::to_owned));
-        }
+            };
+        self.last_used = trace.first_byte.get().unwrap_or(self.last_used);
+        Ok(response)
     }
-    let framing = if is_head || status < 200 || matches!(status, 204 | 304) {
-        Framing::Length(0)
-    } else if is_chunked {
-        Framing::Chunked(Chunk::Size { value: 0, digits: 0, is_extension: false })
-    } else {
-        length.map_or(Framing::UntilClose, Framing::Length)
-    };
-    Ok(Some(Head { status, framing, is_keep_alive, location, cookies, challenges, len }))
-}
-
-/// The words of a header's list, compared in place: this runs for every response.
-fn words(value: &[u8]) -> impl Iterator<Item = &[u8]> {
-    value.split(|&byte| byte == b',').map(<[u8]>::trim_ascii)
-}
-
-fn is(word: &[u8], wanted: &[u8]) -> bool {
-    word.eq_ignore_ascii_case(wanted)
 }
 
 const fn is_done(framing: Framing) -> bool {
@@ -433,7 +392,7 @@ mod tests {
 
         let head = parse_head(response.as_bytes(), false).unwrap().unwrap();
 
-        assert_eq!((head.status, head.len), (204, response.len()));
+        assert_eq!((head.response.status, head.len), (204, response.len()));
     }
 
     #[test]

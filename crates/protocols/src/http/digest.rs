@@ -1,5 +1,5 @@
-//! Digest authentication (RFC 7616) with `qop=auth`: the first response challenges, and its nonce
-//! serves all later requests of the VU.
+//! Digest authentication (RFC 7616) with `qop=auth`: the first response of a realm challenges, and its
+//! nonce serves all later requests of the VU to that realm.
 
 use std::fmt::Write as _;
 use std::rc::Rc;
@@ -8,6 +8,10 @@ use md5::Md5;
 use sha2::{Digest as _, Sha256};
 
 use hyperscale_net::Origin;
+
+/// Realms that a VU remembers, and paths of each.
+const REALMS_MAX: usize = 16;
+const PATHS_MAX: usize = 8;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Credentials {
@@ -21,13 +25,56 @@ enum Algorithm {
     Sha256,
 }
 
+/// The last challenge of each realm that a VU has met.
+#[derive(Debug, Default)]
+pub(crate) struct Realms(Vec<Challenge>);
+
+impl Realms {
+    /// The challenge that a request probably has to answer: that of the most similar path.
+    pub(crate) fn guess(&mut self, origin: &Origin, path: &str) -> Option<&mut Challenge> {
+        let likeness = |known: &String| {
+            let common = known.bytes().zip(path.bytes()).take_while(|(a, b)| a == b).count();
+            (common, known == path)
+        };
+        let of_origin = self.0.iter_mut().filter(|challenge| *challenge.origin == *origin);
+        of_origin.max_by_key(|challenge| challenge.paths.iter().map(likeness).max())
+    }
+
+    /// Remembers the challenge of a 401; false if it cannot be answered, or the password is wrong.
+    pub(crate) fn take(&mut self, headers: &[String], origin: &Rc<Origin>, path: &str) -> bool {
+        let Some(mut new) = Challenge::find(headers, origin) else { return false };
+        // A server that has restarted does not know that a nonce was its own, so it does not say `stale`.
+        let is_wrong = self.guess(origin, path).is_some_and(|answered| {
+            let is_expired = new.is_stale || (answered.has_worked && answered.nonce != new.nonce);
+            answered.realm == new.realm && !is_expired
+        });
+        let same = self.0.iter().position(|old| old.origin == *origin && old.realm == new.realm);
+        new.paths = same.map(|same| self.0.remove(same).paths).unwrap_or_default();
+        if is_wrong {
+            return false;
+        }
+        new.paths.retain(|known| known != path);
+        new.paths.insert(0, path.to_owned());
+        new.paths.truncate(PATHS_MAX);
+        if self.0.len() == REALMS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push(new);
+        true
+    }
+}
+
 /// A server's challenge, and how many requests have used it.
 #[derive(Debug)]
 pub(crate) struct Challenge {
     /// The origin that sent it.
-    pub(crate) origin: Rc<Origin>,
+    origin: Rc<Origin>,
+    /// Paths for which the server has named this realm, the latest first.
+    paths: Vec<String>,
+    /// Whether the server has accepted an answer to it.
+    pub(crate) has_worked: bool,
     /// Whether only the nonce of the last request was too old, not its password wrong.
-    pub(crate) is_stale: bool,
+    is_stale: bool,
     realm: String,
     nonce: String,
     opaque: Option<String>,
@@ -42,7 +89,7 @@ pub(crate) struct Challenge {
 
 impl Challenge {
     /// The first challenge that can be answered, of all `www-authenticate` headers of a response.
-    pub(crate) fn find(headers: &[String], origin: &Rc<Origin>) -> Option<Self> {
+    fn find(headers: &[String], origin: &Rc<Origin>) -> Option<Self> {
         let schemes = headers.iter().flat_map(|header| schemes(header));
         schemes.into_iter().find_map(|(scheme, params)| {
             if !scheme.eq_ignore_ascii_case("digest") {
@@ -67,6 +114,8 @@ impl Challenge {
             }
             Some(Self {
                 origin: Rc::clone(origin),
+                paths: Vec::new(),
+                has_worked: false,
                 is_stale: param("stale").is_some_and(|stale| stale.eq_ignore_ascii_case("true")),
                 realm: param("realm")?,
                 nonce: param("nonce")?,

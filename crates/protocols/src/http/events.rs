@@ -32,6 +32,7 @@ pub static METRICS: [MetricSpec; 3] = [
     },
 ];
 
+pub(super) const CONTENT_TYPE: &str = "text/event-stream";
 /// Of a longer line only the beginning is searched.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// Of a response with more events, the later gaps are not recorded.
@@ -42,6 +43,8 @@ const GAPS_MAX: usize = 100_000;
 pub(crate) struct Events {
     limit: EventLimit,
     line: Vec<u8>,
+    /// Whether no line has ended yet, so that this one may begin with a byte order mark.
+    is_first_line: bool,
     /// Whether the last byte was a carriage return, which a line feed may follow.
     is_after_return: bool,
     /// Whether the event that is being read has data, and the text that ends the reading.
@@ -61,6 +64,7 @@ impl Events {
         Self {
             limit: limit.clone(),
             line: Vec::new(),
+            is_first_line: true,
             is_after_return: false,
             has_data: false,
             has_end: false,
@@ -70,6 +74,11 @@ impl Events {
             gaps: Vec::new(),
             is_over: false,
         }
+    }
+
+    /// Forgets the body of a redirect or a challenge, but not when the request began.
+    pub(crate) fn restart(&mut self) {
+        *self = Self { last: self.last, ..Self::new(&self.limit) };
     }
 
     /// Takes a part of the body.
@@ -87,6 +96,10 @@ impl Events {
     }
 
     fn end_line(&mut self) {
+        const MARK: &[u8] = "\u{feff}".as_bytes();
+        if std::mem::take(&mut self.is_first_line) && self.line.starts_with(MARK) {
+            self.line.drain(..MARK.len());
+        }
         if self.line.is_empty() {
             if std::mem::take(&mut self.has_data) {
                 self.end_event();
@@ -137,6 +150,20 @@ impl Events {
         let message = format!("the response ended after {} events, before {wanted}", self.count);
         Err(Failure::new(Outcome::Reset, message))
     }
+}
+
+/// Fails a successful response that is not a stream of events, such as a sign-in page.
+pub(super) fn check_type(status: u16, head: &[u8]) -> Result<(), Failure> {
+    let given = super::values(head, "content-type").next().unwrap_or_default();
+    let kind = given.split(|&byte| byte == b';').next().unwrap_or_default().trim_ascii();
+    // With 204, a server says that there are no more events.
+    if kind.eq_ignore_ascii_case(CONTENT_TYPE.as_bytes()) || status == 204 || status >= 300 {
+        return Ok(());
+    }
+    let found =
+        if kind.is_empty() { "none".to_owned() } else { format!("`{}`", kind.escape_ascii()) };
+    let message = format!("expected the content type `{CONTENT_TYPE}`, found {found}");
+    Err(Failure::new(Outcome::Protocol, message))
 }
 
 #[cfg(test)]

@@ -1,44 +1,100 @@
-//! Cookie jars.
+//! Cookie jars, for steps, scripts, and WebSocket handshakes.
 
-use std::cell::RefCell;
-use std::convert::Infallible;
+use std::cell::{LazyCell, RefCell};
+use std::net::IpAddr;
 use std::rc::Rc;
 
-use cookie_store::{Cookie, CookieStore};
+use hyperscale_net::clock;
 use url::Url;
+
+use super::cookie::Cookie;
 
 /// Memory for the cookies of a jar. Servers refuse much smaller headers.
 const BYTES_MAX: usize = 1 << 20;
 /// The longest `set-cookie` header that is stored.
 const COOKIE_BYTES_MAX: usize = 64 << 10;
 
+/// What a request addresses, as far as cookies depend on it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Site<'a> {
+    /// Without a port and without brackets.
+    pub(super) host: &'a str,
+    pub(super) path: &'a str,
+    pub(super) is_tls: bool,
+}
+
+impl<'a> Site<'a> {
+    /// The site of a URL. A `host` among the headers replaces its host, as in curl.
+    pub(crate) fn new(url: &'a Url, headers: &'a [(String, String)]) -> Self {
+        let given = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("host"));
+        let authority = given.map_or(url.host_str().unwrap_or_default(), |(_, host)| host.trim());
+        let host = match authority.strip_prefix('[') {
+            Some(address) => address.split(']').next(),
+            None => authority.split(':').next(),
+        };
+        let is_tls = matches!(url.scheme(), "https" | "wss");
+        Self { host: host.unwrap_or_default(), path: url.path(), is_tls }
+    }
+
+    /// Browsers and curl also send `Secure` cookies to the machine itself.
+    pub(super) fn is_secure(self) -> bool {
+        self.is_tls
+            || self.host.eq_ignore_ascii_case("localhost")
+            || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+}
+
 /// A cookie jar. Its clones are the same jar, so parallel requests all add to it.
+///
+/// Cookies are kept in the order in which they are sent: longer paths first, then older cookies (RFC 6265,
+/// section 5.4).
 #[derive(Debug, Clone, Default)]
-pub struct Jar(Rc<RefCell<Option<Box<CookieStore>>>>);
+pub struct Jar(Rc<RefCell<Vec<Cookie>>>);
 
 impl Jar {
     /// Replaces its cookies with copies of those in another jar.
     pub(crate) fn reset_to(&self, other: Option<&Self>) {
-        self.0.replace(other.and_then(|other| other.0.borrow().clone()));
+        self.0.replace(other.map(|other| other.0.borrow().clone()).unwrap_or_default());
     }
 
-    /// The `cookie` header of a request to this URL.
-    pub(crate) fn header(&self, url: &Url) -> Option<String> {
-        let mut header = String::new();
-        for (name, value) in self.0.borrow().as_ref()?.get_request_values(url) {
-            let separator = if header.is_empty() { "" } else { "; " };
-            header.extend([separator, name, "=", value]);
-        }
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
+    /// The `cookie` header of a request, without the cookies of some names.
+    pub(crate) fn header(&self, site: Site<'_>, without: &[String]) -> Option<Vec<u8>> {
+        let mut header = Vec::new();
+        self.each(site, |Cookie { name, value, .. }| {
+            if without.iter().all(|left_out| left_out.as_bytes() != &**name) {
+                let separator: &[u8] = if header.is_empty() { b"" } else { b"; " };
+                [separator, name, b"=", value]
+                    .iter()
+                    .for_each(|part| header.extend_from_slice(part));
+            }
+        });
         Some(header).filter(|header| !header.is_empty())
     }
 
     /// The names and values that a request to this URL would carry.
     #[must_use]
     pub fn get(&self, url: &str) -> Vec<(String, String)> {
-        let Some(store) = &*self.0.borrow() else { return Vec::new() };
-        let Ok(url) = Url::parse(url) else { return Vec::new() };
-        let pairs = store.get_request_values(&url);
-        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+        let mut pairs = Vec::new();
+        if !self.is_empty()
+            && let Ok(url) = Url::parse(url)
+        {
+            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+            let add = |cookie: &Cookie| pairs.push((text(&cookie.name), text(&cookie.value)));
+            self.each(Site::new(&url, &[]), add);
+        }
+        pairs
+    }
+
+    fn each(&self, site: Site<'_>, visit: impl FnMut(&Cookie)) {
+        let now = LazyCell::new(now);
+        let is_sent = |cookie: &&Cookie| {
+            cookie.is_for(site) && cookie.expires.is_none_or(|expires| expires > *now)
+        };
+        self.0.borrow().iter().filter(is_sent).for_each(visit);
     }
 
     /// Adds a cookie as a response from this URL would.
@@ -47,49 +103,50 @@ impl Jar {
     ///
     /// If the URL is invalid.
     pub fn set(&self, url: &str, cookie: &str) -> Result<(), String> {
-        Url::parse(url).map(|url| self.receive(&url, cookie)).map_err(|error| error.to_string())
+        let url = Url::parse(url).map_err(|error| error.to_string())?;
+        self.receive(Site::new(&url, &[]), cookie.as_bytes());
+        Ok(())
     }
 
     /// Handles a `set-cookie` header. As in a browser, a cookie that breaks the rules is ignored, and a
-    /// full jar loses cookies, expired ones first.
-    pub(crate) fn receive(&self, url: &Url, cookie: &str) {
-        if cookie.len() > COOKIE_BYTES_MAX {
-            return tracing::debug!(error = "too large", "cookie rejected");
+    /// full jar loses cookies.
+    pub(crate) fn receive(&self, site: Site<'_>, header: &[u8]) {
+        let now = now();
+        let new = (header.len() <= COOKIE_BYTES_MAX).then(|| Cookie::parse(header, site, now));
+        let Some(new) = new.flatten() else { return tracing::debug!("cookie rejected") };
+        let mut cookies = self.0.borrow_mut();
+        let is_same = |old: &&mut Cookie| {
+            old.name == new.name && old.domain == new.domain && old.path == new.path
+        };
+        if let Some(old) = cookies.iter_mut().find(is_same) {
+            *old = new;
+        } else {
+            let place = cookies.partition_point(|old| old.path.len() >= new.path.len());
+            cookies.reserve_exact(1); // Most VUs have one or two.
+            cookies.insert(place, new);
         }
-        let mut store = self.0.borrow_mut();
-        let store = store.get_or_insert_default();
-        if let Err(error) = store.parse(cookie, url) {
-            tracing::debug!(%error, "cookie rejected");
-        }
-        if store.iter_any().map(weight).sum::<usize>() > BYTES_MAX {
+        cookies.retain(|cookie| cookie.expires.is_none_or(|expires| expires > now));
+        if cookies.iter().map(Cookie::weight).sum::<usize>() > BYTES_MAX {
             let mut bytes = 0;
-            let kept = store.iter_unexpired().take_while(|cookie| {
-                bytes += weight(cookie);
+            cookies.retain(|cookie| {
+                bytes += cookie.weight();
                 bytes <= BYTES_MAX / 2
             });
-            let Ok(kept) = CookieStore::from_cookies(kept.cloned().map(Ok::<_, Infallible>), false);
-            **store = kept;
         }
     }
 
     /// Removes one cookie of this URL, or all of them.
     pub fn remove(&self, url: &str, name: Option<&str>) {
-        let (Some(store), Ok(url)) = (&mut *self.0.borrow_mut(), Url::parse(url)) else { return };
-        let found: Vec<(String, String, String)> = (store.matches(&url).into_iter())
-            .filter(|cookie| name.is_none_or(|name| cookie.name() == name))
-            .filter_map(|cookie| {
-                let domain = String::from(cookie.domain.as_cow()?);
-                Some((domain, String::from(&cookie.path), cookie.name().to_owned()))
-            })
-            .collect();
-        for (domain, path, name) in found {
-            store.remove(&domain, &path, &name);
-        }
+        let Ok(url) = Url::parse(url) else { return };
+        let is_named = |cookie: &Cookie| name.is_none_or(|name| *cookie.name == *name.as_bytes());
+        let site = Site::new(&url, &[]);
+        self.0.borrow_mut().retain(|cookie| !(is_named(cookie) && cookie.is_for(site)));
     }
 }
 
-fn weight(cookie: &Cookie<'_>) -> usize {
-    size_of_val(cookie) + cookie.name().len() + cookie.value().len() + cookie.path.len()
+/// Seconds since the Unix epoch.
+fn now() -> i64 {
+    i64::try_from(clock::wall_millis() / 1_000).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
@@ -97,6 +154,19 @@ mod tests {
     use super::*;
 
     const URL: &str = "http://shop.test/";
+
+    #[test]
+    fn longer_paths_come_first_and_a_new_value_keeps_its_place() {
+        let (jar, url) = (Jar::default(), Url::parse("http://shop.test/app/x").unwrap());
+        for cookie in ["sid=root", "b=1", "a=1", "sid=app; Path=/app", "b=2"] {
+            jar.set(URL, cookie).unwrap();
+        }
+
+        let header = |without: &[String]| jar.header(Site::new(&url, &[]), without).unwrap();
+
+        assert_eq!(header(&[]), b"sid=app; sid=root; b=2; a=1");
+        assert_eq!(header(&["sid".to_owned()]), b"b=2; a=1");
+    }
 
     #[test]
     fn a_server_that_keeps_inventing_cookies_cannot_fill_the_memory() {

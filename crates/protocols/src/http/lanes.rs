@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Offer, Origin};
+use hyperscale_net::{Failure, Offer, Origin, Tickets, Traffic};
 use tokio::sync::Mutex;
 
 use super::connection::Connection;
@@ -120,12 +120,18 @@ impl Lane {
         (requests < max || connections.len() >= size).then(|| Rc::clone(best))
     }
 
+    /// Lets a connection close after its requests.
+    pub(super) fn retire(&self, connection: &Rc<Multiplexed>) {
+        self.connections.borrow_mut().retain(|known| !Rc::ptr_eq(known, connection));
+    }
+
     pub(super) async fn open(
         &self,
         http: &Http,
         origin: &Rc<Origin>,
         answer: &Answer<'_>,
         size: usize,
+        tickets: &Tickets,
     ) -> Result<Opening, Failure> {
         let _turn = self.opening.lock().await;
         if let Some(connection) = self.best(&http.settings, size) {
@@ -143,11 +149,9 @@ impl Lane {
             return Ok(Opening::Multiplexed(connection));
         }
         let is_forced = http.settings.version == HttpVersion::V2;
-        if !origin.is_tls && http.dialer.is_proxied() {
-            return Err(Failure::new(Outcome::Protocol, "HTTP/2 through a proxy needs `https://`"));
-        }
         let offer = if is_forced { HTTP2 } else { BOTH };
-        let (stream, opened) = http.dialer.dial(origin, offer).await?;
+        let (stream, opened) =
+            http.dialer.dial_for(origin, Traffic::Web, offer, Some(tickets)).await?;
         answer.trace.opened(opened);
         if !origin.is_tls || stream.alpn() == Some(HTTP2[0]) {
             let connection = http2::Connection::new(stream, &http.scratch);

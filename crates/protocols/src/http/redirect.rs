@@ -1,5 +1,7 @@
 //! Redirects as RFC 9110, section 15.4, has them.
 
+use hyperscale_plan::Secrets;
+use percent_encoding::{AsciiSet, percent_encode};
 use url::Url;
 
 /// What a redirect changes about a request.
@@ -10,7 +12,7 @@ pub struct Redirect {
     becomes_get: bool,
     /// Whether headers about the body go when it does.
     drops_content: bool,
-    pub(super) leaves_origin: bool,
+    leaves_origin: bool,
 }
 
 impl Redirect {
@@ -18,6 +20,21 @@ impl Redirect {
     #[must_use]
     pub const fn is_status(status: u16) -> bool {
         matches!(status, 301 | 302 | 303 | 307 | 308)
+    }
+
+    /// The value of a `location` header as text; `None` if it is empty. Bytes that are not UTF-8 go back
+    /// to the server as they came, percent-encoded.
+    pub(crate) fn location(value: &[u8]) -> Option<String> {
+        match str::from_utf8(value.trim_ascii()) {
+            Ok("") => None,
+            Ok(text) => Some(text.to_owned()),
+            Err(_) => Some(percent_encode(value.trim_ascii(), &AsciiSet::EMPTY).to_string()),
+        }
+    }
+
+    /// Where a response with this status and this kept head redirects to.
+    pub(crate) fn location_in(status: u16, head: &[u8]) -> Option<String> {
+        Self::is_status(status).then(|| super::values(head, "location").find_map(Self::location))?
     }
 
     /// The redirect of a request that got this response.
@@ -66,6 +83,11 @@ impl Redirect {
         let is_of_body = name.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("content-"));
         let is_of_origin = OF_ORIGIN.iter().any(|of| name.eq_ignore_ascii_case(of));
         !(self.drops_content && is_of_body || self.leaves_origin && is_of_origin)
+    }
+
+    /// The same for a header with its value: another origin gets none in which a secret stands.
+    pub(crate) fn keeps_line(&self, (name, value): &(String, String), secrets: &Secrets) -> bool {
+        self.keeps_header(name) && !(self.leaves_origin && secrets.mask(value) != *value)
     }
 }
 

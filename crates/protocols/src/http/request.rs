@@ -34,7 +34,10 @@ pub struct PreparedRequest {
     pub(crate) redirects: u32,
     /// How far its response is read, if that is a stream of events.
     pub(crate) events: Option<Rc<EventLimit>>,
-    is_proxied: bool,
+    /// Names of cookies that a script sends instead of those of the jar.
+    pub(super) replaced_cookies: Vec<String>,
+    /// Whether it has `connection: close`.
+    pub(super) closes: bool,
     /// Whether a script sends it: then it has the headers and the redirects of k6.
     is_of_script: bool,
     /// Whether it is always the same.
@@ -84,6 +87,8 @@ pub struct PlainRequest<'a> {
     pub body: Vec<u8>,
     /// Whether the user and the password of the URL answer a demand for digest authentication.
     pub is_digest: bool,
+    /// Names of cookies that the headers have instead of those of the jar.
+    pub replaced_cookies: Vec<String>,
 }
 
 /// Knows no variable, and notes whether chance was asked.
@@ -202,9 +207,12 @@ impl PreparedRequest {
         if context.compression && step.events.is_none() && !has(&headers, "accept-encoding") {
             headers.push(("accept-encoding".to_owned(), decode::ACCEPTED.to_owned()));
         }
+        if step.events.is_some() && !has(&headers, "accept") {
+            headers.push(("accept".to_owned(), super::events::CONTENT_TYPE.to_owned()));
+        }
         let origin = Rc::new(origin_of(&url).map_err(EvalError)?);
         let method = step.method.clone();
-        let (redirects, is_proxied) = (step.redirects, context.is_proxied);
+        let redirects = step.redirects;
         let bytes = Vec::new();
         let mut prepared = Self {
             origin,
@@ -215,7 +223,8 @@ impl PreparedRequest {
             bytes,
             redirects,
             events: step.events.clone().map(Rc::new),
-            is_proxied,
+            replaced_cookies: Vec::new(),
+            closes: false,
             is_of_script: false,
             is_constant: false,
             http2: OnceCell::new(),
@@ -230,8 +239,9 @@ impl PreparedRequest {
     /// # Errors
     ///
     /// If it is no request of HTTP.
-    pub(crate) fn plain(request: PlainRequest<'_>, context: Context<'_>) -> Result<Self, String> {
-        let PlainRequest { method, address, mut headers, body, is_digest } = request;
+    pub(crate) fn plain(request: PlainRequest<'_>) -> Result<Self, String> {
+        let PlainRequest { method, address, mut headers, body, is_digest, replaced_cookies } =
+            request;
         let Address { mut url, origin } = address.clone();
         if !is_method(method) {
             return Err(format!("invalid method {method:?}"));
@@ -241,7 +251,10 @@ impl PreparedRequest {
                 return Err(format!("invalid header {name:?}"));
             }
         }
-        headers.retain(|(name, _)| !is_connection_header(name));
+        let is_option = |name: &str| name.eq_ignore_ascii_case("connection");
+        headers.retain(|(name, _)| is_option(name) || !is_connection_header(name));
+        let closes = (headers.iter())
+            .any(|(name, value)| is_option(name) && super::has_word(value.as_bytes(), b"close"));
         let mut digest = None;
         if !url.username().is_empty() || url.password().is_some() {
             let decoded = |text: &str| {
@@ -268,7 +281,8 @@ impl PreparedRequest {
             bytes: Vec::new(),
             redirects: 0,
             events: None,
-            is_proxied: context.is_proxied,
+            replaced_cookies,
+            closes,
             is_of_script: true,
             is_constant: false,
             http2: OnceCell::new(),
@@ -313,8 +327,17 @@ impl PreparedRequest {
     }
 
     /// The host, and the port unless it is the default.
-    fn authority(&self) -> &str {
+    pub(super) fn authority(&self) -> &str {
         &self.url[url::Position::BeforeHost..url::Position::AfterPort]
+    }
+
+    /// What its cookies belong to. Those of scripts ignore a `host` header, as in k6.
+    pub(super) fn site(&self) -> super::Site<'_> {
+        super::Site::new(&self.url, if self.is_of_script { &[] } else { &self.headers })
+    }
+
+    pub(super) fn has_header(&self, wanted: &str) -> bool {
+        self.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted))
     }
 
     pub(crate) fn method(&self) -> &str {
@@ -341,10 +364,10 @@ impl PreparedRequest {
         let mut next = self.clone();
         next.origin = Rc::new(origin_of(&redirect.url)?);
         next.method = redirect.method(&self.method).to_owned();
-        next.headers.retain(|(name, value)| {
-            redirect.keeps_header(name)
-                && !(redirect.leaves_origin && secrets.mask(value) != *value)
-        });
+        next.headers.retain(|line| redirect.keeps_line(line, secrets));
+        if !redirect.keeps_header("cookie") {
+            next.replaced_cookies.clear();
+        }
         if !redirect.keeps_body() {
             next.body.clear();
         }
@@ -391,7 +414,7 @@ impl PreparedRequest {
     pub(crate) fn http2_with(
         &self,
         index: Option<usize>,
-        cookies: Option<&str>,
+        cookies: Option<&[u8]>,
         authorization: Option<&str>,
     ) -> http2::Request {
         let Self { method, origin, headers, body, .. } = self;
@@ -413,13 +436,8 @@ impl PreparedRequest {
         if !self.is_of_script && given("accept").is_none() {
             add("accept", "*/*");
         }
-        for (name, value) in headers.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("host")) {
+        for (name, value) in headers.iter().filter(|(name, value)| http2::carries(name, value)) {
             add(name, value);
-        }
-        // Several are allowed: what a step gives and what the jar has. A script chooses all of them.
-        let is_chosen = self.is_of_script && given("cookie").is_some();
-        if let Some(cookies) = cookies.filter(|_| !is_chosen) {
-            add("cookie", cookies);
         }
         if let Some(authorization) = authorization.filter(|_| given("authorization").is_none()) {
             add("authorization", authorization);
@@ -428,21 +446,28 @@ impl PreparedRequest {
         if has_body && given("content-length").is_none() {
             add("content-length", &body.len().to_string());
         }
+        if let Some(cookies) = cookies {
+            // In one field with those of the request: not all servers join several.
+            match fields.iter_mut().find(|(name, _)| name == b"cookie") {
+                Some((_, given)) => given.extend([b"; ", cookies].concat()),
+                None => fields.push((b"cookie".to_vec(), cookies.to_vec())),
+            }
+        }
         http2::Request { index, fields, body: body.as_slice().into(), is_open: false }
     }
 
     /// The request with headers that only the VU knows.
-    pub(crate) fn to_bytes(&self, cookies: Option<&str>, authorization: Option<&str>) -> Vec<u8> {
-        let Self { method, url, origin, headers, body, .. } = self;
-        let has = |wanted: &str| headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted));
-        let mut text = String::with_capacity(256 + body.len());
-        let mut add = |parts: &[&str]| parts.iter().for_each(|part| text.push_str(part));
-        add(&[method, " "]);
-        if self.is_proxied && !origin.is_tls {
-            // A proxy wants the whole URL (RFC 9112, section 3.2.2); a tunnel is none of that.
-            add(&[&url[..url::Position::BeforePath]]);
-        }
-        add(&[self.target(), " HTTP/1.1\r\n"]);
+    pub(crate) fn to_bytes(&self, cookies: Option<&[u8]>, authorization: Option<&str>) -> Vec<u8> {
+        let Self { method, headers, body, .. } = self;
+        let has = |wanted: &str| self.has_header(wanted);
+        // The cookies of the jar are bytes, so they are put in afterwards, here.
+        let mut cookies_at = None;
+        let mut bytes = Vec::with_capacity(256 + cookies.map_or(0, <[u8]>::len) + body.len());
+        let mut add = |parts: &[&str]| {
+            parts.iter().for_each(|part| bytes.extend_from_slice(part.as_bytes()));
+            bytes.len()
+        };
+        add(&[method, " ", self.target(), " HTTP/1.1\r\n"]);
         if !has("host") {
             add(&["host: ", self.authority(), "\r\n"]);
         }
@@ -452,20 +477,17 @@ impl PreparedRequest {
         if !self.is_of_script && !has("accept") {
             add(&["accept: */*\r\n"]);
         }
-        // A script chooses all of them.
-        let mut cookies = cookies.filter(|_| !self.is_of_script || !has("cookie"));
         for (name, value) in headers {
             add(&[name, ": ", value]);
             // Those of a step go beside those of the jar.
-            if name.eq_ignore_ascii_case("cookie")
-                && let Some(others) = cookies.take()
-            {
-                add(&["; ", others]);
+            if cookies.is_some() && cookies_at.is_none() && name.eq_ignore_ascii_case("cookie") {
+                cookies_at = Some(add(&["; "]));
             }
             add(&["\r\n"]);
         }
-        if let Some(cookies) = cookies {
-            add(&["cookie: ", cookies, "\r\n"]);
+        if cookies.is_some() && cookies_at.is_none() {
+            cookies_at = Some(add(&["cookie: "]));
+            add(&["\r\n"]);
         }
         if let Some(authorization) = authorization.filter(|_| !has("authorization")) {
             add(&["authorization: ", authorization, "\r\n"]);
@@ -475,7 +497,9 @@ impl PreparedRequest {
             add(&["content-length: ", &body.len().to_string(), "\r\n"]);
         }
         add(&["\r\n"]);
-        let mut bytes = text.into_bytes();
+        if let (Some(at), Some(cookies)) = (cookies_at, cookies) {
+            bytes.splice(at..at, cookies.iter().copied());
+        }
         bytes.extend_from_slice(body);
         bytes
     }
@@ -496,7 +520,7 @@ pub(crate) fn rendered(template: &Template, scope: &mut dyn Scope) -> Result<Str
     Ok(text)
 }
 
-fn origin_of(url: &Url) -> Result<Origin, String> {
+pub(crate) fn origin_of(url: &Url) -> Result<Origin, String> {
     let is_tls = match url.scheme() {
         "http" => false,
         "https" => true,
@@ -534,8 +558,7 @@ mod tests {
     }
 
     fn made(step: &HttpCall) -> Result<PreparedRequest, EvalError> {
-        let context =
-            Context { blobs: &BTreeMap::new(), compression: false, is_proxied: true, plugins: &[] };
+        let context = Context { blobs: &BTreeMap::new(), compression: false, plugins: &[] };
         let mut nothing = Nothing { random: SplitMix::new(0), is_asked: false };
         PreparedRequest::render(step, context, &mut nothing)
     }

@@ -1,22 +1,22 @@
-//! What a VU has of HTTP: connections, cookies, a challenge for its password.
+//! What a VU has of HTTP: connections, cookies, challenges for its password.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Dialer, Failure, Origin};
+use hyperscale_net::{Dialer, Failure, Origin, ProxyServer, Tickets, Traffic};
 use hyperscale_plan::Secrets;
 
 use super::connection::{Connection, Response};
-use super::digest::Challenge;
-use super::events::Events;
+use super::digest::Realms;
+use super::events::{self, Events};
 use super::jar::Jar;
 use super::lanes::{Lanes, Opening};
 use super::pool::{Permit, Pools};
 use super::redirect::Redirect;
 use super::request::PreparedRequest;
-use super::{Connections, Cookies, HttpSettings, HttpVersion};
-use crate::answer::Answer;
+use super::{Connections, Cookies, HttpSettings, HttpVersion, Resend};
+use crate::answer::{Answer, Keep};
 
 /// What the VUs of a core share.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl Http {
 
 /// Headers that a VU adds to a request.
 struct OwnHeaders {
-    cookies: Option<String>,
+    cookies: Option<Vec<u8>>,
     authorization: Option<String>,
 }
 
@@ -83,8 +83,10 @@ pub(crate) struct Session {
     pub(crate) first_cookies: Option<Jar>,
     /// Its own connections of HTTP/2, which its branches share.
     pub(crate) lanes: Rc<Lanes>,
-    /// The last challenge of a server that wants digest authentication.
-    challenge: Option<Box<Challenge>>,
+    /// Challenges of servers that want digest authentication.
+    realms: Option<Box<Realms>>,
+    /// Its TLS sessions, for all protocols.
+    pub(crate) tickets: Tickets,
 }
 
 impl Session {
@@ -101,6 +103,12 @@ impl Session {
     ) -> Result<Response, Failure> {
         let events = prepared.events.as_ref().map(|limit| Events::new(limit));
         answer.kept.events = events.map(|events| Rc::new(RefCell::new(events)));
+        // The head says whether the body is a stream of events.
+        answer.keep = match answer.keep {
+            Keep::Nothing if prepared.events.is_some() => Keep::All(0),
+            Keep::Failed(limit) if prepared.events.is_some() => Keep::All(limit),
+            keep => keep,
+        };
         let mut response = exchange(http, self, prepared, answer).await?;
         let is_followed = prepared.redirects > 0 && is_redirect(&response);
         if is_followed || is_challenge(&response, prepared) {
@@ -110,6 +118,7 @@ impl Session {
         if let Some(events) = &answer.kept.events
             && outcome_of(response.status) == Outcome::Ok
         {
+            events::check_type(response.status, &answer.kept.head)?;
             events.borrow().check()?;
         }
         Ok(response)
@@ -120,27 +129,38 @@ impl Session {
         self.connections.retain(Connection::is_reusable);
     }
 
-    fn challenge_of(&mut self, origin: &Rc<Origin>) -> Option<&mut Challenge> {
-        self.challenge.as_deref_mut().filter(|challenge| challenge.origin == *origin)
-    }
-
     /// The cookies and the digest that this VU adds to a request.
     fn own_headers(&mut self, prepared: &PreparedRequest) -> OwnHeaders {
-        let cookies = self.cookies.header(&prepared.url);
+        let cookies = match self.cookies.is_empty() {
+            true => None,
+            false => self.cookies.header(prepared.site(), &prepared.replaced_cookies),
+        };
         let authorization = prepared.digest.as_ref().and_then(|credentials| {
-            let challenge = self.challenge_of(&prepared.origin)?;
+            let challenge = self.realms.as_mut()?.guess(&prepared.origin, prepared.url.path())?;
             Some(challenge.answer(credentials, prepared.method(), prepared.target()))
         });
         OwnHeaders { cookies, authorization }
     }
 
+    /// Keeps the cookies of a response, and notes that it has accepted a digest.
+    fn on_response(&mut self, http: &Http, prepared: &PreparedRequest, response: &Response) {
+        if http.settings.cookies != Cookies::Off {
+            response
+                .cookies
+                .iter()
+                .for_each(|cookie| self.cookies.receive(prepared.site(), cookie));
+        }
+        if let Some(realms) = self.realms.as_mut().filter(|_| prepared.digest.is_some())
+            && let Some(challenge) = realms.guess(&prepared.origin, prepared.url.path())
+        {
+            challenge.has_worked |= response.status != 401;
+        }
+    }
+
     /// Remembers the challenge of a 401; false if it cannot be answered, or the answer was wrong.
-    fn takes_challenge(&mut self, response: &Response, origin: &Rc<Origin>) -> bool {
-        let was_answered = self.challenge_of(origin).is_some();
-        self.challenge = Challenge::find(&response.challenges, origin)
-            .filter(|challenge| !was_answered || challenge.is_stale)
-            .map(Box::new);
-        self.challenge.is_some()
+    fn takes_challenge(&mut self, response: &Response, prepared: &PreparedRequest) -> bool {
+        let realms = self.realms.get_or_insert_default();
+        realms.take(&response.challenges, &prepared.origin, prepared.url.path())
     }
 }
 
@@ -179,14 +199,16 @@ async fn follow_up(
             has_answered = false;
         } else if is_challenge(&response, &prepared)
             && !has_answered
-            && session.takes_challenge(&response, &prepared.origin)
+            && session.takes_challenge(&response, &prepared)
         {
             has_answered = true;
         } else {
             answer.kept.earlier_cookies = cookies;
             return Ok(response);
         }
-        cookies.append(&mut response.cookies);
+        cookies
+            .extend(response.cookies.iter().map(|cookie| String::from_utf8_lossy(cookie).into()));
+        answer.kept.events.iter().for_each(|events| events.borrow_mut().restart());
         response = exchange(http, session, &prepared, answer).await?;
     }
 }
@@ -209,11 +231,14 @@ async fn exchange(
     let settings = &http.settings;
     let own = session.own_headers(prepared);
     let (cookies, authorization) = (own.cookies.as_deref(), own.authorization.as_deref());
-    let made = (!own.is_empty()).then(|| prepared.to_bytes(cookies, authorization));
-    let bytes = made.as_deref().unwrap_or(&prepared.bytes);
+    let mut made = (!own.is_empty()).then(|| prepared.to_bytes(cookies, authorization));
     if let Some(notes) = &mut answer.notes {
-        notes.on_request(&http.secrets, bytes, answer.kept);
+        notes.on_request(&http.secrets, made.as_deref().unwrap_or(&prepared.bytes), answer.kept);
     }
+    if let Some(proxy) = http.dialer.forwarder(&prepared.origin) {
+        made = Some(forwarded(made.as_deref().unwrap_or(&prepared.bytes), prepared, proxy));
+    }
+    let bytes = made.as_deref().unwrap_or(&prepared.bytes);
     let response = if http.may_multiplex(&prepared.origin)
         && let Some(response) = multiplexed(http, session, prepared, answer, &own).await?
     {
@@ -233,10 +258,20 @@ async fn exchange(
             }
         }
     };
-    if settings.cookies != Cookies::Off {
-        response.cookies.iter().for_each(|cookie| session.cookies.receive(&prepared.url, cookie));
-    }
+    session.on_response(http, prepared, &response);
     Ok(response)
+}
+
+/// A request as a proxy wants it: with its whole URL (RFC 9112, section 3.2.2), and the proxy's password.
+fn forwarded(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServer) -> Vec<u8> {
+    let (method, rest) = bytes.split_at(prepared.method().len() + 1);
+    let (line, rest) = rest.split_at(prepared.target().len() + " HTTP/1.1\r\n".len());
+    let credentials = match prepared.has_header("proxy-authorization") {
+        true => String::new(),
+        false => proxy.authorization_line(),
+    };
+    [method, b"http://", prepared.authority().as_bytes(), line, credentials.as_bytes(), rest]
+        .concat()
 }
 
 /// One request over a kept connection or a new one. A kept one that the server has closed while it
@@ -256,10 +291,15 @@ async fn exchange_kept(
         let same = |connection: &Connection| {
             Rc::ptr_eq(&connection.origin, &prepared.origin) || connection.origin == prepared.origin
         };
+        // Bytes that nobody asked for are no response (RFC 9112, section 9.2). Only a request that cannot
+        // go out again is worth a system call to find them.
+        let is_closed = |connection: &Connection| match prepared.is_safe() {
+            true => connection.is_known_closed(),
+            false => connection.is_closed(),
+        };
         let found = match connections.iter().position(same) {
             Some(found)
-                if connections[found].is_usable(settings)
-                    && (prepared.is_safe() || !connections[found].is_closed()) =>
+                if connections[found].is_usable(settings) && !is_closed(&connections[found]) =>
             {
                 Some(found)
             }
@@ -273,7 +313,10 @@ async fn exchange_kept(
             Some(found) => found,
             None => {
                 // Opening is rare and large: it must not make every user's task larger.
-                let (stream, opened) = Box::pin(http.dialer.dial(&prepared.origin, &[])).await?;
+                let tickets = Some(&session.tickets);
+                let (stream, opened) =
+                    Box::pin(http.dialer.dial_for(&prepared.origin, Traffic::Http1, &[], tickets))
+                        .await?;
                 answer.trace.opened(opened);
                 connections.reserve_exact(1); // Most VUs never have a second one.
                 connections.push(Connection::new(stream, &prepared.origin));
@@ -284,13 +327,20 @@ async fn exchange_kept(
         let is_head = prepared.is_head();
         let (first, held_back) = bytes.split_at(bytes.len() - prepared.held_back());
         let result = connection.exchange(first, held_back, is_head, &http.scratch, answer).await;
-        match result {
-            Err(failure) if failure.is_stale && prepared.is_safe() && !is_retried => {
-                is_retried = true;
-                answer.trace.resent.set(answer.trace.resent.get() + 1);
-            }
-            other => return other,
+        let is_stale = match &result {
+            Ok(response) => connection.has_timed_out(response.status),
+            Err(failure) => failure.is_stale,
+        };
+        if prepared.closes {
+            connections.swap_remove(found);
         }
+        if !is_stale || !prepared.is_safe() || is_retried {
+            return result;
+        }
+        is_retried = true;
+        answer.trace.status.set(None);
+        answer.trace.first_byte.set(None);
+        answer.trace.resent.set(answer.trace.resent.get() + 1);
     }
 }
 
@@ -308,7 +358,7 @@ async fn multiplexed(
         let (cookies, authorization) = (own.cookies.as_deref(), own.authorization.as_deref());
         Rc::new(prepared.http2_with(None, cookies, authorization))
     };
-    let mut is_retried = false;
+    let mut resend = Resend::default();
     loop {
         let (lanes, size) = match http.settings.connections {
             Connections::PerVu => (&*session.lanes, 1),
@@ -319,24 +369,29 @@ async fn multiplexed(
             Some(connection) => connection,
             None if lane.is_old.get() => return Ok(None),
             // Opening is rare and large: it must not make every user's task larger.
-            None => match Box::pin(lane.open(http, &prepared.origin, answer, size)).await? {
-                Opening::Multiplexed(connection) => connection,
-                Opening::Known => return Ok(None),
-                Opening::Old(connection) => {
-                    match http.pools.permit(&prepared.origin).await {
-                        Some(permit) => permit.give(*connection),
-                        None => session.connections.push(*connection),
+            None => {
+                match Box::pin(lane.open(http, &prepared.origin, answer, size, &session.tickets))
+                    .await?
+                {
+                    Opening::Multiplexed(connection) => connection,
+                    Opening::Known => return Ok(None),
+                    Opening::Old(connection) => {
+                        match http.pools.permit(&prepared.origin).await {
+                            Some(permit) => permit.give(*connection),
+                            None => session.connections.push(*connection),
+                        }
+                        return Ok(None);
                     }
-                    return Ok(None);
                 }
-            },
-        };
-        match connection.exchange(&request, answer).await {
-            Err(failure) if failure.is_stale && !is_retried => {
-                is_retried = true;
-                answer.trace.resent.set(answer.trace.resent.get() + 1);
             }
-            result => return result.map(|reply| Some(reply.response)),
+        };
+        if prepared.closes {
+            lane.retire(&connection);
         }
+        let pause = match connection.exchange(&request, answer).await {
+            Ok(reply) => return Ok(Some(reply.response)),
+            Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,
+        };
+        Resend::wait(pause).await;
     }
 }

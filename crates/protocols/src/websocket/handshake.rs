@@ -1,70 +1,55 @@
-//! The HTTP request with which a connection begins (RFC 6455, section 4).
+//! The HTTP request with which a connection begins (RFC 6455, section 4). Its connection, cookies, and
+//! redirects are those of all HTTP requests.
 
-use std::cell::RefCell;
-use std::mem::MaybeUninit;
+use std::borrow::Cow;
+use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Decompress;
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Stream};
+use hyperscale_net::{Failure, Stream, Traffic};
 use serde_json::Value;
 use sha1::{Digest as _, Sha1};
 use url::Url;
 
 use super::frames::Reader;
-use crate::answer::Answer;
-use crate::http::outcome_of;
-use crate::protocol::Keys;
+use crate::answer::{Answer, Keep, KeptResponse};
+use crate::http::{self, Connection, Redirect, Response, Site, origin_of, outcome_of};
+use crate::protocol::{Keys, Shared, Vu};
 
-/// The largest response, and its most headers.
-const RESPONSE_BYTES_MAX: usize = 64 << 10;
-const HEADERS_MAX: usize = 128;
+/// What is kept of the body of a refusal. It is no less than what one read can bring behind a head.
+const BODY_BYTES_MAX: usize = hyperscale_net::SCRATCH_BYTES;
+const REDIRECTS_DEFAULT: u64 = 5;
 /// What servers hash with the client's key.
 const MAGIC: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// Each message is compressed for itself, so that connections need no memory for it.
-const COMPRESSION: &str = "sec-websocket-extensions: permessage-deflate; \
-                           client_no_context_takeover; server_no_context_takeover\r\n";
+const COMPRESSION: &str =
+    "permessage-deflate; client_no_context_takeover; server_no_context_takeover";
 
 /// A request for a connection.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Opening {
-    pub(super) origin: Origin,
-    /// All but the key.
-    head: String,
+    /// With the scheme of HTTP.
+    url: Url,
+    headers: Vec<(String, String)>,
     subprotocols: Vec<String>,
     compresses: bool,
-}
-
-/// What a server said.
-struct Accepted {
-    status: u16,
-    /// The length of the response's head, and of its body if it says one.
-    head: usize,
-    body: Option<usize>,
-    is_upgrade: bool,
-    accept: String,
-    subprotocol: Option<String>,
-    extensions: String,
+    redirects: u64,
+    /// Whether a script sends it: then, as in k6, its `cookie` header replaces the cookies of the jar, and
+    /// its `host` header does not choose them.
+    is_of_script: bool,
 }
 
 impl Opening {
     pub(super) fn new(url: &str, keys: &Keys<'_>) -> Result<Self, String> {
-        let parsed = Url::parse(url).map_err(|error| format!("invalid URL `{url}`: {error}"))?;
-        let is_tls = match parsed.scheme() {
-            "ws" => false,
-            "wss" => true,
-            _ => return Err(format!("`{url}` does not start with `ws://` or `wss://`")),
-        };
-        let host = parsed.host_str().ok_or_else(|| format!("`{url}` has no host"))?;
-        let port = parsed.port_or_known_default().unwrap_or(if is_tls { 443 } else { 80 });
-        let mut head =
-            format!("GET {}", &parsed[url::Position::BeforePath..url::Position::AfterQuery]);
-        head.push_str(" HTTP/1.1\r\n");
+        let of_http = as_http(url.trim())
+            .ok_or_else(|| format!("`{url}` does not start with `ws://` or `wss://`"))?;
+        let url = Url::parse(&of_http).map_err(|error| format!("invalid URL `{url}`: {error}"))?;
         let names = keys.0.get("subprotocols").and_then(Value::as_array).into_iter().flatten();
         let mut subprotocols: Vec<String> =
             names.filter_map(Value::as_str).map(str::to_owned).collect();
-        let mut has_host = false;
+        let mut headers = Vec::new();
         for (name, value) in keys.pairs("headers") {
             let is_valid = crate::http::is_header_name(name)
                 && !value.chars().any(|c| c.is_control() && c != '\t');
@@ -73,123 +58,160 @@ impl Opening {
             }
             if name.eq_ignore_ascii_case("sec-websocket-protocol") {
                 subprotocols.extend(value.split(',').map(|name| name.trim().to_owned()));
-                continue;
+            } else {
+                headers.push((name.clone(), value));
             }
-            has_host |= name.eq_ignore_ascii_case("host");
-            head.push_str(&format!("{name}: {value}\r\n"));
-        }
-        if !has_host {
-            let port = parsed.port().map(|port| format!(":{port}")).unwrap_or_default();
-            head.push_str(&format!("host: {host}{port}\r\n"));
         }
         if let Some(name) = subprotocols.iter().find(|name| !crate::http::is_header_name(name)) {
             return Err(format!("invalid subprotocol `{name}`"));
         }
-        if !subprotocols.is_empty() {
-            head.push_str(&format!("sec-websocket-protocol: {}\r\n", subprotocols.join(", ")));
-        }
-        let compresses = keys.is_set("compression");
-        if compresses {
-            head.push_str(COMPRESSION);
-        }
-        head.push_str("upgrade: websocket\r\nconnection: Upgrade\r\nsec-websocket-version: 13\r\n");
-        let host = host.trim_matches(['[', ']']).to_owned();
-        Ok(Self { origin: Origin { is_tls, host, port }, head, subprotocols, compresses })
+        let redirects = keys.text("redirects").map_or(Ok(REDIRECTS_DEFAULT), |text| text.parse());
+        let redirects =
+            (redirects.ok().filter(|count| *count <= u64::from(http::REDIRECTS_MAX)))
+                .ok_or_else(|| format!("`redirects` must be 0 to {}", http::REDIRECTS_MAX))?;
+        let (compresses, is_of_script) =
+            (keys.is_set("compression"), keys.0.get("socket").is_some());
+        Ok(Self { url, headers, subprotocols, compresses, redirects, is_of_script })
     }
 
-    /// Asks for the connection. Gives what reads it, and what the server has sent already.
-    pub(super) async fn ask(
+    /// Opens the connection. Also gives what reads it, and what the server has sent already.
+    pub(super) async fn open(
         &self,
-        stream: &mut Stream,
-        scratch: &RefCell<Box<[u8]>>,
+        shared: &Shared,
+        vu: Vu<'_>,
         answer: &mut Answer<'_>,
-    ) -> Result<(Reader, Vec<u8>), Failure> {
+    ) -> Result<(Stream, Reader, Vec<u8>), Failure> {
         let key = STANDARD.encode(fastrand::u128(..).to_ne_bytes());
-        let request = format!("{}sec-websocket-key: {key}\r\n\r\n", self.head);
-        let lost = |error: std::io::Error| Failure::new(Outcome::Reset, error.to_string());
-        stream.write(request.as_bytes()).await.map_err(lost)?;
-        answer.trace.sent(request.len());
-        let mut bytes = Vec::new();
-        let mut response = None;
-        let accepted = loop {
-            let read = stream.read(scratch).await.map_err(lost)?;
-            answer.trace.received(read);
-            bytes.extend_from_slice(&scratch.borrow()[..read]);
-            response = match response {
-                None => parse(&bytes)?,
-                known => known,
-            };
-            match response {
-                Some(accepted) if accepted.status == 101 => break accepted,
-                // The reason stands in the body.
-                Some(accepted)
-                    if read == 0
-                        || accepted
-                            .body
-                            .is_some_and(|body| bytes.len() >= accepted.head + body)
-                        || bytes.len() > RESPONSE_BYTES_MAX =>
-                {
-                    break accepted;
-                }
-                None if read == 0 => {
-                    let message = "the connection was closed before the response";
-                    return Err(Failure::new(Outcome::Reset, message));
-                }
-                None if bytes.len() > RESPONSE_BYTES_MAX => {
-                    return Err(Failure::new(Outcome::Protocol, "the response is too large"));
-                }
-                other => response = other,
+        let mut kept = KeptResponse::default();
+        let mut hop = Cow::Borrowed(self);
+        let (connection, status) = loop {
+            let mut own = Answer::new(answer.trace, Keep::All(BODY_BYTES_MAX), &mut kept, None);
+            let (connection, Response { status, location, .. }) =
+                hop.ask(&key, shared, vu, &mut own).await?;
+            let location = location.filter(|_| Redirect::is_status(status) && self.redirects > 0);
+            let Some(location) = location else { break (connection, status) };
+            if hop.redirects == 0 {
+                let message = format!("too many redirects: stopped after {}", self.redirects);
+                return Err(Failure::new(Outcome::HttpOther, message));
             }
+            hop.to_mut().follow(status, &location, vu)?;
         };
-        let rest = bytes.split_off(accepted.head);
-        answer.trace.status.set(Some(accepted.status));
-        let is_refused = accepted.status != 101;
+        let is_refused = status != 101;
         if answer.looks() {
-            let head = String::from_utf8_lossy(&bytes);
+            let head = String::from_utf8_lossy(&kept.head);
             let headers = head.split_once('\n').map_or("", |(_, headers)| headers);
-            answer.keep_message(headers, if is_refused { &rest } else { &[] });
+            answer.keep_message(headers, if is_refused { &kept.body } else { &[] });
         }
         if is_refused {
-            let outcome = match outcome_of(accepted.status) {
+            let outcome = match outcome_of(status) {
                 Outcome::Ok => Outcome::HttpOther,
                 other => other,
             };
-            let message =
-                format!("the server refused the connection with status {}", accepted.status);
+            let message = format!("the server refused the connection with status {status}");
             return Err(Failure::new(outcome, message));
         }
-        let reader = self.agreed(&accepted, &key);
+        let reader = self.agreed(&kept.head, &key);
         let reader = reader.map_err(|why| Failure::new(Outcome::Protocol, why))?;
-        Ok((reader, rest))
+        Ok((connection.into_stream(), reader, kept.body))
     }
 
-    /// Whether a server has agreed to what was asked for.
-    fn agreed(&self, accepted: &Accepted, key: &str) -> Result<Reader, String> {
-        if !accepted.is_upgrade {
+    /// Sends the request over a new connection, with the cookies of the VU.
+    async fn ask(
+        &self,
+        key: &str,
+        shared: &Shared,
+        vu: Vu<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<(Connection, Response), Failure> {
+        let origin = origin_of(&self.url).map_err(|why| Failure::new(Outcome::Protocol, why))?;
+        let dialed = shared.dialer.dial_for(&origin, Traffic::Web, &[], Some(vu.tickets));
+        let (stream, opened) = dialed.await?;
+        answer.trace.opened(opened);
+        let site = Site::new(&self.url, if self.is_of_script { &[] } else { &self.headers });
+        let jar = vu.jar.filter(|_| !self.is_of_script || !self.has("cookie"));
+        let request = self.to_bytes(key, jar.and_then(|jar| jar.header(site, &[])));
+        let mut connection = Connection::new(stream, &Rc::new(origin));
+        let response = connection.exchange(&request, &[], false, &shared.scratch, answer).await?;
+        if let Some(jar) = vu.jar {
+            response.cookies.iter().for_each(|cookie| jar.receive(site, cookie));
+        }
+        Ok((connection, response))
+    }
+
+    fn follow(&mut self, status: u16, location: &str, vu: Vu<'_>) -> Result<(), Failure> {
+        let location = as_http(location).map_or(Cow::Borrowed(location), Cow::Owned);
+        let redirect = Redirect::new("GET", &self.url, status, &location)
+            .map_err(|why| Failure::new(Outcome::Protocol, format!("invalid redirect: {why}")))?;
+        self.headers.retain(|line| redirect.keeps_line(line, vu.secrets));
+        (self.url, self.redirects) = (redirect.url, self.redirects - 1);
+        Ok(())
+    }
+
+    fn has(&self, wanted: &str) -> bool {
+        self.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted))
+    }
+
+    fn to_bytes(&self, key: &str, mut cookies: Option<Vec<u8>>) -> Vec<u8> {
+        let target = &self.url[url::Position::BeforePath..url::Position::AfterQuery];
+        let mut bytes = format!("GET {target} HTTP/1.1\r\n").into_bytes();
+        let mut add = |name: &str, value: &[u8]| {
+            bytes.extend([name.as_bytes(), b": ", value, b"\r\n"].concat());
+        };
+        if !self.has("host") {
+            add("host", self.url[url::Position::BeforeHost..url::Position::AfterPort].as_bytes());
+        }
+        for (name, value) in &self.headers {
+            match cookies.take_if(|_| name.eq_ignore_ascii_case("cookie")) {
+                Some(others) => add(name, &[value.as_bytes(), b"; ", &others].concat()),
+                None => add(name, value.as_bytes()),
+            }
+        }
+        if let Some(cookies) = cookies {
+            add("cookie", &cookies);
+        }
+        if !self.subprotocols.is_empty() {
+            add("sec-websocket-protocol", self.subprotocols.join(", ").as_bytes());
+        }
+        if self.compresses {
+            add("sec-websocket-extensions", COMPRESSION.as_bytes());
+        }
+        add("upgrade", b"websocket");
+        add("connection", b"Upgrade");
+        add("sec-websocket-version", b"13");
+        add("sec-websocket-key", key.as_bytes());
+        bytes.extend(b"\r\n");
+        bytes
+    }
+
+    /// Whether the head of a response agrees to what was asked for.
+    fn agreed(&self, head: &[u8], key: &str) -> Result<Reader, String> {
+        let all = |name| {
+            http::values(head, name).map(String::from_utf8_lossy).collect::<Vec<_>>().join(", ")
+        };
+        let has = |name, word| http::has_word(all(name).as_bytes(), word);
+        if !has("upgrade", b"websocket") || !has("connection", b"upgrade") {
             return Err("the response has status 101, but names no WebSocket".to_owned());
         }
-        if accepted.accept != accept_of(key) {
+        if all("sec-websocket-accept") != accept_of(key) {
             return Err(
                 "the response belongs to another request (`sec-websocket-accept`)".to_owned()
             );
         }
-        if let Some(name) = &accepted.subprotocol
-            && !self.subprotocols.contains(name)
-        {
+        let (name, extensions) = (all("sec-websocket-protocol"), all("sec-websocket-extensions"));
+        if !name.is_empty() && !self.subprotocols.contains(&name) {
             return Err(format!(
                 "the server chose the subprotocol `{name}`, which was not offered"
             ));
         }
         let mut reader = Reader::default();
-        if accepted.extensions.is_empty() {
+        if extensions.is_empty() {
             return Ok(reader);
         }
-        let mut words = accepted.extensions.split(';').map(str::trim);
+        let mut words = extensions.split(';').map(str::trim);
         let is_known = words.next() == Some("permessage-deflate")
-            && !accepted.extensions.contains("client_max_window_bits")
-            && !accepted.extensions.contains(',');
+            && !extensions.contains("client_max_window_bits")
+            && !extensions.contains(',');
         if !self.compresses || !is_known {
-            let extensions = &accepted.extensions;
             return Err(format!("the server chose `{extensions}`, which was not offered"));
         }
         reader.may_compress = true;
@@ -205,37 +227,14 @@ fn accept_of(key: &str) -> String {
     STANDARD.encode(Sha1::digest(format!("{key}{MAGIC}")))
 }
 
-/// The response, once its head is there.
-fn parse(bytes: &[u8]) -> Result<Option<Accepted>, Failure> {
-    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
-    let mut response = httparse::Response::new(&mut []);
-    let parser = httparse::ParserConfig::default();
-    let head = match parser.parse_response_with_uninit_headers(&mut response, bytes, &mut headers) {
-        Ok(httparse::Status::Complete(head)) => head,
-        Ok(httparse::Status::Partial) => return Ok(None),
-        Err(error) => {
-            let message = format!("invalid HTTP/1.1 response: {error}");
-            return Err(Failure::new(Outcome::Protocol, message));
-        }
-    };
-    let all = |wanted: &str| {
-        let same =
-            response.headers.iter().filter(|header| header.name.eq_ignore_ascii_case(wanted));
-        let values: Vec<_> = same.map(|header| String::from_utf8_lossy(header.value)).collect();
-        values.join(", ")
-    };
-    let has = |name: &str, wanted: &str| {
-        all(name).split(',').any(|word| word.trim().eq_ignore_ascii_case(wanted))
-    };
-    Ok(Some(Accepted {
-        status: response.code.unwrap_or(0),
-        head,
-        body: all("content-length").parse().ok(),
-        is_upgrade: has("upgrade", "websocket") && has("connection", "upgrade"),
-        accept: all("sec-websocket-accept"),
-        subprotocol: Some(all("sec-websocket-protocol")).filter(|name| !name.is_empty()),
-        extensions: all("sec-websocket-extensions"),
-    }))
+/// The URL of HTTP that a URL of WebSocket stands for; `None` for any other.
+fn as_http(url: &str) -> Option<String> {
+    let (scheme, rest) = url.split_once(':')?;
+    match &*scheme.to_ascii_lowercase() {
+        "ws" => Some(format!("http:{rest}")),
+        "wss" => Some(format!("https:{rest}")),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -253,14 +252,14 @@ mod tests {
         let opening = Opening::new("wss://[::1]:9/a%20b?c=d#e", &Keys(&keys)).unwrap();
         let expected =
             "GET /a%20b?c=d HTTP/1.1\r\nHost: other\r\nsec-websocket-protocol: v2, v1, v0\r\n";
-        assert!(opening.head.starts_with(expected), "{}", opening.head);
-        assert_eq!((opening.origin.host.as_str(), opening.origin.port), ("::1", 9));
+        assert!(opening.to_bytes("", None).starts_with(expected.as_bytes()));
+        assert_eq!(opening.url.origin().ascii_serialization(), "https://[::1]:9");
         // The example of RFC 6455, section 1.3.
         let key = "dGhlIHNhbXBsZSBub25jZQ==";
         let says = |lines: &str| {
             let head = "HTTP/1.1 101 Yes\r\nUpgrade: WebSocket\r\nConnection: keep-alive, Upgrade\r\n\
                         Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n";
-            opening.agreed(&parse(format!("{head}{lines}\r\n").as_bytes()).unwrap().unwrap(), key)
+            opening.agreed(format!("{head}{lines}\r\n").as_bytes(), key)
         };
         let compression = "Sec-WebSocket-Extensions: permessage-deflate";
 
@@ -276,7 +275,6 @@ mod tests {
         ] {
             assert!(says(&lines).unwrap_err().contains(why), "{lines}");
         }
-        let other = parse(b"HTTP/1.1 101 Yes\r\n\r\n").unwrap().unwrap();
-        assert!(opening.agreed(&other, key).is_err());
+        assert!(opening.agreed(b"HTTP/1.1 101 Yes\r\n\r\n", key).is_err());
     }
 }

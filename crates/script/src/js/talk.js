@@ -6,7 +6,7 @@
     if (!my().runs) throw new Error('connecting is not available in the init context');
   };
   // Asks for one step of a protocol; gives [error, status, body, isLate, head, isMistake].
-  const talk = (protocol, keys, timeout, files) => host.talk(protocol, JSON.stringify(keys), timeout ?? 60000, files ?? []);
+  const talk = (protocol, keys, timeout, files, jar) => host.talk(protocol, JSON.stringify(keys), timeout ?? 60000, files ?? [], jar);
   let known, userAgent;
   const metrics = () =>
     (known = known || {
@@ -26,16 +26,12 @@
     const given = (wanted) => Object.keys(headers).find((name) => name.toLowerCase() === wanted);
     userAgent ??= JSON.parse(host.options())?.userAgent ?? host.userAgent;
     if (userAgent && !given('user-agent')) headers['User-Agent'] = userAgent;
-    const [jar, site] = [params?.jar?.cookies, String(url).replace(/^ws/, 'http')];
-    const cookies = host.cookies(jar, site).map((pair) => pair.join('='));
-    if (cookies.length > 0 && !given('cookie')) headers.Cookie = cookies.join('; ');
     const id = ++vu.lastSocket;
-    const keys = { socket: id, connect: String(url), headers, pings: true };
+    const keys = { socket: id, connect: String(url), headers, pings: true, redirects: 0 };
     if (params && params.subprotocols) keys.subprotocols = params.subprotocols;
     if (params && params.compression === 'deflate') keys.compression = true;
     const since = host.time();
-    const [error, status, , , head] = talk('websocket', keys);
-    for (const [, cookie] of head.matchAll(/^set-cookie: *(.*)/gim)) host.setCookie(jar, site, cookie);
+    const [error, status, , , head] = talk('websocket', keys, undefined, [], params?.jar?.cookies);
     const answered = headersOf(head);
     const subproto = answered['Sec-Websocket-Protocol'] ?? '';
     const tags = { url: keys.connect, name: keys.connect, status: status || 0, subproto, ...params?.tags };

@@ -15,7 +15,7 @@ use hyperscale_plan::limits::SAMPLES_MAX;
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{
     BestEffort, DEADLINE_DEFAULT, Datacenters, Dns, DnsFamily, DnsSelect, NetSettings, Plan,
-    Priority, Proxy, RunSettings, Split, Tls, TlsVersion,
+    Priority, RunSettings, Split, Tls, TlsVersion,
 };
 use hyperscale_protocols::http::{
     Connections, Cookies, HttpSettings, HttpVersion, POOL_MAX, REDIRECTS_MAX,
@@ -95,7 +95,7 @@ impl<'n> Compiler<'n> {
             first_byte_timeout: self.read(http.get("first_byte_timeout"), Consts::positive),
             source_ips: self.addresses(net.get("source_ips")),
             resolve: (net.below("resolve").iter())
-                .map(|(host, _, node)| (host.to_owned(), self.addresses(Some(node))))
+                .map(|(host, _, node)| (host.to_ascii_lowercase(), self.addresses(Some(node))))
                 .collect::<BTreeMap<_, _>>(),
             blocked: Vec::new(),
             dns: self.dns(net.below("dns")),
@@ -119,40 +119,6 @@ impl<'n> Compiler<'n> {
         addresses
     }
 
-    fn proxy(&mut self, node: &Node) -> Option<Proxy> {
-        let text = self.read(Some(node), Consts::text)?;
-        let proxy = || -> Result<Proxy, String> {
-            if text.contains('@') {
-                return Err("contains credentials, which are not supported".to_owned());
-            }
-            super::request::check_url(&text)?;
-            let authority = text.strip_prefix("http://").ok_or("must start with `http://`")?;
-            let authority = authority.trim_end_matches('/');
-            if authority.contains(['/', '?', '#']) {
-                return Err("has a path".to_owned());
-            }
-            let (host, port) = match authority.rsplit_once(':') {
-                Some((host, port)) if !port.ends_with(']') => {
-                    (host, port.parse().map_err(|error| format!("has an invalid port: {error}"))?)
-                }
-                Some(_) | None => (authority, 80),
-            };
-            let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-            Ok(Proxy { host, port })
-        };
-        match proxy() {
-            Ok(proxy) => Some(proxy),
-            Err(problem) => {
-                self.collector.push_once(
-                    Draft::error(node.span, format!("the proxy {problem}"))
-                        .note("write it as `http://host:port`")
-                        .link("network"),
-                );
-                None
-            }
-        }
-    }
-
     fn dns(&mut self, fields: Fields<'n>) -> Dns {
         Dns {
             family: match self.word(fields.get("family")).as_deref() {
@@ -160,6 +126,7 @@ impl<'n> Compiler<'n> {
                 Some("v6") => DnsFamily::V6,
                 _ => DnsFamily::Auto,
             },
+            prefer: DnsFamily::Auto,
             select: match self.word(fields.get("select")).as_deref() {
                 Some("first") => DnsSelect::First,
                 Some("random") => DnsSelect::Random,
@@ -193,6 +160,7 @@ impl<'n> Compiler<'n> {
             min,
             max,
             insecure: self.read(fields.get("insecure"), Consts::bool).unwrap_or(false),
+            resume: self.read(fields.get("resume"), Consts::bool).unwrap_or(false),
         }
     }
 

@@ -862,7 +862,12 @@ fn outputs_and_a_proxy_are_read() {
 
     let outputs = [("json", "out/a.json"), ("html", "b.html")];
     assert_eq!(compiled.outputs, outputs.map(|(kind, path)| (kind.to_owned(), path.to_owned())));
-    let proxy = hyperscale_plan::Proxy { host: "::1".to_owned(), port: 3128 };
+    let proxy = hyperscale_plan::Proxy {
+        host: "::1".to_owned(),
+        port: 3128,
+        kind: hyperscale_plan::ProxyKind::Http,
+        credentials_secret: None,
+    };
     assert_eq!(compiled.plan.net.proxy, Some(proxy));
 }
 

@@ -75,9 +75,9 @@ pub(crate) static NET: Section = Section {
         key("dns", sub("dns"), "", "DNS settings"),
         key(
             "proxy",
-            Text,
+            Template,
             "",
-            "HTTP proxy, such as `http://10.0.0.7:3128`; HTTPS uses a `CONNECT` tunnel",
+            "[Proxy](protocols.md#proxies), such as `http://10.0.0.7:3128` or `socks5://user:${secrets.NAME}@10.0.0.7:1080`",
         ),
     ],
 };
@@ -90,12 +90,17 @@ pub(crate) static DNS: Section = Section {
     required: &[],
     keys: &[
         key("family", Choice(&["auto", "v4", "v6"]), "auto", "IP address family"),
-        key("ttl", Duration, "the whole test", "Time to cache DNS responses"),
+        key(
+            "ttl",
+            Duration,
+            "the whole test",
+            "Time to cache DNS responses. Only new connections use a new address; `http.max_age` moves busy VUs to it",
+        ),
         key(
             "select",
             Choice(&["first", "round-robin", "random"]),
             "round-robin",
-            "Address to use if a name has several",
+            "Address to try first if a name has several. If it refuses, or is silent for 250 ms, the next one is tried as well",
         ),
     ],
 };
@@ -125,5 +130,11 @@ pub(crate) static TLS: Section = Section {
         key("max", Choice(&["1.2", "1.3"]), "1.3", "Maximum TLS version"),
         key("handshake_timeout", Duration, "10s", "Maximum time for the TLS handshake"),
         key("insecure", Bool, "false", "Skip TLS certificate verification"),
+        key(
+            "resume",
+            Bool,
+            "false",
+            "Let a VU resume its own TLS sessions when it connects again, as browsers do. Otherwise every connection has a full handshake",
+        ),
     ],
 };

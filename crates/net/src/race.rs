@@ -1,0 +1,105 @@
+//! Connecting to a name with several addresses (RFC 8305, section 5): an address that stays silent
+//! delays a connection, but does not fail it.
+
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use hyperscale_model::Outcome;
+
+use crate::clock;
+use crate::stream::Failure;
+
+/// How long an attempt runs alone before the next address is tried beside it.
+const HEAD_START: Duration = Duration::from_millis(250);
+
+/// The first connection that opens within `limit`. The other attempts are dropped.
+pub(crate) async fn first<T, F: Future<Output = Result<T, Failure>>>(
+    addresses: &[SocketAddr],
+    limit: Duration,
+    connect: impl Fn(SocketAddr) -> F,
+) -> Result<T, Failure> {
+    let deadline = clock::now() + limit;
+    let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
+    let mut attempts = Vec::new();
+    let mut failure = Failure::new(Outcome::Dns, "no IP address to connect to");
+    for (index, address) in addresses.iter().enumerate() {
+        attempts.push((*address, Box::pin(connect(*address))));
+        let is_last = index + 1 == addresses.len();
+        let until = if is_last { deadline } else { clock::now() + HEAD_START.min(limit / count) };
+        let mut timer = pin!(clock::sleep_until(until));
+        while !attempts.is_empty() {
+            let next = poll_fn(|cx| match poll_any(&mut attempts, cx) {
+                Poll::Ready(result) => Poll::Ready(Some(result)),
+                Poll::Pending => timer.as_mut().poll(cx).map(|()| None),
+            });
+            match next.await {
+                Some(Ok(connection)) => return Ok(connection),
+                // A bad certificate is no better at another address.
+                Some(Err(this)) if this.outcome == Outcome::Tls => return Err(this),
+                Some(Err(this)) => failure = this,
+                None => break,
+            }
+            if !is_last {
+                break;
+            }
+        }
+    }
+    Err(attempts.first().map_or(failure, |(address, _)| {
+        Failure::new(Outcome::Connect, format!("{address}: no connection within {limit:?}"))
+    }))
+}
+
+/// Takes out an attempt that has ended.
+fn poll_any<F: Future>(
+    attempts: &mut Vec<(SocketAddr, Pin<Box<F>>)>,
+    cx: &mut Context<'_>,
+) -> Poll<F::Output> {
+    for index in 0..attempts.len() {
+        if let Poll::Ready(result) = attempts[index].1.as_mut().poll(cx) {
+            attempts.remove(index);
+            return Poll::Ready(result);
+        }
+    }
+    Poll::Pending
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SILENT: u16 = 1;
+    const REFUSING: u16 = 2;
+    const OPEN: u16 = 3;
+
+    async fn raced(ports: &[u16], limit: Duration) -> Result<u16, String> {
+        let addresses: Vec<SocketAddr> =
+            ports.iter().map(|port| ([127, 0, 0, 1], *port).into()).collect();
+        let connect = |address: SocketAddr| async move {
+            match address.port() {
+                SILENT => std::future::pending().await,
+                REFUSING => Err(Failure::new(Outcome::Connect, "refused")),
+                port => Ok(port),
+            }
+        };
+        first(&addresses, limit, connect).await.map_err(|failure| failure.message)
+    }
+
+    #[tokio::test]
+    async fn silent_and_refusing_addresses_do_not_keep_another_from_being_tried() {
+        let hour = Duration::from_secs(3_600);
+
+        assert_eq!(raced(&[SILENT, REFUSING, OPEN], hour).await, Ok(OPEN));
+        assert_eq!(raced(&[OPEN + 1, OPEN], hour).await, Ok(OPEN + 1));
+        assert_eq!(raced(&[REFUSING, REFUSING], hour).await, Err("refused".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn the_limit_is_for_all_addresses_together() {
+        let failure = raced(&[SILENT, SILENT, REFUSING], Duration::from_millis(9)).await;
+
+        assert_eq!(failure, Err("127.0.0.1:1: no connection within 9ms".to_owned()));
+    }
+}
