@@ -27,6 +27,8 @@ use hyperscale_testfile::{CompileOptions, compile};
 
 #[path = "load/flow.rs"]
 mod flow;
+#[path = "load/grpc.rs"]
+mod grpc;
 #[path = "load/http1.rs"]
 mod http1;
 #[path = "load/http2.rs"]

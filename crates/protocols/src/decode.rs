@@ -111,6 +111,14 @@ fn deflate(bytes: &[u8]) -> Decoded {
 fn zstd(mut bytes: &[u8]) -> Decoded {
     let mut all = Decoded { bytes: Vec::new(), is_whole: !bytes.is_empty(), ends_early: false };
     while all.is_whole && !bytes.is_empty() && (all.bytes.len() as u64) < BYTES_MAX {
+        // A skippable frame, with its length (section 3.1.2).
+        if let [0x50..=0x5f, 0x2a, 0x4d, 0x18, a, b, c, d, rest @ ..] = bytes {
+            let length =
+                usize::try_from(u32::from_le_bytes([*a, *b, *c, *d])).unwrap_or(usize::MAX);
+            all.is_whole = length <= rest.len();
+            bytes = rest.get(length..).unwrap_or_default();
+            continue;
+        }
         let mut decoder = FrameDecoder::new();
         decoder.set_max_window_size(ZSTD_WINDOW_MAX);
         let left = BYTES_MAX - all.bytes.len() as u64;
@@ -205,6 +213,21 @@ mod tests {
         assert_eq!(decoded.bytes, TEXT);
         assert_eq!(decode("gzip, lzma", &gzip), None);
         assert_eq!(decode("identity", TEXT), None, "nothing to decode");
+    }
+
+    #[test]
+    fn all_frames_and_members_are_decoded() {
+        let skippable = b"\x5a\x2a\x4d\x18\x02\0\0\0hi";
+        for (encoding, between) in [("gzip", &b""[..]), ("zstd", b""), ("zstd", skippable)] {
+            let [first, second] =
+                [&b"first "[..], b"second"].map(|text| encode(encoding, text).unwrap());
+            let body = [between, &first, between, &second, between].concat();
+
+            let decoded = decode(encoding, &body).unwrap();
+
+            assert_eq!((&decoded.bytes[..], decoded.is_whole), (&b"first second"[..], true));
+            assert!(!decode(encoding, &body[..body.len() - 1]).unwrap().is_whole, "{encoding}");
+        }
     }
 
     #[test]

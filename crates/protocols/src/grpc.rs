@@ -1,11 +1,14 @@
 //! gRPC without generated code: `.proto` files travel with the test, and messages come from JSON. The VUs
 //! of a core share their connections.
 
+mod messages;
+mod status;
+mod streams;
+
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::poll_fn;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use base64::Engine as _;
 use hyperscale_model::{BlobHash, Outcome};
@@ -13,10 +16,7 @@ use hyperscale_net::{Failure, Offer, Origin, clock};
 use hyperscale_plan::units::duration;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
-use prost_reflect::{
-    DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
-    ServiceDescriptor,
-};
+use prost_reflect::{DescriptorPool, MessageDescriptor, ServiceDescriptor};
 use protox::Compiler;
 use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 use serde_json::{Value, json};
@@ -24,18 +24,19 @@ use tokio::sync::Mutex;
 use url::Url;
 
 use crate::answer::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace};
-use crate::http::outcome_of;
-use crate::http2::{self, Connection, Duplex, Request};
+use crate::http::{self, Resend};
+use crate::http2::{self, Connection, Request, StreamLimit};
 use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of};
 use crate::spec::Kind::{self, Bool, Json, List, Map, OneOf, Template, Text};
 use crate::spec::{Section, Spec, key, sub};
+use messages::{decoded, framed};
+use status::Status;
+use streams::Session;
 
 /// gRPC.
 pub(crate) struct Grpc;
 
 const HTTP2: Offer = &[b"h2"];
-/// Streams of a script's VU.
-const STREAMS_MAX: usize = 1_000;
 /// Schemas that a thread keeps.
 const SCHEMAS_MAX: usize = 64;
 
@@ -43,7 +44,7 @@ static SECTION: Section = Section {
     name: "grpc",
     heading: "gRPC",
     anchor: "grpc",
-    doc: "Unary calls and streams over HTTP/2. `message` has the JSON format of Protocol Buffers; a list sends several messages to a method that takes a stream. Checks and captures read the response as JSON (`json(\"$.id\")`), as a list if the method returns a stream, and its status code as `status`: 0 is success.\n\nWith `open: true`, a stream stays open for later steps, which `send` messages, `expect` some, and `close` it. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier.",
+    doc: "Unary calls and streams over HTTP/2. `message` has the JSON format of Protocol Buffers; a list sends several messages to a method that takes a stream. Checks and captures read the response as JSON (`json(\"$.id\")`), as a list if the method returns a stream, and its status code as `status`: 0 is success. A response without a status, such as the 503 of a proxy, and a stream that the server resets get the status that gRPC prescribes. Responses may be compressed with gzip or deflate. An `Any` of an unknown type is read as its `@type`, and its `value` in base64.\n\nWith `open: true`, a stream stays open for later steps, which `send` messages, `expect` some, and `close` it. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier.",
     required: &[],
     keys: &[
         key(
@@ -112,6 +113,7 @@ pub(crate) struct Method {
     service: String,
     method: String,
     message: Option<Value>,
+    deadline: Option<Duration>,
     /// Whether messages are sent later.
     goes_on: bool,
     is_full: bool,
@@ -132,18 +134,6 @@ struct Typed {
     is_full: bool,
 }
 
-/// What a VU has of its own.
-pub(crate) struct Session {
-    core: Rc<Core>,
-    streams: BTreeMap<u64, Stream>,
-}
-
-/// A stream of a script.
-struct Stream {
-    duplex: Duplex,
-    typed: Typed,
-}
-
 /// What the VUs of a core share.
 pub(crate) struct Core {
     shared: Shared,
@@ -158,6 +148,7 @@ struct Channel {
     connections: RefCell<Vec<Rc<Connection>>>,
     /// One is opened at a time, and whoever waits may find room on it.
     opening: Mutex<()>,
+    limit: StreamLimit,
 }
 
 /// The files of a test, by the names that they import each other with.
@@ -243,6 +234,7 @@ fn schema(keys: &Value, files: &Files) -> Result<DescriptorPool, String> {
     if !sources.is_empty() || hashes.is_empty() {
         pool.add_file_descriptor_set(compile(sources)?).map_err(|error| error.to_string())?;
     }
+    messages::allow_unknown_types(&mut pool)?;
     SCHEMAS.with_borrow_mut(|known| {
         if known.len() >= SCHEMAS_MAX {
             known.clear();
@@ -266,37 +258,6 @@ fn compile(mut sources: Vec<(String, String)>) -> Result<FileDescriptorSet, Stri
     compiler.include_imports(true);
     compiler.open_files(opened).map_err(|error| error.to_string())?;
     Ok(compiler.file_descriptor_set())
-}
-
-/// Messages as they are sent.
-fn framed(method: &MethodDescriptor, message: Option<&Value>) -> Result<Vec<u8>, String> {
-    let empty = Value::Object(serde_json::Map::new());
-    let messages = match message {
-        Some(Value::Array(messages)) if method.is_client_streaming() => messages.as_slice(),
-        Some(Value::Null) | None => std::slice::from_ref(&empty),
-        Some(message) => std::slice::from_ref(message),
-    };
-    let mut body = Vec::new();
-    messages.iter().try_for_each(|message| frame(&method.input(), message, &mut body))?;
-    Ok(body)
-}
-
-/// Adds a message with its length in front.
-fn frame(input: &MessageDescriptor, message: &Value, body: &mut Vec<u8>) -> Result<(), String> {
-    let message = DynamicMessage::deserialize(input.clone(), message)
-        .map_err(|error| format!("invalid `message`: {error}"))?;
-    let bytes = message.encode_to_vec();
-    let length = u32::try_from(bytes.len()).map_err(|_error| "the message is too large")?;
-    body.push(0); // Not compressed.
-    body.extend_from_slice(&length.to_be_bytes());
-    body.extend_from_slice(&bytes);
-    Ok(())
-}
-
-/// How long the message is that begins here, with its length in front, if it is all there.
-fn framed_length(bytes: &[u8]) -> Option<usize> {
-    let length = u32::from_be_bytes(bytes.get(1..5)?.try_into().ok()?);
-    Some(5 + usize::try_from(length).ok()?).filter(|length| bytes.len() >= *length)
 }
 
 impl Protocol for Grpc {
@@ -360,7 +321,7 @@ impl Protocol for Grpc {
     }
 
     fn session(core: &Rc<Core>) -> Session {
-        Session { core: Rc::clone(core), streams: BTreeMap::new() }
+        Session::new(core)
     }
 
     async fn call(
@@ -404,6 +365,7 @@ impl Method {
             field(":path", &format!("/{path}")),
             field("te", "trailers"),
             field("content-type", "application/grpc"),
+            field("grpc-accept-encoding", messages::ENCODINGS),
             field("user-agent", concat!("hyperscale/", env!("CARGO_PKG_VERSION"))),
         ];
         for (name, value) in named.pairs("metadata") {
@@ -414,12 +376,11 @@ impl Method {
             }
             fields.push(field(&name.to_ascii_lowercase(), &value));
         }
-        if let Some(deadline) = named.text("deadline") {
-            let deadline = duration(&deadline).map_err(|error| format!("`deadline`: {error}"))?;
-            // At most eight digits.
-            let millis = deadline.as_millis().clamp(1, 99_999_999);
-            fields.push(field("grpc-timeout", &format!("{millis}m")));
-        }
+        let deadline = named.text("deadline").map(|text| duration(&text)).transpose();
+        let deadline = deadline.map_err(|error| format!("`deadline`: {error}"))?;
+        // At most eight digits.
+        let millis = deadline.map(|deadline| deadline.as_millis().clamp(1, 99_999_999));
+        fields.extend(millis.map(|millis| field("grpc-timeout", &format!("{millis}m"))));
         let host = host.trim_matches(['[', ']']).to_owned();
         let call = Self {
             origin: Rc::new(Origin { is_tls, host, port }),
@@ -427,6 +388,7 @@ impl Method {
             service: service.to_owned(),
             method: method.to_owned(),
             message: keys.get("message").cloned(),
+            deadline,
             goes_on: keys.get("stream").is_some() || named.is_set("open"),
             is_full: keys.get("stream").is_none(),
             typed: OnceCell::new(),
@@ -480,6 +442,7 @@ impl Method {
             service: service.to_owned(),
             method: method.to_owned(),
             message: Some(message),
+            deadline: self.deadline,
             goes_on: false,
             is_full: false,
             typed: OnceCell::new(),
@@ -500,43 +463,31 @@ async fn whole(
     if looks {
         answer.keep = Keep::All(KEPT_BYTES_MAX);
     }
+    let due = call.deadline.map(|deadline| clock::now() + deadline);
     let reply = exchange(core, &call.origin, &typed.request, answer).await;
     answer.keep = wanted;
-    let reply = reply?;
+    let has_message = reply.as_ref().is_ok_and(|reply| reply.has_body);
+    let outcome = Status::of(reply, due)?.report(answer);
+    if outcome == Outcome::Ok && !typed.is_stream && !has_message {
+        return Err(status::invalid("the response has no message".to_owned(), answer));
+    }
     if looks && !answer.kept.is_dropped {
-        let size = answer.kept.size;
-        if size > answer.kept.body.len() as u64 {
-            let message = format!("checks cannot read a response of {size} bytes");
-            return Err(Failure::new(Outcome::Protocol, message));
-        }
-        let messages = decoded(typed, &answer.kept.body)
-            .map_err(|why| Failure::new(Outcome::Protocol, why))?;
-        let head = String::from_utf8_lossy(&answer.kept.head).into_owned();
+        let KeptResponse { head, body, size, .. } = &*answer.kept;
+        let messages = match *size > body.len() as u64 {
+            true => Err(format!("checks cannot read a response of {size} bytes")),
+            false => decoded(typed, body, http::values(head, "grpc-encoding").next()),
+        };
+        let messages = match messages {
+            Ok(messages) => messages,
+            Err(why) if outcome == Outcome::Ok => return Err(status::invalid(why, answer)),
+            // The status says what happened. The body may be cut, or the page of a proxy.
+            Err(_) if typed.is_stream => json!([]),
+            Err(_) => Value::Null,
+        };
+        let head = String::from_utf8_lossy(head).into_owned();
         answer.keep_message(&head, messages.to_string().as_bytes());
     }
-    outcome(reply, answer)
-}
-
-/// What a reply says of its call.
-fn outcome(reply: http2::Reply, answer: &mut Answer<'_>) -> Result<Outcome, Failure> {
-    match reply.grpc {
-        Some((0, _)) => {
-            answer.trace.status.set(Some(0));
-            Ok(Outcome::Ok)
-        }
-        Some((status, message)) => {
-            answer.trace.status.set(u16::try_from(status).ok());
-            answer.reason = format!("status {status} ({}): {message}", name_of(status));
-            Ok(Outcome::Rejected)
-        }
-        None => match outcome_of(reply.response.status) {
-            Outcome::Ok => Err(Failure::new(Outcome::Protocol, "the response has no status")),
-            other => {
-                let message = format!("the server answered with {}", reply.response.status);
-                Err(Failure::new(other, message))
-            }
-        },
-    }
+    Ok(outcome)
 }
 
 async fn exchange(
@@ -545,16 +496,14 @@ async fn exchange(
     request: &Request,
     answer: &mut Answer<'_>,
 ) -> Result<http2::Reply, Failure> {
-    let mut is_retried = false;
+    let mut resend = Resend::default();
     loop {
         let connection = core.connection(origin, answer).await?;
-        match connection.exchange(request, answer).await {
-            Err(failure) if failure.is_stale && !is_retried => {
-                is_retried = true;
-                answer.trace.resent.set(answer.trace.resent.get() + 1);
-            }
-            result => return result,
-        }
+        let pause = match connection.exchange(request, answer).await {
+            Ok(reply) => return Ok(reply),
+            Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,
+        };
+        Resend::wait(pause).await;
     }
 }
 
@@ -622,6 +571,9 @@ impl Core {
                 _ => failure,
             })?;
             let reason = std::mem::take(&mut answer.reason);
+            if trace.status.get().map(u32::from) == Some(status::UNAVAILABLE) {
+                return Err(Failure::new(outcome, reason));
+            }
             if outcome != Outcome::Ok {
                 // Many servers have only the second version.
                 reflection = versions.next().ok_or_else(|| broken(reason))?;
@@ -659,6 +611,7 @@ impl Core {
         let mut pool = DescriptorPool::new();
         pool.add_file_descriptor_protos(files.into_values())
             .map_err(|error| broken(error.to_string()))?;
+        messages::allow_unknown_types(&mut pool).map_err(broken)?;
         Ok(pool)
     }
 
@@ -708,204 +661,8 @@ impl Channel {
         }
         let (stream, opened) = core.shared.dialer.dial(origin, HTTP2).await?;
         answer.trace.opened(opened);
-        let connection = Rc::new(Connection::new(stream, &core.shared.scratch));
+        let connection = Rc::new(Connection::new(stream, &core.shared.scratch, &self.limit));
         self.connections.borrow_mut().push(Rc::clone(&connection));
         Ok(connection)
-    }
-}
-
-impl Session {
-    async fn part(
-        &mut self,
-        number: u64,
-        part: &Part,
-        answer: &mut Answer<'_>,
-    ) -> Result<Outcome, Failure> {
-        let open = self.streams.get(&number);
-        match part {
-            Part::Open(method) => {
-                if self.streams.len() >= STREAMS_MAX {
-                    let message = format!("a VU can have {STREAMS_MAX} gRPC streams");
-                    return Err(Failure::new(Outcome::Connect, message));
-                }
-                let typed = self.core.types(method, answer).await?.clone();
-                let connection = self.core.connection(&method.origin, answer).await?;
-                let duplex = connection.open(&typed.request, answer).await?;
-                if let Some(message) = &method.message {
-                    send(&duplex, &typed, message, answer).await?;
-                }
-                self.streams.insert(number, Stream { duplex, typed });
-            }
-            Part::Send(message) => {
-                let Some(Stream { duplex, typed }) = open else { return Ok(Outcome::Ok) };
-                send(duplex, typed, message, answer).await?;
-            }
-            Part::Talk(message, text) => {
-                let Some(Stream { duplex, typed }) = self.streams.get_mut(&number) else {
-                    return Err(no_stream());
-                };
-                if let Some(message) = message {
-                    if duplex.is_over() {
-                        return ended_early(duplex, answer);
-                    }
-                    if text.is_some() {
-                        // What has arrived before the message is no reply to it.
-                        let cx = Context::from_waker(Waker::noop());
-                        while let Poll::Ready(Some(_)) = duplex.poll_part(&cx, framed_length) {}
-                    }
-                    send(duplex, typed, message, answer).await?;
-                }
-                if let Some(text) = text {
-                    return expected(duplex, typed, text, answer).await;
-                }
-            }
-            Part::End => {
-                let mut stream = self.streams.remove(&number).ok_or_else(no_stream)?;
-                stream.duplex.finish();
-                // What nobody has waited for goes.
-                while poll_fn(|cx| stream.duplex.poll_part(cx, framed_length)).await.is_some() {}
-                let end = stream.duplex.end(answer);
-                return outcome(end.unwrap_or_else(|| Err(no_stream()))?, answer);
-            }
-            Part::Finish => open.into_iter().for_each(|stream| stream.duplex.finish()),
-            Part::Listen(numbers) => {
-                let (number, message) = poll_fn(|cx| self.poll_any(cx, numbers)).await;
-                let (kind, message) = match message {
-                    Some(message) => {
-                        let message =
-                            message.map_err(|why| Failure::new(Outcome::Protocol, why))?;
-                        ("data", message.to_string())
-                    }
-                    None => ("end", String::new()),
-                };
-                let head = format!("type: {kind}\nstream: {number}\n");
-                answer.keep_message(&head, message.as_bytes());
-            }
-            Part::Close { is_late } => {
-                let Some(stream) = self.streams.remove(&number) else { return Ok(Outcome::Ok) };
-                match stream.duplex.end(answer) {
-                    Some(end) => return outcome(end?, answer),
-                    None if *is_late => {
-                        return Err(Failure::new(Outcome::Timeout, "request timeout"));
-                    }
-                    None => {}
-                }
-            }
-        }
-        Ok(Outcome::Ok)
-    }
-
-    /// The first message or end of any of these streams, with the number of its stream.
-    fn poll_any(
-        &mut self,
-        cx: &Context<'_>,
-        numbers: &[u64],
-    ) -> Poll<(u64, Option<Result<Value, String>>)> {
-        for number in numbers {
-            let Some(stream) = self.streams.get_mut(number) else { continue };
-            if let Poll::Ready(part) = stream.duplex.poll_part(cx, framed_length) {
-                let message = part.map(|part| message(&stream.typed, &part));
-                return Poll::Ready((*number, message));
-            }
-        }
-        Poll::Pending
-    }
-}
-
-fn no_stream() -> Failure {
-    let message = "there is no open stream; a step with `open: true` comes first";
-    Failure::new(Outcome::Connect, message)
-}
-
-async fn send(
-    duplex: &Duplex,
-    typed: &Typed,
-    message: &Value,
-    answer: &Answer<'_>,
-) -> Result<(), Failure> {
-    let mut bytes = Vec::new();
-    frame(&typed.input, message, &mut bytes).map_err(|why| Failure::new(Outcome::Protocol, why))?;
-    answer.trace.sent(bytes.len());
-    duplex.send(&bytes).await;
-    if !typed.takes_stream {
-        duplex.finish(); // Many servers wait for this before they answer.
-    }
-    Ok(())
-}
-
-/// Waits for a message that contains a text.
-async fn expected(
-    duplex: &mut Duplex,
-    typed: &Typed,
-    text: &str,
-    answer: &mut Answer<'_>,
-) -> Result<Outcome, Failure> {
-    while let Some(part) = poll_fn(|cx| duplex.poll_part(cx, framed_length)).await {
-        let message =
-            message(typed, &part).map_err(|why| Failure::new(Outcome::Protocol, why))?.to_string();
-        if message.contains(text) {
-            answer.trace.received(part.len());
-            answer.keep_message("", message.as_bytes());
-            return Ok(Outcome::Ok);
-        }
-    }
-    ended_early(duplex, answer)
-}
-
-/// The outcome of a step that needed a stream which has ended.
-fn ended_early(duplex: &Duplex, answer: &mut Answer<'_>) -> Result<Outcome, Failure> {
-    match duplex.end(answer) {
-        Some(end) => match outcome(end?, answer)? {
-            Outcome::Ok => Err(Failure::new(Outcome::Reset, "the server ended the stream")),
-            other => Ok(other),
-        },
-        None => Err(no_stream()),
-    }
-}
-
-/// A message as JSON, from what came with its length in front.
-fn message(call: &Typed, framed: &[u8]) -> Result<Value, String> {
-    if framed[0] != 0 {
-        return Err("the response is compressed, which was not asked for".to_owned());
-    }
-    let message = DynamicMessage::decode(call.output.clone(), &framed[5..])
-        .map_err(|error| format!("invalid response: {error}"))?;
-    let options = SerializeOptions::new().skip_default_fields(!call.is_full);
-    let json = message.serialize_with_options(serde_json::value::Serializer, &options);
-    json.map_err(|error| error.to_string())
-}
-
-/// The messages of a response as JSON: one, or a list if the method returns a stream.
-fn decoded(call: &Typed, mut body: &[u8]) -> Result<Value, String> {
-    let mut messages = Vec::new();
-    while !body.is_empty() {
-        let length = framed_length(body).ok_or("the response ends within a message")?;
-        let (framed, rest) = body.split_at(length);
-        messages.push(message(call, framed)?);
-        body = rest;
-    }
-    if call.is_stream { Ok(messages.into()) } else { Ok(messages.pop().unwrap_or_default()) }
-}
-
-/// The names of status codes, as gRPC's own tools print them.
-const fn name_of(status: u32) -> &'static str {
-    match status {
-        1 => "CANCELLED",
-        2 => "UNKNOWN",
-        3 => "INVALID_ARGUMENT",
-        4 => "DEADLINE_EXCEEDED",
-        5 => "NOT_FOUND",
-        6 => "ALREADY_EXISTS",
-        7 => "PERMISSION_DENIED",
-        8 => "RESOURCE_EXHAUSTED",
-        9 => "FAILED_PRECONDITION",
-        10 => "ABORTED",
-        11 => "OUT_OF_RANGE",
-        12 => "UNIMPLEMENTED",
-        13 => "INTERNAL",
-        14 => "UNAVAILABLE",
-        15 => "DATA_LOSS",
-        16 => "UNAUTHENTICATED",
-        _ => "unknown",
     }
 }

@@ -3,11 +3,15 @@
 //!
 //! Header blocks of constant requests are encoded once for each connection; frames are read in place.
 
+mod head;
 mod hpack;
+mod queue;
 mod tables;
+#[cfg(test)]
+mod tests;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::future::poll_fn;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::io;
@@ -18,14 +22,16 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Peer, Stream as Wire, clock};
-use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+use hyperscale_net::{Failure, FailureKind, Peer, Stream as Wire, clock};
+use tokio::io::{AsyncRead as _, ReadBuf};
 
 use crate::answer::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
 use crate::http::HttpSettings;
 use crate::http::Response;
 use crate::protocol::Pump;
+pub(crate) use head::Head;
 use hpack::{Decoder, Encoder, Malformed};
+use queue::{Place, Queue};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const DATA: u8 = 0;
@@ -42,6 +48,7 @@ const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
 const PRIORITY: u8 = 0x20;
+const NO_ERROR: u32 = 0;
 /// The server has not looked at the request (RFC 9113, section 7).
 const REFUSED_STREAM: u32 = 7;
 const CANCEL: u32 = 8;
@@ -82,6 +89,19 @@ pub(crate) struct Reply {
     pub(crate) response: Response,
     /// What gRPC says of a call, with the headers or after the body.
     pub(crate) grpc: Option<(u32, String)>,
+    pub(crate) has_body: bool,
+}
+
+/// The number of streams that a server last allowed. A new connection keeps to it until its own
+/// settings arrive, so that the server need not refuse requests.
+#[derive(Debug, Clone)]
+pub(crate) struct StreamLimit(Rc<Cell<usize>>);
+
+impl Default for StreamLimit {
+    fn default() -> Self {
+        // What servers are advised to allow at least (section 6.5.2).
+        Self(Rc::new(Cell::new(100)))
+    }
 }
 
 /// Why a stream or a connection is over.
@@ -92,7 +112,10 @@ enum Why {
     Closed(String),
     Reset(u32),
     /// The server takes no request above a number.
-    GoAway(u32),
+    GoAway {
+        last: u32,
+        code: u32,
+    },
 }
 
 impl From<Malformed> for Why {
@@ -104,19 +127,40 @@ impl From<Malformed> for Why {
 impl Why {
     /// The failure of a request. Those that the server has not looked at go out again.
     fn failure(&self) -> Failure {
-        let (outcome, message, is_stale) = match self {
-            Self::Broken(what) => (Outcome::Protocol, format!("invalid HTTP/2: {what}"), false),
-            Self::Closed(what) => (Outcome::Reset, what.clone(), false),
-            Self::Reset(code) => {
+        match self {
+            Self::Broken(what) => {
+                Failure::new(Outcome::Protocol, format!("invalid HTTP/2: {what}"))
+            }
+            Self::Closed(what) => Failure::new(Outcome::Reset, what),
+            &Self::Reset(code) => {
+                let kind = match code {
+                    REFUSED_STREAM => FailureKind::Declined,
+                    code => FailureKind::StreamReset(code),
+                };
                 let message = format!("the server reset the stream (error code {code})");
-                (Outcome::Reset, message, *code == REFUSED_STREAM)
+                Failure { kind, ..Failure::new(Outcome::Reset, message) }
             }
-            Self::GoAway(code) => {
+            &Self::GoAway { last, code } => {
+                let kind = match (last, code) {
+                    (1.., _) => FailureKind::Unprocessed,
+                    (0, NO_ERROR) => FailureKind::Declined,
+                    // It has served nothing and names an error, which the next connection will have too.
+                    (0, _) => FailureKind::Other,
+                };
                 let message = format!("the server closed the connection (error code {code})");
-                (Outcome::Reset, message, true)
+                Failure { kind, is_stale: true, ..Failure::new(Outcome::Reset, message) }
             }
-        };
-        Failure { is_stale, ..Failure::new(outcome, message) }
+        }
+    }
+
+    /// The failure of a request that has not gone out, whatever happened to the connection.
+    fn unsent(&self) -> Failure {
+        match self {
+            Self::GoAway { .. } => self.failure(),
+            Self::Broken(_) | Self::Closed(_) | Self::Reset(_) => {
+                Failure { kind: FailureKind::Declined, ..self.failure() }
+            }
+        }
     }
 }
 
@@ -139,6 +183,8 @@ struct Stream {
     done: Option<Result<(), Why>>,
     /// What is still to be sent.
     body: Option<(Rc<[u8]>, usize)>,
+    /// Bytes of it that were given up.
+    unsent: usize,
     /// Whether more follows behind it.
     is_open: bool,
     /// Whether somebody reads the body as it comes.
@@ -171,6 +217,7 @@ impl Hasher for IdHasher {
 /// The last header block, if it means the same each time.
 #[derive(Debug, Default)]
 struct Seen {
+    /// Empty if there is none.
     block: Vec<u8>,
     changes: u64,
     status: u16,
@@ -193,7 +240,7 @@ struct State {
     partial: Vec<u8>,
     next_id: u32,
     streams: HashMap<u32, Stream, BuildHasherDefault<IdHasher>>,
-    waiting: VecDeque<Waker>,
+    waiting: Queue,
     carrier: Option<Waker>,
     encoder: Encoder,
     decoder: Decoder,
@@ -202,6 +249,7 @@ struct State {
     seen: Seen,
     open_block: Option<OpenBlock>,
     max_streams: usize,
+    known_limit: StreamLimit,
     frame_max: usize,
     initial_window: i64,
     window: i64,
@@ -209,6 +257,8 @@ struct State {
     /// Bytes of answers to settings and pings since the server last took all that was sent.
     answers: usize,
     over: Option<Why>,
+    /// Whether writing has failed.
+    is_mute: bool,
 }
 
 fn put_frame(out: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, length: usize) {
@@ -224,7 +274,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Result<u32, Why> {
 }
 
 impl State {
-    fn new() -> Self {
+    fn new(known_limit: StreamLimit) -> Self {
         let mut out = PREFACE.to_vec();
         put_frame(&mut out, SETTINGS, 0, 0, 12);
         out.extend_from_slice(&[0, 2, 0, 0, 0, 0, 0, 4]); // No pushes.
@@ -237,20 +287,22 @@ impl State {
             partial: Vec::new(),
             next_id: 1,
             streams: HashMap::default(),
-            waiting: VecDeque::new(),
+            waiting: Queue::default(),
             carrier: None,
             encoder: Encoder::new(),
             decoder: Decoder::new(),
             blocks: Vec::new(),
             seen: Seen::default(),
             open_block: None,
-            max_streams: 100,
+            max_streams: known_limit.0.get(),
+            known_limit,
             frame_max: FRAME_MAX,
             initial_window: 65_535,
             window: 65_535,
             taken: 0,
             answers: 0,
             over: None,
+            is_mute: false,
         }
     }
 
@@ -306,7 +358,7 @@ impl State {
             waker: None,
             keep,
             kept,
-            reply: Reply { response, grpc: None },
+            reply: Reply { response, grpc: None, has_body: false },
             has_head: false,
             is_head: request.fields.first().is_some_and(|(_, method)| method == b"HEAD"),
             length: None,
@@ -315,6 +367,7 @@ impl State {
             bytes_in: 0,
             done: None,
             body: (!request.body.is_empty()).then(|| (Rc::clone(&request.body), 0)),
+            unsent: 0,
             is_open: request.is_open,
             is_read: request.is_open,
             window: self.initial_window,
@@ -393,8 +446,25 @@ impl State {
                 result => result,
             };
             stream.done.get_or_insert(result);
+            stream.unsent += stream.body.take().map_or(0, |(body, sent)| body.len() - sent);
+            stream.is_open = false;
             stream.wake();
         }
+    }
+
+    /// The response is complete. If the request is not, the stream would stay half open, and count against
+    /// the server's limit (section 5.1.2).
+    fn on_end_stream(&mut self, id: u32) {
+        if self.streams.get(&id).is_some_and(|stream| stream.body.is_some() || stream.is_open) {
+            self.reset(id, NO_ERROR);
+        }
+        self.end(id, Ok(()));
+    }
+
+    fn reset(&mut self, id: u32, code: u32) {
+        put_frame(&mut self.out, RESET, 0, id, 4);
+        self.out.extend_from_slice(&code.to_be_bytes());
+        self.wake_carrier();
     }
 
     /// Takes no other request, and ends all streams with an identifier above `last`.
@@ -402,7 +472,7 @@ impl State {
         self.over.get_or_insert_with(|| why.clone());
         let ids: Vec<u32> = self.streams.keys().copied().filter(|id| *id > last).collect();
         ids.into_iter().for_each(|id| self.end(id, Err(why.clone())));
-        self.waiting.drain(..).for_each(Waker::wake);
+        self.waiting.wake_first();
     }
 
     /// Takes bytes as they come. Whole frames are read in place.
@@ -484,7 +554,7 @@ impl State {
             }
             GOAWAY => {
                 let (last, code) = (u32_at(payload, 0)? & ID_MAX, u32_at(payload, 4)?);
-                self.finish(last, &Why::GoAway(code));
+                self.finish(last, &Why::GoAway { last, code });
             }
             WINDOW => {
                 let more = i64::from(u32_at(payload, 0)? & ID_MAX);
@@ -521,8 +591,7 @@ impl State {
             let limit = stream.keep.limit(stream.reply.response.status);
             stream.kept.add(limit, body);
             if stream.kept.is_over() && stream.done.is_none() && flags & END_STREAM == 0 {
-                put_frame(&mut self.out, RESET, 0, id, 4);
-                self.out.extend_from_slice(&CANCEL.to_be_bytes());
+                self.reset(id, CANCEL);
                 self.end(id, Ok(()));
                 return Ok(());
             }
@@ -536,7 +605,7 @@ impl State {
             }
         }
         if flags & END_STREAM != 0 {
-            self.end(id, Ok(()));
+            self.on_end_stream(id);
         }
         Ok(())
     }
@@ -550,7 +619,10 @@ impl State {
             let size = usize::try_from(value).unwrap_or(usize::MAX);
             match (setting[0], setting[1]) {
                 (0, 1) => self.encoder.limit(size),
-                (0, 3) => self.max_streams = size,
+                (0, 3) => {
+                    self.max_streams = size;
+                    self.known_limit.0.set(size.max(1));
+                }
                 (0, 4) if value > ID_MAX => return Err(Why::Broken("a window is too large")),
                 (0, 4) => {
                     let more = i64::from(value) - self.initial_window;
@@ -564,13 +636,13 @@ impl State {
         put_frame(&mut self.out, SETTINGS, ACK, 0, 0);
         self.answers += 9;
         self.push_all();
-        self.waiting.drain(..).for_each(Waker::wake);
+        self.waiting.wake_first();
         Ok(())
     }
 
     fn headers(&mut self, id: u32, flags: u8, block: &[u8]) -> Result<(), Why> {
         let changes = self.decoder.changes();
-        let is_seen = self.seen.changes == changes && self.seen.block == block;
+        let is_seen = !block.is_empty() && self.seen.changes == changes && self.seen.block == block;
         let stream = self.streams.get_mut(&id);
         let keep = stream.as_ref().map_or(Keep::Nothing, |stream| stream.keep);
         if is_seen && keep.limit(self.seen.status).is_none() {
@@ -595,76 +667,9 @@ impl State {
             }
         }
         if flags & END_STREAM != 0 {
-            self.end(id, Ok(()));
+            self.on_end_stream(id);
         }
         Ok(())
-    }
-}
-
-/// What a header block says.
-#[derive(Debug)]
-pub(crate) struct Head {
-    pub(crate) response: Response,
-    length: Option<u64>,
-    grpc_status: Option<u32>,
-    grpc_message: String,
-    keep: Keep,
-    /// Lines such as `name: value`.
-    pub(crate) text: Vec<u8>,
-    pub(crate) bytes: usize,
-    /// Whether it has more than a status that matters without checks.
-    has_more: bool,
-}
-
-impl Head {
-    pub(crate) fn new(keep: Keep) -> Self {
-        Self {
-            response: Response::default(),
-            length: None,
-            grpc_status: None,
-            grpc_message: String::new(),
-            keep,
-            text: Vec::new(),
-            bytes: 0,
-            has_more: false,
-        }
-    }
-
-    pub(crate) fn take(&mut self, name: &[u8], value: &[u8]) {
-        self.bytes += name.len() + value.len();
-        if self.bytes > HEAD_BYTES_MAX {
-            return;
-        }
-        let text = || String::from_utf8_lossy(value).into_owned();
-        let number = || {
-            let digits = value.iter().take(9).map(|digit| u32::from(digit & 15));
-            digits.fold(0, |all, digit| all * 10 + digit)
-        };
-        match name {
-            b":status" => {
-                self.response.status = u16::try_from(number()).unwrap_or(0);
-                return;
-            }
-            b"content-length" => {
-                self.length = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
-                return self.line(name, value);
-            }
-            b"grpc-status" => self.grpc_status = Some(number()),
-            b"grpc-message" => self.grpc_message = text(),
-            _ if self.response.take(name, value) => {}
-            _ => return self.line(name, value),
-        }
-        self.has_more = true;
-        self.line(name, value);
-    }
-
-    fn line(&mut self, name: &[u8], value: &[u8]) {
-        let parts: [&[u8]; 4] = [name, b": ", value, b"\r\n"];
-        // The status comes first. Trailers have none, and belong to what is kept.
-        let is_trailer = self.response.status == 0 && self.keep != Keep::Nothing;
-        if is_trailer || self.keep.limit(self.response.status).is_some() {
-            parts.into_iter().for_each(|part| self.text.extend_from_slice(part));
-        }
     }
 }
 
@@ -680,7 +685,8 @@ impl Stream {
         if self.first_byte.is_none() {
             self.first_byte = Some(clock::now());
         }
-        if status >= 200 {
+        // Trailers never change the status.
+        if status >= 200 && !self.has_head {
             self.has_head = true;
             self.length = length.filter(|_| !self.is_head && !matches!(status, 204 | 304));
             self.reply.response.status = status;
@@ -689,19 +695,18 @@ impl Stream {
 
     fn on_headers(&mut self, head: Head, bytes: usize) {
         let Head { response, length, grpc_status, grpc_message, text, .. } = head;
-        let status = response.status;
+        let (status, is_trailer) = (response.status, self.has_head);
         self.on_head(status, length, bytes);
         if let Some(status) = grpc_status {
             self.reply.grpc = Some((status, grpc_message));
         }
         // Not the interim responses.
-        let is_trailer = status == 0;
         if self.keep.limit(self.reply.response.status).is_some() && (status >= 200 || is_trailer) {
             let line = if is_trailer { "\r\n".to_owned() } else { format!("HTTP/2 {status}\r\n") };
             self.kept.head.extend_from_slice(line.as_bytes());
             self.kept.head.extend_from_slice(&text);
         }
-        if status >= 200 {
+        if status >= 200 && !is_trailer {
             self.reply.response = response;
         }
     }
@@ -744,8 +749,9 @@ pub(crate) struct Duplex {
 
 impl Connection {
     /// Speaks HTTP/2 over a stream that was just opened.
-    pub(crate) fn new(wire: Wire, scratch: &Rc<RefCell<Box<[u8]>>>) -> Self {
-        let (state, peer) = (Rc::new(RefCell::new(State::new())), Rc::new(wire.peer()));
+    pub(crate) fn new(wire: Wire, scratch: &Rc<RefCell<Box<[u8]>>>, limit: &StreamLimit) -> Self {
+        let (state, peer) =
+            (Rc::new(RefCell::new(State::new(limit.clone()))), Rc::new(wire.peer()));
         let (carried, scratch) = (Rc::clone(&state), Rc::clone(scratch));
         let carrier = Pump::new(async move {
             let mut wire = wire;
@@ -775,10 +781,10 @@ impl Connection {
         state.over.is_none() && state.next_id < ID_MAX
     }
 
-    /// Requests under way, and how many the server allows at once.
+    /// Requests under way or waiting, and how many the server allows at once.
     pub(crate) fn load(&self) -> (usize, usize) {
         let state = self.state.borrow();
-        (state.streams.len(), state.max_streams)
+        (state.streams.len() + state.waiting.len(), state.max_streams)
     }
 
     /// Sends a request and waits for the end of its response.
@@ -809,26 +815,20 @@ impl Connection {
 
     /// Begins a stream, once the server allows another one.
     async fn begin(&self, request: &Request, answer: &mut Answer<'_>) -> Result<u32, Failure> {
-        let begun = poll_fn(|cx| {
-            let mut state = self.state.borrow_mut();
-            if let Some(why) = &state.over {
-                // It has not gone out yet, whatever happened to the connection.
-                return Poll::Ready(Err(Failure { is_stale: true, ..why.failure() }));
+        let mut place = Place::new(&self.state);
+        poll_fn(move |cx| place.poll(cx)).await;
+        let mut state = self.state.borrow_mut();
+        if let Some(why) = &state.over {
+            return Err(why.unsent());
+        }
+        let kept = match answer.keep {
+            // What is kept as an example is small.
+            Keep::Nothing | Keep::Failed(_) => {
+                KeptResponse { events: answer.kept.events.clone(), ..KeptResponse::default() }
             }
-            if state.streams.len() >= state.max_streams {
-                state.waiting.push_back(cx.waker().clone());
-                return Poll::Pending;
-            }
-            let kept = match answer.keep {
-                // What is kept as an example is small.
-                Keep::Nothing | Keep::Failed(_) => {
-                    KeptResponse { events: answer.kept.events.clone(), ..KeptResponse::default() }
-                }
-                Keep::All(_) => answer.kept.another(),
-            };
-            Poll::Ready(Ok(state.send(request, answer.keep, kept)))
-        });
-        let (id, head) = begun.await?;
+            Keep::All(_) => answer.kept.another(),
+        };
+        let (id, head) = state.send(request, answer.keep, kept);
         answer.trace.peer.replace(Some(Rc::clone(&self.peer)));
         answer.trace.sent(head + request.body.len());
         Ok(id)
@@ -845,22 +845,19 @@ fn carry(
     let mut state = state.borrow_mut();
     let closed = |error: io::Error| Poll::Ready(Why::Closed(error.to_string()));
     loop {
-        while state.written < state.out.len() {
-            let written = state.written;
-            match Pin::new(&mut *wire).poll_write(cx, &state.out[written..]) {
-                Poll::Ready(Ok(0)) => return closed(io::ErrorKind::WriteZero.into()),
-                Poll::Ready(Ok(more)) => state.written += more,
-                Poll::Ready(Err(error)) => return closed(error),
-                Poll::Pending => break,
-            }
+        let written = state.written;
+        let mut rest = &state.out[written..];
+        // Also without new frames: TLS may still hold the end of earlier ones.
+        let sent = if state.is_mute { Poll::Pending } else { wire.poll_send(cx, &mut rest) };
+        state.written = state.out.len() - rest.len();
+        if let Poll::Ready(Err(error)) = sent {
+            // What the server said before it closed says which requests it has answered or not seen.
+            state.is_mute = true;
+            state.over.get_or_insert_with(|| Why::Closed(error.to_string()));
         }
         if state.written == state.out.len() {
             state.out.clear();
             (state.written, state.answers) = (0, 0);
-        }
-        // Also without new frames: TLS may still hold the end of earlier ones.
-        if let Poll::Ready(Err(error)) = Pin::new(&mut *wire).poll_flush(cx) {
-            return closed(error);
         }
         let mut scratch = scratch.borrow_mut();
         let mut buffer = ReadBuf::new(&mut scratch);
@@ -905,6 +902,25 @@ impl Duplex {
         state.streams.get(&self.exchange.id).is_none_or(|stream| stream.done.is_some())
     }
 
+    /// Whether the server has begun to answer.
+    pub(crate) fn has_response(&self) -> bool {
+        self.look(|stream| stream.has_head.then_some(())).is_some()
+    }
+
+    /// Why it has ended, if it has failed.
+    pub(crate) fn failure(&self) -> Option<Failure> {
+        self.look(|stream| stream.done.as_ref()?.as_ref().err().map(Why::failure))
+    }
+
+    /// A header of the response.
+    pub(crate) fn header(&self, name: &str) -> Option<Vec<u8>> {
+        self.look(|stream| crate::http::values(&stream.kept.head, name).next().map(<[u8]>::to_vec))
+    }
+
+    fn look<T>(&self, at: impl FnOnce(&Stream) -> Option<T>) -> Option<T> {
+        self.exchange.state.borrow().streams.get(&self.exchange.id).and_then(at)
+    }
+
     /// Nothing more is sent.
     pub(crate) fn finish(&self) {
         self.exchange.state.borrow_mut().add(self.exchange.id, &[], true);
@@ -942,6 +958,7 @@ impl Duplex {
             state.out.extend_from_slice(&read.to_be_bytes());
             state.wake_carrier();
         } else if !is_over && (is_full || stream.kept.is_dropped) {
+            state.reset(self.exchange.id, CANCEL);
             state.end(self.exchange.id, Err(Why::Broken("there is no room for a message")));
             return Poll::Ready(None);
         }
@@ -975,7 +992,12 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
             return Poll::Pending;
         };
         let bytes = usize::try_from(std::mem::take(&mut stream.bytes_in)).unwrap_or(usize::MAX);
-        answer.trace.received(bytes);
+        if bytes > 0 {
+            answer.trace.received(bytes);
+        }
+        let unsent = std::mem::take(&mut stream.unsent) as u64;
+        answer.trace.bytes_out.set(answer.trace.bytes_out.get().saturating_sub(unsent));
+        let has_body = stream.kept.size > 0;
         answer.trace.sent_at.set(stream.sent_at);
         match answer.keep {
             Keep::Nothing => {}
@@ -989,6 +1011,7 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
         let reply = Reply {
             response: std::mem::take(&mut stream.reply.response),
             grpc: stream.reply.grpc.clone(),
+            has_body,
         };
         Poll::Ready(Ok(reply))
     }
@@ -999,151 +1022,8 @@ impl<S: Deref<Target = RefCell<State>>> Drop for Exchange<S> {
         let mut state = self.state.borrow_mut();
         let Some(stream) = state.streams.remove(&self.id) else { return };
         if stream.done.is_none() {
-            put_frame(&mut state.out, RESET, 0, self.id, 4);
-            state.out.extend_from_slice(&CANCEL.to_be_bytes());
-            state.wake_carrier();
+            state.reset(self.id, CANCEL);
         }
-        if let Some(waker) = state.waiting.pop_front() {
-            waker.wake();
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn request(index: Option<usize>, body: &[u8]) -> Request {
-        let field = |name: &str, value: &str| (name.as_bytes().to_vec(), value.as_bytes().to_vec());
-        let fields = vec![field(":method", "GET"), field(":path", "/"), field("x-own", "1")];
-        Request { index, fields, body: body.into(), is_open: false }
-    }
-
-    fn frame(kind: u8, flags: u8, id: u32, payload: &[u8]) -> Vec<u8> {
-        let mut out = Vec::new();
-        put_frame(&mut out, kind, flags, id, payload.len());
-        out.extend_from_slice(payload);
-        out
-    }
-
-    fn begun(body: &[u8]) -> (State, u32) {
-        let mut state = State::new();
-        let (id, _) = state.send(&request(None, body), Keep::All(100), KeptResponse::default());
-        (state, id)
-    }
-
-    #[test]
-    fn a_constant_request_is_encoded_once() {
-        let mut state = State::new();
-        let lengths: Vec<usize> = (0..4)
-            .map(|_| state.send(&request(Some(0), b""), Keep::Nothing, KeptResponse::default()).1)
-            .collect();
-
-        assert!(lengths[0] > lengths[1], "the first one fills the table: {lengths:?}");
-        assert_eq!(lengths[1..], [lengths[1]; 3]);
-        assert_eq!(state.blocks[0].0, state.encoder.changes());
-    }
-
-    #[test]
-    fn a_body_goes_out_as_far_as_the_windows_allow() {
-        let (mut state, id) = begun(&[7; 100_000]);
-        assert_eq!((state.window, state.streams[&id].window), (0, 0), "65,535 bytes are out");
-
-        state.receive(&frame(WINDOW, 0, 0, &100_000u32.to_be_bytes())).unwrap();
-        assert!(state.streams[&id].body.is_some(), "the stream has a window of its own");
-        state.receive(&frame(WINDOW, 0, id, &34_465u32.to_be_bytes())).unwrap();
-
-        assert!(state.streams[&id].body.is_none());
-    }
-
-    #[test]
-    fn requests_that_the_server_has_not_seen_may_go_out_again() {
-        let (mut state, first) = begun(b"");
-        let second = state.send(&request(None, b""), Keep::Nothing, KeptResponse::default()).0;
-        let last = [first.to_be_bytes(), [0; 4]].concat();
-
-        state.receive(&frame(GOAWAY, 0, 0, &last)).unwrap();
-
-        assert!(state.streams[&first].done.is_none(), "it will still be answered");
-        let why = state.streams[&second].done.clone().unwrap().unwrap_err();
-        assert!(why.failure().is_stale);
-        assert!(state.over.is_some(), "no other request begins");
-    }
-
-    #[tokio::test(flavor = "local")]
-    async fn the_end_of_an_upload_to_a_slow_server_does_not_stay_in_the_tls_buffer() {
-        use hyperscale_net::{Dialer, Origin};
-        use hyperscale_plan::{NetSettings, Secrets};
-        use tokio::io::AsyncReadExt as _;
-
-        let socket = tokio::net::TcpSocket::new_v4().unwrap();
-        socket.set_recv_buffer_size(4_096).unwrap();
-        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let listener = socket.listen(1).unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let (acceptor, _) = hyperscale_target::acceptor(vec!["localhost".to_owned()]).unwrap();
-        let mut settings = NetSettings::default();
-        settings.tls.insecure = true;
-        let dialer = Dialer::new(String::new(), &settings, &Secrets::default(), &Rc::default());
-        let origin = Origin { is_tls: true, host: "127.0.0.1".to_owned(), port };
-        let accepted = async { acceptor.accept(listener.accept().await.unwrap().0).await.unwrap() };
-        let (dialed, mut server) = tokio::join!(dialer.dial(&origin, &[]), accepted);
-        let (wire, _) = dialed.unwrap();
-        let Wire::Tls(tls) = &wire else { panic!("no TLS") };
-        rustix::net::sockopt::set_socket_send_buffer_size(tls.get_ref().0, 4_096).unwrap();
-        let connection = Connection::new(wire, &Rc::new(RefCell::new(vec![0; 1_024].into())));
-
-        let upload = request(None, &[7; 60_000]);
-        connection.state.borrow_mut().send(&upload, Keep::Nothing, KeptResponse::default());
-
-        let mut all = vec![0; connection.state.borrow().out.len()];
-        let read = tokio::time::timeout(Duration::from_secs(20), server.read_exact(&mut all)).await;
-        read.expect("the upload has stalled").unwrap();
-    }
-
-    #[test]
-    fn a_server_that_floods_is_cut_off() {
-        let (mut state, _) = begun(b"");
-        let pings = frame(PING, 0, 0, &[0; 8]).repeat(1_000);
-        let end = (0..1_000).find_map(|_| state.receive(&pings).err());
-        assert_eq!(end, Some(Why::Broken("the server sends without reading")));
-
-        let (mut state, id) = begun(b"");
-        state.receive(&frame(HEADERS, 0, id, b"")).unwrap();
-        let empty = frame(CONTINUATION, 0, id, b"");
-        let end = (0..1_000).find_map(|_| state.receive(&empty).err());
-        assert_eq!(end, Some(Why::Broken("the headers are too large")));
-    }
-
-    proptest! {
-        #[test]
-        fn pro_02_no_bytes_of_a_server_make_a_connection_panic(
-            frames in proptest::collection::vec(
-                (0u8..11, any::<u8>(), 0u32..6, proptest::collection::vec(any::<u8>(), 0..40)), 0..12,
-            ),
-            cut in 1usize..200,
-        ) {
-            let (mut state, _) = begun(b"body");
-            let bytes: Vec<u8> =
-                frames.iter().flat_map(|(kind, flags, id, payload)| frame(*kind, *flags, *id, payload)).collect();
-            let _end = bytes.chunks(cut).try_for_each(|piece| state.receive(piece));
-        }
-
-        #[test]
-        fn what_is_encoded_is_decoded(
-            fields in proptest::collection::vec(("[a-z-]{1,12}", "[ -~]{0,40}"), 0..12), rounds in 1usize..4,
-        ) {
-            let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new());
-            for _ in 0..rounds {
-                let mut block = Vec::new();
-                encoder.encode(fields.iter().map(|(n, v)| (n.as_bytes(), v.as_bytes())), &mut block);
-                let mut seen = Vec::new();
-                let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-                decoder.decode(&block, |name, value| seen.push((text(name), text(value)))).unwrap();
-                prop_assert_eq!(&seen, &fields);
-            }
-        }
+        state.waiting.wake_first();
     }
 }

@@ -155,7 +155,7 @@ impl Connection {
         }
         self.last_used.set(clock::now());
         answer.trace.status.set(Some(status.as_u16()));
-        Ok(Reply { response: head.response, grpc: None })
+        Ok(Reply { response: head.response, grpc: None, has_body: answer.kept.size > 0 })
     }
 }
 

@@ -43,3 +43,4 @@ mod system;
 mod together;
 mod traces;
 mod verdicts;
+mod wire;

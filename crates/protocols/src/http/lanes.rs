@@ -30,6 +30,7 @@ pub(super) struct Lane {
     connections: RefCell<Vec<Rc<Multiplexed>>>,
     /// One connection is opened at a time, and whoever waits may find room on it.
     opening: Mutex<()>,
+    limit: http2::StreamLimit,
 }
 
 /// A connection that carries several requests at once.
@@ -154,7 +155,7 @@ impl Lane {
             http.dialer.dial_for(origin, Traffic::Web, offer, Some(tickets)).await?;
         answer.trace.opened(opened);
         if !origin.is_tls || stream.alpn() == Some(HTTP2[0]) {
-            let connection = http2::Connection::new(stream, &http.scratch);
+            let connection = http2::Connection::new(stream, &http.scratch, &self.limit);
             let connection = Rc::new(Multiplexed::Http2(connection));
             self.connections.borrow_mut().push(Rc::clone(&connection));
             return Ok(Opening::Multiplexed(connection));
