@@ -31,8 +31,8 @@ pub use http::{Address, PlainRequest};
 pub use hyperscale_expr::Unreadable;
 pub use notes::{Notes, as_spoken, without_credentials};
 pub use protocol::{
-    ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, find, metrics,
-    metrics_of, ping, prepare,
+    ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, Vu, find,
+    metrics, metrics_of, ping, prepare,
 };
 pub use step::{Planned, Ready, VariableCall, check};
 pub use url_template::Base;

@@ -10,6 +10,7 @@ mod checks;
 mod data;
 mod load;
 mod overrides;
+mod proxy;
 mod request;
 mod script;
 mod settings;
