@@ -275,7 +275,13 @@ async fn exchange(wanted: &Wanted, args: &PingArgs, hop: &mut Hop) -> Result<(),
     let answer = {
         let keep = Keep::All(BODY_BYTES_KEPT);
         let mut answer = Answer::new(&trace, keep, &mut kept, None);
-        let exchange = connection.exchange(&request, &[], is_head, &scratch, &mut answer);
+        let exchange = connection.exchange(
+            &request,
+            hyperscale_protocols::http::Tail::default(),
+            is_head,
+            &scratch,
+            &mut answer,
+        );
         tokio::time::timeout(args.timeout, exchange).await
     };
     let first_byte = trace.first_byte.get();

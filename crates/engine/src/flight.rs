@@ -90,10 +90,10 @@ impl Flight {
         }
         let secrets = &run.work.secrets;
         let text = |bytes: &[u8]| secrets.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
-        let (head, body) = prepared.head_and_body();
-        let mut request = without_credentials(&as_spoken(head, &kept.head));
         // One byte more than is shown: it tells that there is more.
-        request.extend_from_slice(&body[..body.len().min(Exchange::TEXT_BYTES_MAX + 1)]);
+        let (head, body) = prepared.head_and_body(Exchange::TEXT_BYTES_MAX + 1);
+        let mut request = without_credentials(&as_spoken(head, &kept.head));
+        request.extend(body);
         let mut response = text(&without_credentials(&kept.head));
         let shown = page_text(kept, secrets, Exchange::TEXT_BYTES_MAX).unwrap_or_else(|| {
             let (body, is_whole) = readable_body(kept);

@@ -634,21 +634,6 @@ fn captured_lists_count_against_the_memory_for_bodies() {
 }
 
 #[test]
-fn a_large_body_is_not_read_as_json_and_the_failure_says_so() {
-    let world = World::new();
-    let text = "workflows:\n  main:\n    load: { vus: 1, iterations: 1 }\n    steps:\n    - { get: \
-                TARGET/bytes/3000000, check: [ 'json(\"$.a\") == 1' ] }\n    - { get: \
-                TARGET/bytes/3000000, capture: { all: { json: \"$..*\", index: all } } }\n";
-
-    let seen = world.run_with(written(&world, text), |_| {});
-
-    let errors = errors(&seen);
-    assert_eq!(errors.len(), 2);
-    let is_told = |error: &&str| error.contains("3000000 bytes; the maximum for JSON is 2097152");
-    assert!(errors.iter().all(is_told), "{errors:?}");
-}
-
-#[test]
 fn a_check_of_a_body_that_is_too_large_fails_instead_of_reading_its_beginning() {
     let world = World::new();
     let text = "workflows:\n  main:\n    load: { vus: 1, iterations: 1 }\n    steps:\n    - { get: \

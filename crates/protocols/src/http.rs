@@ -33,6 +33,7 @@ pub use request::{Address, PlainRequest, PreparedRequest};
 pub(crate) use resend::Resend;
 pub(crate) use session::{Http, Session, outcome_of};
 pub use settings::{Connections, Cookies, HttpSettings, HttpVersion, POOL_MAX};
+pub use upload::Tail;
 
 /// The name of the protocol in plans.
 const NAME: &str = "http";

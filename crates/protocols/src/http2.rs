@@ -28,6 +28,7 @@ use tokio::io::{AsyncRead as _, ReadBuf};
 use crate::answer::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
 use crate::http::HttpSettings;
 use crate::http::Response;
+use crate::payload::Payload;
 use crate::protocol::Pump;
 pub(crate) use head::Head;
 use hpack::{Decoder, Encoder, Malformed};
@@ -70,7 +71,7 @@ pub(crate) struct Request {
     /// Its place in the cache of each connection, if it is always the same.
     pub(crate) index: Option<usize>,
     pub(crate) fields: Vec<(Vec<u8>, Vec<u8>)>,
-    pub(crate) body: Rc<[u8]>,
+    pub(crate) body: Payload,
     /// Whether more of the body follows ([`Duplex`]).
     pub(crate) is_open: bool,
 }
@@ -182,7 +183,7 @@ struct Stream {
     bytes_in: u64,
     done: Option<Result<(), Why>>,
     /// What is still to be sent.
-    body: Option<(Rc<[u8]>, usize)>,
+    body: Option<(Payload, usize)>,
     /// Bytes of it that were given up.
     unsent: usize,
     /// Whether more follows behind it.
@@ -366,7 +367,7 @@ impl State {
             first_byte: None,
             bytes_in: 0,
             done: None,
-            body: (!request.body.is_empty()).then(|| (Rc::clone(&request.body), 0)),
+            body: (!request.body.is_empty()).then(|| (request.body.clone(), 0)),
             unsent: 0,
             is_open: request.is_open,
             is_read: request.is_open,
@@ -395,7 +396,7 @@ impl State {
             let is_end = *sent + now == body.len() && !stream.is_open;
             let flags = if is_end { END_STREAM } else { 0 };
             put_frame(&mut self.out, DATA, flags, id, now);
-            self.out.extend_from_slice(&body[*sent..*sent + now]);
+            body.copy(*sent..*sent + now, &mut self.out);
             *sent += now;
             let now = i64::try_from(now).unwrap_or(0);
             stream.window -= now;
@@ -415,11 +416,12 @@ impl State {
             return;
         }
         stream.is_open = !is_last;
-        let rest = match &stream.body {
-            Some((body, sent)) => &body[*sent..],
-            None => &[],
-        };
-        let body: Rc<[u8]> = [rest, bytes].concat().into();
+        let mut rest = Vec::new();
+        if let Some((body, sent)) = &stream.body {
+            body.copy(*sent..usize::MAX, &mut rest);
+        }
+        rest.extend_from_slice(bytes);
+        let body = Payload::from(rest);
         if !body.is_empty() {
             stream.body = Some((body, 0));
             self.push(id);

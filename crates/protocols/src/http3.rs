@@ -112,9 +112,8 @@ impl Connection {
         };
         let lost = |error: h3::error::StreamError| Failure::new(Outcome::Reset, error.to_string());
         let mut stream = self.requests.clone().send_request(head).await.map_err(stale)?;
-        if !request.body.is_empty() {
-            let body = Bytes::copy_from_slice(&request.body);
-            stream.send_data(body).await.map_err(lost)?;
+        for part in request.body.parts().iter().filter(|part| !part.is_empty()) {
+            stream.send_data(part.clone()).await.map_err(lost)?;
         }
         stream.finish().await.map_err(lost)?;
         // Headers as they are without compression.

@@ -11,6 +11,7 @@ mod http2;
 #[cfg(feature = "http3")]
 mod http3;
 mod notes;
+mod payload;
 mod plugin;
 mod protocol;
 mod redis;

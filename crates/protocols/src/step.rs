@@ -65,7 +65,9 @@ impl Planned {
         if let Some(http) = HttpCall::read(call).map_err(EvalError)? {
             return Ok(match PreparedRequest::constant(&http, context) {
                 Some(request) => Self::Constant(Ready::Http(request)),
-                None => Self::Variable(VariableCall::Http(Box::new(http))),
+                None => {
+                    Self::Variable(VariableCall::Http(Box::new(http.with_shared_body(context))))
+                }
             });
         }
         check_plugin(call, context.plugins)?;
@@ -201,12 +203,12 @@ impl Ready {
         }
     }
 
-    /// What it sends, for people: a head and a body.
+    /// What it sends, for people: a head, and a body up to a length.
     #[must_use]
-    pub fn head_and_body(&self) -> (&[u8], &[u8]) {
+    pub fn head_and_body(&self, length: usize) -> (&[u8], Vec<u8>) {
         match self {
-            Self::Http(request) => request.head_and_body(),
-            Self::Other(_, keys) => (&[], keys.as_bytes()),
+            Self::Http(request) => request.head_and_body(length),
+            Self::Other(_, keys) => (&[], keys.bytes().take(length).collect()),
         }
     }
 }

@@ -45,7 +45,7 @@ async fn exchanges(answers: Vec<Vec<&'static [u8]>>, count: usize) -> Vec<Result
         let answer = {
             let (trace, mut kept) = (Trace::default(), KeptResponse::default());
             let mut answer = Answer::new(&trace, Keep::Nothing, &mut kept, None);
-            connection.exchange(REQUEST, &[], false, &scratch, &mut answer).await
+            connection.exchange(REQUEST, Default::default(), false, &scratch, &mut answer).await
         };
         results.push(answer.map(|answer| answer.status));
     }

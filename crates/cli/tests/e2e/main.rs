@@ -18,6 +18,7 @@ mod chaos;
 mod commands;
 mod conservation;
 mod demo;
+mod exchanges;
 mod faults;
 mod first_hour;
 mod gates;

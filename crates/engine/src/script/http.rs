@@ -9,7 +9,9 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, Peer, clock};
 use hyperscale_plan::{Load, Workflow};
 use hyperscale_protocols::http::Jar;
-use hyperscale_protocols::{Address, Keep, PlainRequest, Ready, Unreadable, encode, whole_body};
+use hyperscale_protocols::{
+    Address, Keep, KeptResponse, PlainRequest, Ready, Unreadable, encode, whole_body,
+};
 use hyperscale_script::{
     BodyAs, CookieAsk, Host, HttpAnswer, HttpOptions, HttpRequest, JarSlot, Level, Reply, Tags,
     Timings,
@@ -229,7 +231,7 @@ impl User {
                 return self.count_hop(hop, (Err(failure), Measured::default()), script);
             }
         };
-        request.body = plain_body.unwrap_or_else(|| ready.head_and_body().1.to_vec());
+        request.body = plain_body.unwrap_or_else(|| ready.head_and_body(usize::MAX).1);
         let mut is_redirected = false;
         let mut timeout = more.timeout.unwrap_or(Duration::from_secs(60));
         let mut redirects = more.redirects.or(settings.max_redirects).unwrap_or(10);
@@ -394,10 +396,18 @@ impl Caller for Fetch<'_> {
             Ok((outcome, _)) => outcome,
             Err(failure) => return failed(failure, measured),
         };
-        let (body, limit) = match self.is_read.then(|| whole_body(&user.net.kept)) {
+        let kept = &user.net.kept;
+        let (body, limit) = match self.is_read.then(|| whole_body(kept)) {
             None => (Body::Unwanted, None),
-            Some(Ok(Cow::Borrowed(_))) => (Body::AsKept, None),
-            Some(Ok(Cow::Owned(decoded))) => (Body::Decoded(decoded), None),
+            Some(Ok(body)) => {
+                let is_text = self.more.body_as != Some(BodyAs::Binary);
+                match (is_text.then(|| as_utf8(kept, &body)).flatten(), body) {
+                    (Some(decoded), _) | (None, Cow::Owned(decoded)) => {
+                        (Body::Decoded(decoded), None)
+                    }
+                    (None, Cow::Borrowed(_)) => (Body::AsKept, None),
+                }
+            }
             Some(Err((Unreadable::CutOff, why))) => {
                 return failed(Failure::new(Outcome::Protocol, why), measured);
             }
@@ -416,6 +426,22 @@ impl Caller for Fetch<'_> {
             false => (outcome, String::new()),
         };
         Judged { limit, ..Judged::new(outcome, message, (Ok((status, body)), measured)) }
+    }
+}
+
+/// A body in UTF-8 and without a byte order mark; `None` if it is that already, is no text, or has
+/// an unknown character set. Scripts then read it as UTF-8, as in k6.
+fn as_utf8(kept: &KeptResponse, body: &[u8]) -> Option<Vec<u8>> {
+    // Images and archives are often fetched and never read: they are not worth decoding.
+    let is_binary = !body.starts_with(b"\xff\xfe")
+        && !body.starts_with(b"\xfe\xff")
+        && body.iter().take(512).any(|&byte| byte == 0);
+    if is_binary && kept.header("content-type").is_none_or(|kind| !kind.contains('=')) {
+        return None;
+    }
+    match kept.text_of(body).ok()?.text {
+        Cow::Borrowed(text) if text.len() == body.len() => None,
+        text => Some(text.into_owned().into_bytes()),
     }
 }
 

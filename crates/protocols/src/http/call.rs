@@ -90,7 +90,7 @@ pub enum Body {
     /// Text as it is.
     Text(Template),
     /// Bytes as they are, base64 in the test file.
-    Bytes(Vec<u8>),
+    Bytes(bytes::Bytes),
     /// A file that travels with the plan.
     File(BlobHash),
 }
@@ -220,7 +220,8 @@ impl HttpCall {
             }
             "text" => self.body = Body::Text(read_text(value)?),
             "base64" => {
-                self.body = Body::Bytes(STANDARD.decode(read_constant::<String>(value)?).ok()?);
+                self.body =
+                    Body::Bytes(STANDARD.decode(read_constant::<String>(value)?).ok()?.into());
             }
             "file" => self.body = Body::File(read_constant(value)?),
             "bearer" => self.auth = Some(Auth::Bearer(read_text(value)?)),
@@ -377,7 +378,7 @@ mod tests {
             pairs().prop_map(Body::Form),
             vec(part, 0..3).prop_map(Body::Multipart),
             template().prop_map(Body::Text),
-            vec(any::<u8>(), 0..9).prop_map(Body::Bytes),
+            vec(any::<u8>(), 0..9).prop_map(|bytes| Body::Bytes(bytes.into())),
             hash().prop_map(Body::File),
         ]
     }

@@ -15,7 +15,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, Peer, Stream, clock};
 
 use super::head::{Head, parse_head};
-use super::upload::{self, Upload};
+use super::upload::{self, Tail, Upload};
 use super::{HttpSettings, Redirect};
 use crate::answer::{Answer, Keep, KeptResponse};
 
@@ -146,9 +146,7 @@ impl Connection {
             && is_within(self.last_used, settings.idle)
     }
 
-    /// Sends a request and reads its response to the end. `held_back` is a body that is sent only after
-    /// the server has answered `expect: 100-continue`. With status 101, the bytes that came behind the
-    /// head are kept as the body.
+    /// Sends a request and reads its response to the end.
     ///
     /// # Errors
     ///
@@ -156,7 +154,7 @@ impl Connection {
     pub async fn exchange(
         &mut self,
         mut request: &[u8],
-        held_back: &[u8],
+        tail: Tail<'_>,
         is_head: bool,
         scratch: &RefCell<Box<[u8]>>,
         answer: &mut Answer<'_>,
@@ -174,9 +172,9 @@ impl Connection {
         let sent = poll_fn(|cx| Poll::Ready(self.stream.poll_send(cx, &mut request))).await;
         // Nearly always the kernel takes all at once. The rest goes out while the response is read.
         let mut upload = match sent {
-            Poll::Ready(Ok(())) if held_back.is_empty() => None,
+            Poll::Ready(Ok(())) if tail.parts.is_empty() => None,
             Poll::Ready(Err(error)) if request.len() == length => return Err(lost(&error, false)),
-            Poll::Ready(_) | Poll::Pending => Some(Box::new(Upload::new(request, held_back))),
+            Poll::Ready(_) | Poll::Pending => Some(Box::new(Upload::new(request, tail))),
         };
         trace.peer.replace(Some(Rc::clone(&self.peer)));
         trace.sent(length - request.len());

@@ -8,13 +8,14 @@ use hyperscale_model::BlobHash;
 
 use super::request::{header_value, rendered};
 use super::{Part, PartContent};
+use crate::payload::Payload;
 
 /// The `content-type` of the body, and its bytes.
 pub(crate) fn render(
     parts: &[Part],
     blobs: &BTreeMap<BlobHash, bytes::Bytes>,
     scope: &mut dyn Scope,
-) -> Result<(String, Vec<u8>), EvalError> {
+) -> Result<(String, Payload), EvalError> {
     let mut contents = Vec::with_capacity(parts.len());
     // The boundary follows from the content, so no content can have its own boundary in it.
     let mut hasher = DefaultHasher::new();
@@ -45,14 +46,13 @@ pub(crate) fn render(
         contents.push((head, content));
     }
     let boundary = format!("hyperscale-{:016x}", hasher.finish());
-    let mut body = Vec::new();
+    let (mut body, mut between) = (Vec::with_capacity(2 * contents.len() + 1), "");
     for (head, content) in contents {
-        body.extend_from_slice(format!("--{boundary}\r\n{head}\r\n\r\n").as_bytes());
-        body.extend_from_slice(&content);
-        body.extend_from_slice(b"\r\n");
+        body.extend([format!("{between}--{boundary}\r\n{head}\r\n\r\n").into(), content]);
+        between = "\r\n";
     }
-    body.extend_from_slice(format!("--{boundary}--\r\n").as_bytes());
-    Ok((format!("multipart/form-data; boundary={boundary}"), body))
+    body.push(format!("{between}--{boundary}--\r\n").into());
+    Ok((format!("multipart/form-data; boundary={boundary}"), Payload::Parts(body.into())))
 }
 
 /// Names as browsers write them (HTML, section 4.10.21.8).

@@ -15,8 +15,13 @@ use url::Url;
 use super::digest::Credentials;
 use super::multipart;
 use super::redirect::Redirect;
+use super::upload::Tail;
 use super::{Auth, Body, EventLimit, HttpCall, is_connection_header, is_header_name, is_method};
+use crate::payload::Payload;
 use crate::{Context, decode, http2, url_template};
+
+/// The largest body that is copied behind its head, which saves a system call.
+const JOINED_BYTES_MAX: usize = 32 << 10;
 
 /// A request that is ready to be sent.
 #[derive(Debug, Clone)]
@@ -27,8 +32,8 @@ pub struct PreparedRequest {
     method: String,
     /// Headers beside those that the client makes itself.
     headers: Vec<(String, String)>,
-    body: Vec<u8>,
-    /// Everything that is written to the connection.
+    body: Payload,
+    /// What is written to the connection first: the head, and the body unless it is the tail.
     pub(crate) bytes: Vec<u8>,
     /// How many redirects may still be followed.
     pub(crate) redirects: u32,
@@ -153,41 +158,11 @@ impl PreparedRequest {
                 headers.push(("authorization".to_owned(), format!("Basic {pair}")));
             }
         }
-        let mut content_type: Option<Cow<'static, str>> = None;
-        let body = match &step.body {
-            Body::Empty => Vec::new(),
-            Body::Text(text) => rendered(text, scope)?.into_bytes(),
-            Body::Bytes(bytes) => bytes.clone(),
-            Body::Json(json) => {
-                content_type = Some("application/json".into());
-                let mut text = String::new();
-                json.render(scope, &mut text)?;
-                text.into_bytes()
-            }
-            Body::Form(fields) => {
-                content_type = Some("application/x-www-form-urlencoded".into());
-                let mut form = url::form_urlencoded::Serializer::new(String::new());
-                for (name, value) in fields {
-                    form.append_pair(name, &rendered(value, scope)?);
-                }
-                form.finish().into_bytes()
-            }
-            Body::Multipart(parts) => {
-                let (kind, body) = multipart::render(parts, context.blobs, scope)?;
-                // One that was given, as copied from a browser, has another boundary.
-                headers.retain(|(name, _)| !name.eq_ignore_ascii_case("content-type"));
-                content_type = Some(kind.into());
-                body
-            }
-            Body::File(hash) => match context.blobs.get(hash) {
-                Some(bytes) => bytes.to_vec(),
-                None => {
-                    return Err(EvalError(
-                        "the file of the body is missing on this worker".to_owned(),
-                    ));
-                }
-            },
-        };
+        let (content_type, body) = render_body(&step.body, context, scope)?;
+        if matches!(step.body, Body::Multipart(_)) {
+            // One that was given, as copied from a browser, has another boundary.
+            headers.retain(|(name, _)| !name.eq_ignore_ascii_case("content-type"));
+        }
         let has = |headers: &[(String, String)], wanted: &str| {
             headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted))
         };
@@ -270,7 +245,7 @@ impl PreparedRequest {
             url,
             method: method.to_owned(),
             headers,
-            body,
+            body: body.into(),
             bytes: Vec::new(),
             redirects: 0,
             events: None,
@@ -294,13 +269,17 @@ impl PreparedRequest {
         self.method == "HEAD"
     }
 
-    /// How many of its last bytes wait for `100 Continue`. Scripts never wait, as in k6.
-    pub(crate) fn held_back(&self) -> usize {
+    /// The body, if it does not go out with the head. Scripts never wait for `100 Continue`, as in k6.
+    pub(crate) fn tail(&self) -> Tail<'_> {
         let is_expectation = |(name, value): &(String, String)| {
             name.eq_ignore_ascii_case("expect") && value.eq_ignore_ascii_case("100-continue")
         };
-        let can_wait = !self.body.is_empty() && !self.is_of_script;
-        if can_wait && self.headers.iter().any(is_expectation) { self.body.len() } else { 0 }
+        let length = self.body.len();
+        let waits = length > 0 && !self.is_of_script && self.headers.iter().any(is_expectation);
+        Tail {
+            parts: if waits || length > JOINED_BYTES_MAX { self.body.parts() } else { &[] },
+            waits,
+        }
     }
 
     /// Whether it changes nothing at the server, so that it may go out twice.
@@ -308,10 +287,13 @@ impl PreparedRequest {
         matches!(&*self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE")
     }
 
-    /// The head and the body as they are sent.
+    /// The head as it is sent, and the body up to a length.
     #[must_use]
-    pub fn head_and_body(&self) -> (&[u8], &[u8]) {
-        self.bytes.split_at(self.bytes.len() - self.body.len())
+    pub fn head_and_body(&self, length: usize) -> (&[u8], Vec<u8>) {
+        let joined = if self.tail().parts.is_empty() { self.body.len() } else { 0 };
+        let mut body = Vec::new();
+        self.body.copy(0..length, &mut body);
+        (&self.bytes[..self.bytes.len() - joined], body)
     }
 
     /// What the request line asks for, from an origin.
@@ -362,7 +344,7 @@ impl PreparedRequest {
             next.replaced_cookies.clear();
         }
         if !redirect.keeps_body() {
-            next.body.clear();
+            next.body = Payload::default();
         }
         if !redirect.keeps_header("authorization") {
             next.digest = None;
@@ -446,7 +428,7 @@ impl PreparedRequest {
                 None => fields.push((b"cookie".to_vec(), cookies.to_vec())),
             }
         }
-        http2::Request { index, fields, body: body.as_slice().into(), is_open: false }
+        http2::Request { index, fields, body: body.clone(), is_open: false }
     }
 
     /// The request with headers that only the VU knows.
@@ -455,7 +437,8 @@ impl PreparedRequest {
         let has = |wanted: &str| self.has_header(wanted);
         // The cookies of the jar are bytes, so they are put in afterwards, here.
         let mut cookies_at = None;
-        let mut bytes = Vec::with_capacity(256 + cookies.map_or(0, <[u8]>::len) + body.len());
+        let joined = if self.tail().parts.is_empty() { body.len() } else { 0 };
+        let mut bytes = Vec::with_capacity(256 + cookies.map_or(0, <[u8]>::len) + joined);
         let mut add = |parts: &[&str]| {
             parts.iter().for_each(|part| bytes.extend_from_slice(part.as_bytes()));
             bytes.len()
@@ -493,8 +476,57 @@ impl PreparedRequest {
         if let (Some(at), Some(cookies)) = (cookies_at, cookies) {
             bytes.splice(at..at, cookies.iter().copied());
         }
-        bytes.extend_from_slice(body);
+        body.copy(0..joined, &mut bytes);
         bytes
+    }
+}
+
+/// The type of a body, unless nothing is known of it, and its bytes.
+fn render_body(
+    body: &Body,
+    context: Context<'_>,
+    scope: &mut dyn Scope,
+) -> Result<(Option<Cow<'static, str>>, Payload), EvalError> {
+    Ok(match body {
+        Body::Empty => (None, Payload::default()),
+        Body::Text(text) => (None, rendered(text, scope)?.into_bytes().into()),
+        Body::Bytes(bytes) => (None, Payload::Whole(bytes.clone())),
+        Body::Json(json) => {
+            let mut text = String::new();
+            json.render(scope, &mut text)?;
+            (Some("application/json".into()), text.into_bytes().into())
+        }
+        Body::Form(fields) => {
+            let mut form = url::form_urlencoded::Serializer::new(String::new());
+            for (name, value) in fields {
+                form.append_pair(name, &rendered(value, scope)?);
+            }
+            (Some("application/x-www-form-urlencoded".into()), form.finish().into_bytes().into())
+        }
+        Body::Multipart(parts) => {
+            let (kind, body) = multipart::render(parts, context.blobs, scope)?;
+            (Some(kind.into()), body)
+        }
+        Body::File(hash) => {
+            let missing = || EvalError("the file of the body is missing on this worker".to_owned());
+            (None, Payload::Whole(context.blobs.get(hash).ok_or_else(missing)?.clone()))
+        }
+    })
+}
+
+impl HttpCall {
+    /// The same with its body as bytes that all VUs share, if that is always the same.
+    pub(crate) fn with_shared_body(mut self, context: Context<'_>) -> Self {
+        let mut nothing = Nothing { random: SplitMix::new(0), is_asked: false };
+        let has_type =
+            self.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
+        if let Ok((_, Payload::Whole(bytes))) = render_body(&self.body, context, &mut nothing)
+            && has_type
+            && !nothing.is_asked
+        {
+            self.body = Body::Bytes(bytes);
+        }
+        self
     }
 }
 
@@ -533,6 +565,8 @@ mod tests {
 
     use super::*;
 
+    const CONTEXT: Context<'static> =
+        Context { blobs: &BTreeMap::new(), compression: false, plugins: &[] };
     const HEADERS: [(&str, &str); 2] = [("x-one", "1"), ("x-two", "2")];
 
     /// A request whose every template renders to the same text.
@@ -551,9 +585,8 @@ mod tests {
     }
 
     fn made(step: &HttpCall) -> Result<PreparedRequest, EvalError> {
-        let context = Context { blobs: &BTreeMap::new(), compression: false, plugins: &[] };
         let mut nothing = Nothing { random: SplitMix::new(0), is_asked: false };
-        PreparedRequest::render(step, context, &mut nothing)
+        PreparedRequest::render(step, CONTEXT, &mut nothing)
     }
 
     #[test]
@@ -568,6 +601,26 @@ mod tests {
         assert!(has_kept("/y", "plain"));
         assert!(has_kept("http://other.example/", "something else"));
         assert!(!has_kept("http://other.example/", "plain"));
+    }
+
+    #[test]
+    fn a_large_constant_body_is_never_copied() {
+        let text = Template::literal(&"x".repeat(JOINED_BYTES_MAX + 1));
+        let mut call = step("a", Auth::Bearer(Template::literal("x")));
+        call.body = Body::Text(text);
+        call.headers.push(("Content-Type".to_owned(), Template::literal("a/b")));
+        let call = call.with_shared_body(CONTEXT);
+
+        let (first, second) = (made(&call).unwrap(), made(&call).unwrap());
+
+        let redirected = second.redirected(307, "/b", &Secrets::default()).unwrap();
+        let in_http2 = first.http2_with(None, Some(b"a=1"), None);
+        let place = first.tail().parts[0].as_ptr();
+        assert_eq!(
+            [redirected.tail().parts[0].as_ptr(), in_http2.body.parts()[0].as_ptr()],
+            [place; 2]
+        );
+        assert!(first.to_bytes(Some(b"a=1"), None).len() < 1_000);
     }
 
     #[test]

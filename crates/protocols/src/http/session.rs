@@ -233,7 +233,9 @@ async fn exchange(
     let (cookies, authorization) = (own.cookies.as_deref(), own.authorization.as_deref());
     let mut made = (!own.is_empty()).then(|| prepared.to_bytes(cookies, authorization));
     if let Some(notes) = &mut answer.notes {
-        notes.on_request(&http.secrets, made.as_deref().unwrap_or(&prepared.bytes), answer.kept);
+        let mut whole = made.as_ref().unwrap_or(&prepared.bytes).clone();
+        prepared.tail().parts.iter().for_each(|part| whole.extend_from_slice(part));
+        notes.on_request(&http.secrets, &whole, answer.kept);
     }
     if let Some(proxy) = http.dialer.forwarder(&prepared.origin) {
         made = Some(forwarded(made.as_deref().unwrap_or(&prepared.bytes), prepared, proxy));
@@ -325,8 +327,8 @@ async fn exchange_kept(
         };
         let connection = &mut connections[found];
         let is_head = prepared.is_head();
-        let (first, held_back) = bytes.split_at(bytes.len() - prepared.held_back());
-        let result = connection.exchange(first, held_back, is_head, &http.scratch, answer).await;
+        let result =
+            connection.exchange(bytes, prepared.tail(), is_head, &http.scratch, answer).await;
         let is_stale = match &result {
             Ok(response) => connection.has_timed_out(response.status),
             Err(failure) => failure.is_stale,

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use hyperscale_net::{Stream, clock};
 use tokio::time::Sleep;
 
@@ -15,16 +16,24 @@ use crate::answer::Trace;
 /// How long a body waits for `100 Continue`, as in curl.
 const CONTINUE_WAIT: Duration = Duration::from_secs(1);
 
+/// The part of a request that follows the bytes which are written first.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Tail<'a> {
+    pub(crate) parts: &'a [Bytes],
+    /// Whether it waits for `100 Continue`.
+    pub(crate) waits: bool,
+}
+
 #[derive(Debug)]
 pub(super) struct Upload<'a> {
-    /// What is still to be sent, in order.
-    parts: [&'a [u8]; 2],
+    /// What is still to be sent, in order: the rest of the first bytes, and the tail.
+    parts: Vec<&'a [u8]>,
     state: State,
 }
 
 #[derive(Debug)]
 enum State {
-    /// The second part waits until the server wants it or stays silent (RFC 9110, section 10.1.1).
+    /// The tail waits until the server wants it or stays silent (RFC 9110, section 10.1.1).
     Holding(Pin<Box<Sleep>>),
     Sending,
     Sent,
@@ -33,12 +42,15 @@ enum State {
 }
 
 impl<'a> Upload<'a> {
-    pub(super) fn new(unsent: &'a [u8], held_back: &'a [u8]) -> Self {
-        let state = match held_back {
-            [] => State::Sending,
-            _ => State::Holding(Box::pin(tokio::time::sleep(CONTINUE_WAIT))),
+    pub(super) fn new(unsent: &'a [u8], tail: Tail<'a>) -> Self {
+        let state = match tail.waits {
+            false => State::Sending,
+            true => State::Holding(Box::pin(tokio::time::sleep(CONTINUE_WAIT))),
         };
-        Self { parts: [unsent, held_back], state }
+        Self {
+            parts: [unsent].into_iter().chain(tail.parts.iter().map(|part| &part[..])).collect(),
+            state,
+        }
     }
 
     /// Sends what was held back.
@@ -72,7 +84,7 @@ impl<'a> Upload<'a> {
         }
         let count = match self.state {
             State::Holding(_) => 1,
-            State::Sending => 2,
+            State::Sending => self.parts.len(),
             State::Sent => return Poll::Ready(true),
             State::Stopped => return Poll::Ready(false),
         };

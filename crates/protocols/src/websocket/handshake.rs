@@ -131,7 +131,9 @@ impl Opening {
         let jar = vu.jar.filter(|_| !self.is_of_script || !self.has("cookie"));
         let request = self.to_bytes(key, jar.and_then(|jar| jar.header(site, &[])));
         let mut connection = Connection::new(stream, &Rc::new(origin));
-        let response = connection.exchange(&request, &[], false, &shared.scratch, answer).await?;
+        let response = connection
+            .exchange(&request, http::Tail::default(), false, &shared.scratch, answer)
+            .await?;
         if let Some(jar) = vu.jar {
             response.cookies.iter().for_each(|cookie| jar.receive(site, cookie));
         }

@@ -454,7 +454,7 @@ impl<'n> Compiler<'n> {
                 let bytes = base64::engine::general_purpose::STANDARD
                     .decode(text)
                     .map_err(|_where| Draft::error(node.span, "invalid base64").link("steps"));
-                self.ok(bytes).map(Body::Bytes)
+                self.ok(bytes).map(|bytes| Body::Bytes(bytes.into()))
             }
             _ => None,
         }

@@ -330,7 +330,7 @@ fn bodies_and_captures_compile() {
     assert_eq!(kind_of(0).as_deref(), Some("application/json"));
     assert_eq!(kind_of(2), None);
     assert_eq!(request(0).captures.len(), 4);
-    assert_eq!(http_of(&plan.workflows[0].steps[2]).body, Body::Bytes(vec![0, 1, 2]));
+    assert_eq!(http_of(&plan.workflows[0].steps[2]).body, Body::Bytes(vec![0, 1, 2].into()));
     assert_eq!(plan.blobs().len(), 1);
     assert_eq!(request(5).retry.as_ref().unwrap().on, ["timeout", "503"]);
 }

@@ -4,4 +4,4 @@ workflows:
     load: { vus: 1, duration: 10s }
     steps:
       - get: /
-        capture: { title: { css: h1 } }
+        capture: { title: { css: "h1:contains(Shop)" } }

@@ -1,0 +1,126 @@
+//! curl is the judge: generated exchanges run through curl, a step and a script against one server.
+//! What the server saw and what the clients read must agree, apart from [`INTENDED`].
+//!
+//! `HYPERSCALE_CASES=5000` runs more cases, and `HYPERSCALE_SEED` others.
+
+mod cases;
+mod clients;
+mod server;
+mod values;
+
+use hyperscale_needs::needs;
+use percent_encoding::percent_decode;
+
+use crate::system::World;
+use cases::{Case, Via};
+use clients::Client;
+use server::{Seen, Server};
+
+/// Headers in which clients differ on purpose, each with the reason.
+const INTENDED: [(&str, &str); 6] = [
+    ("user-agent", "each client names itself"),
+    ("accept", "scripts send none, as in k6"),
+    ("accept-encoding", "scripts send none, as in k6; the order of the codings is free"),
+    ("referer", "scripts send one after a redirect, as in k6"),
+    ("proxy-connection", "only curl sends this header, which no standard has"),
+    ("content-length", "the bodies are compared; forms can be encoded in several ways"),
+];
+const BATCH: u64 = 100;
+
+/// Bytes as text, with `%XX` decoded, and in forms also `+`.
+fn decoded(bytes: &[u8], is_form: bool) -> String {
+    let bytes: Vec<u8> =
+        bytes.iter().map(|&b| if is_form && b == b'+' { b' ' } else { b }).collect();
+    percent_decode(&bytes).collect::<Vec<u8>>().escape_ascii().to_string()
+}
+
+fn pairs(form: &[u8]) -> Vec<Vec<String>> {
+    let pair = |pair: &[u8]| pair.split(|&b| b == b'=').map(|part| decoded(part, true)).collect();
+    form.split(|&b| b == b'&').map(pair).collect()
+}
+
+/// A request without what may differ.
+fn meaning(seen: &Seen) -> String {
+    let (path, query) = seen.target.split_once('?').unwrap_or((&seen.target, ""));
+    let path: Vec<String> = path.split('/').map(|part| decoded(part.as_bytes(), false)).collect();
+    let is_compared = |name: &str| {
+        // After a redirect that drops the body, curl still sends its type.
+        INTENDED.iter().all(|(other, _)| name != *other) && (name, &*seen.method) != ("content-type", "GET")
+    };
+    let mut headers: Vec<(&str, String)> = Vec::new();
+    for (name, value) in seen.headers.iter().filter(|(name, _)| is_compared(name)) {
+        let value = value.escape_ascii().to_string();
+        match headers.iter_mut().find(|(known, _)| known == name) {
+            // A script can only list the values of a name in one line, which means the same.
+            Some((name, all)) if *name != "cookie" => *all = format!("{all}, {value}"),
+            _ => headers.push((name, value)),
+        }
+    }
+    for (_, value) in headers.iter_mut().filter(|(name, _)| *name == "cookie") {
+        // Among cookies of one name the longer path comes first; curl has its own order of names.
+        let mut cookies: Vec<&str> = value.split("; ").collect();
+        cookies.sort_by_key(|cookie| cookie.split('=').next());
+        *value = cookies.join("; ");
+    }
+    headers.sort();
+    let body = match seen.header("content-type").is_some_and(|kind| kind.ends_with("urlencoded")) {
+        true => format!("{:?}", pairs(&seen.body)),
+        false => seen.body.escape_ascii().to_string(),
+    };
+    let Seen { via, method, .. } = seen;
+    format!("{via} {method} {path:?} {:?} {headers:?} {body}", pairs(query.as_bytes()))
+}
+
+/// What the server saw of a case, and what the client read.
+fn story(case: &Case, log: &[Seen], read: Option<&clients::Read>) -> Vec<String> {
+    let prefix = format!("/c{}/", case.number);
+    let own = log.iter().filter(|seen| seen.target.contains(&prefix));
+    // After a failure, a step ends its iteration.
+    let own = own.filter(|seen| read.is_some() || !seen.target.ends_with("/after"));
+    let mut story: Vec<String> = own.map(meaning).collect();
+    // A request may be sent again if a connection closes under it.
+    story.dedup();
+    story.push(format!("{read:?}"));
+    story
+}
+
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
+}
+
+#[needs("curl")]
+#[test]
+fn steps_and_scripts_send_and_read_what_curl_does() {
+    let (count, seed) = (number("HYPERSCALE_CASES", 3 * BATCH), number("HYPERSCALE_SEED", 31));
+    let (mut differences, mut failures, mut requests) = (Vec::new(), 0, 0);
+
+    for batch in 0..count.div_ceil(BATCH) {
+        let world = World::new();
+        let via = [Via::Nothing, Via::HttpProxy, Via::Socks][usize::try_from(batch % 3).unwrap()];
+        let numbers = batch * BATCH..count.min((batch + 1) * BATCH);
+        let cases: Vec<Case> = numbers.map(|number| Case::new(seed, number)).collect();
+        let server = Server::start(cases::responder(cases.clone()));
+        let mut stories = [Client::Curl, Client::Step, Client::Script].map(|client| {
+            let (read, log) = client.run(&world, &server, via, &cases);
+            requests += log.len();
+            let story = |case: &Case| story(case, &log, read.get(&case.number));
+            (client, cases.iter().map(story).collect::<Vec<_>>())
+        });
+        let ((_, expected), ours) = stories.split_first_mut().unwrap();
+        for (at, case) in cases.iter().enumerate() {
+            let has_failed = expected[at].last().unwrap() == "None";
+            assert_eq!(has_failed, case.must_fail(), "curl: {case:?}\n{:#?}", expected[at]);
+            failures += usize::from(has_failed);
+            for (client, stories) in ours.iter().filter(|(_, stories)| stories[at] != expected[at])
+            {
+                let (ours, theirs) = (stories[at].join("\n"), expected[at].join("\n"));
+                differences
+                    .push(format!("{client:?} via {via:?}: {case:?}\n{ours}\ncurl:\n{theirs}\n"));
+            }
+        }
+    }
+
+    println!("{count} cases, {failures} of them broken by the server; {requests} requests");
+    let shown = differences[..differences.len().min(4)].join("\n");
+    assert!(differences.is_empty(), "{} differences with seed {seed}:\n{shown}", differences.len());
+}
