@@ -1,0 +1,244 @@
+//! CSV by RFC 4180, with any delimiter and line end.
+//!
+//! The `csv` crate accepts every input, so a stray quote swallows the rest of a file, and it does not
+//! tell which values were in quotes. Tests compare both on valid files.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+
+use hyperscale_text::{Text, decode_as, decode_or_guess, line_at};
+
+use crate::layout::{self, SAMPLE_RECORDS};
+use crate::record::{Cell, Record, Records};
+use crate::{Doubt, Form, Options, ReadError, Sink, Table, rows};
+
+/// In the order of preference.
+const DELIMITERS: [u8; 4] = *b",;\t|";
+/// Fields of one line: as many as a sheet has columns. It bounds the memory of a sample.
+const FIELDS_MAX: usize = 16_384;
+
+pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Table, ReadError> {
+    let decoded = match options.encoding {
+        Some(encoding) => decode_as(bytes, encoding),
+        None => decode_or_guess(bytes),
+    };
+    let decoded = decoded.map_err(ReadError::Encoding)?;
+    let mut doubts = Vec::from_iter(Doubt::of_encoding(&decoded));
+    let Text { text, encoding, .. } = decoded;
+    if let Some(at) = text.find('\0') {
+        return Err(ReadError::Binary { line: line_at(text.as_bytes(), at) });
+    }
+    let mut start = Lines::new(&text);
+    let declared = start.declared_delimiter();
+    while start.line <= options.skip.unwrap_or(0) && !start.rest.is_empty() {
+        start.skip_line();
+    }
+    start.delimiter = match options.delimiter.or(declared) {
+        Some(delimiter) => delimiter,
+        None => detect_delimiter(&start, options, &mut doubts),
+    };
+    start.skips_spaces = true;
+    let is_padded = options.columns.is_none() && start.has_padded_header(options);
+    let trim = options.trim.or(is_padded.then_some(true));
+    start.skips_spaces = trim == Some(true);
+    let form = Form::Delimited { encoding, delimiter: start.delimiter };
+    let options = Options { trim, ..options.clone() };
+    let mut table = rows::read(&mut start, form, &options, sink)?;
+    doubts.append(&mut table.doubts);
+    Ok(Table { doubts, ..table })
+}
+
+/// How well a delimiter explains the beginning of a file.
+#[derive(Debug, Clone, Copy)]
+struct Fit {
+    delimiter: u8,
+    /// Line of the header row, or of the first row.
+    line: usize,
+    title_rows: usize,
+    /// Set if it gives several columns, or as many as were named.
+    is_table: bool,
+    /// Set if nearly all rows have the same number of fields.
+    is_even: bool,
+    /// Set if no name contains another delimiter.
+    has_clean_names: bool,
+}
+
+impl Fit {
+    fn of(start: &Lines<'_>, delimiter: u8, options: &Options) -> Option<Self> {
+        let sample = Lines { delimiter, skips_spaces: true, ..start.clone() }.sample();
+        let title_rows = layout::title_rows(&sample, options);
+        let (first, others) = sample[title_rows..].split_first()?;
+        let width = options.columns.as_ref().map_or(first.extent(), Vec::len);
+        let fits = |record: &Record<'_>| (record.extent()..=record.cells.len()).contains(&width);
+        let misfits = others.iter().filter(|record| !fits(record)).count();
+        let is_bare = |cell: &Cell<'_>| {
+            cell.is_quoted || !cell.name().bytes().any(|byte| DELIMITERS.contains(&byte))
+        };
+        Some(Self {
+            delimiter,
+            line: first.line,
+            title_rows,
+            is_table: fits(first) && first.cells.len() > 1,
+            is_even: misfits * 10 <= others.len(),
+            has_clean_names: options.columns.is_some() || first.cells.iter().all(is_bare),
+        })
+    }
+}
+
+fn detect_delimiter(start: &Lines<'_>, options: &Options, doubts: &mut Vec<Doubt>) -> u8 {
+    if options.columns.as_ref().is_some_and(|columns| columns.len() == 1) {
+        return b',';
+    }
+    let fits = DELIMITERS.iter().filter_map(|&delimiter| Fit::of(start, delimiter, options));
+    let mut fits: Vec<Fit> = fits.collect();
+    let is_list = fits.first().is_some_and(|comma| !comma.is_table && comma.is_even)
+        && start.begins_with_one_name();
+    fits.retain(|fit| fit.is_table);
+    let rank = |fit: &Fit| Reverse((fit.is_even, fit.has_clean_names, Reverse(fit.title_rows)));
+    fits.sort_by_key(rank);
+    let Some(&best) = fits.first() else { return b',' };
+    let (chosen, other) = match fits.get(1) {
+        // A list under a name stays one, although its values contain a delimiter.
+        _ if is_list && best.title_rows > 0 => (b',', best.is_even.then_some(best)),
+        Some(second) if rank(second) == rank(&best) => (best.delimiter, Some(*second)),
+        _ => (best.delimiter, None),
+    };
+    doubts.extend(other.map(|it| Doubt::Delimiter { line: it.line, chosen, other: it.delimiter }));
+    chosen
+}
+
+/// Splits text into records.
+#[derive(Debug, Clone)]
+struct Lines<'a> {
+    rest: &'a str,
+    /// The line at which `rest` begins, from 1.
+    line: usize,
+    delimiter: u8,
+    /// Set if a value in quotes can follow spaces.
+    skips_spaces: bool,
+    blank: usize,
+}
+
+impl<'a> Lines<'a> {
+    const fn new(text: &'a str) -> Self {
+        Self { rest: text, line: 1, delimiter: b',', skips_spaces: false, blank: 0 }
+    }
+
+    fn first_line(&self) -> &'a str {
+        self.rest.split(['\r', '\n']).next().unwrap_or_default()
+    }
+
+    fn skip_line(&mut self) {
+        let end = &self.rest[self.first_line().len()..];
+        self.rest = end.strip_prefix("\r\n").or_else(|| end.get(1..)).unwrap_or_default();
+        self.line += 1;
+    }
+
+    /// Takes Excel's first line `sep=;`, which may be in quotes or padded like a row.
+    fn declared_delimiter(&mut self) -> Option<u8> {
+        let line = self.first_line().trim_start_matches('"').as_bytes();
+        let (key, [delimiter, padding @ ..]) = line.split_at_checked(4)? else { return None };
+        let is_padding = |byte: &u8| byte == delimiter || b"\" ".contains(byte);
+        let is_declared = key.eq_ignore_ascii_case(b"sep=")
+            && delimiter.is_ascii()
+            && padding.iter().all(is_padding);
+        is_declared.then(|| {
+            self.skip_line();
+            *delimiter
+        })
+    }
+
+    /// Whether the first line is one word, and values follow directly.
+    fn begins_with_one_name(&self) -> bool {
+        let is_word = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "_-".contains(c));
+        matches!(&self.clone().sample()[..], [first, second, ..]
+            if first.names().all(is_word) && !second.follows_blank)
+    }
+
+    /// Whether the header row has spaces around all its delimiters, as in `user, password`.
+    fn has_padded_header(&self, options: &Options) -> bool {
+        let sample = self.clone().sample();
+        let Some(header) = sample.get(layout::title_rows(&sample, options)) else { return false };
+        let mut plain = Self { skips_spaces: false, ..self.clone() };
+        while plain.line < header.line {
+            plain.skip_line();
+        }
+        let parts = plain.first_line().split(char::from(self.delimiter));
+        let parts: Vec<&str> = parts.take(header.extent()).collect();
+        let is_padded = |pair: &[&str]| pair[0].ends_with(' ') || pair[1].starts_with(' ');
+        parts.len() > 1 && parts.windows(2).all(is_padded)
+    }
+
+    /// The first records. An error ends them; it is reported when the rows are read.
+    fn sample(mut self) -> Vec<Record<'a>> {
+        let (mut sample, mut record) = (Vec::new(), Record::default());
+        while sample.len() < SAMPLE_RECORDS && self.next_record(&mut record) == Ok(true) {
+            sample.push(record.clone());
+        }
+        sample
+    }
+
+    fn without_spaces(&self, text: &'a str) -> &'a str {
+        text.trim_start_matches(|c| c == ' ' && self.delimiter != b' ')
+    }
+
+    const fn ends_cell(&self, byte: u8) -> bool {
+        byte == self.delimiter || byte == b'\n' || byte == b'\r'
+    }
+
+    fn cell(&mut self) -> Result<Cell<'a>, ReadError> {
+        let start = if self.skips_spaces { self.without_spaces(self.rest) } else { self.rest };
+        let Some(quoted) = start.strip_prefix('"') else {
+            let end = self.rest.bytes().position(|byte| self.ends_cell(byte));
+            let (text, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+            self.rest = rest;
+            return Ok(Cell { text: text.into(), is_quoted: false });
+        };
+        let (line, mut end) = (self.line, 0);
+        loop {
+            end += quoted[end..].find('"').ok_or(ReadError::OpenQuote { line })?;
+            if !quoted[end..].starts_with("\"\"") {
+                break;
+            }
+            end += 2;
+        }
+        let text = &quoted[..end];
+        self.line += line_at(text.as_bytes(), end) - 1;
+        self.rest = self.without_spaces(&quoted[end + 1..]);
+        if self.rest.bytes().next().is_some_and(|byte| !self.ends_cell(byte)) {
+            return Err(ReadError::AfterQuote { line, end: self.line });
+        }
+        let text =
+            if text.contains('"') { Cow::Owned(text.replace("\"\"", "\"")) } else { text.into() };
+        Ok(Cell { text, is_quoted: true })
+    }
+}
+
+impl<'a> Records<'a> for Lines<'a> {
+    fn next_record(&mut self, record: &mut Record<'a>) -> Result<bool, ReadError> {
+        record.follows_blank = false;
+        while !self.rest.is_empty() {
+            record.line = self.line;
+            record.cells.clear();
+            record.cells.push(self.cell()?);
+            while let Some(rest) = self.rest.strip_prefix(char::from(self.delimiter)) {
+                if record.cells.len() == FIELDS_MAX {
+                    return Err(ReadError::TooWide { line: record.line, max: FIELDS_MAX });
+                }
+                self.rest = rest;
+                record.cells.push(self.cell()?);
+            }
+            self.skip_line();
+            if !record.is_blank() {
+                return Ok(true);
+            }
+            self.blank += 1;
+            record.follows_blank = true;
+        }
+        Ok(false)
+    }
+
+    fn blank(&self) -> usize {
+        self.blank
+    }
+}

@@ -1,0 +1,127 @@
+//! The findings about a file, for people.
+
+use std::fmt;
+
+use hyperscale_text::{Encoding, Text, line_at};
+
+/// The kind of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names explain the fields")]
+pub enum Form {
+    /// Text with a delimiter.
+    Delimited { encoding: Encoding, delimiter: u8 },
+    /// An `.xlsx` workbook.
+    Workbook { sheet: String },
+}
+
+/// How a file was read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Detected {
+    /// The kind of the file.
+    pub form: Form,
+    /// Line of the header row, from 1.
+    pub header_line: Option<usize>,
+    /// Rows with text before the header row.
+    pub title_rows: usize,
+    /// Empty rows between the rows of data.
+    pub empty_rows: usize,
+    /// Columns without a name that were left out, from 1.
+    pub unnamed_columns: Vec<usize>,
+    /// Set if spaces around values were removed.
+    pub is_trimmed: bool,
+}
+
+/// A delimiter as a test file has it.
+struct Delimiter(u8);
+
+impl fmt::Display for Delimiter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "\"{}\"", char::from(self.0).escape_default())
+    }
+}
+
+impl fmt::Display for Detected {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.form {
+            Form::Delimited { encoding, delimiter } => {
+                write!(f, "CSV in {encoding}, delimiter {}", Delimiter(*delimiter))?;
+            }
+            Form::Workbook { sheet } => write!(f, "workbook, sheet `{sheet}`")?,
+        }
+        match self.header_line {
+            Some(line) => write!(f, ", header in line {line}")?,
+            None => f.write_str(", no header")?,
+        }
+        for (count, kind) in [(self.title_rows, "title"), (self.empty_rows, "empty")] {
+            match count {
+                0 => {}
+                1 => write!(f, ", 1 {kind} row skipped")?,
+                _ => write!(f, ", {count} {kind} rows skipped")?,
+            }
+        }
+        for column in &self.unnamed_columns {
+            write!(f, ", unnamed column {column} skipped")?;
+        }
+        if self.is_trimmed {
+            f.write_str(", spaces trimmed")?;
+        }
+        Ok(())
+    }
+}
+
+/// A reading that may not be the intended one. Values are never shown: they can be passwords.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages explain the variants")]
+pub enum Doubt {
+    #[error(
+        "it is not UTF-8 and was read as Windows-1252, which gives `{letter}` in line {line}; set \
+         `encoding: windows-1252` if that is right, or else the file's encoding"
+    )]
+    Encoding { line: usize, letter: char },
+    #[error(
+        "it was read with the delimiter {}, but {} also divides line {line} and those after it; \
+         set `delimiter`",
+        Delimiter(*.chosen),
+        Delimiter(*.other)
+    )]
+    Delimiter { line: usize, chosen: u8, other: u8 },
+    #[error(
+        "line {line} has a value with spaces around it, which are kept; set `trim: true` to remove \
+         them, or `trim: false` if they belong to it"
+    )]
+    Spaces { line: usize },
+    #[error("line {line} repeats the header row and is skipped")]
+    RepeatedHeader { line: usize },
+    #[error(
+        "line {line} is skipped because it has the names of `columns`; remove `columns`, or set \
+         `skip: 0` if the line is data"
+    )]
+    GivenHeader { line: usize },
+    #[error(
+        "line {line} looks like units or a second header row, but is used as data; remove it if it \
+         is none"
+    )]
+    Units { line: usize },
+    #[error(
+        "line {line} looks like totals or a footer, but is used as data; remove it if it is none"
+    )]
+    Footer { line: usize },
+    #[error(
+        "a value in quotes that starts in line {line} contains what looks like further rows; check \
+         for a stray quote"
+    )]
+    RowsInQuotes { line: usize },
+    #[error("the workbook has several sheets and `{sheet}` was read; set `sheet`")]
+    Sheets { sheet: String },
+}
+
+impl Doubt {
+    /// The doubt about a text whose encoding was guessed.
+    #[must_use]
+    pub fn of_encoding(decoded: &Text<'_>) -> Option<Self> {
+        let text = decoded.is_guessed.then_some(&decoded.text)?;
+        let (at, letter) = text.char_indices().find(|(_, letter)| !letter.is_ascii())?;
+        Some(Self::Encoding { line: line_at(text.as_bytes(), at), letter })
+    }
+}

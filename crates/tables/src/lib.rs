@@ -1,0 +1,35 @@
+//! The one reader of tables: CSV files and workbooks as spreadsheets, PowerShell, and pandas save them.
+//!
+//! A file gives the rows that its clean form would give. A guess that can be wrong is reported as a
+//! [`Doubt`]; a file without a reasonable reading is an error with its line. Rows are streamed, so
+//! memory does not grow with them.
+//!
+//! ```
+//! use hyperscale_tables::{Options, read};
+//!
+//! let mut rows = Vec::new();
+//! let file = b"Test users;\r\n;\r\nuser;pw\r\nann;one\r\n";
+//! let table = read(file, &Options::default(), &mut |row| {
+//!     rows.push(row.join("/"));
+//!     Ok(())
+//! })?;
+//! assert_eq!(table.columns, ["user", "pw"]);
+//! assert_eq!(rows, ["ann/one"]);
+//! # Ok::<(), hyperscale_tables::ReadError>(())
+//! ```
+
+mod delimited;
+mod detected;
+mod error;
+mod layout;
+mod record;
+mod rows;
+mod table;
+mod workbook;
+
+pub use detected::{Detected, Doubt, Form};
+pub use error::{ReadError, TooLarge};
+pub use table::{Options, Sink, Table, read};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,16 @@
+//! The one reader of text files that people write: byte order marks, UTF-16 and UTF-32 as PowerShell
+//! and spreadsheets save them, and the line ends of all systems.
+//!
+//! It is not for files that Hyperscale writes for itself, nor for files that are sent as they are.
+//!
+//! ```
+//! let saved = b"\xff\xfea\0\r\0\n\0";
+//! assert_eq!(hyperscale_text::decode(saved)?.with_line_feeds(), "a\n");
+//! # Ok::<(), hyperscale_text::DecodeError>(())
+//! ```
+
+mod decode;
+mod file;
+
+pub use decode::{DecodeError, Encoding, Text, decode, decode_as, decode_or_guess, line_at};
+pub use file::{read, read_from};
