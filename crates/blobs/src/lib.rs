@@ -19,7 +19,7 @@
 //! let Message::BlobTransfer(BlobRequest { hash, offset }) = requests[0].1 else { panic!() };
 //! let answer = holder.serve(hash, offset);
 //! let Message::BlobTransfer(BlobChunk { hash, offset, total, bytes }) = answer else { panic!() };
-//! seeker.on_chunk(Time::ZERO, hash, offset, total, &bytes);
+//! seeker.on_chunk(Time::ZERO, hash, offset, total, &bytes).unwrap();
 //! assert!(seeker.get(hash).is_some());
 //! ```
 
@@ -45,6 +45,20 @@ const RETRY: Duration = Duration::from_secs(2);
 const WINDOW_MAX: usize = 32;
 /// A piece that takes so much longer than the fastest has waited for others.
 const QUEUEING: Duration = Duration::from_millis(100);
+
+/// So often a blob may arrive damaged before its transfer counts as failed.
+const DAMAGED_MAX: u32 = 3;
+
+/// A transfer that repetition does not mend. It is still repeated while the blob is needed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum TransferError {
+    /// No node takes so much.
+    #[error("cannot transfer a file of the test: it has {0} bytes, the limit is {BLOB_BYTES_MAX}")]
+    TooLarge(u64),
+    /// The sender's copy does not have its hash.
+    #[error("cannot transfer a file of the test: it arrived damaged {DAMAGED_MAX} times")]
+    Damaged,
+}
 
 /// The hash of some bytes.
 #[must_use]
@@ -83,6 +97,8 @@ struct Fetch {
     /// Pieces before this were asked for before fewer were: that they waited says nothing new.
     narrowed_at: u64,
     retry_at: Time,
+    /// How often it has arrived damaged.
+    damaged: u32,
 }
 
 impl Fetch {
@@ -96,7 +112,15 @@ impl Fetch {
             fastest: None,
             narrowed_at: 0,
             retry_at: now,
+            damaged: 0,
         }
+    }
+
+    /// Forgets what has arrived: it is asked for again after a while, from the start.
+    fn on_damage(&mut self, now: Time) -> Result<(), TransferError> {
+        let damaged = self.damaged.saturating_add(1);
+        *self = Self { retry_at: self.retry_at, damaged, ..Self::new(self.from, now) };
+        if damaged < DAMAGED_MAX { Ok(()) } else { Err(TransferError::Damaged) }
     }
 
     /// Asks for what is missing from its beginning on, as if nothing had been asked for.
@@ -194,6 +218,7 @@ impl Blobs {
         }
         let fetch = self.fetching.entry(hash).or_insert_with(|| Fetch::new(from, now));
         if fetch.from != from || fetch.retry_at <= now {
+            fetch.damaged = if fetch.from == from { fetch.damaged } else { 0 };
             fetch.from = from;
             fetch.fastest = None;
             fetch.restart(now, hash, &mut self.outputs);
@@ -224,6 +249,10 @@ impl Blobs {
     }
 
     /// Takes a piece, from whomever: the hash decides. Returns the blob when it is whole.
+    ///
+    /// # Errors
+    ///
+    /// If work that waits for the blob should fail.
     pub fn on_chunk(
         &mut self,
         now: Time,
@@ -231,31 +260,34 @@ impl Blobs {
         offset: u64,
         total: u64,
         bytes: &[u8],
-    ) -> Option<Bytes> {
-        let fetch = self.fetching.get_mut(&hash)?;
+    ) -> Result<Option<Bytes>, TransferError> {
+        let Some(fetch) = self.fetching.get_mut(&hash) else { return Ok(None) };
         if offset != fetch.received.len() as u64 {
-            return None; // A repeated piece, or one after a piece that was lost.
+            return Ok(None); // A repeated piece, or one after a piece that was lost.
         }
-        let is_within =
-            total <= BLOB_BYTES_MAX && offset.saturating_add(bytes.len() as u64) <= total;
-        if !is_within || (bytes.is_empty() && total > 0) {
-            *fetch = Fetch { retry_at: fetch.retry_at, ..Fetch::new(fetch.from, now) };
-            return None; // Asked again after a while, from the start.
+        if total > BLOB_BYTES_MAX {
+            return Err(TransferError::TooLarge(total));
+        }
+        if offset.saturating_add(bytes.len() as u64) > total || (bytes.is_empty() && total > 0) {
+            return fetch.on_damage(now).map(|()| None);
         }
         fetch.received.extend_from_slice(bytes);
         fetch.total = Some(total);
         fetch.note_arrival(now, offset);
         if (fetch.received.len() as u64) < total {
             fetch.ask(now, hash, &mut self.outputs);
-            return None;
+            return Ok(None);
         }
-        let received = std::mem::take(&mut fetch.received);
-        *fetch = Fetch { retry_at: fetch.retry_at, ..Fetch::new(fetch.from, now) };
-        if hash_of(&received) != hash {
-            return None; // Damaged: asked again after a while, from the start.
+        if hash_of(&fetch.received) != hash {
+            return fetch.on_damage(now).map(|()| None);
         }
-        let bytes: Bytes = received.into();
-        self.fetching.remove(&hash);
+        let bytes = std::mem::take(&mut fetch.received).into();
+        Ok(self.on_whole(hash, bytes))
+    }
+
+    /// Takes a whole blob that another role of this process has checked. Returns it if it was being fetched.
+    pub fn on_whole(&mut self, hash: BlobHash, bytes: Bytes) -> Option<Bytes> {
+        self.fetching.remove(&hash)?;
         self.held.insert(hash, bytes.clone());
         Some(bytes)
     }
@@ -310,7 +342,7 @@ mod tests {
                     let Message::BlobTransfer(BlobTransfer::BlobChunk { total, bytes, .. }) = answer else { panic!() };
                     let deliveries = match fates.next() { Some(1) => 0, Some(2) => 2, _ => 1 };
                     for _ in 0..deliveries {
-                        seeker.on_chunk(now, hash, offset, total, &bytes);
+                        seeker.on_chunk(now, hash, offset, total, &bytes).unwrap();
                     }
                 }
                 now += RETRY;
@@ -348,7 +380,7 @@ mod tests {
             else {
                 panic!()
             };
-            seeker.on_chunk(now, hash, offset, total, &bytes);
+            seeker.on_chunk(now, hash, offset, total, &bytes).unwrap();
         }
         (now - Time::ZERO, waited)
     }
@@ -372,14 +404,14 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_blob_is_not_taken() {
+    fn a_damaged_blob_is_not_taken_and_fails_the_third_time() {
         let mut seeker = Blobs::default();
         let hash = hash_of(b"right");
         seeker.fetch(Time::ZERO, hash, HOLDER);
 
-        let taken = seeker.on_chunk(Time::ZERO, hash, 0, 5, b"wrong");
+        let taken = [(); 3].map(|()| seeker.on_chunk(Time::ZERO, hash, 0, 5, b"wrong"));
 
-        assert_eq!(taken, None);
+        assert_eq!(taken, [Ok(None), Ok(None), Err(TransferError::Damaged)]);
         assert!(seeker.get(hash).is_none());
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyperscale_model::{Outcome, WorkflowIndex};
 use hyperscale_node::{RequestEntry, Transcript, TranscriptEntry};
 use hyperscale_plan::{Action, After, DEADLINE_DEFAULT, Load, Plan, ScriptPart};
-use hyperscale_report::{duration, flow_lines, plain};
+use hyperscale_report::{duration, flow_lines, many, plain};
 use hyperscale_testfile::{Compiled, nearest};
 
 use crate::args::OutputArgs;
@@ -28,6 +28,12 @@ pub(crate) async fn debug(
     step: Option<&str>,
     outputs: &OutputArgs,
 ) -> Result<Exit, Failure> {
+    compiled.warnings.iter().for_each(|warning| say(&format!("{warning}\n")));
+    for source in &compiled.plan.data {
+        if let Some(form) = compiled.detected.get(&source.name) {
+            say(&plain(&format!("data {}: {}; {form}", source.name, many(source.rows, "row"))));
+        }
+    }
     run_each_once(&mut compiled.plan);
     let is_colored = !outputs.is_colorless() && std::io::stdout().is_terminal();
     let mut printer = Printer::new(compiled.plan.clone(), step, is_colored)?;

@@ -238,7 +238,7 @@ fn secrets(sources: &[String]) -> Result<Vec<(String, String)>, String> {
             "file" => {
                 let path = parts.join(",");
                 let path = path.strip_prefix("filename=").unwrap_or(&path);
-                std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?
+                hyperscale_text::read(path).map_err(|error| format!("{path}: {error}"))?
             }
             _ => return Err(invalid()),
         };
@@ -256,8 +256,9 @@ fn secrets(sources: &[String]) -> Result<Vec<(String, String)>, String> {
 fn defaults(args: &ScriptArgs) -> Result<Map<String, Value>, String> {
     let path = args.k6_config.clone().or_else(|| variable("K6_CONFIG").map(PathBuf::from));
     let Some(path) = path else { return Ok(Map::new()) };
-    let text = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    serde_json::from_slice(&text).map_err(|error| format!("{}: {error}", path.display()))
+    let text =
+        hyperscale_text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    serde_json::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// The options that flags and variables stand for. Flags weigh more.

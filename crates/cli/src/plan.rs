@@ -1,7 +1,7 @@
 //! `hyperscale plan`: what a test would do, without doing it.
 
 use hyperscale_report::{
-    Assumptions, Estimate, Outline, Point, WorkflowOutline, count, many, outline,
+    Assumptions, Estimate, Outline, Point, WorkflowOutline, count, many, outline, plain,
 };
 
 use crate::args::PlanArgs;
@@ -15,7 +15,10 @@ pub(crate) fn plan(args: &PlanArgs) -> Result<Exit, Failure> {
         say(&format!("{warning}\n"));
     }
     let assumptions = Assumptions::new(args.latency, run::cores(args.load.cores));
-    let outline = outline(&compiled.plan, assumptions);
+    let mut outline = outline(&compiled.plan, assumptions);
+    for data in &mut outline.data {
+        data.detected = compiled.detected.get(&data.name).cloned();
+    }
     if args.output == "json" {
         print_json(&outline)?
     } else {
@@ -135,6 +138,7 @@ fn shown(outline: &Outline) -> String {
             many(data.rows, "row"),
             data.pick
         ));
+        lines.extend(data.detected.iter().map(|form| format!("              {}", plain(form))));
     }
     for threshold in &outline.thresholds {
         lines.push(format!("threshold     {threshold}"));

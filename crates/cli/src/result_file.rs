@@ -1,5 +1,6 @@
 //! Reads a run from a file: the summary of `--out json`, or a full result, of any release.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::Path;
@@ -41,8 +42,8 @@ enum Unusable {
     TooLarge,
     #[error("it is {0}")]
     Other(&'static str),
-    #[error("its text is neither UTF-8 nor UTF-16")]
-    Encoding,
+    #[error("its text is neither UTF-8 nor UTF-16 (line {})", .0.line)]
+    Encoding(hyperscale_text::DecodeError),
     #[error("it ends in the middle of its JSON, so it was cut off")]
     Truncated,
     #[error("it is not valid JSON: {0}")]
@@ -84,8 +85,7 @@ fn parse(bytes: &[u8]) -> Result<Stored, Unusable> {
         return Err(Unusable::TooLarge);
     }
     let text = decode(bytes)?;
-    // Editors of DOS end a file with Ctrl-Z.
-    let text = text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{feff}' | '\u{1a}'));
+    let text = text.trim();
     let keys = keys(text)?;
     let has = |key| keys.contains_key(key);
     let stored = if has("summary") && has("plan") {
@@ -107,21 +107,12 @@ fn parse(bytes: &[u8]) -> Result<Stored, Unusable> {
     Ok(stored)
 }
 
-/// PowerShell 5 redirects into UTF-16. JSON starts with an ASCII character, so a zero byte shows the
-/// byte order even without a mark.
-fn decode(bytes: &[u8]) -> Result<String, Unusable> {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0x1f, 0x8b, ..] | [b'P', b'K', 3, 4, ..] => {
-            return Err(Unusable::Other("a compressed archive"));
-        }
-        _ if bytes.starts_with(b"SQLite format 3") => return Err(Unusable::Other("a database")),
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => return Err(Unusable::Encoding),
-        [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, _, ..] => u16::from_be_bytes,
-        _ => return str::from_utf8(bytes).map(str::to_owned).map_err(|_where| Unusable::Encoding),
-    };
-    let units = bytes.as_chunks().0.iter().copied().map(unit);
-    char::decode_utf16(units).collect::<Result<_, _>>().map_err(|_which| Unusable::Encoding)
+fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Unusable> {
+    match bytes {
+        [0x1f, 0x8b, ..] | [b'P', b'K', 3, 4, ..] => Err(Unusable::Other("a compressed archive")),
+        _ if bytes.starts_with(b"SQLite format 3") => Err(Unusable::Other("a database")),
+        _ => Ok(hyperscale_text::decode(bytes).map_err(Unusable::Encoding)?.text),
+    }
 }
 
 /// The keys of the one JSON object that a file must have.

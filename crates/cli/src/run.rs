@@ -10,15 +10,18 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use base64::Engine as _;
-use hyperscale_gate::DatacenterView;
+use hyper::body::Bytes;
+use hyperscale_gate::{DatacenterView, Reply, Request};
 use hyperscale_history::History;
 use hyperscale_k6::Script;
 use hyperscale_model::{ClientId, JobId};
-use hyperscale_node::{CpuQuota, Node, NodeConfig, TraceId, Transcript, TranscriptEntry};
+use hyperscale_node::{
+    CpuQuota, GateHandle, Node, NodeConfig, TraceId, Transcript, TranscriptEntry,
+};
 use hyperscale_plan::Plan;
 use hyperscale_report::{JobResult, plain};
 use hyperscale_testfile::Compiled;
-use hyperscale_web::{Accepted, Access, Limits, Submission, Token, Tokens};
+use hyperscale_web::{Accepted, Access, Blob, Limits, Problem, Submission, Token, Tokens};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
@@ -36,6 +39,7 @@ use crate::{debug, follow, history, k6, output, reach, source};
 
 /// How long a system within this process may take to be ready.
 const READY_WITHIN: Duration = Duration::from_secs(10);
+const LOCAL_CLIENT: &str = "local";
 /// Lines of `log` steps that may wait for the terminal; more are dropped.
 const LOG_LINES_MAX: usize = 1_000;
 
@@ -201,7 +205,7 @@ impl Local {
         outs: &[Out],
         opens: bool,
     ) -> Result<JobResult, Failure> {
-        let job = submit(&self.api, compiled).await?;
+        let job = self.submit(compiled).await?;
         let streaming = Streaming::start(outs, &self.api, job)?;
         if opens {
             self.open(&format!("run.html?run={job}"));
@@ -216,6 +220,30 @@ impl Local {
             streaming.finish(result.as_ref().ok()).await?;
         }
         result.map_err(|error| refused(&error))
+    }
+
+    /// Hands a test to the gate directly: over HTTP, its files would be in memory several times.
+    async fn submit(&self, compiled: Compiled) -> Result<JobId, Failure> {
+        let Compiled { plan, secrets, blobs, .. } = compiled;
+        hyperscale_protocols::check(&plan).map_err(|problem| {
+            Failure::new(Exit::Invalid, format!("the plan is invalid: {problem}"))
+        })?;
+        let blobs: Vec<Bytes> = blobs.into_iter().map(|(_, bytes)| bytes.into()).collect();
+        let (gate, key) = (gate_of(&self.node)?, submission_key()?);
+        submit_with(async || {
+            let (key, blobs, secrets) = (key.clone(), blobs.clone(), secrets.clone());
+            let request = Request::Submit { key, plan: plan.to_bytes(), blobs, secrets };
+            match gate.ask(ClientId::from(LOCAL_CLIENT), request).await {
+                Ok(Reply::Accepted { job }) => Ok(job),
+                // Nothing has waited yet, and the local gate is soon ready.
+                Ok(Reply::Error(error)) => {
+                    Err(ApiError::Refused(Problem { retry_after_seconds: None, ..error.into() }))
+                }
+                Ok(_) => Err(ApiError::Unreadable("it is not about the submission".to_owned())),
+                Err(error) => Err(ApiError::Unreadable(error.to_string())),
+            }
+        })
+        .await
     }
 
     /// Opens a page in the browser, and says its address: there may be no browser here.
@@ -274,9 +302,9 @@ async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
         Failure::internal("the operating system provides no random numbers", &error)
     })?;
     let secret = base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(secret);
-    let (client, access) = (ClientId::from("local"), Access::Admin);
+    let (client, access) = (ClientId::from(LOCAL_CLIENT), Access::Admin);
     let tokens = Tokens(vec![Token { client, access, secret: secret.clone() }]);
-    let gate = node.gate().ok_or_else(|| Failure::new(Exit::Internal, "the node has no gate"))?;
+    let gate = gate_of(node)?;
     tokio::spawn(async move {
         // Nobody else has the token.
         let limits = Limits { rate: None, ..Limits::DEFAULT };
@@ -305,22 +333,33 @@ async fn ready(api: &Api, cores: u32) -> Result<(), Failure> {
     }
 }
 
-/// Submits a test; repeated with the same key until the gate has decided.
-pub(crate) async fn submit(api: &Api, compiled: Compiled) -> Result<JobId, Failure> {
+fn gate_of(node: &Node) -> Result<GateHandle, Failure> {
+    node.gate().ok_or_else(|| Failure::new(Exit::Internal, "the node has no gate"))
+}
+
+fn submission_key() -> Result<String, Failure> {
     let mut key = [0; 16];
     getrandom::fill(&mut key)
         .map_err(|error| Failure::internal("the system gives no random numbers", &error))?;
-    let base64 = &base64::engine::general_purpose::STANDARD;
+    Ok(base64::engine::general_purpose::STANDARD.encode(key))
+}
+
+/// Submits a test over HTTP.
+pub(crate) async fn submit(api: &Api, compiled: Compiled) -> Result<JobId, Failure> {
     let submission = Submission {
-        key: base64.encode(key),
+        key: submission_key()?,
         plan: compiled.plan,
-        blobs: compiled.blobs.iter().map(|(_, bytes)| base64.encode(bytes)).collect(),
+        blobs: compiled.blobs.into_iter().map(|(_, bytes)| Blob(bytes)).collect(),
         secrets: compiled.secrets,
     };
+    submit_with(async || Ok(api.post::<Accepted>("/jobs", &submission).await?.job)).await
+}
+
+/// Repeats a submission, which has a key, until the gate has decided.
+async fn submit_with(send: impl AsyncFn() -> Result<JobId, ApiError>) -> Result<JobId, Failure> {
     for tries in 1.. {
-        match api.post::<Accepted>("/jobs", &submission).await {
-            Ok(accepted) => {
-                let job = accepted.job;
+        match send().await {
+            Ok(job) => {
                 tracing::info!(%job, trace_id = %TraceId::from(job), "job submitted");
                 return Ok(job);
             }

@@ -25,6 +25,7 @@ mod life;
 mod prepare;
 mod program;
 mod reporter;
+mod rows;
 mod run;
 mod schedule;
 mod scope;
@@ -60,7 +61,7 @@ pub use crate::windows::AttemptNews;
 use crate::core::Core;
 use crate::draws::Draws;
 use crate::iterations::Iterations;
-use crate::scope::Rows;
+use crate::rows::Rows;
 use crate::windows::Windows;
 
 /// One execution of a shard.

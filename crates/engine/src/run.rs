@@ -25,7 +25,7 @@ use crate::iterations::Iterations;
 use crate::lease::Lease;
 use crate::program::Program;
 use crate::reporter::Reporter;
-use crate::scope::Rows;
+use crate::rows::{LastRows, Rows};
 use crate::script::{Known, Meters, ScriptVu, is_scenario};
 use crate::tally::{Share, Tally};
 use crate::{CoreEvent, CoreNews, RunEnd, Shared, Stop, Transcript, Work};
@@ -66,6 +66,7 @@ pub(crate) struct Run {
     pub(crate) transcript: Option<Transcript>,
     /// Iterations that users may still take from what they share.
     pub(crate) iterations: Arc<Iterations>,
+    pub(crate) last_rows: LastRows,
     /// Whether users wait for unique rows to be leased.
     rows_wanted: Cell<RowsWanted>,
     /// Whether that has happened since users were last woken.
@@ -184,6 +185,7 @@ impl Run {
             bodies: Arc::clone(&common.bodies),
             transcript: common.transcript.clone(),
             iterations,
+            last_rows: LastRows::default(),
             rows_wanted: Cell::default(),
             has_new_rows: Cell::new(false),
             idle: RefCell::default(),

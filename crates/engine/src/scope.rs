@@ -1,50 +1,12 @@
 //! What expressions see: a user's variables, its rows of data, and the response that is looked at.
 
-use std::sync::Arc;
-
 use hyperscale_expr::{EvalError, ResponseFields, Scope};
 use hyperscale_model::SplitMix;
 use hyperscale_plan::expr::{Value, Var};
-use hyperscale_plan::{DataIndex, DataSource, Pick, Plan};
+use hyperscale_plan::{DataIndex, Pick};
 
 use crate::run::Run;
 use hyperscale_net::clock;
-
-/// The rows of a plan's data sources, read once for all cores of an attempt.
-#[derive(Debug)]
-pub(crate) struct Rows(Vec<Vec<Value>>);
-
-impl Rows {
-    pub(crate) fn read(
-        plan: &Plan,
-        blobs: &std::collections::BTreeMap<hyperscale_model::BlobHash, bytes::Bytes>,
-    ) -> Result<Self, String> {
-        plan.data
-            .iter()
-            .map(|source| read_source(source, blobs))
-            .collect::<Result<_, _>>()
-            .map(Self)
-    }
-}
-
-fn read_source(
-    source: &DataSource,
-    blobs: &std::collections::BTreeMap<hyperscale_model::BlobHash, bytes::Bytes>,
-) -> Result<Vec<Value>, String> {
-    let bytes = blobs.get(&source.blob).ok_or("the data file is missing on this worker")?;
-    let rows = serde_json::Deserializer::from_slice(bytes).into_iter::<serde_json::Value>();
-    rows.map(|row| {
-        let row = row.map_err(|error| format!("data `{}`: {error}", source.name))?;
-        Ok(match (&source.columns, row) {
-            (Some(columns), serde_json::Value::Array(fields)) => {
-                let fields = fields.iter().map(Value::from_json);
-                Value::Map(Arc::new(columns.iter().cloned().zip(fields).collect()))
-            }
-            (_, row) => Value::from_json(&row),
-        })
-    })
-    .collect()
-}
 
 /// What stays the same within an iteration.
 #[derive(Debug, Clone, Copy, Default)]
@@ -119,7 +81,7 @@ impl Scope for UserScope<'_> {
 impl UserScope<'_> {
     fn row(&self, index: DataIndex) -> Result<Value, EvalError> {
         let (Some(source), Some(rows)) =
-            (self.run.plan().data.get(index.get()), self.run.rows().0.get(index.get()))
+            (self.run.plan().data.get(index.get()), self.run.rows().of(index))
         else {
             return Err(EvalError("unknown data source".to_owned()));
         };
@@ -160,7 +122,8 @@ impl UserScope<'_> {
                 shuffled(self.place.row % count, count, &mut seed(self.place.row / count))
             }
         };
-        Ok(rows[usize::try_from(row).unwrap_or(0)].clone())
+        let row = usize::try_from(row).unwrap_or(0);
+        rows.get((index, source), row, &self.run.last_rows).map_err(EvalError)
     }
 }
 

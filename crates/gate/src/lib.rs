@@ -433,8 +433,11 @@ impl Gate {
                 self.note_fetch(now, from, hash, offset);
             }
             BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
-                if let Some(bytes) = self.blobs.on_chunk(now, hash, offset, total, &bytes) {
-                    self.on_blob(now, from, hash, bytes);
+                match self.blobs.on_chunk(now, hash, offset, total, &bytes) {
+                    Ok(Some(bytes)) => self.on_blob(now, from, hash, bytes),
+                    Ok(None) => {}
+                    // A submission that no majority stores is refused in time.
+                    Err(error) => self.malformed("blob", &error),
                 }
             }
             BlobTransfer::BlobMissing { hash } => {

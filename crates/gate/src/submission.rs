@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use hyperscale_blobs::hash_of;
 use hyperscale_model::{BlobHash, JobId, Time};
+use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_plan::{PLAN_BYTES_MAX, Plan, Secrets};
 
 use crate::reply::{Reply, RequestError, RequestErrorKind, RequestId};
@@ -25,6 +26,9 @@ pub(crate) struct Pending {
     /// Since when nothing but a decision is missing.
     proposed: Option<Time>,
 }
+
+// Whatever is accepted can be transferred.
+const _: () = assert!(DATA_BYTES_MAX as u64 <= hyperscale_blobs::BLOB_BYTES_MAX);
 
 impl Gate {
     pub(crate) fn submit(
@@ -87,6 +91,11 @@ impl Gate {
         };
         if let Some(missing) = read.secrets.iter().find(|name| !secrets.0.contains_key(*name)) {
             let message = format!("no value was submitted for the secret `{missing}`");
+            return refuse(RequestErrorKind::BadPlan, message);
+        }
+        if let Some(size) = blobs.iter().map(Bytes::len).find(|size| *size > DATA_BYTES_MAX) {
+            let message =
+                format!("a data file has {size} bytes, but at most {DATA_BYTES_MAX} are allowed");
             return refuse(RequestErrorKind::BadPlan, message);
         }
         let given: BTreeSet<_> = blobs.iter().map(|blob| hash_of(blob)).collect();

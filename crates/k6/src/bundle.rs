@@ -142,7 +142,7 @@ pub(crate) fn bundle(
                 let is_entry = name == all.bundle.entry;
                 let text = match source.filter(|_| is_entry) {
                     Some(source) => Ok(source.to_owned()),
-                    None => std::fs::read(path).map(|b| String::from_utf8_lossy(&b).into_owned()),
+                    None => std::fs::read(path).map(|bytes| code(&bytes)),
                 };
                 all.folders.insert(name.clone(), path.parent().unwrap_or(&root).to_owned());
                 (path.clone(), text.map_err(|error| format!("{name}: {error}"))?)
@@ -263,6 +263,14 @@ fn unsupported(name: &str) -> String {
         _ => "it is not supported yet",
     };
     format!("{instead}; docs/k6.md lists what is")
+}
+
+/// The text of a module. As in k6, a byte that is not valid, in a comment for example, does not stop it.
+fn code(bytes: &[u8]) -> String {
+    match hyperscale_text::decode_or_guess(bytes) {
+        Ok(text) => text.with_line_feeds().into_owned(),
+        Err(_not_unicode) => String::from_utf8_lossy(bytes).into_owned(),
+    }
 }
 
 /// One file: its function and what it names.

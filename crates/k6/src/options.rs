@@ -319,6 +319,7 @@ pub fn compile(
         blobs: blobs.into_iter().collect(),
         warnings: Vec::new(),
         outputs: Vec::new(),
+        detected: BTreeMap::new(),
     };
     let script = Script {
         warnings,

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_blobs::{Blobs, Peers};
+use hyperscale_blobs::{Blobs, Peers, TransferError};
 use hyperscale_model::{
     AttemptId, BlobHash, DatacenterId, Decision, Electorate, ElectorateChange, EndStatus, Fence,
     Incarnation, JobClock, JobId, NodeId, OverloadState, PartId, ProposalId, Role, Time,
@@ -169,6 +169,8 @@ pub enum Input {
     Blob { bytes: Bytes },
     /// A blob was stored. The bytes are now mapped from the disk and use no memory of the process.
     BlobStored { hash: BlobHash, bytes: Bytes },
+    /// The gate of this process holds a blob that was requested from a node, so no transfer is needed.
+    BlobShared { from: NodeId, hash: BlobHash, bytes: Bytes },
     /// The deadline that the role requested has passed.
     Tick,
 }
@@ -420,6 +422,11 @@ impl Manager {
                 self.peers.keep(now, hash);
             }
             Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
+            Input::BlobShared { from, hash, bytes } => {
+                if let Some(bytes) = self.blobs.on_whole(hash, bytes) {
+                    self.on_blob(now, from, hash, bytes);
+                }
+            }
             Input::Tick => {}
         }
         if self.is_halted {
@@ -727,10 +734,10 @@ impl Manager {
                 self.send(from, answer);
             }
             BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
-                if let Some(bytes) = self.blobs.on_chunk(now, hash, offset, total, &bytes) {
-                    self.outputs.push(Output::StoreBlob { hash, bytes });
-                    self.on_blob_stored(now, from, hash);
-                    self.accept_what_is_fetched(now);
+                match self.blobs.on_chunk(now, hash, offset, total, &bytes) {
+                    Ok(Some(bytes)) => self.on_blob(now, from, hash, bytes),
+                    Ok(None) => {}
+                    Err(error) => self.on_transfer_failed(from, hash, error),
                 }
             }
             BlobTransfer::BlobMissing { hash } => {
@@ -739,6 +746,26 @@ impl Manager {
                     error: format!("the data file {hash} is missing"),
                 });
                 self.on_blob_missing(now, from, hash);
+            }
+        }
+    }
+
+    fn on_blob(&mut self, now: Time, from: NodeId, hash: BlobHash, bytes: Bytes) {
+        self.outputs.push(Output::StoreBlob { hash, bytes });
+        self.on_blob_stored(now, from, hash);
+        self.accept_what_is_fetched(now);
+    }
+
+    /// Refuses the parts that wait for the blob, so that their jobs fail with the reason.
+    fn on_transfer_failed(&mut self, from: NodeId, hash: BlobHash, error: TransferError) {
+        self.event(Event::Malformed { what: "blob", error: error.to_string() });
+        let offers = self.offers.values().filter(|offered| offered.from == from);
+        let offers: Vec<_> =
+            offers.map(|it| (it.offer.part, it.offer.fence, it.offer.plan)).collect();
+        for (part, fence, plan) in offers {
+            if plan == hash || self.plan(plan).is_some_and(|plan| plan.blobs().contains(&hash)) {
+                let message = error.to_string();
+                self.refuse_part(from, part, fence, RefusePart::BadPlan { message });
             }
         }
     }

@@ -260,11 +260,16 @@ impl GateHost {
                 }
             }
             Output::StoreBlob { hash, bytes } => {
-                if let Some(bytes) = self.storage.put_blob(Role::Gate, hash, &bytes)? {
+                let mapped = self.storage.put_blob(Role::Gate, hash, &bytes)?;
+                self.storage.shelf.put(hash, mapped.as_ref().unwrap_or(&bytes));
+                if let Some(bytes) = mapped {
                     self.gate.handle(now, Input::BlobStored { hash, bytes });
                 }
             }
-            Output::DropBlobs { needed } => self.storage.drop_blobs(Role::Gate, &needed)?,
+            Output::DropBlobs { needed } => {
+                self.storage.shelf.retain(&needed);
+                self.storage.drop_blobs(Role::Gate, &needed)?;
+            }
             Output::StoreCheckpoint { job, checkpoint } => {
                 self.checkpoints.put(job, &checkpoint)?;
             }

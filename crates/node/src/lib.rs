@@ -26,6 +26,7 @@ mod observe;
 mod otlp;
 mod process;
 mod seal;
+mod shelf;
 mod storage;
 mod talk;
 mod timers;
@@ -577,7 +578,8 @@ impl Roles {
             settings.name.clone_from(&config.name);
             (settings.renewal, settings.drain_limit) = (timers.renewal, timers.drain);
             settings.stop_limit = timers.stop_limit;
-            let mut host = WorkerHost::new(settings, engine, memory, Arc::clone(&observer));
+            let (shelf, observer) = (storage.shelf.clone(), Arc::clone(&observer));
+            let mut host = WorkerHost::new(settings, engine, memory, shelf, observer);
             host.traces = traces(Role::Worker, identity);
             host.links.cluster = cluster;
             Some((host, identity, cores))

@@ -127,7 +127,12 @@ impl ManagerHost {
             Output::Removed => return Err(NodeError::Removed),
             Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
             Output::Leave => self.leave(now),
-            Output::Send { to, message } => self.links.send(to, &message),
+            Output::Send { to, message } => match self.storage.shelf.answer(&message) {
+                Some((hash, bytes)) => {
+                    self.manager.handle(now, Input::BlobShared { from: to, hash, bytes });
+                }
+                None => self.links.send(to, &message),
+            },
             Output::Propose { proposal, entry } => {
                 self.ledger.handle(now, LedgerInput::Propose { proposal, entry });
             }

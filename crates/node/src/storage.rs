@@ -33,6 +33,7 @@ use crate::drive::NodeError;
 use crate::mapped::map;
 use crate::migration::{DATA_FORMAT, migrate};
 use crate::seal::{Seal, Sealed};
+use crate::shelf::Shelf;
 
 /// Blobs that are larger than this are read from the disk.
 const IN_MEMORY_MAX: usize = 64 << 10;
@@ -41,6 +42,7 @@ const IN_MEMORY_MAX: usize = 64 << 10;
 #[derive(Debug, Clone)]
 pub(crate) struct Storage {
     root: Option<PathBuf>,
+    pub(crate) shelf: Shelf,
 }
 
 /// Who a node is.
@@ -89,12 +91,12 @@ impl Storage {
             let path = root.join(part);
             fs::create_dir_all(&path).map_err(disk(&path, "cannot create the directory"))?;
         }
-        Ok(Self { root: Some(root.to_owned()) })
+        Ok(Self { root: Some(root.to_owned()), shelf: Shelf::default() })
     }
 
     /// Keeps nothing.
-    pub(crate) const fn nowhere() -> Self {
-        Self { root: None }
+    pub(crate) fn nowhere() -> Self {
+        Self { root: None, shelf: Shelf::default() }
     }
 
     /// Whether others rely on what is kept here.

@@ -142,7 +142,8 @@ pub fn make_node(
             return Err(NodeError::Config(message));
         }
     }
-    let read = |path: &Path| fs::read_to_string(path).map_err(disk(path, "cannot read the file"));
+    let read =
+        |path: &Path| hyperscale_text::read(path).map_err(disk(path, "cannot read the file"));
     let ca_pem = read(&authority.join("ca.pem"))?;
     let ca_key = KeyPair::from_pem(&read(&authority.join("ca.key"))?)
         .map_err(|error| made("the authority's key", &error))?;
@@ -192,14 +193,15 @@ pub fn make_node(
 ///
 /// If the certificate cannot be read or the file cannot be written.
 pub fn revoke(authority: &Path, certificate: &Path) -> Result<PathBuf, NodeError> {
-    let bytes = fs::read(certificate).map_err(disk(certificate, "cannot read the file"))?;
-    let first = CertificateDer::pem_slice_iter(&bytes).next();
+    let text =
+        hyperscale_text::read(certificate).map_err(disk(certificate, "cannot read the file"))?;
+    let first = CertificateDer::pem_slice_iter(text.as_bytes()).next();
     let Some(Ok(first)) = first else {
         let message = format!("{} does not contain a certificate", certificate.display());
         return Err(NodeError::Config(message));
     };
     let path = authority.join(REVOKED);
-    let mut known = match fs::read_to_string(&path) {
+    let mut known = match hyperscale_text::read(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(disk(&path, "cannot read the file")(error)),
@@ -223,7 +225,8 @@ impl Certificates {
     pub fn read(directory: &Path) -> Result<Self, NodeError> {
         let read = |name: &str| {
             let path = directory.join(name);
-            fs::read(&path).map_err(disk(&path, "cannot read the file"))
+            let text = hyperscale_text::read(&path);
+            text.map(String::into_bytes).map_err(disk(&path, "cannot read the file"))
         };
         let unusable = |name: &str, error: &dyn std::fmt::Display| {
             NodeError::Config(format!("{}: {error}", directory.join(name).display()))
@@ -324,7 +327,7 @@ impl Revoked {
     /// The list, one certificate a line.
     fn list(&self, now: Instant) -> io::Result<String> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let list = match fs::read_to_string(&self.path) {
+        let list = match hyperscale_text::read(&self.path) {
             Ok(list) => list,
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => match &*last {

@@ -16,6 +16,7 @@ use crate::link::LinkEvent;
 use crate::links::{Change, Links};
 use crate::memory::{Gauge, Memory, release};
 use crate::observe::{Count, Observer, Part};
+use crate::shelf::Shelf;
 use crate::traces::{Traces, trace_of};
 
 /// How often lost threads are looked for.
@@ -37,6 +38,7 @@ pub(crate) struct WorkerHost {
     worker: Worker,
     engine: Engine,
     pub(crate) links: Links,
+    shelf: Shelf,
     observer: Arc<Observer>,
     next_check: Time,
     memory: Gauge,
@@ -52,12 +54,14 @@ impl WorkerHost {
         config: WorkerConfig,
         engine: Engine,
         memory: Gauge,
+        shelf: Shelf,
         observer: Arc<Observer>,
     ) -> Self {
         Self {
             worker: Worker::new(config),
             engine,
             links: Links::new(Arc::clone(&observer)),
+            shelf,
             observer,
             next_check: Time::ZERO,
             memory,
@@ -318,7 +322,12 @@ impl Host for WorkerHost {
             }
             for output in wanted {
                 match output {
-                    Output::Send { to, message } => self.links.send(to, &message),
+                    Output::Send { to, message } => match self.shelf.answer(&message) {
+                        Some((hash, bytes)) => {
+                            self.worker.handle(now, Input::BlobShared { hash, bytes })
+                        }
+                        None => self.links.send(to, &message),
+                    },
                     Output::Engine(command) => self.command(now, command),
                     Output::Event(event) => {
                         self.traces.on_worker(now, &event);

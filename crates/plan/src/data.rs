@@ -10,7 +10,7 @@ use crate::ir::is_default;
 pub struct DataSource {
     /// Its name.
     pub name: String,
-    /// Its rows: a blob of JSON values, one a line.
+    /// Its rows: a blob of JSON values, one a line, or of [packed rows](crate::packed_rows).
     pub blob: BlobHash,
     /// How many.
     pub rows: u64,

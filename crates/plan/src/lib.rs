@@ -26,6 +26,7 @@ pub mod limits;
 mod load;
 mod mask;
 mod net;
+pub mod packed_rows;
 mod rows;
 mod slice;
 mod steering;

@@ -32,6 +32,8 @@ pub const LOCALS_MAX: usize = 1_000;
 pub const COLLECT_MAX: u32 = 100_000;
 /// Data sources.
 pub const SOURCES_MAX: usize = 256;
+/// Bytes of a file of data or of a body, and of the blob that it becomes.
+pub const DATA_BYTES_MAX: usize = 64 << 20;
 /// Columns of a data source.
 pub const COLUMNS_MAX: usize = 1_000;
 /// VUs of a workflow.

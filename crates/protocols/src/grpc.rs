@@ -236,9 +236,9 @@ fn schema(keys: &Value, files: &Files) -> Result<DescriptorPool, String> {
                 .map_err(|error| format!("`{name}`: {error}"))?;
             continue;
         }
-        let source =
-            std::str::from_utf8(&bytes).map_err(|_error| format!("`{name}` is not valid UTF-8"))?;
-        sources.push((name, source.to_owned()));
+        let source = hyperscale_text::decode_or_guess(&bytes)
+            .map_err(|error| format!("`{name}`: {error}"))?;
+        sources.push((name, source.with_line_feeds().into_owned()));
     }
     if !sources.is_empty() || hashes.is_empty() {
         pool.add_file_descriptor_set(compile(sources)?).map_err(|error| error.to_string())?;

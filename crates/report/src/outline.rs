@@ -112,6 +112,9 @@ pub struct DataOutline {
     pub name: String,
     pub rows: u64,
     pub pick: &'static str,
+    /// The form that its file was found to have. A plan does not know it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detected: Option<String>,
 }
 
 /// What a test would do.
@@ -203,6 +206,7 @@ pub fn outline(plan: &Plan, assumptions: Assumptions) -> Outline {
             .map(|source| DataOutline {
                 name: source.name.clone(),
                 rows: source.rows,
+                detected: None,
                 pick: match source.pick {
                     Pick::Sequential => "sequential",
                     Pick::Random => "random",

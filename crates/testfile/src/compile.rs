@@ -16,10 +16,12 @@ mod steps;
 mod threshold;
 mod workflows;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::BlobHash;
+use hyperscale_text::{Encoding, Text};
 use sha2::{Digest as _, Sha256};
 
 use crate::diagnostics::{Collector, Diagnostic, Diagnostics, Draft, SourceText, Span};
@@ -30,7 +32,7 @@ use hyperscale_expr::nearest;
 use hyperscale_expr::{Budget, Names, Runtime, is_reserved};
 use hyperscale_plan::Secrets;
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::limits::{METRICS_MAX, NAME_CHARS_MAX, is_name};
+use hyperscale_plan::limits::{DATA_BYTES_MAX, METRICS_MAX, NAME_CHARS_MAX, is_name};
 use hyperscale_plan::units::shorten;
 use hyperscale_plan::{
     BuiltIn, CheckIndex, CheckName, DataSource, Metric, MetricKind, NetSettings, PLAN_BYTES_MAX,
@@ -55,14 +57,13 @@ const RESERVED_METRICS: [&str; 14] = [
     "checks",
     "vus",
 ];
-/// Largest file of data or of a body.
-const DATA_BYTES_MAX: usize = 64 << 20;
 /// Most bytes of all files together.
 const BLOB_BYTES_MAX: usize = 256 << 20;
 /// Largest file of a secret or of certificates.
 const SMALL_FILE_BYTES_MAX: usize = 256 << 10;
 
-/// Reads a file by its path, as the test has it, if it has at most so many bytes.
+/// Reads a file by its path, as the test has it. Of a file that exceeds the given limit, one byte more than
+/// that is enough.
 pub type ReadFile<'a> = &'a dyn Fn(&str, usize) -> Result<Vec<u8>, String>;
 
 /// What a test is compiled with.
@@ -74,7 +75,7 @@ pub struct CompileOptions<'a> {
     pub sets: &'a [(String, String)],
     /// The value of an environment variable; only declared ones are asked for.
     pub environment: &'a dyn Fn(&str) -> Option<String>,
-    /// Reads a file that the test names, refusing one with more bytes than given.
+    /// Reads a file that the test names.
     pub read_file: ReadFile<'a>,
     /// Reads a script that the test names.
     pub read_script: ReadScript<'a>,
@@ -116,6 +117,8 @@ pub struct Compiled {
     pub warnings: Vec<Diagnostic>,
     /// Files of results that the test asks for: kind and path, as `--out KIND=PATH` has them.
     pub outputs: Vec<(String, String)>,
+    /// The form that the file of each data source was found to have, in words, by the source's name.
+    pub detected: BTreeMap<String, String>,
 }
 
 /// Compiles a test file.
@@ -125,26 +128,7 @@ pub struct Compiled {
 /// Everything that is wrong with it, sorted by position.
 pub fn compile(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, Diagnostics> {
     let mut collector = Collector::default();
-    let lossy;
-    let text = if text.len() > FILE_BYTES_MAX {
-        let name = options.name;
-        let message = format!("{name} has more than {FILE_BYTES_MAX} bytes");
-        collector.push(Draft::error(Span::default(), message).nowhere().link("limits"));
-        ""
-    } else {
-        match std::str::from_utf8(text) {
-            Ok(text) => text.strip_prefix('\u{feff}').unwrap_or(text),
-            Err(error) => {
-                lossy = String::from_utf8_lossy(text).into_owned();
-                let start = u32::try_from(error.valid_up_to()).unwrap_or(u32::MAX);
-                let span = Span { source: 0, start, end: start.saturating_add(3) };
-                collector.push(
-                    Draft::error(span, "the file is not UTF-8").note("save the file as UTF-8"),
-                );
-                &lossy
-            }
-        }
-    };
+    let text = &*decode(text, options.name, &mut collector);
     let set_texts: Vec<String> =
         options.sets.iter().map(|(path, value)| format!("{path}={value}")).collect();
     let mut sources = vec![SourceText::new(options.name, text)];
@@ -167,11 +151,34 @@ pub fn compile(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, Di
     };
     let mut compiler = Compiler::new(options, collector);
     let plan = compiler.test(&root, text);
-    let Compiler { mut collector, secrets, blobs, unset, outputs, .. } = compiler;
+    let Compiler { mut collector, secrets, blobs, unset, outputs, detected, .. } = compiler;
     // What follows from a missing variable says nothing new.
     collector.forget_lines(&sources, |line| unset.iter().any(|name| line.contains(name)));
     let warnings = collector.finish(&sources)?;
-    Ok(Compiled { plan, secrets, blobs: blobs.into_iter().collect(), warnings, outputs })
+    Ok(Compiled { plan, secrets, blobs: blobs.into_iter().collect(), warnings, outputs, detected })
+}
+
+/// The text of a test file; after an error, as much of it as shows the place.
+fn decode<'t>(bytes: &'t [u8], name: &str, collector: &mut Collector) -> Cow<'t, str> {
+    if bytes.len() > FILE_BYTES_MAX {
+        let message = format!("{name} has more than {FILE_BYTES_MAX} bytes");
+        collector.push(Draft::error(Span::default(), message).nowhere().link("limits"));
+        return Cow::default();
+    }
+    let error = match hyperscale_text::decode(bytes) {
+        Ok(text) => return text.with_line_feeds(),
+        Err(error) => error,
+    };
+    let draft = match str::from_utf8(bytes) {
+        Err(at) if error.encoding == Encoding::UTF_8 => {
+            let start = u32::try_from(at.valid_up_to()).unwrap_or(u32::MAX);
+            let span = Span { source: 0, start, end: start.saturating_add(3) };
+            Draft::error(span, "the file is not UTF-8").note("save the file as UTF-8")
+        }
+        _ => Draft::error(Span::default(), format!("{name}: {error}")).nowhere(),
+    };
+    collector.push(draft);
+    String::from_utf8_lossy(bytes)
 }
 
 fn failed(collector: Collector, sources: &[SourceText<'_>]) -> Diagnostics {
@@ -268,6 +275,7 @@ struct Compiler<'n> {
     /// Declared variables without a value, as expressions name them.
     unset: Vec<String>,
     outputs: Vec<(String, String)>,
+    detected: BTreeMap<String, String>,
 }
 
 impl<'n> Compiler<'n> {
@@ -299,6 +307,7 @@ impl<'n> Compiler<'n> {
             step_count: 0,
             unset: Vec::new(),
             outputs: Vec::new(),
+            detected: BTreeMap::new(),
         }
     }
 
@@ -665,9 +674,7 @@ impl<'n> Compiler<'n> {
                     }
                     value
                 }),
-                (None, Some(node)) => self
-                    .small_file(node)
-                    .map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
+                (None, Some(node)) => self.secret_file(node),
                 _ => {
                     self.collector.push_once(
                         Draft::error(key.span, "a secret needs either `env` or `file`")
@@ -686,13 +693,41 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    /// A file that the test names, as text.
+    fn secret_file(&mut self, node: &Node) -> Option<String> {
+        let text = self.text_file(node, |text| text.text)?;
+        let value = text.trim_end_matches(['\r', '\n']);
+        if value.trim() != value {
+            let message = "the secret in this file begins or ends with white space, which is sent";
+            let note = "remove it from the file unless it belongs to the secret";
+            self.collector.push(Draft::warning(node.span, message).note(note).link("secrets"));
+        }
+        Some(value.to_owned())
+    }
+
+    /// A file that the test names, as lines of text.
     fn small_file(&mut self, node: &Node) -> Option<String> {
+        self.text_file(node, |text| text.with_line_feeds())
+    }
+
+    fn text_file(&mut self, node: &Node, form: fn(Text<'_>) -> Cow<'_, str>) -> Option<String> {
         let path = self.read(Some(node), Consts::text)?;
-        let bytes = (self.options.read_file)(&path, SMALL_FILE_BYTES_MAX).and_then(|bytes| {
-            String::from_utf8(bytes).map_err(|_not_text| "the file is not text".into())
-        });
-        self.ok(bytes.map_err(|error| cannot_read(node, &path, &error)))
+        let bytes = self.file(node, &path, SMALL_FILE_BYTES_MAX)?;
+        let text = hyperscale_text::decode(&bytes).map(|text| form(text).into_owned());
+        self.ok(text.map_err(|error| cannot_read(node, &path, error)))
+    }
+
+    /// The bytes of a file that the test names.
+    fn file(&mut self, node: &Node, path: &str, bytes_max: usize) -> Option<Vec<u8>> {
+        let draft = match (self.options.read_file)(path, bytes_max) {
+            Ok(bytes) if bytes.len() <= bytes_max => return Some(bytes),
+            Ok(_) => cannot_read(node, path, format!("it has more than {bytes_max} bytes"))
+                .link("limits"),
+            Err(error) => cannot_read(node, path, error)
+                .note("paths are relative to the test file")
+                .link("values"),
+        };
+        self.collector.push_once(draft);
+        None
     }
 
     /// Keeps bytes that travel beside the plan.
@@ -796,10 +831,8 @@ impl<'n> Compiler<'n> {
     }
 }
 
-fn cannot_read(node: &Node, path: &str, error: &str) -> Draft {
+fn cannot_read(node: &Node, path: &str, error: impl std::fmt::Display) -> Draft {
     Draft::error(node.span, format!("cannot read the file `{}`: {error}", shorten(path)))
-        .note("paths are relative to the test file")
-        .link("values")
 }
 
 /// A scalar without placeholders as JSON.

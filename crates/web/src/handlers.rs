@@ -7,7 +7,6 @@ use axum::extract::{Extension, FromRequestParts, Path, Request, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base64::Engine as _;
 use hyperscale_gate::{Reply, Request as Ask};
 use hyperscale_model::{ClientId, JobId, NodeId};
 use hyperscale_node::Part;
@@ -60,14 +59,7 @@ pub(crate) async fn submit(
         let message = format!("the plan is invalid: {problem}");
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-plan", &message)
     })?;
-    // Each text is dropped as soon as it is decoded.
-    let blobs = (submission.blobs.into_iter())
-        .map(|text| base64::engine::general_purpose::STANDARD.decode(text).map(Into::into))
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| {
-            let message = format!("a data file in `blobs` is not valid Base64: {error}");
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", &message)
-        })?;
+    let blobs = submission.blobs.into_iter().map(|blob| blob.0.into()).collect();
     let (key, plan, secrets) = (submission.key, submission.plan.to_bytes(), submission.secrets);
     match api.ask(client, Ask::Submit { key, plan, blobs, secrets }).await? {
         Reply::Accepted { job } => {

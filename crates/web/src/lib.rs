@@ -6,6 +6,7 @@
 //!
 //! Errors are `application/problem+json` (RFC 9457) with a stable `type`.
 
+mod blob;
 mod body;
 mod connections;
 mod counts;
@@ -42,6 +43,7 @@ use hyperscale_plan::{Plan, Secrets};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
+pub use crate::blob::Blob;
 pub use crate::drafts::{Checked, Draft, KnownTest, Mistake, Needed};
 pub use crate::limits::Limits;
 pub use crate::openapi::document as openapi;
@@ -73,7 +75,7 @@ pub struct Submission {
     pub plan: Plan,
     /// The blobs that the plan names, in base64.
     #[serde(default)]
-    pub blobs: Vec<String>,
+    pub blobs: Vec<Blob>,
     /// The values of its secrets.
     #[serde(default)]
     pub secrets: Secrets,

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_blobs::Blobs;
+use hyperscale_blobs::{Blobs, TransferError};
 use hyperscale_metrics::WindowFigures;
 use hyperscale_model::{AttemptId, BlobHash, DeltaSeq, Fence, NodeId, Pressure, Time, Version};
 use hyperscale_plan::expr::Value;
@@ -107,6 +107,8 @@ pub enum Input {
     Disconnected { manager: NodeId },
     /// A message from a manager arrived.
     Message { from: NodeId, message: Message },
+    /// The gate of this process holds a blob that was requested, so no transfer is needed.
+    BlobShared { hash: BlobHash, bytes: Bytes },
     /// An event of the load engine.
     Engine(EngineEvent),
     /// Current memory usage and its limit.
@@ -373,6 +375,11 @@ impl Worker {
                 self.managers.remove(&manager);
             }
             Input::Message { from, message } => self.on_message(now, from, message),
+            Input::BlobShared { hash, bytes } => {
+                if self.blobs.on_whole(hash, bytes).is_some() {
+                    self.prepare_what_is_fetched(now);
+                }
+            }
             Input::Engine(event) => self.on_engine(now, event),
             Input::Memory { used, limit } => self.on_memory(now, Memory { used, limit }),
             Input::Drain => self.on_drain(now),
@@ -644,8 +651,10 @@ impl Worker {
     fn on_blob_message(&mut self, now: Time, from: NodeId, message: BlobTransfer) {
         match message {
             BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
-                if self.blobs.on_chunk(now, hash, offset, total, &bytes).is_some() {
-                    self.prepare_what_is_fetched(now);
+                match self.blobs.on_chunk(now, hash, offset, total, &bytes) {
+                    Ok(Some(_)) => self.prepare_what_is_fetched(now),
+                    Ok(None) => {}
+                    Err(error) => self.on_transfer_failed(from, hash, error),
                 }
             }
             BlobTransfer::BlobMissing { hash } => self.on_blob_missing(from, hash),
@@ -797,6 +806,22 @@ impl Worker {
     fn give_up(&mut self, id: AttemptId, why: RefuseAttempt) {
         if let Some(attempt) = self.attempts.remove(&id) {
             self.refuse(attempt.offered_by, id, attempt.assignment.fence, why);
+        }
+    }
+
+    /// Refuses the attempts that wait for the blob, so that the manager hears the reason.
+    fn on_transfer_failed(&mut self, from: NodeId, hash: BlobHash, error: TransferError) {
+        let needs_it = |plan: BlobHash| {
+            let read = || Plan::from_bytes(self.blobs.get(plan)?).ok();
+            plan == hash || read().is_some_and(|plan| plan.blobs().contains(&hash))
+        };
+        let stranded = self.attempts.iter().filter(|(_, attempt)| {
+            attempt.phase == Phase::Fetching
+                && attempt.offered_by == from
+                && needs_it(attempt.assignment.plan)
+        });
+        for id in stranded.map(|(&id, _)| id).collect::<Vec<_>>() {
+            self.give_up(id, bad_plan(error));
         }
     }
 

@@ -39,9 +39,9 @@ impl File {
         let cannot = |error: &std::io::Error| {
             Failure::caused(Exit::Io, &format!("cannot read the configuration {name}"), error)
         };
-        let mut text = String::new();
         let file = std::fs::File::open(path).map_err(|error| cannot(&error))?;
-        file.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(|error| cannot(&error))?;
+        let text = hyperscale_text::read_from(file.take(FILE_BYTES_MAX));
+        let text = text.map_err(|error| cannot(&error))?;
         Self::parse(&name, &text)
     }
 

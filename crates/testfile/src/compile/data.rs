@@ -1,21 +1,33 @@
-//! Sources of rows: files become blobs with one JSON value a line.
+//! Sources of rows: files become blobs.
+
+mod json;
+mod table;
 
 use std::collections::BTreeSet;
 
-use super::{Compiler, DATA_BYTES_MAX, Fields, cannot_read, items};
+use super::{Compiler, DATA_BYTES_MAX, Fields, items};
 use crate::diagnostics::Draft;
 use crate::shape::Consts;
 use crate::yaml::Node;
 use hyperscale_expr::SourceNames;
-use hyperscale_expr::select;
 use hyperscale_plan::expr::functions::Ty;
 use hyperscale_plan::limits::{COLUMNS_MAX, SOURCES_MAX};
 use hyperscale_plan::{DataIndex, DataSource, Datacenters, OnEnd, Per, Pick, Plan};
+use hyperscale_tables::TooLarge;
+use hyperscale_text::Encoding;
 
-/// Most values in a JSON file: as a tree each takes about a hundred bytes.
-const JSON_VALUES_MAX: usize = 2_000_000;
-
-const ORIGINS: &[&str] = &["csv", "json", "jsonl", "values"];
+const ORIGINS: &[&str] = &["csv", "xlsx", "json", "jsonl", "values"];
+/// Keys that only some origins have.
+const OPTIONS: [(&str, &[&str]); 7] = [
+    ("columns", &["csv", "xlsx"]),
+    ("skip", &["csv", "xlsx"]),
+    ("trim", &["csv", "xlsx"]),
+    ("delimiter", &["csv"]),
+    ("sheet", &["xlsx", "csv"]),
+    ("encoding", &["csv", "json", "jsonl"]),
+    ("at", &["json"]),
+];
+const TOO_LARGE: TooLarge = TooLarge { bytes_max: DATA_BYTES_MAX };
 
 /// Rows as they travel.
 #[derive(Default)]
@@ -26,6 +38,8 @@ struct Rows {
     columns: Option<Vec<String>>,
     /// What fields the rows have, as long as all have names.
     fields: Option<BTreeSet<String>>,
+    /// The form of their file, in words.
+    detected: Option<String>,
 }
 
 impl Rows {
@@ -34,6 +48,11 @@ impl Rows {
     }
 
     fn push(&mut self, row: &serde_json::Value) -> Result<(), String> {
+        self.push_text(&row.to_string(), row).map_err(|error| error.to_string())
+    }
+
+    /// Adds a row by its JSON text, in which numbers have their own digits.
+    fn push_text(&mut self, text: &str, row: &serde_json::Value) -> Result<(), TooLarge> {
         match (row.as_object(), &mut self.fields) {
             (Some(object), Some(fields)) => {
                 fields.extend(object.keys().take(COLUMNS_MAX).cloned());
@@ -43,17 +62,13 @@ impl Rows {
             }
             (_, fields) => *fields = None,
         }
-        self.write(row)
-    }
-
-    fn write(&mut self, row: &impl serde::Serialize) -> Result<(), String> {
-        serde_json::to_writer(&mut self.lines, row).map_err(|error| error.to_string())?;
+        // Strings of JSON contain no line break.
+        for line in text.split(['\r', '\n']) {
+            self.lines.extend_from_slice(line.trim_ascii().as_bytes());
+        }
         self.lines.push(b'\n');
         self.count += 1;
-        if self.lines.len() > 2 * DATA_BYTES_MAX {
-            return Err(format!("its rows have more than {} bytes", 2 * DATA_BYTES_MAX));
-        }
-        Ok(())
+        if self.lines.len() > DATA_BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
     }
 }
 
@@ -104,7 +119,8 @@ impl<'n> Compiler<'n> {
             let ty = if rows.columns.is_some() { Ty::Text } else { Ty::Any };
             let blob = self.blob(key.span, rows.lines);
             self.runtime.data.push(SourceNames { name: name.clone(), fields: known, ty });
-            let Rows { count, columns, .. } = Rows { lines: Vec::new(), fields: None, ..rows };
+            self.detected.extend(rows.detected.map(|detected| (name.clone(), detected)));
+            let (count, columns) = (rows.count, rows.columns);
             self.data.push(DataSource { name, blob, rows: count, columns, pick, on_end, per });
         }
     }
@@ -178,7 +194,7 @@ impl<'n> Compiler<'n> {
             let name = key.as_text().unwrap_or_default();
             self.collector.push(
                 Draft::error(key.span, format!("the data source `{name}` has no rows"))
-                    .note("specify one of `csv`, `json`, `jsonl` and `values`")
+                    .note("specify one of `csv`, `xlsx`, `json`, `jsonl` and `values`")
                     .link("data"),
             );
             return None;
@@ -193,11 +209,11 @@ impl<'n> Compiler<'n> {
             return None;
         }
         let kind = origin_key.as_text().unwrap_or_default();
-        for (name, belongs) in [("columns", "csv"), ("delimiter", "csv"), ("at", "json")] {
+        for (name, origins) in OPTIONS {
             if let Some((key, _)) = fields.entry(name)
-                && kind != belongs
+                && !origins.contains(&kind)
             {
-                let message = format!("`{name}` requires `{belongs}`");
+                let message = format!("`{name}` requires `{}`", origins.join("` or `"));
                 self.collector.push(Draft::error(key.span, message).link("data"));
             }
         }
@@ -205,20 +221,14 @@ impl<'n> Compiler<'n> {
             self.values(origin)
         } else {
             let path = self.read(Some(origin), Consts::text)?;
-            let rows = (self.options.read_file)(&path, DATA_BYTES_MAX)
-                .map_err(|error| cannot_read(origin, &path, &error))
-                .and_then(|bytes| {
-                    match kind {
-                        "csv" => self.csv(&bytes, fields),
-                        "jsonl" => json_lines(&bytes),
-                        _ => self.json(&bytes, fields),
-                    }
-                    .map_err(|problem| {
-                        let problem: Draft = problem.into_draft(origin, &path);
-                        problem.link("data")
-                    })
-                });
-            self.ok(rows)?
+            let bytes = self.file(origin, &path, DATA_BYTES_MAX)?;
+            let file = DataFile { node: origin, path: &path, fields };
+            let rows = match kind {
+                "json" => self.json(&bytes, file),
+                "jsonl" => self.json_lines(&bytes, file),
+                _ => self.table(bytes, file),
+            };
+            rows.map_err(|draft| self.collector.push_once(draft.link("data"))).ok()?
         };
         if rows.count == 0 {
             self.collector
@@ -238,119 +248,32 @@ impl<'n> Compiler<'n> {
         rows
     }
 
-    fn csv(&self, bytes: &[u8], fields: Fields<'n>) -> Result<Rows, Problem> {
-        let delimiter = match fields.get("delimiter") {
-            None => b',',
-            Some(node) => match self.consts.text(node).map_err(Problem::There)?.as_bytes() {
-                b"\\t" => b'\t',
-                [delimiter] => *delimiter,
-                _ => {
-                    let draft =
-                        Draft::error(node.span, "the delimiter must be one ASCII character");
-                    return Err(Problem::There(draft));
-                }
-            },
+    fn encoding(&self, fields: Fields<'n>) -> Result<Option<Encoding>, Draft> {
+        let Some(node) = fields.get("encoding") else { return Ok(None) };
+        let label = self.consts.text(node)?;
+        let unknown = || {
+            Draft::error(node.span, format!("unknown encoding `{label}`"))
+                .note("examples: `utf-8`, `windows-1252`, `windows-1251`, `shift_jis`, `gbk`")
         };
-        let given: Option<Vec<String>> = match fields.get("columns") {
-            None => None,
-            Some(node) => {
-                let texts = self.consts.texts(node).map_err(Problem::There)?;
-                Some(texts.into_iter().map(|(text, _)| text).collect())
-            }
-        };
-        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-        let mut reader = csv::ReaderBuilder::new()
-            .delimiter(delimiter)
-            .has_headers(false)
-            .flexible(true)
-            .from_reader(bytes);
-        let mut rows = Rows::default();
-        let mut columns = given;
-        let mut record = csv::StringRecord::new();
-        while reader.read_record(&mut record).map_err(|error| Problem::File(error.to_string()))? {
-            if columns.is_none() {
-                columns = Some(record.iter().map(|name| name.trim().to_owned()).collect());
-                continue;
-            }
-            let expected = columns.as_ref().map_or(0, Vec::len);
-            if record.len() != expected {
-                let line = record.position().map_or(0, csv::Position::line);
-                let found = record.len();
-                let message = format!("line {line} has {found} fields, expected {expected}");
-                return Err(Problem::File(message));
-            }
-            let row: Vec<&str> = record.iter().collect();
-            rows.write(&row).map_err(Problem::File)?;
-        }
-        let columns = columns.unwrap_or_default();
-        let mut seen = BTreeSet::new();
-        for column in &columns {
-            if column.is_empty() || !seen.insert(column) {
-                let message = format!("empty or duplicate column name: `{column}`");
-                return Err(Problem::File(message));
-            }
-        }
-        if columns.len() > COLUMNS_MAX {
-            return Err(Problem::File(format!("it has more than {COLUMNS_MAX} columns")));
-        }
-        rows.columns = Some(columns);
-        Ok(rows)
-    }
-
-    fn json(&self, bytes: &[u8], fields: Fields<'n>) -> Result<Rows, Problem> {
-        let values = bytes.iter().filter(|byte| b",[{".contains(byte)).count();
-        if values > JSON_VALUES_MAX {
-            let message = format!("it has more than {JSON_VALUES_MAX} values; write it as `jsonl`");
-            return Err(Problem::File(message));
-        }
-        let json: serde_json::Value =
-            serde_json::from_slice(bytes).map_err(|error| Problem::File(error.to_string()))?;
-        let at = fields.get("at");
-        let path = match at {
-            Some(node) => self.consts.text(node).map_err(Problem::There)?,
-            None => "$".to_owned(),
-        };
-        let found = select(&path, &json).map_err(|error| match at {
-            Some(node) => Problem::There(Draft::error(
-                node.span,
-                format!("invalid JSONPath `{path}`: {error}"),
-            )),
-            None => Problem::File(error),
-        })?;
-        let mut rows = Rows::new();
-        for row in &found {
-            rows.push(row).map_err(Problem::File)?;
-        }
-        Ok(rows)
+        Encoding::named(&label).map(Some).ok_or_else(unknown)
     }
 }
 
-/// Where a problem with rows lies.
-enum Problem {
-    /// In the file.
-    File(String),
-    /// In the test.
-    There(Draft),
+/// The file of a data source.
+#[derive(Clone, Copy)]
+struct DataFile<'a, 'n> {
+    node: &'n Node,
+    path: &'a str,
+    /// The keys of the source.
+    fields: Fields<'n>,
 }
 
-impl Problem {
-    fn into_draft(self, node: &Node, path: &str) -> Draft {
-        match self {
-            Self::File(problem) => Draft::error(node.span, format!("`{path}`: {problem}")),
-            Self::There(draft) => draft,
-        }
+impl DataFile<'_, '_> {
+    fn error(self, problem: impl std::fmt::Display) -> Draft {
+        Draft::error(self.node.span, format!("`{}`: {problem}", self.path))
     }
-}
 
-fn json_lines(bytes: &[u8]) -> Result<Rows, Problem> {
-    let mut rows = Rows::new();
-    for (at, line) in bytes.split(|byte| *byte == b'\n').enumerate() {
-        if line.iter().all(u8::is_ascii_whitespace) {
-            continue;
-        }
-        let row: serde_json::Value = serde_json::from_slice(line)
-            .map_err(|error| Problem::File(format!("line {}: {error}", at + 1)))?;
-        rows.push(&row).map_err(Problem::File)?;
+    fn warning(self, doubt: impl std::fmt::Display) -> Draft {
+        Draft::warning(self.node.span, format!("`{}`: {doubt}", self.path)).link("data")
     }
-    Ok(rows)
 }

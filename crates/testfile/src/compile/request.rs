@@ -6,7 +6,7 @@ use base64::Engine as _;
 use hyperscale_model::{BlobHash, Outcome};
 
 use super::steps::Place;
-use super::{Compiler, DATA_BYTES_MAX, Fields, cannot_read, items_or_one, scalar_json};
+use super::{Compiler, DATA_BYTES_MAX, Fields, items_or_one, scalar_json};
 use crate::diagnostics::{Draft, Span};
 use crate::habits;
 use crate::keys::{AUTH, BODIES, CAPTURE, METHODS};
@@ -467,9 +467,7 @@ impl<'n> Compiler<'n> {
     /// A file that is sent: its path and its content.
     pub(super) fn body_file(&mut self, node: &Node) -> Option<(String, BlobHash)> {
         let path = self.read(Some(node), Consts::text)?;
-        let bytes = (self.options.read_file)(&path, DATA_BYTES_MAX)
-            .map_err(|error| cannot_read(node, &path, &error));
-        let bytes = self.ok(bytes)?;
+        let bytes = self.file(node, &path, DATA_BYTES_MAX)?;
         Some((path, self.blob(node.span, bytes)))
     }
 

@@ -1,6 +1,6 @@
 //! The keys of data files and secrets.
 
-use hyperscale_protocols::spec::Kind::{Choice, File, Json, List, Text};
+use hyperscale_protocols::spec::Kind::{Bool, Choice, Count, File, Json, List, Text};
 use hyperscale_protocols::spec::{Section, key};
 
 use super::TEXTS;
@@ -21,12 +21,37 @@ pub(crate) static DATA: Section = Section {
     name: "data",
     heading: "Data",
     anchor: "data",
-    doc: "Each iteration gets one row of each data source that it uses; `${users.name}` is a field of the row. Specify exactly one of `csv`, `json`, `jsonl` and `values`. Files can have up to 64 MiB. With `pick: unique`, no row is used twice in the whole test, across all workers and datacenters, even if nodes fail: rows that a lost worker may have sent are not used again, and the report counts them as possibly sent. The rows are divided among datacenters, workers, and the workflows that use the data source; the report shows how many were left over. With `on_end: recycle`, the rows are reused from the start.\n\nA row that `each_vu.setup` reads belongs to the VU: its teardown reads the same one, and with `per: vu` its iterations do too. VUs have different rows while the rows last, across workflows, workers, and datacenters. With `pick: unique` they never share one, iterations do not draw the rows of VUs, and too few rows for all VUs are an error. See [Log in with an account for each VU](guides/accounts.md).",
+    doc: "Each iteration gets one row of each data source that it uses; `${users.name}` is a field of the row. Specify exactly one of `csv`, `xlsx`, `json`, `jsonl` and `values`. Files can have up to 64 MiB. Encodings, delimiters, title rows, and empty rows are detected; see [Use data files](guides/data-files.md). With `pick: unique`, no row is used twice in the whole test, across all workers and datacenters, even if nodes fail: rows that a lost worker may have sent are not used again, and the report counts them as possibly sent. The rows are divided among datacenters, workers, and the workflows that use the data source; the report shows how many were left over. With `on_end: recycle`, the rows are reused from the start.\n\nA row that `each_vu.setup` reads belongs to the VU: its teardown reads the same one, and with `per: vu` its iterations do too. VUs have different rows while the rows last, across workflows, workers, and datacenters. With `pick: unique` they never share one, iterations do not draw the rows of VUs, and too few rows for all VUs are an error. See [Log in with an account for each VU](guides/accounts.md).",
     required: &[],
     keys: &[
         key("csv", File, "", "CSV file; all fields are text"),
-        key("columns", TEXTS, "header row", "Column names, for CSV files without a header row"),
-        key("delimiter", Text, ",", "Column delimiter of the CSV file"),
+        key("xlsx", File, "", "Excel workbook; all fields are text"),
+        key("sheet", Text, "first with data", "Sheet of the workbook"),
+        key("columns", TEXTS, "header row", "Column names, for tables without a header row"),
+        key(
+            "delimiter",
+            Text,
+            "detected",
+            "Column delimiter of the CSV file; `,`, `;`, tabs, and `|` are detected",
+        ),
+        key(
+            "skip",
+            Count,
+            "detected",
+            "Number of lines before the header row or, with `columns`, before the data",
+        ),
+        key(
+            "trim",
+            Bool,
+            "as the header row",
+            "Remove spaces around values of a table that are not in quotes",
+        ),
+        key(
+            "encoding",
+            Text,
+            "detected",
+            "Encoding of the file, such as `windows-1251`; Unicode and Windows-1252 are detected",
+        ),
         key("json", File, "", "JSON file"),
         key("at", Text, "$", "JSONPath of the rows in the JSON file"),
         key("jsonl", File, "", "File with one JSON value per line"),

@@ -44,7 +44,7 @@ fn files_without_a_test_are_refused() {
     refuses(b"\x7fELF\x02\x01\x01\x00\x00\xff\xfe\x00", &["test.yaml", "UTF-8"]);
     refuses(&[0; 1000], &["test.yaml"]);
     refuses(b"\xef\xbb\xbf", &["test.yaml"]);
-    refuses(b"\xff\xfeh\0e\0l\0l\0o\0", &["test.yaml", "UTF-8"]);
+    refuses(b"\xff\xfeh\0e\0l\0l\0o", &["test.yaml", "UTF-16LE", "UTF-8"]);
 }
 
 #[test]

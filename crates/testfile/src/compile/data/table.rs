@@ -1,0 +1,70 @@
+//! Rows of CSV files and workbooks.
+
+use hyperscale_plan::limits::{COLUMNS_MAX, DATA_BYTES_MAX};
+use hyperscale_plan::packed_rows;
+use hyperscale_tables::Options;
+
+use super::{Compiler, DataFile, Fields, Rows, TOO_LARGE};
+use crate::diagnostics::Draft;
+
+impl<'n> Compiler<'n> {
+    pub(super) fn table(&mut self, bytes: Vec<u8>, file: DataFile<'_, 'n>) -> Result<Rows, Draft> {
+        let (mut packed, mut count) = (Vec::new(), 0);
+        let table =
+            hyperscale_tables::read(&bytes, &self.table_options(file.fields)?, &mut |row| {
+                packed_rows::push(&mut packed, row);
+                count += 1;
+                if packed.len() > DATA_BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
+            });
+        // The file, the packed rows, and their JSON are never all in memory.
+        drop(bytes);
+        let table = table.map_err(|error| file.error(error))?;
+        if table.columns.len() > COLUMNS_MAX {
+            return Err(file.error(format!("it has more than {COLUMNS_MAX} columns")));
+        }
+        table.doubts.iter().for_each(|doubt| self.collector.push(file.warning(doubt)));
+        // Workers of all releases read JSON lines.
+        let lines = json_lines(&packed).map_err(|error| file.error(error))?.unwrap_or(packed);
+        let (columns, detected) = (Some(table.columns), Some(table.detected.to_string()));
+        Ok(Rows { lines, count, columns, fields: None, detected })
+    }
+
+    fn table_options(&self, fields: Fields<'n>) -> Result<Options, Draft> {
+        let consts = &self.consts;
+        let delimiter = |node| match consts.text(node)?.as_bytes() {
+            b"\\t" => Ok(b'\t'),
+            [delimiter] if !b"\"\r\n".contains(delimiter) => Ok(*delimiter),
+            _ => Err(Draft::error(
+                node.span,
+                "the delimiter must be one ASCII character, and no quote or line break",
+            )),
+        };
+        let columns = fields.get("columns").map(|node| consts.texts(node)).transpose()?;
+        let skip = fields.get("skip").map(|node| consts.count_u32(node, 0, u32::MAX));
+        Ok(Options {
+            columns: columns.map(|names| names.into_iter().map(|(name, _)| name).collect()),
+            delimiter: fields.get("delimiter").map(delimiter).transpose()?,
+            encoding: self.encoding(fields)?,
+            skip: skip.transpose()?.map(|lines| lines as usize),
+            trim: fields.get("trim").map(|node| consts.bool(node)).transpose()?,
+            sheet: fields.get("sheet").map(|node| consts.text(node)).transpose()?,
+        })
+    }
+}
+
+/// The rows as lists of JSON, unless they are then too large for a blob.
+fn json_lines(packed: &[u8]) -> Result<Option<Vec<u8>>, Box<dyn std::error::Error>> {
+    let (mut lines, mut row) = (Vec::new(), Vec::new());
+    for start in packed_rows::starts(packed) {
+        row.clear();
+        for value in packed_rows::values(&packed[start..]) {
+            row.push(value?);
+        }
+        serde_json::to_writer(&mut lines, &row)?;
+        lines.push(b'\n');
+        if lines.len() > DATA_BYTES_MAX {
+            return Ok(None);
+        }
+    }
+    Ok(Some(lines))
+}
