@@ -299,9 +299,9 @@ impl Api {
         self.stream(&format!("/jobs/{job}/events"), after).await
     }
 
-    /// The same from the first event on, with what charts are drawn from.
+    /// The same from the first event on, with what outputs need.
     pub(crate) async fn charts(&self, job: JobId) -> Result<Events, ApiError> {
-        self.stream(&format!("/jobs/{job}/events?charts"), 0).await
+        self.stream(&format!("/jobs/{job}/events?charts&metrics"), 0).await
     }
 
     async fn stream(&self, path: &str, after: u64) -> Result<Events, ApiError> {

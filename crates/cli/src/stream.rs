@@ -150,7 +150,7 @@ async fn watch(gate: GateHandle, job: JobId, outputs: Vec<Output>) {
             tracing::warn!(%job, %error, "cannot note it");
         }
     };
-    let (mut after, mut seen, mut until) = (0, ChartsSeen::default(), 0);
+    let (mut after, mut seen, mut until) = (0, ChartsSeen::WITH_METRICS, 0);
     loop {
         let ask = Request::Watch { job, after, charts: Some(seen) };
         match gate.ask(ClientId::from("outputs"), ask).await {
@@ -180,8 +180,8 @@ async fn watch(gate: GateHandle, job: JobId, outputs: Vec<Output>) {
         Ok(Reply::Results(result)) => Some(result),
         _ => None,
     };
-    let windows = result.iter().flat_map(|result| &result.charts.windows);
-    windows.for_each(|window| exporter.window(window));
+    let windows = result.iter().flat_map(|result| result.windows_with_metrics());
+    windows.for_each(|window| exporter.window(&window));
     let finish = move || exporter.finish(result.as_ref().map(|result| &result.summary), FINISH_MAX);
     match tokio::task::spawn_blocking(finish).await {
         Ok(deliveries) => {

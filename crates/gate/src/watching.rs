@@ -44,6 +44,21 @@ pub struct ChartsSeen {
     pub until: Duration,
     /// Windows in which something was counted after this time of the job are new again.
     pub changed: Duration,
+    /// Set if windows are wanted with their metrics, which outputs need and charts do not.
+    #[serde(default)]
+    pub has_metrics: bool,
+}
+
+impl ChartsSeen {
+    /// Nothing yet, for an output.
+    pub const WITH_METRICS: Self =
+        Self { until: Duration::ZERO, changed: Duration::ZERO, has_metrics: true };
+
+    /// Whether nothing has been seen.
+    #[must_use]
+    pub const fn is_nothing(self) -> bool {
+        self.until.is_zero() && self.changed.is_zero()
+    }
 }
 
 /// What is new in a job's charts.

@@ -7,7 +7,9 @@ use hyperscale_model::{OutcomeCounts, PartIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::timeline::Stretch;
-use crate::{Delta, Figures, Fixed, SparseHistogram, StepFigures, StepIndex};
+use crate::{
+    CheckCounts, CheckIndex, Delta, Figures, Fixed, SparseHistogram, StepFigures, StepIndex,
+};
 
 /// Counts by buckets, sixteen for each power of two. The first begins at 256 ns, and has what is shorter.
 /// Each consists of whole buckets of a [`SparseHistogram`], so merging loses nothing.
@@ -106,6 +108,23 @@ pub struct ChartSource {
     pub lag: CoarseHistogram,
     /// Iterations that ended.
     pub iterations: u64,
+    /// Checks that were judged, ascending.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<(CheckIndex, CheckCounts)>,
+}
+
+impl ChartSource {
+    fn add_checks(&mut self, checks: &[(CheckIndex, CheckCounts)]) {
+        for &(check, more) in checks {
+            match self.checks.binary_search_by_key(&check, |(known, _)| *known) {
+                Ok(at) => {
+                    self.checks[at].1.passed += more.passed;
+                    self.checks[at].1.failed += more.failed;
+                }
+                Err(at) => self.checks.insert(at, (check, more)),
+            }
+        }
+    }
 }
 
 /// What charts show of a stretch of time.
@@ -162,6 +181,7 @@ impl ChartPoint {
         source.busiest_core = source.busiest_core.max(busiest_core);
         source.lag.merge_fine(&figures.lag);
         source.iterations += figures.iterations + figures.iterations_cut;
+        source.add_checks(&figures.checks);
     }
 
     /// The end of the newest window when something was counted here last.
@@ -235,6 +255,7 @@ impl Stretch for ChartPoint {
             mine.busiest_core = mine.busiest_core.max(source.busiest_core);
             mine.lag.merge(&source.lag);
             mine.iterations += source.iterations;
+            mine.add_checks(&source.checks);
         }
     }
 }

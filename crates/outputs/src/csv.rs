@@ -1,10 +1,13 @@
 //! Rows for spreadsheets, as they come.
 
+use std::io::{BufRead as _, BufReader, Read as _};
+
 use hyperscale_report::csv_field;
 use serde_json::Value;
 
 use crate::figures::Batch;
 use crate::json::rows;
+use crate::metrics::STATISTICS;
 use crate::send::Way;
 use crate::{Format, Registered};
 
@@ -13,7 +16,10 @@ pub(crate) const OUTPUT: Registered = Registered {
     open: |place| {
         // Another test may have begun the file.
         let is_begun = std::fs::metadata(place).is_ok_and(|known| known.len() > 0);
-        Ok((Box::new(Csv { is_begun }), Way::file(place)))
+        let is_short = is_begun
+            && has_short_header(place)
+                .map_err(|error| format!("cannot read `{place}`: {error}"))?;
+        Ok((Box::new(Csv { is_begun, is_short, has_warned: false }), Way::file(place)))
     },
 };
 
@@ -35,8 +41,36 @@ const COLUMNS: [&str; 14] = [
     "lag_ms",
 ];
 
+/// Further columns, before the [`STATISTICS`]. Files of release 0.2.0 lack both.
+const LATER_COLUMNS: [&str; 7] =
+    ["tags", "checks_passed", "checks_failed", "checks", "metric", "kind", "unit"];
+
 struct Csv {
     is_begun: bool,
+    /// Set if the file has only the first columns. Longer rows would make it unreadable.
+    is_short: bool,
+    has_warned: bool,
+}
+
+fn has_short_header(place: &str) -> std::io::Result<bool> {
+    let mut header = Vec::new();
+    BufReader::new(std::fs::File::open(place)?.take(1 << 10)).read_until(b'\n', &mut header)?;
+    Ok(header.trim_ascii_end() == COLUMNS.join(",").as_bytes())
+}
+
+fn field(row: &Value, column: &str) -> String {
+    if let Some(result) = column.strip_prefix("checks_") {
+        let checks = row["checks"].as_object().into_iter().flat_map(|checks| checks.values());
+        let sum = checks.filter_map(|counts| counts[result].as_u64()).reduce(|a, b| a + b);
+        return sum.map(|sum| sum.to_string()).unwrap_or_default();
+    }
+    match &row[column] {
+        Value::Null => String::new(),
+        Value::Object(entries) if entries.is_empty() => String::new(),
+        Value::String(text) => csv_field(text),
+        object @ Value::Object(_) => csv_field(&object.to_string()),
+        value => value.to_string(),
+    }
 }
 
 impl Format for Csv {
@@ -45,17 +79,23 @@ impl Format for Csv {
     }
 
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
+        let later = [LATER_COLUMNS.as_slice(), &STATISTICS].concat();
+        let columns = [COLUMNS.as_slice(), if self.is_short { &[] } else { &later }].concat();
         let mut text = String::new();
         if !std::mem::replace(&mut self.is_begun, true) {
-            text = COLUMNS.join(",") + "\n";
+            text = columns.join(",") + "\n";
         }
         for row in rows(batch) {
-            let fields = COLUMNS.map(|name| match row.get(name) {
-                None | Some(Value::Null) => String::new(),
-                Some(Value::String(text)) => csv_field(text),
-                Some(value) => value.to_string(),
-            });
-            text.push_str(&(fields.join(",") + "\n"));
+            let loses = self.is_short && later.iter().any(|name| !field(&row, name).is_empty());
+            if loses && !std::mem::replace(&mut self.has_warned, true) {
+                tracing::warn!(
+                    "the live-csv file has no columns for tags, checks, and metrics; start a new one"
+                );
+            }
+            if !self.is_short || row.get("metric").is_none() {
+                let fields: Vec<String> = columns.iter().map(|name| field(&row, name)).collect();
+                text.push_str(&(fields.join(",") + "\n"));
+            }
         }
         vec![text.into_bytes()]
     }

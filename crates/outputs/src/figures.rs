@@ -3,18 +3,44 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::CoarseHistogram;
+use hyperscale_metrics::{CheckCounts, CoarseHistogram};
 use hyperscale_report::{ChartPlan, ChartStep, ChartWindow};
+
+use crate::metrics::{MetricFigures, Told};
 
 /// For how long windows are remembered, which late figures may complete.
 const REMEMBERED: Duration = Duration::from_secs(120);
+
+/// Tags or labels: values by name.
+pub(crate) type Tags = BTreeMap<String, String>;
 
 /// The test that runs.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) test: String,
     pub(crate) job: String,
-    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) labels: Tags,
+    /// Its start, in milliseconds since 1970.
+    pub(crate) started: u64,
+    pub(crate) datacenters: Vec<String>,
+    /// The planned steps, with their tags.
+    pub(crate) steps: BTreeMap<String, Tags>,
+}
+
+impl Run {
+    /// Requests of a script are named while it runs. They have the tags that all steps of their workflow have.
+    fn tags_of(&self, step: &str) -> Tags {
+        if let Some(tags) = self.steps.get(step) {
+            return tags.clone();
+        }
+        let workflow = step.split_inclusive('/').next().unwrap_or_default();
+        let steps = self.steps.iter().filter(|(name, _)| name.starts_with(workflow));
+        let shared = steps.map(|(_, tags)| tags.clone()).reduce(|mut shared, tags| {
+            shared.retain(|name, value| tags.get(name) == Some(value));
+            shared
+        });
+        shared.unwrap_or_default()
+    }
 }
 
 /// All that was counted in a second.
@@ -24,7 +50,9 @@ pub(crate) struct Batch {
     /// Its end, in milliseconds since 1970.
     pub(crate) at: u64,
     pub(crate) steps: Vec<StepFigures>,
+    pub(crate) tags: Vec<TagFigures>,
     pub(crate) places: Vec<PlaceFigures>,
+    pub(crate) metrics: Vec<MetricFigures>,
     pub(crate) sent: Sent,
 }
 
@@ -43,10 +71,41 @@ pub(crate) enum Sent {
 pub(crate) struct StepFigures {
     pub(crate) step: String,
     pub(crate) datacenter: String,
+    pub(crate) tags: Tags,
     /// In the whole second.
     pub(crate) whole: Counts,
     /// What was not told before.
     pub(crate) more: Counts,
+}
+
+/// Requests of all steps in a datacenter that have one value of a tag.
+#[derive(Debug)]
+pub(crate) struct TagFigures {
+    pub(crate) name: String,
+    pub(crate) value: String,
+    pub(crate) datacenter: String,
+    pub(crate) whole: Counts,
+    pub(crate) more: Counts,
+}
+
+impl TagFigures {
+    /// Those of which there is news. Steps without news count too: the whole second replaces what was sent.
+    fn of(steps: &[StepFigures]) -> Vec<Self> {
+        let mut all = BTreeMap::<_, (Counts, Counts)>::new();
+        for step in steps {
+            for tag in &step.tags {
+                let (whole, more) = all.entry((tag, &step.datacenter)).or_default();
+                whole.add(&step.whole);
+                more.add(&step.more);
+            }
+        }
+        let news = all.into_iter().filter(|(_, (_, more))| more.requests > 0);
+        news.map(|(((name, value), datacenter), (whole, more))| {
+            let (name, value, datacenter) = (name.clone(), value.clone(), datacenter.clone());
+            Self { name, value, datacenter, whole, more }
+        })
+        .collect()
+    }
 }
 
 /// The workers of a datacenter.
@@ -71,6 +130,7 @@ pub(crate) struct Counts {
     pub(crate) longest_ms: f64,
     /// Latencies: buckets with their counts.
     pub(crate) latency: BTreeMap<u16, u64>,
+    pub(crate) checks: BTreeMap<String, CheckCounts>,
 }
 
 impl Counts {
@@ -83,6 +143,7 @@ impl Counts {
             seconds: cell.time_ms / 1e3,
             longest_ms: cell.longest_ms,
             latency: buckets.filter_map(|b| Some((u16::try_from(b[0]).ok()?, b[1]))).collect(),
+            checks: cell.checks.clone(),
         }
     }
 
@@ -90,18 +151,22 @@ impl Counts {
         self.failed.iter().map(|(_, count)| count).sum()
     }
 
-    fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.requests += other.requests;
         self.seconds += other.seconds;
         self.longest_ms = self.longest_ms.max(other.longest_ms);
-        for (outcome, count) in other.failed {
-            match self.failed.iter_mut().find(|(known, _)| *known == outcome) {
+        for (outcome, count) in &other.failed {
+            match self.failed.iter_mut().find(|(known, _)| known == outcome) {
                 Some((_, all)) => *all += count,
-                None => self.failed.push((outcome, count)),
+                None => self.failed.push((outcome.clone(), *count)),
             }
         }
-        for (bucket, count) in other.latency {
-            *self.latency.entry(bucket).or_default() += count;
+        for (bucket, count) in &other.latency {
+            *self.latency.entry(*bucket).or_default() += count;
+        }
+        for (check, more) in &other.checks {
+            let all = self.checks.entry(check.clone()).or_default();
+            (all.passed, all.failed) = (all.passed + more.passed, all.failed + more.failed);
         }
     }
 
@@ -117,7 +182,15 @@ impl Counts {
         let added = |(bucket, count): (&u16, &u64)| {
             (*bucket, count.saturating_sub(earlier.latency.get(bucket).copied().unwrap_or(0)))
         };
+        let judged = |(check, all): (&String, &CheckCounts)| {
+            let CheckCounts { passed, failed } =
+                earlier.checks.get(check).copied().unwrap_or_default();
+            let (passed, failed) =
+                (all.passed.saturating_sub(passed), all.failed.saturating_sub(failed));
+            (passed + failed > 0).then(|| (check.clone(), CheckCounts { passed, failed }))
+        };
         Self {
+            checks: self.checks.iter().filter_map(judged).collect(),
             requests: self.requests.saturating_sub(earlier.requests),
             failed: self.failed.iter().map(more).filter(|(_, count)| *count > 0).collect(),
             seconds: (self.seconds - earlier.seconds).max(0.0),
@@ -179,14 +252,13 @@ struct Second {
     /// What receivers have of steps in datacenters, and of iterations there.
     told: BTreeMap<(String, u16), Counts>,
     iterations: BTreeMap<usize, u64>,
+    metrics: Told,
 }
 
 /// What is known of the last seconds of a job.
 #[derive(Debug)]
 pub(crate) struct Windows {
     run: std::sync::Arc<Run>,
-    started: u64,
-    datacenters: Vec<String>,
     outcomes: Vec<String>,
     /// The end of the newest window, in the job's time.
     until_ms: u64,
@@ -197,13 +269,16 @@ pub(crate) struct Windows {
 
 impl Windows {
     pub(crate) fn of(plan: &ChartPlan) -> Self {
-        let run =
-            Run { test: plan.name.clone(), job: plan.job.to_string(), labels: plan.labels.clone() };
-        let started = plan.started.unwrap_or_else(|| plan.job.created());
+        let run = Run {
+            test: plan.name.clone(),
+            job: plan.job.to_string(),
+            labels: plan.labels.clone(),
+            started: plan.started.unwrap_or_else(|| plan.job.created()).as_millis(),
+            datacenters: plan.datacenters.iter().map(|place| place.name.clone()).collect(),
+            steps: plan.steps.iter().map(|step| (step.name.clone(), step.tags.clone())).collect(),
+        };
         Self {
             run: std::sync::Arc::new(run),
-            started: started.as_millis(),
-            datacenters: plan.datacenters.iter().map(|place| place.name.clone()).collect(),
             outcomes: plan.outcomes.clone(),
             until_ms: 0,
             sent_until_ms: 0,
@@ -237,7 +312,7 @@ impl Windows {
     }
 
     fn news(&mut self, until_ms: u64) -> Vec<Batch> {
-        let Self { run, started, datacenters, outcomes, sent_until_ms, seconds, .. } = self;
+        let Self { run, outcomes, sent_until_ms, seconds, .. } = self;
         let is_due = |second: &&mut Second| second.is_new && second.until_ms <= until_ms;
         let batches = seconds.values_mut().filter(is_due).filter_map(|second| {
             second.is_new = false;
@@ -248,30 +323,33 @@ impl Windows {
                 true => Sent::Finer,
                 false => Sent::All,
             };
-            let (steps, places) = (second.steps(datacenters, outcomes), second.places(datacenters));
-            let has_news = !steps.is_empty() || !places.is_empty();
-            let at = *started + second.until_ms;
-            has_news.then(|| Batch { run: std::sync::Arc::clone(run), at, steps, places, sent })
+            let (mut steps, places) =
+                (second.steps(run, outcomes), second.places(&run.datacenters));
+            let tags = TagFigures::of(&steps);
+            steps.retain(|step| step.more.requests > 0 || !step.more.checks.is_empty());
+            let metrics = second.metrics.news(second.windows.values());
+            let has_news = !steps.is_empty() || !places.is_empty() || !metrics.is_empty();
+            let (run, at) = (std::sync::Arc::clone(run), run.started + second.until_ms);
+            has_news.then_some(Batch { run, at, steps, tags, places, metrics, sent })
         });
         batches.collect()
     }
 }
 
 impl Second {
-    /// The steps of which there is more than was told.
-    fn steps(&mut self, datacenters: &[String], outcomes: &[String]) -> Vec<StepFigures> {
+    /// All its steps, with what they have more than was told.
+    fn steps(&mut self, run: &Run, outcomes: &[String]) -> Vec<StepFigures> {
         let mut all = BTreeMap::<(&str, u16), Counts>::new();
         for cell in self.windows.values().flat_map(|window| &window.cells) {
-            all.entry((&cell.step, cell.datacenter)).or_default().add(Counts::of(cell, outcomes));
+            all.entry((&cell.step, cell.datacenter)).or_default().add(&Counts::of(cell, outcomes));
         }
         let mut steps = Vec::new();
         for ((step, place), whole) in all {
             let before = self.told.insert((step.to_owned(), place), whole.clone());
             let more = before.map_or_else(|| whole.clone(), |before| whole.since(&before));
-            if more.requests > 0 {
-                let datacenter = datacenters.get(usize::from(place)).cloned().unwrap_or_default();
-                steps.push(StepFigures { step: step.to_owned(), datacenter, whole, more });
-            }
+            let datacenter = run.datacenters.get(usize::from(place)).cloned();
+            let (datacenter, tags) = (datacenter.unwrap_or_default(), run.tags_of(step));
+            steps.push(StepFigures { step: step.to_owned(), datacenter, tags, whole, more });
         }
         steps
     }

@@ -1,7 +1,8 @@
 //! InfluxDB, and others that read its line protocol, such as Telegraf and VictoriaMetrics.
 
-use crate::figures::Batch;
-use crate::send::Way;
+use crate::figures::{Batch, Run, Tags};
+use crate::names::{Alphabet, dimensions, with_suffix};
+use crate::send::{Way, take_parameter};
 use crate::{Format, Registered};
 
 pub(crate) const OUTPUT: Registered = Registered {
@@ -19,25 +20,40 @@ pub(crate) const OUTPUT: Registered = Registered {
             }
             _ => {}
         }
-        if !url.query_pairs().any(|(name, _)| name == "precision") {
-            url.query_pairs_mut().append_pair("precision", "ms");
-        }
+        // Times are always milliseconds. The API of version 3 has words for the units.
+        let given = take_parameter(&mut url, "precision").unwrap_or_default();
+        let is_word = given.ends_with("second") || given == "auto";
+        url.query_pairs_mut().append_pair("precision", if is_word { "millisecond" } else { "ms" });
         Ok((Box::new(InfluxDb), Way::http(url, &[("content-type", "text/plain; charset=utf-8")])?))
     },
 };
 
 struct InfluxDb;
 
-/// A tag as it may stand in a line.
+/// Names that no tag can have in version 1 or 2.
+const RESERVED: [&str; 5] = ["time", "_time", "_field", "_measurement", "_value"];
+
+/// A tag as it may stand in a line. A backslash has no escape, and cannot end a tag or precede one.
 fn tag(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for c in text.chars() {
-        if matches!(c, ',' | ' ' | '=' | '\\') {
-            escaped.push('\\');
-        }
-        escaped.push(if c.is_control() { '_' } else { c });
+    const ESCAPED: [char; 3] = [',', ' ', '='];
+    let (mut escaped, mut is_changed) = (String::with_capacity(text.len()), false);
+    let mut rest = text.chars().peekable();
+    while let Some(c) = rest.next() {
+        let is_lost =
+            c.is_control() || c == '\\' && rest.peek().is_none_or(|next| ESCAPED.contains(next));
+        is_changed |= is_lost;
+        escaped.extend(ESCAPED.contains(&c).then_some('\\'));
+        escaped.push(if is_lost { '_' } else { c });
     }
-    escaped
+    if is_changed { format!("{escaped}_{}", with_suffix("", text)) } else { escaped }
+}
+
+/// The beginning of a line: the measurement with its tags.
+fn series(measurement: &str, run: &Run, own: &[(&str, &str)], tags: &Tags) -> String {
+    let own = [&[("test", run.test.as_str()), ("run", run.job.as_str())], own].concat();
+    let all = dimensions(Alphabet::exact(tag), &RESERVED, &own, (&run.labels, tags));
+    let all = all.iter().filter(|(_, value)| !value.is_empty());
+    all.fold(measurement.to_owned(), |line, (name, value)| format!("{line},{name}={}", tag(value)))
 }
 
 impl Format for InfluxDb {
@@ -47,35 +63,39 @@ impl Format for InfluxDb {
 
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         let (run, at) = (&batch.run, batch.at);
-        let mut tags = format!(",test={},run={}", tag(&run.test), run.job);
-        for (name, value) in run.labels.iter().filter(|(_, value)| !value.is_empty()) {
-            tags.push_str(&format!(",{}={}", tag(name), tag(value)));
-        }
         let mut text = String::new();
-        let mut put = |line: std::fmt::Arguments<'_>| text.push_str(&line.to_string());
+        let mut put =
+            |series: String, fields: &str| text.push_str(&format!("{series} {fields} {at}\n"));
         for figures in &batch.steps {
-            let (whole, step) = (&figures.whole, tag(&figures.step));
-            let (requests, failed) = (whole.requests, whole.all_failed());
-            let place = tag(&figures.datacenter);
-            put(format_args!(
-                "hyperscale{tags},step={step},datacenter={place} requests={requests}i,failed={failed}i"
-            ));
+            let whole = &figures.whole;
+            let own = [("step", &*figures.step), ("datacenter", &*figures.datacenter)];
+            let mut fields = format!("requests={}i,failed={}i", whole.requests, whole.all_failed());
             for (outcome, count) in &whole.failed {
-                put(format_args!(",failed_{outcome}={count}i"));
+                fields.push_str(&format!(",failed_{outcome}={count}i"));
             }
             for (name, percent) in [("p50", 50.0), ("p95", 95.0), ("p99", 99.0), ("max", 100.0)] {
-                if let Some(ms) = whole.percentile(percent) {
-                    put(format_args!(",{name}={ms:.3}"));
-                }
+                fields.extend(whole.percentile(percent).map(|ms| format!(",{name}={ms:.3}")));
             }
-            put(format_args!(" {at}\n"));
+            put(series("hyperscale", run, &own, &figures.tags), &fields);
+            for (check, counts) in &whole.checks {
+                let own = [own[0], own[1], ("check", check)];
+                let fields = format!("passed={}i,failed={}i", counts.passed, counts.failed);
+                put(series("hyperscale_checks", run, &own, &figures.tags), &fields);
+            }
         }
         for place in &batch.places {
-            let (name, vus) = (tag(&place.datacenter), place.vus);
-            put(format_args!(
-                "hyperscale_load{tags},datacenter={name} vus={vus}i,busy={:.3},lag={:.3} {at}\n",
-                place.busy_share, place.lag_ms
-            ));
+            let (vus, busy, lag) = (place.vus, place.busy_share, place.lag_ms);
+            let own = [("datacenter", &*place.datacenter)];
+            let fields = format!("vus={vus}i,busy={busy:.3},lag={lag:.3}");
+            put(series("hyperscale_load", run, &own, &Tags::new()), &fields);
+        }
+        for metric in &batch.metrics {
+            let fields = metric.statistics.iter().map(|it| format!("{}={}", it.name, it.value));
+            let own = [("metric", &*metric.name)];
+            put(
+                series("hyperscale_metrics", run, &own, &metric.tags),
+                &fields.collect::<Vec<_>>().join(","),
+            );
         }
         vec![text.into_bytes()]
     }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::figures::Batch;
+use crate::metrics::STATISTICS;
 use crate::send::Way;
 use crate::{Format, Registered};
 
@@ -19,11 +20,11 @@ pub(crate) const OUTPUT: Registered = Registered {
     },
 };
 
-/// Lines of JSON, one for each step and each datacenter. Receivers with a protocol of their own get them, too.
+/// Lines of JSON, one for each step, datacenter, and metric. Receivers with a protocol of their own get them, too.
 pub(crate) struct Json;
 
 /// The fields of a step's row.
-pub(crate) const STEP_FIELDS: [&str; 13] = [
+pub(crate) const STEP_FIELDS: [&str; 15] = [
     "at",
     "run",
     "test",
@@ -37,9 +38,11 @@ pub(crate) const STEP_FIELDS: [&str; 13] = [
     "p95_ms",
     "p99_ms",
     "max_ms",
+    "tags",
+    "checks",
 ];
 
-/// What was counted in a second, as objects: steps in datacenters, then datacenters.
+/// What was counted in a second, as objects: steps in datacenters, datacenters, and metrics.
 pub(crate) fn rows(batch: &Batch) -> impl Iterator<Item = Value> + '_ {
     let (run, at) = (&batch.run, batch.at);
     let steps = batch.steps.iter().map(move |figures| {
@@ -53,7 +56,7 @@ pub(crate) fn rows(batch: &Batch) -> impl Iterator<Item = Value> + '_ {
             "requests": whole.requests, "failed": whole.all_failed(),
             "failures": failures.collect::<serde_json::Map<_, _>>(),
             "p50_ms": percentile(50.0), "p95_ms": percentile(95.0), "p99_ms": percentile(99.0),
-            "max_ms": whole.longest_ms,
+            "max_ms": whole.longest_ms, "tags": figures.tags, "checks": whole.checks,
         })
     });
     let places = batch.places.iter().map(move |place| {
@@ -63,7 +66,18 @@ pub(crate) fn rows(batch: &Batch) -> impl Iterator<Item = Value> + '_ {
             "lag_ms": place.lag_ms,
         })
     });
-    steps.chain(places)
+    let metrics = batch.metrics.iter().map(move |metric| {
+        let mut row = json!({
+            "at": at, "test": run.test, "run": run.job, "labels": run.labels,
+            "metric": metric.name, "kind": metric.kind, "unit": metric.unit, "tags": metric.tags,
+        });
+        for name in STATISTICS {
+            row[name] =
+                json!(metric.statistics.iter().find(|it| it.name == name).map(|it| it.value));
+        }
+        row
+    });
+    steps.chain(places).chain(metrics)
 }
 
 impl Format for Json {

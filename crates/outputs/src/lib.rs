@@ -6,6 +6,7 @@
 //! Percentiles of a second have an error of up to 6 %, as in charts; counts are exact. A second that late figures
 //! complete is sent again. What counts up gets only what is new.
 
+mod answer;
 mod csv;
 mod figures;
 mod influxdb;
@@ -13,6 +14,8 @@ mod json;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod lines;
+mod metrics;
+mod names;
 mod otlp;
 #[cfg(feature = "parquet")]
 mod parquet;
@@ -75,6 +78,11 @@ trait Format: Send {
     /// The messages for the end of a test, from the same summary that goes into files.
     fn end(&mut self, _summary: &Value) -> Vec<Vec<u8>> {
         Vec::new()
+    }
+
+    /// If the last message of each second is one that some receivers do not know: the warning for those.
+    fn extension(&self) -> Option<&'static str> {
+        None
     }
 
     /// Whether messages may follow each other in one.
@@ -193,7 +201,7 @@ impl Delivery {
 impl std::fmt::Display for Delivery {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { name, sent, dropped, has_lost_end, error } = self;
-        if *has_lost_end {
+        if *has_lost_end && *dropped == 0 {
             write!(f, "{name} did not hear that the test has ended")?;
         } else {
             write!(f, "{name} did not get the figures of {dropped} of {} seconds", sent + dropped)?;

@@ -1,102 +1,207 @@
 //! OpenTelemetry: metrics in JSON over HTTP, <https://opentelemetry.io/docs/specs/otlp/#otlphttp>.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
-use crate::figures::{Batch, Counts, Sent, exponential};
-use crate::send::Way;
+use crate::answer::Answers;
+use crate::figures::{Batch, Counts, Run, Sent, StepFigures, Tags, exponential};
+use crate::names::{Alphabet, Distinct, dimensions, words};
+use crate::send::{Way, take_parameter};
 use crate::{Format, Registered};
 
 pub(crate) const OUTPUT: Registered = Registered {
     name: "otlp",
     open: |place| {
         let mut url = Way::url(place)?;
+        let temporality = match take_parameter(&mut url, "temporality").as_deref() {
+            None | Some("delta") => Temporality::Delta,
+            Some("cumulative") => Temporality::Cumulative,
+            Some(other) => {
+                return Err(format!(
+                    "unknown temporality `{other}`; there are delta and cumulative"
+                ));
+            }
+        };
         if !url.path().ends_with("/v1/metrics") {
             let path = format!("{}/v1/metrics", url.path().trim_end_matches('/'));
             url.set_path(&path);
         }
-        let headers = [("content-type", "application/json")];
-        Ok((Box::new(Otlp { told_at: 0 }), Way::http(url, &headers)?))
+        let way = Way::http(url, &[("content-type", "application/json")])?;
+        let metric_names = Distinct::new(Alphabet::exact(|name| words(name, "_")), &[], []);
+        let otlp = Otlp { temporality, told_at: 0, points: BTreeMap::new(), metric_names };
+        Ok((Box::new(otlp), way.with_answers(Answers::Otlp)))
     },
 };
 
-/// Each value is what is new since the last one (delta temporality).
-struct Otlp {
-    told_at: u64,
+/// With the numbers of the protocol.
+#[derive(Clone, Copy, PartialEq)]
+enum Temporality {
+    /// Each value is what is new since the last one.
+    Delta = 1,
+    /// Each value is all since the start of the test.
+    Cumulative = 2,
 }
 
-const DELTA: u8 = 1;
+struct Otlp {
+    temporality: Temporality,
+    told_at: u64,
+    /// What the next request has.
+    points: BTreeMap<Instrument, BTreeMap<Attributes, Point>>,
+    metric_names: Distinct,
+}
 
-fn attributes<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Value {
-    let pairs = pairs.into_iter();
+/// The name and the unit of a metric.
+type Instrument = (String, String);
+type Attributes = Vec<(String, String)>;
+
+enum Point {
+    Count(u64),
+    /// Of custom values, which can be negative.
+    Sum(f64),
+    Gauge(f64),
+    Latencies(Counts),
+}
+
+fn attributes(own: &[(&str, &str)], labels: &Tags, tags: &Tags) -> Attributes {
+    // Receivers often copy those of the resource to each point.
+    let reserved = ["test", "run"];
+    dimensions(Alphabet::exact(str::to_owned), &reserved, own, (labels, tags))
+}
+
+fn attributes_json(attributes: &Attributes) -> Value {
+    let pairs = attributes.iter();
     pairs.map(|(key, value)| json!({ "key": key, "value": { "stringValue": value } })).collect()
+}
+
+impl Otlp {
+    fn add(&mut self, (name, unit): (&str, &str), own: &[(&str, &str)], tags: &Tags, point: Point) {
+        let points = self.points.entry((name.to_owned(), unit.to_owned())).or_default();
+        let attributes = attributes(own, &Tags::new(), tags);
+        match (points.get_mut(&attributes), point) {
+            (Some(Point::Count(all)), Point::Count(more)) => *all += more,
+            (Some(Point::Sum(all)), Point::Sum(more)) => *all += more,
+            (Some(Point::Latencies(all)), Point::Latencies(more)) => all.add(&more),
+            (_, point) => drop(points.insert(attributes, point)),
+        }
+    }
+
+    fn step(&mut self, StepFigures { step, datacenter, tags, more, .. }: &StepFigures) {
+        let mut add = |instrument, others: &[(&str, &str)], point| {
+            let own = [&[("step", &**step), ("datacenter", &**datacenter)], others].concat();
+            self.add(instrument, &own, tags, point);
+        };
+        add(("hyperscale.requests", "{request}"), &[], Point::Count(more.requests));
+        for (outcome, count) in &more.failed {
+            add(
+                ("hyperscale.requests.failed", "{request}"),
+                &[("outcome", outcome)],
+                Point::Count(*count),
+            );
+        }
+        add(("hyperscale.latency", "s"), &[], Point::Latencies(more.clone()));
+        for (check, counts) in &more.checks {
+            for (result, count) in [("passed", counts.passed), ("failed", counts.failed)] {
+                add(
+                    ("hyperscale.checks", "{check}"),
+                    &[("check", check), ("result", result)],
+                    Point::Count(count),
+                );
+            }
+        }
+    }
+
+    fn take(&mut self, batch: &Batch) {
+        batch.steps.iter().for_each(|figures| self.step(figures));
+        for place in &batch.places {
+            let (own, tags) = ([("datacenter", place.datacenter.as_str())], Tags::new());
+            self.add(("hyperscale.vus", "{vu}"), &own, &tags, Point::Gauge(place.vus.into()));
+            self.add(("hyperscale.busy", "1"), &own, &tags, Point::Gauge(place.busy_share));
+        }
+        for metric in &batch.metrics {
+            let name = self.metric_names.of(&metric.name);
+            for statistic in &metric.statistics {
+                let unit = match (statistic.name, metric.unit.as_str()) {
+                    ("count", _) | ("sum", "share") | (_, "") => String::new(),
+                    (_, "seconds") => "s".to_owned(),
+                    (_, "bytes") => "By".to_owned(),
+                    (_, other) => format!("{{{}}}", words(other, "_")),
+                };
+                let name = format!("hyperscale.metric.{name}.{}", statistic.name);
+                let point = statistic.more.map_or(Point::Gauge(statistic.value), Point::Sum);
+                self.add((&name, &unit), &[], &metric.tags, point);
+            }
+        }
+    }
+
+    fn request(&self, run: &Run, start: u64, at: u64) -> Value {
+        let metrics = self.points.iter().filter_map(|((name, unit), points)| {
+            let temporality = self.temporality as u8;
+            let sum = |is_monotonic| json!({ "aggregationTemporality": temporality, "isMonotonic": is_monotonic });
+            let (kind, mut data) = match points.values().next()? {
+                Point::Count(_) => ("sum", sum(true)),
+                Point::Sum(_) => ("sum", sum(false)),
+                Point::Gauge(_) => ("gauge", json!({})),
+                Point::Latencies(_) => ("exponentialHistogram", json!({ "aggregationTemporality": temporality })),
+            };
+            let points = points.iter().map(|(attributes, point)| point.json(attributes, start, at));
+            data["dataPoints"] = points.collect();
+            Some(json!({ "name": name, "unit": unit, kind: data }))
+        });
+        let mut own = vec![("service.name", "hyperscale"), ("test", &run.test), ("run", &run.job)];
+        // Prometheus tells the totals of two runs apart only by this attribute.
+        own.extend(
+            (self.temporality == Temporality::Cumulative)
+                .then_some(("service.instance.id", &*run.job)),
+        );
+        let resource = attributes_json(&attributes(&own, &run.labels, &Tags::new()));
+        json!({ "resourceMetrics": [{
+            "resource": { "attributes": resource },
+            "scopeMetrics": [{ "scope": { "name": "hyperscale" }, "metrics": metrics.collect::<Value>() }],
+        }] })
+    }
+}
+
+impl Point {
+    fn json(&self, attributes: &Attributes, start: u64, at: u64) -> Value {
+        // 64 bits are texts in this JSON.
+        let nanos = |ms: u64| (u128::from(ms) * 1_000_000).to_string();
+        let mut point = match self {
+            Self::Count(count) => json!({ "asInt": count.to_string() }),
+            Self::Sum(value) | Self::Gauge(value) => json!({ "asDouble": value }),
+            Self::Latencies(all) => {
+                let (offset, counts) = exponential(&all.latency);
+                json!({
+                    "count": counts.iter().sum::<u64>().to_string(), "sum": all.seconds,
+                    "scale": 3, "zeroCount": "0",
+                    "positive": { "offset": offset, "bucketCounts": counts.iter().map(u64::to_string).collect::<Value>() },
+                })
+            }
+        };
+        point["attributes"] = attributes_json(attributes);
+        point["startTimeUnixNano"] = nanos(start).into();
+        point["timeUnixNano"] = nanos(at).into();
+        point
+    }
 }
 
 impl Format for Otlp {
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
+        let is_cumulative = self.temporality == Temporality::Cumulative;
+        for points in self.points.values_mut() {
+            points.retain(|_, point| is_cumulative && !matches!(point, Point::Gauge(_)));
+        }
+        self.take(batch);
+        // Totals go on from what another gate has sent.
         if batch.sent != Sent::Nothing {
             return Vec::new();
         }
-        // 64 bits are texts in this JSON.
-        let nanos = |ms: u64| (u128::from(ms) * 1_000_000).to_string();
         let at = batch.at.max(self.told_at + 1);
-        let start = if self.told_at == 0 { at.saturating_sub(1_000) } else { self.told_at };
-        self.told_at = at;
-        let point = |attributes: Value| json!({ "attributes": attributes, "startTimeUnixNano": nanos(start), "timeUnixNano": nanos(at) });
-        let (mut requests, mut failed, mut latency) = (Vec::new(), Vec::new(), Vec::new());
-        for figures in &batch.steps {
-            let Counts { requests: count, failed: by_outcome, seconds, latency: buckets, .. } =
-                &figures.more;
-            let own =
-                [("step", figures.step.as_str()), ("datacenter", figures.datacenter.as_str())];
-            let mut all = point(attributes(own));
-            all["asInt"] = json!(count.to_string());
-            requests.push(all);
-            for (outcome, count) in by_outcome {
-                let mut one =
-                    point(attributes(own.into_iter().chain([("outcome", outcome.as_str())])));
-                one["asInt"] = json!(count.to_string());
-                failed.push(one);
-            }
-            let (offset, counts) = exponential(buckets);
-            let mut times = point(attributes(own));
-            times["count"] = json!(buckets.values().sum::<u64>().to_string());
-            times["sum"] = json!(seconds);
-            times["scale"] = json!(3);
-            times["zeroCount"] = json!("0");
-            let counts: Vec<String> = counts.iter().map(u64::to_string).collect();
-            times["positive"] = json!({ "offset": offset, "bucketCounts": counts });
-            latency.push(times);
-        }
-        let gauge = |name: &str, unit: &str, value: &dyn Fn(usize) -> f64| {
-            let points = batch.places.iter().enumerate().map(|(index, place)| {
-                let mut one = point(attributes([("datacenter", place.datacenter.as_str())]));
-                one["asDouble"] = json!(value(index));
-                one
-            });
-            let points: Vec<Value> = points.collect();
-            json!({ "name": name, "unit": unit, "gauge": { "dataPoints": points } })
+        let start = match std::mem::replace(&mut self.told_at, at) {
+            _ if is_cumulative => batch.run.started,
+            0 => at.saturating_sub(1_000),
+            before => before,
         };
-        let sum = |name: &str, points: Vec<Value>| {
-            let sum = json!({
-                "dataPoints": points, "aggregationTemporality": DELTA, "isMonotonic": true,
-            });
-            json!({ "name": name, "unit": "{request}", "sum": sum })
-        };
-        let histogram = json!({ "dataPoints": latency, "aggregationTemporality": DELTA });
-        let metrics = [
-            sum("hyperscale.requests", requests),
-            sum("hyperscale.requests.failed", failed),
-            json!({ "name": "hyperscale.latency", "unit": "s", "exponentialHistogram": histogram }),
-            gauge("hyperscale.vus", "{vu}", &|index| f64::from(batch.places[index].vus)),
-            gauge("hyperscale.busy", "1", &|index| batch.places[index].busy_share),
-        ];
-        let run = &batch.run;
-        let labels = run.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let own = [("service.name", "hyperscale"), ("test", &*run.test), ("run", &*run.job)];
-        let request = json!({ "resourceMetrics": [{
-            "resource": { "attributes": attributes(own.into_iter().chain(labels)) },
-            "scopeMetrics": [{ "scope": { "name": "hyperscale" }, "metrics": metrics }],
-        }] });
-        vec![request.to_string().into_bytes()]
+        vec![self.request(&batch.run, start, at).to_string().into_bytes()]
     }
 }

@@ -14,7 +14,9 @@ use parquet::file::properties::WriterProperties;
 use serde::Deserialize;
 use url::Url;
 
+use crate::figures::Tags;
 use crate::json::Json;
+use crate::metrics::STATISTICS;
 use crate::send::{Failure, Receiver, Sending, Way};
 use crate::{Opened, Registered};
 
@@ -31,7 +33,20 @@ struct Row {
     at: u64,
     run: String,
     step: Option<String>,
-    datacenter: String,
+    datacenter: Option<String>,
+    metric: Option<String>,
+    #[serde(default)]
+    tags: Tags,
+}
+
+impl Row {
+    const fn table(&self) -> &'static str {
+        match (&self.step, &self.metric) {
+            (Some(_), _) => "steps",
+            (None, Some(_)) => "metrics",
+            (None, None) => "load",
+        }
+    }
 }
 
 /// A file, and its rows in JSON.
@@ -60,7 +75,7 @@ fn open(place: &str) -> Result<Opened, String> {
     let own = std::env::vars_os().filter_map(|(name, value)| {
         Some((name.into_string().ok()?.to_lowercase(), value.into_string().ok()?))
     });
-    let own: BTreeMap<String, String> = own.collect();
+    let own: BTreeMap<String, String> = own.filter(|(name, _)| is_setting(name)).collect();
     // Whoever names an endpoint without TLS wants it so.
     let is_plain = ["aws_endpoint", "aws_endpoint_url", "aws_endpoint_url_s3"]
         .iter()
@@ -77,6 +92,13 @@ fn open(place: &str) -> Result<Opened, String> {
     };
     let storage = Storage { store, hint, directory, minutes: BTreeMap::new() };
     Ok((Box::new(Json), Way::Own(Box::new(storage))))
+}
+
+/// `object_store` would also take variables such as `TOKEN` and `ENDPOINT`, which belong to the test. These are the
+/// ones that its own `from_env` reads.
+fn is_setting(name: &str) -> bool {
+    ["aws_", "google_", "azure_"].iter().any(|cloud| name.starts_with(cloud))
+        || ["service_account", "identity_endpoint"].contains(&name)
 }
 
 impl Receiver for Storage {
@@ -108,8 +130,8 @@ impl Receiver for Storage {
 impl Storage {
     async fn write(&self, number: u64) -> Result<(), Failure> {
         let Some(minute) = self.minutes.get(&number) else { return Ok(()) };
-        for (name, schema) in [("steps", steps()), ("load", load())] {
-            let own = minute.iter().filter(|(row, _)| row.step.is_some() == (name == "steps"));
+        for (name, schema) in [("steps", steps()), ("load", load()), ("metrics", metrics())] {
+            let own = minute.iter().filter(|(row, _)| row.table() == name);
             let mut lines = own.map(|(row, line)| (&row.run, line)).peekable();
             let Some((run, _)) = lines.peek().copied() else { continue };
             // When the minute began, in seconds since 1970.
@@ -184,7 +206,15 @@ fn steps() -> Schema {
         number("p99_ms"),
         number("max_ms"),
         map("labels", DataType::Utf8),
+        map("tags", DataType::Utf8),
+        map("checks", DataType::Struct(vec![count("passed"), count("failed")].into())),
     ])
+}
+
+fn metrics() -> Schema {
+    let texts = ["run", "test", "metric", "kind", "unit"].map(text);
+    let maps = ["tags", "labels"].map(|name| map(name, DataType::Utf8));
+    Schema::new([[time()].as_slice(), &texts, &STATISTICS.map(number), &maps].concat())
 }
 
 fn load() -> Schema {

@@ -1,9 +1,13 @@
-//! Prometheus remote write, version 1, with native histograms:
-//! <https://prometheus.io/docs/specs/prw/remote_write_spec/>.
+//! Prometheus remote write, version 1: <https://prometheus.io/docs/specs/prw/remote_write_spec/>.
+//!
+//! Native histograms are an extension, for which a receiver may refuse a whole request. They have one of their own.
 
 use std::collections::BTreeMap;
 
-use crate::figures::{Batch, exponential};
+use serde_json::Value;
+
+use crate::figures::{Batch, Counts, Run, StepFigures, Tags, exponential};
+use crate::names::{Alphabet, Distinct, dimensions, words};
 use crate::send::Way;
 use crate::{Format, Registered};
 
@@ -19,21 +23,44 @@ pub(crate) const OUTPUT: Registered = Registered {
             ("content-encoding", "snappy"),
             ("x-prometheus-remote-write-version", "0.1.0"),
         ];
-        Ok((Box::<Prometheus>::default(), Way::http(url, &headers)?))
+        Ok((Box::new(Prometheus::new()), Way::http(url, &headers)?))
     },
 };
 
 /// Labels of a series, sorted, with its name among them.
 type Labels = BTreeMap<String, String>;
 
+/// The sample that ends a series.
+const STALE: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
+const QUANTILES: [(&str, f64); 4] = [("0.5", 50.0), ("0.95", 95.0), ("0.99", 99.0), ("1", 100.0)];
+
 /// Counters only grow: what was counted so far. Each begins at zero a second before, so that `rate` and `increase` see
 /// all of it.
-#[derive(Default)]
 struct Prometheus {
     counters: BTreeMap<Labels, Counter>,
+    gauges: BTreeMap<Labels, Gauge>,
     latencies: BTreeMap<Labels, Latencies>,
+    metric_names: Distinct,
     /// The time of the last samples: older ones would be refused.
     told_at: u64,
+}
+
+/// How long the value of a gauge holds.
+#[derive(Clone, Copy, PartialEq)]
+enum Holds {
+    /// The series ends with the first second that has no value, and with the test.
+    Second,
+    /// It is sent again each second, and can be queried after the test, as counters can.
+    Always,
+}
+
+struct Gauge {
+    /// Absent once the series has ended.
+    value: Option<f64>,
+    /// The end of the second that it is of.
+    at: u64,
+    holds: Holds,
+    is_told: bool,
 }
 
 #[derive(Default)]
@@ -45,9 +72,7 @@ struct Counter {
 #[derive(Default)]
 struct Latencies {
     is_told: bool,
-    count: u64,
-    seconds: f64,
-    buckets: BTreeMap<i32, u64>,
+    all: Counts,
 }
 
 /// Fields of Protocol Buffers.
@@ -141,15 +166,16 @@ impl Latencies {
 
     fn histogram(&self, at: u64) -> Message {
         let mut histogram = Message::default();
-        histogram.number(1, self.count);
-        histogram.double(3, self.seconds);
+        histogram.number(1, self.all.latency.values().sum());
+        histogram.double(3, self.all.seconds);
         histogram.signed(4, 3); // Buckets grow by the eighth root of two.
         histogram.double(5, 1e-9);
         histogram.number(6, 0);
         // Spans of buckets that follow each other; each with its distance from the one before.
         let (mut spans, mut deltas) = (Vec::<(i64, u64)>::new(), Message::default());
         let (mut next, mut last) = (None, 0);
-        for (&index, &count) in &self.buckets {
+        let (first, counts) = exponential(&self.all.latency);
+        for (index, count) in (first..).zip(counts).filter(|(_, count)| *count > 0) {
             // Here a bucket is named by its upper edge.
             let index = i64::from(index) + 1;
             match (next, spans.last_mut()) {
@@ -173,10 +199,109 @@ impl Latencies {
     }
 }
 
-/// A name as labels have it.
+/// A name as labels have it. None begins with a digit, and `__` is reserved.
 fn plain(name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect()
+    let name: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
+    let is_wrong = name.starts_with("__") || name.starts_with(|c: char| c.is_ascii_digit());
+    if is_wrong { format!("label_{name}") } else { name }
+}
+
+fn labels(name: &str, run: &Run, own: &[(&str, &str)], tags: &Tags) -> Labels {
+    let own = [&[("__name__", name), ("test", &run.test), ("run", &run.job)], own].concat();
+    // `histogram_quantile` takes a series with `le` for a bucket.
+    let all = dimensions(Alphabet::exact(plain), &["le"], &own, (&run.labels, tags));
+    all.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+}
+
+/// A request with these series; nothing if there are none.
+fn request(series: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+    let mut request = Message::default();
+    series.for_each(|series| request.bytes(1, &series));
+    if request.0.is_empty() {
+        return Vec::new();
+    }
+    snap::raw::Encoder::new().compress_vec(&request.0).unwrap_or_else(|error| {
+        tracing::error!(%error, "cannot compress metrics");
+        Vec::new()
+    })
+}
+
+impl Prometheus {
+    fn new() -> Self {
+        Self {
+            counters: BTreeMap::new(),
+            gauges: BTreeMap::new(),
+            latencies: BTreeMap::new(),
+            metric_names: Distinct::new(Alphabet::exact(|name| words(name, "_")), &[], []),
+            told_at: 0,
+        }
+    }
+
+    fn count(&mut self, labels: Labels, more: f64) {
+        self.counters.entry(labels).or_default().count += more;
+    }
+
+    /// Late figures of an earlier second do not replace those of a later one.
+    fn set(&mut self, labels: Labels, value: f64, at: u64, holds: Holds) {
+        if self.gauges.get(&labels).is_none_or(|known| known.at <= at) {
+            self.gauges.insert(labels, Gauge { value: Some(value), at, holds, is_told: false });
+        }
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "counts")]
+    fn step(&mut self, batch: &Batch, figures: &StepFigures) {
+        let StepFigures { step, datacenter, tags, whole, more } = figures;
+        let labels = |name, others: &[(&str, &str)]| {
+            let own = [&[("step", &**step), ("datacenter", &**datacenter)], others].concat();
+            labels(name, &batch.run, &own, tags)
+        };
+        self.count(labels("hyperscale_requests_total", &[]), more.requests as f64);
+        for (outcome, failed) in &more.failed {
+            let labels = labels("hyperscale_failed_requests_total", &[("outcome", outcome)]);
+            self.count(labels, *failed as f64);
+        }
+        for (check, counts) in &more.checks {
+            for (result, count) in [("passed", counts.passed), ("failed", counts.failed)] {
+                let own = [("check", check.as_str()), ("result", result)];
+                self.count(labels("hyperscale_checks_total", &own), count as f64);
+            }
+        }
+        let ended = more.latency.values().sum::<u64>();
+        self.count(labels("hyperscale_latency_seconds_count", &[]), ended as f64);
+        self.count(labels("hyperscale_latency_seconds_sum", &[]), more.seconds);
+        let run =
+            &mut self.latencies.entry(labels("hyperscale_latency_seconds", &[])).or_default().all;
+        run.add(more);
+        let of_run = QUANTILES.map(|(_, percent)| run.percentile(percent));
+        for ((quantile, percent), of_run) in QUANTILES.into_iter().zip(of_run) {
+            let own = [("quantile", quantile)];
+            if let Some(ms) = whole.percentile(percent) {
+                let labels = labels("hyperscale_latency_quantile_seconds", &own);
+                self.set(labels, ms / 1e3, batch.at, Holds::Second);
+            }
+            if let Some(ms) = of_run {
+                let labels = labels("hyperscale_run_latency_quantile_seconds", &own);
+                self.set(labels, ms / 1e3, self.told_at, Holds::Always);
+            }
+        }
+    }
+
+    /// The samples of gauges. Those of a second before `newest` end.
+    fn gauges(&mut self, newest: u64) -> Vec<Vec<u8>> {
+        let at = self.told_at;
+        let told = self.gauges.iter_mut().filter_map(|(labels, gauge)| {
+            let is_told = std::mem::replace(&mut gauge.is_told, true);
+            let value = match gauge.holds {
+                Holds::Second if is_told => {
+                    gauge.value.take_if(|_| gauge.at < newest).map(|_| STALE)
+                }
+                Holds::Second | Holds::Always => gauge.value,
+            };
+            Some(samples(labels, [(value?, at)]))
+        });
+        told.collect()
+    }
 }
 
 impl Format for Prometheus {
@@ -185,55 +310,44 @@ impl Format for Prometheus {
         let run = &batch.run;
         let at = batch.at.max(self.told_at + 1);
         self.told_at = at;
-        let labels = |name: &str, own: &[(&str, &str)]| -> Labels {
-            let given = run.labels.iter().map(|(name, value)| (plain(name), value.clone()));
-            let own = own.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            let all = [("__name__", name), ("test", &run.test), ("run", &run.job)];
-            let all = all.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-            given.chain(own).chain(all).collect()
-        };
-        let mut told = Vec::new();
-        let mut count = |labels: Labels, more: f64| {
-            self.counters.entry(labels).or_default().count += more;
-        };
-        for figures in &batch.steps {
-            let own =
-                [("step", figures.step.as_str()), ("datacenter", figures.datacenter.as_str())];
-            let more = &figures.more;
-            count(labels("hyperscale_requests_total", &own), more.requests as f64);
-            for (outcome, failed) in &more.failed {
-                let own = [own[0], own[1], ("outcome", outcome.as_str())];
-                count(labels("hyperscale_failed_requests_total", &own), *failed as f64);
-            }
-            let all = self.latencies.entry(labels("hyperscale_latency_seconds", &own)).or_default();
-            let (first, counts) = exponential(&more.latency);
-            for (index, more) in (first..).zip(counts).filter(|(_, more)| *more > 0) {
-                *all.buckets.entry(index).or_default() += more;
-                all.count += more;
-            }
-            all.seconds += more.seconds;
-        }
+        batch.steps.iter().for_each(|figures| self.step(batch, figures));
         for place in &batch.places {
-            let own = [("datacenter", place.datacenter.as_str())];
-            count(labels("hyperscale_iterations_total", &own), place.iterations as f64);
+            let labels =
+                |name| labels(name, run, &[("datacenter", &place.datacenter)], &Tags::new());
+            self.count(labels("hyperscale_iterations_total"), place.iterations as f64);
             for (name, value) in [
                 ("hyperscale_vus", f64::from(place.vus)),
                 ("hyperscale_busy_ratio", place.busy_share),
                 ("hyperscale_lag_seconds", place.lag_ms / 1e3),
             ] {
-                told.push(samples(&labels(name, &own), [(value, at)]));
+                self.set(labels(name), value, batch.at, Holds::Second);
             }
         }
-        told.extend(self.counters.iter_mut().map(|(labels, counter)| counter.encode(labels, at)));
-        told.extend(self.latencies.iter_mut().map(|(labels, all)| all.encode(labels, at)));
-        let mut request = Message::default();
-        told.iter().for_each(|series| request.bytes(1, series));
-        match snap::raw::Encoder::new().compress_vec(&request.0) {
-            Ok(compressed) => vec![compressed],
-            Err(error) => {
-                tracing::error!(%error, "cannot compress metrics");
-                Vec::new()
+        for metric in &batch.metrics {
+            let name = self.metric_names.of(&metric.name);
+            for statistic in &metric.statistics {
+                let name = format!("hyperscale_metric_{name}_{}", statistic.name);
+                let labels = labels(&name, run, &[], &metric.tags);
+                let holds = if statistic.name == "last" { Holds::Always } else { Holds::Second };
+                match statistic.more {
+                    Some(more) => self.count(labels, more),
+                    None => self.set(labels, statistic.value, batch.at, holds),
+                }
             }
         }
+        let gauges = self.gauges(batch.at);
+        let counters = self.counters.iter_mut().map(|(labels, counter)| counter.encode(labels, at));
+        let histograms = self.latencies.iter_mut().map(|(labels, all)| all.encode(labels, at));
+        vec![request(counters.chain(gauges)), request(histograms)]
+    }
+
+    fn end(&mut self, _summary: &Value) -> Vec<Vec<u8>> {
+        self.told_at += 1_000;
+        self.gauges.retain(|_, gauge| gauge.holds == Holds::Second);
+        vec![request(self.gauges(u64::MAX).into_iter()), Vec::new()]
+    }
+
+    fn extension(&self) -> Option<&'static str> {
+        Some("native histograms refused; percentiles are in hyperscale_latency_quantile_seconds")
     }
 }

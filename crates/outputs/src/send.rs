@@ -1,6 +1,8 @@
 //! Ways to a receiver, and what happens when it is away.
 
 use std::ffi::OsString;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -12,7 +14,7 @@ use base64::Engine as _;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use hyperscale_net::{Dialer, Origin, Targets};
 use hyperscale_plan::{NetSettings, Secrets};
@@ -25,6 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use url::Url;
 
 use crate::Format;
+use crate::answer::Answers;
 use crate::figures::{Batch, Sent};
 
 /// How long a receiver may take for an answer.
@@ -32,8 +35,10 @@ const ANSWER: Duration = Duration::from_secs(10);
 /// Between tries, at first and at most.
 const RETRY_FIRST: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Answers say next to nothing.
-const ANSWER_BYTES_MAX: usize = 16 << 10;
+/// Elasticsearch answers with some hundred bytes for each row.
+const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// So often a receiver may refuse an extension before it counts as not knowing it.
+const EXTENSION_TRIES: u32 = 3;
 /// Seconds that a message may have, if a receiver was away.
 const TOGETHER_MAX: usize = 60;
 /// A header for receivers that want one, such as `Token abc`.
@@ -45,6 +50,7 @@ pub(crate) enum Way {
         method: Method,
         url: Url,
         headers: HeaderMap,
+        answers: Answers,
     },
     Udp(String),
     Tcp(String),
@@ -111,7 +117,15 @@ impl Way {
                 .map_err(|error| format!("{AUTHORIZATION_VARIABLE}: {error}"))?;
             headers.insert(AUTHORIZATION, value);
         }
-        Ok(Self::Http { method: Method::POST, url, headers })
+        Ok(Self::Http { method: Method::POST, url, headers, answers: Answers::Usual })
+    }
+
+    /// The same way, to a receiver with these conventions.
+    pub(crate) const fn with_answers(mut self, conventions: Answers) -> Self {
+        if let Self::Http { answers, .. } = &mut self {
+            *answers = conventions;
+        }
+        self
     }
 
     /// A file, or standard output as `-`.
@@ -174,9 +188,12 @@ pub(crate) struct End {
 }
 
 /// Why a message did not arrive.
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// It may work later.
     Passing(String),
+    /// The receiver has answered that it may work later, and perhaps when.
+    Busy { why: String, wait: Option<Duration> },
     /// The receiver will never take this message.
     Lasting(String),
 }
@@ -187,6 +204,18 @@ struct Line {
     dialer: Dialer,
     tcp: Option<TcpStream>,
     file: Option<tokio::fs::File>,
+    extension: Extension,
+}
+
+/// Whether the receiver knows the [extension](Format::extension) of a format.
+#[derive(Clone, Copy)]
+enum Extension {
+    /// The format has none, or the receiver has taken it: it is sent like any message.
+    Known,
+    Untried {
+        warning: &'static str,
+    },
+    Unknown,
 }
 
 /// Sends what comes, until nothing more does. What is left at the end has only so much time.
@@ -201,7 +230,9 @@ pub(crate) async fn run(
     let settings = NetSettings::default();
     let targets = Rc::new(Targets::default());
     let dialer = Dialer::new(name.clone(), &settings, &Secrets::default(), &targets);
-    let mut line = Line { way, dialer, tcp: None, file: None };
+    let extension =
+        format.extension().map_or(Extension::Known, |warning| Extension::Untried { warning });
+    let mut line = Line { way, dialer, tcp: None, file: None, extension };
     let mut ended = end.clone();
     let mut is_late = std::pin::pin!(async move {
         let within = ended.wait_for(Option::is_some).await;
@@ -257,45 +288,101 @@ pub(crate) fn messages_of(format: &mut dyn Format, batch: &Batch) -> Vec<Vec<u8>
     if batch.sent == Sent::Finer { Vec::new() } else { messages }
 }
 
-/// Tries until the receiver has it, or refuses it.
+/// Whether the receiver has taken all that it knows. A message that it refuses does not hold back the others.
 async fn deliver(name: &str, line: &mut Line, messages: &[Vec<u8>], stats: &Stats) -> bool {
-    for message in messages.iter().filter(|message| !message.is_empty()) {
-        let mut pause = RETRY_FIRST;
-        loop {
-            let started = Instant::now();
-            match timeout(ANSWER, line.send(message)).await {
-                Ok(Ok(())) => {
-                    stats.fails.store(false, Ordering::Relaxed);
-                    break;
-                }
-                Ok(Err(Failure::Lasting(why))) => {
-                    stats.failed(name, &why);
-                    return false;
-                }
-                Ok(Err(Failure::Passing(why))) => stats.failed(name, &why),
-                Err(_late) => stats.failed(name, "the receiver does not respond"),
+    let mut has_arrived = true;
+    for (at, message) in messages.iter().enumerate().filter(|(_, message)| !message.is_empty()) {
+        match if at + 1 == messages.len() { line.extension } else { Extension::Known } {
+            Extension::Known => {
+                let sent = repeat(name, line, message, stats, None).await;
+                has_arrived &= sent.inspect_err(|why| stats.failed(name, why)).is_ok();
             }
-            (line.tcp, line.file) = (None, None);
-            tracing::debug!(output = name, took = ?started.elapsed(), ?pause, "trying again");
-            sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            Extension::Untried { warning } => {
+                let sent = repeat(name, line, message, stats, Some(EXTENSION_TRIES)).await;
+                let sent = sent.inspect_err(|why| tracing::warn!(output = name, why, "{warning}"));
+                line.extension = if sent.is_ok() { Extension::Known } else { Extension::Unknown };
+            }
+            Extension::Unknown => {}
         }
     }
-    true
+    stats.fails.store(!has_arrived, Ordering::Relaxed);
+    has_arrived
+}
+
+/// Tries until the receiver has a message or refuses it. With `refusals_max`, so many errors of the receiver are
+/// a refusal too, unless it says when to come again.
+async fn repeat(
+    name: &str,
+    line: &mut Line,
+    message: &[u8],
+    stats: &Stats,
+    refusals_max: Option<u32>,
+) -> Result<(), String> {
+    let (mut pause, mut refusals) = (RETRY_FIRST, 0);
+    loop {
+        let started = Instant::now();
+        let mut asked = Duration::ZERO;
+        match timeout(ANSWER, line.send(message)).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(Failure::Lasting(why))) => return Err(why),
+            Ok(Err(Failure::Busy { why, wait: None })) if refusals_max.is_some() => {
+                refusals += 1;
+                if Some(refusals) == refusals_max {
+                    return Err(why);
+                }
+            }
+            Ok(Err(Failure::Busy { why, wait })) => {
+                stats.failed(name, &why);
+                asked = wait.unwrap_or_default();
+            }
+            Ok(Err(Failure::Passing(why))) => stats.failed(name, &why),
+            Err(_late) => stats.failed(name, "the receiver does not respond"),
+        }
+        (line.tcp, line.file) = (None, None);
+        tracing::debug!(output = name, took = ?started.elapsed(), ?pause, ?asked, "trying again");
+        sleep(pause.max(asked)).await;
+        pause = (pause * 2).min(RETRY_MAX);
+    }
+}
+
+/// Sends to the first address that does not refuse at once, which only one of this machine can. Agents
+/// usually listen on IPv4.
+async fn datagram(address: &str, message: &[u8]) -> Result<(), Failure> {
+    let found = tokio::net::lookup_host(address).await;
+    let mut found: Vec<_> = found.map_err(|error| Failure::Passing(error.to_string()))?.collect();
+    found.sort_by_key(SocketAddr::is_ipv6);
+    let mut failure = None;
+    for address in found {
+        let send = async {
+            let local = if address.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" };
+            let socket = UdpSocket::bind(local).await?;
+            socket.connect(address).await?;
+            socket.send(message).await?;
+            socket.take_error()?.map_or(Ok(()), Err)
+        };
+        match send.await {
+            Ok(()) => return Ok(()),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    Err(match failure {
+        // StatsD has no timestamps: later, the figures would count for another time.
+        Some(error) if error.kind() == ErrorKind::ConnectionRefused => {
+            Failure::Lasting(error.to_string())
+        }
+        Some(error) => Failure::Passing(error.to_string()),
+        None => Failure::Passing(format!("`{address}` has no address")),
+    })
 }
 
 impl Line {
     async fn send(&mut self, message: &[u8]) -> Result<(), Failure> {
         let passing = |error: std::io::Error| Failure::Passing(error.to_string());
         match &mut self.way {
-            Way::Http { method, url, headers } => {
-                request(&self.dialer, method, url, headers, message).await
+            Way::Http { method, url, headers, answers } => {
+                request(&self.dialer, method, url, headers, *answers, message).await
             }
-            Way::Udp(address) => {
-                let local = if address.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" };
-                let socket = UdpSocket::bind(local).await.map_err(passing)?;
-                socket.send_to(message, &*address).await.map(drop).map_err(passing)
-            }
+            Way::Udp(address) => datagram(address, message).await,
             Way::Tcp(address) => {
                 let stream = match &mut self.tcp {
                     Some(stream) => stream,
@@ -336,6 +423,7 @@ async fn request(
     method: &Method,
     url: &Url,
     headers: &HeaderMap,
+    answers: Answers,
     message: &[u8],
 ) -> Result<(), Failure> {
     let passing = |error: &dyn std::fmt::Display| Failure::Passing(error.to_string());
@@ -355,16 +443,19 @@ async fn request(
     let mut request = request.map_err(|error| Failure::Lasting(error.to_string()))?;
     request.headers_mut().extend(headers.clone());
     let answer = sender.send_request(request).await.map_err(|error| passing(&error))?;
-    let status = answer.status();
-    let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
+    let (head, body) = answer.into_parts();
+    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
     carrier.abort();
-    if status.is_success() {
-        return Ok(());
-    }
-    let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
-    let text = text.ok().filter(|text| !text.is_empty()).map(|text| format!(": {text}"));
-    let why = format!("the receiver answered {status}{}", text.unwrap_or_default());
-    let is_passing = status.is_server_error()
-        || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
-    Err(if is_passing { Failure::Passing(why) } else { Failure::Lasting(why) })
+    // A body that cannot be read says nothing beside the status.
+    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+    answers.judge(head.status, &head.headers, &body)
+}
+
+/// Removes a parameter from a URL, and returns its value.
+pub(crate) fn take_parameter(url: &mut Url, name: &str) -> Option<String> {
+    let value = url.query_pairs().find(|(known, _)| known == name)?.1.into_owned();
+    let pairs = url.query()?.split('&').filter(|pair| pair.split('=').next() != Some(name));
+    let query = pairs.collect::<Vec<_>>().join("&");
+    url.set_query(Some(query.as_str()).filter(|query| !query.is_empty()));
+    Some(value)
 }

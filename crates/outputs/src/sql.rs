@@ -1,5 +1,8 @@
 //! Databases with SQL. They get the rows as one value in JSON, which they take apart themselves.
 
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
 use sqlx::any::{AnyConnectOptions, install_default_drivers};
 use sqlx::{AnyConnection, ConnectOptions as _, Connection as _, Error};
 use url::Url;
@@ -21,6 +24,15 @@ struct Dialect {
     create: [&'static str; 2],
     /// Stores rows. Those that are known are replaced.
     insert: [&'static str; 2],
+    /// Tables for what only some tests have. A user who may not create them still gets the first two.
+    tags: Table,
+    checks: Table,
+    metrics: Table,
+}
+
+struct Table {
+    create: &'static str,
+    insert: &'static str,
 }
 
 static POSTGRES_SQL: Dialect = Dialect {
@@ -60,6 +72,42 @@ static POSTGRES_SQL: Dialect = Dialect {
          ON CONFLICT (run, at, datacenter) DO UPDATE SET
            vus = excluded.vus, busy_share = excluded.busy_share, lag_ms = excluded.lag_ms",
     ],
+    tags: Table {
+        create: "CREATE TABLE IF NOT EXISTS hyperscale_tags (
+           run text, step text, name text, value text NOT NULL, PRIMARY KEY (run, step, name))",
+        insert: "INSERT INTO hyperscale_tags (run, step, name, value)
+         SELECT run, step, name, value
+         FROM jsonb_to_recordset($1::jsonb) AS r (run text, step text, name text, value text)
+         ON CONFLICT DO NOTHING",
+    },
+    checks: Table {
+        create: "CREATE TABLE IF NOT EXISTS hyperscale_checks (
+           at timestamptz, run text, test text, step text, datacenter text, name text,
+           passed bigint NOT NULL, failed bigint NOT NULL,
+           PRIMARY KEY (run, at, step, datacenter, name))",
+        insert: "INSERT INTO hyperscale_checks (at, run, test, step, datacenter, name, passed, failed)
+         SELECT to_timestamp(at / 1000.0), run, test, step, datacenter, name, passed, failed
+         FROM jsonb_to_recordset($1::jsonb) AS r (at bigint, run text, test text, step text,
+           datacenter text, name text, passed bigint, failed bigint)
+         ON CONFLICT (run, at, step, datacenter, name) DO UPDATE SET
+           passed = excluded.passed, failed = excluded.failed",
+    },
+    metrics: Table {
+        create: "CREATE TABLE IF NOT EXISTS hyperscale_metrics (
+           at timestamptz, run text, test text, metric text, series text, tags jsonb NOT NULL,
+           kind text, unit text, count float8, sum float8, last float8, min float8, p50 float8,
+           p95 float8, p99 float8, max float8, labels jsonb NOT NULL, PRIMARY KEY (run, at, series))",
+        insert: "INSERT INTO hyperscale_metrics (at, run, test, metric, series, tags, kind, unit,
+           count, sum, last, min, p50, p95, p99, max, labels)
+         SELECT to_timestamp(at / 1000.0), run, test, metric, encode(sha256(convert_to(metric || tags::text, 'UTF8')), 'hex'), tags, kind,
+           unit, count, sum, last, min, p50, p95, p99, max, labels
+         FROM jsonb_to_recordset($1::jsonb) AS r (at bigint, run text, test text, metric text,
+           tags jsonb, kind text, unit text, count float8, sum float8, last float8, min float8,
+           p50 float8, p95 float8, p99 float8, max float8, labels jsonb)
+         ON CONFLICT (run, at, series) DO UPDATE SET
+           count = excluded.count, sum = excluded.sum, last = excluded.last, min = excluded.min,
+           p50 = excluded.p50, p95 = excluded.p95, p99 = excluded.p99, max = excluded.max",
+    },
 };
 
 static MYSQL_SQL: Dialect = Dialect {
@@ -100,6 +148,53 @@ static MYSQL_SQL: Dialect = Dialect {
          WHERE vus IS NOT NULL
          ON DUPLICATE KEY UPDATE vus = r.vus, busy_share = r.busy_share, lag_ms = r.lag_ms",
     ],
+    // A key has up to 768 characters, so names that can be long are in it as hashes.
+    tags: Table {
+        create: "CREATE TABLE IF NOT EXISTS hyperscale_tags (
+           run varchar(40), step varchar(500), name varchar(200), value text NOT NULL,
+           PRIMARY KEY (run, step, name)) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
+        insert: "INSERT INTO hyperscale_tags (run, step, name, value)
+         SELECT run, step, name, value
+         FROM JSON_TABLE(?, '$[*]' COLUMNS (run varchar(40) PATH '$.run',
+           step varchar(500) PATH '$.step', name varchar(200) PATH '$.name',
+           value text PATH '$.value')) AS r
+         ON DUPLICATE KEY UPDATE value = r.value",
+    },
+    checks: Table {
+        create: "CREATE TABLE IF NOT EXISTS hyperscale_checks (
+           at timestamp(3) NOT NULL, run varchar(40), test text, step varchar(500),
+           datacenter varchar(100), name text, name_hash char(64), passed bigint NOT NULL,
+           failed bigint NOT NULL, PRIMARY KEY (run, at, step, datacenter, name_hash))
+           CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
+        insert: "INSERT INTO hyperscale_checks (at, run, test, step, datacenter, name, name_hash,
+           passed, failed)
+         SELECT FROM_UNIXTIME(at / 1000), run, test, step, datacenter, name, SHA2(name, 256),
+           passed, failed
+         FROM JSON_TABLE(?, '$[*]' COLUMNS (at bigint PATH '$.at', run varchar(40) PATH '$.run',
+           test text PATH '$.test', step varchar(500) PATH '$.step',
+           datacenter varchar(100) PATH '$.datacenter', name text PATH '$.name',
+           passed bigint PATH '$.passed', failed bigint PATH '$.failed')) AS r
+         ON DUPLICATE KEY UPDATE passed = r.passed, failed = r.failed",
+    },
+    metrics: Table {
+        create: "CREATE TABLE IF NOT EXISTS hyperscale_metrics (
+           at timestamp(3) NOT NULL, run varchar(40), test text, metric text, series char(64),
+           tags json NOT NULL, kind text, unit text, count double, sum double, last double,
+           min double, p50 double, p95 double, p99 double, max double, labels json NOT NULL,
+           PRIMARY KEY (run, at, series)) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
+        insert: "INSERT INTO hyperscale_metrics (at, run, test, metric, series, tags, kind, unit,
+           count, sum, last, min, p50, p95, p99, max, labels)
+         SELECT FROM_UNIXTIME(at / 1000), run, test, metric, SHA2(JSON_ARRAY(metric, tags), 256),
+           tags, kind, unit, count, sum, last, min, p50, p95, p99, max, labels
+         FROM JSON_TABLE(?, '$[*]' COLUMNS (at bigint PATH '$.at', run varchar(40) PATH '$.run',
+           test text PATH '$.test', metric text PATH '$.metric', tags json PATH '$.tags',
+           kind text PATH '$.kind', unit text PATH '$.unit', count double PATH '$.count',
+           sum double PATH '$.sum', last double PATH '$.last', min double PATH '$.min',
+           p50 double PATH '$.p50', p95 double PATH '$.p95', p99 double PATH '$.p99',
+           max double PATH '$.max', labels json PATH '$.labels')) AS r
+         ON DUPLICATE KEY UPDATE count = r.count, sum = r.sum, last = r.last, min = r.min,
+           p50 = r.p50, p95 = r.p95, p99 = r.p99, max = r.max",
+    },
 };
 
 struct Database {
@@ -132,18 +227,76 @@ impl Receiver for Database {
                 Some(connection) => connection,
                 None => self.options.connect().await.map_err(failure)?,
             };
-            let mut stored = store(&mut connection, &self.dialect.insert, &rows).await;
-            if stored.as_ref().is_err_and(is_without_table) {
-                for statement in self.dialect.create {
-                    sqlx::query(statement).execute(&mut connection).await.map_err(failure)?;
+            let Dialect { create, insert, tags, checks, metrics } = self.dialect;
+            store_or_create(&mut connection, create, insert, &rows).await.map_err(failure)?;
+            let details =
+                Details::of(&rows).map_err(|error| Failure::Lasting(error.to_string()))?;
+            for (table, rows) in
+                [(tags, details.tags), (checks, details.checks), (metrics, details.metrics)]
+            {
+                if !rows.is_empty() {
+                    let rows = rows.into_values().collect::<Value>().to_string();
+                    store_or_create(&mut connection, &[table.create], &[table.insert], &rows)
+                        .await
+                        .map_err(failure)?;
                 }
-                stored = store(&mut connection, &self.dialect.insert, &rows).await;
             }
-            stored.map_err(failure)?;
             self.connection = Some(connection);
             Ok(())
         })
     }
+}
+
+/// Rows of the further tables, by their keys. A second may be there twice: the later row replaces the first.
+#[derive(Default)]
+struct Details {
+    tags: BTreeMap<String, Value>,
+    checks: BTreeMap<String, Value>,
+    metrics: BTreeMap<String, Value>,
+}
+
+impl Details {
+    fn of(rows: &str) -> serde_json::Result<Self> {
+        let mut all = Self::default();
+        for row in serde_json::from_str::<Vec<Value>>(rows)? {
+            let [at, run, test, step, datacenter] =
+                ["at", "run", "test", "step", "datacenter"].map(|name| &row[name]);
+            if step.is_null() {
+                if let Some(metric) = row.get("metric") {
+                    all.metrics.insert(json!([at, metric, row["tags"]]).to_string(), row.clone());
+                }
+                continue;
+            }
+            for (name, value) in row["tags"].as_object().into_iter().flatten() {
+                let tag = json!({ "run": run, "step": step, "name": name, "value": value });
+                all.tags.insert(json!([step, name]).to_string(), tag);
+            }
+            for (name, counts) in row["checks"].as_object().into_iter().flatten() {
+                let check = json!({
+                    "at": at, "run": run, "test": test, "step": step, "datacenter": datacenter,
+                    "name": name, "passed": counts["passed"], "failed": counts["failed"],
+                });
+                all.checks.insert(json!([at, step, datacenter, name]).to_string(), check);
+            }
+        }
+        Ok(all)
+    }
+}
+
+async fn store_or_create(
+    connection: &mut AnyConnection,
+    create: &[&'static str],
+    insert: &[&'static str],
+    rows: &str,
+) -> Result<(), Error> {
+    let stored = store(connection, insert, rows).await;
+    if !stored.as_ref().is_err_and(is_without_table) {
+        return stored;
+    }
+    for statement in create {
+        sqlx::query(*statement).execute(&mut *connection).await?;
+    }
+    store(connection, insert, rows).await
 }
 
 async fn store(

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use hyper::Method;
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
 use serde_json::{Value, json};
 
 use crate::figures::Batch;
@@ -19,37 +19,60 @@ pub(crate) const WEBHOOK: Registered =
 
 const EXAMPLE: &str = "write `POST https://HOST/PATH`, headers, an empty line, and the body";
 
+/// Names that a row of a metric has, too.
+const OF_ALL_ROWS: [&str; 8] = ["at", "run", "test", "labels", "tags", "id", "row", "seconds"];
+
 struct Template {
     body: String,
     /// Whether values stand in JSON.
     is_json: bool,
     is_for_end: bool,
+    /// Set if the body has fields that rows of metrics lack.
+    is_for_steps: bool,
+}
+
+/// The lines of a request before its body, without comments, and the body.
+fn split(text: &str) -> Option<(String, &str)> {
+    let (mut head, mut rest) = (String::new(), text);
+    loop {
+        let line;
+        (line, rest) = rest.split_once('\n')?;
+        match line.trim() {
+            "" if head.is_empty() => {}
+            "" => return Some((head, rest)),
+            comment if comment.starts_with('#') || comment.starts_with("//") => {}
+            line => head.push_str(&format!("{line}\n")),
+        }
+    }
 }
 
 /// Reads a file with a request as editors know it: the method and the URL, headers, an empty line, and the body.
 fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
-    let text = std::fs::read_to_string(place)
+    let text = hyperscale_text::read(place)
         .map_err(|error| format!("cannot read `{place}`, a file with a request: {error}"))?;
-    let text = text.replace("\r\n", "\n");
     let wrong = |what: &str| format!("{place}: {what}; {EXAMPLE}");
-    let (head, body) = text.split_once("\n\n").ok_or_else(|| wrong("there is no body"))?;
-    let (head, unset) = with_environment(head, false);
+    let (head, body) = split(&text).ok_or_else(|| wrong("there is no body"))?;
+    let (head, unset) = with_environment(&head, false);
     if head.contains("${") {
         return Err(wrong("only values such as ${env.NAME} can stand before the body"));
     }
-    let mut lines = head.lines().filter(|line| !line.starts_with('#'));
+    let mut lines = head.lines();
     let (method, url) = lines
         .next()
-        .and_then(|line| line.trim().split_once(' '))
+        .and_then(|line| line.trim().split_once([' ', '\t']))
         .ok_or_else(|| wrong("the first line has no method and URL"))?;
     let method = Method::from_bytes(method.as_bytes())
         .map_err(|_invalid| wrong(&format!("unknown method `{method}`")))?;
     // An address may be a secret: it is not repeated.
+    let versioned =
+        url.rsplit_once([' ', '\t']).filter(|(_, version)| version.starts_with("HTTP/"));
+    let url = versioned.map_or(url, |(url, _)| url);
     let url = Way::url(url.trim()).map_err(|_why| wrong("the URL is invalid"))?;
     // A credential for other receivers is none for this one.
     let mut way = Way::http_as(None, url, &[("content-type", "application/json")])?;
     if let Way::Http { method: known, headers, .. } = &mut way {
         *known = method;
+        let mut given = HeaderMap::new();
         for line in lines {
             let parsed = line.split_once(':').and_then(|(name, value)| {
                 let name = HeaderName::from_bytes(name.trim().as_bytes()).ok()?;
@@ -57,8 +80,11 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
             });
             let (name, value) =
                 parsed.ok_or_else(|| wrong("a line before the body is not a header"))?;
-            headers.insert(name, value);
+            given.append(name, value);
         }
+        // A copied request has the length of another body.
+        given.remove(CONTENT_LENGTH);
+        headers.extend(given);
     }
     let is_json = matches!(&way, Way::Http { headers, .. }
         if headers["content-type"].to_str().is_ok_and(|kind| kind.contains("json")));
@@ -72,11 +98,12 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
             "{place}: the environment variable {name} is not set, or is not valid UTF-8"
         ));
     }
-    let mut unknown = None;
+    let (mut unknown, mut is_for_steps) = (None, false);
     if !is_for_end {
         fill(&body, is_json, |name| {
             let first = name.split('.').next().unwrap_or_default();
-            if !STEP_FIELDS.contains(&first) && !["row", "rows", "seconds"].contains(&name) {
+            is_for_steps |= !OF_ALL_ROWS.contains(&first);
+            if !STEP_FIELDS.contains(&first) && !["id", "row", "rows", "seconds"].contains(&name) {
                 unknown = Some(name.to_owned());
             }
             None
@@ -85,10 +112,10 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
     if let Some(name) = unknown {
         let known = STEP_FIELDS.join(", ");
         return Err(format!(
-            "{place}: unknown name `{name}`; there are {known}, row, rows, and seconds"
+            "{place}: unknown name `{name}`; there are {known}, id, row, rows, and seconds"
         ));
     }
-    Ok((Box::new(Template { body, is_json, is_for_end }), way))
+    Ok((Box::new(Template { body, is_json, is_for_end, is_for_steps }), way))
 }
 
 /// A text with the values of `${env.NAME}`, and the names that have none that can be used.
@@ -132,15 +159,22 @@ fn fill(text: &str, is_json: bool, mut value: impl FnMut(&str) -> Option<Value>)
     filled + rest
 }
 
-/// What a name such as `labels.commit` stands for. A label that a test lacks is empty, and a failure that did not happen
-/// has not been counted.
+/// What a name such as `labels.commit` stands for. A label or tag that is missing is empty, and a failure or check that
+/// did not happen has not been counted.
 fn find(value: &Value, name: &str) -> Option<Value> {
     let found = name.split('.').try_fold(value, |value, part| value.get(part)).cloned();
     found.or_else(|| match name.split_once('.')?.0 {
-        "labels" => Some(json!("")),
-        "failures" => Some(json!(0)),
+        "labels" | "tags" => Some(json!("")),
+        "failures" | "checks" => Some(json!(0)),
         _ => None,
     })
+}
+
+/// What a row has in common with the one that replaces it, and with no other.
+fn id(row: &Value) -> String {
+    let text = |name: &str| row[name].as_str().map_or_else(|| row[name].to_string(), str::to_owned);
+    let names = if row.get("step").is_some() { ["step", "datacenter"] } else { ["metric", "tags"] };
+    ["run", "at", names[0], names[1]].map(text).join("-")
 }
 
 impl Format for Template {
@@ -153,9 +187,12 @@ impl Format for Template {
             let body = fill(&self.body, self.is_json, |name| (name == "rows").then(|| all.clone()));
             return vec![body.into_bytes()];
         }
-        let steps = rows(batch).filter(|row| row.get("step").is_some());
-        let bodies = steps.map(|row| {
+        let is_wanted = |row: &Value| {
+            row.get("step").is_some() || !self.is_for_steps && row.get("metric").is_some()
+        };
+        let bodies = rows(batch).filter(is_wanted).map(|row| {
             fill(&self.body, self.is_json, |name| match name {
+                "id" => Some(id(&row).into()),
                 "row" => Some(row.clone()),
                 "seconds" => Some(json!(batch.at / 1_000)),
                 _ => find(&row, name),

@@ -6,6 +6,8 @@ use hyperscale_report::{ChartPlace, ChartStep, LoadUnit, Share};
 
 use super::*;
 
+mod details;
+
 const STARTED: u64 = 1_800_000_000_000;
 
 fn plan() -> ChartPlan {
@@ -40,6 +42,7 @@ fn window(second: u64, requests: u64) -> ChartWindow {
         longest_ms: 2.0,
         failed: vec![0, requests / 10],
         latency: vec![64, requests],
+        checks: [].into(),
     };
     let place = ChartPlace { vus: 5, busy_share: 0.25, lag_ms: 0.5, iterations: requests };
     ChartWindow {
@@ -48,6 +51,7 @@ fn window(second: u64, requests: u64) -> ChartWindow {
         load: 5.0,
         datacenters: vec![Some(place)],
         cells: vec![cell],
+        metrics: Vec::new(),
     }
 }
 
@@ -107,9 +111,9 @@ fn lines_are_as_receivers_read_them() {
 
     let influx = text("influxdb", "http://db/write?db=k6", &batches);
     let job = plan().job;
-    let tags = format!("test=Check\\ out\\,\\ fast,run={job},commit=a\\=b");
+    let tags = format!("test=Check\\ out\\,\\ fast,run={job}");
     let line = format!(
-        "hyperscale,{tags},step=buy/pay,datacenter=fra\\ 1 requests=130i,failed=13i,failed_status=13i,"
+        "hyperscale,{tags},step=buy/pay,datacenter=fra\\ 1,commit=a\\=b requests=130i,failed=13i,failed_status=13i,"
     );
     assert!(influx.lines().any(|found| found.starts_with(&line)), "{influx}");
     assert!(influx.lines().all(|line| line.ends_with(" 1800000001000")), "{influx}");

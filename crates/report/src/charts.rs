@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::{ChartCell, ChartPoint, ChartSource};
+use hyperscale_metrics::{
+    AllSeries, ChartCell, ChartPoint, ChartSource, CheckCounts, Figures, SparseHistogram,
+};
 use hyperscale_model::{JobId, Outcome, WallTime, WorkflowIndex};
-use hyperscale_plan::{Comparison, Load, Pauses, Plan, Split, Unit, Workflow};
+use hyperscale_plan::{Comparison, FlowMetric, Load, Pauses, Plan, Split, Unit, Workflow};
 use serde::{Deserialize, Serialize};
 
 use crate::live::threshold_scope;
@@ -95,6 +97,9 @@ pub struct PlannedStep {
     pub workflow: u16,
     /// How many requests of it an iteration sends.
     pub requests: f64,
+    /// Tags of its requests.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, String>,
 }
 
 /// The limit of a threshold.
@@ -125,6 +130,23 @@ pub struct ChartWindow {
     pub datacenters: Vec<Option<ChartPlace>>,
     /// Steps by datacenter.
     pub cells: Vec<ChartStep>,
+    /// The [`metrics_over_time`] of all datacenters, only for a client that asks for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub metrics: AllSeries<SparseHistogram>,
+}
+
+/// The series that outputs have for each window. Metrics of iterations, groups, and loops are among them only
+/// if a threshold names them: readers of a test without custom metrics expect only steps.
+#[must_use]
+pub fn metrics_over_time(
+    plan: &Plan,
+    figures: &Figures<SparseHistogram>,
+) -> AllSeries<SparseHistogram> {
+    let is_wanted = |metric: &str| {
+        FlowMetric::named(metric).is_none_or(|flow| !plan.records(flow))
+            || plan.thresholds.iter().any(|threshold| threshold.metric == metric)
+    };
+    figures.series.iter().filter(|(key, _)| is_wanted(&key.metric)).cloned().collect()
 }
 
 /// The workers of a datacenter.
@@ -141,7 +163,7 @@ pub struct ChartPlace {
 }
 
 /// Requests of a step.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct ChartStep {
     /// `workflow/step`.
     pub step: String,
@@ -163,6 +185,16 @@ pub struct ChartStep {
     pub failed: Vec<u64>,
     /// Latencies: buckets, each followed by its count.
     pub latency: Vec<u64>,
+    /// Its checks, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub checks: BTreeMap<String, CheckCounts>,
+}
+
+impl ChartStep {
+    fn without_requests(step: &str, datacenter: u16) -> Self {
+        let failed = failures().map(|_| 0).collect();
+        Self { step: step.to_owned(), datacenter, failed, ..Self::default() }
+    }
 }
 
 fn failures() -> impl Iterator<Item = Outcome> {
@@ -216,6 +248,11 @@ impl ChartPlan {
                     name: step.name.clone(),
                     workflow: step.workflow.0,
                     requests: *requests,
+                    tags: step
+                        .tags
+                        .iter()
+                        .map(|(name, value)| (name.into(), value.into()))
+                        .collect(),
                 })
                 .collect(),
             datacenters,
@@ -426,6 +463,7 @@ impl<'a> Schedule<'a> {
                 longest_ms: as_ms(cell.longest),
                 failed: failures().map(counts).collect(),
                 latency: latency.flat_map(|(bucket, count)| [u64::from(*bucket), *count]).collect(),
+                checks: BTreeMap::new(),
             }
         };
         let place = |source: &ChartSource| ChartPlace {
@@ -449,25 +487,34 @@ impl<'a> Schedule<'a> {
             };
             let planned = planned_at(step, datacenter);
             if planned > 0.0 && !point.cells.iter().any(is_there) {
-                cells.push(ChartStep {
-                    step: self.plan.steps[step].name.clone(),
-                    datacenter: u16::try_from(datacenter).unwrap_or(u16::MAX),
-                    requests: 0,
-                    sent: None,
-                    planned: Some(planned),
-                    time_ms: 0.0,
-                    longest_ms: 0.0,
-                    failed: failures().map(|_| 0).collect(),
-                    latency: Vec::new(),
-                });
+                let datacenter = u16::try_from(datacenter).unwrap_or(u16::MAX);
+                let cell = ChartStep::without_requests(&self.plan.steps[step].name, datacenter);
+                cells.push(ChartStep { planned: Some(planned), ..cell });
             }
         }
+        point.sources.iter().for_each(|source| self.add_checks(source, &mut cells));
         ChartWindow {
             at_ms: millis(at),
             length_ms: millis(length),
             load: rounded(load),
             datacenters: datacenters.collect(),
             cells,
+            metrics: Vec::new(),
+        }
+    }
+
+    /// A stream is checked before its request ends, so a step can have checks and no request.
+    fn add_checks(&self, source: &ChartSource, cells: &mut Vec<ChartStep>) {
+        let datacenter = source.datacenter.0;
+        for (index, counts) in &source.checks {
+            let Some(check) = self.plan.checks.get(index.get()) else { continue };
+            let Some(step) = self.plan.steps.get(check.step.get()) else { continue };
+            let is_own = |cell: &ChartStep| cell.datacenter == datacenter && cell.step == step.name;
+            let at = cells.iter().position(is_own).unwrap_or_else(|| {
+                cells.push(ChartStep::without_requests(&step.name, datacenter));
+                cells.len() - 1
+            });
+            cells[at].checks.insert(check.name.clone(), *counts);
         }
     }
 }

@@ -1,15 +1,19 @@
 //! The series of a job as CSV, for spreadsheets and notebooks.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, SparseHistogram, Values};
+use hyperscale_metrics::{CheckCounts, Histogram, SparseHistogram, StepIndex, Values};
 use hyperscale_model::Outcome;
-use hyperscale_plan::{FlowMetric, Plan};
+use hyperscale_plan::Plan;
+use serde_json::json;
 
 use crate::summary::nine_digits;
-use crate::{ChartPlace, ChartStep, JobResult, Latency};
+use crate::{ChartPlace, ChartStep, JobResult, Latency, SeriesPoint, metrics_over_time};
 
+/// Columns for the tags and the checks of a row.
+const CHECK_COLUMNS: &str = "tags,checks_passed,checks_failed,checks";
 /// Columns that only rows of steps have, without the outcomes.
 const STEP_COLUMNS: usize = 19;
 /// Aggregates of custom metrics, by name.
@@ -24,7 +28,7 @@ const AGGREGATES: [&str; 13] = [
 /// latencies (from the intended start), then one column per outcome. `at_ms` is the job's time at
 /// which the window starts, `time_unix_ms` the same on the clock (empty if the job never started).
 /// Custom metrics have rows of their own, with `metric:NAME{TAGS}` for the step, and their aggregates in
-/// the last columns, in their own unit. If there are several datacenters, the last rows are those of each
+/// columns of their own, in their own unit. If there are several datacenters, the last rows are those of each
 /// of them, with `STEP{datacenter=NAME}` for the step.
 /// `vus` and `busiest_core_permille` are those of the whole window and repeat in each of its rows.
 #[must_use]
@@ -43,17 +47,22 @@ pub fn csv(result: &JobResult) -> String {
         text.push_str(",metric_");
         text.push_str(aggregate);
     }
-    text.push('\n');
+    text.push_str(&format!(",{CHECK_COLUMNS}\n"));
     let clock = |at_ms: u64| {
         let started = result.started.map(|at| at.as_millis().saturating_add(at_ms));
         started.map_or_else(String::new, |at| at.to_string())
     };
     for point in &result.series {
         let clock = clock(point.at_ms);
-        // A step whose requests have only started has nothing to show yet.
-        let steps = point.figures.steps.iter();
-        for (index, step) in steps.filter(|(_, step)| step.outcomes.total() + step.retries > 0) {
-            let name = result.plan.steps.get(index.get()).map_or("", |step| step.name.as_str());
+        let mut checks = checks_by_step(&result.plan, point);
+        for (index, step) in &point.figures.steps {
+            let checks = checks.remove(index).unwrap_or_default();
+            // A step whose requests have only started has nothing to show yet.
+            if step.outcomes.total() + step.retries == 0 && checks.is_empty() {
+                continue;
+            }
+            let known = result.plan.steps.get(index.get());
+            let name = known.map_or("", |step| step.name.as_str());
             let latency = of(&step.latency);
             let service_time = of(&step.service_time);
             let requests = step.outcomes.total();
@@ -88,11 +97,10 @@ pub fn csv(result: &JobResult) -> String {
                 text.push_str(&count.to_string());
             }
             text.push_str(&",".repeat(AGGREGATES.len()));
+            text.push_str(&check_fields(known.iter().flat_map(|step| step.tags.iter()), &checks));
             text.push('\n');
         }
-        for (key, values) in
-            point.figures.series.iter().filter(|(key, _)| has_rows(&result.plan, &key.metric))
-        {
+        for (key, values) in &metrics_over_time(&result.plan, &point.figures) {
             let mut all = Values::<Histogram>::new(values.kind());
             all.merge(values);
             let tags = key.tags.iter().map(|(name, value)| format!("{name}={value}"));
@@ -110,10 +118,13 @@ pub fn csv(result: &JobResult) -> String {
                 let value = value.map(|value| nine_digits(value).to_string());
                 text.push_str(&value.unwrap_or_default());
             }
+            text.push_str(&check_fields(key.tags.iter(), &BTreeMap::new()));
             text.push('\n');
         }
     }
     let places = &result.charts.datacenters;
+    let tags: BTreeMap<_, _> =
+        result.plan.steps.iter().map(|step| (step.name.as_str(), &step.tags)).collect();
     for window in result.charts.windows.iter().filter(|_| places.len() > 1) {
         let clock = clock(window.at_ms);
         for cell in window.cells.iter().filter(|cell| cell.requests > 0) {
@@ -122,9 +133,11 @@ pub fn csv(result: &JobResult) -> String {
             let name = csv_field(&format!("{}{{datacenter={name}}}", cell.step));
             let place = window.datacenters.get(index).and_then(Option::as_ref);
             let figures = figures_of(cell, window.length_ms, place);
+            let step = tags.get(cell.step.as_str());
+            let checks = check_fields(step.iter().flat_map(|tags| tags.iter()), &cell.checks);
             let row = writeln!(
                 text,
-                "{},{},{clock},{name},{figures}{}",
+                "{},{},{clock},{name},{figures}{}{checks}",
                 window.at_ms,
                 window.length_ms,
                 ",".repeat(AGGREGATES.len()),
@@ -135,11 +148,33 @@ pub fn csv(result: &JobResult) -> String {
     text
 }
 
-/// Metrics of iterations, groups, and loops have rows only if a threshold names them: readers of a test
-/// without custom metrics expect only rows of steps.
-fn has_rows(plan: &Plan, metric: &str) -> bool {
-    FlowMetric::named(metric).is_none_or(|flow| !plan.records(flow))
-        || plan.thresholds.iter().any(|threshold| threshold.metric == metric)
+/// The [`CHECK_COLUMNS`] of a row, each after a comma. Names are free text, so tags and checks are JSON.
+fn check_fields<'t>(
+    tags: impl IntoIterator<Item = (&'t str, &'t str)>,
+    checks: &BTreeMap<String, CheckCounts>,
+) -> String {
+    let tags: BTreeMap<&str, &str> = tags.into_iter().collect();
+    let tags = if tags.is_empty() { String::new() } else { csv_field(&json!(tags).to_string()) };
+    if checks.is_empty() {
+        return format!(",{tags},,,");
+    }
+    let passed: u64 = checks.values().map(|counts| counts.passed).sum();
+    let failed: u64 = checks.values().map(|counts| counts.failed).sum();
+    format!(",{tags},{passed},{failed},{}", csv_field(&json!(checks).to_string()))
+}
+
+/// The checks of a window, by step and name.
+fn checks_by_step(
+    plan: &Plan,
+    point: &SeriesPoint,
+) -> BTreeMap<StepIndex, BTreeMap<String, CheckCounts>> {
+    let mut all = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (index, counts) in &point.figures.checks {
+        if let Some(check) = plan.checks.get(index.get()) {
+            all.entry(check.step).or_default().insert(check.name.clone(), *counts);
+        }
+    }
+    all
 }
 
 /// The columns of a step in a datacenter, of which only counts, mean, and maximum are known exactly.
@@ -200,12 +235,12 @@ mod tests {
 
         let text = csv(&result);
 
-        let mut rows = text.lines().map(|line| line.split(',').collect::<Vec<_>>());
-        let header = rows.next().unwrap();
-        let requests = header.iter().position(|name| *name == "requests").unwrap();
+        let mut reader = ::csv::Reader::from_reader(text.as_bytes());
+        let requests =
+            reader.headers().unwrap().iter().position(|name| name == "requests").unwrap();
         let mut total = 0;
-        for row in rows {
-            assert_eq!(row.len(), header.len(), "{row:?}");
+        // The reader refuses a row of another length.
+        for row in reader.records().map(Result::unwrap) {
             total += row[requests].parse::<u64>().unwrap_or(0); // Metrics have none.
         }
         assert_eq!(total, result.summary.totals.requests);
@@ -225,6 +260,7 @@ mod tests {
             longest_ms: 7.5,
             failed: Outcome::ALL.iter().filter(|o| o.is_failure()).map(|_| 0).collect(),
             latency: vec![90, 4],
+            checks: BTreeMap::new(),
         };
         let share = |name: &str| crate::Share { name: name.to_owned(), share: 0.5 };
         result.charts = crate::Charts {
@@ -235,6 +271,7 @@ mod tests {
                 load: 1.0,
                 datacenters: vec![None, None],
                 cells: vec![cell(0, 4), cell(1, 5), cell(1, 0)],
+                metrics: Vec::new(),
             }],
         };
 

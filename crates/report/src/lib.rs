@@ -25,7 +25,7 @@ mod verdict;
 pub use account::{AccountUnit, AccountView, LimitView, MissingView};
 pub use charts::{
     ChartPlace, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
-    PlannedStep, Schedule, Share, Turn,
+    PlannedStep, Schedule, Share, Turn, metrics_over_time,
 };
 pub use compare::{Change, Comparison, Flaw, Side, Tolerance, compare, usual_change};
 pub use csv::{csv, csv_field};
@@ -37,7 +37,7 @@ pub use live::{
     ExampleView, LiveStep, LiveView, ScaleView, ThresholdView, in_flight, live_rate,
     threshold_label, threshold_scope,
 };
-pub use messages::messages;
+pub use messages::{messages, messages_with};
 pub use outline::{
     Assumptions, DataOutline, Estimate, Outline, Point, WorkflowOutline, outline,
     workflows_without_requests,

@@ -1,21 +1,31 @@
 //! Data of a finished run for its web page.
 
+use std::borrow::Borrow;
+
 use serde_json::{Value, json};
 
 use crate::account::sentences;
 use crate::failures::flow_lines;
 use crate::terminal::{idle_text, metric_text, rows_text, unfinished_texts};
-use crate::{ChartPlan, JobResult, many};
+use crate::{ChartPlan, ChartWindow, JobResult, many};
 
 /// The messages, in order: names and values.
 pub fn messages(result: &JobResult) -> impl Iterator<Item = (&'static str, Value)> {
+    messages_with(result, result.charts.windows.iter())
+}
+
+/// The same, with these windows in place of those of the result.
+pub fn messages_with<'r>(
+    result: &'r JobResult,
+    windows: impl Iterator<Item: Borrow<ChartWindow>> + 'r,
+) -> impl Iterator<Item = (&'static str, Value)> + 'r {
     let JobResult { summary, plan, started, charts, events, exchanges, .. } = result;
     let plan = ChartPlan::of(summary.job, plan, *started, charts.datacenters.clone());
     let own =
         summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan)).map(metric_text);
     let own: Vec<String> = own.chain(summary.rows.iter().map(rows_text)).collect();
     std::iter::once(("plan", json!(plan)))
-        .chain(charts.windows.iter().map(|window| ("window", json!(window))))
+        .chain(windows.map(|window| ("window", json!(window.borrow()))))
         .chain(events.iter().map(|event| ("event", json!(event))))
         .chain([
             ("exchanges", json!(exchanges)),

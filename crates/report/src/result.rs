@@ -10,7 +10,7 @@ use hyperscale_plan::Plan;
 use serde::{Deserialize, Serialize};
 
 use crate::summary::{millis, nine_digits};
-use crate::{Charts, MetricSummary, Summary};
+use crate::{ChartWindow, Charts, MetricSummary, Summary, metrics_over_time};
 
 /// The format of [`JobResult`]. `hyperscale-migrate` reads earlier ones.
 pub const RESULT_FORMAT: Format = Format { name: "the result", version: 2 };
@@ -84,6 +84,15 @@ pub struct EventRecord {
 }
 
 impl JobResult {
+    /// The windows of its charts, with the metrics that outputs need. These are stored only in `series`.
+    pub fn windows_with_metrics(&self) -> impl Iterator<Item = ChartWindow> + '_ {
+        self.charts.windows.iter().map(|window| {
+            let found = self.series.binary_search_by_key(&window.at_ms, |point| point.at_ms);
+            let metrics = found.map(|at| metrics_over_time(&self.plan, &self.series[at].figures));
+            ChartWindow { metrics: metrics.unwrap_or_default(), ..window.clone() }
+        })
+    }
+
     /// Fills the metric `vus` of the summary, which only the figures over time can tell.
     #[expect(clippy::cast_precision_loss, reason = "milliseconds stay below 2^53")]
     pub fn count_vus(&mut self) {

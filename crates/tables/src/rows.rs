@@ -17,8 +17,10 @@ pub(crate) fn read<'a>(
     sink: Sink<'_>,
 ) -> Result<Table, ReadError> {
     let (mut sample, mut record) = (Vec::new(), Record::default());
+    let mut blank_before = Vec::new();
     while sample.len() < SAMPLE_RECORDS && records.next_record(&mut record)? {
         sample.push(record.clone());
+        blank_before.push(records.blank());
     }
     let title_rows = layout::title_rows(&sample, options);
     let mut doubts = Vec::new();
@@ -33,10 +35,7 @@ pub(crate) fn read<'a>(
     let first_width = data.first().map_or(layout.width, |first| first.cells.len());
     let mut reader = Reader { layout, first_width, delimiter, trim: options.trim, doubts, sink };
     // Blank lines up to the header row are part of the title.
-    let blank_before = sample.get(title_rows).map_or(0, |first| {
-        let skipped = options.skip.unwrap_or(0);
-        first.line.saturating_sub(1 + title_rows + skipped)
-    });
+    let blank_before = blank_before.get(title_rows).copied().unwrap_or(0);
     reader.doubts.extend(units(data));
     data.iter().try_for_each(|record| reader.take(record))?;
     let mut last = data.last().cloned().unwrap_or_default();
@@ -54,7 +53,7 @@ pub(crate) fn read<'a>(
         form,
         header_line: layout.header_line,
         title_rows,
-        empty_rows: records.blank().saturating_sub(blank_before),
+        empty_rows: records.blank() - blank_before,
         unnamed_columns: unnamed.map(|column| column + 1).collect(),
         is_trimmed: options.trim == Some(true),
     };

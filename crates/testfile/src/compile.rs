@@ -695,7 +695,9 @@ impl<'n> Compiler<'n> {
 
     fn secret_file(&mut self, node: &Node) -> Option<String> {
         let text = self.text_file(node, |text| text.text)?;
-        let value = text.trim_end_matches(['\r', '\n']);
+        // It ends with the last line that is not blank.
+        let last = text.trim_end().len();
+        let value = &text[..text[last..].find(['\r', '\n']).map_or(text.len(), |end| last + end)];
         if value.trim() != value {
             let message = "the secret in this file begins or ends with white space, which is sent";
             let note = "remove it from the file unless it belongs to the secret";

@@ -11,7 +11,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::{Stream, StreamExt, stream};
 use hyperscale_gate::{ChartsSeen, Reply, Request};
 use hyperscale_model::ClientId;
-use hyperscale_report::{EventRecord, Mark, Remark, messages};
+use hyperscale_report::{EventRecord, Mark, Remark, messages, messages_with};
 
 use crate::handlers::{NamedJob, unexpected};
 use crate::news::{Known, News};
@@ -30,8 +30,9 @@ pub(crate) async fn follow(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let seen = headers.get("last-event-id").and_then(|value| value.to_str().ok());
     let after = seen.and_then(|id| id.parse().ok()).unwrap_or(0);
-    let wants_charts = uri.query().is_some_and(|query| query.split('&').any(|key| key == "charts"));
-    let known = Known { job, after, charts: wants_charts.then(ChartsSeen::default) };
+    let wants = |name| uri.query().is_some_and(|query| query.split('&').any(|key| key == name));
+    let charts = ChartsSeen { has_metrics: wants("metrics"), ..ChartsSeen::default() };
+    let known = Known { job, after, charts: wants("charts").then_some(charts) };
     // A job that is not there is an answer of its own, not a stream without news.
     let first = match api.news(&client, known).await {
         Err(problem) if problem.kind == "not-found" => ended(&api, &client, known).await?,
@@ -124,9 +125,14 @@ impl Following {
             Err(problem) => return told.push(api.named(job, "problem", &problem)),
         };
         // The windows, too: late figures have completed some.
-        let messages = messages(&result);
-        let unseen = messages.filter(|(name, _)| *name != "plan" || seen == ChartsSeen::default());
-        told.extend(unseen.map(|(name, value)| api.named(job, name, &value)));
+        let is_unseen = |(name, _): &(&str, _)| *name != "plan" || seen.is_nothing();
+        let named = |(name, value)| api.named(job, name, &value);
+        if seen.has_metrics {
+            let messages = messages_with(&result, result.windows_with_metrics());
+            told.extend(messages.filter(is_unseen).map(named));
+        } else {
+            told.extend(messages(&result).filter(is_unseen).map(named));
+        }
         match api.recall(move |history| history.notes(job)).await {
             Ok(notes) => {
                 let notes = of_notes(&notes, &result.events);

@@ -184,7 +184,10 @@ pub(crate) const OPERATIONS: &[Operation] = &[
                   (ChartPlan), `window` (ChartWindow; a repeated one replaces the first), and, once \
                   the job has ended, `exchanges` (list of Exchange), `texts` (metrics and notes in \
                   words), and `summary` (Summary).",
-        query: &[("charts", "Also send what charts are drawn from.")],
+        query: &[
+            ("charts", "Also send what charts are drawn from."),
+            ("metrics", "With `charts`: add custom metrics to each window."),
+        ],
         body: None,
         answer: Answer {
             status: 200,

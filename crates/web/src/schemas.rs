@@ -958,7 +958,7 @@ fn chart_plan() -> Named {
 }
 
 fn chart_window() -> Named {
-    named(
+    let window = named(
         "ChartWindow",
         "Metrics of a time range, for charts.",
         [
@@ -977,8 +977,13 @@ fn chart_window() -> Named {
                      its count: 16 for each power of two, starting at 256 ns.",
                 ),
             ),
+            (
+                "metrics",
+                list(json!({}), "Series of custom metrics with their values, if requested."),
+            ),
         ],
-    )
+    );
+    optional(window, &["metrics"])
 }
 
 fn example_view() -> Named {

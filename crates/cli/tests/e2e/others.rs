@@ -724,7 +724,10 @@ if sys.argv[2] == "make":
     store.create_dir("runs")
 else:
     files = store.get_file_info(fs.FileSelector("runs/tests/steps"))
-    print(sum(sum(parquet.read_table(file.path, filesystem=store)["requests"].to_pylist()) for file in files))
+    steps = [row for file in files for row in parquet.read_table(file.path, filesystem=store).to_pylist()]
+    passed = [counts["passed"] for row in steps if row["tags"] == [("area", "write")] for _, counts in row["checks"]]
+    orders = parquet.read_table("runs/tests/metrics", filesystem=store)["sum"].to_pylist()
+    print(sum(row["requests"] for row in steps), 2 * sum(passed), int(sum(orders)))
 "#;
 
 const ADDED_UP: &str = "SELECT sum(requests) FROM hyperscale_steps";
@@ -753,7 +756,9 @@ fn run_into(world: &World, output: &str, variables: &[(&str, &str)]) -> String {
     let target = world.target();
     let test = format!(
         "name: \"O'Reilly \\\"ü\\\"\"\ntarget: {}\nworkflows:\n  main:\n    load: {{ rate: 100/s, duration: \
-         3s, max_vus: 50 }}\n    steps: [ {{ get: / }}, {{ name: \"it's\", get: /status/503 }} ]\n",
+         3s, max_vus: 50 }}\n    steps: [ {{ get: / }}, {{ name: \"it's\", get: /status/503, \
+         tags: {{ area: write }}, check: [ status == 503 ] }}, {{ record: {{ orders: 2 }} }} ]\nmetrics: {{ orders: \
+         counter }}\n",
         target.url("")
     );
     world.write("test.yaml", test);
@@ -773,7 +778,15 @@ fn run_into(world: &World, output: &str, variables: &[(&str, &str)]) -> String {
 /// A database gets the figures in tables that the output creates, and in those that a user has changed.
 fn fills_tables(world: &World, output: &str, sql: impl Fn(&str) -> Option<String>) {
     let requests = run_into(world, output, &[]);
-    assert_eq!(sql(ADDED_UP), Some(requests));
+    assert_eq!(sql(ADDED_UP).as_ref(), Some(&requests));
+    // Each iteration has two requests, a check, and two orders.
+    for query in [
+        "2 * sum(requests) FROM hyperscale_steps JOIN hyperscale_tags USING (run, step) WHERE value = 'write'",
+        "2 * sum(passed) FROM hyperscale_checks",
+        "sum(sum) FROM hyperscale_metrics WHERE metric = 'orders'",
+    ] {
+        assert_eq!(sql(&format!("SELECT {query}")).as_ref(), Some(&requests), "{query}");
+    }
 
     // Each gets a column more, and one of its own moves to the end.
     for (table, moved) in [("hyperscale_steps", "requests"), ("hyperscale_load", "vus")] {
@@ -876,9 +889,12 @@ fn parquet_files_in_s3_have_the_figures_of_the_summary() {
         ("AWS_SECRET_ACCESS_KEY", "se/cret12"),
         ("AWS_ENDPOINT", &format!("http://{address}")),
         ("AWS_REGION", "us-east-1"),
+        // These belong to the test.
+        ("TOKEN", "not-for-s3"),
+        ("TIMEOUT", "soon"),
     ];
 
     let requests = run_into(&world, "parquet=s3://runs/tests", &variables);
 
-    assert_eq!(bucket("read"), Some(requests));
+    assert_eq!(bucket("read"), Some([requests.as_str(); 3].join(" ")));
 }

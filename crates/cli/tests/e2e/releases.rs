@@ -4,7 +4,7 @@ mod accepted;
 mod commands;
 mod golden;
 mod outputs;
-mod receiver;
+pub(crate) mod receiver;
 mod stored;
 mod surface;
 mod upgrade;

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use hyperscale_metrics::Histogram;
+use hyperscale_metrics::{SparseHistogram, Values};
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
 use hyperscale_report::{
-    ChartPlan, Charts, DatacenterFigures, Latency, Limited, LiveView, MetricSummary, ScaleView,
-    Schedule, Share,
+    ChartPlan, ChartWindow, Charts, DatacenterFigures, Latency, Limited, LiveView, MetricSummary,
+    ScaleView, Schedule, Share, metrics_over_time,
 };
 use hyperscale_wire::WorkflowState;
 
@@ -225,25 +226,41 @@ impl OwnedJob {
         let schedule = self.schedule(state, &datacenters);
         let complete = self.statistics.complete_until();
         let (mut windows, mut left) = (Vec::new(), CHART_CELLS_MAX);
-        let mut now = ChartsSeen { until: seen.until, changed: complete };
+        let mut now = ChartsSeen { changed: complete, ..seen };
+        // Both timelines have the same windows, in the same order.
+        let mut series = self.statistics.series().iter().filter(|_| seen.has_metrics).peekable();
         for (at, length, point) in self.statistics.charts().iter() {
             let is_new = at >= seen.until || point.changed() >= seen.changed;
             if !is_new || at + length > complete {
                 continue;
             }
+            while series.next_if(|(start, ..)| *start < at).is_some() {}
+            let same = series.next_if(|(start, ..)| *start == at);
+            let metrics = same.map(|(.., same)| metrics_over_time(&self.plan, &same.figures));
+            let metrics = metrics.unwrap_or_default();
+            let checks = point.sources.iter().map(|source| source.checks.len()).sum::<usize>();
+            let cells = point.cells.len() + checks + metrics.iter().map(cells_of).sum::<usize>();
             // One at least, however large: who asks again must get further.
-            if point.cells.len() > left && !windows.is_empty() {
+            if cells > left && !windows.is_empty() {
                 now.changed = seen.changed; // Whatever else has changed comes with the next part.
                 break;
             }
-            left = left.saturating_sub(point.cells.len() + 1);
+            left = left.saturating_sub(cells + 1);
             now.until = now.until.max(at + length);
-            windows.push(schedule.window(at, length, point));
+            windows.push(ChartWindow { metrics, ..schedule.window(at, length, point) });
         }
-        let is_first = seen == ChartsSeen::default();
+        let is_first = seen.is_nothing();
         let plan =
             is_first.then(|| ChartPlan::of(job, &self.plan, state.started, datacenters.clone()));
         NewCharts { plan, windows, seen: now, inherited: self.inherited }
+    }
+}
+
+/// The room that a series takes in an answer, in cells of some hundred bytes.
+fn cells_of<K>((_, values): &(K, Values<SparseHistogram>)) -> usize {
+    match values {
+        Values::Distribution(histogram) => 1 + histogram.buckets().len() / 64,
+        Values::Counter(_) | Values::Gauge(_) | Values::Rate { .. } => 1,
     }
 }
 

@@ -453,3 +453,21 @@ fn reg_06_of_a_thousand_workers_that_came_and_went_none_is_kept() {
     assert_eq!(desk.manager.workers.len(), 1);
     assert!(desk.manager.workers.contains_key(&WORKER));
 }
+
+#[test]
+fn a_part_whose_file_cannot_be_transferred_is_refused_with_the_reason() {
+    let (mut desk, hash) = (Desk::new(), BlobHash([7; 32]));
+    let mut plan = plan(vec![workflow("w", After::default())]);
+    let (name, pick, on_end, per) =
+        ("users".to_owned(), Pick::Random, OnEnd::Stop, Default::default());
+    plan.data.push(DataSource { name, blob: hash, rows: 1, columns: None, pick, on_end, per });
+    desk.connect_gate();
+    desk.offer(&plan);
+
+    let chunk = BlobTransfer::BlobChunk { hash, offset: 0, total: 65 << 20, bytes: vec![0] };
+    desk.message(GATE, Message::BlobTransfer(chunk));
+
+    let why = RefusePart::BadPlan { message: TransferError::TooLarge(65 << 20).to_string() };
+    let refusal = ManagerToGate::PartRefused { part: part(), fence: FENCE, why };
+    assert!(desk.take().contains(&(GATE, refusal.into())));
+}

@@ -13,7 +13,12 @@ pub(crate) static SECRET: Section = Section {
     required: &[],
     keys: &[
         key("env", Text, "", "Environment variable with the value"),
-        key("file", File, "", "File with the value; a trailing line break is removed"),
+        key(
+            "file",
+            File,
+            "",
+            "File with the value; line breaks at its end and a byte order mark are removed",
+        ),
     ],
 };
 

@@ -21,7 +21,12 @@ pub(crate) static OUTPUT: Section = Section {
             "InfluxDB, as `http://HOST:8086/write?db=NAME` or with the path of version 2",
         ),
         key("prometheus", Template, "", "Prometheus (remote write), as `http://HOST:9090`"),
-        key("otlp", Template, "", "OpenTelemetry collector, as `http://HOST:4318`"),
+        key(
+            "otlp",
+            Template,
+            "",
+            "OpenTelemetry collector, as `http://HOST:4318`, perhaps with `?temporality=cumulative`",
+        ),
         key("statsd", Template, "", "StatsD, as `HOST:8125`"),
         key("datadog", Template, "", "Datadog agent or another StatsD with tags, as `HOST:8125`"),
         key("graphite", Template, "", "Graphite, as `HOST:2003`"),

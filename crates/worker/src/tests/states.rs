@@ -301,3 +301,18 @@ fn obs_01_an_attempt_is_received_started_ended_and_settled_once_whatever_is_repe
         assert_eq!(count(|event| matches!(event, Event::AttemptEndAcknowledged { .. })), 1);
     }
 }
+
+#[test]
+fn an_attempt_whose_plan_stays_damaged_is_refused_with_the_reason() {
+    let (mut bench, assignment) = (Bench::new(), assignment(1, 1));
+    let (attempt, hash) = (assignment.attempt, assignment.plan);
+    bench.hear(Message::ManagerToWorker(ManagerToWorker::OfferAttempt(Box::new(assignment))));
+    let chunk = BlobTransfer::BlobChunk { hash, offset: 0, total: 1, bytes: vec![0] };
+
+    let outputs = [(); 3].map(|()| bench.hear(Message::BlobTransfer(chunk.clone())));
+
+    let why = bad_plan(TransferError::Damaged);
+    let message = WorkerToManager::AttemptRefused { attempt, fence: FENCE, why }.into();
+    let refusal = Output::Send { to: LEADER, message };
+    assert_eq!(outputs.map(|outputs| outputs.contains(&refusal)), [false, false, true]);
+}

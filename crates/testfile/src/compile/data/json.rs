@@ -37,10 +37,11 @@ impl<'n> Compiler<'n> {
         };
         let (text, encoding) = self.json_text(bytes, file)?;
         let root: &RawValue = serde_json::from_str(&text).map_err(|error| {
+            let draft = file.error(syntax(&error, &text, 1));
             let mut values = serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>();
             match (values.next(), values.next()) {
-                (Some(Ok(_)), Some(Ok(_))) => file.error(error).note("for JSON lines, use `jsonl`"),
-                _ => file.error(error),
+                (Some(Ok(_)), Some(Ok(_))) => draft.note("for JSON lines, use `jsonl`"),
+                _ => draft,
             }
         })?;
         let mut rows = Rows { detected: Some(format!("JSON in {encoding}")), ..Rows::new() };
@@ -65,7 +66,10 @@ impl<'n> Compiler<'n> {
                 continue;
             }
             push(&mut rows, line).map_err(|problem| {
-                let draft = file.error(format!("line {number}: {problem}"));
+                let draft = file.error(match problem.downcast_ref() {
+                    Some(error) => syntax(error, line, number),
+                    None => format!("line {number}: {problem}"),
+                });
                 match serde_json::from_str::<&RawValue>(&text) {
                     Ok(_) => draft.note("for one JSON document, use `json`"),
                     Err(_) => draft,
@@ -90,6 +94,32 @@ impl<'n> Compiler<'n> {
         // A large file with `\r\n` is not copied.
         Ok((if text.text.contains('\n') { text.text } else { text.with_line_feeds() }, encoding))
     }
+}
+
+/// An error in a text that begins at this line of its file, with the habit of other formats that causes it.
+fn syntax(error: &serde_json::Error, text: &str, first_line: usize) -> String {
+    if text.trim().is_empty() {
+        return "it is empty".to_owned();
+    }
+    let (line, column) = (error.line(), error.column());
+    let lines_before = text.split_inclusive('\n').take(line.saturating_sub(1));
+    let at = lines_before.map(str::len).sum::<usize>() + column.saturating_sub(1);
+    let (before, rest) = text.split_at(text.floor_char_boundary(at));
+    let message = error.to_string();
+    let cause = match rest.chars().next() {
+        _ if error.is_eof() => "it ends in the middle of a value",
+        Some('/' | '#') => "JSON has no comments",
+        Some('`') => "JSON has no Markdown fences",
+        Some('\'' | '“' | '”' | '„') => "JSON has only straight double quotes",
+        Some(']' | '}') if before.trim_end().ends_with(',') => {
+            "JSON has no comma after the last item"
+        }
+        _ => message.strip_suffix(&format!(" at line {line} column {column}")).unwrap_or(&message),
+    };
+    format!(
+        "invalid JSON in line {}, column {column}: {cause}",
+        first_line + line.saturating_sub(1)
+    )
 }
 
 /// The tree of a text, if it is small enough; `advice` says what to do otherwise.
@@ -249,6 +279,20 @@ mod tests {
                 "{\"id\":18446744073709551557123,\"n\":1.10}\n",
                 "{path}"
             );
+        }
+    }
+
+    #[test]
+    fn habits_of_other_formats_are_named_with_their_line() {
+        for (text, wanted) in [
+            ("[\n  1,\n]", "line 7, column 1: JSON has no comma after the last item"),
+            ("// Users\n[]", "line 5, column 1: JSON has no comments"),
+            ("{'a': 1}", "line 5, column 2: JSON has only straight double quotes"),
+            ("[1 2]", "line 5, column 4: expected `,` or `]`"),
+        ] {
+            let error = serde_json::from_str::<&RawValue>(text).unwrap_err();
+
+            assert_eq!(syntax(&error, text, 5), format!("invalid JSON in {wanted}"));
         }
     }
 

@@ -1,0 +1,111 @@
+//! Files in the forms in which people save them, and files as large as the limit allows.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::recorder::Recorder;
+use crate::system::{WITHIN, World};
+
+fn utf_16(text: &str) -> Vec<u8> {
+    let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+fn test(target: &Recorder, source: &str, iterations: u32, path: &str) -> String {
+    format!(
+        "target: {}\ndata: {{ rows: {{ {source} }} }}\nworkflows:\n  w:\n    load: {{ vus: 1, iterations: \
+         {iterations} }}\n    steps: [ {{ name: get, get: '{path}' }} ]\n",
+        target.url
+    )
+}
+
+#[test]
+fn files_as_powershell_saves_them_give_the_same_requests() {
+    let (world, target) = (World::new(), Recorder::start());
+    world.write("users.csv", utf_16("sep=;\nTest users;\n;\nuser;pw\nann;007\n;\n"));
+    world.write("items.json", utf_16("[\n  { \"id\": \"a\" }\n]\n"));
+    world.write("lines.jsonl", utf_16("{ \"id\": \"b\" }\n"));
+    world.write("token.txt", "\u{feff}not-a-real-token\r\n \r\n");
+    let sources = "csv: users.csv }, items: { json: items.json }, lines: { jsonl: lines.jsonl";
+    let path = "/${rows.user}/${rows.pw}/${items.id}/${lines.id}/${secrets.TOKEN}";
+    let secrets = "secrets: { TOKEN: { file: token.txt } }\n";
+    world.write("test.yaml", utf_16(&(test(&target, sources, 1, path) + secrets)));
+
+    let debug = world.run(["run", "test.yaml", "--debug"]);
+    let plan = world.run(["plan", "test.yaml"]);
+    let json = world.run(["plan", "test.yaml", "--output", "json"]);
+
+    debug.expect(0);
+    assert_eq!(target.paths(), ["/ann/007/a/b/not-a-real-token"]);
+    let detected = "CSV in UTF-16LE, delimiter \";\", header in line 4, 1 title row skipped, 1 empty row skipped";
+    assert!(debug.stderr.contains(&format!("data rows: 1 row; {detected}\n")), "{debug}");
+    assert!(plan.stdout.contains(detected), "{plan}");
+    let json: Value = serde_json::from_str(&json.stdout).unwrap();
+    assert_eq!(json["data"][0]["detected"], detected);
+}
+
+#[test]
+fn a_script_its_files_and_the_configuration_can_be_utf_16() {
+    let (world, target) = (World::new(), Recorder::start());
+    world.write("name.js", utf_16("// A name\nexport const name = 'ann';\n"));
+    world.write("id.json", utf_16("{ \"id\": 7 }\n"));
+    let script = format!(
+        "import http from 'k6/http';\nimport {{ name }} from './name.js';\nconst id = \
+         JSON.parse(open('id.json')).id;\nexport default () => {{ http.get(`{}/${{name}}/${{id}}`); }};\n",
+        target.url
+    );
+    world.write("test.js", utf_16(&script));
+    world.write("node.toml", utf_16("# Ours\nnot_a_setting = 1\n"));
+
+    world.run(["run", "test.js"]).expect(0);
+    let node = world.run(["serve", "--config", "node.toml"]);
+
+    assert_eq!(target.paths(), ["/ann/7"]);
+    assert!(node.stderr.contains("not_a_setting") && node.stderr.contains("node.toml:2"), "{node}");
+}
+
+#[test]
+fn a_file_is_refused_with_its_cause_and_a_guess_is_told() {
+    let (world, target) = (World::new(), Recorder::start());
+    world.write("test.yaml", test(&target, "csv: users.csv", 1, "/${rows.user}"));
+    let validate = |bytes: &[u8], more: &[&str]| {
+        world.write("users.csv", bytes);
+        let ended = world.run(["validate", "test.yaml"].iter().chain(more));
+        format!("{}{}", ended.stdout, ended.stderr)
+    };
+
+    let stray = validate(b"user,pw\nann,\"x9k\nbob,two\n", &[]);
+    assert!(
+        stray.contains("error: `users.csv`: line 2 has a quote that is never closed"),
+        "{stray}"
+    );
+    let guessed = validate(b"user\nzo\xeb\n", &[]);
+    assert!(
+        guessed.contains("warning: `users.csv`") && guessed.contains("`ë` in line 2"),
+        "{guessed}"
+    );
+    let named = validate(b"user\nzo\xeb\n", &["--set", "data.rows.encoding=windows-1252"]);
+    assert!(!named.contains("warning") && !named.contains("error"), "{named}");
+    let large = validate(&vec![b'a'; (64 << 20) + 1], &[]);
+    assert!(large.contains("more than 67108864 bytes") && !large.contains("relative"), "{large}");
+}
+
+/// JSON writes a control character with six bytes, so 12 MB are enough to outgrow a blob.
+#[test]
+fn a_table_that_is_too_large_for_a_blob_as_json_runs_here_and_in_a_cluster() {
+    let (world, target) = (World::new(), Recorder::start());
+    let filler = "\u{1}".repeat(100_000);
+    let rows: String = (0..120).map(|id| format!("{id},{filler}\n")).collect();
+    world.write("large.csv", format!("id,filler\n{rows}"));
+    let test =
+        world.write("test.yaml", test(&target, "csv: large.csv, pick: unique", 120, "/${rows.id}"));
+    let ids = || target.paths().into_iter().collect::<BTreeSet<_>>().len();
+
+    world.start(["run", "test.yaml"]).end(WITHIN * 3).expect(0);
+    assert_eq!((target.paths().len(), ids()), (120, 120));
+
+    let (control, _workers) = world.system(1);
+    control.until_ended(&world.submit(&control, &test));
+    assert_eq!((target.paths().len(), ids()), (240, 120));
+}

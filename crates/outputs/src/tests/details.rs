@@ -1,0 +1,226 @@
+//! Tags, checks, metrics, and the names that users give them.
+
+use std::collections::BTreeSet;
+use std::net::UdpSocket;
+
+use hyperscale_metrics::{CheckCounts, Fixed, Gauge, SeriesKey, Unit, Values};
+use hyperscale_report::PlannedStep;
+use serde_json::json;
+
+use super::*;
+
+/// A plan whose steps all have the tag `stage=qa`.
+fn tagged(steps: &[&str]) -> Windows {
+    let step = |name: &&str| PlannedStep {
+        name: (*name).to_owned(),
+        workflow: 0,
+        requests: 1.0,
+        tags: [("stage".to_owned(), "qa".to_owned())].into(),
+    };
+    Windows::of(&ChartPlan {
+        name: "t".to_owned(),
+        steps: steps.iter().map(step).collect(),
+        ..plan()
+    })
+}
+
+/// A second in which each step has so many requests and passed checks, and a counter has that value.
+fn detailed(second: u64, steps: &[(&str, u32)]) -> ChartWindow {
+    let cell = |&(step, count): &(&str, u32)| ChartStep {
+        step: step.to_owned(),
+        checks: [("is ok".to_owned(), CheckCounts { passed: count.into(), failed: 0 })].into(),
+        ..window(0, count.into()).cells.remove(0)
+    };
+    let key = |metric: &str| {
+        let tags = [("workflow", "w")].into_iter().collect();
+        Arc::new(SeriesKey { metric: metric.to_owned(), tags, unit: Unit::NONE })
+    };
+    let metrics = vec![
+        (key("orders"), Values::Counter(Fixed::new(steps[0].1.into()))),
+        (key("stock"), Values::Gauge(Gauge::of(Duration::ZERO, Fixed::new(-2.0)))),
+    ];
+    ChartWindow { cells: steps.iter().map(cell).collect(), metrics, ..window(second, 1) }
+}
+
+fn request_file(directory: &tempfile::TempDir, bytes: impl AsRef<[u8]>) -> String {
+    let path = directory.path().join("request.http");
+    std::fs::write(&path, bytes).unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn late_checks_and_metrics_are_added_or_replaced_as_the_receiver_needs() {
+    let mut windows = tagged(&["w/a", "w/b"]);
+    let batches =
+        [10, 13].map(|count| windows.take(&detailed(0, &[("w/a", count), ("w/b", 5)])).remove(0));
+
+    let (statsd, graphite) =
+        (text("statsd", "localhost", &batches[1..]), text("graphite", "localhost", &batches[1..]));
+
+    for (path, more, whole) in [
+        ("fra_1.w_a.checks.is_ok.passed", 3, 13),
+        ("fra_1.tags.stage.qa.requests", 3, 18),
+        ("metrics.orders.workflow_w.sum", 3, 13),
+    ] {
+        assert!(statsd.contains(&format!("hyperscale.t.{path}:{more}|c\n")), "{statsd}");
+        assert!(graphite.contains(&format!("hyperscale.t.{path} {whole} ")), "{graphite}");
+    }
+}
+
+#[test]
+fn tags_checks_and_metrics_are_in_rows_and_lines() {
+    let batch = [tagged(&["w/script"]).take(&detailed(0, &[("w/GET /a", 4)])).remove(0)];
+    let directory = tempfile::tempdir().unwrap();
+    let request = request_file(&directory, "POST http://host/\n\n${row}");
+
+    for (kind, place, wanted) in [
+        (
+            "jsonl",
+            "rows",
+            [
+                r#""tags":{"stage":"qa"},"checks":{"is ok":{"passed":4,"failed":0}}"#,
+                r#""metric":"orders","kind":"counter""#,
+            ],
+        ),
+        ("http", &request, [r#""tags":{"stage":"qa"}"#, r#""count":null,"sum":4.0"#]),
+        (
+            "live-csv",
+            "rows",
+            [r#","{""stage"":""qa""}",4,0,"{""is ok"":"#, ",orders,counter,,,4.0,"],
+        ),
+        (
+            "datadog",
+            "localhost",
+            [
+                "checks.passed:4|c|#test:t,datacenter:fra_1,step:w/GET_/a,check:is_ok,commit:a=b,stage:qa\n",
+                "metric.stock.last:-2|g|#",
+            ],
+        ),
+        (
+            "statsd",
+            "localhost",
+            [
+                "tags.stage.qa.requests:4|c",
+                ".last:0|g\nhyperscale.t.metrics.stock.workflow_w.last:-2|g",
+            ],
+        ),
+    ] {
+        let lines = text(kind, place, &batch);
+        assert!(wanted.iter().all(|part| lines.contains(part)), "{lines}");
+    }
+}
+
+#[test]
+fn steps_whose_names_become_equal_keep_their_own_series() {
+    let steps = ["w/GET /items/{}", "w/GET /items", "w/get /items", "w/Поиск", "w/登录"];
+    let batch = [tagged(&steps).take(&detailed(0, &steps.map(|step| (step, 1)))).remove(0)];
+
+    for kind in ["graphite", "statsd", "datadog"] {
+        let lines = text(kind, "localhost", &batch);
+        let series =
+            lines.lines().filter(|line| line.contains(".requests") && !line.contains(".tags."));
+        // Datadog stores tags in lower case, and without braces.
+        let stored = |line: &str| line.to_lowercase().replace(['{', '}'], "");
+        let series =
+            series.map(|line| if kind == "datadog" { stored(line) } else { line.to_owned() });
+
+        assert_eq!(series.collect::<BTreeSet<_>>().len(), steps.len(), "{lines}");
+        assert!(kind == "datadog" || lines.contains(".w_GET_items.requests"), "{lines}");
+    }
+}
+
+#[test]
+fn cumulative_otlp_has_the_totals_since_the_start_also_after_another_gate() {
+    let mut windows = tagged(&["w/a"]);
+    windows.sent_until_ms = 1_000;
+    let batches = [0, 1].map(|second| windows.take(&detailed(second, &[("w/a", 4)])).remove(0));
+
+    for (query, temporality, start, count) in
+        [("", 1, STARTED + 1_000, 4), ("?temporality=cumulative", 2, STARTED, 8)]
+    {
+        let request: Value =
+            serde_json::from_str(&text("otlp", &format!("http://host{query}"), &batches)).unwrap();
+
+        let metrics =
+            request["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array().unwrap();
+        let sum =
+            |name: &str| &metrics.iter().find(|metric| metric["name"] == name).unwrap()["sum"];
+        let requests = sum("hyperscale.requests");
+        assert_eq!(requests["aggregationTemporality"], temporality);
+        assert_eq!(requests["dataPoints"][0]["asInt"], count.to_string());
+        assert_eq!(requests["dataPoints"][0]["startTimeUnixNano"], format!("{start}000000"));
+        let tag = json!({ "key": "stage", "value": { "stringValue": "qa" } });
+        assert_eq!(requests["dataPoints"][0]["attributes"][2], tag);
+        assert_eq!(
+            sum("hyperscale.metric.orders.sum")["dataPoints"][0]["asDouble"],
+            f64::from(count)
+        );
+    }
+}
+
+#[test]
+fn a_request_as_editors_save_it_goes_to_its_url() {
+    let directory = tempfile::tempdir().unwrap();
+    let saved = "\u{feff}### Hook\r\n\r\n// Chat\r\nPOST http://host/hook HTTP/1.1\r\n\
+                 Content-Length: 1\r\nx-a: 1\r\nx-a: 2\r\n \r\n{}";
+    let saved: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+    let mut output = Output::parse("webhook", &request_file(&directory, saved)).unwrap().unwrap();
+
+    assert_eq!(output.format.end(&json!({})), [b"{}"]);
+    let Way::Http { url, headers, .. } = output.way else { panic!("it is reached over HTTP") };
+    assert_eq!(url.as_str(), "http://host/hook");
+    assert_eq!((headers.get_all("x-a").iter().count(), headers.get("content-length")), (2, None));
+}
+
+#[test]
+fn a_live_csv_of_an_earlier_release_gets_no_longer_rows() {
+    let directory = tempfile::tempdir().unwrap();
+    let header = "at,run,test,step,datacenter,requests,failed,p50_ms,p95_ms,p99_ms,max_ms,vus,busy_share,lag_ms\n";
+    let batch = tagged(&["w/a"]).take(&detailed(0, &[("w/a", 4)])).remove(0);
+
+    let rows = text("live-csv", &request_file(&directory, header), &[batch]);
+
+    assert_eq!(rows.lines().map(|row| row.split(',').count()).collect::<Vec<_>>(), [14, 14]);
+}
+
+fn deliver(kind: &str, place: &str) -> Delivery {
+    let mut exporter = Exporter::start(vec![Output::parse(kind, place).unwrap().unwrap()]).unwrap();
+    exporter.plan(&plan());
+    exporter.window(&window(0, 10));
+    exporter.finish(None, Duration::from_secs(60)).remove(0)
+}
+
+#[test]
+fn statsd_on_localhost_is_found_on_either_address() {
+    // A machine may lack IPv6, or have `localhost` without it.
+    let addresses = std::net::ToSocketAddrs::to_socket_addrs("localhost:0").unwrap();
+    let agents: Vec<UdpSocket> =
+        addresses.filter_map(|address| UdpSocket::bind(address).ok()).collect();
+    assert!(!agents.is_empty());
+    for agent in agents {
+        let delivery =
+            deliver("statsd", &format!("localhost:{}", agent.local_addr().unwrap().port()));
+
+        assert_eq!((delivery.sent, delivery.error), (1, None));
+        agent.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        assert!(agent.recv(&mut [0; 2_000]).unwrap() > 0);
+    }
+}
+
+#[test]
+fn a_receiver_is_left_alone_for_as_long_as_it_asks() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let place = format!("http://{}", listener.local_addr().unwrap());
+    let receiver = std::thread::spawn(move || {
+        let mut first = listener.accept().unwrap().0;
+        let asked = hyperscale_net::clock::now();
+        answer(&mut first, "503 Not Now\r\nretry-after: 1");
+        answer(&mut listener.accept().unwrap().0, "200 OK");
+        hyperscale_net::clock::now() - asked
+    });
+
+    assert_eq!(deliver("otlp", &place).sent, 1);
+
+    assert!(receiver.join().unwrap() >= Duration::from_secs(1));
+}
