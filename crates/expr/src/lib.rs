@@ -27,7 +27,7 @@ pub use check::{
 pub use json::{Children, Json, JsonError, JsonFault, JsonIndex, JsonPath, Key, parse_json};
 pub use lex::ExprError;
 pub use markup::Trees;
-pub use pattern::{PatternKind, select};
+pub use pattern::PatternKind;
 pub use suggest::{nearest, one_of};
 
 /// Longest expression, in bytes.

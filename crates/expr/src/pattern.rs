@@ -84,24 +84,6 @@ pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, String> {
         })
 }
 
-/// The rows that a path selects: the elements of a list, or all matches.
-///
-/// # Errors
-///
-/// What is wrong with the pattern, in words.
-pub fn select(path: &str, json: &serde_json::Value) -> Result<Vec<serde_json::Value>, String> {
-    let (path, text) = (JsonPath::new(path)?, json.to_string());
-    let index = crate::JsonIndex::of(&text).map_err(|error| error.to_string())?;
-    let mut found = path.all(index.root(&text)).map_err(|error| error.0)?;
-    if let [list] = found[..]
-        && list.is_list()
-        && path.is_singular()
-    {
-        found = list.children().map(|(_, item)| item).collect();
-    }
-    found.iter().map(|row| serde_json::from_str(row.text()).map_err(|e| e.to_string())).collect()
-}
-
 thread_local! {
     static REGEXES: RefCell<BTreeMap<String, Rc<Regex>>> = RefCell::default();
     static PATHS: RefCell<BTreeMap<String, Rc<JsonPath>>> = RefCell::default();

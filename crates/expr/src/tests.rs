@@ -590,8 +590,14 @@ fn two_descents_work_unless_the_json_makes_them_take_seconds() {
     let shop = json!({ "price": 1, "a": { "cart": [{ "price": 2 }, { "b": { "price": 3 } }] } });
     let deep = (0..100).fold(json!(vec![0; 50_000]), |inner, _| json!({ "cart": inner }));
 
-    assert_eq!(super::pattern::select("$..cart..price", &shop), Ok(vec![json!(2), json!(3)]));
-    let refused = super::pattern::select("$..*..*", &deep).unwrap_err();
-    assert!(refused.contains("too many values"), "{refused}");
-    assert_eq!(super::pattern::select("$..price", &deep), Ok(Vec::new()));
+    let find = |path: &str, json: &serde_json::Value| {
+        let text = json.to_string();
+        let found = JsonPath::new(path).unwrap().find(JsonIndex::of(&text).unwrap().root(&text));
+        found.map(|list| list.json_text())
+    };
+
+    assert_eq!(find("$..cart..price", &shop).unwrap(), "[2,3]");
+    let refused = find("$..cart..price", &deep).unwrap_err();
+    assert!(refused.0.contains("too large or too deep"), "{refused}");
+    assert_eq!(find("$..price", &deep).unwrap(), "[]");
 }

@@ -7,7 +7,7 @@ use hyperscale_model::{BlobHash, Outcome};
 
 use super::steps::Place;
 use super::values::BODY_DEPTH_MAX;
-use super::{Compiler, DATA_BYTES_MAX, Fields, cannot_read, items_or_one};
+use super::{Compiler, DATA_BYTES_MAX, Fields, items_or_one};
 use crate::diagnostics::Draft;
 use crate::habits;
 use crate::keys::{AUTH, BODIES, METHODS};
@@ -490,9 +490,7 @@ impl<'n> Compiler<'n> {
     /// A file that is sent: its path and its content.
     pub(super) fn body_file(&mut self, node: &Node) -> Option<(String, BlobHash)> {
         let path = self.read(Some(node), Consts::text)?;
-        let bytes = (self.options.read_file)(&path, DATA_BYTES_MAX)
-            .map_err(|error| cannot_read(node, &path, &error));
-        let bytes = self.ok(bytes)?;
+        let bytes = self.file(node, &path, DATA_BYTES_MAX)?;
         Some((path, self.blob(node.span, bytes)))
     }
 
