@@ -45,7 +45,8 @@ fn meaning(seen: &Seen) -> String {
     let path: Vec<String> = path.split('/').map(|part| decoded(part.as_bytes(), false)).collect();
     let is_compared = |name: &str| {
         // After a redirect that drops the body, curl still sends its type.
-        INTENDED.iter().all(|(other, _)| name != *other) && (name, &*seen.method) != ("content-type", "GET")
+        INTENDED.iter().all(|(other, _)| name != *other)
+            && (name, &*seen.method) != ("content-type", "GET")
     };
     let mut headers: Vec<(&str, String)> = Vec::new();
     for (name, value) in seen.headers.iter().filter(|(name, _)| is_compared(name)) {
@@ -64,8 +65,8 @@ fn meaning(seen: &Seen) -> String {
     }
     headers.sort();
     let body = match seen.header("content-type").is_some_and(|kind| kind.ends_with("urlencoded")) {
-        true => format!("{:?}", pairs(&seen.body)),
-        false => seen.body.escape_ascii().to_string(),
+        true if !seen.body.is_empty() => format!("{:?}", pairs(&seen.body)),
+        _ => seen.body.escape_ascii().to_string(),
     };
     let Seen { via, method, .. } = seen;
     format!("{via} {method} {path:?} {:?} {headers:?} {body}", pairs(query.as_bytes()))

@@ -47,10 +47,6 @@ impl Rows {
         Self { fields: Some(BTreeSet::new()), ..Self::default() }
     }
 
-    fn push(&mut self, row: &serde_json::Value) -> Result<(), String> {
-        self.push_text(&row.to_string(), row).map_err(|error| error.to_string())
-    }
-
     /// Adds a row by its JSON text, in which numbers have their own digits.
     fn push_text(&mut self, text: &str, row: &serde_json::Value) -> Result<(), TooLarge> {
         match (row.as_object(), &mut self.fields) {
@@ -241,7 +237,8 @@ impl<'n> Compiler<'n> {
         let mut rows = Rows::new();
         for item in items(node) {
             let row = self.constant_value(item).and_then(|row| {
-                json::push(&mut rows, &row.json_text()).map_err(|problem| Draft::error(item.span, problem.to_string()))
+                json::push(&mut rows, &row.json_text())
+                    .map_err(|problem| Draft::error(item.span, problem.to_string()))
             });
             self.ok(row);
         }

@@ -740,8 +740,8 @@ fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
 
 #[test]
 fn hostile_files_end_in_an_error_soon() {
-    #[expect(clippy::disallowed_methods, reason = "the promise is one about time")]
-    let now = Instant::now;
+    // The time of this thread does not depend on what else the machine does.
+    let now = hyperscale_net::clock::thread_busy;
     for (name, text, wanted) in hostile() {
         let start = now();
 

@@ -218,7 +218,8 @@ impl Case {
             word: one(random, &WORDS),
             query: named(random, &["id", "q r", "é"], &values),
             headers: named(random, &["x-a", "x-b"], &WORDS),
-            password: (random.chance(0.2) && !returns).then(|| one(random, &["s3cret", "a:b c", "pä"])),
+            password: (random.chance(0.2) && !returns)
+                .then(|| one(random, &["s3cret", "a:b c", "pä"])),
             status: if body == Body::Large { 413 } else { one(random, &[200, 200, 201, 404, 500]) },
             framing: if body == Body::Large { UntilClosed } else { one(random, &framings) },
             body,
@@ -262,7 +263,8 @@ impl Case {
         let line = format!("HTTP/1.1 {} X\r\n", self.status).into_bytes();
         match self.framing {
             Framing::Length => (whole, false),
-            Framing::ThenClosed => (whole, true),
+            // Only where a GET follows: a POST that meets the closing could not be sent again.
+            Framing::ThenClosed => (whole, self.redirects.iter().all(|it| it.host != Some(HOSTS[1]))),
             Framing::CutOff => (whole[..whole.len() - 1].to_vec(), true),
             Framing::NoAnswer => (Vec::new(), true),
             Framing::Folded => {

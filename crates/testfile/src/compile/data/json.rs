@@ -124,7 +124,9 @@ fn select(path: &JsonPath, text: &str, rows: &mut Rows) -> Result<(), Problem> {
         push(rows, row.text()).map_err(|problem| format!("row {number}: {problem}").into())
     };
     match found[..] {
-        [list] if list.is_list() && path.is_singular() => list.children().try_for_each(|(_, row)| add(row)),
+        [list] if list.is_list() && path.is_singular() => {
+            list.children().try_for_each(|(_, row)| add(row))
+        }
         _ => found.into_iter().try_for_each(add),
     }
 }
