@@ -184,7 +184,10 @@ pub(crate) fn compile(
         let tags = pairs(&args.script.tags, "--tag")?;
         options.insert("tags".to_owned(), tags.into_iter().collect());
     }
-    for (name, instead) in IGNORED.iter().filter(|(name, _)| variable(name).is_some()) {
+    let variables = pairs(&args.script.env, "--env")?;
+    let is_set =
+        |name: &str| variable(name).is_some() || variables.iter().any(|(set, _)| set == name);
+    for (name, instead) in IGNORED.iter().filter(|(name, _)| is_set(name)) {
         say(&format!("warning: the variable {name} has no effect here; {instead}"));
     }
     let sees_environment = args.script.include_system_env_vars != Some(false);
@@ -192,7 +195,7 @@ pub(crate) fn compile(
         defaults: defaults(&args.script).map_err(invalid)?,
         options,
         no_thresholds: args.script.no_thresholds || is_yes(variable("K6_NO_THRESHOLDS")),
-        variables: pairs(&args.script.env, "--env")?,
+        variables,
         environment: &|name| std::env::var(name).ok().filter(|_| sees_environment),
         secrets: secrets(&args.script.secret_sources).map_err(invalid)?,
         sets: pairs(&args.sets, "--set")?,

@@ -158,17 +158,21 @@ impl Dialer {
     /// The addresses of an origin that the test and the worker allow, in the order to try them.
     pub(crate) async fn addresses(&self, origin: &Origin) -> Result<Vec<SocketAddr>, Failure> {
         self.check_blocked(origin, None)?;
-        let (mut allowed, mut refusal) = (Vec::new(), None);
+        let (mut allowed, mut blocked, mut denied) = (Vec::new(), None, None);
         for address in self.resolver.resolve(origin).await? {
-            let checked = self.check_blocked(origin, Some(address.ip())).and_then(|()| {
-                self.targets.check(&origin.host, address).map_err(|why| self.refused(why))
-            });
-            match checked {
-                Ok(()) => allowed.push(address),
-                Err(failure) => refusal = Some(failure),
+            if let Err(failure) = self.check_blocked(origin, Some(address.ip())) {
+                blocked = Some(failure);
+            } else if let Err(why) = self.targets.check(&origin.host, address) {
+                denied = Some(why);
+            } else {
+                allowed.push(address);
             }
         }
-        refusal.filter(|_| allowed.is_empty()).map_or(Ok(allowed), Err)
+        match (blocked, denied) {
+            (Some(failure), _) if allowed.is_empty() => Err(failure),
+            (_, Some(why)) if allowed.is_empty() => Err(self.refused(why)),
+            _ => Ok(allowed),
+        }
     }
 
     /// Checks what the test itself does not want to reach; before a name is looked up, too.

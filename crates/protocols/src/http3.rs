@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, Bytes};
 use h3::client::SendRequest;
+use h3::error::{Code, StreamError};
 use h3_quinn::OpenStreams;
 use hyperscale_model::Outcome;
-use hyperscale_net::{Dialer, Failure, Opened, Origin, clock};
+use hyperscale_net::{Dialer, Failure, FailureKind, Opened, Origin, clock};
 
 use crate::answer::Answer;
 use crate::http::HttpSettings;
@@ -26,6 +27,8 @@ pub(crate) struct Connection {
     last_used: Cell<Instant>,
     sent: Cell<u64>,
     under_way: Cell<usize>,
+    /// Whether the server has sent GOAWAY.
+    is_closing: Cell<bool>,
     _driver: Pump,
 }
 
@@ -73,6 +76,7 @@ impl Connection {
             last_used: Cell::new(now),
             sent: Cell::new(0),
             under_way: Cell::new(0),
+            is_closing: Cell::new(false),
             _driver: driver,
         };
         Ok((connection, opened))
@@ -84,6 +88,7 @@ impl Connection {
             max.is_none_or(|max| clock::now().saturating_duration_since(since) < max)
         };
         self.quic.close_reason().is_none()
+            && !self.is_closing.get()
             && settings.max_requests.is_none_or(|max| self.sent.get() < max)
             && is_within(self.opened, settings.max_age)
             && (self.under_way.get() > 0 || is_within(self.last_used.get(), settings.idle))
@@ -105,18 +110,24 @@ impl Connection {
         answer.kept.clear();
         let invalid = |why: String| Failure::new(Outcome::Protocol, why);
         let head = head_of(request).map_err(invalid)?;
-        let stale = |error: h3::error::StreamError| Failure {
+        let mut stream = self.requests.clone().send_request(head).await.map_err(|error| {
+            let is_closing = matches!(error, StreamError::RemoteClosing { .. });
+            self.is_closing.set(is_closing);
+            let kind = if is_closing { FailureKind::Declined } else { FailureKind::Other };
             // It has not gone out, or the connection was idle for too long.
-            is_stale: self.sent.get() > 1,
-            ..Failure::new(Outcome::Reset, error.to_string())
+            Failure { kind, is_stale: self.sent.get() > 1, ..lost(error) }
+        })?;
+        let upload = async {
+            if !request.body.is_empty() {
+                stream.send_data(Bytes::copy_from_slice(&request.body)).await?;
+            }
+            stream.finish().await
         };
-        let lost = |error: h3::error::StreamError| Failure::new(Outcome::Reset, error.to_string());
-        let mut stream = self.requests.clone().send_request(head).await.map_err(stale)?;
-        if !request.body.is_empty() {
-            let body = Bytes::copy_from_slice(&request.body);
-            stream.send_data(body).await.map_err(lost)?;
+        match upload.await {
+            // A server that wants no more of the body may have answered (section 4.1).
+            Ok(()) | Err(StreamError::RemoteTerminate { .. }) => {}
+            Err(error) => return Err(lost(error)),
         }
-        stream.finish().await.map_err(lost)?;
         // Headers as they are without compression.
         let fields = request.fields.iter().map(|(name, value)| name.len() + value.len());
         answer.trace.sent(fields.sum::<usize>() + request.body.len());
@@ -157,6 +168,17 @@ impl Connection {
         answer.trace.status.set(Some(status.as_u16()));
         Ok(Reply { response: head.response, grpc: None, has_body: answer.kept.size > 0 })
     }
+}
+
+fn lost(error: StreamError) -> Failure {
+    // The server has not looked at a request that it rejects (section 4.1.1).
+    let kind = match error {
+        StreamError::RemoteTerminate { code, .. } if code == Code::H3_REQUEST_REJECTED => {
+            FailureKind::Declined
+        }
+        _ => FailureKind::Other,
+    };
+    Failure { kind, ..Failure::new(Outcome::Reset, error.to_string()) }
 }
 
 fn head_of(request: &Request) -> Result<http::Request<()>, String> {

@@ -45,6 +45,22 @@ impl Location {
         self.text = self.text.chars().enumerate().map(star).collect();
         self
     }
+
+    /// The same place with stars for the passwords of URLs in its line.
+    fn without_passwords(mut self) -> Self {
+        let starred = |part: &str| {
+            let authority = part.split([' ', '/', '"', '\'']).next()?;
+            let (user, password) = authority.rsplit_once('@')?.0.split_once(':')?;
+            let (stars, rest) =
+                ("*".repeat(password.chars().count()), &part[user.len() + 1 + password.len()..]);
+            (!password.contains("${")).then(|| format!("{user}:{stars}{rest}"))
+        };
+        let parts = self.text.split("://").enumerate();
+        let parts =
+            parts.map(|(at, part)| starred(part).filter(|_| at > 0).unwrap_or(part.to_owned()));
+        self.text = parts.collect::<Vec<_>>().join("://");
+        self
+    }
 }
 
 /// One thing that is wrong or doubtful.
@@ -382,7 +398,8 @@ impl Collector {
             location: draft
                 .span
                 .and_then(|span| Some(sources.get(usize::from(span.source))?.locate(span)))
-                .map(|place| if draft.is_hidden { place.hidden() } else { place }),
+                .map(|place| if draft.is_hidden { place.hidden() } else { place })
+                .map(Location::without_passwords),
             notes: draft.notes.clone(),
             link: draft.link,
         };

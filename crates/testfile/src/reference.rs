@@ -215,7 +215,7 @@ HTTP/1.1 and HTTP/2, with and without TLS. By default (`defaults.http.version: a
 handshake. With `connections: per-vu`, each VU has its own connection, like a browser; with `connections: pool`, VUs \
 share connections, like a service, and HTTP/2 sends many requests over each. HTTP/3 (`version: 3`) needs a \
 package, or a build with `--features full`. See [steps](test-file.md#steps) and \
-[settings](test-file.md#http).
+[settings](test-file.md#http). [Connections](connections.md) describes proxies, TLS, and DNS for all protocols.
 
 ";
 

@@ -98,6 +98,27 @@ fn node_with_low_limits_for_http2_answers_every_request_once() {
     loads_within_limits(&world, &format!("127.0.0.1:{}", server.announced("listening on")));
 }
 
+#[needs("openssl", "python:aioquic")]
+#[test]
+fn http3_requests_outlast_rejections_goaway_and_early_answers() {
+    let world = World::new();
+    certify(&world);
+    world.write("large.bin", vec![b'x'; 4 << 20]);
+    let script = world.write("server.py", include_str!("../servers/http3.py"));
+    let server = Process::start(world.of("python3").arg(script));
+    let start = format!(
+        "target: https://127.0.0.1:{}\n\
+         defaults: {{ timeout: 60s, http: {{ version: 3 }}, tls: {{ ca: cert.pem }} }}",
+        server.announced("listening on")
+    );
+    let steps =
+        ["get: /a", "get: /b", "get: /c", "put: /small, file: large.bin, check: [ status == 413 ]"];
+
+    passes_once(&world, &start, &steps.map(str::to_owned));
+
+    assert_eq!(logged(&world, 4), ["/a", "/b", "/c", "/small"]);
+}
+
 #[needs("nginx", "openssl")]
 #[test]
 fn tls_sessions_are_resumed_only_if_asked_for_and_only_by_their_vu() {
@@ -109,12 +130,12 @@ fn tls_sessions_are_resumed_only_if_asked_for_and_only_by_their_vu() {
          ssl_protocols TLSv1.2 TLSv1.3; return 200 ok; }}"
     );
     let _nginx = nginx_logging(&world, "$uri $ssl_session_reused", &server, &address);
-    // The second step of each VU begins after others have got their tickets.
+    // Most VUs begin when others have tickets already.
     let test = |tls: &str| {
         format!(
             "target: https://{address}\ndefaults: {{ tls: {{ ca: cert.pem, {tls} }}, http: {{ max_requests: 1 }} }}\n\
              workflows: {{ main: {{ load: {{ vus: 8, iterations: 1 }}, \
-             steps: [ pause: '${{vu.id * 20}}ms', get: /first, get: /second ] }} }}"
+             steps: [ {{ pause: 300ms, when: vu.id > 2 }}, get: /first, get: /second ] }} }}"
         )
     };
     let script = format!(
@@ -216,6 +237,45 @@ fn script_reaches_its_proxy_and_hosts(command: fn(&World) -> Command) {
 #[test]
 fn scripts_follow_proxy_variables_hosts_and_connection_close() {
     script_reaches_its_proxy_and_hosts(World::command);
+}
+
+#[needs("nginx")]
+#[test]
+fn the_password_of_a_proxy_reaches_the_proxy_and_nothing_else() {
+    let world = World::new();
+    let address = free_addresses(1).remove(0);
+    let server = format!("server {{ listen {address}; LOG return 500; }}");
+    let _nginx = nginx_logging(&world, "$http_proxy_authorization", &server, &address);
+    let script = "import http from 'k6/http';\n\
+        export default () => { console.log(JSON.stringify(__ENV)); http.get('http://shop.test/'); };";
+    let set = format!("defaults.net.proxy=http://me:hunter2@{address}");
+    let test = "workflows: { main: { load: once, steps: [ get: 'http://shop.test/' ] } }";
+
+    for (name, text) in [("script.js", script), ("test.yaml", test)] {
+        let (ended, summary) = world.run_test(&world.write(name, text), &["--set", &set]);
+        let debugged = world.run(["run", name, "--debug", "--set", &set]);
+
+        assert_eq!(logged(&world, 2), ["Basic bWU6aHVudGVyMg=="; 2]);
+        let shown = format!("{ended} {summary} {debugged}");
+        assert!(!shown.contains("hunter2") && !shown.contains("bWU6"), "{shown}");
+    }
+}
+
+#[test]
+fn settings_of_k6_that_have_no_effect_are_named() {
+    let world = World::new();
+    let script = "export const options = { tlsVersion: 'tls1.1' }; export default () => {};";
+    let mut command = world.command();
+    command
+        .env("K6_HOSTS", "a:b")
+        .args(["run", "-e", "K6_TAGS=a:b"])
+        .arg(world.write("script.js", script));
+
+    let ended = Process::start(&mut command).end(WITHIN);
+
+    for setting in ["K6_HOSTS", "K6_TAGS", "`tls1.1`"] {
+        assert!(ended.stderr.contains(&format!("{setting} has no effect")), "{ended}");
+    }
 }
 
 #[needs("k6", "nginx")]

@@ -190,6 +190,24 @@ fn an_upload_goes_on_after_an_early_success_and_while_it_is_echoed() {
     assert_eq!(sent, (2 * UPLOAD_BYTES + server.heads().concat().len()) as u64);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_silent_address_does_not_fail_a_connection() {
+    let world = World::new();
+    let _entered = world.runtime.enter();
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(0).unwrap();
+    let silent = listener.local_addr().unwrap();
+    // With this one in its queue, it ignores others.
+    let _waiting = TcpStream::connect(silent).unwrap();
+    let server = Server::with(&[]);
+    let resolve = format!("resolve: {{ shop.test: [ '{silent}', '{}' ] }}", server.address);
+    let start = format!("defaults: {{ net: {{ {resolve}, dns: {{ select: first }} }} }}");
+
+    ended(&once(&start, "get: 'http://shop.test/'"), &[(Outcome::Ok, 1)]);
+}
+
 #[test]
 fn folded_headers_are_read_as_one_line() {
     let server = Server::with(&[("/", b"200 OK\r\nx-a: one\r\n two")]);
@@ -280,6 +298,7 @@ fn events_are_asked_for_and_read_from_their_first_byte() {
     let server = Server::new(|head, stream| {
         let (start, body) = match path(head) {
             "/moved" => ("302 Found\r\nlocation: /", "Found"),
+            "/gzip" => ("200 OK\r\ncontent-type: text/event-stream\r\ncontent-encoding: gzip", "?"),
             "/page" => ("200 OK\r\ncontent-type: text/html", "<p>Sign in"),
             _ => {
                 ("200 OK\r\ncontent-type: Text/Event-Stream; x=y", "\u{feff}data: a\n\ndata: b\n\n")
@@ -288,10 +307,10 @@ fn events_are_asked_for_and_read_from_their_first_byte() {
         write!(stream, "HTTP/1.1 {start}\r\nconnection: close\r\n\r\n{body}").map(|()| false)
     });
     let steps = "{ get: /, events: { count: 2 } }, { get: /moved, events: { count: 2 } }, \
-                 { get: /page, events: {} }";
+                 { get: /page, events: {} }, { get: /gzip, events: {} }";
 
     let seen = server.run("", steps);
 
-    ended(&seen, &[(Outcome::Ok, 2), (Outcome::Protocol, 1)]);
-    assert_eq!(server.sent("accept"), ["text/event-stream"; 4]);
+    ended(&seen, &[(Outcome::Ok, 2), (Outcome::Protocol, 2)]);
+    assert_eq!(server.sent("accept"), ["text/event-stream"; 5]);
 }

@@ -125,6 +125,7 @@ fn no_plan_and_no_message_contains_the_password_of_a_proxy() {
     let refused = [
         ("", "https://me:hunter2@p.test"),
         ("", "http://me:hunter2,x@p.test"),
+        ("", "http://me:hunter2@p.test', proxi: 'x"),
         ("env: { URL: {} }", "${env.URL}"),
         ("vars: { a: hunter2 }", "http://me:${vars.a}@p.test"),
     ];
@@ -138,6 +139,6 @@ fn no_plan_and_no_message_contains_the_password_of_a_proxy() {
     }
     for (start, proxy) in refused {
         let message = compiled(start, proxy).unwrap_err().to_string();
-        assert!(message.contains("the proxy ") && !message.contains("hunter2"), "{message}");
+        assert!(message.contains("proxy") && !message.contains("hunter2"), "{message}");
     }
 }

@@ -8,6 +8,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 
 use super::EventLimit;
+use crate::decode;
 use crate::spec::MetricSpec;
 
 /// What a step with `events` records beside the metrics of all requests.
@@ -157,7 +158,17 @@ pub(super) fn check_type(status: u16, head: &[u8]) -> Result<(), Failure> {
     let given = super::values(head, "content-type").next().unwrap_or_default();
     let kind = given.split(|&byte| byte == b';').next().unwrap_or_default().trim_ascii();
     // With 204, a server says that there are no more events.
-    if kind.eq_ignore_ascii_case(CONTENT_TYPE.as_bytes()) || status == 204 || status >= 300 {
+    if status == 204 || status >= 300 {
+        return Ok(());
+    }
+    if kind.eq_ignore_ascii_case(CONTENT_TYPE.as_bytes()) {
+        let is_compressed = |encoding: &[u8]| {
+            decode::ACCEPTED.split(", ").any(|known| super::has_word(encoding, known.as_bytes()))
+        };
+        if super::values(head, "content-encoding").any(is_compressed) {
+            let message = "compressed events cannot be read; send `accept-encoding: identity`";
+            return Err(Failure::new(Outcome::Protocol, message));
+        }
         return Ok(());
     }
     let found =

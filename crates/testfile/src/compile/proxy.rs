@@ -20,8 +20,7 @@ impl Compiler<'_> {
         let error = |problem: &str, note: &str| {
             let draft = Draft::error(node.span, format!("the proxy {problem}"));
             let draft = draft.note(note).link("network");
-            // A message with a place quotes the line.
-            if public.contains('@') { draft.nowhere() } else { draft }
+            if public.contains('@') { draft.hidden() } else { draft }
         };
         let server = url.parse::<ProxyServer>().map_err(|problem| {
             let note = "write `defaults.net.proxy` as `http://host:port`, or as \

@@ -77,7 +77,7 @@ pub(crate) static NET: Section = Section {
             "proxy",
             Template,
             "",
-            "[Proxy](protocols.md#proxies), such as `http://10.0.0.7:3128` or `socks5://user:${secrets.NAME}@10.0.0.7:1080`",
+            "[Proxy](connections.md#proxies), such as `http://10.0.0.7:3128` or `socks5://user:${secrets.NAME}@10.0.0.7:1080`",
         ),
     ],
 };
