@@ -5,6 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::io::BufRead as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -46,7 +47,8 @@ pub(crate) struct LastRows(RefCell<BTreeMap<DataIndex, (usize, Value)>>);
 
 impl SourceRows {
     fn read(source: &DataSource, blob: &Bytes) -> Result<Self, String> {
-        let starts = starts(blob).map_err(|error| format!("data `{}`: {error}", source.name))?;
+        let starts = starts(blob, source.rows)
+            .map_err(|error| format!("data `{}`: {error}", source.name))?;
         if blob.len() > PARSED_BYTES_MAX {
             return Ok(Self::Indexed { blob: blob.clone(), starts });
         }
@@ -82,10 +84,20 @@ impl SourceRows {
     }
 }
 
-fn starts(blob: &[u8]) -> Result<Vec<u32>, Box<dyn std::error::Error>> {
+/// A core that is silent for too long counts as hung, so rows are only found here, and checked when they are read.
+fn starts(blob: &[u8], count: u64) -> Result<Vec<u32>, Box<dyn std::error::Error>> {
     if packed_rows::is_packed(blob) {
         return Ok(packed_rows::starts(blob).map(u32::try_from).collect::<Result<_, _>>()?);
     }
+    let (mut lines, mut rest) = (Vec::new(), blob);
+    while !rest.is_empty() {
+        lines.push(u32::try_from(blob.len() - rest.len())?);
+        rest.skip_until(b'\n')?;
+    }
+    if lines.len() as u64 == count {
+        return Ok(lines);
+    }
+    // A client of the API may have separated its rows in another way.
     let mut rows = serde_json::Deserializer::from_slice(blob).into_iter::<IgnoredAny>();
     let mut starts = Vec::new();
     loop {
@@ -123,7 +135,7 @@ mod tests {
 
     #[test]
     fn small_large_and_packed_blobs_give_the_same_rows() {
-        let source = DataSource {
+        let mut source = DataSource {
             name: "users".to_owned(),
             blob: BlobHash([0; 32]),
             rows: 0,
@@ -139,7 +151,10 @@ mod tests {
                 packed_rows::push(&mut packed, &[&id.to_string(), "ü\nb"]);
             }
 
-            for blob in [lines.into_bytes(), packed] {
+            source.rows = count as u64;
+            let spread = lines.replace(',', ",\n");
+
+            for blob in [lines.into_bytes(), spread.into_bytes(), packed] {
                 let rows = SourceRows::read(&source, &blob.into()).unwrap();
                 let last = LastRows::default();
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{CheckCounts, CoarseHistogram};
-use hyperscale_report::{ChartPlan, ChartStep, ChartWindow};
+use hyperscale_report::{ChartPlan, ChartStep, ChartWindow, PlannedStep};
 
 use crate::metrics::{MetricFigures, Told};
 
@@ -25,6 +25,8 @@ pub(crate) struct Run {
     pub(crate) datacenters: Vec<String>,
     /// The planned steps, with their tags.
     pub(crate) steps: BTreeMap<String, Tags>,
+    /// The tags that each scenario of a script adds to its requests and metrics.
+    workflows: BTreeMap<String, Tags>,
 }
 
 impl Run {
@@ -269,13 +271,19 @@ pub(crate) struct Windows {
 
 impl Windows {
     pub(crate) fn of(plan: &ChartPlan) -> Self {
+        let tags = |step: &PlannedStep| {
+            let workflow = plan.workflows.get(usize::from(step.workflow));
+            let all = workflow.into_iter().flat_map(|workflow| &workflow.tags).chain(&step.tags);
+            all.map(|(name, value)| (name.clone(), value.clone())).collect()
+        };
         let run = Run {
+            workflows: plan.workflows.iter().map(|it| (it.name.clone(), it.tags.clone())).collect(),
             test: plan.name.clone(),
             job: plan.job.to_string(),
             labels: plan.labels.clone(),
             started: plan.started.unwrap_or_else(|| plan.job.created()).as_millis(),
             datacenters: plan.datacenters.iter().map(|place| place.name.clone()).collect(),
-            steps: plan.steps.iter().map(|step| (step.name.clone(), step.tags.clone())).collect(),
+            steps: plan.steps.iter().map(|step| (step.name.clone(), tags(step))).collect(),
         };
         Self {
             run: std::sync::Arc::new(run),
@@ -327,7 +335,13 @@ impl Windows {
                 (second.steps(run, outcomes), second.places(&run.datacenters));
             let tags = TagFigures::of(&steps);
             steps.retain(|step| step.more.requests > 0 || !step.more.checks.is_empty());
-            let metrics = second.metrics.news(second.windows.values());
+            let mut metrics = second.metrics.news(second.windows.values());
+            for MetricFigures { tags, .. } in &mut metrics {
+                let shared = tags.get("workflow").and_then(|name| run.workflows.get(name));
+                for (name, value) in shared.into_iter().flatten() {
+                    tags.entry(name.clone()).or_insert_with(|| value.clone());
+                }
+            }
             let has_news = !steps.is_empty() || !places.is_empty() || !metrics.is_empty();
             let (run, at) = (std::sync::Arc::clone(run), run.started + second.until_ms);
             has_news.then_some(Batch { run, at, steps, tags, places, metrics, sent })

@@ -209,8 +209,7 @@ fn plain(name: &str) -> String {
 
 fn labels(name: &str, run: &Run, own: &[(&str, &str)], tags: &Tags) -> Labels {
     let own = [&[("__name__", name), ("test", &run.test), ("run", &run.job)], own].concat();
-    // `histogram_quantile` takes a series with `le` for a bucket.
-    let all = dimensions(Alphabet::exact(plain), &["le"], &own, (&run.labels, tags));
+    let all = dimensions(Alphabet::exact(plain), &[], &own, (&run.labels, tags));
     all.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 

@@ -297,12 +297,13 @@ async fn deliver(name: &str, line: &mut Line, messages: &[Vec<u8>], stats: &Stat
                 let sent = repeat(name, line, message, stats, None).await;
                 has_arrived &= sent.inspect_err(|why| stats.failed(name, why)).is_ok();
             }
-            Extension::Untried { warning } => {
+            Extension::Untried { warning } if has_arrived => {
                 let sent = repeat(name, line, message, stats, Some(EXTENSION_TRIES)).await;
                 let sent = sent.inspect_err(|why| tracing::warn!(output = name, why, "{warning}"));
                 line.extension = if sent.is_ok() { Extension::Known } else { Extension::Unknown };
             }
-            Extension::Unknown => {}
+            // A receiver that refuses everything says nothing about the extension.
+            Extension::Untried { .. } | Extension::Unknown => {}
         }
     }
     stats.fails.store(!has_arrived, Ordering::Relaxed);

@@ -7,7 +7,9 @@ use hyperscale_metrics::{
     AllSeries, ChartCell, ChartPoint, ChartSource, CheckCounts, Figures, SparseHistogram,
 };
 use hyperscale_model::{JobId, Outcome, WallTime, WorkflowIndex};
-use hyperscale_plan::{Comparison, FlowMetric, Load, Pauses, Plan, Split, Unit, Workflow};
+use hyperscale_plan::{
+    Action, Comparison, FlowMetric, Load, Pauses, Plan, ScriptPart, Split, Unit, Workflow,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::live::threshold_scope;
@@ -86,6 +88,9 @@ pub struct PlannedLoad {
     pub name: String,
     /// Times of the job, each with VUs or starts per second. Between them, the load changes evenly.
     pub points: Vec<(u64, f64)>,
+    /// Tags of all its requests and metrics, if it is a scenario of a script.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, String>,
 }
 
 /// A step of the plan.
@@ -210,6 +215,15 @@ fn as_ms(duration: Duration) -> f64 {
     rounded(duration.as_secs_f64() * 1e3)
 }
 
+/// The tags of a script's options and scenario. Those of a test file are already in its steps and series.
+pub(crate) fn script_tags(workflow: &Workflow) -> impl Iterator<Item = (&str, &str)> {
+    let tags = workflow.steps.iter().filter_map(|step| match &step.action {
+        Action::Script(script) if script.part != ScriptPart::Step => Some(script.tags.iter()),
+        _ => None,
+    });
+    tags.flatten()
+}
+
 fn is_load(workflow: &Workflow) -> bool {
     !matches!(workflow.load, Load::Once { .. })
 }
@@ -237,6 +251,9 @@ impl ChartPlan {
             workflows: (plan.workflows.iter().zip(&starts))
                 .map(|(workflow, start)| PlannedLoad {
                     name: workflow.name.clone(),
+                    tags: script_tags(workflow)
+                        .map(|(name, value)| (name.into(), value.into()))
+                        .collect(),
                     points: match is_load(workflow) && !is_fixed(workflow) {
                         true => line(&workflow.load, *start, requests.unit),
                         false => Vec::new(),

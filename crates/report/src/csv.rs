@@ -9,6 +9,7 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::Plan;
 use serde_json::json;
 
+use crate::charts::script_tags;
 use crate::summary::nine_digits;
 use crate::{ChartPlace, ChartStep, JobResult, Latency, SeriesPoint, metrics_over_time};
 
@@ -97,7 +98,12 @@ pub fn csv(result: &JobResult) -> String {
                 text.push_str(&count.to_string());
             }
             text.push_str(&",".repeat(AGGREGATES.len()));
-            text.push_str(&check_fields(known.iter().flat_map(|step| step.tags.iter()), &checks));
+            let workflow = known.and_then(|step| result.plan.workflow(step.workflow));
+            let tags = workflow.into_iter().flat_map(script_tags);
+            text.push_str(&check_fields(
+                tags.chain(known.iter().flat_map(|step| step.tags.iter())),
+                &checks,
+            ));
             text.push('\n');
         }
         for (key, values) in &metrics_over_time(&result.plan, &point.figures) {

@@ -284,6 +284,36 @@ fn both_csv_files_have_the_summary_by_tag() {
     }
 }
 
+#[test]
+fn tags_checks_and_metrics_of_a_script_reach_the_outputs_of_a_gate() {
+    let world = World::new();
+    let (target, rows) = (world.target(), world.path("rows.jsonl"));
+    let addresses = free_addresses(2);
+    let out = format!("--out=jsonl={}", rows.display());
+    let control = world.control_with(&addresses[0], &addresses[1], &[&out]);
+    let _worker = world.worker(&control);
+    control.until_free(1);
+    // A gate looks for new jobs once a second, so the script goes on until the test has seen its rows.
+    let script = format!(
+        "import http from 'k6/http';\nimport {{ check, sleep }} from 'k6';\nexport const options = {{ vus: 1, \
+         duration: '5m', tags: {{ team: 'a' }} }};\nexport default () => {{ check(http.get('{}'), {{ fine: () => \
+         true }}); sleep(0.1); }};\n",
+        target.url("/")
+    );
+
+    world.submit(&control, &world.write("test.js", script));
+
+    until("the rows have the script's tag", WITHIN, || {
+        let text = std::fs::read_to_string(&rows).ok()?;
+        let rows = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let rows: Vec<Value> = rows.filter(|row| row["tags"]["team"] == "a").collect();
+        let has_check = rows
+            .iter()
+            .any(|row| row["tags"]["check"] == "fine" && row["sum"].as_f64() > Some(0.0));
+        (has_check && rows.iter().any(|row| row["step"] == "default/GET /")).then_some(())
+    });
+}
+
 /// Prints the sum of each series of Carbon, by its path. It runs with the Python that Carbon has.
 const WHISPER_SUMS: &str = r#"
 import json, pathlib, time, whisper

@@ -186,3 +186,17 @@ fn idm_01_a_gate_that_was_cut_off_unnoticed_does_not_say_that_there_is_no_such_j
         "{reply:?}"
     );
 }
+
+#[test]
+fn a_file_that_no_node_could_fetch_is_refused_at_once() {
+    let mut cluster = Cluster::new();
+    let (key, plan, secrets) = ("k".to_owned(), both().to_bytes(), Default::default());
+    let blobs = vec![vec![0; hyperscale_plan::limits::DATA_BYTES_MAX + 1].into()];
+
+    let id = cluster.ask_only(A, Request::Submit { key, plan, blobs, secrets });
+    cluster.wait(1);
+
+    let reply = &cluster.replies[&id];
+    let Reply::Error(error) = reply else { panic!("accepted: {reply:?}") };
+    assert!(error.message.contains("a data file has 67108865 bytes"), "{error:?}");
+}

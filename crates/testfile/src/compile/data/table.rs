@@ -54,7 +54,17 @@ impl<'n> Compiler<'n> {
 
 /// The rows as lists of JSON, unless they are then too large for a blob.
 fn json_lines(packed: &[u8]) -> Result<Option<Vec<u8>>, Box<dyn std::error::Error>> {
-    let (mut lines, mut row) = (Vec::new(), Vec::new());
+    let mut size = 0;
+    for start in packed_rows::starts(packed) {
+        size += "[\n".len();
+        for value in packed_rows::values(&packed[start..]) {
+            size += value?.bytes().map(escaped_size).sum::<usize>() + "\"\",".len();
+        }
+    }
+    if size > DATA_BYTES_MAX {
+        return Ok(None);
+    }
+    let (mut lines, mut row) = (Vec::with_capacity(size), Vec::new());
     for start in packed_rows::starts(packed) {
         row.clear();
         for value in packed_rows::values(&packed[start..]) {
@@ -62,9 +72,32 @@ fn json_lines(packed: &[u8]) -> Result<Option<Vec<u8>>, Box<dyn std::error::Erro
         }
         serde_json::to_writer(&mut lines, &row)?;
         lines.push(b'\n');
-        if lines.len() > DATA_BYTES_MAX {
-            return Ok(None);
-        }
     }
+    debug_assert_eq!(lines.len(), size);
     Ok(Some(lines))
+}
+
+/// The size of a byte in a string of JSON.
+const fn escaped_size(byte: u8) -> usize {
+    match byte {
+        b'"' | b'\\' | 0x08 | b'\t' | b'\n' | 0x0c | b'\r' => 2,
+        0..0x20 => 6,
+        _ => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_of_json_is_known_before_it_is_written() {
+        let (all, mut packed): (String, _) = (('\0'..='ü').collect(), Vec::new());
+        packed_rows::push(&mut packed, &[&all, ""]);
+
+        let lines = json_lines(&packed).unwrap().unwrap();
+
+        assert_eq!(lines.capacity(), lines.len());
+        assert_eq!(serde_json::from_slice::<[String; 2]>(&lines).unwrap(), [all, String::new()]);
+    }
 }
