@@ -264,7 +264,9 @@ impl Case {
         match self.framing {
             Framing::Length => (whole, false),
             // Only where a GET follows: a POST that meets the closing could not be sent again.
-            Framing::ThenClosed => (whole, self.redirects.iter().all(|it| it.host != Some(HOSTS[1]))),
+            Framing::ThenClosed => {
+                (whole, self.redirects.iter().all(|it| it.host != Some(HOSTS[1])))
+            }
             Framing::CutOff => (whole[..whole.len() - 1].to_vec(), true),
             Framing::NoAnswer => (Vec::new(), true),
             Framing::Folded => {
