@@ -62,8 +62,7 @@ const BLOB_BYTES_MAX: usize = 256 << 20;
 /// Largest file of a secret or of certificates.
 const SMALL_FILE_BYTES_MAX: usize = 256 << 10;
 
-/// Reads a file by its path, as the test has it. Of a file that exceeds the given limit, one byte more than
-/// that is enough.
+/// Reads a file by its path, as the test has it, if it has at most so many bytes.
 pub type ReadFile<'a> = &'a dyn Fn(&str, usize) -> Result<Vec<u8>, String>;
 
 /// What a test is compiled with.
@@ -75,7 +74,7 @@ pub struct CompileOptions<'a> {
     pub sets: &'a [(String, String)],
     /// The value of an environment variable; only declared ones are asked for.
     pub environment: &'a dyn Fn(&str) -> Option<String>,
-    /// Reads a file that the test names.
+    /// Reads a file that the test names, refusing one with more bytes than given.
     pub read_file: ReadFile<'a>,
     /// Reads a script that the test names.
     pub read_script: ReadScript<'a>,
@@ -720,16 +719,8 @@ impl<'n> Compiler<'n> {
 
     /// The bytes of a file that the test names.
     fn file(&mut self, node: &Node, path: &str, bytes_max: usize) -> Option<Vec<u8>> {
-        let draft = match (self.options.read_file)(path, bytes_max) {
-            Ok(bytes) if bytes.len() <= bytes_max => return Some(bytes),
-            Ok(_) => cannot_read(node, path, format!("it has more than {bytes_max} bytes"))
-                .link("limits"),
-            Err(error) => cannot_read(node, path, error)
-                .note("paths are relative to the test file")
-                .link("values"),
-        };
-        self.collector.push_once(draft);
-        None
+        let bytes = (self.options.read_file)(path, bytes_max);
+        self.ok(bytes.map_err(|error| cannot_read(node, path, error)))
     }
 
     /// Keeps bytes that travel beside the plan.

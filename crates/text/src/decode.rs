@@ -43,7 +43,7 @@ impl Encoding {
         }
     }
 
-    /// In UTF-16, each ASCII character has a zero byte, which other text never has.
+    /// In UTF-16, each ASCII character has a zero byte, which other text never has. Such a file must begin with one.
     fn of_zeros(bytes: &[u8]) -> Self {
         let units = bytes[..bytes.len().min(SAMPLE_BYTES)].as_chunks::<2>().0;
         let is_often_zero = |at: usize| {
@@ -53,8 +53,8 @@ impl Encoding {
         Self(match (is_often_zero(0), is_often_zero(1), bytes) {
             (true, true, [1..=u8::MAX, 0, 0, 0, ..]) => Scheme::Utf32Le,
             (true, true, [0, 0, 0, 1..=u8::MAX, ..]) => Scheme::Utf32Be,
-            (false, true, _) => Scheme::Web(UTF_16LE),
-            (true, false, _) => Scheme::Web(UTF_16BE),
+            (false, true, [_, 0, ..]) => Scheme::Web(UTF_16LE),
+            (true, false, [0, ..]) => Scheme::Web(UTF_16BE),
             _ => Scheme::Web(UTF_8),
         })
     }

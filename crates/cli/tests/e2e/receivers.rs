@@ -272,13 +272,18 @@ fn both_csv_files_have_the_summary_by_tag() {
             own.filter_map(|(_, row)| row[column].parse::<f64>().ok()).sum()
         };
         assert_eq!(
-            [
+            vec![
                 sum("requests", "read"),
                 sum("checks_passed", "read"),
                 sum("checks_failed", "write"),
                 sum(orders, "orders")
             ],
-            [wanted.requests["read"], wanted.checks_passed, wanted.checks_failed, wanted.orders],
+            vec![
+                wanted.requests["read"],
+                wanted.checks_passed,
+                wanted.checks_failed,
+                wanted.orders
+            ],
             "{file}"
         );
     }
