@@ -177,6 +177,7 @@ fn requests(http: &Receiver, found: &mut BTreeSet<String>) {
     for request in http.received() {
         if request.line.starts_with("POST /write") {
             for line in String::from_utf8(request.body).unwrap().lines() {
+                let line = line.replace("\\ ", "_").replace("\\=", "_");
                 let parts: Vec<&str> = line.split(' ').collect();
                 let (measurement, tags) = parts[0].split_once(',').unwrap();
                 let pairs = |all| str::split(all, ',').map(|pair| pair.split_once('=').unwrap());
