@@ -66,6 +66,24 @@ fn a_script_its_files_and_the_configuration_can_be_utf_16() {
 }
 
 #[test]
+fn a_proto_file_can_have_a_byte_order_mark() {
+    let world = World::new();
+    let proto =
+        "// Shop\nsyntax = \"proto3\";\nmessage M {}\nservice S { rpc Call(M) returns (M); }\n";
+    let step = "grpc: { url: 'http://127.0.0.1:1', call: S/Call, proto: shop.proto }";
+    world.write(
+        "test.yaml",
+        format!("workflows: {{ w: {{ load: once, steps: [ {{ {step} }} ] }} }}"),
+    );
+
+    for bytes in [format!("\u{feff}{proto}").into_bytes(), utf_16(proto)] {
+        world.write("shop.proto", bytes);
+
+        world.run(["validate", "test.yaml"]).expect(0);
+    }
+}
+
+#[test]
 fn a_file_is_refused_with_its_cause_and_a_guess_is_told() {
     let (world, target) = (World::new(), Recorder::start());
     world.write("test.yaml", test(&target, "csv: users.csv", 1, "/${rows.user}"));
