@@ -35,7 +35,7 @@ pub struct PreparedRequest {
     /// How far its response is read, if that is a stream of events.
     pub(crate) events: Option<Rc<EventLimit>>,
     /// Names of cookies that a script sends instead of those of the jar.
-    pub(super) replaced_cookies: Vec<String>,
+    pub(super) replaced_cookies: Box<[String]>,
     /// Whether it has `connection: close`.
     pub(super) closes: bool,
     /// Whether a script sends it: then it has the headers and the redirects of k6.
@@ -223,7 +223,7 @@ impl PreparedRequest {
             bytes,
             redirects,
             events: step.events.clone().map(Rc::new),
-            replaced_cookies: Vec::new(),
+            replaced_cookies: Box::default(),
             closes: false,
             is_of_script: false,
             is_constant: false,
@@ -281,7 +281,7 @@ impl PreparedRequest {
             bytes: Vec::new(),
             redirects: 0,
             events: None,
-            replaced_cookies,
+            replaced_cookies: replaced_cookies.into(),
             closes,
             is_of_script: true,
             is_constant: false,
@@ -366,7 +366,7 @@ impl PreparedRequest {
         next.method = redirect.method(&self.method).to_owned();
         next.headers.retain(|line| redirect.keeps_line(line, secrets));
         if !redirect.keeps_header("cookie") {
-            next.replaced_cookies.clear();
+            next.replaced_cookies = Box::default();
         }
         if !redirect.keeps_body() {
             next.body.clear();
