@@ -100,7 +100,13 @@ impl CompiledCapture {
                 choose(std::iter::once(status), index, random)
             }
             From::Body => {
-                choose(std::iter::once(Value::text(response.text().ok()?)), index, random)
+                let text = response.text().ok()?;
+                if text.contains('\0') && std::str::from_utf8(response.body().ok()?).is_err() {
+                    let why = "the body is binary, and a variable holds only text";
+                    response.note_unread(Unreadable::Broken, why);
+                    return None;
+                }
+                choose(std::iter::once(Value::text(text)), index, random)
             }
         }
     }

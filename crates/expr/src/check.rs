@@ -175,6 +175,20 @@ pub fn compile_condition(text: &str, names: &Names<'_>) -> Result<Expr, ExprErro
 ///
 /// The first mistake, with its place in the text.
 pub fn compile_template(text: &str, names: &Names<'_>) -> Result<Template, ExprError> {
+    compile_pieces(text, names, |_, _| false)
+}
+
+/// The same, but a constant stays a placeholder if `stays` says so, given the fixed text before it
+/// and its own.
+///
+/// # Errors
+///
+/// The first mistake, with its place in the text.
+pub fn compile_pieces(
+    text: &str,
+    names: &Names<'_>,
+    stays: impl Fn(&str, &str) -> bool,
+) -> Result<Template, ExprError> {
     let mut pieces = Vec::new();
     let mut constant = String::new();
     let mut at = 0;
@@ -186,9 +200,13 @@ pub fn compile_template(text: &str, names: &Names<'_>) -> Result<Template, ExprE
             at = dollar + 3;
         } else if text[dollar..].starts_with("${") {
             let (ast, end) = parse(text, dollar + 2, true)?;
-            match check(&ast, names)?.expr {
-                Expr::Literal(value) => {
-                    names.budget.take(&ast.at, value.weight())?;
+            let expr = check(&ast, names)?.expr;
+            if let Expr::Literal(value) = &expr {
+                names.budget.take(&ast.at, value.weight())?;
+            }
+            match expr {
+                Expr::Literal(value) if !matches!(&value, Value::Text(own) if stays(&constant, own)) =>
+                {
                     constant.push_str(&value.to_string());
                 }
                 expr => {

@@ -21,8 +21,8 @@ use hyperscale_plan::expr::{
 
 pub use capture::CompiledCapture;
 pub use check::{
-    Budget, Names, Runtime, SourceNames, Typed, compile_condition, compile_expr, compile_template,
-    compile_whole, is_reserved,
+    Budget, Names, Runtime, SourceNames, Typed, compile_condition, compile_expr, compile_pieces,
+    compile_template, compile_whole, is_reserved,
 };
 pub use json::{Children, Json, JsonError, JsonFault, JsonIndex, JsonPath, Key, parse_json};
 pub use lex::ExprError;

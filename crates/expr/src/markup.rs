@@ -39,6 +39,12 @@ fn refuse(response: &dyn ResponseFields, (cause, why): &Refusal) -> EvalError {
     EvalError(why.clone())
 }
 
+/// The `content-type` of a response, in lower case and without parameters.
+fn media_type(response: &dyn ResponseFields) -> String {
+    let header = response.header("content-type").unwrap_or_default();
+    header.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+}
+
 /// The trees of a response, which all checks and captures of its step share.
 #[derive(Debug, Default)]
 pub struct Trees {
@@ -47,17 +53,16 @@ pub struct Trees {
 }
 
 impl Trees {
-    /// The page as a browser without scripts builds it.
+    /// The page as a browser builds it before it runs any script.
     fn html(&self, text: &str) -> Result<&Html, &Refusal> {
         self.html.get_or_init(|| parse_html(text).map(Box::new)).as_deref()
     }
 
     /// The nodes of XML, or of HTML.
-    fn nodes(&self, text: &str, content_type: &str) -> Result<&Nodes, &Refusal> {
+    fn nodes(&self, text: &str, kind: &str) -> Result<&Nodes, &Refusal> {
         let html = || self.html(text).map_err(Clone::clone).and_then(Nodes::of_html);
         let read = || {
-            let kind = content_type.split(';').next().unwrap_or_default().trim();
-            let (kind, text) = (kind.to_ascii_lowercase(), text.trim_ascii_start());
+            let text = text.trim_ascii_start();
             let is_declared = text.starts_with("<?xml");
             if kind.contains("html") {
                 // Many servers call everything HTML.
@@ -76,6 +81,14 @@ impl Trees {
 fn parse_html(mut text: &str) -> Result<Html, Refusal> {
     let sink = HtmlTreeSink::new(Html::new_document());
     let mut parser = html5ever::parse_document(sink, html5ever::ParseOpts::default());
+    // Pages ask for single rows, whose tags count only within a table.
+    let first = text
+        .trim_ascii_start()
+        .strip_prefix('<')
+        .and_then(|rest| rest.split([' ', '>', '\n', '\r', '\t']).next());
+    if first.is_some_and(|name| ["tr", "td", "th", "tbody", "thead"].contains(&name)) {
+        parser.process("<table>".into());
+    }
     while !text.is_empty() {
         let chunk;
         (chunk, text) = text.split_at(text.ceil_char_boundary(CHUNK_BYTES));

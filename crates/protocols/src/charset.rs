@@ -60,6 +60,9 @@ pub fn body_text<'a>(content_type: &str, body: &'a [u8]) -> Result<BodyText<'a>,
         let (text, has_errors) = encoding.decode_without_bom_handling(bytes);
         Ok(BodyText { text, has_errors })
     };
+    if body.starts_with(b"\xff\xfe\0\0") || body.starts_with(b"\0\0\xfe\xff") {
+        return Err("unsupported charset `UTF-32`".to_owned());
+    }
     if let Some((encoding, length)) = Encoding::for_bom(body) {
         return decode(encoding, &body[length..]);
     }
@@ -137,6 +140,7 @@ mod tests {
 
     #[test]
     fn what_cannot_be_decoded_is_told() {
+        assert!(body_text("", b"\xff\xfe\0\0a\0\0\0").unwrap_err().contains("UTF-32"));
         assert_eq!(body_text("a/b; charset=cp037", b"\xc1"), Err("unknown charset `cp037`".into()));
         assert_eq!(
             body_text("", b"\xc3\xa9\xff"),

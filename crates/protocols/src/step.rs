@@ -127,6 +127,7 @@ fn render_keys(call: &Call, scope: &mut dyn Scope) -> Result<String, EvalError> 
 
 /// A step, ready to be carried out.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a box would cost an allocation for each request")]
 pub enum Ready {
     /// A request of HTTP, which is bytes already.
     Http(PreparedRequest),

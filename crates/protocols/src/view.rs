@@ -280,6 +280,16 @@ mod tests {
     }
 
     #[test]
+    fn a_binary_body_is_not_captured_as_other_bytes() {
+        let kept = kept(b"HTTP/1.1 200 OK\r\n\r\n", b"\x89PNG\0\xff");
+        let view = ResponseView::new(&kept, 200, Duration::ZERO, Duration::ZERO);
+        let body = CompiledCapture::new(&CaptureFrom::Body).unwrap();
+
+        assert_eq!(body.extract(&view, CaptureIndex::First, &mut SplitMix::new(1)), None);
+        assert!(view.unreadable().unwrap().1.contains("binary"));
+    }
+
+    #[test]
     fn a_body_that_cannot_be_read_is_told_from_one_without_the_value() {
         use Unreadable::{Broken, CutOff, TooLarge};
         let cause = |headers: &str, body: &[u8], path: &str| {

@@ -1,5 +1,6 @@
 //! Numbers on their way from a test file through a script and back.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
 use rquickjs::{Ctx, Function, Result, Value};
@@ -13,8 +14,8 @@ const SAFE_MAX: u64 = (1 << 53) - 1;
 pub(crate) struct Digits {
     /// The argument with strings in place of its large whole numbers, if it has any.
     marked: Option<String>,
-    /// The fractions that have more digits than a `Number` keeps, each with that `Number`.
-    long: Vec<(f64, String)>,
+    /// The text of each fraction, by the bits of its `Number`; `None` if several texts have that one.
+    fractions: HashMap<u64, Option<String>>,
 }
 
 /// The places of the strings and numbers in valid JSON.
@@ -50,20 +51,25 @@ fn replaced(json: &str, mut new: impl FnMut(&str) -> Option<String>) -> Option<S
 
 impl Digits {
     pub(crate) fn of(json: &str) -> Self {
-        let mut long = Vec::new();
+        let mut fractions = HashMap::new();
         let marked = replaced(json, |token| {
             let digits = token.strip_prefix('-').unwrap_or(token);
-            if digits.len() < 16 || token.starts_with('"') {
+            if token.starts_with('"') {
                 return None;
             }
             if digits.bytes().all(|byte| byte.is_ascii_digit()) {
                 let is_safe = digits.parse::<u64>().is_ok_and(|number| number <= SAFE_MAX);
                 return (!is_safe).then(|| format!("\"{MARK}{token}\""));
             }
-            long.extend(token.parse().map(|number| (number, token.to_owned())));
+            // A whole number that the script returns may be its own, so `1.0` becomes `1`.
+            if let Some(number) = token.parse::<f64>().ok().filter(|number| number.fract() != 0.0) {
+                let text =
+                    fractions.entry(number.to_bits()).or_insert_with(|| Some(token.to_owned()));
+                text.take_if(|text| text != token);
+            }
             None
         });
-        Self { marked, long }
+        Self { marked, fractions }
     }
 
     /// The argument, if it has a `BigInt`.
@@ -104,10 +110,23 @@ impl Digits {
             }
             None => {
                 let number = token.parse::<f64>().ok()?.to_bits();
-                let (_, text) = self.long.iter().find(|(known, _)| known.to_bits() == number)?;
-                Some(text.clone())
+                self.fractions.get(&number)?.clone()
             }
         });
         Ok(Some(exact.unwrap_or(json)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_never_gets_the_digits_of_another() {
+        let digits = Digits::of(r#"[0.1000000000000000000001, 0.1, "\" 2.50", 19.90, 19.90]"#);
+
+        assert_eq!(digits.fractions[&0.1f64.to_bits()], None);
+        assert_eq!(digits.fractions[&19.9f64.to_bits()].as_deref(), Some("19.90"));
+        assert_eq!(digits.fractions.len(), 2);
     }
 }

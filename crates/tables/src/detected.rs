@@ -99,7 +99,7 @@ pub enum Doubt {
     )]
     GivenHeader { line: usize },
     #[error(
-        "line {line} looks like units or a second header row, but is used as data; remove it if it \
+        "line {line} looks like units, a title or a ruler, but is used as data; remove it if it \
          is none"
     )]
     Units { line: usize },
@@ -112,6 +112,11 @@ pub enum Doubt {
          for a stray quote"
     )]
     RowsInQuotes { line: usize },
+    #[error(
+        "line {line} is skipped as a title; set `skip: 1` if that is right, or else put the values that \
+         contain a delimiter in quotes"
+    )]
+    Title { line: usize },
     #[error("the workbook has several sheets and `{sheet}` was read; set `sheet`")]
     Sheets { sheet: String },
 }

@@ -36,7 +36,18 @@ pub(crate) fn read<'a>(
     let mut reader = Reader { layout, first_width, delimiter, trim: options.trim, doubts, sink };
     // Blank lines up to the header row are part of the title.
     let blank_before = blank_before.get(title_rows).copied().unwrap_or(0);
-    reader.doubts.extend(units(data));
+    reader.doubts.extend(decoration(data).or_else(|| units(data)));
+    if let (1, [title, header, ..]) = (title_rows, &sample[..]) {
+        // It could be the name of the only column.
+        let is_word = |name: &str| name.chars().all(|c| c.is_alphanumeric() || c == '_');
+        if title.cells.len() == 1
+            && title.names().all(is_word)
+            && !header.follows_blank
+            && delimiter.is_some()
+        {
+            reader.doubts.push(Doubt::Title { line: title.line });
+        }
+    }
     data.iter().try_for_each(|record| reader.take(record))?;
     let mut last = data.last().cloned().unwrap_or_default();
     while records.next_record(&mut record)? {
@@ -129,6 +140,15 @@ fn has_rows_in_quotes(record: &Record<'_>, delimiter: char) -> bool {
         count(first) == width - 1 - column && count(last) == column
     };
     width > 1 && record.cells.iter().enumerate().filter(|(_, cell)| cell.is_quoted).any(swallows)
+}
+
+/// A first row that underlines the header, or that has one value and stands apart.
+fn decoration(data: &[Record<'_>]) -> Option<Doubt> {
+    let [first, second, ..] = data else { return None };
+    let is_ruler =
+        first.names().all(|name| name.len() > 1 && name.chars().all(|c| c == '-' || c == '='));
+    let is_title = first.filled() == 1 && second.filled() > 1 && second.follows_blank;
+    (is_ruler || is_title).then_some(Doubt::Units { line: first.line })
 }
 
 /// A first row that has no number where all others have one, or only text in brackets.

@@ -74,11 +74,14 @@ fn values_with_other_delimiters_stay_whole() {
 
 #[test]
 fn a_reading_that_may_be_wrong_comes_with_its_line() {
-    let rows: [(&[u8], &str, Doubt); 8] = [
+    let rows: [(&[u8], &str, Doubt); 11] = [
         (b"user\nann\nzo\xeb\n", "user ann zoë", Doubt::Encoding { line: 3, letter: 'ë' }),
         (b"a,b\n1, x\n", "a/b 1/ x", Doubt::Spaces { line: 2 }),
         (b"a,b\n1,x\n\xef\xbb\xbfa,b\n2,y\n", "a/b 1/x 2/y", Doubt::RepeatedHeader { line: 3 }),
         (b"a,b\n,kg\nx,1\ny,2\n", "a/b /kg x/1 y/2", Doubt::Units { line: 2 }),
+        (b"a,b\n--,---\nx,y\n", "a/b --/--- x/y", Doubt::Units { line: 2 }),
+        (b"a,b\nStaff,\n,\nx,y\n", "a/b Staff/ x/y", Doubt::Units { line: 2 }),
+        (b"name\nDoe,Jo\nRoe,Al\n", "Doe/Jo Roe/Al", Doubt::Title { line: 1 }),
         (b"a,b\nx,1\nTotal,1\n", "a/b x/1 Total/1", Doubt::Footer { line: 3 }),
         (b"a,b\nx,1\n,\nby Ann,\n", "a/b x/1 by Ann/", Doubt::Footer { line: 4 }),
         (b"a,b\nx,\"1\ny,2\"\n", "a/b x/1\ny,2", Doubt::RowsInQuotes { line: 2 }),

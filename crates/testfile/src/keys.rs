@@ -364,7 +364,7 @@ pub(crate) static STEP: Section = Section {
     name: "step",
     heading: "Steps",
     anchor: "steps",
-    doc: "Each step has exactly one action. All other keys except `when` are for requests. Steps with the same name in the same workflow share their metrics.\n\nA value in a URL can add segments and parameters with `/`, `?`, `&` and `%`; use `url_encode()` if it must not. Spaces, `#` and `\\` are encoded, and so is a `?` before a fixed part of the path. The request is not sent if a value contains a control character or credentials, or is the segment `..`.\n\nA URL that starts with a placeholder can be absolute or relative. A captured value is a link: `/` is the root of the server of `target`, and a fragment is dropped. Any other path is appended to `target`, unless it already starts with the path of `target`.",
+    doc: "Each step has exactly one action. All other keys except `when` are for requests. Steps with the same name in the same workflow share their metrics.\n\nA value in a URL can add segments and parameters with `/`, `?` and `&`, and servers decode its `%` and, in a query, its `+`; use `query` or `url_encode()` to send these as text. Spaces and `#` are encoded, and so are a `\\` in the path and a `?` before a fixed part of it. The request is not sent if a value contains a control character or credentials, or is the segment `..`.\n\nA URL that starts with a placeholder can be absolute or relative. A captured value is a link, relative to `target` and not to its page: `/` is the root of the server, a fragment is dropped, and `next/2` is refused if `target` has a path. A path from data is appended to `target`, unless it already starts with the path of `target`; one from `vars` or `env` counts as fixed.",
     required: &[],
     keys: &[
         key(
@@ -440,7 +440,12 @@ pub(crate) static STEP: Section = Section {
             "",
             "Headers, in addition to those of `defaults`; a list sends several lines. With `expect: 100-continue`, an HTTP/1.1 body waits up to 1 s for the server's consent",
         ),
-        key("query", HEADERS, "", "Query parameters, URL-encoded; a list repeats its name"),
+        key(
+            "query",
+            HEADERS,
+            "",
+            "Query parameters, URL-encoded; a list in the file repeats its name",
+        ),
         key(
             "json",
             Json,
@@ -452,7 +457,7 @@ pub(crate) static STEP: Section = Section {
             "form",
             HEADERS,
             "",
-            "URL-encoded form, with its `content-type`; a list repeats its name",
+            "URL-encoded form, with its `content-type`; a list in the file repeats its name",
         ),
         key(
             "multipart",
@@ -695,7 +700,7 @@ pub(crate) static CAPTURE: Section = Section {
     name: "capture",
     heading: "Captures",
     anchor: "captures",
-    doc: "Specify exactly one of `json`, `css`, `xpath`, `regex`, `header`, `cookie`, `body` and `status`. If the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it.\n\nBodies are decoded by their byte order mark, the `charset` of their `content-type`, or their own `meta` or XML declaration. Without any, they are UTF-8, or Windows-1252 if they cannot be that. `css` and `xpath` see a page as a browser without scripts does, decode entities, and trim the text of elements. `xpath` also reads XML: prefixes are those of the document, and a name without one matches in any namespace.",
+    doc: "Specify exactly one of `json`, `css`, `xpath`, `regex`, `header`, `cookie`, `body` and `status`. If the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it. A body that does not start like JSON, such as an error page, contains no `json` value.\n\nBodies are decoded by their byte order mark, the `charset` of their `content-type`, or their own `meta` or XML declaration. Without any, they are UTF-8, or Windows-1252 if they cannot be that. `css` and `xpath` see a page as a browser does before it runs scripts, so nothing within `noscript` and `template`. They decode entities, and trim the text of elements; `option[selected]::attr(value)` reads a `select`. Only `xpath` reads XML: prefixes are those of the document, and a name without one also matches elements with a prefix, unless some have that name without one.",
     required: &[],
     keys: &[
         key("json", Text, "", "JSONPath (RFC 9535)"),
@@ -901,7 +906,7 @@ pub(crate) static LIMITS: Section = Section {
     name: "limits",
     heading: "Limits",
     anchor: "limits",
-    doc: "- Test file: 1 MiB, 64 levels, 100,000 values with aliases expanded.\n- Test: 256 workflows, 2,048 named requests, 10,000 steps with blocks expanded, 256 regular expressions, 1,024 each of JSONPaths, CSS selectors and XPaths, 1 MiB as a compiled plan.\n- Nesting: 8 levels of steps, 32 levels of expressions.\n- Thresholds: 500,000 series in total; a series counts once for each pattern that it is compared with.\n- Responses: 16 MiB after decompression, 128 levels of JSON, 512 levels and a million nodes of HTML or XML. Checks and captures that read a larger body fail.\n- JSONPaths contain `..` at most twice. A filter tests values of up to 2 MiB each.",
+    doc: "- Test file: 1 MiB, 64 levels, 100,000 values with aliases expanded.\n- Files: 64 MiB for data or a body, 256 MiB for all together, 256 KiB for a secret or a certificate. A row of JSON: 2,000,000 values. A workbook, unpacked: 1 GiB, of which 128 MiB outside its sheets.\n- Test: 256 workflows, 2,048 named requests, 10,000 steps with blocks expanded, 256 regular expressions, 1,024 each of JSONPaths, CSS selectors and XPaths, 1 MiB as a compiled plan.\n- Nesting: 8 levels of steps, 32 levels of expressions.\n- Thresholds: 500,000 series in total; a series counts once for each pattern that it is compared with.\n- Responses: 16 MiB after decompression, 128 levels of JSON, 512 levels and a million nodes of HTML or XML. Checks and captures that read a larger body fail.\n- JSONPaths contain `..` at most twice. A filter tests values of up to 2 MiB each.",
     required: &[],
     keys: &[],
 };

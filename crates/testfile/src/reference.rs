@@ -136,6 +136,7 @@ put text with `,` or brackets in quotes, as in `{ get: \"/users/${vu.id}\" }`.
 - Numbers keep their digits wherever they are only passed on: `1.10`, `007`, and IDs of any length. JSON has no \
 numbers such as `007`, `+49` and `0x1F`, so they are strings there. A `script` step gets whole numbers above 2^53 as \
 `BigInt`.
+- An object that comes from a variable, data, or a response is written with its keys sorted.
 - File paths are relative to the test file.
 - Names used in expressions have up to 64 letters, digits and `_`, and start with a letter. Names of workflows can \
 also contain `-`.
@@ -301,9 +302,7 @@ fn key_row(out: &mut String, section: &Section, key: &Key) {
         _ if is_required => "required",
         default => default,
     };
-    let kind = match key.kind {
-        kind => linked(&kind),
-    };
+    let kind = linked(&key.kind);
     let (kind, default, doc) = (cell(&kind), cell(default), cell(key.doc));
     writeln!(out, "| `{}` | {kind} | {default} | {doc} |", key.name).unwrap_or_default();
 }

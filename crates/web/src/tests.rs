@@ -954,6 +954,8 @@ async fn lim_03_a_client_that_takes_nothing_is_cut() {
     let mut greedy = TcpStream::connect(served.address).await.unwrap();
     let ask = b"GET /api/v1/openapi.json HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(400);
     greedy.write_all(&ask).await.unwrap();
+    // Until it is accepted, only the connection that asks for metrics is open.
+    greedy.peek(&mut [0]).await.unwrap();
 
     // Twenty megabytes fit in no buffer: as long as nobody reads, the server cannot be done.
     loop {

@@ -4,10 +4,10 @@
 use hyperscale_plan::expr::Value;
 use scraper::{ElementRef, Html};
 
-use super::refuse;
 use super::stream::Stream;
+use super::{media_type, refuse};
 use crate::pattern::check_length;
-use crate::{EvalError, ResponseFields};
+use crate::{EvalError, ResponseFields, Unreadable};
 
 /// Most brackets in a selector: the parser follows them by recursion.
 const BRACKETS_MAX: usize = 32;
@@ -65,6 +65,11 @@ impl Css {
         is_first: bool,
     ) -> Result<Vec<Value>, EvalError> {
         let text = response.text().map_err(EvalError)?;
+        let kind = media_type(response);
+        if kind.ends_with("xml") && !kind.contains("html") && !text.is_empty() {
+            let why = "the body is XML, which `css` would misread as HTML; use `xpath`".to_owned();
+            return Err(refuse(response, &(Unreadable::Broken, why)));
+        }
         let stream = self.stream.as_ref().filter(|_| response.trees().html.get().is_none());
         let attribute = self.attribute.as_deref();
         if let Some(found) = stream.and_then(|stream| stream.find(text, attribute, is_first)) {
@@ -88,8 +93,12 @@ impl Css {
             }
             None => Some(Value::text(element.text().collect::<String>().trim_ascii())),
         };
+        let is_in_template =
+            |element: &ElementRef<'_>| element.ancestors().any(|node| node.value().is_fragment());
         let found = page.root_element().descendent_elements();
-        let found = found.filter(|element| self.selector.matches(element)).filter_map(value);
+        let found = found
+            .filter(|element| self.selector.matches(element) && !is_in_template(element))
+            .filter_map(value);
         found.take(if is_first { 1 } else { usize::MAX }).collect()
     }
 }

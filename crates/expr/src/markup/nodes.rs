@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use scraper::{Html, Node};
@@ -16,7 +17,7 @@ struct Entry {
     name: String,
     text: String,
     parent: usize,
-    /// The place after its last descendant. The attributes of an element follow it directly.
+    /// The place after its last descendant. The namespaces and attributes of an element follow it directly.
     end: usize,
 }
 
@@ -27,6 +28,8 @@ pub(super) struct Nodes {
     open: Vec<usize>,
     /// Each prefix of the document, with the first namespace that it stands for.
     pub(super) prefixes: Vec<(String, Rc<str>)>,
+    /// The names of the elements that XML writes without a prefix.
+    pub(super) plain_names: BTreeSet<String>,
     /// How many more nodes a search may visit. After that, nodes seem to have no children.
     pub(super) visits: Cell<usize>,
 }
@@ -35,7 +38,13 @@ impl Nodes {
     pub(super) fn new() -> Self {
         let (name, text) = (String::new(), String::new());
         let root = Entry { kind: NodeKind::Root, namespace: None, name, text, parent: 0, end: 1 };
-        Self { entries: vec![root], open: vec![0], prefixes: Vec::new(), visits: Cell::new(0) }
+        Self {
+            entries: vec![root],
+            open: vec![0],
+            prefixes: Vec::new(),
+            plain_names: BTreeSet::new(),
+            visits: Cell::new(0),
+        }
     }
 
     pub(super) fn of_html(page: &Html) -> Result<Self, Refusal> {
@@ -123,7 +132,7 @@ impl<'a> NodeRef<'a> {
         &self.nodes.entries[self.at]
     }
 
-    /// Its attributes, and then its children.
+    /// Its namespaces, its attributes, and then its children.
     fn below(self) -> impl Iterator<Item = Self> + 'a {
         let (nodes, end) = (self.nodes, self.entry().end);
         let within = move |at: usize| (at < end && nodes.visit(1)).then_some(Self { nodes, at });
@@ -141,15 +150,18 @@ impl<'a> xpath_eval::Node<'a> for NodeRef<'a> {
     }
 
     fn children(self) -> impl Iterator<Item = Self> + 'a {
-        self.below().skip_while(|node| node.kind() == NodeKind::Attribute)
+        self.below()
+            .skip_while(|node| matches!(node.kind(), NodeKind::Namespace | NodeKind::Attribute))
     }
 
     fn attributes(self) -> impl Iterator<Item = Self> + 'a {
-        self.below().take_while(|node| node.kind() == NodeKind::Attribute)
+        let rest = self.below().skip_while(|node| node.kind() == NodeKind::Namespace);
+        rest.take_while(|node| node.kind() == NodeKind::Attribute)
     }
 
+    /// Only those whose prefixes it uses, which `name()` needs.
     fn namespaces(self) -> impl Iterator<Item = Self> + 'a {
-        std::iter::empty()
+        self.below().take_while(|node| node.kind() == NodeKind::Namespace)
     }
 
     fn expanded_name(self) -> Option<ExpandedName> {
@@ -158,10 +170,21 @@ impl<'a> xpath_eval::Node<'a> for NodeRef<'a> {
         (!name.is_empty()).then(|| ExpandedName { namespace_uri, local_name: name.clone() })
     }
 
-    /// A name without a prefix matches in any namespace: a test cannot declare a default one.
+    /// A test cannot declare namespaces, so a name without a prefix matches the elements that are
+    /// written without one, or else those of any namespace.
     fn has_expanded_name(self, namespace: Option<&str>, name: &str) -> bool {
         let entry = self.entry();
-        entry.name == name && (namespace.is_none() || namespace == entry.namespace.as_deref())
+        let is_prefixed = || {
+            let first = self.namespaces().next();
+            entry.namespace.is_some()
+                && first.is_some_and(|own| Some(&*own.entry().text) == entry.namespace.as_deref())
+        };
+        let is_meant = || {
+            namespace.is_none()
+                && entry.kind == NodeKind::Element
+                && !(is_prefixed() && self.nodes.plain_names.contains(name))
+        };
+        entry.name == name && (namespace == entry.namespace.as_deref() || is_meant())
     }
 
     fn string_value(self) -> String {

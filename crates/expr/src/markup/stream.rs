@@ -25,6 +25,8 @@ pub(super) struct Stream {
     whole: Selector,
     /// The selectors of the elements around the wanted one.
     around: Option<Selector>,
+    /// What a `template` contains is no part of the page.
+    template: Selector,
 }
 
 /// Ends the stream early: all is found, or only a tree can tell.
@@ -100,7 +102,7 @@ impl Stream {
             (_, []) => None,
             (_, around) => Some(around.join(",").parse().ok()?),
         };
-        Some(Self { whole: text.parse().ok()?, around })
+        Some(Self { whole: text.parse().ok()?, around, template: "template".parse().ok()? })
     }
 
     /// The values of the elements that match; `None` if only a tree can tell.
@@ -118,6 +120,10 @@ impl Stream {
         }
         let mut settings =
             Settings::new().append_element_content_handler((Cow::Borrowed(&self.whole), handlers));
+        let give_up =
+            ElementContentHandlers::default().element(|_: &mut Element<'_, '_>| Err(Over.into()));
+        settings =
+            settings.append_element_content_handler((Cow::Borrowed(&self.template), give_up));
         if let Some(around) = &self.around {
             let handlers = ElementContentHandlers::default()
                 .element(|element: &mut Element<'_, '_>| at_its_end(element, || Ok(())));

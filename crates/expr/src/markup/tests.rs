@@ -11,7 +11,7 @@ use crate::tests::{Page, seeded};
 const SHOP: &str = r#"<!doctype html><title>A &amp; B</title><meta name="t" content="m&#x3D;">
 <form id="pay" action="/pay?a=1&amp;b=2&copy=3"><input name="csrf" value="k&#43;9/Q&#x3D;"><input name="e">
 </form><h1> Gr&uuml;&szlig;e, <b>Ann</b> </h1><ul><li>a<li class="on">b</ul><table><tr><td>1<td>2</table>
-<script>if (a &amp;&lt; b) {}</script><!-- <h1>no</h1> -->"#;
+<script>if (a &amp;&lt; b) {}</script><!-- <h1>no</h1> --><template><h1>no</h1></template>"#;
 
 const SOAP: &str = r#"<?xml version="1.0"?>
 <s:Envelope xmlns:s="urn:soap"><s:Body><Order xmlns="urn:shop" xmlns:x="urn:x" id="007" x:note="a&#10;&lt;">
@@ -45,6 +45,14 @@ fn selectors_find_what_a_browser_finds() {
 }
 
 #[test]
+fn rows_need_no_table_and_xml_is_not_read_as_html() {
+    let css = Css::new("td").unwrap();
+
+    assert_eq!(list(css.find(&Page::of("text/html", "<tr><td>1<td>2"), false)), r#"["1","2"]"#);
+    assert!(css.find(&Page::of("application/rss+xml", "<td/>"), true).is_err());
+}
+
+#[test]
 fn usual_selectors_build_no_tree() {
     for selector in
         ["input[name=\"csrf\"]", "form#pay input::attr(value)", "h1", "li.on::attr(class)"]
@@ -61,7 +69,9 @@ fn usual_selectors_build_no_tree() {
 #[test]
 fn xpaths_read_xml_and_html() {
     let rows = [
-        (SOAP, "//Item", r#"["A & <B>","C",""]"#),
+        (SOAP, "//Item", r#"["A & <B>","C"]"#),
+        (SOAP, "concat(name(/Envelope/Body), ' ', name(//@x:note))", r#"["s:Body x:note"]"#),
+        (SOAP, "//Order/@note", "[]"),
         (SOAP, "/s:Envelope/s:Body/Order/@id", r#"["007"]"#),
         (SOAP, "count(//x:Item)", "[1]"),
         (SOAP, "//Order/@x:note", r#"["a\n<"]"#),

@@ -81,6 +81,15 @@ impl Builder {
         let name = String::from_utf8_lossy(start.name().0);
         let (prefix, name) = name.split_once(':').unwrap_or(("", &name));
         self.nodes.add(NodeKind::Element, (self.namespace(prefix), name), "")?;
+        if prefix.is_empty() && !self.nodes.plain_names.contains(name) {
+            self.nodes.plain_names.insert(name.to_owned());
+        }
+        let of_attributes = attributes.iter().filter_map(|(name, _)| Some(name.split_once(':')?.0));
+        for prefix in [prefix].into_iter().chain(of_attributes).filter(|prefix| !prefix.is_empty())
+        {
+            let namespace = self.namespace(prefix).unwrap_or_default();
+            self.nodes.add(NodeKind::Namespace, (None, prefix), &namespace)?;
+        }
         for (name, value) in &attributes {
             let name = match name.split_once(':') {
                 Some((prefix, name)) => (self.namespace(prefix), name),

@@ -4,7 +4,7 @@ use hyperscale_plan::expr::Value;
 use xpath_eval::{EvaluationContext, Expr, Node as _, NodeKind, PathExpr, PrimaryExpr};
 
 use super::nodes::{NodeRef, Nodes};
-use super::refuse;
+use super::{media_type, refuse};
 use crate::pattern::check_length;
 use crate::{EvalError, ResponseFields, Unreadable};
 
@@ -67,8 +67,7 @@ impl XPath {
         is_first: bool,
     ) -> Result<Vec<Value>, EvalError> {
         let text = response.text().map_err(EvalError)?;
-        let content_type = response.header("content-type").unwrap_or_default();
-        let nodes = response.trees().nodes(text, &content_type);
+        let nodes = response.trees().nodes(text, &media_type(response));
         let nodes = nodes.map_err(|why| refuse(response, why))?;
         let namespaces = |prefix: &str| {
             let (_, namespace) = nodes.prefixes.iter().find(|(known, _)| known == prefix)?;

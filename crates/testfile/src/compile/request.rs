@@ -13,7 +13,7 @@ use crate::habits;
 use crate::keys::{AUTH, BODIES, METHODS};
 use crate::shape::{Consts, expected, place};
 use crate::yaml::{Kind, Node};
-use hyperscale_expr::{compile_condition, compile_template};
+use hyperscale_expr::{compile_condition, compile_pieces, compile_template};
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Piece, Template, Var};
 use hyperscale_plan::limits::{NAME_CHARS_MAX, NAMED_STEPS_MAX, RETRIES_MAX, is_name};
@@ -217,7 +217,15 @@ impl<'n> Compiler<'n> {
     }
 
     fn url(&mut self, node: &Node) -> Option<Template> {
-        let mut template = self.template(node)?;
+        self.template(node)?;
+        // A constant in the path or the query gets the rules of other values, where they differ.
+        let stays = |before: &str, value: &str| {
+            let is_odd =
+                value.contains([' ', '#', '?', '\\']) || value.split('/').any(|part| part == "..");
+            is_odd && before.split_once("://").map_or(before, |(_, rest)| rest).contains('/')
+        };
+        let template = compile_pieces(node.as_text()?, &self.names(false), stays);
+        let mut template = self.ok(template.map_err(|error| place(node, error)))?;
         if let Some((written, name)) = node.as_text().and_then(habits::placeholder_in_braces) {
             let message = format!("`{}` is not a placeholder", shorten(written));
             let draft = Draft::error(node.span, message).note(format!("write `${{{name}}}`"));

@@ -56,7 +56,7 @@ fn numbers_keep_their_digits_through_captures_scripts_and_workflows() {
     ended.expect(0);
     let expected = [
         r#"/orders/18446744073709551557/18446744073709551558/1.10/2.2 {"id":18446744073709551557,"total":1234567890.123456789,"iccid":89490200001234567890}"#,
-        r#"/back/8414239796945638123 {"id":18446744073709551557,"ref":8414239796945638123,"total":1234567890.123456789,"v":1.1}"#,
+        r#"/back/8414239796945638123 {"id":18446744073709551557,"ref":8414239796945638123,"total":1234567890.123456789,"v":1.10}"#,
         "/rows/18446744073709551557/1.10/1234567890.123456789",
         "/later/18446744073709551557",
     ];
@@ -114,7 +114,7 @@ fn responses_are_read_by_their_charset_and_their_markup() {
 
 #[test]
 fn rendered_urls_mean_what_fixed_ones_do() {
-    let top = "target: TARGET/api/v1\ntags: { env: qa, service-name: shop }\n\
+    let top = "target: TARGET/api/v1\nvars: { odd: 'a? b' }\ntags: { env: qa, service-name: shop }\n\
                data: { rows: { values: [ { path: /items, name: 'C# basics', up: .. } ] } }\n\
                thresholds: [ 'requests{service-name:shop}.count > 0' ]";
     let steps = r#"
@@ -122,6 +122,7 @@ fn rendered_urls_mean_what_fixed_ones_do() {
       - set: { own: rows.path }
       - { get: "${own}", capture: { link: { header: none, default: /login } } }
       - get: ${link}
+      - get: /u/${vars.odd}/e
       - post: /books/${rows.name}/reviews?page=1
         graphql: { query: '{ book(name: "${rows.name}") { id } }' }
       - get: /books/${rows.up}/reviews
@@ -130,7 +131,7 @@ fn rendered_urls_mean_what_fixed_ones_do() {
     let (sent, ended) = sent(&World::new(), top, steps, &[]);
 
     let query = r#"/api/v1/books/C%23%20basics/reviews?page=1 {"query":"{ book(name: \"C# basics\") { id } }"}"#;
-    assert_eq!(sent, ["/api/v1/items", "/api/v1/items", "/login", query]);
+    assert_eq!(sent, ["/api/v1/items", "/api/v1/items", "/login", "/api/v1/u/a%3F%20b/e", query]);
     assert!(ended.to_string().contains("request not sent: invalid URL"), "{ended}");
 }
 
