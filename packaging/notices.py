@@ -19,7 +19,11 @@ NOTICE_FILE = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)", re.
 UNUSED = {"benches", "examples", "sqlcipher", "tests", "wasi-libc"}
 MUSL_NOTICE = Path("/usr/share/doc/musl/copyright")
 # For crates that name a license but do not ship its text, in order of preference.
-STANDARD_TEXTS = {"Apache-2.0": ROOT / "LICENSE", "MIT": ROOT / "packaging/mit-license.txt"}
+STANDARD_TEXTS = {
+    "Apache-2.0": ROOT / "LICENSE",
+    "MIT": ROOT / "packaging/mit-license.txt",
+    "MPL-2.0": ROOT / "packaging/mpl-license.txt",
+}
 
 
 class Package(TypedDict):
@@ -121,6 +125,7 @@ def document(target: str) -> str:
     for part, text in sorted(found):
         parts_by_text[text.strip("\n")].append(part)
     sections = ["Hyperscale contains the following third-party software, under these licenses.\n"]
+    sections.append("The source of each crate is published unchanged under its name and version.\n")
     for text, parts in parts_by_text.items():
         sections.append("\n".join(["=" * 80, *parts, "-" * 80, text, ""]))
     return "\n".join(sections)

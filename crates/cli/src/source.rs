@@ -716,7 +716,7 @@ mod tests {
             ("http://a/x -b @nofile", "cannot read the body from nofile: "),
             ("http://a/<x>", "the URL contains `<`, which must be written as `%3C`"),
             ("http://a/${x}", "unknown name `x`"),
-            ("http://a/ --tag a-b=c", "`a-b` is not a valid name for a tag"),
+            ("http://a/ --tag a,b=c", "`a,b` is not a valid name for a tag"),
             ("127.0.0.1:99999", "invalid port number"),
             ("www.example.com/path", "for the URL write https://www.example.com/path"),
         ];

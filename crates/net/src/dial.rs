@@ -99,7 +99,7 @@ impl Dialer {
     #[must_use]
     pub fn forwarder(&self, origin: &Origin) -> Option<&ProxyServer> {
         let proxy = self.proxy_for(origin, Traffic::Http1)?.as_ref().ok();
-        proxy.filter(|proxy| proxy.kind == ProxyKind::Http && !origin.is_tls)
+        proxy.filter(|proxy| proxy.kind == ProxyKind::Connect && !origin.is_tls)
     }
 
     /// Opens a connection that belongs to no VU, and offers protocols in its TLS handshake.

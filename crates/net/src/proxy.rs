@@ -49,7 +49,7 @@ impl FromStr for ProxyServer {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (scheme, _) = text.split_once("://").ok_or(ParseProxyError::Scheme)?;
         let (kind, port) = match &*scheme.to_ascii_lowercase() {
-            "http" => (ProxyKind::Http, 80),
+            "http" => (ProxyKind::Connect, 80),
             "socks5" | "socks5h" => (ProxyKind::Socks5, 1080),
             _ => return Err(ParseProxyError::Scheme),
         };
@@ -140,8 +140,8 @@ mod tests {
     #[test]
     fn urls_name_the_protocol_the_address_and_the_credentials() {
         let rows = [
-            ("http://p.test", ProxyKind::Http, "p.test", 80, None),
-            ("http://[::1]:3128/", ProxyKind::Http, "::1", 3128, None),
+            ("http://p.test", ProxyKind::Connect, "p.test", 80, None),
+            ("http://[::1]:3128/", ProxyKind::Connect, "::1", 3128, None),
             ("socks5://me:a%40b:c@p.test", ProxyKind::Socks5, "p.test", 1080, Some("me:a@b:c")),
             ("SOCKS5H://me@10.0.0.7:80", ProxyKind::Socks5, "10.0.0.7", 80, Some("me:")),
         ];

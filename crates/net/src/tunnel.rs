@@ -45,7 +45,7 @@ pub(crate) async fn open(
     origin: &Origin,
 ) -> Result<(), TunnelError> {
     match proxy.kind {
-        ProxyKind::Http => http(stream, proxy, origin).await,
+        ProxyKind::Connect => http(stream, proxy, origin).await,
         ProxyKind::Socks5 => {
             socks_greeting(stream, proxy).await?;
             socks_connect(stream, origin).await

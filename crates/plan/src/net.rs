@@ -97,9 +97,9 @@ pub struct Proxy {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProxyKind {
-    /// HTTP/1.1, with `CONNECT` for tunnels.
+    /// A web proxy, with `CONNECT` for tunnels.
     #[default]
-    Http,
+    Connect,
     /// SOCKS5 (RFC 1928).
     Socks5,
 }

@@ -259,7 +259,8 @@ fn a_body_that_could_not_be_read_is_never_not_found() {
     let by_regex = "capture: { next: { regex: '\"next\":\"(\\w+)', default: none } }";
     let check = "check: { expect: '!body.contains(\"ERROR\")', warn: true }, capture: { next: { status: true } }";
     let rows = [
-        ("/large", by_json, 1, None),
+        ("/large", by_json, 0, Some("/page/p2")),
+        ("/huge", by_json, 1, None),
         ("/huge", by_regex, 1, None),
         ("/gzip", by_regex, 1, None),
         ("/plain", by_json, 1, None),

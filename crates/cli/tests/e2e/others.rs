@@ -697,21 +697,27 @@ fn prometheus_has_the_figures_of_the_summary_even_if_it_was_away() {
 /// A broker for Kafka, and a consumer that writes down what it got when it is told to end.
 const KAFKA: &str = r#"
 import json, signal
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 consumer = Consumer({"test.mock.num.brokers": 1, "bootstrap.servers": "none", "group.id": "test", "auto.offset.reset": "earliest"})
 broker = next(iter(consumer.list_topics(timeout=10).brokers.values()))
 address = f"{broker.host}:{broker.port}"
 Producer({"bootstrap.servers": address}).list_topics("figures", timeout=10)
-consumer.subscribe(["figures"])
 ended = []
 signal.signal(signal.SIGTERM, lambda *_: ended.append(True))
 print("broker on", address, flush=True)
-requests, quiet = 0, 0
-while not ended or quiet < 5:
+while not ended:
+    consumer.poll(0.1)
+parts = [TopicPartition("figures", it, 0) for it in consumer.list_topics("figures", timeout=30).topics["figures"].partitions]
+left = sum(consumer.get_watermark_offsets(part, timeout=30)[1] for part in parts)
+consumer.assign(parts)
+rows = {}
+while left:
     message = consumer.poll(0.2)
-    quiet = quiet + 1 if message is None else 0
     if message is not None and not message.error():
-        requests += json.loads(message.value()).get("requests", 0)
+        left -= 1
+        row = json.loads(message.value())
+        rows[row["at"], row.get("step")] = row.get("requests", 0)
+requests = sum(rows.values())
 json.dump(requests, open("kafka.json", "w"))
 "#;
 

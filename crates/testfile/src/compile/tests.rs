@@ -865,7 +865,7 @@ fn outputs_and_a_proxy_are_read() {
     let proxy = hyperscale_plan::Proxy {
         host: "::1".to_owned(),
         port: 3128,
-        kind: hyperscale_plan::ProxyKind::Http,
+        kind: hyperscale_plan::ProxyKind::Connect,
         credentials_secret: None,
     };
     assert_eq!(compiled.plan.net.proxy, Some(proxy));

@@ -147,7 +147,9 @@ fn cookie(random: &mut SplitMix, number: u64) -> String {
         0 | 1 => cookie += &format!("; Expires={}", one(random, &DATES)),
         2 => cookie += one(random, &["; Max-Age=0", "; max-age=3600", "; Max-Age=-1"]),
         3 => cookie += &format!("; Max-Age=3600; Expires={}", DATES[0]),
-        _ => cookie += one(random, &["", "; HttpOnly", "; SameSite=Lax", "; Secure"]),
+        // Without TLS, such a cookie replaces one of its name in RFC 6265 and in Go, but not in curl.
+        4 if name == "long" => cookie = format!("safe-{cookie}; Secure"),
+        _ => cookie += one(random, &["", "; HttpOnly", "; SameSite=Lax"]),
     }
     cookie
 }
