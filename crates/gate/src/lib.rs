@@ -420,8 +420,8 @@ impl Gate {
                     self.outputs.push(Output::Removed);
                 }
             }
-            // The driver hands these to the ledger itself.
-            BetweenPeers::Ledger { .. } => {}
+            // The driver takes these itself.
+            BetweenPeers::Ledger { .. } | BetweenPeers::Links { .. } => {}
         }
     }
 

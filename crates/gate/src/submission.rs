@@ -113,12 +113,19 @@ impl Gate {
         }
         let bytes = blobs.iter().map(Bytes::len).sum::<usize>() + plan.len();
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+        let max = self.config.quota.data;
+        if bytes > max {
+            let (size, max) = (bytes.div_ceil(1 << 20), max >> 20);
+            let message = format!(
+                "the job has {size} MiB of data, but this gate allows {max} MiB (--max-data)"
+            );
+            return refuse(RequestErrorKind::OverQuota, message);
+        }
         if self.blobs.total_bytes().saturating_add(bytes) > self.config.data_max {
             let message =
                 "this gate has reached its limit for stored data; try again later".to_owned();
             return refuse(RequestErrorKind::TooMuchData, message);
         }
-        let max = self.config.quota.data;
         if let Err(message) = self.submitted.admit(now, &key.client, bytes, max) {
             return refuse(RequestErrorKind::TooMuchData, message);
         }

@@ -668,6 +668,23 @@ fn a_datacenter_without_managers_is_forgotten_after_a_while() {
 }
 
 #[test]
+fn a_job_that_can_never_fit_is_refused_for_good() {
+    let mut config = GateConfig::new(GATE, Incarnation(1), WallTime(1_000), [7; 32]);
+    config.quota.data = 1 << 20;
+    let (plan, blobs) = (plan(vec![workflow("a")]).to_bytes(), vec![vec![1; 1 << 20].into()]);
+    let secrets = Secrets([("token".to_owned(), "s3cret".to_owned())].into());
+
+    let reply =
+        Desk::with(config).ask(Request::Submit { key: "a".to_owned(), plan, blobs, secrets });
+
+    refused(
+        reply.unwrap(),
+        RequestErrorKind::OverQuota,
+        "has 2 MiB of data, but this gate allows 1",
+    );
+}
+
+#[test]
 fn a_gate_takes_no_more_data_than_it_may_keep() {
     let mut config = GateConfig::new(GATE, Incarnation(1), WallTime(1_000), [7; 32]);
     config.data_max = 3_000;

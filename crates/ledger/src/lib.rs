@@ -36,6 +36,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Electorate, ElectorateChange, NodeId, ProposalId, Time};
 use openraft::alias::SnapshotOf;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{
     AsyncRuntime as _, ChangeMembers, Config, EmptyNode, Raft, ServerState, Snapshot,
     SnapshotPolicy,
@@ -210,6 +211,17 @@ pub struct Status {
     pub applied: u64,
 }
 
+/// How current the state of a node is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// No leader was heard within the longest election timeout.
+    Leaderless,
+    /// The leader has committed entries that this node has not applied.
+    Behind,
+    /// This node leads with a majority, or has applied what its leader has committed.
+    Current,
+}
+
 /// How many voters make a decision, from the committed voters and nothing else.
 #[must_use]
 pub const fn quorum(voters: usize) -> usize {
@@ -233,6 +245,8 @@ pub struct Ledger {
     /// The election in which this node leads, if it does, and who leads.
     leadership: (Option<u64>, Option<NodeId>),
     confirmed: Time,
+    /// When a leader was last heard whose committed entries are all applied here.
+    caught_up: Option<Time>,
     /// As it was told last.
     electorate: Electorate,
     has_failed: bool,
@@ -305,6 +319,7 @@ impl Ledger {
             raft,
             leadership: (None, None),
             confirmed: Time::ZERO,
+            caught_up: None,
             electorate: Electorate::default(),
             has_failed: false,
         };
@@ -398,6 +413,25 @@ impl Ledger {
         }
     }
 
+    /// How current this node is. Entries that are on their way do not make it fall behind.
+    #[must_use]
+    pub fn standing(&self, now: Time) -> Standing {
+        let is_recent = |at: Time| now < at + self.config.election * 2;
+        if now < self.confirmed || self.caught_up.is_some_and(is_recent) {
+            Standing::Current
+        } else if self.node.led.get().is_some_and(|(at, _)| is_recent(at)) {
+            Standing::Behind
+        } else {
+            Standing::Leaderless
+        }
+    }
+
+    /// Who takes part, as [`Output::Electorate`] has told last.
+    #[must_use]
+    pub const fn electorate(&self) -> &Electorate {
+        &self.electorate
+    }
+
     /// Whether the ledger has been started here or elsewhere: it has voters.
     #[must_use]
     pub fn is_founded(&self) -> bool {
@@ -439,6 +473,11 @@ impl Ledger {
             self.node.output(Output::Failed { error });
         }
         let (metrics, voters) = self.metrics();
+        if let Some((at, committed)) = self.node.led.get()
+            && metrics.last_applied.is_some_and(|last| last.index >= committed)
+        {
+            self.caught_up = Some(at);
+        }
         let electorate = electorate(&metrics);
         if self.electorate != electorate {
             self.electorate = electorate.clone();
@@ -514,7 +553,13 @@ fn receive(node: &Rc<Node>, raft: &Consensus, from: u64, rpc: Rpc) {
     let (node, raft) = (Rc::clone(node), raft.clone());
     match rpc {
         Rpc::Append { number, request } => spawn(async move {
-            if let Ok(response) = raft.append_entries(request.into()).await {
+            let request: AppendEntriesRequest<Types> = request.into();
+            // A leader that has not committed anything yet says nothing of what is missing here.
+            let committed = request.leader_commit.as_ref().map_or(u64::MAX, |last| last.index);
+            if let Ok(response) = raft.append_entries(request).await {
+                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                    node.led.set(Some((runtime::now(), committed)));
+                }
                 node.send(from, &Rpc::Appended { number, response: response.into() });
             }
         }),

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use hyperscale_model::{NodeId, ProposalId};
+use hyperscale_model::{NodeId, ProposalId, Time};
 use hyperscale_resilience::Patience;
 use openraft::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf};
 use openraft::entry::RaftEntry;
@@ -73,6 +73,8 @@ pub(crate) struct Node {
     snapshot: RefCell<Option<(SnapshotMetaOf<Types>, State)>>,
     /// Who waits for the role's snapshot.
     pub(crate) snapshot_waiter: RefCell<Option<tokio::sync::oneshot::Sender<Vec<u8>>>>,
+    /// When a leader last sent entries or a heartbeat, and the last entry that it had committed.
+    pub(crate) led: Cell<Option<(Time, u64)>>,
     numbers: Cell<u64>,
     answers: RefCell<BTreeMap<u64, tokio::sync::oneshot::Sender<Rpc>>>,
     /// How long the answers of each other node are waited for.
@@ -125,6 +127,7 @@ impl Node {
             membership: RefCell::new(membership),
             snapshot: RefCell::new(snapshot),
             snapshot_waiter: RefCell::default(),
+            led: Cell::default(),
             // An answer to an earlier life must not be taken for one to this.
             numbers: Cell::new(life),
             answers: RefCell::default(),

@@ -481,6 +481,12 @@ impl Manager {
         }
     }
 
+    /// Whether this manager was elected, and has not committed its fence yet.
+    #[must_use]
+    pub const fn is_taking_over(&self) -> bool {
+        matches!(self.leadership, Leadership::Barrier { .. })
+    }
+
     /// The fence under which this manager leads for certain.
     #[must_use]
     pub fn leading_at(&self, now: Time) -> Option<Fence> {
@@ -722,8 +728,8 @@ impl Manager {
             }
             BetweenPeers::KeepBlob { hash } => self.on_keep_blob(now, from, hash),
             BetweenPeers::BlobKept { hash } => self.on_blob_kept(now, from, hash),
-            // The driver hands these to the ledger itself.
-            BetweenPeers::Ledger { .. } => {}
+            // The driver takes these itself.
+            BetweenPeers::Ledger { .. } | BetweenPeers::Links { .. } => {}
         }
     }
 

@@ -55,6 +55,8 @@ const LATE: Duration = Duration::from_millis(200);
 /// What happens to a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
+    /// Others reach this node at another address.
+    Moved(SocketAddr),
     /// Where peers are, configured or resolved: all of them, each time.
     Peers(BTreeSet<SocketAddr>),
     /// A datagram arrived and was opened.
@@ -404,6 +406,12 @@ impl Membership {
         }
         self.note_lateness(now);
         match input {
+            Input::Moved(address) => {
+                // Members accept another address only with a higher incarnation.
+                self.config.address = address;
+                self.refute_above = self.refute_above.max(self.incarnation);
+                self.refute(now);
+            }
             Input::Peers(addresses) => self.on_peers(now, addresses),
             Input::Datagram { from, bytes } => self.on_datagram(now, from, &bytes),
             Input::LinkClosed { node } => self.probe(now, node, Reason::LinkClosed),

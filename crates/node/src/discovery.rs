@@ -7,18 +7,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyperscale_model::Time;
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
+use crate::lines::Lines;
+use crate::named::Seen;
 use crate::observe::{Observer, Part};
 use crate::storage::random;
 
 /// Between two looks; each has some jitter.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(30);
-/// The same while something has no address.
+/// The same while an address or a link is missing, or no leader is heard.
 pub(crate) const LOOK_SOON: Duration = Duration::from_secs(2);
-/// Looks in a row without an address after which it counts as gone: a name server that is ill for
-/// a moment must not break links that are well.
-const MISSES_MAX: u32 = 3;
+/// A leader is heard more often than this.
+const LEADER_SILENCE: Duration = Duration::from_secs(3);
+/// Time for which an address with a link outlives its name: a name server that is ill for a moment
+/// must not break links that are well.
+const LINKED_KEPT: Duration = Duration::from_secs(90);
+/// The same without a link.
+const UNLINKED_KEPT: Duration = Duration::from_secs(6);
 /// Addresses of one seed that are called. More are a mistake.
 const ADDRESSES_MAX: usize = 100;
 /// Largest file of addresses.
@@ -52,15 +60,19 @@ pub(crate) async fn addresses(seed: &str) -> io::Result<BTreeSet<SocketAddr>> {
 pub(crate) async fn follow(
     seed: String,
     observer: Arc<Observer>,
+    lines: Lines,
+    seen: watch::Receiver<Seen>,
     call: impl Fn(SocketAddr) -> AbortHandle,
 ) {
+    let clock = observer.clock();
     let mut called = Called::default();
+    let is_answered = |address| lines.is_answered(address);
     loop {
         let found = addresses(&seed).await;
         let is_whole = found.as_ref().is_ok_and(|found| !found.is_empty());
         let why = match found {
             Ok(found) => {
-                called.look(&seed, &found, &call);
+                called.look(clock.now(), &seed, &found, is_answered, &call);
                 "it has no address".to_owned()
             }
             Err(error) => error.to_string(),
@@ -68,7 +80,15 @@ pub(crate) async fn follow(
         if !is_whole && let Some(held_back) = observer.trouble(Part::Link, "no address", &seed) {
             tracing::warn!(%seed, why, held_back, "no peer address found, retrying");
         }
-        pause(if is_whole { LOOK_EVERY } else { LOOK_SOON }).await;
+        let due = clock.now() + LOOK_EVERY;
+        loop {
+            pause(LOOK_SOON).await;
+            let is_led = clock.now() < seen.borrow().led_at + LEADER_SILENCE;
+            let is_linked = is_whole && called.0.keys().copied().all(is_answered);
+            if !is_led || !is_linked || clock.now() >= due {
+                break;
+            }
+        }
     }
 }
 
@@ -78,20 +98,25 @@ pub(crate) async fn pause(until_next: Duration) {
     tokio::time::sleep(until_next + jitter).await;
 }
 
-/// The addresses that are called, each with the looks in a row that did not find it.
+/// The addresses that are called, each with the last look that found it.
 #[derive(Debug, Default)]
-struct Called(BTreeMap<SocketAddr, (AbortHandle, u32)>);
+struct Called(BTreeMap<SocketAddr, (AbortHandle, Time)>);
 
 impl Called {
     fn look(
         &mut self,
+        now: Time,
         seed: &str,
         found: &BTreeSet<SocketAddr>,
+        is_answered: impl Fn(SocketAddr) -> bool,
         call: impl Fn(SocketAddr) -> AbortHandle,
     ) {
-        self.0.retain(|address, (handle, misses)| {
-            *misses = if found.contains(address) { 0 } else { *misses + 1 };
-            let stays = *misses < MISSES_MAX;
+        self.0.retain(|&address, (handle, found_at)| {
+            if found.contains(&address) {
+                *found_at = now;
+            }
+            let kept = if is_answered(address) { LINKED_KEPT } else { UNLINKED_KEPT };
+            let stays = now < *found_at + kept;
             if !stays {
                 tracing::info!(seed, %address, "peer address removed");
                 handle.abort();
@@ -101,7 +126,7 @@ impl Called {
         for &address in found {
             self.0.entry(address).or_insert_with(|| {
                 tracing::debug!(seed, %address, "peer address added");
-                (call(address), 0)
+                (call(address), now)
             });
         }
     }
@@ -148,16 +173,18 @@ mod tests {
             tokio::spawn(std::future::pending::<()>()).abort_handle()
         };
         let mut called = Called::default();
-        called.look("managers", &[at(1), at(2)].into(), call);
-        called.look("managers", &[at(2)].into(), call);
-        called.look("managers", &[at(1), at(2)].into(), call);
+        let mut look = |second, found: &[SocketAddr]| {
+            let (now, found) = (Time::from_secs(second), found.iter().copied().collect());
+            called.look(now, "managers", &found, |address| address == at(2), call);
+            called.0.keys().copied().collect::<Vec<_>>()
+        };
+        look(0, &[at(1), at(2)]);
+        look(2, &[at(2)]);
+        look(4, &[at(1), at(2)]);
         assert_eq!(*started.borrow(), [at(1), at(2)], "one miss changes nothing");
 
-        for _ in 0..MISSES_MAX {
-            called.look("managers", &[at(2), at(3)].into(), call);
-        }
-
+        assert_eq!(look(10, &[at(3)]), [at(2), at(3)], "the one with a link stays longer");
+        assert_eq!(look(94, &[at(3)]), [at(3)]);
         assert_eq!(*started.borrow(), [at(1), at(2), at(3)]);
-        assert_eq!(called.0.keys().copied().collect::<Vec<_>>(), [at(2), at(3)]);
     }
 }

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 
 use hyperscale_history::HistoryError;
 use hyperscale_ledger::{OpenError, StoreError};
-use hyperscale_model::{JobId, NewerFormat, NodeId, Time};
+use hyperscale_model::{JobId, NewerFormat, NodeId, Role, Time};
 use tokio::sync::mpsc;
 
-use crate::clock::Clock;
 use crate::link::LinkEvent;
+use crate::observe::Observer;
+use crate::readiness::{REPORT_EVERY, Report};
 use crate::traces::TraceId;
 
 /// Inputs that are taken before outputs are looked at.
@@ -116,12 +117,14 @@ pub enum NodeError {
 pub(crate) trait Host {
     /// What comes from outside the cluster.
     type Ask;
+    const ROLE: Role;
     fn on_link(&mut self, now: Time, event: LinkEvent);
     fn on_ask(&mut self, now: Time, ask: Self::Ask);
     fn tick(&mut self, now: Time);
     fn next_deadline(&self) -> Option<Time>;
     /// Carries out what the role wants done.
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError>;
+    fn report(&mut self, now: Time) -> Report;
     /// What of jobs is not over here, each with its job.
     fn active(&self) -> Vec<(JobId, String)>;
 }
@@ -136,11 +139,12 @@ pub(crate) enum Progress {
 /// Runs a role until it has left or cannot go on.
 pub(crate) async fn drive<H: Host>(
     host: &mut H,
-    clock: Clock,
+    observer: &Observer,
     links: mpsc::Receiver<LinkEvent>,
     asks: mpsc::Receiver<H::Ask>,
 ) -> Result<(), NodeError> {
-    let result = go_on(host, clock, links, asks).await;
+    let result = go_on(host, observer, links, asks).await;
+    observer.reports().note_left(H::ROLE);
     log_unfinished(&host.active());
     result
 }
@@ -159,17 +163,21 @@ fn log_unfinished(active: &[(JobId, String)]) {
 
 async fn go_on<H: Host>(
     host: &mut H,
-    clock: Clock,
+    observer: &Observer,
     mut links: mpsc::Receiver<LinkEvent>,
     mut asks: mpsc::Receiver<H::Ask>,
 ) -> Result<(), NodeError> {
+    let clock = observer.clock();
     loop {
         if host.flush(clock.now())? == Progress::Left {
             return Ok(());
         }
+        let now = clock.now();
+        let report = host.report(now);
+        observer.reports().note(H::ROLE, report, Some(now));
         // A deadline that has passed already must not starve links and timers.
-        let soon = clock.now() + std::time::Duration::from_micros(500);
-        let deadline = host.next_deadline().map(|at| at.max(soon));
+        let (soon, latest) = (now + std::time::Duration::from_micros(500), now + REPORT_EVERY);
+        let deadline = host.next_deadline().map_or(latest, |at| at.clamp(soon, latest));
         tokio::select! {
             Some(event) = links.recv() => {
                 host.on_link(clock.now(), event);
@@ -179,7 +187,7 @@ async fn go_on<H: Host>(
                 }
             }
             Some(ask) = asks.recv() => host.on_ask(clock.now(), ask),
-            () = clock.sleep_until(deadline) => host.tick(clock.now()),
+            () = clock.sleep_until(Some(deadline)) => host.tick(clock.now()),
         }
     }
 }

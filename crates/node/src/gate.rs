@@ -20,8 +20,9 @@ use crate::audit::Audit;
 use crate::checkpoints::Checkpoints;
 use crate::drive::{Host, NodeError, Progress};
 use crate::link::LinkEvent;
-use crate::links::{Change, Links};
+use crate::links::{Change, Duty, Links};
 use crate::observe::{Count, Observer, Part};
+use crate::readiness::Report;
 use crate::storage::{Storage, random};
 use crate::talk::Talk;
 use crate::timers::LedgerTimers;
@@ -105,6 +106,7 @@ impl GateHandle {
 
 pub(crate) struct GateHost {
     gate: Gate,
+    node: NodeId,
     ledger: Ledger,
     storage: Storage,
     pub(crate) history: History,
@@ -146,6 +148,7 @@ impl GateHost {
         let talk = Talk::default();
         Ok(Self {
             gate,
+            node,
             ledger,
             storage,
             history: history()?,
@@ -210,11 +213,7 @@ impl GateHost {
 
     fn carry_out(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
-            Output::Found { voters } => {
-                let count = voters.len();
-                tracing::info!(voters = count, "gates' ledger created");
-                self.ledger.handle(now, LedgerInput::Bootstrap { voters });
-            }
+            Output::Found { voters } => self.links.founding.request(voters),
             Output::ChangeElectorate(change) => {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
@@ -443,6 +442,7 @@ fn log(observer: &Observer, event: &Event) {
 
 impl Host for GateHost {
     type Ask = Ask;
+    const ROLE: Role = Role::Gate;
 
     fn on_link(&mut self, now: Time, event: LinkEvent) {
         let input = match self.links.on(event) {
@@ -488,12 +488,21 @@ impl Host for GateHost {
         deadlines.into_iter().flatten().min()
     }
 
+    fn report(&mut self, now: Time) -> Report {
+        let (is_leaving, takes_part) = (self.leaves_at.is_some(), self.gate.takes_part());
+        self.links.report(now, &self.ledger, Duty { node: self.node, is_leaving, takes_part })
+    }
+
     fn active(&self) -> Vec<(JobId, String)> {
         self.gate.active().map(|job| (job, "job".to_owned())).collect()
     }
 
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError> {
         loop {
+            if let Some(voters) = self.links.founding.take() {
+                tracing::info!(voters = voters.len(), "gates' ledger created");
+                self.ledger.handle(now, LedgerInput::Bootstrap { voters });
+            }
             let decided: Vec<LedgerOutput> = self.ledger.drain().collect();
             let wanted: Vec<Output> = self.gate.drain().collect();
             if decided.is_empty() && wanted.is_empty() {

@@ -4,7 +4,9 @@
 //! engine. Roles in the same process are linked through memory, others through TLS; both use the
 //! same frames and checks. Drivers contain no rules: all decisions are made by the roles.
 
+mod api_certificate;
 mod audit;
+mod calls;
 mod checkpoints;
 mod clock;
 mod discovery;
@@ -12,6 +14,7 @@ mod drive;
 mod gate;
 pub mod gossip;
 mod keys;
+mod lines;
 mod link;
 mod links;
 mod load;
@@ -24,7 +27,11 @@ mod named;
 mod net;
 mod observe;
 mod otlp;
+mod own_address;
+mod pem;
 mod process;
+mod readiness;
+mod remembered;
 mod seal;
 mod shelf;
 mod storage;
@@ -32,6 +39,7 @@ mod talk;
 mod timers;
 mod tls;
 mod traces;
+mod voter_list;
 mod worker;
 
 use std::collections::BTreeSet;
@@ -55,12 +63,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::LocalSet;
 use tracing::Instrument as _;
 
+pub use crate::api_certificate::ApiCertificate;
 pub use crate::clock::Clock;
 pub use crate::drive::NodeError;
 pub use crate::gate::GateHandle;
 pub use crate::keys::{GossipKeys, KeyStep, change_keys};
 pub use crate::observe::{Count, Observer, Part, family_head, sample};
 pub use crate::otlp::{OtlpEndpoint, ParseOtlpEndpointError};
+pub use crate::readiness::{ProbeError, Unready};
 pub use crate::timers::Timers;
 pub use crate::tls::{Certificates, make_authority, make_node, revoke};
 pub use crate::traces::TraceId;
@@ -70,14 +80,18 @@ pub use hyperscale_engine::{
 pub use hyperscale_history::{History, HistoryError, Retention};
 pub use hyperscale_membership::KeyId;
 
+use crate::calls::Caller;
 use crate::drive::{ask, drive};
 use crate::gate::GateHost;
 use crate::manager::ManagerHost;
 use crate::members::Members;
 use crate::memory::Gauge;
+use crate::net::Net;
 use crate::otlp::{Export, SpanQueue};
+use crate::readiness::Report;
 use crate::storage::{Identity, Storage};
 use crate::traces::{Source, Traces};
+use crate::voter_list::VoterList;
 use crate::worker::WorkerHost;
 
 /// Log target of the message that a worker is ready for work: people wait for it.
@@ -99,14 +113,14 @@ pub struct NodeConfig {
     /// Where it listens for other nodes: all of it hears gossip there, and managers and gates are
     /// called.
     pub listen: Option<SocketAddr>,
-    /// Where others are told to send its gossip, if that is another address.
-    pub advertise: Option<SocketAddr>,
+    /// Where others reach it, as `HOST:PORT`, if that is not where it listens.
+    pub advertise: Option<String>,
     /// The addresses of managers that its gate and its worker call.
     pub join: Vec<String>,
-    /// The addresses of the other gates of its gate's cluster.
+    /// The addresses of all gates of its gate's cluster, or of the other ones.
     pub gates: Vec<String>,
-    /// The addresses of the other managers of its manager's datacenter; its gate and its worker call
-    /// them too.
+    /// The addresses of all managers of its manager's datacenter, or of the other ones; its gate and
+    /// its worker call them too.
     pub peers: Vec<String>,
     /// Who it is for nodes of other processes.
     pub certificates: Option<Certificates>,
@@ -216,7 +230,7 @@ impl NodeConfig {
             to,
             datacenter: self.datacenter.clone(),
             incarnation: identity.incarnation,
-            address: identity.address,
+            address: None,
             ports: self.targets.own_ports.iter().copied().filter(|&port| port > 0).collect(),
         }
     }
@@ -326,6 +340,7 @@ impl Node {
 
     /// Takes nothing new, finishes what runs within the limit, then leaves; see [`Self::left`].
     pub fn drain(&self) {
+        self.observer.reports().note_draining();
         self.tell(Leave::Drained);
     }
 
@@ -362,41 +377,6 @@ impl Drop for Node {
             tracing::error!(error = gate::chain(&error), "node failed");
         }
     }
-}
-
-/// What a gate needs that is not the only one.
-fn check_gates(config: &NodeConfig) -> Result<(), NodeError> {
-    let message = if !config.roles.contains(&Role::Gate) {
-        "only gates accept `--gates`; other nodes need `--join` with the addresses of managers"
-    } else if config.listen.is_none() {
-        "a gate with `--gates` also needs `--listen`"
-    } else if config.data_dir.is_none() {
-        "a gate with `--gates` also needs `--data-dir`, to keep its identity after a restart"
-    } else if !config.gates.len().is_multiple_of(2) {
-        "a cluster needs an odd number of gates; specify 2 or 4 other gates in `--gates`"
-    } else if config.certificates.as_ref().is_some_and(|known| known.cluster_key().is_none()) {
-        "several gates need a shared key for secrets: `cluster.key` is missing from the \
-         certificate directory; create the directory with `hyperscale cert node`"
-    } else {
-        return Ok(());
-    };
-    Err(NodeError::Config(message.to_owned()))
-}
-
-/// What a manager needs that is not alone in its datacenter.
-fn check_peers(config: &NodeConfig) -> Result<(), NodeError> {
-    let message = if !config.roles.contains(&Role::Manager) {
-        "only managers accept `--peers`; other nodes need `--join` with the addresses of managers"
-    } else if config.listen.is_none() {
-        "a manager with `--peers` also needs `--listen`"
-    } else if config.data_dir.is_none() {
-        "a manager with `--peers` also needs `--data-dir`, to keep its identity after a restart"
-    } else if !config.peers.len().is_multiple_of(2) {
-        "a datacenter needs an odd number of managers; specify 2 or 4 other managers in `--peers`"
-    } else {
-        return Ok(());
-    };
-    Err(NodeError::Config(message.to_owned()))
 }
 
 /// Tells a role of a death; one that is too busy to hear it finds out by itself.
@@ -461,6 +441,8 @@ struct Roles {
     manager: Option<(ManagerHost, Identity)>,
     worker: Option<(WorkerHost, Identity, mpsc::Receiver<hyperscale_engine::CoreEvent>)>,
     listener: Option<TcpListener>,
+    /// Where others reach the listener.
+    own: Option<watch::Receiver<SocketAddr>>,
     members: Option<Members>,
     storage: Storage,
     history: Option<History>,
@@ -473,11 +455,13 @@ impl Roles {
         timers.check()?;
         let storage = config.storage()?;
         let has = |role| config.roles.contains(&role);
-        if !config.peers.is_empty() {
-            check_peers(&config)?;
-        }
-        if !config.gates.is_empty() {
-            check_gates(&config)?;
+        let (gates, peers) =
+            (VoterList::of(&config, Role::Gate), VoterList::of(&config, Role::Manager));
+        peers.check()?;
+        gates.check()?;
+        config.advertise.as_deref().map(own_address::check).transpose()?;
+        for &role in &config.roles {
+            observer.reports().note(role, Report::STARTING, None);
         }
         if config.certificates.is_none() && (config.listen.is_some() || !config.join.is_empty()) {
             let message = "connections to other nodes need certificates; set `--certs` to a \
@@ -492,6 +476,13 @@ impl Roles {
                 let bound = TcpListener::bind(address).await;
                 Some(bound.map_err(|source| NodeError::Listen { address, source })?)
             }
+        };
+        let own = match listener.as_ref().map(TcpListener::local_addr) {
+            Some(bound) => {
+                let bound = bound.map_err(io("cannot read the address of the listener"))?;
+                Some(own_address::follow(&config, bound, &observer).await)
+            }
+            None => None,
         };
         let spans = config.otlp.is_some().then(|| SpanQueue::new(Arc::clone(&observer)));
         let traces = |role, identity: Identity| match &spans {
@@ -511,7 +502,7 @@ impl Roles {
             let mut settings =
                 GateConfig::new(identity.node, identity.incarnation, clock.wall_at_zero(), key);
             settings.name.clone_from(&config.name);
-            settings.gates = config.gates.len() + 1;
+            settings.gates = gates.voters();
             settings.window = timers.window;
             settings.push = timers.window.min(settings.push);
             settings.retention = timers.retention;
@@ -524,30 +515,27 @@ impl Roles {
             let mut host = GateHost::open(settings, timers.ledger(), storage, history, observer)?;
             opened = Some(host.history.clone());
             host.traces = traces(Role::Gate, identity);
+            host.links.founding = gates.founding();
             Some((host, identity))
         } else {
             None
         };
         let manager = if has(Role::Manager) {
-            let mut identity = storage.identity("manager", &config.home(Role::Manager))?;
-            if let Some(listener) = &listener {
-                let bound =
-                    listener.local_addr().map_err(io("cannot read the address of the listener"))?;
-                identity.address = Some(members::reached_at(&config, bound).await);
-            }
+            let identity = storage.identity("manager", &config.home(Role::Manager))?;
             let mut settings =
                 ManagerConfig::new(identity.node, config.datacenter.clone(), clock.wall_at_zero());
             settings.name.clone_from(&config.name);
             settings.start_margin = config.start_margin;
             settings.execution_lease = timers.execution_lease;
             settings.leader_lease = timers.leader_lease;
-            settings.managers = config.peers.len() + 1;
+            settings.managers = peers.voters();
             settings.stop_limit = timers.stop_limit;
             // Without a listener, the only worker is in this process.
             settings.leases_in_pieces = listener.is_some();
             let (storage, observer) = (storage.clone(), Arc::clone(&observer));
             let mut host = ManagerHost::open(settings, timers.ledger(), storage, observer)?;
             host.traces = traces(Role::Manager, identity);
+            host.links.founding = peers.founding();
             Some((host, identity))
         } else {
             None
@@ -586,7 +574,7 @@ impl Roles {
         } else {
             None
         };
-        let members = Members::open(&config, &observer).await?;
+        let members = Members::open(&config, own.as_ref(), &observer).await?;
         let history = opened;
         Ok(Self {
             config,
@@ -595,6 +583,7 @@ impl Roles {
             manager,
             worker,
             listener,
+            own,
             members,
             storage,
             history,
@@ -617,16 +606,15 @@ impl Roles {
             observer,
             mut gate,
             mut manager,
-            worker,
+            mut worker,
             listener,
+            own,
             mut members,
             storage,
             history,
             spans,
         } = self;
         let export = config.otlp.clone().zip(spans).map(|(to, spans)| Export::start(to, spans));
-        let clock = observer.clock();
-        let config = Rc::new(config);
         let (to_gate, gate_links) = mpsc::channel(QUEUE);
         let (to_manager, manager_links) = mpsc::channel(QUEUE);
         let (to_worker, worker_links) = mpsc::channel(QUEUE);
@@ -638,80 +626,57 @@ impl Roles {
             manager: manager_id.map(|identity| (identity, to_manager.clone())),
             gate: gate_id.map(|identity| (identity, to_gate.clone())),
         };
-        let gates_call = gate_id.map(|identity| (identity, to_gate.clone()));
-        let gate_calls = gate.as_ref().map(|(host, identity)| {
-            (config.hello(*identity, Role::Gate, Role::Manager), to_gate, host.links.named.watch())
+        let net = Rc::new(Net { config, observer: Arc::clone(&observer), own });
+        let config = &net.config;
+        if let Some(certificates) = config.certificates.clone() {
+            let worker_id = worker.as_ref().map(|worker| worker.1);
+            let all =
+                [(Role::Gate, gate_id), (Role::Manager, manager_id), (Role::Worker, worker_id)];
+            let roles = all.iter().filter_map(|&(role, id)| Some(config.hello(id?, role, role)));
+            tokio::task::spawn_local(certificates.follow(roles.collect(), Arc::clone(&observer)));
+        }
+        let gate_calls = gate.as_mut().map(|(host, identity)| {
+            (config.hello(*identity, Role::Gate, Role::Manager), to_gate.clone(), &mut host.links)
         });
-        let worker_calls = worker.as_ref().map(|(host, identity, _)| {
-            let hello = config.hello(*identity, Role::Worker, Role::Manager);
-            (hello, to_worker, host.links.named.watch())
+        let worker_calls = worker.as_mut().map(|(host, identity, _)| {
+            (config.hello(*identity, Role::Worker, Role::Manager), to_worker, &mut host.links)
         });
-        let call = |address: &String, hello: Hello, to_caller| {
-            let (config, address) = (Rc::clone(&config), address.clone());
-            let observer = Arc::clone(&observer);
-            tokio::task::spawn_local(net::call(config, address, hello, to_caller, observer));
-        };
-        for (hello, to_caller, named) in gate_calls.into_iter().chain(worker_calls) {
+        for (hello, to_caller, links) in gate_calls.into_iter().chain(worker_calls) {
             if let Some(identity) = manager_id {
                 let ours = config.hello(identity, Role::Manager, hello.role);
                 net::join(hello.clone(), to_caller.clone(), ours, to_manager.clone());
             }
-            let given: Vec<String> = config.join.iter().chain(&config.peers).cloned().collect();
-            for address in &given {
-                let (config, calls) = (Rc::clone(&config), Arc::clone(&observer));
-                let (hello, to_caller) = (hello.clone(), to_caller.clone());
-                let call = move |address: SocketAddr| {
-                    let (config, calls) = (Rc::clone(&config), Arc::clone(&calls));
-                    let (hello, to_caller) = (hello.clone(), to_caller.clone());
-                    let call = net::call(config, address.to_string(), hello, to_caller, calls);
-                    tokio::task::spawn_local(call).abort_handle()
-                };
-                let observer = Arc::clone(&observer);
-                tokio::task::spawn_local(discovery::follow(address.clone(), observer, call));
-            }
-            if !given.is_empty() {
-                let (config, role) = (Rc::clone(&config), hello.role);
-                let call = move |manager| {
-                    let (config, hello, to_caller) =
-                        (Rc::clone(&config), hello.clone(), to_caller.clone());
-                    tokio::task::spawn_local(net::call_named(config, manager, hello, to_caller))
-                };
-                tokio::task::spawn_local(named::follow(named, (role, given), clock, call));
-            }
+            let beside = manager_id.map(|identity| identity.node);
+            Caller::new(&net, hello, to_caller, beside).call_managers(&mut links.named);
         }
-        if let Some((identity, to_gate)) = gates_call {
-            for address in &config.gates {
-                let hello = config.hello(identity, Role::Gate, Role::Gate);
-                call(address, hello, to_gate.clone());
-            }
+        if let Some((host, identity)) = &mut gate {
+            let hello = config.hello(*identity, Role::Gate, Role::Gate);
+            Caller::new(&net, hello, to_gate, None).call_peers(&mut host.links.peers);
         }
-        if let Some(identity) = manager_id {
-            for address in &config.peers {
-                let hello = config.hello(identity, Role::Manager, Role::Manager);
-                call(address, hello, to_manager.clone());
-            }
+        if let Some((host, identity)) = &mut manager {
+            let hello = config.hello(*identity, Role::Manager, Role::Manager);
+            Caller::new(&net, hello, to_manager, None).call_peers(&mut host.links.peers);
         }
         if let Some(listener) = listener {
-            let (config, observer) = (Rc::clone(&config), Arc::clone(&observer));
-            tokio::task::spawn_local(net::listen(config, listener, answering, observer));
+            tokio::task::spawn_local(net::listen(Rc::clone(&net), listener, answering));
         }
         if let Some(members) = &mut members {
             if let Some((host, identity)) = &mut gate {
                 let asks = to_gate_role.clone();
                 let tell = move |node| report_gone(&asks, gate::Ask::Gone { node });
                 let role = (Role::Gate, *identity);
-                host.links.evidence = members.join(&config, &storage, role, &observer, tell)?;
+                host.links.evidence = members.join(config, &storage, role, &observer, tell)?;
             }
             if let Some((host, identity)) = &mut manager {
                 let asks = manager_ask.clone();
                 let tell = move |node| report_gone(&asks, manager::Ask::Gone { node });
                 let role = (Role::Manager, *identity);
-                host.links.evidence = members.join(&config, &storage, role, &observer, tell)?;
+                host.links.evidence = members.join(config, &storage, role, &observer, tell)?;
             }
             if let Some((_, identity, _)) = &worker {
                 // A worker does nothing about the death of others.
                 let role = (Role::Worker, *identity);
-                members.join(&config, &storage, role, &observer, |_| {})?;
+                members.join(config, &storage, role, &observer, |_| {})?;
             }
         }
         let (to_manager_role, is_manager) = (manager_ask.clone(), manager.is_some());
@@ -739,11 +704,13 @@ impl Roles {
             tokio::task::spawn_local(forgetting);
         }
         if let Some((mut host, identity)) = gate {
-            let run = async move { drive(&mut host, clock, gate_links, gate_asks).await };
+            let observer = Arc::clone(&observer);
+            let run = async move { drive(&mut host, &observer, gate_links, gate_asks).await };
             roles.spawn_local(run.instrument(named(Role::Gate, identity)));
         }
         if let Some((mut host, identity)) = manager {
-            let run = async move { drive(&mut host, clock, manager_links, manager_asks).await };
+            let observer = Arc::clone(&observer);
+            let run = async move { drive(&mut host, &observer, manager_links, manager_asks).await };
             roles.spawn_local(run.instrument(named(Role::Manager, identity)));
         }
         if let Some((mut host, identity, mut cores)) = worker {
@@ -758,7 +725,7 @@ impl Roles {
             let (left, has_left) = oneshot::channel::<()>();
             worker_left = Some(has_left);
             let run = async move {
-                let result = drive(&mut host, clock, worker_links, worker_asks).await;
+                let result = drive(&mut host, &observer, worker_links, worker_asks).await;
                 drop(left);
                 result
             };

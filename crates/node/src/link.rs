@@ -17,8 +17,10 @@ use hyperscale_wire::{
 };
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc};
 
+use crate::drive::ask;
 use crate::tls::Certified;
 
 /// Frames that wait for a slow link, control frames apart.
@@ -60,6 +62,9 @@ pub(crate) enum LinkError {
     /// The other side's certificate counts no more.
     #[error("the peer's certificate was revoked")]
     Revoked,
+    /// The other side knows an address of ours that is outdated.
+    #[error("the address of this node changed")]
+    Moved,
     /// The other side said something that its role may not say.
     #[error("a {from} must not send `{name}` to a {to}")]
     Forbidden {
@@ -88,16 +93,33 @@ pub(crate) type Picked = (Hello, mpsc::Sender<LinkEvent>);
 
 /// Which end of a link this is.
 pub(crate) enum End<'a> {
-    /// It has called another role, and speaks first. It may expect a certain node.
-    Caller(&'a Hello, Option<NodeId>),
+    /// It has called another role, and speaks first.
+    Caller(&'a Hello, Wanted),
     /// It is called, and finds out by the other's hello for which of its roles.
     Called(Pick<'a>),
 }
 
+/// The node that a caller accepts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Wanted {
+    Any,
+    Node(NodeId),
+    /// Any but this one, which runs in the same process.
+    AnyBut(NodeId),
+}
+
 impl LinkError {
+    /// Whether both ends are in this process.
+    pub(crate) const fn is_itself(&self) -> bool {
+        matches!(self, Self::Refused(HelloError::Itself) | Self::RefusedByPeer(HelloError::Itself))
+    }
+
     /// Whether both ends had taken each other before it ended.
     pub(crate) const fn was_up(&self) -> bool {
-        matches!(self, Self::Io(_) | Self::Closed | Self::Silent | Self::Forbidden { .. })
+        matches!(
+            self,
+            Self::Io(_) | Self::Closed | Self::Silent | Self::Moved | Self::Forbidden { .. }
+        )
     }
 
     /// Whether two managers only agreed on which of them calls.
@@ -133,6 +155,32 @@ pub(crate) enum LinkEvent {
         peer: NodeId,
         outbox: Outbox,
     },
+    /// A peer with a lower ID has called, and waits to be called back.
+    Called {
+        peer: Box<Hello>,
+        certificate: Option<String>,
+    },
+    /// An address in the list of voters has led to this node.
+    Itself,
+}
+
+/// Tells a role that its link is down, also if the task of the link is cancelled.
+struct Ending {
+    events: mpsc::Sender<LinkEvent>,
+    down: Option<LinkEvent>,
+}
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        let Some(down) = self.down.take() else { return };
+        match self.events.try_send(down) {
+            Ok(()) | Err(TrySendError::Closed(_)) => {}
+            Err(TrySendError::Full(down)) => {
+                let events = self.events.clone();
+                tokio::task::spawn_local(async move { ask(&events, down).await });
+            }
+        }
+    }
 }
 
 /// What became of a frame that was queued.
@@ -254,6 +302,8 @@ where
     if events.send(up).await.is_err() {
         return LinkError::Closed;
     }
+    let down = Some(LinkEvent::Down { peer, outbox: outbox.clone() });
+    let mut ending = Ending { events: events.clone(), down };
     let reading = async {
         loop {
             // The whole frame must come in time: half a frame takes memory.
@@ -320,9 +370,8 @@ where
         error = writing => error,
         error = revoked => error,
     };
-    if events.send(LinkEvent::Down { peer, outbox }).await.is_err() {
-        tracing::debug!("role ended before its link to {peer}");
-    }
+    ask(&events, LinkEvent::Down { peer, outbox }).await;
+    ending.down = None;
     error
 }
 
@@ -373,21 +422,26 @@ where
                 return Err(LinkError::NoRole(theirs.to));
             };
             send(writer, &ours).await?;
-            (ours, theirs, None, Some(events))
+            (ours, theirs, Wanted::Any, Some(events))
         }
     };
     let verdict = ours.check(&theirs);
     let verdict = verdict.and_then(|()| certified.map_or(Ok(()), |is| is.check(&theirs)));
     let verdict = verdict.and_then(|()| match expected {
-        Some(expected) if expected != theirs.node => {
+        Wanted::Node(expected) if expected != theirs.node => {
             Err(HelloError::Expected { expected, found: theirs.node })
         }
-        Some(_) | None => Ok(()),
+        Wanted::AnyBut(own) if own == theirs.node => Err(HelloError::Itself),
+        Wanted::Any | Wanted::Node(_) | Wanted::AnyBut(_) => Ok(()),
     });
     let verdict = verdict.and_then(|()| match picked {
         Some(_) => ours.check_caller(&theirs),
         None => Ok(()),
     });
+    if let (Err(HelloError::Callback), Some(events)) = (&verdict, &picked) {
+        let certificate = certified.map(|certified| certified.fingerprint().to_owned());
+        ask(events, LinkEvent::Called { peer: Box::new(theirs.clone()), certificate }).await;
+    }
     send(writer, &verdict).await?;
     verdict.map_err(LinkError::Refused)?;
     let verdict: Result<(), HelloError> = frames.value().await?;

@@ -5,19 +5,24 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyperscale_engine::Addresses;
-use hyperscale_model::{NodeId, Role};
-use hyperscale_wire::{Hello, Message};
+use hyperscale_ledger::Ledger;
+use hyperscale_model::{Incarnation, NodeId, Role, Time};
+use hyperscale_wire::{BetweenPeers, Hello, Message};
 
 use crate::gate::chain;
 use crate::link::{LinkEvent, Outbox, Pushed};
 use crate::members::Evidence;
 use crate::named::Named;
 use crate::observe::{Count, Observer, Part};
+use crate::readiness::{Awaited, Report, Voter};
+use crate::voter_list::Founding;
 
 /// Gates and managers whose ids are remembered.
 const SEATS_MAX: usize = 1_000;
 /// Ports that a node may name.
 const PORTS_MAX: usize = 16;
+/// Linked nodes that are named to a peer.
+const LINKED_MAX: usize = 10_000;
 
 #[derive(Debug)]
 pub(crate) struct Links {
@@ -28,7 +33,12 @@ pub(crate) struct Links {
     observer: Arc<Observer>,
     /// What gossip is told of links that are down.
     pub(crate) evidence: Option<Evidence>,
+    /// Managers, as a gate or worker knows them.
     pub(crate) named: Named,
+    /// The other voters of a gate or manager.
+    pub(crate) peers: Named,
+    pub(crate) founding: Founding,
+    awaited: Awaited,
     /// Where the cluster listens.
     pub(crate) cluster: Addresses,
 }
@@ -39,11 +49,20 @@ struct Up {
     /// The role at its other end, and the certificate that it has shown.
     role: Role,
     certificate: Option<String>,
-    /// Where others reach it, if it is a manager.
+    incarnation: Incarnation,
+    /// Where others reach it, if it is a manager or a gate.
     address: Option<SocketAddr>,
     /// Where its process listens.
     listens: BTreeSet<SocketAddr>,
     outbox: Outbox,
+}
+
+/// What only its driver knows of the readiness of a gate or manager.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Duty {
+    pub(crate) node: NodeId,
+    pub(crate) is_leaving: bool,
+    pub(crate) takes_part: bool,
 }
 
 /// What a link's event means for a role.
@@ -58,14 +77,17 @@ pub(crate) enum Change {
 
 impl Links {
     pub(crate) fn new(observer: Arc<Observer>) -> Self {
-        let named = Named::new(observer.clock().now());
+        let now = observer.clock().now();
         let cluster = Addresses::default();
         Self {
             up: BTreeMap::new(),
             seats: BTreeMap::new(),
             observer,
             evidence: None,
-            named,
+            named: Named::new(now),
+            peers: Named::new(now),
+            founding: Founding::Allowed { voters: None },
+            awaited: Awaited::default(),
             cluster,
         }
     }
@@ -73,8 +95,7 @@ impl Links {
     pub(crate) fn on(&mut self, event: LinkEvent) -> Change {
         match event {
             LinkEvent::Up { peer, certificate, address: ip, outbox } => {
-                let (node, role) = (peer.node, peer.role);
-                let address = peer.address.filter(|_| role == Role::Manager);
+                let Hello { node, role, incarnation, address, .. } = *peer;
                 let ports = peer.ports.iter().take(PORTS_MAX);
                 let listens: BTreeSet<SocketAddr> = (ip.into_iter())
                     .flat_map(|ip| ports.clone().map(move |&port| (ip, port).into()))
@@ -104,14 +125,20 @@ impl Links {
                     self.seats.insert(node, role);
                 }
                 // A node that comes back before its old link was found dead has one link, the new.
-                if let Some(old) =
-                    self.up.insert(node, Up { role, certificate, address, listens, outbox })
+                if let Some(old) = self
+                    .up
+                    .insert(node, Up { role, certificate, incarnation, address, listens, outbox })
                 {
                     old.outbox.close();
                     self.observer.less(Count::linked(role));
                 }
                 self.observer.count(Count::linked(role));
-                self.named.on_up(node);
+                self.awaited.on_up(node);
+                self.review_named();
+                if role == peer.to {
+                    self.name_peers(address.map(|address| (node, address)));
+                    self.tell_links(node, role);
+                }
                 tracing::info!(peer = %peer, "link up");
                 Change::Up(peer)
             }
@@ -120,6 +147,12 @@ impl Links {
                     if let Message::Managers { addresses, closed } = *message {
                         self.cluster.add(closed.into_iter().chain(addresses.values().copied()));
                         self.named.on_named(addresses, |node| self.up.contains_key(&node));
+                        return Change::Nothing;
+                    }
+                    if let Message::BetweenPeers(BetweenPeers::Links { peers, linked }) = *message {
+                        let unlinked = linked.into_iter().filter(|it| !self.up.contains_key(it));
+                        self.awaited.add(self.observer.clock().now(), unlinked.take(LINKED_MAX));
+                        self.name_peers(peers);
                         return Change::Nothing;
                     }
                     self.named.hear(self.observer.clock().now(), &message);
@@ -142,19 +175,84 @@ impl Links {
                 Change::Nothing
             }
             LinkEvent::Down { peer, outbox } => match self.up.get(&peer) {
-                Some(up) if up.outbox.is(&outbox) => {
-                    self.observer.less(Count::linked(up.role));
-                    self.up.remove(&peer);
-                    self.named.on_down(peer);
-                    tracing::info!(%peer, "link down");
-                    if let Some(evidence) = &self.evidence {
-                        evidence.link_closed(peer);
-                    }
-                    Change::Down(peer)
-                }
+                Some(up) if up.outbox.is(&outbox) => self.take_down(peer),
                 Some(_) | None => Change::Nothing,
             },
+            LinkEvent::Called { peer, certificate } => {
+                let up = self.up.get(&peer.node);
+                if up.is_some_and(|up| up.role != peer.role || up.certificate != certificate) {
+                    return Change::Nothing;
+                }
+                // The machine of its last run may have vanished without closing the link.
+                let has_restarted = up.is_some_and(|up| up.incarnation < peer.incarnation);
+                self.name_peers(peer.address.map(|address| (peer.node, address)));
+                if has_restarted { self.take_down(peer.node) } else { Change::Nothing }
+            }
+            LinkEvent::Itself => {
+                self.founding.allow();
+                Change::Nothing
+            }
         }
+    }
+
+    fn take_down(&mut self, peer: NodeId) -> Change {
+        let Some(up) = self.up.remove(&peer) else { return Change::Nothing };
+        up.outbox.close();
+        self.observer.less(Count::linked(up.role));
+        self.review_named();
+        tracing::info!(%peer, "link down");
+        if let Some(evidence) = &self.evidence {
+            evidence.link_closed(peer);
+        }
+        Change::Down(peer)
+    }
+
+    fn review_named(&mut self) {
+        self.named.review(|node| self.up.contains_key(&node));
+        self.peers.review(|node| self.up.contains_key(&node));
+    }
+
+    fn name_peers(&mut self, addresses: impl IntoIterator<Item = (NodeId, SocketAddr)>) {
+        self.peers.on_named(addresses, |node| self.up.contains_key(&node));
+    }
+
+    /// The linked nodes of a role, with their addresses.
+    fn addresses(&self, role: Role) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+        let of_role = self.up.iter().filter(move |(_, up)| up.role == role);
+        of_role.filter_map(|(&node, up)| Some((node, up.address?)))
+    }
+
+    /// Tells a new peer of the other links. It needs no later news: who comes later calls it.
+    fn tell_links(&self, new: NodeId, role: Role) {
+        let peers = self.addresses(role).filter(|(node, _)| *node != new).collect();
+        let linked = self.up.keys().copied().filter(|node| *node != new).take(LINKED_MAX).collect();
+        self.send(new, &BetweenPeers::Links { peers, linked }.into());
+    }
+
+    /// The readiness of the gate or manager whose links these are.
+    pub(crate) fn report(
+        &mut self,
+        now: Time,
+        ledger: &Ledger,
+        Duty { node, is_leaving, takes_part }: Duty,
+    ) -> Report {
+        let voters = &ledger.electorate().voters;
+        let is_reached = |voter: &&NodeId| **voter == node || self.up.contains_key(voter);
+        let report = Voter {
+            is_leaving,
+            is_unlisted: matches!(self.founding, Founding::Unlisted { .. }),
+            voters: voters.len(),
+            reached: voters.iter().filter(is_reached).count(),
+            votes: voters.contains(&node),
+            standing: ledger.standing(now),
+            takes_part,
+            awaited: self.awaited.count(now),
+        }
+        .report();
+        if report.readiness.is_ok() {
+            self.awaited.end();
+        }
+        report
     }
 
     /// Sends, if there is a link: roles send again what is not acknowledged.
@@ -186,8 +284,7 @@ impl Links {
     /// Names all linked managers to a new gate or worker, and where the cluster listens. A new gate or
     /// manager is news to all.
     pub(crate) fn name_managers(&self, new: NodeId) {
-        let address_of = |(&node, up): (&NodeId, &Up)| Some((node, up.address?));
-        let addresses: BTreeMap<_, _> = self.up.iter().filter_map(address_of).collect();
+        let addresses: BTreeMap<_, _> = self.addresses(Role::Manager).collect();
         let closed: BTreeSet<_> = (self.up.values())
             .filter(|up| up.role != Role::Worker)
             .flat_map(|up| up.listens.iter().copied())
@@ -221,7 +318,7 @@ impl Links {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_model::{BlobHash, DatacenterId, Incarnation};
+    use hyperscale_model::{BlobHash, DatacenterId};
     use hyperscale_wire::{BlobTransfer, GateToManager};
 
     use super::*;

@@ -12,8 +12,9 @@ use crate::audit::Audit;
 use crate::drive::{Host, NodeError, Progress};
 use crate::gate::{log_dropped, log_voters, open_ledger, unreadable};
 use crate::link::LinkEvent;
-use crate::links::{Change, Links};
+use crate::links::{Change, Duty, Links};
 use crate::observe::{Count, Observer, Part};
+use crate::readiness::Report;
 use crate::storage::Storage;
 use crate::talk::Talk;
 use crate::timers::LedgerTimers;
@@ -36,6 +37,7 @@ pub(crate) enum Ask {
 
 pub(crate) struct ManagerHost {
     manager: Manager,
+    node: NodeId,
     ledger: Ledger,
     storage: Storage,
     pub(crate) links: Links,
@@ -67,6 +69,7 @@ impl ManagerHost {
         let talk = Talk::default();
         Ok(Self {
             manager,
+            node,
             ledger,
             storage,
             links,
@@ -116,11 +119,7 @@ impl ManagerHost {
 
     fn carry_out(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
-            Output::Found { voters } => {
-                let count = voters.len();
-                tracing::info!(voters = count, "datacenter's ledger created");
-                self.ledger.handle(now, LedgerInput::Bootstrap { voters });
-            }
+            Output::Found { voters } => self.links.founding.request(voters),
             Output::ChangeElectorate(change) => {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
@@ -258,6 +257,7 @@ fn log(observer: &Observer, event: &Event) {
 
 impl Host for ManagerHost {
     type Ask = Ask;
+    const ROLE: Role = Role::Manager;
 
     fn on_link(&mut self, now: Time, event: LinkEvent) {
         let change = self.links.on(event);
@@ -303,6 +303,11 @@ impl Host for ManagerHost {
         deadlines.into_iter().flatten().min()
     }
 
+    fn report(&mut self, now: Time) -> Report {
+        let (is_leaving, takes_part) = (self.leaves_at.is_some(), !self.manager.is_taking_over());
+        self.links.report(now, &self.ledger, Duty { node: self.node, is_leaving, takes_part })
+    }
+
     fn active(&self) -> Vec<(JobId, String)> {
         if self.manager.leading().is_none() {
             return Vec::new(); // Whoever leads says it.
@@ -314,6 +319,10 @@ impl Host for ManagerHost {
 
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError> {
         loop {
+            if let Some(voters) = self.links.founding.take() {
+                tracing::info!(voters = voters.len(), "datacenter's ledger created");
+                self.ledger.handle(now, LedgerInput::Bootstrap { voters });
+            }
             let decided: Vec<LedgerOutput> = self.ledger.drain().collect();
             let wanted: Vec<Output> = self.manager.drain().collect();
             if decided.is_empty() && wanted.is_empty() {

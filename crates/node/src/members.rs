@@ -4,7 +4,7 @@
 //! a datagram identifies the cluster, and the rest is encrypted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyperscale_membership::{Config, DATAGRAM_BYTES_MAX, Input, Keys, MemberState, Metadata};
@@ -19,7 +19,7 @@ use crate::drive::NodeError;
 use crate::gossip::{Gossip, Notice, Port};
 use crate::observe::{Count, Observer, Part};
 use crate::storage::{Identity, Storage};
-use crate::{NodeConfig, discovery, io, keys};
+use crate::{NodeConfig, discovery, io, keys, own_address};
 
 /// Datagrams that may wait for a role.
 const QUEUE: usize = 1_024;
@@ -35,7 +35,7 @@ fn tag_of(role: Role) -> u8 {
 /// The socket of a process, and who gets what comes.
 pub(crate) struct Members {
     socket: Arc<UdpSocket>,
-    address: SocketAddr,
+    address: watch::Receiver<SocketAddr>,
     /// What datagrams are sealed with, of all roles.
     keys: watch::Receiver<Keys>,
     routes: Vec<(u8, mpsc::Sender<Vec<u8>>)>,
@@ -91,6 +91,7 @@ impl Members {
     /// Takes a socket, if this process is to take part in gossip, and looks after its keys.
     pub(crate) async fn open(
         config: &NodeConfig,
+        listening: Option<&watch::Receiver<SocketAddr>>,
         observer: &Arc<Observer>,
     ) -> Result<Option<Self>, NodeError> {
         let Some((directory, held)) = config.certificates.as_ref().and_then(|c| c.gossip()) else {
@@ -103,7 +104,10 @@ impl Members {
         let socket = UdpSocket::bind(bind).await;
         let socket = socket.map_err(|source| NodeError::Listen { address: bind, source })?;
         let bound = socket.local_addr().map_err(io("cannot read the address of the socket"))?;
-        let address = reached_at(config, bound).await;
+        let address = match listening.filter(|_| bind.port() != 0) {
+            Some(own) => own.clone(),
+            None => own_address::follow(config, bound, observer).await,
+        };
         let (changed, keys) = watch::channel(held.keys());
         keys::show(held, observer);
         let (directory, held) = (directory.to_owned(), held.clone());
@@ -137,7 +141,8 @@ impl Members {
         let cluster = format!("{}/{}/{cluster}", config.cluster, config.environment);
         let name = role.as_str();
         let stored = storage.gossip_incarnation(name)?;
-        let mut settings = Config::new(identity.node, self.address, stored);
+        let mut own = self.address.clone();
+        let mut settings = Config::new(identity.node, *own.borrow_and_update(), stored);
         if role == Role::Gate {
             settings.reap_after = Config::REAP_GATES;
         }
@@ -167,6 +172,7 @@ impl Members {
         let member_metadata = MemberMetadata { role, datacenter, software, cores };
         let metadata = encode_value(&member_metadata).map_err(|error| said(&error))?;
         let metadata = Metadata::new(metadata).map_err(|error| said(&error))?;
+        tokio::task::spawn_local(tell_moves(own, inputs.clone()));
         tokio::task::spawn_local(resolve(seeds, inputs.clone(), metadata));
         tokio::task::spawn_local(async move {
             if let Err(error) = gossip.run().await {
@@ -254,55 +260,12 @@ async fn resolve(seeds: Vec<String>, inputs: mpsc::Sender<Input>, metadata: Meta
     }
 }
 
-/// Where others reach a socket of this node that is bound to an address.
-pub(crate) async fn reached_at(config: &NodeConfig, mut bound: SocketAddr) -> SocketAddr {
-    if let Some(advertised) = config.advertise {
-        return advertised;
-    }
-    if bound.ip().is_unspecified() {
-        bound.set_ip(own_ip(&config.others().collect::<Vec<_>>()).await);
-    }
-    bound
-}
-
-/// An address of TEST-NET-1 (RFC 5737), to which every machine with a default route has a way.
-const ANYWHERE: &str = "192.0.2.1:9";
-
-/// The address by which this machine reaches others is the one they reach it by: towards the first
-/// peer that has an address already, else towards anywhere. A machine without a way to anything is
-/// reached from itself only.
-async fn own_ip(peers: &[&String]) -> IpAddr {
-    let others = peers.iter().map(|peer| peer.as_str());
-    for other in others.chain((!peers.is_empty()).then_some(ANYWHERE)) {
-        match way_to(other).await {
-            Ok(ip) => return ip,
-            Err(error) => tracing::debug!(%error, other, "no route to the peer yet"),
+/// Tells the membership when others reach this node at another address.
+async fn tell_moves(mut own: watch::Receiver<SocketAddr>, inputs: mpsc::Sender<Input>) {
+    while own.changed().await.is_ok() {
+        let address = *own.borrow_and_update();
+        if inputs.send(Input::Moved(address)).await.is_err() {
+            return; // The node has left.
         }
-    }
-    IpAddr::from([127, 0, 0, 1])
-}
-
-/// The address of this machine towards another; nothing is sent.
-async fn way_to(other: &str) -> std::io::Result<IpAddr> {
-    let addresses = discovery::addresses(other).await?;
-    let Some(address) = addresses.first() else {
-        return Err(std::io::Error::other("it has no address"));
-    };
-    let socket = UdpSocket::bind("0.0.0.0:0").await?;
-    socket.connect(address).await?;
-    Ok(socket.local_addr()?.ip())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_node_whose_first_peer_has_no_address_yet_gossips_all_the_same() {
-        let (nowhere, here) = ("no-such-host.invalid:1".to_owned(), "127.0.0.1:1".to_owned());
-
-        assert_eq!(own_ip(&[&nowhere, &here]).await, IpAddr::from([127, 0, 0, 1]));
-        assert!(!own_ip(&[&nowhere]).await.is_unspecified(), "by its default route, or itself");
-        assert_eq!(own_ip(&[]).await, IpAddr::from([127, 0, 0, 1]), "nobody is to be reached");
     }
 }

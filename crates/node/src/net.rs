@@ -1,4 +1,4 @@
-//! Opens and accepts links.
+//! Accepts links of other processes, and links the roles of this one.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,44 +7,65 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_model::{NodeId, Role};
-use hyperscale_resilience::Backoff;
+use hyperscale_model::Role;
 use hyperscale_wire::Hello;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio_rustls::server::TlsStream;
 
 use crate::NodeConfig;
 use crate::gate::chain;
-use crate::link::{self, End, LinkEvent};
+use crate::link::{self, End, LinkError, LinkEvent, Wanted};
 use crate::observe::{Observer, Part};
-use crate::storage::{Identity, random};
+use crate::storage::Identity;
 use crate::tls::Certified;
 
-/// How long a connection and its TLS handshake may take.
-const CONNECT: Duration = Duration::from_secs(5);
-/// Between calls to a node that calls this one itself. It may have been replaced by another that does
-/// not, and takes no part before it is called.
-const CALLBACK: Duration = Duration::from_secs(5);
-/// Between calls to a node that does not answer, at most; well below an execution lease.
-const RETRY_MAX: Duration = Duration::from_secs(2);
+/// Maximum time for a TLS handshake.
+pub(crate) const CONNECT: Duration = Duration::from_secs(5);
 
 /// Connections at once that have not shown a certificate. More displace the oldest one of the address
 /// that has most of them.
 const STRANGERS_MAX: usize = 256;
 
-type Events = mpsc::Sender<LinkEvent>;
+pub(crate) type Events = mpsc::Sender<LinkEvent>;
 
 /// The tasks of connections that have not shown a certificate, by their number, and who calls.
 type Strangers = Rc<RefCell<BTreeMap<u64, (IpAddr, AbortHandle)>>>;
+
+/// What all links of a process share.
+pub(crate) struct Net {
+    pub(crate) config: NodeConfig,
+    pub(crate) observer: Arc<Observer>,
+    /// Where others reach this process, if it listens.
+    pub(crate) own: Option<watch::Receiver<SocketAddr>>,
+}
+
+impl Net {
+    /// Adds the current address of this process to the hello of a role that others call.
+    pub(crate) fn with_address(&self, hello: Hello) -> Hello {
+        let own = self.own.as_ref().filter(|_| hello.role != Role::Worker);
+        Hello { address: own.map(|own| *own.borrow()), ..hello }
+    }
+
+    /// Runs a link. It ends early if the address of this process changes, so that the next handshake
+    /// tells the new one.
+    pub(crate) async fn until_moved(&self, link: impl Future<Output = LinkError>) -> LinkError {
+        let Some(mut own) = self.own.clone() else { return link.await };
+        own.mark_unchanged();
+        tokio::select! {
+            error = link => error,
+            Ok(()) = own.changed() => LinkError::Moved,
+        }
+    }
+}
 
 /// Links two roles of this process through memory.
 pub(crate) fn join(caller: Hello, to_caller: Events, called: Hello, to_called: Events) {
     let (left, right) = tokio::io::duplex(1 << 20);
     tokio::task::spawn_local(async move {
         // Nothing is lost within a process, so the caller goes on until its role has left.
-        let error = link::run(left, End::Caller(&caller, None), None, Some(to_caller)).await;
+        let error = link::run(left, End::Caller(&caller, Wanted::Any), None, Some(to_caller)).await;
         tracing::debug!(link = %caller, error = chain(&error), "in-process link ended");
     });
     tokio::task::spawn_local(async move {
@@ -52,82 +73,6 @@ pub(crate) fn join(caller: Hello, to_caller: Events, called: Hello, to_called: E
         let error = link::run(right, End::Called(&pick), None, None).await;
         tracing::debug!(link = %called, error = chain(&error), "in-process link ended");
     });
-}
-
-/// Calls a node for ever: whenever the link is down, it is called again.
-pub(crate) async fn call(
-    config: Rc<NodeConfig>,
-    address: String,
-    hello: Hello,
-    events: Events,
-    observer: Arc<Observer>,
-) {
-    let seed = random().unwrap_or(0); // It only spreads retries.
-    let mut backoff = Backoff::seeded(Duration::from_millis(100), seed).with_cap(RETRY_MAX);
-    loop {
-        let error = call_once(&config, &address, None, &hello, &events).await;
-        if events.is_closed() {
-            return;
-        }
-        if error.calls_back {
-            tokio::time::sleep(CALLBACK).await;
-            continue;
-        }
-        if error.was_up {
-            backoff.reset();
-        }
-        if let Some(held_back) = observer.trouble(Part::Link, "no link", &address) {
-            let (node, role, error) = (hello.node, hello.role, error.message);
-            tracing::warn!(%address, %node, %role, error, held_back, "connection to a peer failed, \
-                                                                      retrying");
-        }
-        tokio::time::sleep(backoff.next_delay()).await;
-    }
-}
-
-/// Calls a manager that another has named, once: if that fails, its address may be stale.
-pub(crate) async fn call_named(
-    config: Rc<NodeConfig>,
-    (node, address): (NodeId, SocketAddr),
-    hello: Hello,
-    events: Events,
-) {
-    let error = call_once(&config, &address.to_string(), Some(node), &hello, &events).await;
-    tracing::debug!(%node, %address, error = error.message, "link to a discovered manager ended");
-}
-
-struct CallError {
-    message: String,
-    was_up: bool,
-    /// The other node calls this one instead.
-    calls_back: bool,
-}
-
-async fn call_once(
-    config: &NodeConfig,
-    address: &str,
-    expected: Option<NodeId>,
-    hello: &Hello,
-    events: &Events,
-) -> CallError {
-    let failed = |message: String| CallError { message, was_up: false, calls_back: false };
-    let Some(certificates) = &config.certificates else {
-        return failed("this node has no certificates (`--certs`)".to_owned());
-    };
-    let connecting = async {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        certificates.connect(stream).await
-    };
-    let (stream, certified) = match tokio::time::timeout(CONNECT, connecting).await {
-        Ok(Ok(connected)) => connected,
-        Ok(Err(error)) => return failed(chain(&error)),
-        Err(_) => return failed("connection timed out".to_owned()),
-    };
-    let end = End::Caller(hello, expected);
-    let error = link::run(stream, end, Some(&certified), Some(events.clone())).await;
-    let (was_up, calls_back) = (error.was_up(), error.calls_back());
-    CallError { message: chain(&error), was_up, calls_back }
 }
 
 /// The roles of this process that others call.
@@ -138,12 +83,8 @@ pub(crate) struct Answering {
 }
 
 /// Answers whoever calls a role of this process.
-pub(crate) async fn listen(
-    config: Rc<NodeConfig>,
-    listener: TcpListener,
-    answering: Answering,
-    observer: Arc<Observer>,
-) {
+pub(crate) async fn listen(net: Rc<Net>, listener: TcpListener, answering: Answering) {
+    let observer = &net.observer;
     let strangers = Strangers::default();
     for number in 0_u64.. {
         let (stream, from) = match listener.accept().await {
@@ -157,13 +98,13 @@ pub(crate) async fn listen(
                 continue;
             }
         };
-        let (config, answering) = (Rc::clone(&config), answering.clone());
-        let (calls, known) = (Arc::clone(&observer), Rc::clone(&strangers));
+        let (net, answering) = (Rc::clone(&net), answering.clone());
+        let (calls, known) = (Arc::clone(observer), Rc::clone(&strangers));
         let answering = tokio::task::spawn_local(async move {
-            let shown = show_certificates(&config, stream).await;
+            let shown = show_certificates(&net.config, stream).await;
             known.borrow_mut().remove(&number);
             let ended = match shown {
-                Ok((stream, certified)) => answer(&config, stream, &certified, &answering).await,
+                Ok((stream, certified)) => answer(&net, stream, &certified, &answering).await,
                 Err(message) => Err(message),
             };
             if let Err(message) = ended
@@ -210,7 +151,7 @@ async fn show_certificates(
 }
 
 async fn answer(
-    config: &NodeConfig,
+    net: &Net,
     stream: TlsStream<TcpStream>,
     certified: &Certified,
     answering: &Answering,
@@ -222,10 +163,11 @@ async fn answer(
             Role::Worker => None,
         };
         let (identity, events) = called?;
-        Some((config.hello(*identity, theirs.to, theirs.role), events.clone()))
+        let hello = net.config.hello(*identity, theirs.to, theirs.role);
+        Some((net.with_address(hello), events.clone()))
     };
-    let error = link::run(stream, End::Called(&pick), Some(certified), None).await;
-    if error.calls_back() {
+    let error = net.until_moved(link::run(stream, End::Called(&pick), Some(certified), None)).await;
+    if error.calls_back() || error.is_itself() {
         return Ok(());
     }
     Err(chain(&error))
@@ -251,7 +193,8 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let answering = Answering { manager: None, gate: None };
         let local = tokio::task::LocalSet::new();
-        local.spawn_local(listen(Rc::new(config), listener, answering, Observer::start()));
+        let net = Net { config, observer: Observer::start(), own: None };
+        local.spawn_local(listen(Rc::new(net), listener, answering));
         let strangers_then_a_node = async {
             let mut strangers = Vec::new();
             for _ in 0..STRANGERS_MAX + 10 {

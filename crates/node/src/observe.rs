@@ -7,13 +7,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyperscale_membership::{KeyPlace, MemberState};
 use hyperscale_model::{OverloadState, Role, Time};
 
 use crate::clock::Clock;
+use crate::readiness::{ProbeError, Reports};
 
 /// Between two lines about the same trouble.
 const QUIET: Duration = Duration::from_secs(60);
@@ -249,6 +250,7 @@ pub struct Observer {
     throttle: Mutex<Throttle>,
     /// An index into the states of overload.
     overload: AtomicU8,
+    reports: Mutex<Reports>,
 }
 
 impl Observer {
@@ -262,6 +264,7 @@ impl Observer {
             troubles: zeros(Part::ALL.len()),
             throttle: Mutex::new(Throttle::new(QUIET, KEYS_MAX)),
             overload: AtomicU8::new(0),
+            reports: Mutex::default(),
         })
     }
 
@@ -281,6 +284,28 @@ impl Observer {
     /// Notes how overloaded the process is: for whoever watches it.
     pub fn set_overload(&self, state: OverloadState) {
         self.overload.store(state as u8, Ordering::Relaxed);
+    }
+
+    pub(crate) fn reports(&self) -> MutexGuard<'_, Reports> {
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks that the loops of all roles run.
+    ///
+    /// # Errors
+    ///
+    /// A role that hangs.
+    pub fn liveness(&self) -> Result<(), ProbeError> {
+        self.reports().liveness(self.clock.now())
+    }
+
+    /// Checks that all roles are linked, have caught up, and can decide.
+    ///
+    /// # Errors
+    ///
+    /// The first role that is not ready.
+    pub fn readiness(&self) -> Result<(), ProbeError> {
+        self.reports().readiness(self.clock.now())
     }
 
     /// Counts one more.
@@ -345,6 +370,16 @@ impl Observer {
         let help = "Overload state of this process: 0 healthy, 1 busy, 2 stressed, 3 overloaded.";
         family_head(&mut text, name, help, true);
         sample(&mut text, name, &[], self.overload() as u64);
+        let name = "hyperscale_node_ready";
+        family_head(&mut text, name, "1 if `/readyz` responds with 200, else 0.", true);
+        sample(&mut text, name, &[], self.readiness().is_ok().into());
+        let name = "hyperscale_node_quorum";
+        let help = "1 if this gate or manager is linked to a majority of voters that has a leader, \
+                    else 0.";
+        family_head(&mut text, name, help, true);
+        for (role, has_quorum) in self.reports().quorums() {
+            sample(&mut text, name, &[("role", role.as_str())], has_quorum.into());
+        }
         crate::process::write(&mut text);
         text
     }

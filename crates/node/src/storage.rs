@@ -18,7 +18,6 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -50,9 +49,6 @@ pub(crate) struct Storage {
 pub(crate) struct Identity {
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
-    /// Where others reach it, if it is a manager.
-    #[serde(skip)]
-    pub(crate) address: Option<SocketAddr>,
 }
 
 /// An identity on disk.
@@ -109,11 +105,7 @@ impl Storage {
     pub(crate) fn identity(&self, name: &str, home: &str) -> Result<Identity, NodeError> {
         let fresh = || -> Result<Identity, NodeError> {
             // Zero stands for nobody.
-            Ok(Identity {
-                node: NodeId(random()?.max(1)),
-                incarnation: Incarnation(1),
-                address: None,
-            })
+            Ok(Identity { node: NodeId(random()?.max(1)), incarnation: Incarnation(1) })
         };
         let Some(root) = &self.root else { return fresh() };
         let path = root.join(format!("{name}.json"));
@@ -381,7 +373,7 @@ pub(crate) fn disk(path: &Path, what: &'static str) -> impl FnOnce(io::Error) ->
     move |source| NodeError::Disk { path, what, source }
 }
 
-fn put(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
+pub(crate) fn put(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
     let write = || -> io::Result<()> {
         let mut beside = path.as_os_str().to_owned();
         beside.push(".new");

@@ -18,9 +18,11 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{
+    ClientConfig, ClientConnection, Connection, RootCertStore, ServerConfig, ServerConnection,
+};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -28,6 +30,8 @@ use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use crate::drive::NodeError;
 use crate::keys::{self, GossipKeys, read_key, text_of};
+use crate::observe::{Observer, Part};
+use crate::pem::{Pem, Renewable};
 use crate::storage::{disk, fill};
 
 /// The name that every node's certificate has beside its URI: nodes are known by what they may be,
@@ -53,12 +57,18 @@ pub struct Certificates {
     /// Where all of it lies.
     directory: PathBuf,
     revoked: Arc<Revoked>,
-    acceptor: TlsAcceptor,
-    connector: TlsConnector,
+    tls: Renewable<Tls, 3>,
     /// What the gates of a cluster seal secrets with.
     cluster_key: Option<[u8; 32]>,
     /// What all nodes seal their gossip with, as it was at the start.
     gossip: Option<GossipKeys>,
+}
+
+/// Both ends of links, with one certificate.
+#[derive(Clone)]
+struct Tls {
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
 }
 
 impl std::fmt::Debug for Certificates {
@@ -215,65 +225,102 @@ fn fingerprint(certificate: &CertificateDer<'_>) -> String {
     hyperscale_blobs::hash_of(certificate).to_string()
 }
 
-impl Certificates {
-    /// Reads `ca.pem`, `node.pem` and `node.key` from a directory, and `cluster.key` and the keys of
-    /// gossip if they are there.
-    ///
-    /// # Errors
-    ///
-    /// If one of them cannot be read or used.
-    pub fn read(directory: &Path) -> Result<Self, NodeError> {
-        let read = |name: &str| {
-            let path = directory.join(name);
-            let text = hyperscale_text::read(&path);
-            text.map(String::into_bytes).map_err(disk(&path, "cannot read the file"))
-        };
-        let unusable = |name: &str, error: &dyn std::fmt::Display| {
-            NodeError::Config(format!("{}: {error}", directory.join(name).display()))
-        };
-        let chain_of = |name: &str| -> Result<Vec<CertificateDer<'static>>, NodeError> {
-            CertificateDer::pem_slice_iter(&read(name)?)
-                .collect::<Result<Vec<_>, _>>()
-                .map_err(|error| unusable(name, &error))
-        };
+/// The authority, the certificate, and its key, as `hyperscale cert node` or a Kubernetes Secret of
+/// type `kubernetes.io/tls` names them.
+fn read_files(directory: &Path) -> Result<[Pem; 3], NodeError> {
+    let is_secret = !directory.join("node.pem").exists() && directory.join("tls.crt").exists();
+    let [authority, certificate, key] = if is_secret {
+        ["ca.crt", "tls.crt", "tls.key"]
+    } else {
+        ["ca.pem", "node.pem", "node.key"]
+    };
+    let read = |name| Pem::read(directory, name);
+    Ok([read(authority)?, read(certificate)?, read(key)?])
+}
+
+impl Tls {
+    fn new([authority, certificate, key]: &[Pem; 3]) -> Result<Self, NodeError> {
         let mut roots = RootCertStore::empty();
-        for certificate in chain_of("ca.pem")? {
-            roots.add(certificate).map_err(|error| unusable("ca.pem", &error))?;
+        for root in authority.chain()? {
+            roots.add(root).map_err(|error| authority.unusable(error))?;
         }
         let roots = Arc::new(roots);
-        let chain = chain_of("node.pem")?;
-        let key = || {
-            PrivateKeyDer::from_pem_slice(&read("node.key")?)
-                .map_err(|error| unusable("node.key", &error))
-        };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let versions = [&rustls::version::TLS13];
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 .build()
-                .map_err(|error| unusable("ca.pem", &error))?;
+                .map_err(|error| authority.unusable(error))?;
+        let unusable = |error| certificate.unusable(format!("cannot use it with its key: {error}"));
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
-            .map_err(|error| unusable("node.pem", &error))?
+            .map_err(unusable)?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(chain.clone(), key()?)
-            .map_err(|error| unusable("node.pem", &error))?;
+            .with_single_cert(certificate.chain()?, key.key()?)
+            .map_err(unusable)?;
         let client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
-            .map_err(|error| unusable("node.pem", &error))?
+            .map_err(unusable)?
             .with_root_certificates(roots)
-            .with_client_auth_cert(chain, key()?)
-            .map_err(|error| unusable("node.pem", &error))?;
-        let cluster_key = read_key(&directory.join(CLUSTER_KEY))?;
-        let gossip = GossipKeys::read(directory)?;
+            .with_client_auth_cert(certificate.chain()?, key.key()?)
+            .map_err(unusable)?;
+        Ok(Self { server: Arc::new(server), client: Arc::new(client) })
+    }
+
+    /// Shakes hands with itself, in memory: what fails here would fail with every other node.
+    fn try_out(&self) -> Result<Vec<CertificateDer<'static>>, Box<dyn std::error::Error>> {
+        let mut ends = [
+            Connection::from(ClientConnection::new(Arc::clone(&self.client), NAME.try_into()?)?),
+            Connection::from(ServerConnection::new(Arc::clone(&self.server))?),
+        ];
+        while ends[0].wants_write() {
+            let mut bytes = Vec::new();
+            while ends[0].wants_write() {
+                ends[0].write_tls(&mut bytes)?;
+            }
+            let mut unread = bytes.as_slice();
+            while !unread.is_empty() {
+                ends[1].read_tls(&mut unread)?;
+                ends[1].process_new_packets()?;
+            }
+            ends.swap(0, 1);
+        }
+        Ok(ends[0].peer_certificates().unwrap_or_default().to_vec())
+    }
+}
+
+impl Certificates {
+    /// Reads `ca.pem`, `node.pem` and `node.key` from a directory, or `ca.crt`, `tls.crt` and
+    /// `tls.key`; also `cluster.key` and the keys of gossip if they are there.
+    ///
+    /// # Errors
+    ///
+    /// If one of them cannot be read or used.
+    pub fn read(directory: &Path) -> Result<Self, NodeError> {
         Ok(Self {
             directory: directory.to_owned(),
             revoked: Arc::new(Revoked::new(directory)),
-            acceptor: TlsAcceptor::from(Arc::new(server)),
-            connector: TlsConnector::from(Arc::new(client)),
-            cluster_key,
-            gossip,
+            tls: Renewable::open(directory, read_files, Tls::new)?,
+            cluster_key: read_key(&directory.join(CLUSTER_KEY))?,
+            gossip: GossipKeys::read(directory)?,
         })
+    }
+
+    /// Reloads the certificate whenever its files change, if it allows what the roles say of themselves.
+    pub(crate) async fn follow(self, roles: Vec<Hello>, observer: Arc<Observer>) {
+        let renewed = |files: &[Pem; 3]| self.renewed(files, &roles);
+        self.tls.clone().follow(Part::Link, observer, renewed).await;
+    }
+
+    fn renewed(&self, files: &[Pem; 3], roles: &[Hello]) -> Result<Tls, NodeError> {
+        let (tls, [_, certificate, _]) = (Tls::new(files)?, files);
+        let refused = |error: &dyn std::fmt::Display| {
+            certificate.unusable(format!("other nodes would reject this one: {error}"))
+        };
+        let chain = tls.try_out().map_err(|error| refused(&error))?;
+        let certified = self.certified(Some(&chain)).map_err(|error| refused(&error))?;
+        roles.iter().try_for_each(|role| certified.check(role)).map_err(|error| refused(&error))?;
+        Ok(tls)
     }
 
     /// What all nodes sealed their gossip with at the start, if it lay beside the certificate, and
@@ -292,7 +339,7 @@ impl Certificates {
         stream: tokio::net::TcpStream,
     ) -> io::Result<(tokio_rustls::server::TlsStream<tokio::net::TcpStream>, Certified)> {
         let address = stream.peer_addr()?.ip();
-        let stream = self.acceptor.accept(stream).await?;
+        let stream = TlsAcceptor::from(self.tls.current().server).accept(stream).await?;
         let certified = self.certified(stream.get_ref().1.peer_certificates())?;
         Ok((stream, Certified { address: Some(address), ..certified }))
     }
@@ -303,7 +350,7 @@ impl Certificates {
     ) -> io::Result<(tokio_rustls::client::TlsStream<tokio::net::TcpStream>, Certified)> {
         let name = ServerName::try_from(NAME).map_err(io::Error::other)?;
         let address = stream.peer_addr()?.ip();
-        let stream = self.connector.connect(name, stream).await?;
+        let stream = TlsConnector::from(self.tls.current().client).connect(name, stream).await?;
         let certified = self.certified(stream.get_ref().1.peer_certificates())?;
         Ok((stream, Certified { address: Some(address), ..certified }))
     }
@@ -478,6 +525,36 @@ mod tests {
         make_node(&ca, &node, "blue", "eu", &[Role::Manager], Duration::from_secs(60)).unwrap();
         Certificates::read(&node).unwrap();
         assert_ne!(fs::read(node.join("node.pem")).unwrap(), pem);
+    }
+
+    #[test]
+    fn a_renewal_that_other_nodes_would_reject_is_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name| root.path().join(name);
+        let make = |authority, name, role| {
+            make_node(&at(authority), &at(name), "local", "local", &[role], VALID_BEFORE).unwrap();
+            read_files(&at(name)).unwrap()
+        };
+        make_authority(&at("ca"), "local").unwrap();
+        make_authority(&at("foreign"), "local").unwrap();
+        let [authority, _, key] = make("ca", "own", Role::Worker);
+        let [_, next, next_key] = make("ca", "next", Role::Worker);
+        let [_, foreign, foreign_key] = make("foreign", "other", Role::Worker);
+        let own = Certificates::read(&at("own")).unwrap();
+        let identity = crate::storage::Identity { node: NodeId(1), incarnation: Incarnation(1) };
+        let roles = [crate::NodeConfig::local(1).hello(identity, Role::Worker, Role::Manager)];
+        let refusal = |files| own.renewed(&files, &roles).err().map(|error| error.to_string());
+
+        assert_eq!(refusal([authority.clone(), next.clone(), next_key]), None);
+        let rows = [
+            ([authority.clone(), next, key], "cannot use it with its key"),
+            ([authority, foreign, foreign_key], "invalid peer certificate"),
+            (make("ca", "gate", Role::Gate), "its certificate is for a gate"),
+        ];
+        for (files, expected) in rows {
+            let refusal = refusal(files).unwrap_or_default();
+            assert!(refusal.contains(expected), "`{refusal}` does not say `{expected}`");
+        }
     }
 
     #[test]

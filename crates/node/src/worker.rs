@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_engine::{AttemptNews, CoreEvent, Engine, RunEnd, Stop, Work};
-use hyperscale_model::{AttemptId, JobId, Time};
+use hyperscale_model::{AttemptId, JobId, Role, Time};
 use hyperscale_wire::{AttemptEnd, StopMode};
 use hyperscale_worker::{
     EngineCommand, EngineEvent, Event, Input, Output, Preparation, Worker, WorkerConfig,
@@ -16,6 +16,7 @@ use crate::link::LinkEvent;
 use crate::links::{Change, Links};
 use crate::memory::{Gauge, Memory, release};
 use crate::observe::{Count, Observer, Part};
+use crate::readiness::Report;
 use crate::shelf::Shelf;
 use crate::traces::{Traces, trace_of};
 
@@ -255,6 +256,7 @@ fn log(observer: &Observer, event: &Event) {
 
 impl Host for WorkerHost {
     type Ask = Ask;
+    const ROLE: Role = Role::Worker;
 
     fn on_link(&mut self, now: Time, event: LinkEvent) {
         let input = match self.links.on(event) {
@@ -308,6 +310,10 @@ impl Host for WorkerHost {
     fn next_deadline(&self) -> Option<Time> {
         let checks = [Some(self.next_check), Some(self.next_memory_check)];
         checks.into_iter().chain([self.worker.next_deadline()]).flatten().min()
+    }
+
+    fn report(&mut self, now: Time) -> Report {
+        Report::of_worker(self.worker.is_draining(), self.worker.is_registered(now))
     }
 
     fn active(&self) -> Vec<(JobId, String)> {

@@ -30,7 +30,7 @@ pub(crate) async fn follow(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let seen = headers.get("last-event-id").and_then(|value| value.to_str().ok());
     let after = seen.and_then(|id| id.parse().ok()).unwrap_or(0);
-    let wants = |name| uri.query().is_some_and(|query| query.split('&').any(|key| key == name));
+    let wants = |name| is_set(uri.query().unwrap_or_default(), name);
     let charts = ChartsSeen { has_metrics: wants("metrics"), ..ChartsSeen::default() };
     let known = Known { job, after, charts: wants("charts").then_some(charts) };
     // A job that is not there is an answer of its own, not a stream without news.
@@ -41,6 +41,12 @@ pub(crate) async fn follow(
     let following = Following { api, client, known, first: Some(first), is_over: false };
     let news = stream::unfold(following, Following::next).flat_map(stream::iter);
     Ok(Sse::new(news.map(Ok)).keep_alive(KeepAlive::new().interval(ALIVE_EVERY)))
+}
+
+/// Whether a query has a switch, as `name`, `name=`, `name=true`, or `name=1`.
+fn is_set(query: &str, name: &str) -> bool {
+    let mut values = query.split('&').filter_map(|pair| pair.strip_prefix(name));
+    values.any(|value| ["", "=", "=true", "=1"].contains(&value))
 }
 
 /// The events of a job that ended so long ago that only the history knows it.
@@ -108,6 +114,8 @@ impl Following {
                 }
                 told
             }
+            // As after a crash: clients of all releases then connect again, to another gate.
+            Err(problem) if problem.kind == "stopped" => return None,
             Err(problem) => {
                 self.is_over = true;
                 vec![self.api.named(job, "problem", &problem)]
@@ -155,4 +163,19 @@ pub(crate) fn of_notes<'a>(
         let is_known = events.iter().any(|event| event.at_ms == at_ms && event.text == text);
         (!is_known).then(|| EventRecord { id, at_ms, kind: "note".to_owned(), text })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_switch_is_set_with_or_without_a_value() {
+        for query in ["charts", "charts=true", "metrics&charts=1", "charts="] {
+            assert!(is_set(query, "charts"), "{query}");
+        }
+        for query in ["", "charts=false", "charts=0", "chartsy"] {
+            assert!(!is_set(query, "charts"), "{query}");
+        }
+    }
 }

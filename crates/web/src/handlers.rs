@@ -14,6 +14,7 @@ use hyperscale_wire::StopMode;
 
 use crate::events::of_notes;
 use crate::problem::Problem;
+use crate::server::Peer;
 use crate::{
     Accepted, Access, Api, Caller, Cancellation, Login, NodeRef, Steering, Submission, as_metrics,
     body,
@@ -241,12 +242,13 @@ async fn named_node(request: Request, api: &Api) -> Result<NodeId, Problem> {
 }
 
 pub(crate) async fn login(State(api): State<Api>, request: Request) -> Answer {
+    let has_tls = request.extensions().get::<Peer>().is_some_and(|peer| peer.has_tls);
     let Login { token } =
         body::read::<Login>(request, &api.front.limits).await?.ok_or_else(|| {
             let message = "no token specified; set `token`";
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message)
         })?;
-    let cookie = api.tokens.login(&token)?;
+    let cookie = api.tokens.login(&token)? + if has_tls { "; Secure" } else { "" };
     Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response())
 }
 

@@ -19,6 +19,7 @@ mod openapi;
 mod operations;
 mod pages;
 mod patience;
+mod probes;
 mod problem;
 mod runs;
 mod schemas;
@@ -31,14 +32,14 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::{FromRef, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use hyperscale_gate::{Reply, Request as Ask};
 use hyperscale_model::{Class, ClientId, JobId, NodeId};
-use hyperscale_node::{GateHandle, Observer};
+use hyperscale_node::{ApiCertificate, GateHandle, Observer};
 use hyperscale_plan::{Plan, Secrets};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
@@ -63,6 +64,8 @@ use crate::server::{Front, Peer};
 
 /// Buckets of rate limits at once.
 const BUCKETS_MAX: usize = 10_000;
+/// Connections at once to the address of probes.
+const PROBES_MAX: usize = 64;
 
 /// A test to run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -152,6 +155,12 @@ pub(crate) struct Api {
     front: Arc<Front>,
 }
 
+impl FromRef<Api> for Arc<Observer> {
+    fn from_ref(api: &Api) -> Self {
+        Self::clone(&api.front.observer)
+    }
+}
+
 /// Serves the API until the listener breaks or the future is dropped.
 ///
 /// # Errors
@@ -164,10 +173,30 @@ pub async fn serve(
     limits: Limits,
 ) -> std::io::Result<()> {
     let api = Api::new(gate, tokens, limits);
-    server::serve(listener, router(&api), Arc::clone(&api.front)).await
+    server::serve(listener, None, router(&api), Arc::clone(&api.front)).await
 }
 
-/// Serves what a process counts, at `/metrics`: for one that has no gate.
+/// The same over TLS. It reloads the certificate when its files change.
+///
+/// # Errors
+///
+/// If the listener breaks.
+pub async fn serve_tls(
+    listener: TcpListener,
+    certificate: ApiCertificate,
+    gate: GateHandle,
+    tokens: Tokens,
+    limits: Limits,
+) -> std::io::Result<()> {
+    let renewals = certificate.clone().follow(Arc::clone(gate.observer()));
+    let api = Api::new(gate, tokens, limits);
+    tokio::select! {
+        served = server::serve(listener, Some(certificate), router(&api), api.front) => served,
+        () = renewals => Ok(()),
+    }
+}
+
+/// Serves what a process counts, at `/metrics`, and its probes: for one that has no gate.
 ///
 /// # Errors
 ///
@@ -179,14 +208,31 @@ pub async fn serve_metrics(
     limits: Limits,
 ) -> std::io::Result<()> {
     let front = Front::new(limits, Arc::clone(&observer));
+    let probes = probes::router(Arc::clone(&observer));
     let show = async move |headers: HeaderMap| {
         tokens.check(&headers, Access::View).map(|_caller| as_metrics(observer.text()))
     };
-    let router = axum::Router::new().route("/metrics", get(show)).fallback(async || {
-        let message = "unknown path; this address only serves /metrics";
+    let router = probes.route("/metrics", get(show)).fallback(async || {
+        let message = "unknown path; this address only serves /metrics, /livez, and /readyz";
         Problem::new(StatusCode::NOT_FOUND, "no-such-path", message)
     });
-    server::serve(listener, router, front).await
+    server::serve(listener, None, router, front).await
+}
+
+/// Serves only `/livez` and `/readyz`. Connections have a limit of their own, at which idle ones make
+/// room, so no client of the API can keep a probe out.
+///
+/// # Errors
+///
+/// If the listener breaks.
+pub async fn serve_health(listener: TcpListener, observer: Arc<Observer>) -> std::io::Result<()> {
+    let limits = Limits { connections: PROBES_MAX, ..Limits::DEFAULT };
+    let front = Front::new(limits, Arc::clone(&observer));
+    let router = probes::router(observer).fallback(async || {
+        let message = "unknown path; this address only serves /livez and /readyz";
+        Problem::new(StatusCode::NOT_FOUND, "no-such-path", message)
+    });
+    server::serve(listener, None, router, front).await
 }
 
 /// Metrics as an answer.

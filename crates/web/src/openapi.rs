@@ -62,8 +62,13 @@ fn of(operation: &Operation) -> Value {
         });
         responses.insert("429".to_owned(), too_fast);
     }
-    if operation.id != "health" {
-        responses.insert("default".to_owned(), problem);
+    match operation.id {
+        "health" => {}
+        "liveness" | "readiness" => {
+            let failed = json!({ "description": "The reason.", "content": { "text/plain": {} } });
+            responses.insert("503".to_owned(), failed);
+        }
+        _ => drop(responses.insert("default".to_owned(), problem)),
     }
     let mut described = json!({
         "operationId": operation.id,

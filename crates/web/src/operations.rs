@@ -5,7 +5,7 @@ use axum::routing::{MethodRouter, get, post};
 use hyperscale_model::Class;
 
 use crate::tokens::Access;
-use crate::{Api, drafts, events, handlers, runs};
+use crate::{Api, drafts, events, handlers, probes, runs};
 
 /// Something that the API can do.
 pub(crate) struct Operation {
@@ -435,6 +435,42 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         body: None,
         answer: Answer { status: 200, content: Content::Nothing, text: "The gate responds." },
         handler: || get(handlers::health),
+    },
+    Operation {
+        id: "liveness",
+        method: "get",
+        path: "/livez",
+        needs: None,
+        is_limited: false,
+        class: Class::Control,
+        summary: "Check that no role of this process hangs. Responds with 503 and the reason if one \
+                  does.",
+        query: &[],
+        body: None,
+        answer: Answer {
+            status: 200,
+            content: Content::Other("text/plain"),
+            text: "The process is live.",
+        },
+        handler: || get(probes::live),
+    },
+    Operation {
+        id: "readiness",
+        method: "get",
+        path: "/readyz",
+        needs: None,
+        is_limited: false,
+        class: Class::Control,
+        summary: "Check that all roles of this process are linked, have caught up, and can decide. \
+                  Responds with 503 and the reason if one is not ready.",
+        query: &[],
+        body: None,
+        answer: Answer {
+            status: 200,
+            content: Content::Other("text/plain"),
+            text: "The process is ready.",
+        },
+        handler: || get(probes::ready),
     },
     Operation {
         id: "openapi",

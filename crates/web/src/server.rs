@@ -18,7 +18,8 @@ use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyperscale_node::{Observer, Part};
+use hyperscale_node::{ApiCertificate, Observer, Part};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tower_service::Service as _;
@@ -40,11 +41,24 @@ const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     {\"type\":\"too-many-connections\",\"status\":503,\"detail\":\"too many connections are open\",\
     \"retry_after_seconds\":1}";
 
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// What a request without TLS hears at an address with TLS.
+const NEEDS_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
+    content-type: application/problem+json\r\ncontent-length: 82\r\nconnection: close\r\n\r\n\
+    {\"type\":\"needs-tls\",\"status\":400,\"detail\":\"this gate uses TLS; use https:// here\"}";
+
+/// A connection with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
 /// Where a request came from.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     pub(crate) connection: Arc<Connection>,
+    pub(crate) has_tls: bool,
 }
 
 /// The body of an answer. Its connection is busy until it was sent.
@@ -104,6 +118,7 @@ impl Drop for Counted<'_> {
 /// Serves connections until the future is dropped, and then cuts them.
 pub(crate) async fn serve(
     listener: TcpListener,
+    tls: Option<ApiCertificate>,
     router: Router,
     front: Arc<Front>,
 ) -> io::Result<()> {
@@ -137,12 +152,16 @@ pub(crate) async fn serve(
                     front.counts.connections_displaced.fetch_add(1, Ordering::Relaxed);
                 }
                 let (router, front) = (router.clone(), Arc::clone(&front));
-                running.spawn(async move { one(stream, from, connection, router, &front).await });
+                let tls = tls.clone();
+                running
+                    .spawn(async move { one(stream, tls, from, connection, router, &front).await });
             }
             None => {
                 front.counts.connections_refused.fetch_add(1, Ordering::Relaxed);
                 // Best effort: whoever is one too many is not waited for.
-                if let Err(error) = stream.try_write(FULL) {
+                if tls.is_none()
+                    && let Err(error) = stream.try_write(FULL)
+                {
                     tracing::debug!(%from, %error, "excess connection already closed");
                 }
             }
@@ -152,6 +171,7 @@ pub(crate) async fn serve(
 
 async fn one(
     stream: TcpStream,
+    tls: Option<ApiCertificate>,
     from: SocketAddr,
     connection: Arc<Connection>,
     router: Router,
@@ -162,17 +182,24 @@ async fn one(
         tracing::debug!(%from, %error, "client already disconnected");
         return;
     }
-    let stream = Patient::new(stream, front.limits.stall_time);
-    let ours = Arc::clone(&connection);
-    let service = service_fn(move |request: Request<Incoming>| {
-        let (router, connection) = (router.clone(), Arc::clone(&ours));
-        async move { serve_one(request, from.ip(), connection, router).await }
-    });
-    let served = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(front.limits.idle_time)
-        .max_buf_size(HEAD_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), service);
+    let Limits { stall_time, idle_time, .. } = front.limits;
+    let has_tls = tls.is_some();
+    let peer = Peer { address: from.ip(), connection: Arc::clone(&connection), has_tls };
+    let service = service_fn(move |request| serve_one(request, peer.clone(), router.clone()));
+    // The handshake counts towards the time for the first request.
+    let served = async {
+        let stream = match &tls {
+            Some(tls) => secure(stream, tls, stall_time).await?,
+            None => Some(Box::new(Patient::new(stream, stall_time)) as Box<dyn Stream>),
+        };
+        let Some(stream) = stream else { return io::Result::Ok(Ok(())) };
+        let served = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(idle_time)
+            .max_buf_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        Ok(served.await)
+    };
     let is_silent = async {
         tokio::time::sleep(front.limits.head_time).await;
         if connection.has_asked() {
@@ -180,7 +207,15 @@ async fn one(
         }
     };
     let served = tokio::select! {
-        served = served => served,
+        served = served => match served {
+            Ok(served) => served,
+            Err(error) => {
+                if let Some(held_back) = front.observer.trouble(Part::Web, "tls", from.ip()) {
+                    tracing::info!(%from, %error, held_back, "TLS handshake with a client failed");
+                }
+                return;
+            }
+        },
         () = is_silent => {
             tracing::debug!(%from, "connection closed without a request");
             return;
@@ -204,16 +239,35 @@ async fn one(
     }
 }
 
+/// Shakes hands; `None` if the client has left, or does not use TLS and was told so.
+async fn secure(
+    mut stream: TcpStream,
+    tls: &ApiCertificate,
+    stall_time: Duration,
+) -> io::Result<Option<Box<dyn Stream>>> {
+    let mut first = [0];
+    if stream.peek(&mut first).await? == 0 {
+        return Ok(None);
+    }
+    if first == [TLS_HANDSHAKE] {
+        return Ok(Some(Box::new(tls.acceptor().accept(Patient::new(stream, stall_time)).await?)));
+    }
+    stream.write_all(NEEDS_TLS).await?;
+    stream.shutdown().await?;
+    // A connection that is closed with unread data is reset, and the response may be lost.
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
+    Ok(None)
+}
+
 async fn serve_one(
     request: Request<Incoming>,
-    address: IpAddr,
-    connection: Arc<Connection>,
+    peer: Peer,
     mut router: Router,
 ) -> Result<Response, Infallible> {
     // The connection was closed in this moment: nothing may begin that would be cut.
-    let Some(busy) = connection.begin() else { return Ok(too_many().into_response()) };
+    let Some(busy) = peer.connection.begin() else { return Ok(too_many().into_response()) };
     let mut request = request.map(Body::new);
-    request.extensions_mut().insert(Peer { address, connection });
+    request.extensions_mut().insert(peer);
     let answer = router.call(request).await?;
     Ok(answer.map(|body| Body::new(Answer { body, _busy: busy })))
 }
@@ -229,12 +283,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_one_too_many_hears_is_a_whole_answer() {
-        let text = std::str::from_utf8(FULL).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
+    fn fixed_responses_are_whole() {
+        let needs_tls = "this gate uses TLS; use https:// here";
+        let needs_tls = Problem::new(StatusCode::BAD_REQUEST, "needs-tls", needs_tls);
+        for (bytes, expected) in [(FULL, too_many()), (NEEDS_TLS, needs_tls)] {
+            let (head, body) = std::str::from_utf8(bytes).unwrap().split_once("\r\n\r\n").unwrap();
 
-        assert!(head.contains(&format!("content-length: {}\r\n", body.len())), "{}", body.len());
-        let problem: Problem = serde_json::from_str(body).unwrap();
-        assert_eq!(problem, too_many());
+            let length = body.len();
+            assert!(head.contains(&format!("content-length: {length}\r\n")), "{length}");
+            assert_eq!(serde_json::from_str::<Problem>(body).unwrap(), expected);
+        }
     }
 }

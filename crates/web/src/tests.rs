@@ -73,7 +73,8 @@ impl Served {
     async fn serving(node: Node, api: Api) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let task = tokio::spawn(server::serve(listener, router(&api), Arc::clone(&api.front)));
+        let task =
+            tokio::spawn(server::serve(listener, None, router(&api), Arc::clone(&api.front)));
         Self { address, api, _node: node, task }
     }
 
@@ -659,6 +660,8 @@ async fn sec_02_each_operation_wants_the_role_of_its_row() {
         ("drain_node", [false, false, false, true]),
         ("login", [true, true, true, true]),
         ("health", [true, true, true, true]),
+        ("liveness", [true, true, true, true]),
+        ("readiness", [true, true, true, true]),
         ("openapi", [true, true, true, true]),
         ("metrics", [false, true, true, true]),
     ];

@@ -87,7 +87,8 @@ impl Tokens {
             None => of_page(headers)?,
         };
         let Some(given) = given else {
-            let message = "this gate needs a token: `Authorization: Bearer TOKEN`";
+            let message = "this gate needs a token: set HYPERSCALE_TOKEN, or send `Authorization: Bearer \
+                           TOKEN`";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "no-token", message));
         };
         match self.find(&given) {

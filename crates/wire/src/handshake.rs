@@ -33,7 +33,7 @@ pub struct Hello {
     pub datacenter: DatacenterId,
     /// How often it has started.
     pub incarnation: Incarnation,
-    /// Where others reach it, if it is a manager.
+    /// Where others reach it, if it is a manager or a gate.
     pub address: Option<SocketAddr>,
     /// Ports on which its process listens.
     #[serde(default)]
@@ -91,7 +91,7 @@ pub enum HelloError {
     #[error("the node with the higher ID opens the connection")]
     Callback,
     /// A node called itself.
-    #[error("the node connected to itself; remove its own address from its peers")]
+    #[error("the node connected to itself")]
     Itself,
     /// The address was that of another node.
     #[error("expected {expected} at this address, found {found}")]

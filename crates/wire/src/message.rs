@@ -306,6 +306,13 @@ pub enum BetweenPeers {
     KeepBlob { hash: BlobHash },
     /// The blob is stored.
     BlobKept { hash: BlobHash },
+    /// The sender's other links, for the driver of a peer whose link has just come up.
+    Links {
+        /// Addresses of the other peers, which may be newer than those that name servers give.
+        peers: BTreeMap<NodeId, SocketAddr>,
+        /// Nodes of all roles. The receiver is ready when it has links to them too.
+        linked: BTreeSet<NodeId>,
+    },
 }
 
 impl From<BetweenPeers> for Message {
@@ -461,7 +468,9 @@ impl Message {
             },
             Self::BetweenPeers(message) => match message {
                 BetweenPeers::KeepBlob { .. } | BetweenPeers::BlobKept { .. } => Class::Dispatch,
-                BetweenPeers::Ledger { .. } | BetweenPeers::PeerStatus(_) => Class::Control,
+                BetweenPeers::Ledger { .. }
+                | BetweenPeers::PeerStatus(_)
+                | BetweenPeers::Links { .. } => Class::Control,
             },
             Self::GateToGate(message) => match message {
                 GateToGate::Propose { .. }
@@ -1166,6 +1175,7 @@ mod tests {
             Message::BetweenPeers(BetweenPeers::PeerStatus(PeerStatus::default())),
             Message::BetweenPeers(BetweenPeers::KeepBlob { hash }),
             Message::BetweenPeers(BetweenPeers::BlobKept { hash }),
+            BetweenPeers::Links { peers: BTreeMap::new(), linked: BTreeSet::new() }.into(),
         ];
         let roles = [Role::Gate, Role::Manager, Role::Worker];
         for message in messages {

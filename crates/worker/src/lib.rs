@@ -427,6 +427,18 @@ impl Worker {
         now < self.lease_until
     }
 
+    /// Whether it has a lease, and a link to the leader that has granted it.
+    #[must_use]
+    pub fn is_registered(&self, now: Time) -> bool {
+        self.holds_lease(now) && self.link_to_leader().is_some()
+    }
+
+    /// Whether it takes no new work, because it is about to leave.
+    #[must_use]
+    pub const fn is_draining(&self) -> bool {
+        self.drain.is_some()
+    }
+
     /// Cores that no attempt holds.
     #[must_use]
     pub fn free_cores(&self) -> u32 {

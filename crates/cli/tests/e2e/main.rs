@@ -35,6 +35,7 @@ mod packages;
 mod pages;
 mod partial;
 mod playground;
+mod pods;
 mod readme;
 mod receivers;
 mod recorder;

@@ -1,0 +1,293 @@
+//! Nodes as an orchestrator runs them: with probes, one list for all replicas, and new addresses.
+//!
+//! The name server is a file of hosts that only these nodes see. It is outdated for as long as a test
+//! does not write it.
+
+mod certificates;
+mod service;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use hyperscale_needs::needs;
+use rustix::process::Signal;
+
+use self::service::Service;
+use crate::system::{
+    Process, WITHIN, World, free_addresses, get_json, http, now, read_json, sums_up, try_http,
+    until,
+};
+
+const FOUND_WITHIN: Duration = Duration::from_secs(5);
+const WITH_OWN_HOSTS: &str = "exec unshare --map-root-user --mount sh -c 'mount --bind hosts \
+    /etc/hosts && mount --bind nsswitch.conf /etc/nsswitch.conf && exec \"$0\" \"$@\"' \"$0\" \"$@\"";
+
+struct Pod {
+    process: Process,
+    health: String,
+}
+
+impl Pod {
+    #[track_caller]
+    fn new(process: Process) -> Self {
+        let health = process.announced("probes on http://").replace("/readyz", "");
+        Self { process, health }
+    }
+
+    fn probe(&self, path: &str) -> (u16, String) {
+        http(&self.health, "GET", path, &[], "")
+    }
+
+    #[track_caller]
+    fn until_says(&self, words: &str) {
+        let limit = now() + WITHIN / 2;
+        until(words, WITHIN, || {
+            let (_, text) = self.probe("/readyz");
+            assert!(now() < limit, "not `{words}`, but {text}{}", self.process.stderr.text());
+            text.contains(words).then_some(())
+        });
+    }
+
+    #[track_caller]
+    fn until_ready(&self) {
+        self.until_says("ready\n");
+    }
+
+    #[track_caller]
+    fn stop(self) {
+        self.process.signal(Signal::TERM);
+        self.process.end(WITHIN).expect(0);
+    }
+}
+
+/// Each start of a node is at an address that none had before.
+struct Cluster<'a> {
+    world: &'a World,
+    certificates: PathBuf,
+    /// Of all nodes.
+    port: String,
+    /// Of each gate, for its whole life.
+    apis: Vec<String>,
+    hosts: BTreeMap<String, String>,
+    starts: u8,
+}
+
+impl<'a> Cluster<'a> {
+    fn new(world: &'a World) -> Self {
+        world.write("hosts", "");
+        world.write("nsswitch.conf", "hosts: files\n");
+        let port = free_addresses(1)[0].replace("127.0.0.1:", "");
+        let (certificates, apis) = (world.certificates("local"), free_addresses(3));
+        Self { world, certificates, port, apis, hosts: BTreeMap::new(), starts: 1 }
+    }
+
+    /// Lets names resolve to the current addresses.
+    fn publish(&self) {
+        let lines = self.hosts.iter().map(|(name, ip)| format!("{ip} {name}.test\n"));
+        self.world.write("hosts", lines.collect::<String>());
+    }
+
+    fn all(&self, role: &str) -> String {
+        [0, 1, 2].map(|place| format!("{role}-{place}.test:{}", self.port)).join(",")
+    }
+
+    #[track_caller]
+    fn start_with(&mut self, role: &str, place: usize, more: &[&str]) -> Pod {
+        self.starts += 1;
+        let (name, ip) = (format!("{role}-{place}"), format!("127.0.0.{}", self.starts));
+        let mut command = self.world.shell(WITH_OWN_HOSTS);
+        command.args([role, "--health", "127.0.0.1:0", "--log", "info", "--data-dir", &name]);
+        command.args(["--listen", &format!("{ip}:{}", self.port), "--certs"]);
+        command.arg(&self.certificates).args(more);
+        self.hosts.insert(name, ip);
+        Pod::new(Process::start(&mut command))
+    }
+
+    #[track_caller]
+    fn start(&mut self, role: &str, place: usize) -> Pod {
+        let (gates, managers) = (self.all("gate"), self.all("manager"));
+        let api = self.apis[place % 3].clone();
+        let more: &[&str] = match role {
+            "gate" => {
+                &["--gates", &gates, "--join", &managers, "--api", &api, "--api-rate", "1000"]
+            }
+            "manager" => &["--peers", &managers, "--metrics", "127.0.0.1:0"],
+            _ => &["--join", &managers, "--cores", "1"],
+        };
+        self.start_with(role, place, more)
+    }
+
+    #[track_caller]
+    fn replicas(&mut self, role: &str, count: usize) -> Vec<Pod> {
+        (0..count).map(|place| self.start(role, place)).collect()
+    }
+
+    /// Restarts one after the other, each as soon as the one before is ready.
+    #[track_caller]
+    fn roll(&mut self, role: &str, pods: &mut Vec<Pod>, mut when_ready: impl FnMut(&Pod)) {
+        for place in (0..pods.len()).rev() {
+            pods.remove(place).stop();
+            let pod = self.start(role, place);
+            let started = now();
+            pod.until_ready();
+            let took = started.elapsed();
+            when_ready(&pod);
+            println!("{role} {place} was ready at a new address after {took:?}");
+            assert!(took < FOUND_WITHIN, "after {took:?}\n{}", pod.process.stderr.text());
+            pods.insert(place, pod);
+        }
+    }
+}
+
+/// The value of a metric of a node with `--metrics`.
+#[track_caller]
+fn metric(pod: &Pod, name: &str) -> u64 {
+    let address = pod.process.announced("metrics on http://").replace("/metrics", "");
+    let (_, text) = http(&address, "GET", "/metrics", &[], "");
+    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
+}
+
+#[needs("namespace:mount")]
+#[test]
+fn rolling_restarts_at_new_addresses_cost_no_load_and_no_watcher() {
+    let world = World::new();
+    let target = world.target();
+    let mut cluster = Cluster::new(&world);
+    let (mut managers, mut gates) = (cluster.replicas("manager", 3), cluster.replicas("gate", 3));
+    let workers = cluster.replicas("worker", 2);
+    cluster.publish();
+    managers.iter().chain(&gates).chain(&workers).for_each(Pod::until_ready);
+    let service = Service::start(cluster.apis.clone());
+    for api in &cluster.apis {
+        until("the cores of both workers", WITHIN, || {
+            (get_json(api, "/api/v1/datacenters")?[0]["free_cores"] == 2).then_some(())
+        });
+    }
+    let text = format!(
+        "target: {}\nworkflows:\n  main:\n    load: {{ rate: 100/s, duration: 10m, max_vus: 1000 }}\n    \
+         cores: 2\n    steps: [ {{ get: / }} ]\n",
+        target.url("")
+    );
+    world.write("test.yaml", text);
+    let out = "json=summary.json";
+    let submit =
+        world.start(["submit", "test.yaml", "--watch", "--out", out, "--gate", &service.address]);
+    target.until_counted(50);
+    let jobs = get_json(&cluster.apis[0], "/api/v1/jobs").unwrap();
+    let (job, list) = (jobs[0]["job"].as_str().unwrap(), cluster.apis.join(","));
+    let watch = world.start(["watch", job, "--gate", &list]);
+    target.until_counted(100);
+
+    cluster.roll("manager", &mut managers, |manager| {
+        let linked =
+            |role| metric(manager, &format!("hyperscale_link_peers_linked{{role=\"{role}\"}}"));
+        assert_eq!(["gate", "manager", "worker"].map(linked), [3, 2, 2], "ready before its links");
+    });
+    cluster.roll("gate", &mut gates, |_| {});
+    // New workers know nothing but names.
+    cluster.publish();
+    let mut successors = Vec::new();
+    for (old, place) in workers.into_iter().zip(2..) {
+        successors.push(cluster.start("worker", place));
+        successors[place - 2].until_ready();
+        old.stop();
+    }
+    target.until_counted(target.counted().requests + 100);
+    world.run(["cancel", job, "--gate", &list]).expect(0);
+
+    let ended = [submit.end(WITHIN), watch.end(WITHIN)];
+    ended.iter().for_each(|ended| ended.expect(105));
+    assert!(service.refusals() > 0, "the watcher never met a proxy without a gate");
+    let summary = read_json(&world.path("summary.json"));
+    println!("{summary:#}");
+    sums_up(&summary);
+    assert_eq!(summary["totals"]["requests"], target.counted().requests, "{summary:#}");
+    assert_eq!(summary["partial"], false, "{summary:#}");
+}
+
+#[needs("namespace:mount")]
+#[test]
+fn probes_follow_the_quorum_and_managers_that_all_move_are_found_by_name() {
+    let world = World::new();
+    let mut cluster = Cluster::new(&world);
+    let (worker, first) = (cluster.start("worker", 0), cluster.start("manager", 0));
+    first.until_says("the manager has not found its own address");
+    worker.until_says("the worker is not registered");
+    assert_eq!((first.probe("/readyz").0, first.probe("/livez").0), (503, 200));
+    assert_eq!(first.probe("/metrics").0, 404);
+    let (second, third) = (cluster.start("manager", 1), cluster.start("manager", 2));
+    cluster.publish();
+    [&first, &second, &third, &worker].into_iter().for_each(Pod::until_ready);
+    let gauges = ["hyperscale_node_ready", "hyperscale_node_quorum{role=\"manager\"}"];
+    assert_eq!(gauges.map(|name| metric(&first, name)), [1, 1]);
+
+    drop((second, third));
+    first.until_says("the manager reaches 1 of 3 voters");
+    assert_eq!(gauges.map(|name| metric(&first, name)), [0, 0]);
+    drop(first);
+    worker.until_says("the worker is not registered");
+    let links = || worker.process.stderr.text().matches("link up").count();
+    let (before, managers) = (links(), cluster.replicas("manager", 3));
+    cluster.publish();
+    let published = now();
+
+    until("a link to a manager", WITHIN, || (links() > before).then_some(()));
+    let took = published.elapsed();
+    managers.iter().chain([&worker]).for_each(Pod::until_ready);
+    println!("found after {took:?}, all ready after {:?}", published.elapsed());
+    assert!(took < FOUND_WITHIN, "found after {took:?}");
+}
+
+#[needs("namespace:mount")]
+#[test]
+fn a_list_of_one_is_a_single_voter_only_if_it_is_the_node_itself() {
+    let world = World::new();
+    let mut cluster = Cluster::new(&world);
+    let [own, gate] = ["manager-0", "gate-0"].map(|name| format!("{name}.test:{}", cluster.port));
+    let single = cluster.start_with("manager", 0, &["--peers", &own, "--advertise", &own]);
+    let other = cluster.start_with("manager", 1, &["--peers", &own]);
+    let api = cluster.apis[0].clone();
+    let token = "ann:admin:long-enough";
+    let flags =
+        ["--name", "gate-0", "--gates", &gate, "--join", &gate, "--api", &api, "--token", token];
+    let gate = cluster.start_with("gate", 0, &flags);
+
+    // Without a name server, a datacenter, or a token.
+    gate.until_ready();
+    let probes = ["/livez", "/readyz"].map(|path| try_http(&api, "GET", path, &[], "").unwrap());
+    assert_eq!(probes, [(200, "live\n".to_owned()), (200, "ready\n".to_owned())]);
+    assert!(other.probe("/readyz").1.contains("has not found its own address"));
+    assert!(!other.process.stderr.text().contains("ledger created"));
+    drop(other);
+    cluster.publish();
+    single.until_ready();
+}
+
+#[needs("namespace:mount")]
+#[test]
+fn an_advertised_name_is_followed_when_it_was_outdated_at_the_start() {
+    let world = World::new();
+    let mut cluster = Cluster::new(&world);
+    world.write("hosts", "127.0.0.250 manager-1.test\n");
+    let [first, second, absent] =
+        [2, 3, 200].map(|host| format!("127.0.0.{host}:{}", cluster.port));
+    let name = format!("manager-1.test:{}", cluster.port);
+    let seed = cluster.start_with("manager", 0, &["--peers", &format!("{second},{absent}")]);
+    let flags = ["--peers", &format!("{first},{absent}"), "--advertise", &name];
+    let _named = cluster.start_with("manager", 1, &flags);
+    let worker = cluster.start_with(
+        "worker",
+        0,
+        &["--join", &first, "--cores", "1", "--metrics", "127.0.0.1:0"],
+    );
+    let managers = || metric(&worker, "hyperscale_link_peers_linked{role=\"manager\"}");
+    until("links to worker and peer", WITHIN, || {
+        (seed.process.stderr.text().matches("link up").count() >= 2).then_some(())
+    });
+
+    cluster.publish();
+
+    until("a link to the manager with the name", WITHIN, || (managers() == 2).then_some(()));
+}
