@@ -2,17 +2,19 @@
 
 use std::path::Path;
 
+use hyperscale_client::Api;
 use hyperscale_model::{JobId, Verdict};
 use hyperscale_plan::Plan;
 use hyperscale_report::{Comparison, Flaw, JobResult, Side, ThresholdView, Tolerance, plain};
 
-use crate::api::Api;
-use crate::args::OutputArgs;
-use crate::compare::{self, NO_EARLIER_RUN};
 use crate::console::{print, say};
 use crate::exit::{Exit, Failure};
-use crate::history;
-use crate::result_file::{self, Stored};
+use crate::flags::outputs::OutputArgs;
+use crate::gate::refused;
+use crate::result_file::Stored;
+use crate::{history, result_file};
+
+pub(crate) const NO_EARLIER_RUN: &str = "there is no earlier run of this test that completed";
 
 /// What the flags ask a run to be compared with.
 pub(crate) struct Baseline {
@@ -82,7 +84,8 @@ impl Baseline {
             }
             (None, Kept::Here) => self.compare_here(job)?,
             (None, Kept::At(api)) => {
-                compare::at_gate(api, None, job, self.tolerance).await?.ok_or(NO_EARLIER_RUN)
+                let compared = api.compare(None, job, self.tolerance).await;
+                compared.map_err(|error| refused(&error))?.ok_or(NO_EARLIER_RUN)
             }
         };
         let (doubt, comparison) = match found {

@@ -14,9 +14,10 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use hyperscale_outputs::without_login;
 
-use crate::args::Args;
+use crate::commands::Args;
 use crate::config::file::{File, Place};
-use crate::exit::{Exit, Failure, is_test};
+use crate::exit::{Exit, Failure};
+use crate::usage::is_test;
 
 /// What a setting holds, as a file writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

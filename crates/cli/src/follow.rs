@@ -2,23 +2,20 @@
 
 use std::time::Duration;
 
+use hyperscale_client::{Api, ApiError, Follower, Progress};
 use hyperscale_gate::JobView;
 use hyperscale_model::JobId;
 use hyperscale_report::{LiveView, count, duration, in_flight, job_time, live_rate, plain, share};
+use hyperscale_terminal::{Act, Command, Interrupt, Screen, State};
 use hyperscale_web::{Cancellation, Steering};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::api::{Api, ApiError, Events, News, refused};
 use crate::console::{Display, say};
 use crate::exit::Failure;
-use crate::terminal::{Act, Command, Interrupt, Screen, State};
+use crate::gate::refused;
+use crate::signals::Signals;
 
 /// How often a line is written where there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);
-/// How often gates are tried again when none serves the job, and for how long: another gate takes a
-/// job over within seconds.
-const RETRY_EVERY: Duration = Duration::from_millis(500);
-const RETRIES: u32 = 60;
 
 /// How often the screen is drawn at most, and the connection to a terminal is looked at.
 const DRAW_EVERY: Duration = Duration::from_millis(100);
@@ -42,61 +39,21 @@ pub(crate) async fn follow(
     unheard: Duration,
     interrupt: Interrupt,
 ) -> Result<Followed, Failure> {
-    let heard_by = tokio::time::Instant::now() + unheard;
     let mut signals = Signals::new()?;
     let mut shown = Shown::open(display, interrupt);
     let mut redraw = tokio::time::interval(DRAW_EVERY);
     redraw.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut last_event, mut failures, mut was_connected) = (0, 0, false);
-    let mut events: Option<Events> = None;
+    let mut follower = Follower::start(api.clone(), job, unheard);
     loop {
-        let stream = match &mut events {
-            Some(stream) => stream,
-            None => match api.events(job, last_event).await {
-                Ok(stream) => {
-                    was_connected = true;
-                    events.insert(stream)
-                }
-                // Nothing was lost yet: most probably the address is wrong.
-                Err(error @ ApiError::Unreachable { .. })
-                    if !was_connected && unheard.is_zero() =>
-                {
-                    return Err(refused(&error));
-                }
-                Err(error) if error.is_transient() && failures < RETRIES => {
-                    failures += 1;
-                    shown.trouble(&error.to_string());
-                    shown.redraw();
-                    tokio::time::sleep(RETRY_EVERY).await;
-                    continue;
-                }
-                Err(error) if error.is_unheard() && tokio::time::Instant::now() < heard_by => {
-                    tokio::time::sleep(RETRY_EVERY).await;
-                    continue;
-                }
-                Err(error) => return lost(&error),
-            },
-        };
         let command = tokio::select! {
-            news = stream.next() => {
-                match news {
-                    Ok(Some(News::Event(event))) => {
-                        failures = 0;
-                        last_event = event.id;
-                        shown.event(&event.text, event.at_ms);
-                    }
-                    Ok(Some(News::View(view))) => shown.view(*view),
-                    Ok(Some(News::Plan(_) | News::Window(_))) => {} // Not asked for.
-                    Ok(Some(News::End)) => return Ok(Followed::ToItsEnd),
-                    // The gate went away: another stream goes on after the last event.
-                    Ok(None) => events = None,
-                    Err(error) if error.is_transient() && failures < RETRIES => {
-                        failures += 1;
-                        shown.trouble(&error.to_string());
-                        events = None;
-                        tokio::time::sleep(RETRY_EVERY / 5).await;
-                    }
-                    Err(error) => return lost(&error),
+            progress = follower.next() => {
+                match progress {
+                    Progress::Event(event) => shown.event(&event.text, event.at_ms),
+                    Progress::View(view) => shown.view(*view),
+                    Progress::Trouble(error) => shown.trouble(&error.to_string()),
+                    Progress::End => return Ok(Followed::ToItsEnd),
+                    Progress::Lost(error) => return Ok(Followed::Lost(refused(&error))),
+                    Progress::Refused(error) => return Err(refused(&error)),
                 }
                 None
             }
@@ -123,11 +80,6 @@ pub(crate) async fn follow(
             shown.trouble(&text);
         }
     }
-}
-
-fn lost(error: &ApiError) -> Result<Followed, Failure> {
-    let failure = refused(error);
-    if error.is_transient() { Ok(Followed::Lost(failure)) } else { Err(failure) }
 }
 
 /// Asks for a stop. What went wrong on the way is told, not fatal: the stream of events will find
@@ -232,40 +184,6 @@ impl Shown {
         let Self::Screen { screen, state, is_dirty } = self else { return };
         if std::mem::take(is_dirty) && screen.show(state).is_err() {
             *self = Self::Lines(Lines::new(true, state.interrupt));
-        }
-    }
-}
-
-/// Waits for Ctrl-C, while somebody looks at a page.
-pub(crate) async fn until_stopped() -> Result<(), Failure> {
-    say("the page stays until Ctrl-C");
-    Signals::new()?.next().await;
-    Ok(())
-}
-
-pub(crate) struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-}
-
-impl Signals {
-    pub(crate) fn new() -> Result<Self, Failure> {
-        let listen =
-            |kind| signal(kind).map_err(|error| Failure::internal("cannot handle signals", &error));
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hangup: listen(SignalKind::hangup())?,
-        })
-    }
-
-    /// Waits for a signal that asks to stop.
-    pub(crate) async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
         }
     }
 }

@@ -2,11 +2,11 @@
 //! wait until it is gone.
 
 use hyperscale_node::JOINED;
+use hyperscale_terminal::Log;
 use tracing_subscriber::EnvFilter;
 
-use crate::args::LogArgs;
 use crate::exit::{Exit, Failure};
-use crate::terminal::Log;
+use crate::flags::global::LogArgs;
 
 /// A node that is started by hand also says when it has joined.
 pub(crate) fn start(args: &LogArgs, is_node: bool) -> Result<(), Failure> {

@@ -18,14 +18,16 @@ use tokio::task::LocalSet;
 use url::Url;
 
 use crate::exit::{Exit, Failure};
-use crate::ping;
 
 /// Maximum time for a connection, and again for its TLS handshake.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
+
 /// Maximum time to wait for a response. A test that allows its requests more than that starts without one.
 const WITHIN: Duration = Duration::from_secs(10);
+
 /// Load that lasts longer is worth a request of its own. The target of a short test counts what the test sends.
 const LONG: Duration = Duration::from_secs(10);
+
 /// How often a response is looked for: its body may have no end.
 const LOOK: Duration = Duration::from_millis(5);
 
@@ -46,7 +48,7 @@ pub(crate) async fn check(compiled: &Compiled) -> Result<(), Failure> {
     let is_here = matches!(ip, Some(Ok(ip)) if ip.is_loopback());
     let (what, hint) = match lost.outcome {
         Outcome::Tls => {
-            let hint = ping::tls_hint(why, compiled.plan.net.tls.insecure);
+            let hint = tls_hint(why, compiled.plan.net.tls.insecure);
             (format!("cannot open a TLS connection to {origin}"), hint)
         }
         _ => (format!("the target {origin} does not respond"), ""),
@@ -142,6 +144,18 @@ fn first(step: &Step) -> Option<&RequestStep> {
         | Action::Log(_)
         | Action::Set { .. }
         | Action::Record { .. } => None,
+    }
+}
+
+/// What to do about a TLS handshake that failed.
+pub(crate) fn tls_hint(why: &str, is_insecure: bool) -> &'static str {
+    // What servers of plain HTTP do to a handshake: they answer it, or hang up.
+    if ["InvalidContentType", "handshake eof"].iter().any(|sign| why.contains(sign)) {
+        "; if this port does not use TLS, try http://"
+    } else if is_insecure || !why.contains("certificate") {
+        ""
+    } else {
+        "; --insecure skips this check"
     }
 }
 

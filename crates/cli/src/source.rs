@@ -4,16 +4,14 @@ use std::io::Read as _;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use hyperscale_k6::Script;
+use hyperscale_loader::{LoadError, Test};
 use hyperscale_plan::{Load, Plan};
-use hyperscale_testfile::{
-    CompileOptions, Compiled, Diagnostic, Diagnostics, compile, is_k6_script, url_without_scheme,
-};
+use hyperscale_testfile::{Compiled, Diagnostic, Diagnostics, is_k6_script, url_without_scheme};
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::args::{LoadArgs, ScriptArgs, ScriptOptionArgs};
 use crate::exit::{Exit, Failure};
+use crate::flags::load::{LoadArgs, ScriptArgs, ScriptOptionArgs};
 use crate::k6;
 
 /// Larger test files are refused by the compiler with a message; nothing larger is even read.
@@ -289,7 +287,7 @@ fn ramp(args: &LoadArgs) -> Result<Option<Value>, Failure> {
     if let Some((other, _)) = others.iter().find(|(_, is_given)| *is_given) {
         return Err(invalid(format!("--stage and {other} exclude each other; use either")));
     }
-    let stages = k6::stages(&args.script.stages.join(",")).map_err(invalid)?;
+    let stages = hyperscale_k6::stages(&args.script.stages.join(",")).map_err(invalid)?;
     let stages = stages.as_array().into_iter().flatten();
     let stages = stages.map(|stage| json!({ "to": stage["target"], "over": stage["duration"] }));
     let start = args.vus.unwrap_or(0);
@@ -307,18 +305,6 @@ pub(crate) fn headers(texts: &[String]) -> Result<Vec<(String, String)>, Failure
         }
     };
     texts.iter().map(split).collect()
-}
-
-/// A compiled test, with what is left of its script.
-pub(crate) struct Test {
-    pub(crate) compiled: Compiled,
-    pub(crate) script: Option<Script>,
-}
-
-impl From<Compiled> for Test {
-    fn from(compiled: Compiled) -> Self {
-        Self { compiled, script: None }
-    }
 }
 
 /// The test that a command names.
@@ -346,7 +332,7 @@ pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
         let message = format!("there is no file {source}; did you mean {}?", similar.display());
         return Err(Failure::new(Exit::Invalid, message));
     }
-    if k6::is_script(source) {
+    if hyperscale_loader::is_script(source) {
         return script(source, None);
     }
     if path.extension().is_some_and(|extension| extension == "tar") {
@@ -523,34 +509,12 @@ fn compiled(
             }
         })
         .collect::<Result<Vec<_>, _>>()?;
-    let read_file = |path: &str, bytes_max: usize| -> Result<Vec<u8>, String> {
-        let file = std::fs::File::open(directory.join(path))
-            .map_err(|error| format!("{error}; paths are relative to the test file"))?;
-        let too_large = || format!("it has more than {bytes_max} bytes");
-        // Pipes and the files of /proc have no size, so reading is limited too.
-        let size = file.metadata().map_or(0, |metadata| metadata.len());
-        let size =
-            usize::try_from(size).ok().filter(|size| *size <= bytes_max).ok_or_else(too_large)?;
-        let mut bytes = Vec::with_capacity(size);
-        let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
-        file.take(limit).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-        if bytes.len() > bytes_max {
-            return Err(too_large());
+    hyperscale_loader::test_file(text, name, directory, &sets).map_err(|error| match &error {
+        LoadError::Invalid(errors) => refused(errors),
+        LoadError::Certificate(_) => {
+            Failure::new(Exit::Invalid, format!("the test is invalid\n\n{error}"))
         }
-        Ok(bytes)
-    };
-    let options = CompileOptions {
-        name,
-        sets: &sets,
-        environment: &|name| std::env::var(name).ok(),
-        read_file: &read_file,
-        read_script: &|path| k6::code(&directory.join(path)),
-    };
-    let compiled = compile(text, &options).map_err(|errors| refused(&errors))?;
-    hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets).map_err(
-        |error| Failure::new(Exit::Invalid, format!("the test is invalid\n\nerror: {error}")),
-    )?;
-    Ok(compiled)
+    })
 }
 
 #[cfg(test)]
@@ -558,7 +522,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::{Args, Command};
+    use crate::commands::{Args, Command};
 
     const TWO: &str = "target: http://127.0.0.1\nworkflows:\n  \
         login: { load: once, steps: [ { get: /a } ] }\n  \

@@ -98,7 +98,15 @@ fn texts_for_people_use_no_phrase_that_puzzles_them() {
     }
 
     // Doc comments of flags are their help.
-    complain(&root().join("crates/cli/src/args.rs"), |line| line, &mut complaints);
+    let cli = root().join("crates/cli/src");
+    let with_flags = [files(&cli.join("flags"), "rs"), files(&cli.join("commands"), "rs")].concat();
+    for source in with_flags.iter().chain([&cli.join("commands.rs")]) {
+        complain(
+            source,
+            |line| if line.starts_with("    /// ") { line } else { "" },
+            &mut complaints,
+        );
+    }
     let mut sources = files(&root().join("crates"), "rs");
     // Only developers read what the simulator and the benchmarks print.
     let is_internal = |path: &Path| {

@@ -8,10 +8,14 @@ mod bundle;
 mod inspect;
 mod load;
 mod options;
+mod outside;
+mod settings;
 mod summary;
 mod threshold;
 
 pub use hyperscale_script::{HttpAnswer, HttpOptions, HttpRequest};
 pub use inspect::Outside;
 pub use options::{CompileError, Script, ScriptOptions, code, compile};
+pub use outside::{fetch, send};
+pub use settings::{IGNORED_VARIABLES, dns, options_of_variables, secrets, stages};
 pub use summary::{Shown, SummaryOptions, export, handle_summary, text_summary};

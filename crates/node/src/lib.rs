@@ -9,6 +9,7 @@ mod checkpoints;
 mod clock;
 mod discovery;
 mod drive;
+mod exports;
 mod gate;
 pub mod gossip;
 mod keys;
@@ -57,6 +58,7 @@ use tracing::Instrument as _;
 
 pub use crate::clock::Clock;
 pub use crate::drive::NodeError;
+pub use crate::exports::export_all_jobs;
 pub use crate::gate::GateHandle;
 pub use crate::keys::{GossipKeys, KeyStep, change_keys};
 pub use crate::observe::{Count, Observer, Part, family_head, sample};

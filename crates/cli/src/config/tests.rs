@@ -151,7 +151,7 @@ fn cfg_03_a_flag_goes_before_a_variable_and_that_before_a_file() {
     assert_eq!(effective_of(&by_flag, "cluster").0, "flag");
     let (window, origin) = effective_of(&by_flag, "window");
     assert_eq!((window.as_str(), matches!(origin, Origin::File(_))), ("3s", true));
-    let crate::args::Command::Serve(args) = by_flag.args.command else { panic!("not serve") };
+    let crate::commands::Command::Serve(args) = by_flag.args.command else { panic!("not serve") };
     assert_eq!((args.node.cluster.as_str(), args.node.timers.window.as_secs()), ("flag", 3));
 }
 
@@ -340,7 +340,7 @@ fn flags_of_our_own_are_not_among_those_of_scripts() {
 #[test]
 fn a_port_alone_is_one_of_this_machine() {
     for flag in ["--listen=8081", "--port=8081", "--listen=:8081", "--listen=127.0.0.1:8081"] {
-        let crate::args::Command::Target(target) = parsed(&["target", flag], &[]).args.command
+        let crate::commands::Command::Target(target) = parsed(&["target", flag], &[]).args.command
         else {
             panic!("no target");
         };

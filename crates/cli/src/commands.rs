@@ -1,0 +1,165 @@
+//! All commands. Each has a file with its flags, and none uses another.
+
+mod baseline;
+mod cancel;
+mod cert;
+mod cluster;
+mod compare;
+mod completions;
+mod demo;
+mod history;
+mod jobs;
+mod new;
+mod nodes;
+mod ping;
+mod plan;
+mod playground;
+mod reference;
+mod results;
+pub(crate) mod run;
+mod schema;
+mod serve;
+mod status;
+mod submit;
+mod target;
+mod validate;
+mod watch;
+
+use clap::{CommandFactory as _, Parser, Subcommand};
+use hyperscale_model::Role;
+
+use crate::exit::{EXIT_CODES, Exit, Failure};
+use crate::flags::gate::{JobArgs, ListArgs, WatchArgs};
+use crate::flags::global::{ConfigArgs, LogArgs};
+
+/// Distributed load testing: the same test on a laptop or across continents.
+#[derive(Debug, Parser)]
+#[command(name = "hyperscale", version, propagate_version = true, after_long_help = EXIT_CODES)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    pub(crate) log: LogArgs,
+    #[command(flatten)]
+    pub(crate) config: ConfigArgs,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Run a test on this machine
+    Run(Box<run::RunArgs>),
+    /// Run a demo test against a built-in shop
+    Demo(demo::DemoArgs),
+    /// Start a fast HTTP server to test against; it counts its requests
+    Target(target::TargetArgs),
+    /// Start a gate, a manager and a worker in one process
+    Serve(Box<serve::ServeArgs>),
+    /// Start a gate: it accepts jobs and distributes them to datacenters
+    Gate(Box<serve::NodeArgs>),
+    /// Start a manager: it assigns the work of a datacenter to workers
+    Manager(Box<serve::NodeArgs>),
+    /// Start a worker: it sends the load
+    Worker(Box<serve::NodeArgs>),
+    /// Create the certificates for a cluster
+    #[command(subcommand)]
+    Cert(cert::CertCommand),
+    /// Submit a test to a gate
+    Submit(Box<submit::SubmitArgs>),
+    /// List the jobs of a gate
+    Jobs(jobs::JobsArgs),
+    /// Show the status of a job
+    Status(JobArgs),
+    /// Watch a job as it runs; Ctrl-C stops watching, not the job
+    #[command(after_help = "Examples:
+  hyperscale watch job_01m8a17v99eebbzvsdzyjrxshv
+  hyperscale watch job_01m8a17v99eebbzvsdzyjrxshv --out html=report.html")]
+    Watch(WatchArgs),
+    /// Cancel a job, or one of its workflows
+    Cancel(cancel::CancelArgs),
+    /// List the tests that ran on this machine, kept for 30 days and up to 10 GiB
+    History(history::HistoryArgs),
+    /// Show the results of a finished job, on this machine or on a gate
+    #[command(after_help = "Examples:
+  hyperscale results job_01m8a17v99eebbzvsdzyjrxshv
+  hyperscale results job_01m8a17v99eebbzvsdzyjrxshv --out html=report.html --out junit=report.xml")]
+    Results(WatchArgs),
+    /// Compare two runs: changes beyond normal run-to-run variation
+    Compare(compare::CompareArgs),
+    /// Choose the run with which later runs of its test are compared
+    Baseline(baseline::BaselineArgs),
+    /// Check test files without running them
+    Validate(validate::ValidateArgs),
+    /// List the nodes of a cluster
+    #[command(after_help = "Examples:
+  hyperscale nodes --gate 10.0.0.5:7780
+  hyperscale nodes --output json")]
+    Nodes(ListArgs),
+    /// Show and change the state of a cluster: gates, datacenters, job owners
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  hyperscale cluster status --gate 10.0.0.5:7780,10.0.1.5:7780
+  hyperscale cluster status --output json"
+    )]
+    Cluster(cluster::ClusterCommand),
+    /// Print the reference of test files, or one topic
+    Reference(reference::ReferenceArgs),
+    /// Print the JSON Schema of test files
+    #[command(after_help = "Examples:
+  hyperscale schema > hyperscale.schema.json")]
+    Schema,
+    /// Create a test file from a template
+    New(new::NewArgs),
+    /// Show what a test would do, without running it
+    Plan(Box<plan::PlanArgs>),
+    /// Send one request and show its response and timings
+    Ping(ping::PingArgs),
+    /// Start a whole cluster on this machine and inject faults
+    Playground(Box<playground::PlaygroundArgs>),
+    /// Generate shell completions
+    Completions(completions::CompletionsArgs),
+}
+
+impl Command {
+    /// Carries it out.
+    pub(crate) fn run(self) -> Result<Exit, Failure> {
+        match self {
+            Self::Run(run) => block_on(run::run(run)),
+            Self::Demo(demo) => block_on(demo::demo(demo)),
+            Self::Serve(args) => block_on(serve::serve(args)),
+            Self::Gate(args) => block_on(serve::node(&args, &[Role::Gate])),
+            Self::Manager(args) => block_on(serve::node(&args, &[Role::Manager])),
+            Self::Worker(args) => block_on(serve::node(&args, &[Role::Worker])),
+            Self::Cert(args) => cert::cert(args),
+            Self::Submit(args) => block_on(submit::submit(args)),
+            Self::Jobs(args) => block_on(jobs::jobs(args)),
+            Self::Status(args) => block_on(status::status(args)),
+            Self::Watch(args) => block_on(watch::watch(args)),
+            Self::Cluster(cluster::ClusterCommand::Status(args)) => block_on(cluster::status(args)),
+            Self::Cluster(cluster::ClusterCommand::Remove(args)) => block_on(cluster::remove(args)),
+            Self::Cluster(cluster::ClusterCommand::Drain(args)) => block_on(cluster::drain(args)),
+            Self::Cluster(cluster::ClusterCommand::Keys(command)) => cluster::keys(command),
+            Self::Nodes(args) => block_on(nodes::nodes(args)),
+            Self::Cancel(args) => block_on(cancel::cancel(args)),
+            Self::History(args) => block_on(history::history(args)),
+            Self::Baseline(args) => block_on(baseline::baseline(args)),
+            Self::Results(args) => block_on(results::results(args)),
+            Self::Compare(args) => block_on(compare::compare(args)),
+            Self::Target(target) => target::serve(target),
+            Self::Validate(validate) => validate::validate(&validate),
+            Self::Schema => schema::schema(),
+            Self::Reference(args) => reference::reference(&args),
+            Self::New(args) => new::new(&args),
+            Self::Plan(args) => plan::plan(&args),
+            Self::Ping(args) => block_on(ping::ping(args)),
+            Self::Playground(args) => block_on(playground::playground(*args)),
+            Self::Completions(args) => completions::completions(&args, Args::command()),
+        }
+    }
+}
+
+fn block_on(work: impl Future<Output = Result<Exit, Failure>>) -> Result<Exit, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::internal("cannot start the runtime", &error))?;
+    runtime.block_on(work)
+}

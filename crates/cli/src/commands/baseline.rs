@@ -1,0 +1,52 @@
+//! `hyperscale baseline`: chooses the run with which later ones are compared.
+
+use hyperscale_history::Run;
+use hyperscale_model::WallTime;
+use hyperscale_report::{Mark, Remark, plain};
+
+use crate::console::say;
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::GateArgs;
+use crate::gate::refused;
+use crate::{gate, history};
+
+/// Flags of `baseline`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale baseline last
+  hyperscale run test.yaml --baseline")]
+pub(crate) struct BaselineArgs {
+    /// Job ID, or `last` for the last run on this machine
+    pub(crate) job: String,
+    #[command(flatten)]
+    pub(crate) gate: GateArgs,
+}
+
+/// `hyperscale baseline`.
+pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
+    let job = history::named(&args.job, &args.gate).await?;
+    let history = history::known()?;
+    let run = history.as_ref().map(|history| history.run(job)).transpose();
+    let run = run.map_err(|error| history::unreadable(&error))?.flatten();
+    let (name, place) = match (history, run) {
+        (Some(history), Some(Run { name, .. })) => {
+            let what = Remark::Baseline { name: name.clone() };
+            let mark = Mark { job, by: "local".into(), at: now(), what };
+            history.mark(&mark).map_err(|error| history::unreadable(&error))?;
+            (name, "on this machine")
+        }
+        _ => {
+            let api = gate::api(&args.gate);
+            let path = format!("/jobs/{job}/baseline");
+            let run: Run =
+                api.post(&path, &serde_json::json!({})).await.map_err(|error| refused(&error))?;
+            (run.name, "in this cluster")
+        }
+    };
+    say(&plain(&format!("runs of {name} {place} are compared with {job} from now on")));
+    Ok(Exit::Passed)
+}
+
+fn now() -> WallTime {
+    hyperscale_node::Clock::start().wall_at_zero()
+}

@@ -1,0 +1,88 @@
+//! `hyperscale cert`: the certificates of a cluster.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Subcommand;
+use hyperscale_model::Role;
+use hyperscale_node::{make_authority, make_node, revoke};
+
+use crate::exit::{Exit, Failure};
+use crate::nodes::{announce, failed, role};
+
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+
+/// What `cert` makes.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  hyperscale cert init --out ca --cluster blue
+  hyperscale cert node --ca ca --out eu-1 --roles manager,worker --datacenter eu --cluster blue
+  hyperscale cert revoke --ca ca eu-1/node.pem")]
+pub(crate) enum CertCommand {
+    /// Create the certificate authority of a cluster
+    Init {
+        /// Directory to write to
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Name of the cluster
+        #[arg(long, default_value = "hyperscale", env = "HYPERSCALE_CLUSTER")]
+        cluster: String,
+    },
+    /// Create a certificate for a node
+    Node {
+        /// Directory of the certificate authority
+        #[arg(long, value_name = "DIR")]
+        ca: PathBuf,
+        /// Directory to write to
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Roles that the node may have: gate, manager, worker
+        #[arg(long, value_name = "ROLES", value_delimiter = ',', required = true,
+              value_parser = ["gate", "manager", "worker"])]
+        roles: Vec<String>,
+        /// Datacenter of the node
+        #[arg(long, default_value = "local", env = "HYPERSCALE_DATACENTER")]
+        datacenter: String,
+        /// Name of the cluster
+        #[arg(long, default_value = "hyperscale", env = "HYPERSCALE_CLUSTER")]
+        cluster: String,
+        /// Validity in days
+        #[arg(long, default_value_t = 3650, value_parser = clap::value_parser!(u32).range(..=36500))]
+        days: u32,
+    },
+    /// Revoke a node's certificate: add it to the file `revoked` of the authority
+    Revoke {
+        /// Directory of the certificate authority
+        #[arg(long, value_name = "DIR")]
+        ca: PathBuf,
+        /// The certificate: `node.pem` of a node
+        #[arg(value_name = "FILE")]
+        certificate: PathBuf,
+    },
+}
+
+pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
+    let written: PathBuf = match command {
+        CertCommand::Init { out, cluster } => {
+            make_authority(&out, &cluster).map_err(|error| failed(&error))?;
+            out
+        }
+        CertCommand::Node { ca, out, roles, datacenter, cluster, days } => {
+            let roles: Vec<Role> = roles.iter().filter_map(|name| role(name)).collect();
+            let valid = DAY * days;
+            make_node(&ca, &out, &cluster, &datacenter, &roles, valid)
+                .map_err(|error| failed(&error))?;
+            out
+        }
+        CertCommand::Revoke { ca, certificate } => {
+            let path = revoke(&ca, &certificate).map_err(|error| failed(&error))?;
+            announce(
+                "copy this file beside the certificates of all other nodes; links that are up \
+                      stay until they break",
+            );
+            path
+        }
+    };
+    announce(&format!("written to {}", written.display()));
+    Ok(Exit::Passed)
+}

@@ -1,0 +1,360 @@
+//! `hyperscale cluster`: how it is, and what is done about nodes that are lost.
+
+mod keys;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Subcommand;
+use hyperscale_gate::{ClusterView, GateView, LedDatacenterView, NodeView, Standing};
+use hyperscale_model::{DatacenterHealth, Fence, NodeId};
+use hyperscale_report::{count, many, plain};
+use hyperscale_web::NodeRef;
+
+use crate::console::{print, print_json};
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::ListArgs;
+use crate::flags::values;
+use crate::gate;
+use crate::gate::refused;
+
+/// Live jobs that are named of each owner.
+const JOBS_SHOWN: usize = 5;
+
+/// How long the removal of a node may take once it is decided.
+const REMOVAL_WITHIN: Duration = Duration::from_secs(30);
+
+/// How often somebody looks whether it has happened.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// How often a node is asked to leave that is still there: the word may be lost.
+const ASK_EVERY: Duration = Duration::from_secs(5);
+
+/// Subcommands of `cluster`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Show the gates and datacenters, and whether they have a quorum
+    Status(ListArgs),
+    /// Remove a permanently lost gate or manager from the voters, so that a spare replaces it
+    Remove(RemoveArgs),
+    /// Drain a node: it hands over its work and leaves; waits until it is gone
+    Drain(DrainArgs),
+    /// Rotate the gossip key in certificate directories, while nodes run
+    #[command(subcommand)]
+    Keys(keys::KeysCommand),
+}
+
+/// Flags of `cluster drain`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+EXAMPLES:
+  hyperscale cluster drain node_51f0c2a9be8d7763
+  hyperscale cluster drain node_51f0c2a9be8d7763 --within 5m --gate 10.0.0.5:7780")]
+pub(crate) struct DrainArgs {
+    /// Node ID, as `hyperscale nodes` shows it
+    pub(crate) node: NodeId,
+    /// Maximum time to wait
+    #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = values::duration)]
+    pub(crate) within: Duration,
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
+}
+
+/// Flags of `cluster remove`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+EXAMPLES:
+  hyperscale cluster remove node_51f0c2a9be8d7763
+  hyperscale cluster remove node_51f0c2a9be8d7763 --gate 10.0.0.5:7780")]
+pub(crate) struct RemoveArgs {
+    /// Node ID, as `hyperscale nodes` shows it
+    pub(crate) node: NodeId,
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
+}
+
+pub(crate) use keys::keys;
+
+pub(crate) async fn status(args: ListArgs) -> Result<Exit, Failure> {
+    let view: ClusterView =
+        gate::api(&args.gate).get("/cluster").await.map_err(|error| refused(&error))?;
+    if args.output == "json" {
+        print_json(&view)?;
+    } else {
+        print(&text(&view))?;
+    }
+    Ok(Exit::Passed)
+}
+
+/// Removes a node, and waits until it votes no more.
+pub(crate) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
+    let RemoveArgs { node, list } = args;
+    let api = gate::api(&list.gate);
+    let asked: Result<NodeRef, _> = api.post("/cluster/remove", &NodeRef { node }).await;
+    asked.map_err(|error| refused(&error))?;
+    let until = tokio::time::Instant::now() + REMOVAL_WITHIN;
+    loop {
+        let view: ClusterView = api.get("/cluster").await.map_err(|error| refused(&error))?;
+        let is_out = !voters(&view).any(|(_, voter)| voter == node);
+        if is_out || tokio::time::Instant::now() >= until {
+            if list.output == "json" {
+                print_json(&view)?;
+            } else if is_out {
+                print(&format!("removed {node}; remaining voters: {}", electorates(&view)))?;
+                let of_two: Vec<&str> = (voters_of(&view).iter())
+                    .filter(|(_, count)| **count == 2)
+                    .map(|(name, _)| *name)
+                    .collect();
+                if !of_two.is_empty() {
+                    print(&format!(
+                        "two voters are left, and both are needed ({}): start a replacement, and \
+                         stop no other node before `hyperscale cluster status` shows three voters",
+                        of_two.join(", ")
+                    ))?;
+                }
+            } else {
+                print(&format!(
+                    "{node} still votes: it is removed once a majority of the other voters is \
+                     reachable; see `hyperscale cluster status`"
+                ))?;
+            }
+            return Ok(if is_out { Exit::Passed } else { Exit::Refused });
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Asks a node to leave, and waits until nobody sees it any more.
+pub(crate) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
+    let DrainArgs { node, within, list } = args;
+    let api = gate::api(&list.gate);
+    let until = tokio::time::Instant::now() + within;
+    let mut next_ask = tokio::time::Instant::now();
+    let mut was_asked = false;
+    loop {
+        let now = tokio::time::Instant::now();
+        let nodes: Result<Vec<NodeView>, _> = api.get("/nodes").await;
+        let is_there = match &nodes {
+            Ok(nodes) => nodes.iter().any(|view| view.node == node),
+            // The gate that answered may be the one that has left.
+            Err(_) if was_asked => false,
+            Err(error) => return Err(refused(error)),
+        };
+        if was_asked && !is_there {
+            print(&format!("{node} has left"))?;
+            return Ok(Exit::Passed);
+        }
+        if now >= until {
+            print(&format!("{node} has not left yet"))?;
+            return Ok(Exit::Refused);
+        }
+        if now >= next_ask {
+            let asked: Result<NodeRef, _> = api.post("/cluster/drain", &NodeRef { node }).await;
+            match asked {
+                Ok(NodeRef { .. }) => (was_asked, next_ask) = (true, now + ASK_EVERY),
+                Err(_) if was_asked => next_ask = now + ASK_EVERY,
+                Err(error) => return Err(refused(&error)),
+            }
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// All that vote: gates, and the managers of each datacenter.
+fn voters(view: &ClusterView) -> impl Iterator<Item = (&str, NodeId)> {
+    let gates = view.gates.iter().filter(|gate| gate.votes).map(|gate| ("gates", gate.node));
+    let managers = view.datacenters.iter().flat_map(|datacenter| {
+        let name = datacenter.view.datacenter.as_str();
+        datacenter.voters.iter().map(move |manager| (name, *manager))
+    });
+    gates.chain(managers)
+}
+
+/// How many vote: gates, and managers of each datacenter.
+fn voters_of(view: &ClusterView) -> BTreeMap<&str, usize> {
+    let mut all: BTreeMap<&str, usize> = BTreeMap::new();
+    for (electorate, _) in voters(view) {
+        *all.entry(electorate).or_default() += 1;
+    }
+    all
+}
+
+fn electorates(view: &ClusterView) -> String {
+    let all: Vec<String> =
+        voters_of(view).iter().map(|(name, count)| format!("{name} {count}")).collect();
+    all.join(", ")
+}
+
+/// What matters first: whether anything can be decided, then who is there, then who does what.
+fn text(view: &ClusterView) -> String {
+    let quorum = &view.quorum;
+    let mut lines = vec![match &quorum.why {
+        None => format!(
+            "quorum: {} of {} gates reachable, {} needed",
+            quorum.reached, quorum.voters, quorum.needed
+        ),
+        Some(why) => format!("NO QUORUM at {}: {why}", named(view, view.gate)),
+    }];
+    lines.push(String::new());
+    lines.extend(view.gates.iter().map(|gate| gate_line(gate, view)));
+    lines.push(String::new());
+    lines.extend(view.datacenters.iter().map(|known| datacenter_line(known, view)));
+    if view.datacenters.is_empty() {
+        lines.push("no datacenter is connected".to_owned());
+    }
+    if !view.owners.is_empty() {
+        lines.push(String::new());
+    }
+    for owner in &view.owners {
+        let shown = owner.live.iter().take(JOBS_SHOWN).map(|job| format!(" {job}"));
+        let more = match owner.live.len().saturating_sub(JOBS_SHOWN) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let live = owner.live.len();
+        let jobs: String = shown.collect();
+        let gate = named(view, owner.gate);
+        lines.push(format!("{gate}  {live} running, {} ended{jobs}{more}", owner.ended));
+    }
+    lines.iter().map(|line| plain(line)).collect::<Vec<_>>().join("\n")
+}
+
+/// A node's ID with its name, if it has one: commands take the ID.
+fn named(view: &ClusterView, node: NodeId) -> String {
+    match view.names.get(&node) {
+        Some(name) => format!("{node} ({name})"),
+        None => node.to_string(),
+    }
+}
+
+fn gate_line(gate: &GateView, view: &ClusterView) -> String {
+    let reached = match (gate.node == view.gate, gate.is_reached) {
+        (true, _) => "this gate",
+        (false, true) => "reachable",
+        (false, false) => "unreachable",
+    };
+    let part = match (gate.has_session, gate.leads, gate.votes) {
+        (true, true, _) => "active, leader",
+        (true, false, _) => "active",
+        (false, _, true) => "inactive",
+        (false, _, false) => "spare",
+    };
+    let GateView { node, name, software, .. } = gate;
+    format!("{node}  {name:<12} gate  {reached:<13} {part:<18} {software}").trim_end().to_owned()
+}
+
+fn datacenter_line(known: &LedDatacenterView, view_of: &ClusterView) -> String {
+    let LedDatacenterView { view, leader, fence, standing, heard_ms_ago, voters } = known;
+    let leader = match (leader, fence) {
+        (Some(leader), Some(Fence(fence))) => {
+            format!("led by {}, fence {fence}", named(view_of, *leader))
+        }
+        _ => "no leader".to_owned(),
+    };
+    let heard = match heard_ms_ago / 1_000 {
+        0 => "last contact now".to_owned(),
+        seconds => format!("last contact {} s ago", count(seconds)),
+    };
+    let stale = if view.is_fresh { "" } else { "  NO NEW WORK" };
+    let standing = match standing {
+        Standing::Unknown | Standing::Reachable => "",
+        Standing::Recovering => "  recovering",
+        Standing::Flapping => "  FLAPPING",
+        Standing::Suspected => "  NOT RESPONDING",
+        Standing::Unreachable => "  UNREACHABLE",
+    };
+    let health = match (view.health, &view.reason) {
+        (DatacenterHealth::Healthy, _) | (_, None) => String::new(),
+        (health, Some(reason)) => format!("  {}: {reason}", health.as_str()),
+    };
+    format!(
+        "{:<16} {leader}  {}, {}, {} of {} cores free  {heard}{standing}{stale}{health}",
+        view.datacenter.as_str(),
+        many(voters.len() as u64, "voting manager"),
+        many(u64::from(view.workers), "worker"),
+        view.free_cores,
+        view.cores,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use hyperscale_gate::{DatacenterView, OwnerView, QuorumView};
+    use hyperscale_model::{DatacenterId, JobId, NodeId};
+
+    use super::*;
+
+    fn view(why: Option<&str>) -> ClusterView {
+        let gate = |node, is_reached| GateView {
+            node: NodeId(node),
+            has_session: true,
+            votes: true,
+            leads: node == 1,
+            is_reached,
+            software: "0.1.0".to_owned(),
+            name: format!("gate-{}", node - 1),
+        };
+        ClusterView {
+            gate: NodeId(1),
+            gates: vec![gate(1, true), gate(2, why.is_none())],
+            quorum: QuorumView {
+                voters: 3,
+                needed: 2,
+                reached: if why.is_none() { 2 } else { 1 },
+                can_decide: why.is_none(),
+                why: why.map(str::to_owned),
+            },
+            datacenters: vec![LedDatacenterView {
+                view: DatacenterView {
+                    datacenter: DatacenterId::from("eu"),
+                    is_fresh: why.is_none(),
+                    workers: 2,
+                    cores: 4,
+                    free_cores: 3,
+                    health: DatacenterHealth::Degraded,
+                    reason: Some("2 of 3 workers are silent".to_owned()),
+                },
+                leader: Some(NodeId(9)),
+                fence: Some(Fence(7)),
+                standing: Standing::Suspected,
+                heard_ms_ago: 12_345,
+                voters: BTreeSet::from([NodeId(9)]),
+            }],
+            owners: vec![OwnerView {
+                gate: NodeId(2),
+                live: (0..7).map(|n| JobId::from_parts(n, 0)).collect(),
+                ended: 3,
+            }],
+            names: BTreeMap::from([(NodeId(1), "gate-0".to_owned())]),
+            removed: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_decides_shows_who_does_what() {
+        let text = text(&view(None));
+
+        assert!(text.starts_with("quorum: 2 of 3 gates reachable, 2 needed\n"), "{text}");
+        assert!(
+            text.contains("node_0000000000000001  gate-0       gate  this gate     active, leader")
+        );
+        assert!(text.contains("eu               led by node_0000000000000009, fence 7"), "{text}");
+        assert!(text.contains("1 voting manager, 2 workers, 3 of 4 cores free"), "{text}");
+        assert!(
+            text.contains("3 of 4 cores free  last contact 12 s ago  NOT RESPONDING"),
+            "{text}"
+        );
+        assert!(text.contains("7 running, 3 ended job_") && text.ends_with("and 2 more"), "{text}");
+    }
+
+    #[test]
+    fn without_a_quorum_the_first_line_says_so_and_why() {
+        let text = text(&view(Some("2 of 3 gates are out of reach")));
+
+        let first = "NO QUORUM at node_0000000000000001 (gate-0): 2 of 3 gates are out of reach\n";
+        assert!(text.starts_with(first), "{text}");
+        assert!(text.contains("unreachable   active") && text.contains("NO NEW WORK"), "{text}");
+    }
+}

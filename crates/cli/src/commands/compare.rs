@@ -1,0 +1,109 @@
+//! `hyperscale compare`: two runs, and what changed between them.
+
+use std::path::Path;
+
+use hyperscale_model::JobId;
+use hyperscale_report::{Comparison, Tolerance, plain};
+
+use crate::baseline::NO_EARLIER_RUN;
+use crate::console::{print, print_json};
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::GateArgs;
+use crate::gate::refused;
+use crate::result_file::Stored;
+use crate::{gate, history, result_file};
+
+/// Flags of `compare`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale compare
+  hyperscale compare job_01m8a17v99eebbzvsdzyjrxshv last --check
+  hyperscale compare main.json branch.json --tolerance 10% --check")]
+pub(crate) struct CompareArgs {
+    /// Job ID or result file of the first run [default: the baseline of the second one's test, or the run before it]
+    pub(crate) before: Option<String>,
+    /// Job ID or result file of the second run [default: the last run on this machine]
+    pub(crate) after: Option<String>,
+    /// End with exit code 99 if something got worse
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// Share by which a latency may grow, such as 10%. With it or a file, end with exit code 115 if the comparison
+    /// cannot tell [default: 5% to 10%, depending on the noise]
+    #[arg(long, value_name = "SHARE")]
+    pub(crate) tolerance: Option<Tolerance>,
+    /// Output format: text or json
+    #[arg(long, default_value = "text", value_parser = ["text", "json"])]
+    pub(crate) output: String,
+    #[command(flatten)]
+    pub(crate) gate: GateArgs,
+}
+
+pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
+    let (before, after) = (args.before.as_deref(), args.after.as_deref().unwrap_or("last"));
+    let with_file = before.filter(|before| is_file(before) || is_file(after));
+    let is_strict = with_file.is_some() || args.tolerance.is_some();
+    let comparison = match with_file {
+        Some(before) => {
+            let (before, after) =
+                (stored(before, &args.gate).await?, stored(after, &args.gate).await?);
+            hyperscale_report::compare(before.side(), after.side(), args.tolerance, &[])
+        }
+        None => of_jobs(before, after, &args).await?.ok_or_else(|| match before {
+            None if is_strict => Failure::new(Exit::Inconclusive, NO_EARLIER_RUN),
+            _ => Failure::new(
+                Exit::Invalid,
+                "there are no two runs of the same test; specify job IDs",
+            ),
+        })?,
+    };
+    if args.output == "json" {
+        print_json(&comparison)?;
+    } else {
+        comparison.in_words().lines().try_for_each(|line| print(&plain(line)))?;
+    }
+    Ok(match comparison {
+        Comparison { is_worse: true, .. } if args.check => Exit::Broken,
+        Comparison { inconclusive: Some(_), .. } if is_strict => Exit::Inconclusive,
+        _ => Exit::Passed,
+    })
+}
+
+/// A word that names no file and looks like none is a mistyped job ID.
+fn is_file(argument: &str) -> bool {
+    let is_job = argument == "last" || argument.parse::<JobId>().is_ok();
+    !is_job && (argument.contains(['.', '/']) || Path::new(argument).exists())
+}
+
+/// A run from a file, the history of this machine, or a gate.
+async fn stored(argument: &str, gate: &GateArgs) -> Result<Stored, Failure> {
+    if is_file(argument) {
+        return result_file::read(Path::new(argument));
+    }
+    let job = history::named(argument, gate).await?;
+    let result = match history::result(job)? {
+        Some(result) => result,
+        None => gate::api(gate).results(job).await.map_err(|error| refused(&error))?,
+    };
+    Ok(Stored::Result(result.into()))
+}
+
+async fn of_jobs(
+    before: Option<&str>,
+    after: &str,
+    args: &CompareArgs,
+) -> Result<Option<Comparison>, Failure> {
+    let after = history::named(after, &args.gate).await?;
+    let before = match before {
+        Some(before) => Some(history::named(before, &args.gate).await?),
+        None => None,
+    };
+    match history::with_run(after)? {
+        Some(history) => history
+            .compare(before, after, args.tolerance)
+            .map_err(|error| history::unreadable(&error)),
+        None => {
+            let compared = gate::api(&args.gate).compare(before, after, args.tolerance).await;
+            compared.map_err(|error| refused(&error))
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! `hyperscale demo`: an ordinary test file against the shop of the built-in target.
+
+use hyperscale_loader::Test;
+use hyperscale_target::Target;
+use hyperscale_testfile::{CompileOptions, Compiled, compile};
+
+use crate::baseline::Baseline;
+use crate::console::{print, say};
+use crate::exit::{Exit, Failure};
+use crate::flags::load::LoadArgs;
+use crate::flags::outputs::OutputArgs;
+use crate::flags::values;
+use crate::{output, runner};
+
+const TEST: &str = include_str!("../../../../examples/demo.yaml");
+
+/// Flags of `demo`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale demo
+  hyperscale demo --duration 5s --out html=demo.html
+  hyperscale demo --print > shop.yaml")]
+pub(crate) struct DemoArgs {
+    /// Duration of the test
+    #[arg(long, short = 'd', value_name = "DURATION", default_value = "20s", value_parser = values::duration_text)]
+    pub(crate) duration: String,
+    /// Print the demo's test file instead of running it
+    #[arg(long, conflicts_with_all = ["duration", "outs", "baseline", "tolerance"])]
+    pub(crate) print: bool,
+    #[command(flatten)]
+    pub(crate) outputs: OutputArgs,
+}
+
+pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
+    if args.print {
+        return print(TEST.trim_end()).map(|()| Exit::Passed);
+    }
+    if !args.outputs.outs.iter().any(|out| out.starts_with("html=")) {
+        args.outputs.outs.push("html=hyperscale-demo.html".to_owned());
+    }
+    let outs = output::parse(&args.outputs.outs)?;
+    let cannot =
+        |error: std::io::Error| Failure::caused(Exit::Io, "cannot start the demo server", &error);
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
+    let target = Target::bind(address, None).await.map_err(cannot)?;
+    let url = format!("http://{}", target.address().map_err(cannot)?);
+    let test = Test::from(compiled(&url, args.duration)?);
+    let counts = target.handle();
+    tokio::spawn(target.serve());
+    say(&format!("target at {url}"));
+
+    let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+    let exit =
+        runner::run(baseline, test, &LoadArgs::default(), &args.outputs, &outs, false).await?;
+
+    say(&format!("the target counted {} requests", counts.stats().requests));
+    say("to start a test of your own from this one: hyperscale demo --print > shop.yaml");
+    Ok(exit)
+}
+
+fn compiled(url: &str, duration: String) -> Result<Compiled, Failure> {
+    let sets = [
+        ("target".to_owned(), url.to_owned()),
+        ("workflows.customer.load.duration".to_owned(), duration),
+    ];
+    let options = CompileOptions {
+        name: "demo.yaml",
+        sets: &sets,
+        environment: &|_| None,
+        read_file: &|_, _| Err("the demo has no other files".to_owned()),
+        read_script: &|_| Err("the demo has no scripts".to_owned()),
+    };
+    compile(TEST.as_bytes(), &options)
+        .map_err(|errors| Failure::new(Exit::Invalid, format!("the test is invalid\n\n{errors}")))
+}

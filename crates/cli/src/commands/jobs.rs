@@ -1,0 +1,134 @@
+//! `hyperscale jobs`: lists the jobs of a gate, and steers their load.
+
+use hyperscale_gate::JobView;
+use hyperscale_model::WallTime;
+use hyperscale_web::Steering;
+
+use crate::console::{print, print_json, say};
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::{JobArgs, ListArgs};
+use crate::gate::refused;
+use crate::{gate, job_line};
+
+/// So many jobs that have ended are listed.
+const ENDED_SHOWN: usize = 20;
+
+/// Flags of `jobs`.
+#[derive(Debug, clap::Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Examples:
+  hyperscale jobs --gate 10.0.0.5:7780
+  hyperscale jobs --all --output json"
+)]
+pub(crate) struct JobsArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<JobsCommand>,
+    /// List all jobs, not only running ones and the last 20 that ended; JSON output always has all
+    #[arg(long)]
+    pub(crate) all: bool,
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
+}
+
+/// Subcommands of `jobs`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum JobsCommand {
+    /// Pause a job: running iterations finish, no new ones start, the timer stops
+    Pause(JobArgs),
+    /// Resume a paused job
+    Resume(JobArgs),
+    /// Scale the load of a running job, up to the maximum in its test
+    Scale(ScaleArgs),
+}
+
+/// Flags of `jobs scale`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale jobs scale job_01m8a17v99eebbzvsdzyjrxshv browse=50
+  hyperscale jobs scale job_01m8a17v99eebbzvsdzyjrxshv browse=200/s buy=40%")]
+pub(crate) struct ScaleArgs {
+    /// Job ID
+    pub(crate) job: String,
+    /// Load for each workflow: VUs such as 50, a rate such as 200/s, or a share such as 40%
+    #[arg(required = true, value_name = "WORKFLOW=AMOUNT")]
+    pub(crate) scales: Vec<String>,
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
+}
+
+pub(crate) async fn jobs(args: JobsArgs) -> Result<Exit, Failure> {
+    let paused = |pause| Steering { pause: Some(pause), ..Steering::default() };
+    match args.command {
+        None => list(args.list, args.all).await,
+        Some(JobsCommand::Pause(JobArgs { job, list })) => steer(&list, &job, paused(true)).await,
+        Some(JobsCommand::Resume(JobArgs { job, list })) => steer(&list, &job, paused(false)).await,
+        Some(JobsCommand::Scale(ScaleArgs { job, scales, list })) => {
+            let scale = scales.iter().map(|scale| {
+                let pair = scale.rsplit_once('=').filter(|(workflow, _)| !workflow.is_empty());
+                let (workflow, amount) = pair.ok_or_else(|| {
+                    let message = format!("invalid amount `{scale}`; expected WORKFLOW=AMOUNT");
+                    Failure::new(Exit::Invalid, &message)
+                })?;
+                Ok((workflow.to_owned(), amount.to_owned()))
+            });
+            let scale = scale.collect::<Result<_, Failure>>()?;
+            steer(&list, &job, Steering { scale, ..Steering::default() }).await
+        }
+    }
+}
+
+async fn steer(args: &ListArgs, job: &str, steering: Steering) -> Result<Exit, Failure> {
+    let path = format!("/jobs/{}/steer", gate::job_id(job)?);
+    let job: JobView =
+        gate::api(&args.gate).post(&path, &steering).await.map_err(|error| refused(&error))?;
+    job_line::show(&job, &args.output)
+}
+
+/// Those that live, and the newest of those that have ended.
+fn without_old(mut jobs: Vec<JobView>) -> Vec<JobView> {
+    let mut ended: Vec<WallTime> = jobs.iter().filter_map(|job| job.ended).collect();
+    ended.sort_unstable_by(|a, b| b.cmp(a));
+    if let Some(&oldest) = ended.get(ENDED_SHOWN - 1) {
+        jobs.retain(|job| job.ended.is_none_or(|ended| ended >= oldest));
+    }
+    jobs
+}
+
+async fn list(args: ListArgs, all: bool) -> Result<Exit, Failure> {
+    let jobs: Vec<JobView> =
+        gate::api(&args.gate).get("/jobs").await.map_err(|error| refused(&error))?;
+    if args.output == "json" {
+        print_json(&jobs)?;
+        return Ok(Exit::Passed);
+    }
+    let known = jobs.len();
+    let shown = if all { jobs } else { without_old(jobs) };
+    for job in &shown {
+        print(&job_line::of(job))?;
+    }
+    if shown.len() < known {
+        say(&format!("{} older jobs: --all lists them", known - shown.len()));
+    }
+    Ok(Exit::Passed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::job_line::tests::job;
+
+    #[test]
+    fn all_that_live_are_listed_and_the_last_that_ended() {
+        // The oldest lives, the next one ended last.
+        let mut jobs = vec![job(0, None), job(1, Some(900))];
+        jobs.extend((2..40).map(|number| job(number, Some(100 + number))));
+
+        let shown: Vec<u64> = without_old(jobs).iter().map(|job| job.accepted.0).collect();
+
+        let expected: Vec<u64> = [0, 1].into_iter().chain(21..40).collect();
+        assert_eq!(shown, expected);
+        let few = vec![job(1, Some(3)), job(2, None)];
+        assert_eq!(without_old(few.clone()), few);
+    }
+}

@@ -1,0 +1,133 @@
+//! `hyperscale new`: first test files.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use hyperscale_testfile::{TEMPLATES, Template, nearest};
+use serde_json::json;
+
+use crate::console::{print, print_json, say};
+use crate::exit::{Exit, Failure};
+
+/// Flags of `new`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale new                                   lists the templates
+  hyperscale new test.yaml                         creates a first test
+  hyperscale new api-with-login --out shop.yaml")]
+pub(crate) struct NewArgs {
+    /// Template name, or a new file such as test.yaml; without it, templates are listed
+    #[arg(value_name = "TEMPLATE")]
+    pub(crate) template: Option<String>,
+    /// File to create; existing files are never overwritten [default: standard output]
+    #[arg(long = "out", value_name = "FILE")]
+    pub(crate) file: Option<PathBuf>,
+    /// Format of the list: text or json
+    #[arg(long, default_value = "text", value_parser = ["text", "json"])]
+    pub(crate) output: String,
+}
+
+pub(crate) fn new(args: &NewArgs) -> Result<Exit, Failure> {
+    let Some(name) = &args.template else { return list(args) };
+    // A file is what people name first: it gets the smallest template.
+    if name.ends_with(".yaml") || name.ends_with(".yml") {
+        return write(TEMPLATES[0].text, Path::new(name));
+    }
+    let Some(template) = TEMPLATES.iter().find(|template| template.name == name) else {
+        let names = TEMPLATES.iter().map(|template| template.name);
+        let hint = match nearest(name, names.clone()) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!("templates: {}", names.collect::<Vec<_>>().join(", ")),
+        };
+        return Err(Failure::new(Exit::Invalid, format!("unknown template `{name}`; {hint}")));
+    };
+    let Some(path) = &args.file else {
+        print(template.text.trim_end())?;
+        return Ok(Exit::Passed);
+    };
+    write(template.text, path)
+}
+
+fn write(text: &str, path: &Path) -> Result<Exit, Failure> {
+    let written = std::fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .open(path)
+        .and_then(|mut file| file.write_all(text.as_bytes()));
+    let shown = path.display();
+    written.map_err(|error| match error.kind() {
+        std::io::ErrorKind::AlreadyExists => {
+            let message = format!("{shown} already exists; name another file");
+            Failure::new(Exit::Io, message)
+        }
+        _ => Failure::caused(Exit::Io, &format!("cannot write {shown}"), &error),
+    })?;
+    say(&format!("created {shown}; try it with `hyperscale run {shown} --debug`"));
+    Ok(Exit::Passed)
+}
+
+fn list(args: &NewArgs) -> Result<Exit, Failure> {
+    if args.output == "json" {
+        let all: Vec<_> = (TEMPLATES.iter())
+            .map(|template| json!({ "name": template.name, "about": template.about }))
+            .collect();
+        print_json(&all)?;
+    } else {
+        for Template { name, about, .. } in TEMPLATES {
+            print(&format!("{name:<16} {about}"))?;
+        }
+    }
+    Ok(Exit::Passed)
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_testfile::{CompileOptions, compile};
+
+    use super::*;
+
+    #[test]
+    fn every_template_compiles_without_a_warning() {
+        for template in TEMPLATES {
+            let options = CompileOptions {
+                name: template.name,
+                sets: &[],
+                environment: &|name| (name == "API_PASSWORD").then(|| "secret".to_owned()),
+                read_file: &|_, _| Err("no files here".to_owned()),
+                read_script: &hyperscale_testfile::no_scripts,
+            };
+
+            let compiled = compile(template.text.as_bytes(), &options);
+
+            let compiled = compiled.unwrap_or_else(|e| panic!("{}: {e}", template.name));
+            assert!(compiled.warnings.is_empty(), "{}: {:?}", template.name, compiled.warnings);
+        }
+    }
+
+    #[test]
+    fn a_file_that_is_there_is_never_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("test.yaml");
+        std::fs::write(&path, "mine").unwrap();
+        let args = NewArgs {
+            template: Some("smallest".to_owned()),
+            file: Some(path.clone()),
+            output: "text".to_owned(),
+        };
+
+        assert!(new(&args).is_err());
+
+        assert_eq!(std::fs::read_to_string(path).unwrap(), "mine");
+    }
+
+    #[test]
+    fn the_name_of_a_file_gets_a_test_to_begin_with() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("first.yaml").display().to_string();
+        let args = NewArgs { template: Some(path.clone()), file: None, output: "text".to_owned() };
+
+        new(&args).unwrap();
+
+        assert_eq!(std::fs::read_to_string(path).unwrap(), TEMPLATES[0].text);
+    }
+}

@@ -1,0 +1,46 @@
+//! `hyperscale nodes`: the nodes of a cluster.
+
+use hyperscale_gate::NodeView;
+use hyperscale_report::plain;
+use hyperscale_wire::NodeState;
+
+use crate::console::{print, print_json};
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::ListArgs;
+use crate::gate;
+use crate::gate::refused;
+
+pub(crate) async fn nodes(args: ListArgs) -> Result<Exit, Failure> {
+    let nodes: Vec<NodeView> =
+        gate::api(&args.gate).get("/nodes").await.map_err(|error| refused(&error))?;
+    if args.output == "json" {
+        print_json(&nodes)?;
+        return Ok(Exit::Passed);
+    }
+    for view in &nodes {
+        let place = view.datacenter.as_ref().map_or("-", |datacenter| datacenter.as_str());
+        let cores = match view.cores {
+            0 => String::new(),
+            cores => format!("{} of {cores} cores free", view.free_cores),
+        };
+        let state = state_of(view.state);
+        let stale = if view.is_fresh { "" } else { " (stale)" };
+        let NodeView { node, role, software, name, .. } = view;
+        let line = format!(
+            "{node}  {name:<20} {role:<8} {place:<16} {state:<10} {cores:<20} {software}{stale}",
+            role = role.as_str()
+        );
+        print(&plain(line.trim_end()))?;
+    }
+    Ok(Exit::Passed)
+}
+
+const fn state_of(state: NodeState) -> &'static str {
+    match state {
+        NodeState::Leading => "leading",
+        NodeState::Following => "following",
+        NodeState::Ready => "ready",
+        NodeState::Draining => "draining",
+        NodeState::Silent => "silent",
+    }
+}

@@ -1,0 +1,227 @@
+//! `hyperscale plan`: what a test would do, without doing it.
+
+use std::time::Duration;
+
+use hyperscale_report::{
+    Assumptions, Estimate, Outline, Point, WorkflowOutline, count, many, outline, plain,
+};
+
+use crate::console::{print, print_json, say};
+use crate::exit::{Exit, Failure};
+use crate::flags::load::LoadArgs;
+use crate::flags::values;
+use crate::{cores, source};
+
+/// Flags of `plan`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale plan test.yaml
+  hyperscale plan test.yaml --vus 500 --latency 20ms --cores 8
+  hyperscale plan test.yaml --output json")]
+pub(crate) struct PlanArgs {
+    /// A test file, or a URL to send GET requests to
+    #[arg(value_name = "FILE|URL")]
+    pub(crate) source: String,
+    #[command(flatten)]
+    pub(crate) load: LoadArgs,
+    /// Assumed latency of a request
+    #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = values::duration)]
+    pub(crate) latency: Duration,
+    /// Output format: text or json
+    #[arg(long, default_value = "text", value_parser = ["text", "json"])]
+    pub(crate) output: String,
+}
+
+pub(crate) fn plan(args: &PlanArgs) -> Result<Exit, Failure> {
+    let compiled = source::of(&args.source, &args.load)?.compiled;
+    for warning in &compiled.warnings {
+        say(&format!("{warning}\n"));
+    }
+    let assumptions = Assumptions::new(args.latency, cores::of(args.load.cores));
+    let mut outline = outline(&compiled.plan, assumptions);
+    for data in &mut outline.data {
+        data.detected = compiled.detected.get(&data.name).cloned();
+    }
+    if args.output == "json" {
+        print_json(&outline)?
+    } else {
+        print(&shown(&outline))?
+    }
+    Ok(Exit::Passed)
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "small and not negative"
+)]
+fn whole(figure: f64) -> u64 {
+    figure.round().max(0.0) as u64
+}
+
+fn time(ms: u64) -> String {
+    let seconds = ms / 1_000;
+    match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
+        (0, 0, 0) if ms > 0 => format!("{ms}ms"),
+        (0, 0, seconds) => format!("{seconds}s"),
+        (0, minutes, 0) => format!("{minutes}m"),
+        (0, minutes, seconds) => format!("{minutes}m{seconds:02}s"),
+        (hours, 0, 0) => format!("{hours}h"),
+        (hours, minutes, 0) => format!("{hours}h{minutes:02}m"),
+        (hours, minutes, seconds) => format!("{hours}h{minutes:02}m{seconds:02}s"),
+    }
+}
+
+fn about(estimate: Estimate) -> String {
+    let sign = if estimate.exact { "" } else { "~" };
+    format!("{sign}{}", count(estimate.count))
+}
+
+fn of_about(estimate: Estimate, noun: &str) -> String {
+    let sign = if estimate.exact { "" } else { "~" };
+    format!("{sign}{}", many(estimate.count, noun))
+}
+
+fn shown_line(workflow: &WorkflowOutline) -> String {
+    let value = |point: &Point| match (point.rate, point.vus) {
+        (Some(rate), _) => format!("{rate}/s"),
+        (None, Some(1)) => "1 VU".to_owned(),
+        (None, Some(vus)) => format!("{} VUs", count(u64::from(vus))),
+        (None, None) => String::new(),
+    };
+    let is_flat = workflow.line.windows(2).all(|pair| value(&pair[0]) == value(&pair[1]));
+    match workflow.line.first() {
+        Some(first) if is_flat => value(first),
+        _ => {
+            let at = |point: &Point| format!("{} at +{}", value(point), time(point.at_ms));
+            workflow.line.iter().map(at).collect::<Vec<_>>().join(", ")
+        }
+    }
+}
+
+/// Workflows in the order of their starts; those that run at the same time stand together.
+fn order_line(outline: &Outline) -> String {
+    let mut rounds: Vec<Vec<&str>> = Vec::new();
+    for name in &outline.order {
+        let workflow = outline.workflows.iter().find(|workflow| workflow.name == *name);
+        let after = workflow.map(|workflow| workflow.after.as_slice()).unwrap_or_default();
+        let round_of = |needed: &String| rounds.iter().position(|r| r.contains(&needed.as_str()));
+        let round = after.iter().filter_map(round_of).max().map_or(0, |last| last + 1);
+        if round == rounds.len() {
+            rounds.push(Vec::new());
+        }
+        rounds[round].push(name);
+    }
+    rounds.iter().map(|round| round.join(" + ")).collect::<Vec<_>>().join(" → ")
+}
+
+fn shown(outline: &Outline) -> String {
+    let mut lines = vec![format!(
+        "{}: {}, {}, at most {} (deadline {})",
+        outline.name,
+        many(outline.workflows.len() as u64, "workflow"),
+        of_about(outline.requests, "request"),
+        time(outline.planned_ms),
+        time(outline.deadline_ms)
+    )];
+    lines.push(format!("order         {}", order_line(outline)));
+    for name in &outline.order {
+        let Some(workflow) = outline.workflows.iter().find(|workflow| workflow.name == *name)
+        else {
+            continue;
+        };
+        lines.push(String::new());
+        let after = match workflow.after.as_slice() {
+            [] => String::new(),
+            after => format!(", after {}", after.join(" and ")),
+        };
+        lines.push(format!("{name}  ({}{after})", workflow.executor));
+        let latest = if workflow.after.is_empty() { "" } else { " at the latest," };
+        let most = if workflow.ends_early { " at most" } else { "" };
+        lines.push(format!(
+            "  when        +{}{latest} for{most} {}",
+            time(workflow.starts_at_ms),
+            time(workflow.duration_ms)
+        ));
+        lines.push(format!("  load        {}", shown_line(workflow)));
+        lines.push(format!("  VUs         up to {}", count(u64::from(workflow.vus_max))));
+        lines.push(format!(
+            "  iterations  {}, with {} each: {}",
+            about(workflow.iterations),
+            (workflow.requests_per_iteration * 100.0).round() / 100.0,
+            of_about(workflow.requests, "request")
+        ));
+        lines.push(format!("  cores       ~{}", workflow.cores));
+    }
+    lines.push(String::new());
+    for data in &outline.data {
+        lines.push(format!(
+            "data          {}: {}, {}",
+            data.name,
+            many(data.rows, "row"),
+            data.pick
+        ));
+        lines.extend(data.detected.iter().map(|form| format!("              {}", plain(form))));
+    }
+    for threshold in &outline.thresholds {
+        lines.push(format!("threshold     {threshold}"));
+    }
+    lines.push(format!("datacenters   {}; split {}", outline.datacenters, outline.split));
+    let Assumptions {
+        latency_ms,
+        cores_per_worker,
+        requests_per_core_and_second: rate,
+        users_per_core: users,
+    } = outline.assumptions;
+    lines.push(format!(
+        "needs         ~{} at its peak: {} with {}",
+        many(u64::from(outline.cores), "core"),
+        many(u64::from(outline.workers), "worker"),
+        many(u64::from(cores_per_worker), "core")
+    ));
+    lines.push(format!(
+        "~ estimated for a request latency of {latency_ms} ms (--latency), and {} requests per \
+         second or {} VUs per core",
+        count(whole(rate)),
+        count(whole(users))
+    ));
+    lines.extend(outline.notes.iter().map(|note| format!("! {note}")));
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use hyperscale_testfile::{CompileOptions, compile};
+
+    use super::*;
+
+    fn outline_of(test: &str) -> Outline {
+        let options = CompileOptions {
+            name: "test.yaml",
+            sets: &[],
+            environment: &|_| None,
+            read_file: &|_, _| Err("no files here".to_owned()),
+            read_script: &hyperscale_testfile::no_scripts,
+        };
+        let plan = compile(test.as_bytes(), &options).unwrap_or_else(|e| panic!("{e}")).plan;
+        outline(&plan, Assumptions::new(Duration::from_millis(100), 2))
+    }
+
+    #[test]
+    fn workflows_that_run_at_the_same_time_stand_together() {
+        let workflow = |name: &str, after: &str| {
+            format!("  {name}: {{ {after} load: once, steps: [ {{ get: / }} ] }}\n")
+        };
+        let outline = outline_of(&format!(
+            "target: http://a\nworkflows:\n{}{}{}{}",
+            workflow("prepare", ""),
+            workflow("browse", "after: [ prepare ],"),
+            workflow("cleanup", "after: { any: [ browse, admin ] },"),
+            workflow("admin", "after: [ prepare ],"),
+        ));
+
+        assert!(shown(&outline).contains("prepare → browse + admin → cleanup\n"));
+    }
+}

@@ -1,0 +1,330 @@
+//! `hyperscale playground`: a whole cluster on this machine, for people who want to see what becomes of a
+//! test when something breaks.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Subcommand;
+use hyperscale_playground::{Control, Kind, Seen, Shape, Wish, World, ask, prepare};
+
+use crate::console::{print, print_json, say};
+use crate::exit::{Exit, Failure};
+use crate::flags::values;
+use crate::signals::Signals;
+
+/// How long all nodes may take until they work.
+const READY_WITHIN: Duration = Duration::from_secs(90);
+
+/// How often it is looked at whether a node has ended by itself.
+const LOOK_EVERY: Duration = Duration::from_millis(300);
+
+/// Flags of `playground`.
+#[derive(Debug, clap::Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Examples:
+  hyperscale playground
+  hyperscale playground --gates 3 --datacenters 2 --managers 3 --workers 4
+  hyperscale playground list
+  hyperscale playground kill gate-0
+  hyperscale playground cut dc-1"
+)]
+pub(crate) struct PlaygroundArgs {
+    /// Number of gates: 1, 3 or 5
+    #[arg(long = "gates", id = "gate_count", value_name = "N", default_value_t = 3,
+          value_parser = clap::builder::ValueParser::new(odd))]
+    pub(crate) gates: u16,
+    /// Number of datacenters
+    #[arg(long, value_name = "N", default_value_t = 1,
+          value_parser = clap::value_parser!(u16).range(1..=20))]
+    pub(crate) datacenters: u16,
+    /// Managers per datacenter: 1, 3 or 5
+    #[arg(long, value_name = "N", default_value_t = 1,
+          value_parser = clap::builder::ValueParser::new(odd))]
+    pub(crate) managers: u16,
+    /// Workers per datacenter
+    #[arg(long, value_name = "N", default_value_t = 2,
+          value_parser = clap::value_parser!(u16).range(1..=100))]
+    pub(crate) workers: u16,
+    /// Cores per worker
+    #[arg(long = "cores", id = "core_count", value_name = "N", default_value_t = 1,
+          value_parser = clap::value_parser!(u32).range(1..=64))]
+    pub(crate) cores: u32,
+    #[command(flatten)]
+    pub(crate) place: PlaceArgs,
+    #[command(subcommand)]
+    pub(crate) command: Option<PlaygroundCommand>,
+}
+
+/// Directory of a playground.
+#[derive(Debug, clap::Args)]
+pub(crate) struct PlaceArgs {
+    /// Directory of the playground, which is kept [default: a temporary one]
+    #[arg(long, value_name = "DIR", env = "HYPERSCALE_PLAYGROUND")]
+    pub(crate) dir: Option<PathBuf>,
+}
+
+/// Subcommands for a running playground.
+#[derive(Debug, Subcommand)]
+pub(crate) enum PlaygroundCommand {
+    /// List the nodes and injected faults
+    List {
+        #[command(flatten)]
+        place: PlaceArgs,
+        /// Output format: text or json
+        #[arg(long, default_value = "text", value_parser = ["text", "json"])]
+        output: String,
+    },
+    /// Kill a node, like a crash
+    Kill {
+        /// Node name
+        #[arg(id = "node")]
+        name: String,
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+    /// Suspend a node; its connections stay open
+    Freeze {
+        /// Node name
+        #[arg(id = "node")]
+        name: String,
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+    /// Resume a suspended node
+    Thaw {
+        /// Node name
+        #[arg(id = "node")]
+        name: String,
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+    /// Restart a node with its data; a running one is killed first
+    Restart {
+        /// Node name
+        #[arg(id = "node")]
+        name: String,
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+    /// Cut the network between two nodes, or between a node or datacenter and all others
+    Cut {
+        /// Two nodes, one node, or a datacenter
+        #[arg(value_name = "NAME", required = true, num_args = 1..=2)]
+        names: Vec<String>,
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+    /// Delay the traffic of a node or datacenter
+    Slow {
+        /// Node or datacenter name
+        #[arg(id = "node")]
+        name: String,
+        /// Delay in each direction
+        #[arg(value_parser = values::duration)]
+        delay: Duration,
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+    /// Drop some gossip packets of a node or datacenter
+    Lose {
+        /// Node or datacenter name
+        #[arg(id = "node")]
+        name: String,
+        /// Percentage of packets to drop
+        #[arg(value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..=100))]
+        loss: u8,
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+    /// Remove all cuts, delays and packet loss
+    Heal {
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+}
+
+/// A number of voters.
+fn odd(text: &str) -> Result<u16, String> {
+    match text {
+        "1" => Ok(1),
+        "3" => Ok(3),
+        "5" => Ok(5),
+        _ => Err("expected 1, 3 or 5".to_owned()),
+    }
+}
+
+pub(crate) async fn playground(args: PlaygroundArgs) -> Result<Exit, Failure> {
+    let Some(command) = args.command else {
+        let shape = Shape {
+            gates: args.gates,
+            datacenters: args.datacenters,
+            managers: args.managers,
+            workers: args.workers,
+            cores: args.cores,
+        };
+        return run(shape, &args.place).await;
+    };
+    let mut as_json = false;
+    let (place, wish) = match command {
+        PlaygroundCommand::List { place, output } => {
+            as_json = output == "json";
+            (place, Wish::List)
+        }
+        PlaygroundCommand::Kill { name, place } => (place, Wish::Kill { name }),
+        PlaygroundCommand::Freeze { name, place } => (place, Wish::Freeze { name }),
+        PlaygroundCommand::Thaw { name, place } => (place, Wish::Thaw { name }),
+        PlaygroundCommand::Restart { name, place } => (place, Wish::Restart { name }),
+        PlaygroundCommand::Cut { names, place } => (place, Wish::Cut { names }),
+        PlaygroundCommand::Slow { name, delay, place } => (place, Wish::Slow { name, delay }),
+        PlaygroundCommand::Lose { name, loss, place } => (place, Wish::Lose { name, loss }),
+        PlaygroundCommand::Heal { place } => (place, Wish::Heal),
+    };
+    let is_list = matches!(wish, Wish::List);
+    let (text, seen) = ask(&directory(&place)?, &wish).await?;
+    match (is_list, as_json) {
+        (true, true) => print_json(&seen)?,
+        (true, false) => print(&table(&seen))?,
+        (false, _) => print(&text)?,
+    }
+    Ok(Exit::Passed)
+}
+
+/// Runs a playground until it is interrupted.
+async fn run(shape: Shape, place: &PlaceArgs) -> Result<Exit, Failure> {
+    let mut signals = Signals::new()?;
+    let directory = directory(place)?;
+    prepare(&directory, place.dir.is_none()).await?;
+    // What was made is removed however this ends.
+    let _removed = place.dir.is_none().then(|| Removed(directory.clone()));
+    let mut control = Control::listen(&directory)?;
+    let mut world = World::start(shape, &directory).await?;
+    tokio::select! {
+        ready = tokio::time::timeout(READY_WITHIN, world.until_ready()) => match ready {
+            Ok(ready) => ready?,
+            Err(_late) => return Err(world.not_ready(READY_WITHIN).into()),
+        },
+        () = signals.next() => {
+            say("interrupted before the cluster was ready; all nodes are stopped");
+            return Ok(Exit::Interrupted);
+        }
+    }
+    world.write_state()?;
+    print(&introduction(&world.seen(), shape, place.dir.as_deref()))?;
+    let mut look = tokio::time::interval(LOOK_EVERY);
+    loop {
+        tokio::select! {
+            () = signals.next() => break,
+            _ = look.tick() => {
+                for text in world.reap() {
+                    say(&text);
+                }
+            }
+            asked = control.next() => {
+                let Some((wish, answer)) = asked else { continue };
+                let told = world.grant(wish).await;
+                answer.send(told.map(|text| (text, world.seen()))).await;
+            }
+        }
+    }
+    say("stopping all nodes");
+    drop(world);
+    hyperscale_playground::forget(&directory);
+    Ok(Exit::Passed)
+}
+
+impl From<hyperscale_playground::Error> for Failure {
+    fn from(error: hyperscale_playground::Error) -> Self {
+        let exit = match error.kind {
+            Kind::Invalid => Exit::Invalid,
+            Kind::Io => Exit::Io,
+            Kind::Listen => Exit::ApiFailed,
+            Kind::Unreachable => Exit::Refused,
+            Kind::Internal => Exit::Internal,
+        };
+        Self::caused(exit, &error.to_string(), &error)
+    }
+}
+
+/// A directory that goes when this does.
+struct Removed(PathBuf);
+
+impl Drop for Removed {
+    fn drop(&mut self) {
+        if let Err(error) = std::fs::remove_dir_all(&self.0) {
+            say(&format!("cannot remove {}: {error}", self.0.display()));
+        }
+    }
+}
+
+/// Where a playground lies: its user's own place, unless told otherwise.
+fn directory(place: &PlaceArgs) -> Result<PathBuf, Failure> {
+    let own = || {
+        let base = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+        let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
+        base.or_else(home).map(|base| base.join("hyperscale").join("playground"))
+    };
+    let none = || Failure::new(Exit::Invalid, "HOME is not set: use --dir to choose a directory");
+    let path = place.dir.clone().or_else(own).ok_or_else(none)?;
+    std::path::absolute(&path)
+        .map_err(|error| Failure::caused(Exit::Io, &format!("{}", path.display()), &error))
+}
+
+/// What there is, and what to try.
+fn introduction(seen: &Seen, shape: Shape, directory: Option<&Path>) -> String {
+    let Shape { gates, datacenters, managers, workers, cores } = shape;
+    let many = |count: u32, word: &str| match count {
+        1 => format!("1 {word}"),
+        _ => format!("{count} {word}s"),
+    };
+    let mut text = format!(
+        "ready: {}, {} with {} and {} each, {} in all\ndata and logs: {}\n\n",
+        many(gates.into(), "gate"),
+        many(datacenters.into(), "datacenter"),
+        many(managers.into(), "manager"),
+        many(workers.into(), "worker"),
+        many(u32::from(datacenters) * u32::from(workers) * cores, "core"),
+        seen.directory.display(),
+    );
+    let apis: Vec<String> =
+        seen.nodes.iter().filter_map(|node| node.api).map(|api| api.to_string()).collect();
+    for (node, api) in seen.nodes.iter().zip(&apis) {
+        text.push_str(&format!("  {:<8} http://{api}/api/v1\n", node.name));
+    }
+    let gates = apis.join(",");
+    let place = directory.map_or(String::new(), |path| format!(" --dir {}", path.display()));
+    text.push_str(&format!(
+        "\nin another terminal:\n  hyperscale target\n  hyperscale submit http://127.0.0.1:8080 \
+         --rate 100/s --duration 1m --watch --gate {gates}\n  hyperscale cluster status --gate {gates}\n"
+    ));
+    for what in
+        ["list", "kill gate-0", "restart gate-0", "freeze dc-0-worker-0", "cut dc-0", "heal"]
+    {
+        text.push_str(&format!("  hyperscale playground {what}{place}\n"));
+    }
+    text.push_str("\nCtrl-C stops the playground");
+    text
+}
+
+/// The nodes as a table, and what is wrong between them.
+fn table(seen: &Seen) -> String {
+    let mut lines = Vec::new();
+    for node in &seen.nodes {
+        let pid = node.pid.map_or("-".to_owned(), |pid| pid.to_string());
+        let api = node.api.map_or(String::new(), |api| format!("API http://{api}/api/v1"));
+        let id = node.node.map_or("-".to_owned(), |id| id.to_string());
+        let (name, state) = (&node.name, node.state.as_str());
+        let line = format!("{name:<18} {id:<21} {state:<8} {pid:>8}  {api}");
+        lines.push(line.trim_end().to_owned());
+    }
+    for fault in &seen.faults {
+        let parts = [
+            fault.is_cut.then(|| "cut".to_owned()),
+            (fault.delay_ms > 0).then(|| format!("slowed by {} ms", fault.delay_ms)),
+            (fault.loss > 0).then(|| format!("{} % of gossip packets dropped", fault.loss)),
+        ];
+        let what = parts.into_iter().flatten().collect::<Vec<_>>().join(", ");
+        lines.push(format!("{} and {}: {what}", fault.between.0, fault.between.1));
+    }
+    lines.join("\n")
+}

@@ -1,0 +1,29 @@
+//! `hyperscale results`: the result of a finished job.
+
+use crate::baseline::{Baseline, Kept};
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::WatchArgs;
+use crate::gate::refused;
+use crate::{baseline, gate, history, output, watching};
+
+/// Shows a result again: that of a local run, or else that of a gate.
+pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
+    let outs = output::parse(&args.outputs.outs)?;
+    if outs.iter().any(output::Out::is_streaming) {
+        let message = "figures only go to receivers while a test runs; results go to json, csv, html, and junit";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    let (job, no_color) =
+        (history::named(&args.job, &args.gate).await?, args.outputs.is_colorless());
+    let (baseline, api) = (Baseline::of(&args.outputs, None)?, gate::api(&args.gate));
+    let (mut result, kept, again) = match history::result(job)? {
+        Some(result) => (result, Kept::Here, "hyperscale results".to_owned()),
+        None => {
+            let result = api.results(job).await.map_err(|error| refused(&error))?;
+            (result, Kept::At(&api), watching::results_of(&api))
+        }
+    };
+    let compared = baseline::judge(baseline, &mut result, kept).await?;
+    let exit = output::finish(&outs, &result, no_color, Some(&again))?;
+    compared.show().map(|()| exit)
+}

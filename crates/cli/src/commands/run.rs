@@ -1,0 +1,73 @@
+//! `hyperscale run`: runs a test from start to result.
+
+mod debug;
+
+use hyperscale_testfile::Compiled;
+
+use crate::baseline::Baseline;
+use crate::exit::{Exit, Failure};
+use crate::flags::load::LoadArgs;
+use crate::flags::outputs::OutputArgs;
+use crate::output::Out;
+use crate::{output, reach, runner, source};
+
+/// Flags of `run`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale run http://127.0.0.1:8080 --vus 50 --duration 30s
+  hyperscale run http://127.0.0.1:8080 --rate 500/s --duration 1m --out html=report.html
+  hyperscale run test.yaml --vus 5 --duration 10s
+  hyperscale run test.yaml --debug
+  hyperscale run test.yaml --baseline=main.json --tolerance 10%
+  hyperscale run test.yaml --set workflows.browse.load.max_vus=50")]
+pub(crate) struct RunArgs {
+    /// Test file (`-` for standard input), or URL to send requests to
+    #[arg(value_name = "FILE|URL")]
+    pub(crate) source: String,
+    #[command(flatten)]
+    pub(crate) load: LoadArgs,
+    /// Run each workflow once and show every request, response, check and variable
+    #[arg(long, alias = "http-debug")]
+    pub(crate) debug: bool,
+    /// With --debug, show only this step
+    #[arg(long, value_name = "NAME", requires = "debug")]
+    pub(crate) step: Option<String>,
+    /// Start even if the target does not respond
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Show the test in the browser as it runs, and afterwards until Ctrl-C
+    #[arg(long, conflicts_with = "debug")]
+    pub(crate) open: bool,
+    #[command(flatten)]
+    pub(crate) outputs: OutputArgs,
+}
+
+pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
+    let test = source::of(&args.source, &args.load)?;
+    let outs = output::parse_with(&args.outputs.outs, &test.compiled.outputs, &args.source)?;
+    if args.debug {
+        if !args.outputs.outs.is_empty() || args.outputs.compares() {
+            let message = "--debug has no results: leave out --out and --baseline";
+            return Err(Failure::new(Exit::Invalid, message));
+        }
+        return debug::debug(test.compiled, args.step.as_deref(), &args.outputs).await;
+    }
+    let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+    output::clear(&without_baseline(&outs, &args.outputs, &test.compiled)?)?;
+    if !args.force {
+        reach::check(&test.compiled).await?;
+    }
+    runner::run(baseline, test, &args.load, &args.outputs, &outs, args.open).await
+}
+
+/// The outputs that do not replace the baseline file, which must outlive a run without a result.
+fn without_baseline(outs: &[Out], args: &OutputArgs, test: &Compiled) -> Result<Vec<Out>, Failure> {
+    let baseline = args.baseline_file().and_then(|file| std::fs::canonicalize(file).ok());
+    let is_baseline = |path| baseline.is_some() && std::fs::canonicalize(path).ok() == baseline;
+    let given = args.outs.iter().filter_map(|out| out.split_once('='));
+    let all = given.chain(test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str())));
+    let kept =
+        all.filter(|(_, path)| is_baseline(*path)).map(|(kind, path)| format!("{kind}={path}"));
+    let kept = output::parse(&kept.collect::<Vec<_>>())?;
+    Ok(outs.iter().filter(|out| !kept.contains(out)).cloned().collect())
+}

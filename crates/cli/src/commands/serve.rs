@@ -1,0 +1,324 @@
+//! `hyperscale serve`, `gate`, `manager` and `worker`: nodes that run for others.
+
+mod flags;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyperscale_model::{ClientId, DatacenterId, Role};
+use hyperscale_node::{
+    Certificates, Node, NodeConfig, NodeError, Quota, Retention, Targets, Timers, export_all_jobs,
+    make_authority, make_node,
+};
+use hyperscale_outputs::Output;
+use hyperscale_playground::OWNED;
+use hyperscale_web::{Access, Limits, Rate, Token, Tokens};
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+
+use crate::console::say;
+use crate::exit::{Exit, Failure};
+use crate::nodes::{announce, failed, role};
+use crate::output::Out;
+use crate::signals::Signals;
+use crate::{cores, output, process};
+
+pub(crate) use flags::{NodeArgs, ServeArgs};
+
+/// How long development certificates are valid.
+const VALID: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+/// Where a gate's API listens unless told otherwise.
+const API: ([u8; 4], u16) = ([127, 0, 0, 1], 7780);
+
+pub(crate) async fn serve(args: Box<ServeArgs>) -> Result<Exit, Failure> {
+    let named: Vec<Role> = args.roles.iter().filter_map(|name| role(name)).collect();
+    let all = [Role::Gate, Role::Manager, Role::Worker];
+    node(&args.node, if named.is_empty() { &all } else { &named }).await
+}
+
+/// Runs a node of some roles until it is told to leave.
+pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failure> {
+    process::keep_private();
+    let roles: BTreeSet<Role> = roles.iter().copied().collect();
+    let is_alone = roles.len() > 1
+        && args.listen.is_none()
+        && [&args.join, &args.peers, &args.gates].into_iter().all(Vec::is_empty);
+    if !roles.contains(&Role::Manager) && args.join.is_empty() {
+        let message = "this node needs a manager to connect to: --join ADDRESS";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    let timers = timers(args);
+    // Before anything is made that would be left behind.
+    timers.check().map_err(|error| failed(&error))?;
+    let tokens = tokens(&args.tokens)?;
+    let outs = outputs(&args.out)?;
+    let (certificates, _temporary) = if is_alone {
+        (None, None)
+    } else {
+        let (certificates, temporary) = certificates(args, &roles)?;
+        (Some(certificates), temporary)
+    };
+    let mut config = NodeConfig {
+        name: args.name.clone().unwrap_or_else(host_name),
+        roles: roles.clone(),
+        listen: args.listen,
+        advertise: args.advertise,
+        join: args.join.clone(),
+        peers: args.peers.clone(),
+        gates: args.gates.clone(),
+        certificates,
+        cluster: args.cluster.clone(),
+        environment: args.environment.clone(),
+        datacenter: DatacenterId::from(args.datacenter.as_str()),
+        data_dir: args.data_dir.clone(),
+        history: None,
+        retention: Retention { age: args.history, bytes: u64::from(args.history_mib) << 20 },
+        cores: if roles.contains(&Role::Worker) { cores::of(args.cores) } else { 1 },
+        memory: args.memory,
+        targets: Targets {
+            allow: args.allow_target.clone(),
+            deny: args.deny_target.clone(),
+            own_ports: args.listen.iter().map(SocketAddr::port).collect(),
+            ..Targets::default()
+        },
+        plugins: args.allow_plugin.clone(),
+        timers,
+        start_margin: Duration::from_millis(200),
+        otlp: args.otlp_endpoint.clone(),
+        transcript: None,
+        quota: Quota {
+            vus: args.quota.max_vus,
+            rate: args.quota.max_rate,
+            duration: args.quota.max_duration,
+            jobs: args.quota.max_jobs,
+            data: args.quota.max_data << 20,
+        },
+    };
+    let limits = limits(args);
+    // Before anything is started: a port in use must leave nothing behind.
+    let api = if roles.contains(&Role::Gate) {
+        Some(listen("the API", args.api.unwrap_or_else(|| API.into()), &tokens).await?)
+    } else {
+        None
+    };
+    let metrics = match args.metrics {
+        Some(address) => Some(listen("metrics", address, &tokens).await?),
+        None => None,
+    };
+    let own = [&api, &metrics].into_iter().flatten();
+    config.targets.own_ports.extend(own.map(|(_, address)| address.port()));
+    // Whoever hears that it is there may stop it at once.
+    let mut signals = Signals::new()?;
+    let node = Node::start(config).map_err(|error| failed(&error))?;
+    if let Some(address) = node.listening() {
+        announce(&format!("listening for nodes on {address}"));
+    }
+    if let (Some((listener, address)), Some(gate)) = (api, node.gate()) {
+        announce(&format!("API on http://{address}/api/v1"));
+        if !outs.is_empty() {
+            tokio::spawn(export_all_jobs(gate.clone(), move || Out::streaming(&outs).collect()));
+        }
+        let tokens = tokens.clone();
+        tokio::spawn(async move {
+            if let Err(error) = hyperscale_web::serve(listener, gate, tokens, limits).await {
+                tracing::error!(%error, "the API ended");
+            }
+        });
+    }
+    if let Some((listener, address)) = metrics {
+        announce(&format!("metrics on http://{address}/metrics"));
+        let served =
+            hyperscale_web::serve_metrics(listener, Arc::clone(node.observer()), tokens, limits);
+        tokio::spawn(async move {
+            if let Err(error) = served.await {
+                tracing::error!(%error, "the metrics endpoint ended");
+            }
+        });
+    }
+    let mut owner = std::pin::pin!(owner_gone());
+    let mut is_draining = false;
+    loop {
+        tokio::select! {
+            () = node.left() => break,
+            () = &mut owner => break,
+            () = signals.next() => {
+                if is_draining {
+                    say("stopping at once");
+                    break;
+                }
+                say("draining: running work finishes first; interrupt again to stop at once");
+                is_draining = true;
+                node.drain();
+            }
+        }
+    }
+    node.stop().map_err(|error| failed(&error))?;
+    Ok(Exit::Passed)
+}
+
+/// Waits until whoever owns this process is gone; for ever if nobody does.
+async fn owner_gone() {
+    if std::env::var_os(OWNED).is_none() {
+        return std::future::pending().await;
+    }
+    let (sender, gone) = tokio::sync::oneshot::channel::<()>();
+    // A thread of its own: a runtime would wait for the read when it ends.
+    std::thread::spawn(move || {
+        let ended = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        tracing::debug!(?ended, "parent process ended");
+        drop(sender);
+    });
+    // The sender says nothing: its end is the word.
+    drop(gone.await);
+}
+
+/// Connections that may wait to be accepted. One that finds no room tries again after a second, then
+/// after three, then after seven: a burst must not make people wait that long.
+const BACKLOG: i32 = 4096;
+
+/// Listens for clients; where others than this machine can reach that, they need tokens.
+async fn listen(
+    what: &str,
+    address: SocketAddr,
+    tokens: &Tokens,
+) -> Result<(TcpListener, SocketAddr), Failure> {
+    if tokens.0.is_empty() && !address.ip().is_loopback() {
+        let message = format!(
+            "{what} on {address} is reachable from other machines and needs a token: --token NAME:ROLE:TOKEN"
+        );
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    let bound = async {
+        let listener = TcpListener::bind(address).await?;
+        // A socket that listens already only gets a longer queue.
+        rustix::net::listen(&listener, BACKLOG)?;
+        let address = listener.local_addr()?;
+        Ok((listener, address))
+    };
+    bound.await.map_err(|error: std::io::Error| {
+        Failure::caused(Exit::ApiFailed, &format!("cannot listen on {address} for {what}"), &error)
+    })
+}
+
+/// The host's name without its domain.
+fn host_name() -> String {
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    name.split('.').next().unwrap_or_default().to_owned()
+}
+
+fn timers(args: &NodeArgs) -> Timers {
+    let args = &args.timers;
+    Timers {
+        window: args.window,
+        execution_lease: args.execution_lease,
+        renewal: args.renewal,
+        leader_lease: args.leader_lease,
+        election: args.election,
+        retention: args.retention,
+        drain: args.drain,
+        stop_limit: args.stop_limit,
+        core_silence: args.core_silence,
+        reap_voters_after: args.reap_voters_after,
+    }
+}
+
+fn limits(args: &NodeArgs) -> Limits {
+    let args = &args.limits;
+    Limits {
+        rate: Some(Rate { burst: args.api_burst, per_second: args.api_rate }),
+        connections: usize::try_from(args.api_connections).unwrap_or(usize::MAX),
+        ..Limits::DEFAULT
+    }
+}
+
+/// The node's certificates; for development throwaway ones, in a place from which workers on this
+/// machine can take theirs. Without a data directory, that place goes when it is dropped.
+fn certificates(
+    args: &NodeArgs,
+    roles: &BTreeSet<Role>,
+) -> Result<(Certificates, Option<TempDir>), Failure> {
+    if let Some(directory) = &args.certs {
+        let read = Certificates::read(directory).map_err(|error| failed(&error))?;
+        return Ok((read, None));
+    }
+    if !roles.contains(&Role::Manager) {
+        let message = "a node that joins others needs --certs DIR; for development, `serve` without \
+                       --certs says where it has put some";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    let (root, temporary) = match &args.data_dir {
+        Some(data_dir) => (data_dir.join("development-certificates"), None),
+        None => {
+            // What lies there is trusted: another user must not be able to make it first.
+            let made = tempfile::Builder::new().prefix("hyperscale-").tempdir();
+            let made = made.map_err(|error| {
+                Failure::caused(Exit::Io, "cannot make a directory for certificates", &error)
+            })?;
+            (made.path().to_owned(), Some(made))
+        }
+    };
+    let (authority, own, worker) = (root.join("ca"), root.join("node"), root.join("worker"));
+    let all = [Role::Gate, Role::Manager, Role::Worker];
+    let make = |directory: &Path, roles: &[Role]| {
+        make_node(&authority, directory, &args.cluster, &args.datacenter, roles, VALID)
+    };
+    let made = || -> Result<Certificates, NodeError> {
+        if !authority.join("ca.pem").exists() {
+            make_authority(&authority, &args.cluster)?;
+            make(&own, &all)?;
+            make(&worker, &[Role::Worker])?;
+        }
+        Certificates::read(&own)
+    };
+    let made = made().map_err(|error| failed(&error))?;
+    say(&format!(
+        "using development certificates: workers join with --certs {}; for production, create \
+         your own with `hyperscale cert`",
+        worker.display()
+    ));
+    Ok((made, temporary))
+}
+
+fn tokens(texts: &[String]) -> Result<Tokens, Failure> {
+    (texts.iter())
+        .map(|text| {
+            let mut parts = text.splitn(3, ':');
+            let access = |role| match role {
+                "view" => Some(Access::View),
+                "run" => Some(Access::Run),
+                "admin" => Some(Access::Admin),
+                _ => None,
+            };
+            match (parts.next(), parts.next().and_then(access), parts.next()) {
+                (Some(name), Some(access), Some(secret)) if secret.len() >= 8 => {
+                    Ok(Token { client: ClientId::from(name), access, secret: secret.to_owned() })
+                }
+                _ => {
+                    let message = "--token wants NAME:ROLE:TOKEN, a role of view, run or admin, \
+                                   and a token of at least 8 characters";
+                    Err(Failure::new(Exit::Invalid, message))
+                }
+            }
+        })
+        .collect::<Result<Vec<_>, _>>()
+        .map(Tokens)
+}
+
+/// Reads what an operator has set for all jobs.
+fn outputs(outs: &[String]) -> Result<Vec<Out>, Failure> {
+    let outs = output::parse(outs)?;
+    match outs.iter().all(Out::is_streaming) {
+        true => Ok(outs),
+        false => {
+            let kinds = Output::kinds().collect::<Vec<_>>().join(", ");
+            let message = format!(
+                "a gate sends figures as the tests run, to {kinds}; not to files of results"
+            );
+            Err(Failure::new(Exit::Invalid, message))
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! `hyperscale submit`: hands a test to a gate.
+
+use hyperscale_client::HEARD_WITHIN;
+use hyperscale_loader::Test;
+
+use crate::baseline::Baseline;
+use crate::console::{print, say};
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::GateArgs;
+use crate::flags::load::LoadArgs;
+use crate::flags::outputs::OutputArgs;
+use crate::{gate, output, source, watching};
+
+/// Flags of `submit`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale submit test.yaml --watch
+  hyperscale submit test.yaml --gate 10.0.0.5:7780 --vus 200 --duration 5m")]
+pub(crate) struct SubmitArgs {
+    /// A test file, or a URL to send GET requests to
+    #[arg(value_name = "FILE|URL")]
+    pub(crate) source: String,
+    #[command(flatten)]
+    pub(crate) load: LoadArgs,
+    #[command(flatten)]
+    pub(crate) gate: GateArgs,
+    /// Watch the job as it runs; Ctrl-C stops watching, not the job
+    #[arg(long)]
+    pub(crate) watch: bool,
+    #[command(flatten)]
+    pub(crate) outputs: OutputArgs,
+}
+
+pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
+    let Test { compiled, script } = source::of(&args.source, &args.load)?;
+    let outs = output::parse_with(&args.outputs.outs, &compiled.outputs, &args.source)?;
+    if args.load.script.console_output.is_some() {
+        let message =
+            "--console-output is for `run`: what a script logs is in the log of its workers";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    let baseline = Baseline::of(&args.outputs, Some(&compiled.plan))?;
+    if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
+        let message = "--baseline=FILE and --tolerance need the result of the job; add --watch";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    for warning in &compiled.warnings {
+        say(&format!("{warning}\n"));
+    }
+    let api = gate::api(&args.gate);
+    let job = api.submit(compiled).await.map_err(|error| gate::not_submitted(&error))?;
+    if !args.watch {
+        if !outs.is_empty() {
+            say("outputs are written with --watch only; later, `hyperscale results` writes files");
+        }
+        if baseline.is_some() {
+            say("--baseline compares with --watch only; later, `hyperscale compare` does");
+        }
+        print(&job.to_string())?;
+        return Ok(Exit::Passed);
+    }
+    say(&job.to_string());
+    let script = script.as_ref().map(|script| (script, &args.load.script));
+    watching::finish(&api, job, HEARD_WITHIN, &args.outputs, outs, baseline, script).await
+}

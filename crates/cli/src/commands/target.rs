@@ -1,0 +1,80 @@
+//! `hyperscale target`.
+
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use hyperscale_target::{Target, acceptor};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::exit::{Exit, Failure};
+use crate::flags::values;
+
+/// Flags of `target`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale target
+  hyperscale target --listen 127.0.0.1:8443 --tls --tls-ca ca.pem")]
+pub(crate) struct TargetArgs {
+    /// Address to listen on
+    #[arg(long, alias = "port", value_name = "ADDRESS", default_value = "127.0.0.1:8080",
+          value_parser = values::local_address, env = "HYPERSCALE_TARGET_LISTEN")]
+    pub(crate) listen: SocketAddr,
+    /// Serve HTTPS with a new self-signed certificate
+    #[arg(long)]
+    pub(crate) tls: bool,
+    /// Write the certificate to this file, for clients to trust
+    #[arg(long, value_name = "PATH", requires = "tls")]
+    pub(crate) tls_ca: Option<PathBuf>,
+    /// Answer unknown paths with JSON instead of 404
+    #[arg(long)]
+    pub(crate) any_path: bool,
+    /// Number of server threads [default: one per core]
+    #[arg(long, value_name = "N")]
+    pub(crate) threads: Option<usize>,
+}
+
+pub(crate) fn serve(args: TargetArgs) -> Result<Exit, Failure> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if let Some(threads) = args.threads {
+        builder.worker_threads(threads.max(1));
+    }
+    let runtime = builder.enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::internal("cannot start the runtime", &error))?;
+    runtime.block_on(listen(args))
+}
+
+async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
+    let tls = if args.tls {
+        let names = vec!["localhost".to_owned(), args.listen.ip().to_string()];
+        let (acceptor, pem) = acceptor(names)
+            .map_err(|error| Failure::internal("cannot create a certificate", &error))?;
+        if let Some(path) = &args.tls_ca {
+            std::fs::write(path, pem).map_err(|error| {
+                Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
+            })?;
+        }
+        Some(acceptor)
+    } else {
+        None
+    };
+    let scheme = if args.tls { "https" } else { "http" };
+    let mut target =
+        Target::bind(args.listen, tls).await.map_err(|error| cannot(args.listen, &error))?;
+    target.any_path = args.any_path;
+    let address = target.address().map_err(|error| cannot(args.listen, &error))?;
+    // Whoever started this for a script waits for the line.
+    drop(writeln!(std::io::stdout(), "listening on {scheme}://{address}"));
+    let mut terminated = signal(SignalKind::terminate())
+        .map_err(|error| Failure::internal("cannot handle signals", &error))?;
+    tokio::select! {
+        () = target.serve() => {}
+        _ = tokio::signal::ctrl_c() => {}
+        _ = terminated.recv() => {}
+    }
+    Ok(Exit::Passed)
+}
+
+fn cannot(address: SocketAddr, error: &std::io::Error) -> Failure {
+    Failure::caused(Exit::ApiFailed, &format!("cannot listen on {address}"), error)
+}

@@ -1,0 +1,61 @@
+//! `hyperscale validate`: checks tests without running them.
+
+use hyperscale_report::many;
+use hyperscale_testfile::Compiled;
+
+use crate::console::print;
+use crate::exit::{Exit, Failure};
+use crate::flags::load::LoadArgs;
+use crate::{exit, output, source};
+
+/// Flags of `validate`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale validate test.yaml
+  hyperscale validate test.yaml --set workflows.browse.load.vus=50")]
+pub(crate) struct ValidateArgs {
+    /// Test files; `-` for standard input
+    #[arg(value_name = "FILE", required = true)]
+    pub(crate) files: Vec<String>,
+    /// Override a value in the test; repeatable
+    #[arg(long = "set", value_name = "PATH=VALUE")]
+    pub(crate) sets: Vec<String>,
+}
+
+pub(crate) fn validate(args: &ValidateArgs) -> Result<Exit, Failure> {
+    let mut invalid = None;
+    for file in &args.files {
+        let load = LoadArgs { sets: args.sets.clone(), ..LoadArgs::default() };
+        let test = source::of_path(file, &load).and_then(|test| {
+            output::check_requests(file, &test.compiled.outputs)?;
+            Ok(test)
+        });
+        match test {
+            Ok(test) => print(&verdict(file, &test.compiled))?,
+            // The last one is what the command ends with; all are shown.
+            Err(failure) => {
+                if let Some(earlier) = invalid.replace(failure) {
+                    exit::report(&earlier);
+                }
+            }
+        }
+    }
+    invalid.map_or(Ok(Exit::Passed), Err)
+}
+
+/// The warnings about a valid file, and what it has.
+fn verdict(file: &str, compiled: &Compiled) -> String {
+    let warnings = compiled.warnings.iter().map(|warning| format!("{warning}\n\n"));
+    let plan = &compiled.plan;
+    let but = match compiled.warnings.len() {
+        0 => String::new(),
+        warnings => format!(", with {}", many(warnings as u64, "warning")),
+    };
+    format!(
+        "{}{file}: valid{but} ({}, {}, {})",
+        warnings.collect::<String>(),
+        many(plan.workflows.len() as u64, "workflow"),
+        many(plan.steps.len() as u64, "step"),
+        many(plan.thresholds.len() as u64, "threshold")
+    )
+}

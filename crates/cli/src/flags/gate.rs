@@ -1,0 +1,47 @@
+//! Flags of commands that talk to a gate.
+
+use crate::flags::outputs::OutputArgs;
+
+/// Flags for the gate to talk to.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GateArgs {
+    /// API address of a gate, or `https://HOST` of a TLS proxy in front of it; with several gates of a cluster, any
+    /// that responds is used; repeatable [default: 127.0.0.1:7780]
+    #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_GATE", value_delimiter = ',')]
+    pub(crate) gate: Vec<String>,
+    /// API token. Prefer the environment variable: other users of the machine can see flags
+    #[arg(long, value_name = "TOKEN", env = "HYPERSCALE_TOKEN", hide_env_values = true)]
+    pub(crate) api_token: Option<String>,
+}
+
+/// Flags of commands that show something of a gate.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListArgs {
+    #[command(flatten)]
+    pub(crate) gate: GateArgs,
+    /// Output format: text or json
+    #[arg(long, default_value = "text", value_parser = ["text", "json"])]
+    pub(crate) output: String,
+}
+
+/// Flags of `watch` and `results`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct WatchArgs {
+    /// Job ID
+    pub(crate) job: String,
+    #[command(flatten)]
+    pub(crate) gate: GateArgs,
+    #[command(flatten)]
+    pub(crate) outputs: OutputArgs,
+}
+
+/// Flags of `status`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale status job_01m8a17v99eebbzvsdzyjrxshv --output json")]
+pub(crate) struct JobArgs {
+    /// Job ID
+    pub(crate) job: String,
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
+}

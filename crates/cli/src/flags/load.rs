@@ -1,0 +1,184 @@
+//! Flags that set the load of a test, and those that k6 has for its scripts.
+
+use std::path::PathBuf;
+
+use crate::flags::values;
+
+/// The load of a test. For a file, these flags override its values.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct LoadArgs {
+    /// Number of VUs (virtual users) [default: 10, or as in the file]
+    #[arg(long, short = 'c', short_alias = 'u', aliases = ["users", "connections", "concurrency"],
+          value_name = "N", value_parser = clap::value_parser!(u32).range(1..), env = "HYPERSCALE_VUS")]
+    pub(crate) vus: Option<u32>,
+    /// Duration, such as 30s or 5m [default: 10s, or as in the file]
+    #[arg(
+        long,
+        short = 'd',
+        short_alias = 'z',
+        alias = "run-time",
+        value_name = "DURATION",
+        value_parser = values::duration_text,
+        env = "HYPERSCALE_DURATION"
+    )]
+    pub(crate) duration: Option<String>,
+    /// Iterations started per second, regardless of response times, such as 500/s
+    #[arg(long, short = 'q', short_alias = 'R', value_name = "RATE",
+          value_parser = values::rate_text, env = "HYPERSCALE_RATE")]
+    pub(crate) rate: Option<String>,
+    /// The same as `rate`, but for scripts a limit for all requests, as in k6.
+    #[arg(long, hide = true, value_parser = values::rate_text)]
+    pub(crate) rps: Option<String>,
+    /// Total number of iterations, instead of a duration
+    #[arg(long, short = 'n', short_alias = 'i', alias = "requests", value_name = "N",
+          value_parser = clap::value_parser!(u64).range(1..), env = "HYPERSCALE_ITERATIONS")]
+    pub(crate) iterations: Option<u64>,
+    /// Request method, for a URL [default: GET, or POST with --body]
+    #[arg(long, short = 'm', short_alias = 'X', value_name = "METHOD")]
+    pub(crate) method: Option<String>,
+    /// Request header, such as 'accept: text/html'; repeatable
+    #[arg(long = "header", short = 'H', value_name = "NAME: VALUE")]
+    pub(crate) headers: Vec<String>,
+    /// Request body, or @FILE to read it from, for a URL
+    #[arg(long, short = 'b', alias = "data", value_name = "TEXT|@FILE")]
+    pub(crate) body: Option<String>,
+    /// Skip TLS certificate verification
+    #[arg(long, short_alias = 'k', alias = "insecure-skip-tls-verify")]
+    pub(crate) insecure: bool,
+    /// Override a value in the test, such as workflows.browse.load.vus=50; repeatable
+    #[arg(long = "set", value_name = "PATH=VALUE")]
+    pub(crate) sets: Vec<String>,
+    /// Number of cores that send load [default: all]
+    #[arg(long, alias = "threads", value_name = "N", env = "HYPERSCALE_CORES")]
+    pub(crate) cores: Option<u32>,
+    /// Share of a workflow's planned load that may be missing before the verdict is inconclusive
+    /// (exit code 115) [default: 10%, or as in the file]
+    #[arg(long, value_name = "SHARE", value_parser = values::share, env = "HYPERSCALE_MAX_MISSING")]
+    pub(crate) max_missing: Option<f64>,
+    #[command(flatten)]
+    pub(crate) script: ScriptArgs,
+}
+
+impl LoadArgs {
+    /// Iterations started per second, for tests that are no scripts.
+    pub(crate) const fn rate(&self) -> Option<&String> {
+        match &self.rps {
+            Some(rps) => Some(rps),
+            None => self.rate.as_ref(),
+        }
+    }
+}
+
+/// Heading of the flags that only k6 scripts take. It stands at each: that of a struct goes on to the flags after it.
+const SCRIPTS: &str = "k6 scripts";
+
+/// Flags that k6 has for its scripts.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct ScriptArgs {
+    /// Stage of a ramp, such as 30s:20; repeatable
+    #[arg(long = "stage", short = 's', value_name = "DURATION:VUS")]
+    pub(crate) stages: Vec<String>,
+    /// Tag of all metrics, such as team=shop; repeatable
+    #[arg(long = "tag", value_name = "NAME=VALUE")]
+    pub(crate) tags: Vec<String>,
+    /// Ignore the thresholds
+    #[arg(long)]
+    pub(crate) no_thresholds: bool,
+    /// Variable for __ENV, such as BASE_URL=http://localhost; repeatable
+    #[arg(long = "env", short = 'e', help_heading = SCRIPTS, value_name = "NAME=VALUE")]
+    pub(crate) env: Vec<String>,
+    /// Do not call setup()
+    #[arg(long, help_heading = SCRIPTS)]
+    pub(crate) no_setup: bool,
+    /// Do not call teardown()
+    #[arg(long, help_heading = SCRIPTS)]
+    pub(crate) no_teardown: bool,
+    /// What k6's summary shows: compact, full or disabled [default: K6_SUMMARY_MODE, or compact]
+    #[arg(long, help_heading = SCRIPTS, value_name = "MODE", hide_possible_values = true,
+          value_parser = ["compact", "full", "legacy", "disabled"])]
+    pub(crate) summary_mode: Option<String>,
+    /// Do not show k6's summary
+    #[arg(long, help_heading = SCRIPTS)]
+    pub(crate) no_summary: bool,
+    /// Write k6's summary as JSON [default: K6_SUMMARY_EXPORT]
+    #[arg(long, help_heading = SCRIPTS, value_name = "PATH")]
+    pub(crate) summary_export: Option<String>,
+    /// Values of distributions in the summary, such as 'avg,p(99)'
+    #[arg(long = "summary-trend-stats", help_heading = SCRIPTS, value_name = "LIST")]
+    pub(crate) trend_stats: Option<String>,
+    /// Unit of times in the summary: s, ms or us
+    #[arg(long = "summary-time-unit", help_heading = SCRIPTS, value_name = "UNIT",
+          hide_possible_values = true, value_parser = ["s", "ms", "us"])]
+    pub(crate) time_unit: Option<String>,
+    /// Secrets for k6/secrets: mock=NAME=VALUE,… or file=PATH
+    #[arg(long = "secret-source", help_heading = SCRIPTS, value_name = "SOURCE")]
+    pub(crate) secret_sources: Vec<String>,
+    /// File for what the script logs.
+    #[arg(long, hide = true)]
+    pub(crate) console_output: Option<String>,
+    /// JSON file with options, which those of the script replace.
+    #[arg(long, hide = true)]
+    pub(crate) k6_config: Option<PathBuf>,
+    #[arg(long, hide = true, num_args = 0..=1, require_equals = true,
+          default_missing_value = "true")]
+    pub(crate) include_system_env_vars: Option<bool>,
+    #[command(flatten)]
+    pub(crate) options: ScriptOptionArgs,
+}
+
+/// Options of scripts that k6 also takes as flags.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct ScriptOptionArgs {
+    #[arg(long, hide = true)]
+    pub(crate) user_agent: Option<String>,
+    #[arg(long, hide = true)]
+    pub(crate) max_redirects: Option<u32>,
+    #[arg(long, hide = true)]
+    pub(crate) block_hostnames: Vec<String>,
+    #[arg(long, hide = true)]
+    pub(crate) blacklist_ip: Vec<String>,
+    #[arg(long, hide = true)]
+    pub(crate) batch: Option<u32>,
+    #[arg(long, hide = true)]
+    pub(crate) batch_per_host: Option<u32>,
+    #[arg(long, hide = true)]
+    pub(crate) min_iteration_duration: Option<String>,
+    #[arg(long, hide = true)]
+    pub(crate) throw: bool,
+    #[arg(long, hide = true)]
+    pub(crate) no_connection_reuse: bool,
+    #[arg(long, hide = true)]
+    pub(crate) discard_response_bodies: bool,
+    #[arg(long, hide = true)]
+    pub(crate) no_vu_connection_reuse: bool,
+    #[arg(long, hide = true, value_delimiter = ',')]
+    pub(crate) system_tags: Vec<String>,
+    /// Such as `ttl=5m,select=random,policy=preferIPv4`.
+    #[arg(long, hide = true)]
+    pub(crate) dns: Option<String>,
+    /// Nothing is reported anyway.
+    #[arg(long, hide = true)]
+    pub(crate) no_usage_report: bool,
+}
+
+impl ScriptOptionArgs {
+    /// Those that are given, by the names that scripts have for them.
+    pub(crate) fn given(&self) -> serde_json::Map<String, serde_json::Value> {
+        let options = serde_json::json!({
+            "userAgent": self.user_agent,
+            "maxRedirects": self.max_redirects,
+            "blockHostnames": (!self.block_hostnames.is_empty()).then_some(&self.block_hostnames),
+            "blacklistIPs": (!self.blacklist_ip.is_empty()).then_some(&self.blacklist_ip),
+            "batch": self.batch,
+            "batchPerHost": self.batch_per_host,
+            "minIterationDuration": self.min_iteration_duration,
+            "throw": self.throw.then_some(true),
+            "noConnectionReuse": self.no_connection_reuse.then_some(true),
+            "discardResponseBodies": self.discard_response_bodies.then_some(true),
+            "noVUConnectionReuse": self.no_vu_connection_reuse.then_some(true),
+            "systemTags": (!self.system_tags.is_empty()).then_some(&self.system_tags),
+        });
+        let all = options.as_object().into_iter().flatten();
+        all.filter(|(_, value)| !value.is_null()).map(|(n, v)| (n.clone(), v.clone())).collect()
+    }
+}

@@ -1,0 +1,63 @@
+//! Parsers of the values of flags.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// An address; a port alone is one of this machine.
+pub(crate) fn local_address(text: &str) -> Result<SocketAddr, String> {
+    match text.trim_start_matches(':').parse::<u16>() {
+        Ok(port) => Ok(SocketAddr::from(([127, 0, 0, 1], port))),
+        Err(_) => text.parse().map_err(|_error| "expected an address such as 0.0.0.0:8080".into()),
+    }
+}
+
+/// A duration for a test file, checked; a number alone is seconds.
+pub(crate) fn duration_text(text: &str) -> Result<String, String> {
+    if text.starts_with(['{', '[', '@']) || text.contains('=') {
+        return Err("unlike in curl, -d is the duration; use --body for a body".to_owned());
+    }
+    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let text = if is_number { format!("{text}s") } else { text.to_owned() };
+    duration(&text).map(|_checked| text)
+}
+
+/// A rate for a test file; a number alone is per second.
+pub(crate) fn rate_text(text: &str) -> Result<String, String> {
+    let number = text.split('/').next().unwrap_or_default();
+    match number.parse::<f64>() {
+        Ok(rate) if rate > 0.0 && text.contains('/') => Ok(text.to_owned()),
+        Ok(rate) if rate > 0.0 => Ok(format!("{text}/s")),
+        _ => Err("expected a rate such as 500/s".to_owned()),
+    }
+}
+
+/// A percentage, as a share from 0 to 1. The sign is required, because `1` could mean either.
+pub(crate) fn share(text: &str) -> Result<f64, String> {
+    let number = text.trim().strip_suffix('%').or((text == "0").then_some(text));
+    match number.map(|number| number.trim_end().parse::<f64>()) {
+        Some(Ok(percent)) if (0.0..=100.0).contains(&percent) => Ok(percent / 100.0),
+        _ => Err("expected a percentage from 0% to 100%, such as 10%".to_owned()),
+    }
+}
+
+/// A duration as test files have them.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    hyperscale_plan::parse_duration(text).map_err(|error| match error.hint() {
+        Some(hint) => format!("{error}; {hint}"),
+        None => error.to_string(),
+    })
+}
+
+/// Durations end at a year, which is too short for an archive.
+pub(crate) fn retention(text: &str) -> Result<Duration, String> {
+    const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+    if text == "forever" { Ok(CENTURY) } else { duration(text) }
+}
+
+/// A size as test files have them.
+pub(crate) fn size(text: &str) -> Result<u64, String> {
+    hyperscale_plan::parse_size(text).map_err(|error| match error.hint() {
+        Some(hint) => format!("{error}; {hint}"),
+        None => error.to_string(),
+    })
+}

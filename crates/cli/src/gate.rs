@@ -1,0 +1,65 @@
+//! How commands reach a gate, and what they say when that fails.
+
+use hyperscale_client::{Api, ApiError, DEFAULT_GATE, SubmitError};
+use hyperscale_model::JobId;
+
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::GateArgs;
+
+pub(crate) fn api(args: &GateArgs) -> Api {
+    let usual = [DEFAULT_GATE.to_owned()];
+    let gates = if args.gate.is_empty() { &usual[..] } else { &args.gate };
+    api_of(gates, args.api_token.clone())
+}
+
+pub(crate) fn api_of(gates: &[String], token: Option<String>) -> Api {
+    let plain = |gate: &String| gate.trim_start_matches("http://").trim_end_matches('/').to_owned();
+    Api::new(gates.iter().map(plain).collect(), token)
+}
+
+pub(crate) fn job_id(job: &str) -> Result<JobId, Failure> {
+    job.parse().map_err(|_which| {
+        let message = format!(
+            "invalid job ID `{job}`; `hyperscale history` lists the runs on this machine, \
+             `hyperscale jobs` those of a gate"
+        );
+        Failure::new(Exit::Invalid, message)
+    })
+}
+
+/// How a command ends when a request to the gate fails.
+pub(crate) fn refused(error: &ApiError) -> Failure {
+    match error {
+        ApiError::Unreachable { address, source } => {
+            let hint = if is_loopback(address) {
+                "; `hyperscale serve` starts one, and `hyperscale run` needs none"
+            } else {
+                "; name another one with --gate"
+            };
+            Failure::new(
+                Exit::Refused,
+                format!("cannot connect to the gate at {address}: {source}{hint}"),
+            )
+        }
+        ApiError::Refused(problem) => Failure::new(Exit::Refused, problem.detail.clone()),
+        ApiError::Broken(_) | ApiError::Silent | ApiError::Unreadable(_) => {
+            Failure::caused(Exit::Refused, "the request to the gate failed", error)
+        }
+    }
+}
+
+/// Whether a gate's address is this machine's own.
+fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+}
+
+/// How a command ends when a submission fails.
+pub(crate) fn not_submitted(error: &SubmitError) -> Failure {
+    match error {
+        SubmitError::Invalid(why) => Failure::new(Exit::Invalid, why),
+        SubmitError::Refused(error) => refused(error),
+        SubmitError::NoKey(cause) => Failure::internal("the system gives no random numbers", cause),
+    }
+}

@@ -1,0 +1,38 @@
+//! What the commands that start nodes or make their certificates share.
+
+use std::io::Write as _;
+
+use hyperscale_model::Role;
+use hyperscale_node::NodeError;
+
+use crate::exit::{Exit, Failure};
+
+pub(crate) fn failed(error: &NodeError) -> Failure {
+    let exit = match error {
+        NodeError::Config(_) => Exit::Invalid,
+        NodeError::Listen { .. } => Exit::ApiFailed,
+        NodeError::Disk { .. }
+        | NodeError::LedgerLost { .. }
+        | NodeError::Ledger(_)
+        | NodeError::LedgerFailed(_)
+        | NodeError::Newer { .. }
+        | NodeError::Unreadable { .. }
+        | NodeError::Io { .. } => Exit::Io,
+        _ => Exit::Internal,
+    };
+    Failure::caused(exit, "cannot start the node", error)
+}
+
+/// Whoever started this for a script waits for these lines.
+pub(crate) fn announce(line: &str) {
+    drop(writeln!(std::io::stdout(), "{line}"));
+}
+
+pub(crate) fn role(name: &str) -> Option<Role> {
+    match name {
+        "gate" => Some(Role::Gate),
+        "manager" => Some(Role::Manager),
+        "worker" => Some(Role::Worker),
+        _ => None,
+    }
+}

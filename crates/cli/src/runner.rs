@@ -1,0 +1,109 @@
+//! Runs a test on nodes that exist for it alone, and shows its result.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::sync::mpsc::sync_channel;
+use std::thread::JoinHandle;
+
+use hyperscale_k6::Script;
+use hyperscale_loader::Test;
+use hyperscale_node::{Transcript, TranscriptEntry};
+use hyperscale_plan::Plan;
+use hyperscale_report::plain;
+use hyperscale_terminal::Log;
+use serde_json::Value;
+
+use crate::baseline::{Baseline, Kept};
+use crate::console::{Display, say};
+use crate::exit::{Exit, Failure};
+use crate::flags::load::LoadArgs;
+use crate::flags::outputs::OutputArgs;
+use crate::local::Local;
+use crate::output::Out;
+use crate::{baseline, cores, history, k6, output, signals};
+
+/// Lines of `log` steps that may wait for the terminal; more are dropped.
+const LOG_LINES_MAX: usize = 1_000;
+
+/// Runs a test within this process.
+pub(crate) async fn run(
+    baseline: Option<Baseline>,
+    test: Test,
+    load: &LoadArgs,
+    outputs: &OutputArgs,
+    outs: &[Out],
+    opens: bool,
+) -> Result<Exit, Failure> {
+    let Test { compiled, mut script } = test;
+    for warning in &compiled.warnings {
+        say(&format!("{warning}\n"));
+    }
+    let display = outputs.display();
+    let history = history::usable();
+    let again = history.is_some().then(|| "hyperscale results".to_owned());
+    let (log, logging) = match display {
+        Display::Quiet if script.is_none() => (None, None),
+        // What a script says belongs to its results, as in k6.
+        Display::Quiet | Display::Lines | Display::Screen { .. } => {
+            let console = script.as_ref().map(|_| k6::console(&load.script)).transpose()?;
+            let (log, logging) = log_steps(&compiled.plan, console.flatten());
+            (Some(log), Some(logging))
+        }
+    };
+    let local = Local::start(cores::of(load.cores), history, log.clone()).await?;
+    let mut result = local.run(compiled, display, outs, opens).await?;
+    let compared = baseline::judge(baseline, &mut result, Kept::Here).await?;
+    if opens {
+        signals::until_stopped().await?;
+    }
+    let stopped = local.stop();
+    log.iter().for_each(Transcript::end);
+    match logging.map(JoinHandle::join) {
+        Some(Err(_panic)) => {
+            return Err(Failure::new(Exit::Internal, "the thread that shows `log` steps panicked"));
+        }
+        Some(Ok(setup_data)) => {
+            script.as_mut().into_iter().for_each(|script| script.setup_data = setup_data.clone());
+        }
+        None => {}
+    }
+    let is_taken = script.as_ref().is_some_and(Script::has_summary);
+    let no_color = outputs.is_colorless();
+    let exit = output::finish_beside(is_taken, outs, &result, no_color, again.as_deref());
+    stopped?;
+    let exit = match &script {
+        Some(script) => k6::finish(script, &result, &load.script, no_color, exit?)?,
+        None => exit?,
+    };
+    compared.show().map(|()| exit)
+}
+
+/// Shows the lines of `log` steps, or writes them to a file; a screen holds them back until it closes.
+/// Gives what `setup()` of a script returned, which is kept nowhere else.
+fn log_steps(plan: &Plan, mut file: Option<File>) -> (Transcript, JoinHandle<Option<Value>>) {
+    let names: Vec<String> = plan.workflows.iter().map(|workflow| workflow.name.clone()).collect();
+    let (entries, receiver) = sync_channel(LOG_LINES_MAX);
+    let logging = std::thread::spawn(move || {
+        let mut setup_data = None;
+        for entry in receiver {
+            match entry {
+                TranscriptEntry::Log { workflow, text } => {
+                    let (name, text) = (names.get(usize::from(workflow.0)), plain(&text));
+                    // A file that is full is not written any more.
+                    file = file.filter(|mut file| writeln!(file, "{text}").is_ok());
+                    if file.is_none() {
+                        let name = name.map_or("", String::as_str);
+                        // If standard error is closed, nobody wants to read it.
+                        // In one piece, as others write there too.
+                        drop(Log.write_all(format!("log {name}: {text}\n").as_bytes()));
+                    }
+                }
+                TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
+                TranscriptEntry::Request(_) => {} // Not asked for.
+                TranscriptEntry::End => break,
+            }
+        }
+        setup_data
+    });
+    (Transcript { entries, has_requests: false }, logging)
+}

@@ -1,0 +1,144 @@
+//! Command lines as people bring them from other tools, and what is said about wrong ones.
+
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use hyperscale_loader::is_script;
+
+use crate::exit::{Exit, for_terminal};
+use crate::flags::values;
+
+/// Says what is wrong with the flags, or shows the help that was asked for.
+pub(crate) fn report(error: &clap::Error) -> ExitCode {
+    match habit(error) {
+        Some(hint) => drop(writeln!(std::io::stderr(), "{}", for_terminal(&hint))),
+        None => drop(error.print()),
+    }
+    if error.use_stderr() { Exit::Invalid.into() } else { ExitCode::SUCCESS }
+}
+
+/// Flags of k6 that have another meaning for tests that are no scripts, as our own.
+pub(crate) fn own_flags(line: Vec<OsString>) -> Vec<OsString> {
+    let word = |at: usize| line.get(at).and_then(|word| word.to_str()).unwrap_or_default();
+    let is_load = ["run", "submit"].contains(&word(1));
+    if !is_load {
+        return line;
+    }
+    let has_script = (2..line.len()).any(|at| is_script(word(at)));
+    let own = |at: usize| match word(at) {
+        // wrk, hey and oha have a rate or a number of connections there.
+        "-q" if values::rate_text(word(at + 1)).is_err() => Some("--quiet"),
+        _ if !has_script => None,
+        "-c" | "--config" if word(at + 1).ends_with(".json") => Some("--k6-config"),
+        "-v" | "--verbose" => Some("--log=info"),
+        "-w" => Some("--throw"),
+        flag if flag.starts_with("--http-debug=") => Some("--debug"),
+        _ => None,
+    };
+    (0..line.len()).map(|at| own(at).map_or_else(|| line[at].clone(), OsString::from)).collect()
+}
+
+/// Whether a word looks like a URL or the name of a test file.
+pub(crate) fn is_test(word: &str) -> bool {
+    word.contains("://") || [".yaml", ".yml", ".js", ".ts"].iter().any(|end| word.ends_with(end))
+}
+
+/// What to write instead of a flag of another tool, or of a test file without `run`.
+fn habit(error: &clap::Error) -> Option<String> {
+    use clap::error::{ContextKind, ContextValue};
+    let text = |kind| match error.get(kind) {
+        Some(ContextValue::String(text)) => Some(text.as_str()),
+        _ => None,
+    };
+    if let Some(word) = text(ContextKind::InvalidSubcommand) {
+        return is_test(word).then(|| format!("did you mean `hyperscale run {word}`?"));
+    }
+    let flag = text(ContextKind::InvalidArg)?;
+    let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
+    let has_load = ["run", "submit", "plan"]
+        .iter()
+        .any(|command| usage.contains(&format!("hyperscale {command} ")));
+    let (_, instead) = FLAGS_OF_OTHERS
+        .iter()
+        .filter(|_| has_load)
+        .find(|(flags, _)| flags.contains(&flag.split('=').next().unwrap_or_default()))?;
+    Some(format!("unknown flag {flag}: {instead}"))
+}
+
+/// Flags of k6, Locust, wrk, hey, oha and curl for a load, each with what to write.
+const FLAGS_OF_OTHERS: &[(&[&str], &str)] = &[
+    (
+        &["--target", "--host", "--url"],
+        "write the URL alone, or beside a test file --set target=URL",
+    ),
+    (&["--spawn-rate", "-r"], "use --stage 30s:20 for a ramp, or --rate for iterations per second"),
+    (
+        &["-f", "--file", "--locustfile"],
+        "write the file without a flag: `hyperscale run test.yaml`",
+    ),
+    (&["--json"], "use --out json=PATH"),
+    (&["--html"], "use --out html=PATH"),
+    (&["--csv"], "use --out csv=PATH"),
+    (&["--headless"], "use --quiet"),
+    (&["-v", "--verbose"], "use --debug to see each request, or --log info"),
+    (&["--latency"], "leave it out, the summary always shows latencies"),
+    (&["-t"], "use --cores 4 for threads, as in wrk, or --set defaults.timeout=10s, as in hey"),
+    (&["--timeout"], "use --set defaults.timeout=10s"),
+    (&["-T"], "use -H 'content-type: application/json'"),
+    (&["-A"], "use -H 'accept: text/html'"),
+    (
+        &["-a"],
+        "use --set defaults.auth.basic.user=NAME --set defaults.auth.basic.password=PASSWORD",
+    ),
+    (&["--http2"], "use --set defaults.http.version=2"),
+    (&["--disable-keepalive"], "use --set defaults.http.max_requests=1"),
+    (&["--disable-redirects"], "use --max-redirects 0"),
+    (&["--log-output"], "add `2> PATH`, or --console-output PATH for what a script logs"),
+    (&["--local-ips"], "requests leave from the addresses that the system chooses"),
+    (&["--linger", "-l"], "use --open, or `hyperscale results` after the test"),
+    (&["--address"], "use `hyperscale serve`, which has an API"),
+    (&["--paused", "-p"], "use `hyperscale serve`, whose jobs can be paused"),
+    (
+        &["--execution-segment", "--execution-segment-sequence"],
+        "leave it out, the load is divided automatically",
+    ),
+    (&["--traces-output"], "use --out"),
+    (&["--compatibility-mode"], "leave it out, scripts have all of ECMAScript"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_of_other_tools_are_answered_with_ours() {
+        let hint = |words: &str| {
+            let parsed = crate::config::parse(words.split(' ').map(Into::into), &|_| None);
+            match parsed {
+                Err(crate::config::ParseError::Usage(error)) => habit(&error),
+                Ok(_) | Err(_) => None,
+            }
+        };
+        let rows = [
+            ("hyperscale test.yaml", "hyperscale run test.yaml"),
+            ("hyperscale run test.yaml --host http://x", "--set target=URL"),
+            ("hyperscale run test.yaml --headless", "--quiet"),
+            ("hyperscale run -t4 -c10 -d1s http://x", "--cores 4"),
+            ("hyperscale run http://x --latency", "leave it out"),
+            ("hyperscale run http://x -a ann:pw", "--set defaults.auth.basic.user="),
+            ("hyperscale run http://x -T application/json", "-H 'content-type: "),
+            ("hyperscale run x.js --log-output=file=x", "2> PATH"),
+            ("hyperscale run -f test.yaml", "without a flag"),
+            ("hyperscale run x.js --linger", "--open"),
+            ("hyperscale run http://x --http2", "--set defaults.http.version=2"),
+            ("hyperscale submit test.yaml --html r.html", "--out html=PATH"),
+        ];
+        for (words, expected) in rows {
+            let hint = hint(words).unwrap_or_default();
+            assert!(hint.contains(expected), "{words}: {hint}");
+        }
+        assert_eq!(hint("hyperscale run test.yaml --nonsense"), None);
+        assert_eq!(hint("hyperscale jobs --json"), None, "that has no --out");
+    }
+}

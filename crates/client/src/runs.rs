@@ -1,0 +1,57 @@
+//! The finished runs of a cluster.
+
+use std::time::Duration;
+
+use hyperscale_history::{Page, Query};
+use hyperscale_model::JobId;
+use hyperscale_report::{Comparison, JobResult, Tolerance};
+use url::form_urlencoded::Serializer;
+
+use crate::{Api, ApiError};
+
+/// How long gates may take to hear of what others have decided: one that comes back at that moment
+/// takes seconds.
+pub const HEARD_WITHIN: Duration = Duration::from_secs(10);
+
+impl Api {
+    /// The results of a job that has ended, as one gate has said: another may hear of it a little later.
+    pub async fn results_of_ended(&self, job: JobId) -> Result<JobResult, ApiError> {
+        let limit = tokio::time::Instant::now() + HEARD_WITHIN;
+        loop {
+            match self.results(job).await {
+                Err(error) if error.is_unheard() && tokio::time::Instant::now() < limit => {
+                    tokio::time::sleep(HEARD_WITHIN / 40).await;
+                }
+                answered => return answered,
+            }
+        }
+    }
+
+    /// A page of the history.
+    pub async fn history(&self, query: &Query) -> Result<Page, ApiError> {
+        let given = [
+            ("test", query.test.clone()),
+            ("outcome", query.outcome.map(|outcome| outcome.as_str().to_owned())),
+            ("find", query.find.clone()),
+            ("before", query.before.map(|job| job.to_string())),
+            ("limit", query.limit.map(|limit| limit.to_string())),
+        ];
+        let given = given.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        let words = Serializer::new(String::new()).extend_pairs(given).finish();
+        self.get(&format!("/history?{words}")).await
+    }
+
+    /// Has the gate compare two of its runs; without the first, it chooses the baseline.
+    pub async fn compare(
+        &self,
+        before: Option<JobId>,
+        after: JobId,
+        tolerance: Option<Tolerance>,
+    ) -> Result<Option<Comparison>, ApiError> {
+        let query = Serializer::new(String::new())
+            .extend_pairs(before.map(|before| ("with", before.to_string())))
+            .extend_pairs(tolerance.map(|tolerance| ("tolerance", tolerance.to_string())))
+            .finish();
+        self.get(&format!("/jobs/{after}/compare?{query}")).await
+    }
+}

@@ -1,0 +1,67 @@
+//! Submissions, which have a key and so can be repeated.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use hyperscale_model::JobId;
+use hyperscale_node::TraceId;
+use hyperscale_testfile::Compiled;
+use hyperscale_web::{Accepted, Blob, Submission};
+
+use crate::{Api, ApiError};
+
+const TRIES_MAX: u64 = 10;
+
+/// Why a test did not become a job.
+#[derive(Debug)]
+pub enum SubmitError {
+    /// The gate finds the plan invalid, for this reason.
+    Invalid(String),
+    /// The gate is unreachable, or refuses for another reason.
+    Refused(ApiError),
+    /// The system has no random numbers for the key.
+    NoKey(getrandom::Error),
+}
+
+impl Api {
+    /// Submits a test over HTTP.
+    pub async fn submit(&self, compiled: Compiled) -> Result<JobId, SubmitError> {
+        let mut submission = Submission {
+            key: String::new(),
+            plan: compiled.plan,
+            blobs: compiled.blobs.into_iter().map(|(_, bytes)| Blob(bytes)).collect(),
+            secrets: compiled.secrets,
+        };
+        submit_with(async |key| {
+            key.clone_into(&mut submission.key);
+            Ok(self.post::<Accepted>("/jobs", &submission).await?.job)
+        })
+        .await
+    }
+}
+
+/// Repeats a submission with one new key, until the gate has decided.
+pub async fn submit_with(
+    mut send: impl AsyncFnMut(&str) -> Result<JobId, ApiError>,
+) -> Result<JobId, SubmitError> {
+    let mut key = [0; 16];
+    getrandom::fill(&mut key).map_err(SubmitError::NoKey)?;
+    let key = base64::engine::general_purpose::STANDARD.encode(key);
+    let mut tries = 1;
+    loop {
+        match send(&key).await {
+            Ok(job) => {
+                tracing::info!(%job, trace_id = %TraceId::from(job), "job submitted");
+                return Ok(job);
+            }
+            Err(error) if error.is_transient() && !error.was_waited_for() && tries < TRIES_MAX => {
+                tokio::time::sleep(Duration::from_millis(100 * tries)).await;
+            }
+            Err(ApiError::Refused(problem)) if problem.kind == "bad-plan" => {
+                return Err(SubmitError::Invalid(problem.detail));
+            }
+            Err(error) => return Err(SubmitError::Refused(error)),
+        }
+        tries += 1;
+    }
+}

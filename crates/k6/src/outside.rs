@@ -1,0 +1,108 @@
+//! Requests outside of any load: for modules that are imported by address, and for `handleSummary()`.
+
+use std::time::Duration;
+
+use hyperscale_plan::{NetSettings, Secrets};
+use hyperscale_protocols::http::HttpSettings;
+use hyperscale_protocols::{
+    Address, Answer, KEPT_BYTES_MAX, Keep, KeptResponse, PlainRequest, Protocols, Ready, Sessions,
+    Trace, readable_body,
+};
+use hyperscale_script::{HttpAnswer, HttpOptions, HttpRequest};
+use tokio::task::LocalSet;
+
+/// Time for a module that is imported by its address.
+const FETCH_MAX: Duration = Duration::from_secs(30);
+
+/// Redirects to such a module.
+const REDIRECTS_MAX: u32 = 10;
+
+/// Fetches a module by its address.
+///
+/// # Errors
+///
+/// If there is no response, or its status is not 2xx.
+pub fn fetch(url: &str) -> Result<String, String> {
+    let more = HttpOptions { timeout: Some(FETCH_MAX), ..HttpOptions::default() };
+    let request = HttpRequest {
+        method: "GET".to_owned(),
+        url: url.to_owned(),
+        body: Vec::new(),
+        more: Some(Box::new(more)),
+    };
+    let answer = send(request, false);
+    match answer.status {
+        200..300 => Ok(String::from_utf8_lossy(&answer.body).into_owned()),
+        0 => Err(format!("cannot fetch {url}: {}", answer.error)),
+        status => Err(format!("cannot fetch {url}: status {status}")),
+    }
+}
+
+/// Sends a request outside of any load, on a thread of its own: the caller may be a task.
+pub fn send(request: HttpRequest, is_insecure: bool) -> HttpAnswer {
+    let more = request.more.as_deref().cloned().unwrap_or_default();
+    let timeout = more.timeout.unwrap_or(Duration::from_secs(60));
+    let work = || {
+        let plain = PlainRequest {
+            method: &request.method,
+            address: &Address::parse(&request.url)?,
+            headers: more.headers.clone(),
+            body: request.body.clone(),
+            is_digest: more.auth.as_deref() == Some("digest"),
+            replaced_cookies: Vec::new(),
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        let exchange = exchange(plain, more.redirects.unwrap_or(REDIRECTS_MAX), is_insecure);
+        LocalSet::new()
+            .block_on(&runtime, async { tokio::time::timeout(timeout, exchange).await })
+            .map_err(|_late| format!("no response within {} s", timeout.as_secs()))?
+    };
+    let received = std::thread::scope(|scope| scope.spawn(work).join());
+    let body_as = more.body_as.unwrap_or_default();
+    let answer = HttpAnswer { request, body_as, ..HttpAnswer::default() };
+    match received.unwrap_or_else(|_panic| Err("the request panicked".to_owned())) {
+        Ok(Received { url, status, head, body }) => {
+            HttpAnswer { url, status, head, body, ..answer }
+        }
+        Err(error) => HttpAnswer { error, error_code: 1_000, ..answer },
+    }
+}
+
+/// The last response of an exchange.
+struct Received {
+    url: String,
+    status: u16,
+    head: Vec<u8>,
+    body: Vec<u8>,
+}
+
+async fn exchange(
+    plain: PlainRequest<'_>,
+    mut redirects: u32,
+    is_insecure: bool,
+) -> Result<Received, String> {
+    let (mut settings, secrets) = (NetSettings::default(), Secrets::default());
+    settings.tls.insecure = is_insecure;
+    let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &secrets);
+    protocols.dialer().use_environment();
+    let mut ready = Ready::plain(plain)?;
+    let (mut kept, mut sessions) = (KeptResponse::default(), Sessions::default());
+    loop {
+        let trace = Trace::default();
+        kept.clear();
+        let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
+        let called = ready.call(&protocols, &mut sessions, &mut answer).await;
+        called.map_err(|failure| failure.message)?;
+        let status = trace.status.get().unwrap_or(0);
+        match ready.redirected(status, &kept).filter(|_| redirects > 0) {
+            Some(next) => ready = next?,
+            None => {
+                let url = ready.method_and_url().map_or("", |(_, url)| url).to_owned();
+                let body = readable_body(&kept).0.into_owned();
+                return Ok(Received { url, status, head: kept.head.clone(), body });
+            }
+        }
+        redirects -= 1;
+    }
+}

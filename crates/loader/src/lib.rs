@@ -1,0 +1,92 @@
+//! Compiles tests with the files and variables of this machine. It knows no flags, so any front end can use it.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use hyperscale_k6::Script;
+use hyperscale_testfile::{CompileOptions, Compiled, Diagnostics, compile};
+
+/// A compiled test, with what is left of its script.
+pub struct Test {
+    /// The plan, with its files and secrets.
+    pub compiled: Compiled,
+    /// What shows the result of a k6 script.
+    pub script: Option<Script>,
+}
+
+impl From<Compiled> for Test {
+    fn from(compiled: Compiled) -> Self {
+        Self { compiled, script: None }
+    }
+}
+
+/// Whether an argument names a script.
+pub fn is_script(source: &str) -> bool {
+    let kind = Path::new(source).extension().and_then(|extension| extension.to_str());
+    matches!(kind, Some("js" | "ts" | "mjs" | "cjs" | "mts"))
+}
+
+/// Why a test file cannot run.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    /// The file, or an override of it, is wrong.
+    #[error("{0}")]
+    Invalid(Diagnostics),
+    /// Its client certificate cannot be used.
+    #[error("error: {0}")]
+    Certificate(String),
+}
+
+/// Compiles the text of a test file. Its data files and scripts are relative to `directory`.
+///
+/// # Errors
+///
+/// If the test is invalid, or a file that it names cannot be read.
+pub fn test_file(
+    text: &[u8],
+    name: &str,
+    directory: &Path,
+    sets: &[(String, String)],
+) -> Result<Compiled, LoadError> {
+    let read_file = |path: &str, bytes_max: usize| -> Result<Vec<u8>, String> {
+        let file = std::fs::File::open(directory.join(path))
+            .map_err(|error| format!("{error}; paths are relative to the test file"))?;
+        let too_large = || format!("it has more than {bytes_max} bytes");
+        // Pipes and the files of /proc have no size, so reading is limited too.
+        let size = file.metadata().map_or(0, |metadata| metadata.len());
+        let size =
+            usize::try_from(size).ok().filter(|size| *size <= bytes_max).ok_or_else(too_large)?;
+        let mut bytes = Vec::with_capacity(size);
+        let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
+        file.take(limit).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        if bytes.len() > bytes_max {
+            return Err(too_large());
+        }
+        Ok(bytes)
+    };
+    let environment = &|name: &str| std::env::var(name).ok();
+    let options = CompileOptions {
+        name,
+        sets,
+        environment,
+        read_file: &read_file,
+        read_script: &|path| {
+            hyperscale_k6::code(&directory.join(path), environment, &hyperscale_k6::fetch)
+        },
+    };
+    let compiled = compile(text, &options).map_err(LoadError::Invalid)?;
+    hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
+        .map_err(LoadError::Certificate)?;
+    Ok(compiled)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scripts_are_known_by_their_names() {
+        assert!(is_script("a/b.test.js") && is_script("load.ts"));
+        assert!(!is_script("test.yaml") && !is_script("http://host/app.js/x") && !is_script("-"));
+    }
+}

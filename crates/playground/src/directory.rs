@@ -1,0 +1,47 @@
+//! The directory of a playground.
+
+use std::io::Write as _;
+use std::path::Path;
+
+use crate::{Error, Kind, control};
+
+/// Makes the directory, for this user only; what a dead playground has left in the usual place goes.
+pub async fn prepare(directory: &Path, is_usual: bool) -> Result<(), Error> {
+    let shown = directory.display();
+    let is_empty = std::fs::read_dir(directory).map_or(true, |mut all| all.next().is_none());
+    if !is_empty {
+        if control::is_answered(directory).await {
+            let message = format!(
+                "a playground runs in {shown} already: interrupt it first, or name another place \
+                 with --dir"
+            );
+            return Err(Error::new(Kind::Invalid, message));
+        }
+        let left = control::left_over(directory);
+        if !left.is_empty() {
+            let message = format!(
+                "a playground in {shown} has died and left nodes behind: end {} and remove {shown}",
+                left.join(", ")
+            );
+            return Err(Error::new(Kind::Invalid, message));
+        }
+        if !is_usual {
+            let message = format!("{shown} is not empty: name a directory that is, or a new one");
+            return Err(Error::new(Kind::Invalid, message));
+        }
+        std::fs::remove_dir_all(directory).map_err(|error| cannot(directory, error))?;
+    }
+    let mut builder = std::fs::DirBuilder::new();
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(directory).map_err(|error| cannot(directory, error))
+}
+
+pub(crate) fn cannot(path: &Path, error: std::io::Error) -> Error {
+    Error::caused(Kind::Io, &format!("cannot use {}", path.display()), error)
+}
+
+/// Writes a file that only this user can read.
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), Error> {
+    let written = std::fs::File::create(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    written.map_err(|error| cannot(path, error))
+}

@@ -1,0 +1,314 @@
+//! What the screen shows, and what keys do to it.
+
+use std::collections::VecDeque;
+
+use hyperscale_report::LiveView;
+use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+
+/// Events that are kept to be shown.
+const EVENTS_MAX: usize = 200;
+
+/// What is shown below the figures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Panel {
+    /// The steps.
+    #[default]
+    Steps,
+    /// Datacenters, workflows, gaps, generator.
+    Details,
+    /// What failed, with examples.
+    Errors,
+    /// The keys.
+    Help,
+}
+
+/// What an interrupt does: Ctrl-C, a signal, or a closed terminal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Interrupt {
+    /// Stops the job, which ends with this process in any case.
+    #[default]
+    Stops,
+    /// Ends only the watching: the job runs elsewhere, and may be somebody else's.
+    Detaches,
+}
+
+/// A request from the keyboard or from a signal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    /// Leave the job running and stop watching it.
+    Detach,
+    /// Stop: gracefully, or at once.
+    Stop {
+        /// Whether running requests are aborted.
+        now: bool,
+    },
+    /// Let the load stand still, or go on.
+    Pause(bool),
+    /// Send another amount of workflows' load.
+    Scale(Vec<(String, String)>),
+}
+
+/// How far a stop has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Stopping {
+    #[default]
+    No,
+    /// It was asked whether to.
+    Asked,
+    /// Running iterations may end.
+    Gracefully,
+    AtOnce,
+}
+
+/// What was measured at one moment of the job.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Moment {
+    pub(crate) at_ms: u64,
+    pub(crate) request_rate: f64,
+    /// In µs.
+    pub(crate) p95: f64,
+}
+
+/// Moments that are kept; from then on every second one goes.
+const MOMENTS_MAX: usize = 2_000;
+
+/// Everything that is shown.
+#[derive(Debug, Clone, Default)]
+pub struct State {
+    /// What an interrupt does.
+    pub interrupt: Interrupt,
+    /// The newest view, or the one at which the display was paused.
+    pub(crate) view: Option<LiveView>,
+    /// The newest view while the display is paused.
+    pub(super) held: Option<LiveView>,
+    pub(crate) is_paused: bool,
+    /// The whole job so far, for the charts of a large terminal.
+    pub(crate) history: VecDeque<Moment>,
+    /// Job time and text, the latest last.
+    pub(crate) events: VecDeque<(u64, String)>,
+    pub(crate) panel: Panel,
+    pub(crate) stopping: Stopping,
+    /// What went wrong with the connection to the gate.
+    pub trouble: Option<String>,
+}
+
+impl State {
+    /// The state before any news.
+    pub fn new(interrupt: Interrupt) -> Self {
+        Self { interrupt, ..Self::default() }
+    }
+
+    /// Takes the newest figures.
+    pub fn on_view(&mut self, view: LiveView) {
+        self.trouble = None;
+        self.history.push_back(Moment {
+            at_ms: view.elapsed_ms,
+            request_rate: view.request_rate,
+            p95: view.recent.last().map_or(0.0, |(_, _, p95)| *p95),
+        });
+        if self.history.len() > MOMENTS_MAX {
+            let mut is_kept = false;
+            self.history.retain(|_| {
+                is_kept = !is_kept;
+                is_kept
+            });
+        }
+        let shown = if self.is_paused { &mut self.held } else { &mut self.view };
+        *shown = Some(view);
+    }
+
+    /// Takes an event, at its job time.
+    pub fn on_event(&mut self, at_ms: u64, text: String) {
+        if self.events.len() >= EVENTS_MAX {
+            self.events.pop_front();
+        }
+        self.events.push_back((at_ms, text));
+    }
+
+    /// What a key asks for.
+    pub fn on_key(&mut self, key: KeyEvent) -> Option<Command> {
+        let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
+        match (key.code, self.stopping) {
+            (KeyCode::Char('c'), _) if is_control => return Some(self.interrupt()),
+            (_, Stopping::Asked) => return self.on_answer(key.code),
+            (KeyCode::Char('q'), Stopping::No) => self.stopping = Stopping::Asked,
+            (KeyCode::Char('q'), _) if self.interrupt == Interrupt::Detaches => {
+                return Some(Command::Detach);
+            }
+            (KeyCode::Char('d'), _) => self.toggle(Panel::Details),
+            (KeyCode::Char('e'), _) => self.toggle(Panel::Errors),
+            (KeyCode::Char('?' | 'h'), _) => self.toggle(Panel::Help),
+            (KeyCode::Esc, _) => self.panel = Panel::Steps,
+            // Shifted: whoever only wants to read does not stop the load by mistake.
+            (KeyCode::Char('P'), Stopping::No) => {
+                let view = self.held.as_ref().or(self.view.as_ref())?;
+                return Some(Command::Pause(!view.paused));
+            }
+            (KeyCode::Char('+'), Stopping::No) => return self.scale(1),
+            (KeyCode::Char('-'), Stopping::No) => return self.scale(-1),
+            (KeyCode::Char('p'), _) => {
+                self.is_paused = !self.is_paused;
+                if let Some(held) = self.held.take() {
+                    self.view = Some(held);
+                }
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// The answer to the question that `q` asks.
+    fn on_answer(&mut self, key: KeyCode) -> Option<Command> {
+        match (self.interrupt, key) {
+            (Interrupt::Stops, KeyCode::Char('y' | 'Y' | 'q') | KeyCode::Enter)
+            | (Interrupt::Detaches, KeyCode::Char('s' | 'S')) => Some(self.stop()),
+            (Interrupt::Detaches, KeyCode::Char('d' | 'D' | 'q') | KeyCode::Enter) => {
+                Some(Command::Detach)
+            }
+            _ => {
+                self.stopping = Stopping::No;
+                None
+            }
+        }
+    }
+
+    /// What an interrupt asks for.
+    pub fn interrupt(&mut self) -> Command {
+        match self.interrupt {
+            Interrupt::Stops => self.stop(),
+            Interrupt::Detaches => Command::Detach,
+        }
+    }
+
+    /// Asks for a stop, or for a faster one.
+    fn stop(&mut self) -> Command {
+        let now = matches!(self.stopping, Stopping::Gracefully | Stopping::AtOnce);
+        self.stopping = if now { Stopping::AtOnce } else { Stopping::Gracefully };
+        Command::Stop { now }
+    }
+
+    /// A tenth more or less of the most of each load that can be scaled.
+    fn scale(&self, tenths: i64) -> Option<Command> {
+        let view = self.held.as_ref().or(self.view.as_ref())?;
+        let scaled = view.scales.iter().filter_map(|scale| {
+            let (amount, most) = (i64::from(scale.amount?), i64::from(scale.most));
+            let step = (most / 10).max(1);
+            let next = (amount + tenths * step).clamp(0, most);
+            let unit = if scale.is_users { "" } else { "%" };
+            (next != amount).then(|| (scale.workflow.clone(), format!("{next}{unit}")))
+        });
+        let scaled: Vec<(String, String)> = scaled.collect();
+        (!scaled.is_empty()).then_some(Command::Scale(scaled))
+    }
+
+    fn toggle(&mut self, panel: Panel) {
+        self.panel = if self.panel == panel { Panel::Steps } else { panel };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn press(state: &mut State, code: KeyCode, modifiers: KeyModifiers) -> Option<Command> {
+        state.on_key(KeyEvent::new(code, modifiers))
+    }
+
+    #[test]
+    fn q_asks_and_stops_only_after_a_yes() {
+        let mut state = State::default();
+
+        let first = press(&mut state, KeyCode::Char('q'), KeyModifiers::NONE);
+        let no = press(&mut state, KeyCode::Char('n'), KeyModifiers::NONE);
+        press(&mut state, KeyCode::Char('q'), KeyModifiers::NONE);
+        let yes = press(&mut state, KeyCode::Char('y'), KeyModifiers::NONE);
+
+        assert_eq!((first, no), (None, None));
+        assert_eq!(yes, Some(Command::Stop { now: false }));
+    }
+
+    #[test]
+    fn control_c_stops_gracefully_and_twice_at_once() {
+        let mut state = State::default();
+
+        let once = press(&mut state, KeyCode::Char('c'), KeyModifiers::CONTROL);
+        let twice = press(&mut state, KeyCode::Char('c'), KeyModifiers::CONTROL);
+
+        assert_eq!(once, Some(Command::Stop { now: false }));
+        assert_eq!(twice, Some(Command::Stop { now: true }));
+    }
+
+    #[test]
+    fn who_only_watches_detaches_and_stops_only_when_that_is_chosen() {
+        let pressed = |keys: &[(char, KeyModifiers)]| {
+            let mut state = State { interrupt: Interrupt::Detaches, ..State::default() };
+            let press = |&(key, with)| press(&mut state, KeyCode::Char(key), with);
+            keys.iter().filter_map(press).collect::<Vec<_>>()
+        };
+        let none = KeyModifiers::NONE;
+
+        assert_eq!(pressed(&[('c', KeyModifiers::CONTROL)]), [Command::Detach]);
+        assert_eq!(pressed(&[('q', none), ('d', none)]), [Command::Detach]);
+        assert_eq!(pressed(&[('q', none), ('n', none)]), []);
+        let stop = Command::Stop { now: false };
+        assert_eq!(pressed(&[('q', none), ('s', none), ('q', none)]), [stop, Command::Detach]);
+    }
+
+    #[test]
+    fn a_second_q_does_not_cut_a_graceful_stop() {
+        let mut state = State { stopping: Stopping::Gracefully, ..State::default() };
+
+        assert_eq!(press(&mut state, KeyCode::Char('q'), KeyModifiers::NONE), None);
+        assert_eq!(state.stopping, Stopping::Gracefully);
+    }
+
+    fn watching(paused: bool, amount: u32) -> State {
+        let mut view: LiveView = serde_json::from_value(serde_json::json!({
+            "job": hyperscale_model::JobId::from_parts(1, 1), "name": "shop",
+            "state": { "state": "running" }, "elapsed_ms": 0, "planned_ms": null, "workflows": [],
+            "vus": 0, "vus_max": 0, "planned_rate": 0.0, "request_rate": 0.0,
+            "iteration_rate": 0.0, "requests": 0, "failed": 0, "iterations": 0, "dropped": 0,
+            "latency_us": hyperscale_report::Latency::default(), "recent": [], "steps": [],
+            "thresholds": [], "gaps": [], "rows": [], "datacenters": [], "lag_p99_us": 0.0, "busy_share": 0.0,
+        }))
+        .unwrap();
+        let scale = |workflow: &str, amount, most, is_users| hyperscale_report::ScaleView {
+            workflow: workflow.to_owned(),
+            amount,
+            most,
+            is_users,
+        };
+        view.paused = paused;
+        view.scales = vec![
+            scale("users", Some(amount), 40, true),
+            scale("rate", Some(amount.min(100)), 100, false),
+            scale("fixed", None, 100, false),
+        ];
+        State { view: Some(view), ..State::default() }
+    }
+
+    #[test]
+    fn dat_02_a_capital_p_turns_the_load_off_and_on() {
+        let pressed =
+            |paused| press(&mut watching(paused, 0), KeyCode::Char('P'), KeyModifiers::SHIFT);
+
+        assert_eq!(pressed(false), Some(Command::Pause(true)));
+        assert_eq!(pressed(true), Some(Command::Pause(false)));
+        assert_eq!(press(&mut State::default(), KeyCode::Char('P'), KeyModifiers::SHIFT), None);
+    }
+
+    #[test]
+    fn dat_02_plus_and_minus_scale_by_a_tenth_within_the_plan() {
+        let pressed = |key, amount| {
+            press(&mut watching(false, amount), KeyCode::Char(key), KeyModifiers::NONE)
+        };
+        let scaled = |users: &str, rate: &str| {
+            let pair = |name: &str, amount: &str| (name.to_owned(), amount.to_owned());
+            Some(Command::Scale(vec![pair("users", users), pair("rate", rate)]))
+        };
+
+        assert_eq!(pressed('+', 20), scaled("24", "30%"));
+        assert_eq!(pressed('-', 20), scaled("16", "10%"));
+        assert_eq!(pressed('-', 0), None, "there is nothing less");
+    }
+}
