@@ -9,12 +9,9 @@ use crate::flags::gate::GateArgs;
 pub(crate) fn api(args: &GateArgs) -> Api {
     let usual = [DEFAULT_GATE.to_owned()];
     let gates = if args.gate.is_empty() { &usual[..] } else { &args.gate };
-    api_of(gates, args.api_token.clone())
-}
-
-pub(crate) fn api_of(gates: &[String], token: Option<String>) -> Api {
     let plain = |gate: &String| gate.trim_start_matches("http://").trim_end_matches('/').to_owned();
-    Api::new(gates.iter().map(plain).collect(), token)
+    Api::new(gates.iter().map(plain).collect(), args.api_token.clone())
+        .trusting(args.gate_ca.clone())
 }
 
 pub(crate) fn job_id(job: &str) -> Result<JobId, Failure> {
@@ -41,6 +38,7 @@ pub(crate) fn refused(error: &ApiError) -> Failure {
                 format!("cannot connect to the gate at {address}: {source}{hint}"),
             )
         }
+        ApiError::Authority { .. } => Failure::new(Exit::Invalid, error.to_string()),
         ApiError::Refused(problem) => Failure::new(Exit::Refused, problem.detail.clone()),
         ApiError::Broken(_) | ApiError::Silent | ApiError::Unreadable(_) => {
             Failure::caused(Exit::Refused, "the request to the gate failed", error)

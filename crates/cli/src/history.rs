@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_client::Api;
 use hyperscale_history::{History, HistoryError, Query};
 use hyperscale_model::JobId;
-use hyperscale_report::JobResult;
+use hyperscale_report::{JobResult, notes_as_events};
 
 use crate::console::say;
 use crate::exit::{Exit, Failure};
@@ -75,7 +75,13 @@ pub(crate) fn with_run(job: JobId) -> Result<Option<History>, Failure> {
 /// The result of a run on this machine, if it was one.
 pub(crate) fn result(job: JobId) -> Result<Option<JobResult>, Failure> {
     let Some(history) = known()? else { return Ok(None) };
-    history.result(job).map_err(|error| unreadable(&error))
+    let Some(mut result) = history.result(job).map_err(|error| unreadable(&error))? else {
+        return Ok(None);
+    };
+    let notes = history.notes(job).map_err(|error| unreadable(&error))?;
+    let notes: Vec<_> = notes_as_events(&notes, &result.events).collect();
+    result.events.extend(notes);
+    Ok(Some(result))
 }
 
 /// The last run on this machine.

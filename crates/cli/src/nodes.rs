@@ -8,7 +8,16 @@ use hyperscale_node::NodeError;
 use crate::exit::{Exit, Failure};
 
 pub(crate) fn failed(error: &NodeError) -> Failure {
-    let exit = match error {
+    Failure::caused(exit_of(error), "cannot start the node", error)
+}
+
+/// The failure of a node that has run.
+pub(crate) fn stopped(error: &NodeError) -> Failure {
+    Failure::caused(exit_of(error), "the node has stopped", error)
+}
+
+const fn exit_of(error: &NodeError) -> Exit {
+    match error {
         NodeError::Config(_) => Exit::Invalid,
         NodeError::Listen { .. } => Exit::ApiFailed,
         NodeError::Disk { .. }
@@ -19,8 +28,7 @@ pub(crate) fn failed(error: &NodeError) -> Failure {
         | NodeError::Unreadable { .. }
         | NodeError::Io { .. } => Exit::Io,
         _ => Exit::Internal,
-    };
-    Failure::caused(exit, "cannot start the node", error)
+    }
 }
 
 /// Whoever started this for a script waits for these lines.

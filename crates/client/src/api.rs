@@ -1,6 +1,7 @@
 //! Requests to the gates of a cluster.
 
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -34,10 +35,13 @@ const SPREAD: Duration = Duration::from_millis(200);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// How long a connection may take to open, and then its TLS handshake.
-const TLS_WITHIN: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(10));
+const OPEN_WITHIN: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(10));
 
 /// Larger answers than this are refused.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// The kind of a refusal that no gate has written.
+const FOREIGN: &str = "unknown";
 
 /// Why a request to a gate failed.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +49,8 @@ const ANSWER_BYTES_MAX: usize = 256 << 20;
 pub enum ApiError {
     #[error("cannot connect to the gate at {address}")]
     Unreachable { address: String, source: std::io::Error },
+    #[error("cannot use {} as the certificate authority of the gate: {why}", path.display())]
+    Authority { path: PathBuf, why: String },
     #[error("the connection to the gate was lost")]
     Broken(#[from] hyper::Error),
     #[error("the gate has been silent for {} s", SILENCE_MAX.as_secs())]
@@ -75,6 +81,7 @@ impl ApiError {
                 ErrorClass::Busy { retry_after: Duration::from_secs(*seconds) }
             }
             Self::Refused(_)
+            | Self::Authority { .. }
             | Self::Unreachable { .. }
             | Self::Broken(_)
             | Self::Silent
@@ -86,10 +93,13 @@ impl ApiError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Broken(_) | Self::Silent => true,
-            Self::Unreadable(_) => false,
-            Self::Refused(problem) => {
-                ["not-ready", "overloaded"].contains(&&*problem.kind) || problem.status == 429
-            }
+            Self::Authority { .. } | Self::Unreadable(_) => false,
+            Self::Refused(problem) => match &*problem.kind {
+                "not-ready" | "overloaded" | "stopped" => true,
+                // A proxy whose gate has gone.
+                FOREIGN => matches!(problem.status, 429 | 502..=504),
+                _ => problem.status == 429,
+            },
         }
     }
 }
@@ -102,6 +112,8 @@ pub struct Api {
     /// The one that answered last.
     current: Arc<AtomicUsize>,
     token: Option<String>,
+    /// The file with the authorities that are trusted instead of the system's.
+    authority: Option<PathBuf>,
 }
 
 /// What a stream of events brings.
@@ -122,13 +134,24 @@ pub enum News {
 impl Api {
     /// Gates by their addresses, and the token for them.
     pub fn new(addresses: Vec<String>, token: Option<String>) -> Self {
-        Self { addresses, current: Arc::default(), token }
+        Self { addresses, current: Arc::default(), token, authority: None }
+    }
+
+    /// Trusts the certificate authorities in a file, if one is given, instead of the system's.
+    #[must_use]
+    pub fn trusting(self, authority: Option<PathBuf>) -> Self {
+        Self { authority, ..self }
     }
 
     /// The flag that names these gates, for commands that people copy; nothing for the default.
     pub fn as_flag(&self) -> String {
         let gates = self.addresses.join(",");
-        if gates == DEFAULT_GATE { String::new() } else { format!(" --gate {gates}") }
+        let authority =
+            self.authority.as_ref().map(|path| format!(" --gate-ca {}", path.display()));
+        if gates == DEFAULT_GATE {
+            return String::new();
+        }
+        format!(" --gate {gates}{}", authority.unwrap_or_default())
     }
 
     /// Sends a request to a gate, to the others if that fails, and again when they say that it may
@@ -201,9 +224,15 @@ impl Api {
     ) -> Result<Response<Incoming>, ApiError> {
         let unreachable = |source| ApiError::Unreachable { address: address.to_owned(), source };
         let (stream, host) = match address.strip_prefix("https://") {
-            Some(host) => (Self::connect_with_tls(host).await.map_err(unreachable)?, host),
+            Some(host) => {
+                let ca = self.authority.as_deref().map(read_authority).transpose()?;
+                let tls = Tls { ca, ..Tls::default() };
+                (Self::connect_with_tls(host, &tls).await.map_err(unreachable)?, host)
+            }
             None => {
-                let stream = TcpStream::connect(address).await.map_err(unreachable)?;
+                // The former address of a gate may swallow packets.
+                let stream = tokio::time::timeout(OPEN_WITHIN.0, TcpStream::connect(address)).await;
+                let stream = stream.unwrap_or_else(|late| Err(late.into())).map_err(unreachable)?;
                 stream.set_nodelay(true).map_err(unreachable)?;
                 (Stream::Tcp(stream), address)
             }
@@ -240,28 +269,30 @@ impl Api {
         let bytes = read(answer).await?;
         let mut problem: Problem = serde_json::from_slice(&bytes).unwrap_or_else(|_not_ours| {
             let text = String::from_utf8_lossy(&bytes).trim().to_owned();
-            Problem::new(status, "unknown", &format!("the gate answered {status}: {text}"))
+            Problem::new(status, FOREIGN, &format!("the gate answered {status}: {text}"))
         });
         problem.retry_after_seconds = retry_after.or(problem.retry_after_seconds);
         Err(ApiError::Refused(problem))
     }
 
-    /// Connects to a proxy that speaks TLS in front of a gate.
-    async fn connect_with_tls(address: &str) -> io::Result<Stream> {
+    async fn connect_with_tls(address: &str, tls: &Tls) -> io::Result<Stream> {
         let (host, port) = match address.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
             Some((host, Ok(port))) => (host, port),
             _ => (address, 443),
         };
         let host = host.trim_matches(['[', ']']);
-        let connector = hyperscale_net::connector(&Tls::default(), &Secrets::default());
+        let connector = hyperscale_net::connector(tls, &Secrets::default());
         let connector = connector.map_err(io::Error::other)?;
         let origin = Origin { is_tls: true, host: host.to_owned(), port };
         let mut failure = io::Error::from(io::ErrorKind::NotFound);
         for address in tokio::net::lookup_host((host, port)).await? {
-            let opened = Stream::open(&origin, address, Some(&connector), TLS_WITHIN);
+            let opened = Stream::open(&origin, address, Some(&connector), OPEN_WITHIN);
             match opened.await {
                 Ok((stream, _)) => return Ok(stream),
-                Err(failed) => failure = io::Error::other(failed.message),
+                // The advice in these messages is for test files.
+                Err(failed) => {
+                    failure = io::Error::other(failed.message.replace("`tls.ca`", "--gate-ca"));
+                }
             }
         }
         Err(failure)
@@ -319,10 +350,22 @@ impl Api {
     }
 }
 
+fn read_authority(path: &Path) -> Result<String, ApiError> {
+    let unusable = |why| ApiError::Authority { path: path.to_owned(), why };
+    let text = hyperscale_text::read(path).map_err(|error| unusable(error.to_string()))?;
+    if !text.contains("-----BEGIN CERTIFICATE-----") {
+        return Err(unusable("it contains no certificate in PEM format".to_owned()));
+    }
+    Ok(text)
+}
+
 async fn read(answer: Response<Incoming>) -> Result<Bytes, ApiError> {
     match Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await {
         Ok(body) => Ok(body.to_bytes()),
-        Err(error) => Err(ApiError::Unreadable(error.to_string())),
+        Err(error) => Err(match error.downcast() {
+            Ok(broken) => ApiError::Broken(*broken),
+            Err(error) => ApiError::Unreadable(error.to_string()),
+        }),
     }
 }
 
@@ -441,6 +484,17 @@ mod tests {
 
         assert_eq!((jobs.len(), asked.await.unwrap()), (0, 0));
         assert_eq!(api.current.load(Ordering::Relaxed), 1, "the next question goes there too");
+    }
+
+    #[test]
+    fn a_gate_that_stops_and_a_proxy_without_one_are_tried_again() {
+        let rows = [(503, "stopped", true), (502, FOREIGN, true), (503, FOREIGN, true)];
+        let lasting = [(404, FOREIGN, false), (503, "no-datacenter", false)];
+        for (status, kind, is_transient) in rows.into_iter().chain(lasting) {
+            let problem = Problem::new(hyper::StatusCode::from_u16(status).unwrap(), kind, "");
+
+            assert_eq!(ApiError::Refused(problem).is_transient(), is_transient, "{status} {kind}");
+        }
     }
 
     #[tokio::test]

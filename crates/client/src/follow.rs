@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::{Api, ApiError, News};
+use crate::{Api, ApiError, HEARD_WITHIN, News};
 
 /// How often gates are tried again when none serves the job, and for how long: another gate takes a
 /// job over within seconds.
@@ -75,7 +75,7 @@ async fn follow(
     unheard: Duration,
     sender: &mpsc::Sender<Progress>,
 ) -> Progress {
-    let heard_by = Instant::now() + unheard;
+    let mut heard_by = Instant::now() + unheard;
     let (mut last_event, mut failures, mut was_connected) = (0, 0, false);
     loop {
         let mut events = match api.events(job, last_event).await {
@@ -103,7 +103,10 @@ async fn follow(
                     (failures, last_event) = (0, event.id);
                     tell(sender, Progress::Event(event)).await;
                 }
-                Ok(Some(News::View(view))) => tell(sender, Progress::View(view)).await,
+                Ok(Some(News::View(view))) => {
+                    failures = 0;
+                    tell(sender, Progress::View(view)).await;
+                }
                 Ok(Some(News::Plan(_) | News::Window(_))) => {} // Not asked for.
                 Ok(Some(News::End)) => return Progress::End,
                 // The gate went away: another stream goes on after the last event.
@@ -111,12 +114,14 @@ async fn follow(
                 Err(error) if error.is_transient() && failures < RETRIES => {
                     failures += 1;
                     tell(sender, Progress::Trouble(error)).await;
-                    sleep(RETRY_EVERY / 5).await;
                     break;
                 }
                 Err(error) => return given_up(error),
             }
         }
+        // The next gate may have just started.
+        heard_by = Instant::now() + HEARD_WITHIN;
+        sleep(RETRY_EVERY / 5).await;
     }
 }
 

@@ -14,12 +14,16 @@ use crate::{Api, ApiError};
 pub const HEARD_WITHIN: Duration = Duration::from_secs(10);
 
 impl Api {
-    /// The results of a job that has ended, as one gate has said: another may hear of it a little later.
+    /// The results of a job that has ended, as one gate has said: another may hear of it a little later,
+    /// or be restarting.
     pub async fn results_of_ended(&self, job: JobId) -> Result<JobResult, ApiError> {
         let limit = tokio::time::Instant::now() + HEARD_WITHIN;
         loop {
             match self.results(job).await {
-                Err(error) if error.is_unheard() && tokio::time::Instant::now() < limit => {
+                Err(error)
+                    if (error.is_unheard() || error.is_transient())
+                        && tokio::time::Instant::now() < limit =>
+                {
                     tokio::time::sleep(HEARD_WITHIN / 40).await;
                 }
                 answered => return answered,

@@ -85,7 +85,10 @@ impl fmt::Display for FailureCause {
         match self {
             Self::Threshold { expression } => write!(f, "threshold `{expression}` failed"),
             Self::Placement { reasons } => {
-                write!(f, "no worker could run the load: {}", reasons.join("; "))
+                let is_new = |(at, reason): &(usize, &String)| !reasons[..*at].contains(reason);
+                let distinct = reasons.iter().enumerate().filter(is_new);
+                let distinct: Vec<&str> = distinct.map(|(_, reason)| reason.as_str()).collect();
+                write!(f, "no worker could run the load: {}", distinct.join("; "))
             }
             Self::Poison { workers } => write!(f, "it made {workers} workers fail"),
             Self::Test { message, .. } | Self::Lost { message } => f.write_str(message),
@@ -371,6 +374,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn each_reason_of_a_refusal_is_told_once() {
+        let reasons = ["no memory", "no cores", "no memory"].map(str::to_owned).into();
+
+        let text = FailureCause::Placement { reasons }.to_string();
+
+        assert_eq!(text, "no worker could run the load: no memory; no cores");
     }
 
     #[test]

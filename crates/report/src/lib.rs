@@ -43,7 +43,7 @@ pub use outline::{
     workflows_without_requests,
 };
 pub use result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
-pub use runs::{Mark, Remark, RunOutcome};
+pub use runs::{Mark, Remark, RunOutcome, notes_as_events};
 pub use step_summary::StepSummary;
 pub use summary::{
     CheckSummary, DatacenterFigures, GapView, Latency, MetricSummary, RowsView, SUMMARY_SCHEMA,

@@ -3,6 +3,8 @@
 use hyperscale_model::{ClientId, JobId, Verdict, WallTime};
 use serde::{Deserialize, Serialize};
 
+use crate::EventRecord;
+
 use crate::Summary;
 
 /// How a run ended, in one word.
@@ -86,4 +88,18 @@ pub enum Remark {
         /// What, in words.
         text: String,
     },
+}
+
+/// Notes as events. Those that came while the job ran are events already.
+pub fn notes_as_events<'a>(
+    notes: &'a [Mark],
+    events: &'a [EventRecord],
+) -> impl Iterator<Item = EventRecord> + 'a {
+    let last = events.last().map_or(0, |event| event.id);
+    notes.iter().zip(last + 1..).filter_map(|(note, id)| {
+        let Remark::Note { at_ms, text } = &note.what else { return None };
+        let (at_ms, text) = (*at_ms, format!("{text} ({})", note.by));
+        let is_known = events.iter().any(|event| event.at_ms == at_ms && event.text == text);
+        (!is_known).then(|| EventRecord { id, at_ms, kind: "note".to_owned(), text })
+    })
 }

@@ -11,7 +11,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::{Stream, StreamExt, stream};
 use hyperscale_gate::{ChartsSeen, Reply, Request};
 use hyperscale_model::ClientId;
-use hyperscale_report::{EventRecord, Mark, Remark, messages, messages_with};
+use hyperscale_report::{messages, messages_with, notes_as_events};
 
 use crate::handlers::{NamedJob, unexpected};
 use crate::news::{Known, News};
@@ -143,26 +143,12 @@ impl Following {
         }
         match api.recall(move |history| history.notes(job)).await {
             Ok(notes) => {
-                let notes = of_notes(&notes, &result.events);
+                let notes = notes_as_events(&notes, &result.events);
                 told.extend(notes.map(|event| api.named(job, "event", &event)));
             }
             Err(problem) => told.push(api.named(job, "problem", &problem)),
         }
     }
-}
-
-/// Notes as events. Those that came while the job ran are events already.
-pub(crate) fn of_notes<'a>(
-    notes: &'a [Mark],
-    events: &'a [EventRecord],
-) -> impl Iterator<Item = EventRecord> + 'a {
-    let last = events.last().map_or(0, |event| event.id);
-    notes.iter().zip(last + 1..).filter_map(|(note, id)| {
-        let Remark::Note { at_ms, text } = &note.what else { return None };
-        let (at_ms, text) = (*at_ms, format!("{text} ({})", note.by));
-        let is_known = events.iter().any(|event| event.at_ms == at_ms && event.text == text);
-        (!is_known).then(|| EventRecord { id, at_ms, kind: "note".to_owned(), text })
-    })
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use axum::response::{IntoResponse, Response};
 use hyperscale_gate::{Reply, Request as Ask};
 use hyperscale_model::{ClientId, JobId, NodeId};
 use hyperscale_node::Part;
+use hyperscale_report::{JobResult, notes_as_events};
 use hyperscale_wire::StopMode;
 
-use crate::events::of_notes;
 use crate::problem::Problem;
 use crate::server::Peer;
 use crate::{
@@ -148,10 +148,20 @@ pub(crate) async fn results(
     Extension(Caller { client, .. }): Extension<Caller>,
     NamedJob(job): NamedJob,
 ) -> Answer {
-    match api.ask(client, Ask::Results { job }).await? {
-        Reply::Results(result) => Ok(Json(&*result).into_response()),
-        _ => Err(unexpected()),
+    Ok(Json(&*with_notes(&api, client, job).await?).into_response())
+}
+
+/// The results of a job, with the notes that came after its end among the events.
+async fn with_notes(api: &Api, client: ClientId, job: JobId) -> Result<Arc<JobResult>, Problem> {
+    let Reply::Results(mut result) = api.ask(client, Ask::Results { job }).await? else {
+        return Err(unexpected());
+    };
+    let notes = api.recall(move |history| history.notes(job)).await?;
+    let notes: Vec<_> = notes_as_events(&notes, &result.events).collect();
+    if !notes.is_empty() {
+        Arc::make_mut(&mut result).events.extend(notes);
     }
+    Ok(result)
 }
 
 pub(crate) async fn report(
@@ -159,13 +169,7 @@ pub(crate) async fn report(
     Extension(Caller { client, .. }): Extension<Caller>,
     NamedJob(job): NamedJob,
 ) -> Answer {
-    let Reply::Results(result) = api.ask(client, Ask::Results { job }).await? else {
-        return Err(unexpected());
-    };
-    let mut result = Arc::unwrap_or_clone(result);
-    let notes = api.recall(move |history| history.notes(job)).await?;
-    let notes: Vec<_> = of_notes(&notes, &result.events).collect();
-    result.events.extend(notes);
+    let result = with_notes(&api, client, job).await?;
     let page = tokio::task::spawn_blocking(move || hyperscale_page::html(&result)).await;
     let page = page.map_err(|_panicked| unexpected())?;
     // A file to keep: shown here, it would be a page of this gate.

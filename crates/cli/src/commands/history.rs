@@ -1,10 +1,13 @@
 //! `hyperscale history`: lists finished runs.
 
+use std::path::PathBuf;
+
 use hyperscale_history::{Page, Query, Run};
 use hyperscale_report::{RunOutcome, many, plain, share, utc};
 
 use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};
+use crate::flags::gate::GateArgs;
 use crate::gate::refused;
 use crate::local::Local;
 use crate::{gate, history, signals};
@@ -26,9 +29,13 @@ pub(crate) struct HistoryArgs {
     /// Only runs with these words in their name, client, ID, labels, or datacenters
     #[arg(long, value_name = "WORDS")]
     pub(crate) find: Option<String>,
-    /// List the runs of a cluster instead of those of this machine: API address of a gate
+    /// List the runs of a cluster instead of those of this machine: API address of a gate, or several
+    /// separated by commas
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) gate: Option<String>,
+    /// File with the certificate authority of gates at `https://`, instead of those of the system
+    #[arg(long, value_name = "FILE", env = "HYPERSCALE_GATE_CA")]
+    pub(crate) gate_ca: Option<PathBuf>,
     /// API token for that gate
     #[arg(long, value_name = "TOKEN", env = "HYPERSCALE_TOKEN", hide_env_values = true)]
     pub(crate) api_token: Option<String>,
@@ -68,7 +75,10 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
         local.stop()?;
         return Ok(Exit::Passed);
     }
-    let api = args.gate.map(|gate| gate::api_of(&[gate], args.api_token));
+    let api = args.gate.map(|gates| {
+        let gate = gates.split(',').map(str::to_owned).collect();
+        gate::api(&GateArgs { gate, gate_ca: args.gate_ca, api_token: args.api_token })
+    });
     let here = if api.is_none() { history::known()? } else { None };
     let mut page = Page::default();
     // A page holds only so many.

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use hyperscale_model::{ClientId, DatacenterId, Role};
 use hyperscale_node::{
-    Certificates, Node, NodeConfig, NodeError, Quota, Retention, Targets, Timers, export_all_jobs,
-    make_authority, make_node,
+    ApiCertificate, Certificates, Node, NodeConfig, NodeError, Quota, Retention, Targets, Timers,
+    export_all_jobs, make_authority, make_node,
 };
 use hyperscale_outputs::Output;
 use hyperscale_playground::OWNED;
@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 
 use crate::console::say;
 use crate::exit::{Exit, Failure};
-use crate::nodes::{announce, failed, role};
+use crate::nodes::{announce, failed, role, stopped};
 use crate::output::Out;
 use crate::signals::Signals;
 use crate::{cores, output, process};
@@ -56,6 +56,9 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     timers.check().map_err(|error| failed(&error))?;
     let tokens = tokens(&args.tokens)?;
     let outs = outputs(&args.out)?;
+    // One configuration may serve all roles, of which only gates have these files.
+    let api_certs = args.api_certs.as_deref().filter(|_| roles.contains(&Role::Gate));
+    let tls = api_certs.map(ApiCertificate::read).transpose().map_err(|error| failed(&error))?;
     let (certificates, _temporary) = if is_alone {
         (None, None)
     } else {
@@ -66,7 +69,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         name: args.name.clone().unwrap_or_else(host_name),
         roles: roles.clone(),
         listen: args.listen,
-        advertise: args.advertise,
+        advertise: args.advertise.clone(),
         join: args.join.clone(),
         peers: args.peers.clone(),
         gates: args.gates.clone(),
@@ -109,7 +112,11 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         Some(address) => Some(listen("metrics", address, &tokens).await?),
         None => None,
     };
-    let own = [&api, &metrics].into_iter().flatten();
+    let health = match args.health {
+        Some(address) => Some(bind("probes", address).await?),
+        None => None,
+    };
+    let own = [&api, &metrics, &health].into_iter().flatten();
     config.targets.own_ports.extend(own.map(|(_, address)| address.port()));
     // Whoever hears that it is there may stop it at once.
     let mut signals = Signals::new()?;
@@ -118,13 +125,18 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         announce(&format!("listening for nodes on {address}"));
     }
     if let (Some((listener, address)), Some(gate)) = (api, node.gate()) {
-        announce(&format!("API on http://{address}/api/v1"));
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        announce(&format!("API on {scheme}://{address}/api/v1"));
         if !outs.is_empty() {
             tokio::spawn(export_all_jobs(gate.clone(), move || Out::streaming(&outs).collect()));
         }
         let tokens = tokens.clone();
         tokio::spawn(async move {
-            if let Err(error) = hyperscale_web::serve(listener, gate, tokens, limits).await {
+            let served = match tls {
+                Some(tls) => hyperscale_web::serve_tls(listener, tls, gate, tokens, limits).await,
+                None => hyperscale_web::serve(listener, gate, tokens, limits).await,
+            };
+            if let Err(error) = served {
                 tracing::error!(%error, "the API ended");
             }
         });
@@ -136,6 +148,15 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         tokio::spawn(async move {
             if let Err(error) = served.await {
                 tracing::error!(%error, "the metrics endpoint ended");
+            }
+        });
+    }
+    if let Some((listener, address)) = health {
+        announce(&format!("probes on http://{address}/readyz"));
+        let served = hyperscale_web::serve_health(listener, Arc::clone(node.observer()));
+        tokio::spawn(async move {
+            if let Err(error) = served.await {
+                tracing::error!(%error, "the endpoint of probes ended");
             }
         });
     }
@@ -156,7 +177,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
             }
         }
     }
-    node.stop().map_err(|error| failed(&error))?;
+    node.stop().map_err(|error| stopped(&error))?;
     Ok(Exit::Passed)
 }
 
@@ -192,6 +213,10 @@ async fn listen(
         );
         return Err(Failure::new(Exit::Invalid, message));
     }
+    bind(what, address).await
+}
+
+async fn bind(what: &str, address: SocketAddr) -> Result<(TcpListener, SocketAddr), Failure> {
     let bound = async {
         let listener = TcpListener::bind(address).await?;
         // A socket that listens already only gets a longer queue.

@@ -13,6 +13,8 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("gates", r#"["e:1", "f:2"]"#, "e:1,f:2"),
     ("peers", r#"["c:1", "d:2"]"#, "c:1,d:2"),
     ("api", r#""127.0.0.1:7781""#, "127.0.0.1:7781"),
+    ("api_certs", r#""api-certs""#, "api-certs"),
+    ("health", r#""127.0.0.1:7790""#, "127.0.0.1:7790"),
     ("metrics", r#""127.0.0.1:9100""#, "127.0.0.1:9100"),
     ("otlp_endpoint", r#""http://127.0.0.1:4318""#, "http://127.0.0.1:4318"),
     ("out", r#"["statsd=a:8125", "graphite=b"]"#, "statsd=a:8125,graphite=b"),
@@ -52,6 +54,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("api_burst", "70", "70"),
     ("api_connections", "77", "77"),
     ("gate", r#"["10.0.0.1:7780", "10.0.0.2:7780"]"#, "10.0.0.1:7780,10.0.0.2:7780"),
+    ("gate_ca", r#""ca.crt""#, "ca.crt"),
     ("api_token", r#""a-token""#, "a-token"),
     ("log", r#""debug""#, "debug"),
     ("log_format", r#""json""#, "json"),
@@ -71,7 +74,7 @@ fn written(text: &str) -> Written {
 }
 
 fn command_of(key: &str) -> &'static str {
-    if matches!(key, "gate" | "api_token") { "jobs" } else { "serve" }
+    if matches!(key, "gate" | "gate_ca" | "api_token") { "jobs" } else { "serve" }
 }
 
 fn variable_of(key: &str) -> String {

@@ -1,14 +1,19 @@
 //! Flags of commands that talk to a gate.
 
+use std::path::PathBuf;
+
 use crate::flags::outputs::OutputArgs;
 
 /// Flags for the gate to talk to.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GateArgs {
-    /// API address of a gate, or `https://HOST` of a TLS proxy in front of it; with several gates of a cluster, any
+    /// API address of a gate, as HOST:PORT or, for TLS, `https://HOST:PORT`; with several gates of a cluster, any
     /// that responds is used; repeatable [default: 127.0.0.1:7780]
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_GATE", value_delimiter = ',')]
     pub(crate) gate: Vec<String>,
+    /// File with the certificate authority of gates at `https://`, instead of those of the system
+    #[arg(long, value_name = "FILE", env = "HYPERSCALE_GATE_CA")]
+    pub(crate) gate_ca: Option<PathBuf>,
     /// API token. Prefer the environment variable: other users of the machine can see flags
     #[arg(long, value_name = "TOKEN", env = "HYPERSCALE_TOKEN", hide_env_values = true)]
     pub(crate) api_token: Option<String>,

@@ -291,3 +291,22 @@ fn an_advertised_name_is_followed_when_it_was_outdated_at_the_start() {
 
     until("a link to the manager with the name", WITHIN, || (managers() == 2).then_some(()));
 }
+
+#[test]
+fn finished_runs_are_read_through_a_list_of_gates_with_their_notes() {
+    let world = World::new();
+    let (target, (control, _workers)) = (world.target(), world.system(1));
+    let load = "load: { vus: 1, iterations: 1 }, steps: [ { get: / } ]";
+    let text = format!("target: {}\nworkflows: {{ main: {{ {load} }} }}\n", target.url(""));
+    let job = world.submit(&control, &world.write("test.yaml", text));
+    control.until_ended(&job);
+    let note = r#"{"at_ms": 0, "text": "cache was cold"}"#;
+    assert_eq!(http(&control.api, "POST", &format!("/api/v1/jobs/{job}/notes"), &[], note).0, 204);
+    let gates = format!("{},{}", free_addresses(1)[0], control.api);
+
+    let history = world.run(["history", "--gate", &gates]);
+    world.run(["results", &job, "--gate", &gates, "--out", "html=report.html"]).expect(0);
+
+    assert!(history.stdout.contains(&job), "{history}");
+    assert!(std::fs::read_to_string(world.path("report.html")).unwrap().contains("cache was cold"));
+}

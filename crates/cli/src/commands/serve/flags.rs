@@ -35,22 +35,29 @@ pub(crate) struct NodeArgs {
     /// Address to listen on for other nodes; workers receive only gossip there
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_LISTEN")]
     pub(crate) listen: Option<SocketAddr>,
-    /// Address at which other nodes reach this one, if it differs from the one to listen on
+    /// Address or name at which other nodes reach this one, as HOST:PORT, if it differs from the one to
+    /// listen on
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_ADVERTISE")]
-    pub(crate) advertise: Option<SocketAddr>,
+    pub(crate) advertise: Option<String>,
     /// Managers to connect to, as HOST:PORT (all addresses of the name) or @FILE with one per line,
     /// which is watched for changes; repeatable
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_JOIN", value_delimiter = ',')]
     pub(crate) join: Vec<String>,
-    /// The other gates of the cluster, 2 or 4; repeatable
+    /// All gates of the cluster (1, 3, or 5), or only the other ones (2 or 4); repeatable
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_GATES", value_delimiter = ',')]
     pub(crate) gates: Vec<String>,
-    /// The other managers of the datacenter, 2 or 4; repeatable
+    /// All managers of the datacenter (1, 3, or 5), or only the other ones (2 or 4); repeatable
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_PEERS", value_delimiter = ',')]
     pub(crate) peers: Vec<String>,
     /// Address for the HTTP API [default: 127.0.0.1:7780 for a gate]
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_API")]
     pub(crate) api: Option<SocketAddr>,
+    /// Directory with tls.crt and tls.key, to serve the API over TLS; reloaded when they change
+    #[arg(long, value_name = "DIR", env = "HYPERSCALE_API_CERTS")]
+    pub(crate) api_certs: Option<PathBuf>,
+    /// Address that serves only the probes /livez and /readyz, as plain HTTP and without a token
+    #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_HEALTH")]
+    pub(crate) health: Option<SocketAddr>,
     /// Address for Prometheus metrics, for a node without a gate; a gate serves them at /metrics of its
     /// API
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_METRICS")]
@@ -77,7 +84,8 @@ pub(crate) struct NodeArgs {
         hide_env_values = true
     )]
     pub(crate) tokens: Vec<String>,
-    /// Directory with ca.pem, node.pem and node.key [default: temporary certificates for development]
+    /// Directory with ca.pem, node.pem and node.key, or with ca.crt, tls.crt and tls.key; reloaded when they
+    /// change [default: temporary certificates for development]
     #[arg(long, value_name = "DIR", env = "HYPERSCALE_CERTS")]
     pub(crate) certs: Option<PathBuf>,
     /// Directory for persistent data [default: none, everything is lost at exit]
