@@ -481,6 +481,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_link_whose_task_is_cancelled_is_reported_as_down() {
+        let (called, mut caller) = tokio::io::duplex(1 << 16);
+        let (to_role, mut events) = mpsc::channel(8);
+        let pick = |_: &Hello| Some((hello(1, Role::Manager, Role::Gate), to_role.clone()));
+        send(&mut caller, &hello(2, Role::Gate, Role::Manager)).await.unwrap();
+        send(&mut caller, &Ok::<(), HelloError>(())).await.unwrap();
+
+        tokio::select! {
+            error = run(called, End::Called(&pick), None, None) => panic!("it has ended: {error}"),
+            up = events.recv() => assert!(matches!(up, Some(LinkEvent::Up { .. }))),
+        }
+
+        assert!(matches!(events.try_recv(), Ok(LinkEvent::Down { peer: NodeId(2), .. })));
+    }
+
+    #[tokio::test]
     async fn pro_04_a_link_survives_messages_that_this_version_does_not_know() {
         #[derive(serde::Serialize)]
         enum Later {

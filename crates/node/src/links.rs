@@ -373,6 +373,21 @@ mod tests {
     }
 
     #[test]
+    fn a_peer_that_calls_after_a_restart_ends_the_link_to_its_earlier_run() {
+        let mut links = Links::new(Observer::start());
+        let called =
+            |certificate, incarnation| match up_as(Role::Manager, certificate, incarnation).0 {
+                LinkEvent::Up { peer, certificate, .. } => LinkEvent::Called { peer, certificate },
+                other => panic!("{other:?}"),
+            };
+        links.on(up_as(Role::Manager, "own", 1).0);
+
+        assert!(matches!(links.on(called("own", 1)), Change::Nothing));
+        assert!(matches!(links.on(called("stolen", 2)), Change::Nothing));
+        assert!(matches!(links.on(called("own", 2)), Change::Down(NodeId(7))));
+    }
+
+    #[test]
     fn a_link_is_replaced_only_by_one_of_the_same_role_and_certificate() {
         let mut links = Links::new(Observer::start());
         let (gate_up, gate) = up_as(Role::Gate, "of the gate", 1);

@@ -11,6 +11,7 @@ pub(crate) const KINDS: &[(&str, u16, &str)] = &[
     ("bad-json", 400, "the body is not valid JSON; the error includes the position"),
     ("bad-query", 400, "the part of the URL after `?` is invalid"),
     ("bad-job-id", 400, "the path contains an invalid job ID"),
+    ("needs-tls", 400, "the request is plain HTTP, but the gate has `--api-certs`"),
     ("broken-body", 400, "the connection closed before the whole body was received"),
     ("no-token", 401, "the request needs a token"),
     ("bad-token", 401, "unknown token"),

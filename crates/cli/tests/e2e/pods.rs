@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use hyperscale_needs::needs;
 use rustix::process::Signal;
+use serde_json::json;
 
 use self::service::Service;
 use crate::system::{
@@ -201,10 +202,12 @@ fn rolling_restarts_at_new_addresses_cost_no_load_and_no_watcher() {
     ended.iter().for_each(|ended| ended.expect(105));
     assert!(service.refusals() > 0, "the watcher never met a proxy without a gate");
     let summary = read_json(&world.path("summary.json"));
-    println!("{summary:#}");
     sums_up(&summary);
     assert_eq!(summary["totals"]["requests"], target.counted().requests, "{summary:#}");
-    assert_eq!(summary["partial"], false, "{summary:#}");
+    let account = &summary["account"][0];
+    let causes = account["causes"].as_array().unwrap();
+    assert!(causes.iter().all(|cause| cause["side"] != "cluster"), "{account:#}");
+    assert_eq!((&account["repeated"], &summary["gaps"]), (&json!(0), &json!([])), "{summary:#}");
 }
 
 #[needs("namespace:mount")]
@@ -309,4 +312,55 @@ fn finished_runs_are_read_through_a_list_of_gates_with_their_notes() {
 
     assert!(history.stdout.contains(&job), "{history}");
     assert!(std::fs::read_to_string(world.path("report.html")).unwrap().contains("cache was cold"));
+}
+
+#[test]
+fn a_worker_is_not_ready_while_it_drains() {
+    let world = World::new();
+    let (target, control) = (world.target(), world.control());
+    let worker =
+        Pod::new(world.worker_with(&control, &["--cores", "1", "--health", "127.0.0.1:0"]));
+    worker.until_ready();
+    control.until_free(1);
+    let load = "load: { rate: 20/s, duration: 10m }, steps: [ { get: / } ]";
+    let text = format!("target: {}\nworkflows: {{ main: {{ {load} }} }}\n", target.url(""));
+    world.submit(&control, &world.write("test.yaml", text));
+    target.until_counted(1);
+
+    worker.process.signal(Signal::TERM);
+
+    worker.until_says("the worker is draining");
+    assert_eq!((worker.probe("/readyz").0, worker.probe("/livez").0), (503, 200));
+}
+
+#[test]
+fn a_process_of_all_roles_may_be_in_its_own_lists_and_says_when_its_disk_stops_it() {
+    let world = World::new();
+    let address = &free_addresses(1)[0];
+    let name = address.replace("127.0.0.1", "localhost");
+    let words = format!(
+        "serve --cores 1 --listen {address} --peers {name} --gates {name} --api 127.0.0.1:0 \
+         --health 127.0.0.1:0 --data-dir data"
+    );
+    let node = Pod::new(world.start(words.split(' ')));
+    node.until_ready();
+    let api = node.process.announced("API on http://").replace("/api/v1", "");
+    until("the worker's core", WITHIN, || {
+        (get_json(&api, "/api/v1/datacenters")?[0]["free_cores"] == 1).then_some(())
+    });
+    assert!(
+        !node.process.stderr.text().contains("link rejected"),
+        "{}",
+        node.process.stderr.text()
+    );
+
+    std::fs::remove_dir(world.path("data/gate-blobs")).unwrap();
+    let load = "load: { vus: 1, iterations: 1 }, steps: [ { get: / } ]";
+    world.write(
+        "test.yaml",
+        format!("target: http://127.0.0.1:1\nworkflows: {{ a: {{ {load} }} }}"),
+    );
+    let _submit = world.start(["submit", "test.yaml", "--gate", &api]);
+
+    node.process.end(WITHIN).refuses(113, &["the node has stopped: ", "gate-blobs"]);
 }

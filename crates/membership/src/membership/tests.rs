@@ -73,6 +73,21 @@ fn state(membership: &Membership, node: NodeId) -> Option<MemberState> {
 }
 
 #[test]
+fn a_member_that_has_moved_tells_its_address_with_a_higher_incarnation() {
+    let (mut membership, moved) = (membership(), address(NodeId(9)));
+    membership.handle(Time::ZERO, gossip(OTHER, &[]));
+    forget(&mut membership);
+
+    membership.handle(Time::ZERO, Input::Moved(moved));
+
+    let sender = membership.drain().find_map(|output| match output {
+        Output::Datagram { bytes, .. } => Some(Datagram::decode(&bytes).unwrap().sender),
+        _ => None,
+    });
+    assert_eq!(sender, Some(Identity { address: moved, ..identity(SELF, 2) }));
+}
+
+#[test]
 fn life_of_a_member_as_it_is_told() {
     use MemberState::{Alive, Dead, Left, Suspect, Unconfirmed};
     let other = |incarnation| identity(OTHER, incarnation);

@@ -8,7 +8,7 @@ use hyperscale_needs::needs;
 use super::Pod;
 use crate::system::{Ended, Process, WITHIN, World, until};
 
-const NODE: &str = "DNS:node.hyperscale,URI:hyperscale://local/local/manager+worker";
+const NODE: &str = "DNS:node.hyperscale,URI:hyperscale://hyperscale/local/manager+worker";
 
 fn run(world: &World, program: &str, words: &str) -> Ended {
     Process::start(world.of(program).args(words.split(' '))).end(WITHIN)
@@ -39,7 +39,10 @@ fn mount(world: &World, certificate: &str, key: &str) {
     let (secret, version) = (world.path("secret"), format!("..{certificate}-{key}"));
     fs::create_dir_all(secret.join(&version)).unwrap();
     let (certificate, key) = (format!("{certificate}.crt"), format!("{key}.key"));
-    for (name, from) in [("ca.crt", "root.crt"), ("tls.crt", &certificate), ("tls.key", &key)] {
+    world.write("shared", "07".repeat(32));
+    let tls = [("ca.crt", "root.crt"), ("tls.crt", &certificate), ("tls.key", &key)];
+    for (name, from) in tls.into_iter().chain([("gossip.key", "shared"), ("cluster.key", "shared")])
+    {
         let file = secret.join(&version).join(name);
         fs::copy(world.path(from), &file).unwrap();
         fs::set_permissions(file, fs::Permissions::from_mode(0o440)).unwrap();
