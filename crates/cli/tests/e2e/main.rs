@@ -35,6 +35,7 @@ mod packages;
 mod pages;
 mod partial;
 mod playground;
+mod process;
 mod readme;
 mod receivers;
 mod recorder;

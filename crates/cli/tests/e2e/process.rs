@@ -1,0 +1,249 @@
+//! Child processes and their output, and waiting with a deadline. The tests on Kubernetes share this file.
+
+use std::io::{BufRead, BufReader, Read};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// Whatever takes longer than this hangs.
+pub(crate) const WITHIN: Duration = Duration::from_secs(60);
+/// How often what cannot be waited for is looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+#[expect(clippy::disallowed_methods, reason = "processes live by the real clock")]
+pub(crate) fn now() -> Instant {
+    Instant::now()
+}
+
+/// Looks until it finds something.
+#[track_caller]
+pub(crate) fn until<T>(what: &str, within: Duration, mut look: impl FnMut() -> Option<T>) -> T {
+    let limit = now() + within;
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(now() < limit, "not within {within:?}: {what}");
+        std::thread::park_timeout(LOOK_EVERY);
+    }
+}
+
+/// A process that does not outlive its test.
+pub(crate) struct Process {
+    child: Child,
+    pub(crate) stdout: Lines,
+    pub(crate) stderr: Lines,
+}
+
+/// How a process ended, and what it said.
+#[derive(Debug)]
+pub(crate) struct Ended {
+    pub(crate) status: ExitStatus,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+    pub(crate) took: Duration,
+}
+
+impl std::fmt::Display for Ended {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { status, stdout, stderr, took } = self;
+        write!(f, "{status} after {took:?}\n-- stdout\n{stdout}\n-- stderr\n{stderr}")
+    }
+}
+
+impl Ended {
+    #[track_caller]
+    pub(crate) fn expect(&self, code: i32) {
+        assert_eq!(self.status.code(), Some(code), "{self}");
+        self.expect_no_panic();
+    }
+
+    /// A refusal: its code, and what it says.
+    #[track_caller]
+    pub(crate) fn refuses(&self, code: i32, words: &[&str]) {
+        self.expect(code);
+        for word in words {
+            assert!(self.stderr.contains(word), "`{word}` is not said: {self}");
+        }
+    }
+
+    #[track_caller]
+    pub(crate) fn expect_no_panic(&self) {
+        assert!(!self.stderr.contains("panicked"), "{self}");
+    }
+}
+
+impl Process {
+    #[track_caller]
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = match command.spawn() {
+            Ok(child) => child,
+            Err(error) => panic!("cannot start {}: {error}", command.get_program().display()),
+        };
+        let stdout = Lines::read(child.stdout.take().unwrap());
+        let stderr = Lines::read(child.stderr.take().unwrap());
+        Self { child, stdout, stderr }
+    }
+
+    /// Starts a command whose outputs are somebody else's.
+    #[track_caller]
+    pub(crate) fn start_as_it_is(command: &mut Command) -> Self {
+        Self { child: command.spawn().unwrap(), stdout: Lines::none(), stderr: Lines::none() }
+    }
+
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// What follows a prefix in a line of its output.
+    #[track_caller]
+    pub(crate) fn announced(&self, prefix: &str) -> String {
+        let line = self.stdout.wait_for(prefix, &self.stderr);
+        line.trim_start_matches(prefix).trim().to_owned()
+    }
+
+    #[track_caller]
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    /// Ends it as a crash would.
+    pub(crate) fn kill(&mut self) {
+        // It may have ended by itself.
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+
+    #[track_caller]
+    pub(crate) fn is_running(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_none()
+    }
+
+    /// Waits for its end.
+    #[track_caller]
+    pub(crate) fn end(mut self, within: Duration) -> Ended {
+        let start = now();
+        if !self.is_over(within) {
+            let (stdout, stderr) = (self.stdout.text(), self.stderr.text());
+            panic!("it runs after {within:?}\n-- stdout\n{stdout}\n-- stderr\n{stderr}");
+        }
+        self.ended(start)
+    }
+
+    /// Waits for its end, and ends it as a crash would if that does not come in time.
+    pub(crate) fn end_or_kill(mut self, within: Duration) -> Ended {
+        let start = now();
+        if !self.is_over(within) {
+            self.kill();
+        }
+        self.ended(start)
+    }
+
+    fn is_over(&mut self, within: Duration) -> bool {
+        let start = now();
+        while self.is_running() {
+            if start.elapsed() > within {
+                return false;
+            }
+            std::thread::park_timeout(LOOK_EVERY);
+        }
+        true
+    }
+
+    fn ended(mut self, start: Instant) -> Ended {
+        let status = self.child.wait().unwrap();
+        let (stdout, stderr) = (self.stdout.whole(), self.stderr.whole());
+        Ended { status, stdout, stderr, took: start.elapsed() }
+    }
+
+    /// Its resident memory at its highest so far, in KiB; `None` once it has ended.
+    pub(crate) fn memory_kib(&self) -> Option<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).ok()?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+        line.trim().trim_end_matches(" kB").parse().ok()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// The lines that a process writes, as they come.
+#[derive(Clone)]
+pub(crate) struct Lines(Arc<(Mutex<Written>, Condvar)>);
+
+#[derive(Default)]
+struct Written {
+    lines: Vec<String>,
+    is_over: bool,
+}
+
+impl Lines {
+    fn none() -> Self {
+        let lines = Self(Arc::default());
+        lines.0.0.lock().unwrap().is_over = true;
+        lines
+    }
+
+    fn read(from: impl Read + Send + 'static) -> Self {
+        let lines = Self(Arc::default());
+        let to = lines.clone();
+        std::thread::spawn(move || {
+            let mut from = BufReader::new(from);
+            loop {
+                let mut line = Vec::new();
+                let read = from.read_until(b'\n', &mut line);
+                let mut written = to.0.0.lock().unwrap();
+                match read {
+                    Ok(bytes) if bytes > 0 => {
+                        let line = String::from_utf8_lossy(&line);
+                        written.lines.push(line.trim_end_matches('\n').to_owned());
+                    }
+                    _ => written.is_over = true,
+                }
+                to.0.1.notify_all();
+                if written.is_over {
+                    return;
+                }
+            }
+        });
+        lines
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.0.0.lock().unwrap().lines.join("\n")
+    }
+
+    /// Everything, once the other end is closed.
+    fn whole(&self) -> String {
+        let written = self.0.0.lock().unwrap();
+        let over = self.0.1.wait_timeout_while(written, WITHIN, |written| !written.is_over);
+        over.unwrap().0.lines.join("\n")
+    }
+
+    /// The first line with some words in it.
+    #[track_caller]
+    pub(crate) fn wait_for(&self, words: &str, beside: &Self) -> String {
+        let found =
+            |written: &Written| written.lines.iter().find(|line| line.contains(words)).cloned();
+        let written = self.0.0.lock().unwrap();
+        let (written, _) = (self.0.1)
+            .wait_timeout_while(written, WITHIN, |written| {
+                found(written).is_none() && !written.is_over
+            })
+            .unwrap();
+        match found(&written) {
+            Some(line) => line,
+            None => panic!(
+                "`{words}` was never said\n-- said\n{}\n-- beside\n{}",
+                written.lines.join("\n"),
+                beside.text()
+            ),
+        }
+    }
+}
