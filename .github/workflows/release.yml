@@ -9,8 +9,12 @@ jobs:
   version:
     runs-on: ubuntu-24.04
     permissions: { contents: read }
+    outputs: { repository: "${{ steps.image.outputs.repository }}" }
     steps:
       - uses: actions/checkout@v4
+      # Image names are lower case; repository names need not be.
+      - id: image
+        run: echo "repository=ghcr.io/${GITHUB_REPOSITORY,,}" >> "$GITHUB_OUTPUT"
       - name: Compare the tag with the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
 
@@ -23,12 +27,15 @@ jobs:
           - { runner: ubuntu-24.04-arm, arch: aarch64 }
     runs-on: ${{ matrix.runner }}
     permissions: { contents: read, id-token: write, attestations: write }
+    # With it, each binary knows its own image.
+    env: { HYPERSCALE_IMAGE_REPOSITORY: "${{ needs.version.outputs.repository }}" }
     steps:
       - uses: actions/checkout@v4
-      - run: sudo apt-get update && sudo apt-get install --yes musl-tools
+      - run: sudo apt-get update && sudo apt-get install --yes ca-certificates musl-tools tzdata
       - run: rustup target add ${{ matrix.arch }}-unknown-linux-musl
       - run: cargo install --locked 'cargo-deb@^3' && pipx install 'maturin[patchelf,zig]>=1.9,<2'
       - run: packaging/build archive
+      - run: IMAGE=$HYPERSCALE_IMAGE_REPOSITORY:$GITHUB_REF_NAME packaging/build image
       - run: packaging/build deb
       # Old enough for every distribution that is still maintained.
       - run: packaging/build wheel --zig --compatibility manylinux2014
@@ -38,38 +45,59 @@ jobs:
         with: { name: "packages-${{ matrix.arch }}", path: target/packages/* }
 
   image:
-    needs: version
+    needs: [ version, build ]
     runs-on: ubuntu-24.04
     permissions: { contents: read, packages: write, id-token: write, attestations: write }
+    env:
+      HYPERSCALE_IMAGE_REPOSITORY: ${{ needs.version.outputs.repository }}
+      IMAGE: ${{ needs.version.outputs.repository }}:${{ github.ref_name }}
     steps:
       - uses: actions/checkout@v4
-      # Image names are lower case; repository names need not be.
-      - id: image
-        run: echo "name=ghcr.io/${GITHUB_REPOSITORY,,}" >> "$GITHUB_OUTPUT"
-      - uses: docker/setup-buildx-action@v3
+      - run: sudo apt-get update && sudo apt-get install --yes skopeo
+      - uses: actions/download-artifact@v4
+        with: { pattern: packages-*, path: packages, merge-multiple: true }
+      - run: packaging/image.py --name "$IMAGE" --out index.tar join packages/*.oci.tar
+      # Skopeo and the attestation read Docker's credentials.
       - uses: docker/login-action@v3
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ secrets.GITHUB_TOKEN }}
       - id: push
-        uses: docker/build-push-action@v6
-        with:
-          file: packaging/Dockerfile
-          push: true
-          tags: "${{ steps.image.outputs.name }}:${{ github.ref_name }}"
+        run: |
+          skopeo copy --all --preserve-digests --digestfile digest oci-archive:index.tar "docker://$IMAGE"
+          echo "digest=$(cat digest)" >> "$GITHUB_OUTPUT"
       - uses: actions/attest-build-provenance@v2
         with:
-          subject-name: "${{ steps.image.outputs.name }}"
+          subject-name: ${{ env.HYPERSCALE_IMAGE_REPOSITORY }}
           subject-digest: ${{ steps.push.outputs.digest }}
           push-to-registry: true
 
+  # After the image, so that no published chart lacks it.
+  chart:
+    needs: [ version, image ]
+    runs-on: ubuntu-24.04
+    permissions: { contents: read, packages: write, id-token: write, attestations: write }
+    env: { HYPERSCALE_IMAGE_REPOSITORY: "${{ needs.version.outputs.repository }}" }
+    steps:
+      - uses: actions/checkout@v4
+      - uses: azure/setup-helm@v4
+        with: { version: v4.2.0 }
+      - run: packaging/build chart
+      - run: |
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+          helm push target/packages/*.tgz "oci://${HYPERSCALE_IMAGE_REPOSITORY%/*}/charts"
+        env: { TOKEN: "${{ secrets.GITHUB_TOKEN }}" }
+      - uses: actions/attest-build-provenance@v2
+        with: { subject-path: target/packages/* }
+      - uses: actions/upload-artifact@v4
+        with: { name: packages-chart, path: target/packages/* }
+
   publish:
-    needs: [ build, image ]
+    needs: [ build, chart ]
     runs-on: ubuntu-24.04
     permissions: { contents: write }
     steps:
-      # The image job leaves a build record among the artifacts, which cannot be downloaded.
       - uses: actions/download-artifact@v4
         with: { pattern: packages-*, path: packages, merge-multiple: true }
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes packages/*

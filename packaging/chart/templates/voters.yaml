@@ -1,0 +1,41 @@
+{{- range $role := without (include "hyperscale.roles" . | splitList " ") "worker" }}
+{{- $values := get $.Values (print $role "s") }}
+{{- $name := print (include "hyperscale.name" $) "-" $role }}
+{{- $component := list $ $role }}
+{{- /* The ledgers on the volumes depend on these values, so a change would break the cluster pod by pod. */}}
+{{- $fixed := printf "cluster=%s, datacenter=%s, %ss.replicas=%d" $.Values.cluster $.Values.datacenter $role (int $values.replicas) }}
+{{- $installed := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | dig "metadata" "annotations" "hyperscale/fixed" $fixed }}
+{{- if ne $installed $fixed }}
+{{- fail (printf "cannot change `%s` to `%s`: these values are fixed after the installation" $installed $fixed) }}
+{{- end }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "hyperscale.metadata" $component | nindent 2 }}
+  annotations:
+    hyperscale/fixed: {{ quote $fixed }}
+spec:
+  replicas: {{ int $values.replicas }}
+  serviceName: {{ $name }}
+  {{- /* A voter is not ready without the others. Updates still replace one pod at a time. */}}
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "hyperscale.selector" $component | nindent 6 }}
+  template:
+    {{- include "hyperscale.node" $component | nindent 4 }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote $values.storage.size }}
+{{- end }}

@@ -1,0 +1,113 @@
+image:
+  repository: hyperscale
+  # Default: `v` and the chart's version.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets for a private registry.
+  pullSecrets: []
+
+# Names of the cluster, and of this release's datacenter. Both are fixed after the installation.
+cluster: hyperscale
+datacenter: local
+
+# API clients, each with its role: view, run, or admin. Each gets a Secret with a token. The client `metrics` always
+# exists, with the role view.
+clients:
+  admin: admin
+
+# Settings of all nodes, with the keys of the configuration file, such as `max_vus: 10000` or
+# `deny_target: [10.0.0.0/8]`. They are stored in a ConfigMap; pass passwords in a role's `env`.
+settings:
+  log: info
+
+gates:
+  # Without gates, this release is one of the `remoteDatacenters` of another release.
+  enabled: true
+  # 1, 3, or 5; fixed after the installation.
+  replicas: 3
+  storage:
+    # Results take up to `settings.history_mib` (10 GiB).
+    size: 20Gi
+    # Default: the cluster's default class.
+    className: ""
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 2Gi }
+  # All roles have these keys. `env` takes `name` with `value` or `valueFrom`. By default, pods spread over nodes and
+  # zones; `affinity` and `topologySpreadConstraints` replace that.
+  env: []
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+
+managers:
+  # 1, 3, or 5; fixed after the installation.
+  replicas: 3
+  storage:
+    size: 10Gi
+    className: ""
+  resources:
+    requests: { cpu: 100m, memory: 128Mi }
+    limits: { memory: 1Gi }
+  # A Service for each manager, through which gates outside of this Kubernetes cluster connect.
+  expose:
+    enabled: false
+    type: LoadBalancer
+    annotations: {}
+    loadBalancerSourceRanges: []
+
+workers:
+  replicas: 2
+  # Whole cores and memory of each worker, as both request and limit. A share of a core would falsify latencies.
+  cores: 1
+  memory: 1Gi
+  # Overrides parts of these requests and limits.
+  resources: {}
+  # Maximum time to hand load over to another worker. Kubernetes waits 15 s longer before it kills the pod.
+  drainSeconds: 60
+
+# Other datacenters that this release's gates connect to, each with the addresses of its managers:
+#   us: { managers: ["203.0.113.1:7700", "203.0.113.2:7700", "203.0.113.3:7700"] }
+# Each gets two Secrets with its certificates, even if its list is still empty.
+remoteDatacenters: {}
+
+api:
+  tls:
+    enabled: true
+    # More names or IP addresses for the generated certificate, besides those of the Service and `localhost`.
+    hosts: []
+    # A Secret with tls.crt, tls.key, and ca.crt, instead of the generated one. Its certificate must have the name
+    # SERVICE.NAMESPACE.svc.
+    secretName: ""
+  service:
+    type: ClusterIP
+    annotations: {}
+    loadBalancerSourceRanges: []
+
+ingress:
+  enabled: false
+  host: ""
+  className: ""
+  annotations: {}
+  # A Secret with the host's certificate. Default: the controller's own.
+  tlsSecretName: ""
+
+# Needs the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+
+# Where the platform assigns users, as OpenShift does, set `fsGroup`, `runAsUser`, and `runAsGroup` to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  # Otherwise, each restart would make the keys in a data directory readable for the group.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
