@@ -1,5 +1,8 @@
 //! `hyperscale cert`: the certificates of a cluster.
 
+mod kubernetes;
+mod secrets;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -59,6 +62,8 @@ pub(crate) enum CertCommand {
         #[arg(value_name = "FILE")]
         certificate: PathBuf,
     },
+    /// Create missing certificates and tokens as Secrets, from a pod; the Helm chart runs this
+    Kubernetes(Box<kubernetes::KubernetesArgs>),
 }
 
 pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
@@ -82,6 +87,7 @@ pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
             );
             path
         }
+        CertCommand::Kubernetes(args) => return super::block_on(kubernetes::create_missing(*args)),
     };
     announce(&format!("written to {}", written.display()));
     Ok(Exit::Passed)

@@ -29,6 +29,11 @@ pub(crate) fn until<T>(what: &str, within: Duration, mut look: impl FnMut() -> O
     }
 }
 
+/// Whether tests are as long as before a release.
+pub(crate) fn is_long() -> bool {
+    std::env::var("HYPERSCALE_E2E").is_ok_and(|value| value == "long")
+}
+
 #[track_caller]
 fn required(variable: &str) -> String {
     std::env::var(variable)

@@ -6,8 +6,11 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on has failed")]
 
+mod chart;
 mod cluster;
 mod image;
 #[expect(dead_code, reason = "the end-to-end tests use the rest")]
 #[path = "../e2e/process.rs"]
 mod process;
+mod release;
+mod templates;
