@@ -11,7 +11,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::{Stream, StreamExt, stream};
 use hyperscale_gate::{ChartsSeen, Reply, Request};
 use hyperscale_model::ClientId;
-use hyperscale_report::{EventRecord, Mark, Remark, messages, messages_with};
+use hyperscale_report::{messages, messages_with, notes_as_events};
 
 use crate::handlers::{NamedJob, unexpected};
 use crate::news::{Known, News};
@@ -30,7 +30,7 @@ pub(crate) async fn follow(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let seen = headers.get("last-event-id").and_then(|value| value.to_str().ok());
     let after = seen.and_then(|id| id.parse().ok()).unwrap_or(0);
-    let wants = |name| uri.query().is_some_and(|query| query.split('&').any(|key| key == name));
+    let wants = |name| is_set(uri.query().unwrap_or_default(), name);
     let charts = ChartsSeen { has_metrics: wants("metrics"), ..ChartsSeen::default() };
     let known = Known { job, after, charts: wants("charts").then_some(charts) };
     // A job that is not there is an answer of its own, not a stream without news.
@@ -41,6 +41,12 @@ pub(crate) async fn follow(
     let following = Following { api, client, known, first: Some(first), is_over: false };
     let news = stream::unfold(following, Following::next).flat_map(stream::iter);
     Ok(Sse::new(news.map(Ok)).keep_alive(KeepAlive::new().interval(ALIVE_EVERY)))
+}
+
+/// Whether a query has a switch, as `name`, `name=`, `name=true`, or `name=1`.
+fn is_set(query: &str, name: &str) -> bool {
+    let mut values = query.split('&').filter_map(|pair| pair.strip_prefix(name));
+    values.any(|value| ["", "=", "=true", "=1"].contains(&value))
 }
 
 /// The events of a job that ended so long ago that only the history knows it.
@@ -108,6 +114,8 @@ impl Following {
                 }
                 told
             }
+            // As after a crash: clients of all releases then connect again, to another gate.
+            Err(problem) if problem.kind == "stopped" => return None,
             Err(problem) => {
                 self.is_over = true;
                 vec![self.api.named(job, "problem", &problem)]
@@ -135,7 +143,7 @@ impl Following {
         }
         match api.recall(move |history| history.notes(job)).await {
             Ok(notes) => {
-                let notes = of_notes(&notes, &result.events);
+                let notes = notes_as_events(&notes, &result.events);
                 told.extend(notes.map(|event| api.named(job, "event", &event)));
             }
             Err(problem) => told.push(api.named(job, "problem", &problem)),
@@ -143,16 +151,17 @@ impl Following {
     }
 }
 
-/// Notes as events. Those that came while the job ran are events already.
-pub(crate) fn of_notes<'a>(
-    notes: &'a [Mark],
-    events: &'a [EventRecord],
-) -> impl Iterator<Item = EventRecord> + 'a {
-    let last = events.last().map_or(0, |event| event.id);
-    notes.iter().zip(last + 1..).filter_map(|(note, id)| {
-        let Remark::Note { at_ms, text } = &note.what else { return None };
-        let (at_ms, text) = (*at_ms, format!("{text} ({})", note.by));
-        let is_known = events.iter().any(|event| event.at_ms == at_ms && event.text == text);
-        (!is_known).then(|| EventRecord { id, at_ms, kind: "note".to_owned(), text })
-    })
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_switch_is_set_with_or_without_a_value() {
+        for query in ["charts", "charts=true", "metrics&charts=1", "charts="] {
+            assert!(is_set(query, "charts"), "{query}");
+        }
+        for query in ["", "charts=false", "charts=0", "chartsy"] {
+            assert!(!is_set(query, "charts"), "{query}");
+        }
+    }
 }
