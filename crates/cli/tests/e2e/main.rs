@@ -36,6 +36,7 @@ mod pages;
 mod partial;
 mod playground;
 mod pods;
+mod process;
 mod readme;
 mod receivers;
 mod recorder;
