@@ -14,6 +14,7 @@ mod nodes;
 mod ping;
 mod plan;
 mod playground;
+mod reach;
 mod reference;
 mod results;
 pub(crate) mod run;
@@ -46,7 +47,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a test on this machine
+    /// Run a test on this machine, or on Kubernetes
     Run(Box<run::RunArgs>),
     /// Run a demo test against a built-in shop
     Demo(demo::DemoArgs),
@@ -118,6 +119,9 @@ pub(crate) enum Command {
     Playground(Box<playground::PlaygroundArgs>),
     /// Generate shell completions
     Completions(completions::CompletionsArgs),
+    /// Internal: check the target of a plan
+    #[command(hide = true)]
+    Reach,
 }
 
 impl Command {
@@ -147,6 +151,7 @@ impl Command {
             Self::Compare(args) => block_on(compare::compare(args)),
             Self::Target(target) => target::serve(target),
             Self::Validate(validate) => validate::validate(&validate),
+            Self::Reach => block_on(reach::reach()),
             Self::Schema => schema::schema(),
             Self::Reference(args) => reference::reference(&args),
             Self::New(args) => new::new(&args),

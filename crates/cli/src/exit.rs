@@ -24,6 +24,7 @@ pub(crate) const EXIT_CODES: &str = "Exit codes:
   113  cannot read or write a file
   114  the target does not respond
   115  inconclusive: the test did not take place as written, or could not be compared
+  116  Kubernetes could not start the nodes
   120  internal error: please report it";
 
 /// How a command ended.
@@ -61,6 +62,8 @@ pub(crate) enum Exit {
     Unanswered = 114,
     /// No threshold failed, but the test did not take place as written.
     Inconclusive = 115,
+    /// The engine could not start the nodes.
+    NoNodes = 116,
     /// Internal error.
     Internal = 120,
 }
@@ -149,6 +152,7 @@ mod tests {
             Exit::Io,
             Exit::Unanswered,
             Exit::Inconclusive,
+            Exit::NoNodes,
             Exit::Internal,
         ];
         let page = include_str!("../../../docs/exit-codes.md");

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use hyperscale_client::Api;
-use hyperscale_history::{History, HistoryError, Query};
-use hyperscale_model::JobId;
+use hyperscale_history::{History, HistoryError, Query, Retention};
+use hyperscale_model::{JobId, WallTime};
 use hyperscale_report::{JobResult, notes_as_events};
 
 use crate::console::say;
@@ -29,6 +29,18 @@ pub(crate) fn usable() -> Option<History> {
     let opened = made.and_then(|()| open(&file).map_err(|error| chain(&error)));
     let say = |why| say(&format!("the result is not kept in {}: {why}", file.display()));
     opened.map_err(say).ok()
+}
+
+/// Keeps the result of a run whose gate was elsewhere, as the gate of a local run does.
+pub(crate) fn keep(history: &History, result: &JobResult) {
+    let kept = history.put(result).and_then(|()| history.forget(now(), Retention::DEFAULT));
+    if let Err(error) = kept {
+        say(&format!("the result is not kept in the history: {}", chain(&error)));
+    }
+}
+
+pub(crate) fn now() -> WallTime {
+    hyperscale_node::Clock::start().wall_at_zero()
 }
 
 /// Opens the history, with the results that releases of data format 1 have left beside it.

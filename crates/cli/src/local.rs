@@ -1,7 +1,6 @@
 //! A gate, a manager and a worker in this process, with an API for this process alone.
 
 use std::net::SocketAddr;
-use std::process::Command;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -17,10 +16,10 @@ use hyperscale_testfile::Compiled;
 use hyperscale_web::{Access, Limits, Problem, Token, Tokens};
 use tokio::net::TcpListener;
 
-use crate::console::{Display, say};
+use crate::browser;
+use crate::console::Display;
 use crate::exit::{Exit, Failure};
-use crate::follow;
-use crate::follow::Followed;
+use crate::follow::{self, Followed};
 use crate::gate::{self, refused};
 use crate::output::Out;
 use crate::stream::Streaming;
@@ -34,8 +33,7 @@ const LOCAL_CLIENT: &str = "local";
 pub(crate) struct Local {
     node: Node,
     api: Api,
-    /// The address of its web page, and the token for it.
-    page: String,
+    /// The token for its web page.
     secret: String,
 }
 
@@ -57,7 +55,7 @@ impl Local {
                 return Err(Failure::new(Exit::Internal, message));
             }
         }
-        Ok(Self { node, api, page: format!("http://{address}"), secret })
+        Ok(Self { node, api, secret })
     }
 
     /// Runs a test to its end; an interrupt stops it.
@@ -110,16 +108,9 @@ impl Local {
         .map_err(|error| gate::not_submitted(&error))
     }
 
-    /// Opens a page in the browser, and says its address: there may be no browser here.
+    /// Opens a page in the browser.
     pub(crate) fn open(&self, page: &str) {
-        let address = format!("{}/{page}#token={}", self.page, self.secret);
-        say(&format!("live page: {address}"));
-        let mut program = Command::new(if cfg!(target_os = "macos") { "open" } else { "xdg-open" });
-        program.arg(address);
-        std::thread::spawn(move || match program.output() {
-            Ok(output) => tracing::debug!(status = %output.status, "browser asked"),
-            Err(error) => tracing::debug!(%error, "no browser to open"),
-        });
+        browser::open(&self.api.origin(), page, &self.secret);
     }
 
     pub(crate) fn stop(self) -> Result<(), Failure> {

@@ -4,6 +4,7 @@
 //! ([`exit::Exit`]). `run` starts the gate that it talks to within its own process.
 
 mod baseline;
+mod browser;
 mod commands;
 mod config;
 mod console;
@@ -21,6 +22,7 @@ mod nodes;
 mod output;
 mod process;
 mod reach;
+mod remote;
 mod result_file;
 mod runner;
 mod signals;

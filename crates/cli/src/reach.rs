@@ -10,10 +10,9 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure as Lost, Origin, Traffic};
 use hyperscale_plan::expr::Piece;
-use hyperscale_plan::{Action, Plan, RequestStep, Step};
+use hyperscale_plan::{Action, Plan, RequestStep, Secrets, Step};
 use hyperscale_protocols::http::{HttpCall, HttpSettings, HttpVersion};
 use hyperscale_protocols::{Answer, Keep, KeptResponse, Planned, Protocols, Sessions, Trace};
-use hyperscale_testfile::Compiled;
 use tokio::task::LocalSet;
 use url::Url;
 
@@ -31,14 +30,32 @@ const LONG: Duration = Duration::from_secs(10);
 /// How often a response is looked for: its body may have no end.
 const LOOK: Duration = Duration::from_millis(5);
 
+/// Where a target is checked from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checker {
+    /// The user's machine.
+    Client,
+    Worker,
+}
+
+/// The first request of a test, if its host is known before the test runs.
+fn target(plan: &Plan) -> Option<(&RequestStep, Url)> {
+    let request = plan.workflows.iter().flat_map(|workflow| &workflow.steps).find_map(first)?;
+    Some((request, url_of(request)?))
+}
+
+/// Whether [`check`] has anything to check.
+pub(crate) fn has_target(plan: &Plan) -> bool {
+    target(plan).is_some()
+}
+
 /// Fails if the first request of a test gets no response. One with any status will do.
-pub(crate) async fn check(compiled: &Compiled) -> Result<(), Failure> {
-    let first = compiled.plan.workflows.iter().flat_map(|workflow| &workflow.steps).find_map(first);
-    let Some((request, url)) = first.and_then(|request| Some((request, url_of(request)?))) else {
+pub(crate) async fn check(plan: &Plan, secrets: &Secrets, from: Checker) -> Result<(), Failure> {
+    let Some((request, url)) = target(plan) else {
         return Ok(());
     };
     // Connections are read by tasks of their own.
-    let lost = match LocalSet::new().run_until(ask(compiled, request, &url)).await {
+    let lost = match LocalSet::new().run_until(ask(plan, secrets, request, &url)).await {
         Ok(()) => return Ok(()),
         Err(lost) => lost,
     };
@@ -48,12 +65,15 @@ pub(crate) async fn check(compiled: &Compiled) -> Result<(), Failure> {
     let is_here = matches!(ip, Some(Ok(ip)) if ip.is_loopback());
     let (what, hint) = match lost.outcome {
         Outcome::Tls => {
-            let hint = tls_hint(why, compiled.plan.net.tls.insecure);
+            let hint = tls_hint(why, plan.net.tls.insecure);
             (format!("cannot open a TLS connection to {origin}"), hint)
         }
         _ => (format!("the target {origin} does not respond"), ""),
     };
     let start = match lost.outcome {
+        _ if from == Checker::Worker && (is_here || url.host_str() == Some("localhost")) => {
+            "there, this address is the worker itself: name the target as the cluster knows it, or "
+        }
         Outcome::Connect if is_here && url.port() == Some(8080) => {
             "start it (`hyperscale target` is one for trying out), or "
         }
@@ -64,15 +84,14 @@ pub(crate) async fn check(compiled: &Compiled) -> Result<(), Failure> {
     Err(Failure::new(Exit::Unanswered, message))
 }
 
-async fn ask(compiled: &Compiled, request: &RequestStep, url: &Url) -> Result<(), Lost> {
-    let Compiled { plan: Plan { net: settings, .. }, secrets, .. } = compiled;
-    let mut settings = settings.clone();
+async fn ask(plan: &Plan, secrets: &Secrets, request: &RequestStep, url: &Url) -> Result<(), Lost> {
+    let mut settings = plan.net.clone();
     settings.connect_timeout = settings.connect_timeout.min(CONNECTED_WITHIN);
     settings.tls_timeout = settings.tls_timeout.min(CONNECTED_WITHIN);
     let invalid = |problem: String| Lost::new(Outcome::Protocol, problem);
-    let http = HttpSettings::read(&compiled.plan.protocols).map_err(invalid)?;
+    let http = HttpSettings::read(&plan.protocols).map_err(invalid)?;
     let protocols = Protocols::of_client(&settings, &http, secrets);
-    let mut loads = compiled.plan.workflows.iter().map(|workflow| &workflow.load);
+    let mut loads = plan.workflows.iter().map(|workflow| &workflow.load);
     let is_long = loads.any(|load| load.iterations().is_none() && load.duration() > LONG);
     let call = HttpCall::read(&request.call).map_err(invalid)?;
     let only_reads = call.is_some_and(|call| ["GET", "HEAD"].contains(&&*call.method));
@@ -161,11 +180,15 @@ pub(crate) fn tls_hint(why: &str, is_insecure: bool) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_testfile::{CompileOptions, compile};
+    use hyperscale_testfile::{CompileOptions, Compiled, compile};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
     use super::*;
+
+    async fn check(test: &Compiled) -> Result<(), Failure> {
+        super::check(&test.plan, &test.secrets, Checker::Client).await
+    }
 
     fn test(step: &str) -> Compiled {
         let text = format!(

@@ -6,10 +6,13 @@ use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 
 use hyperscale_k6::Script;
+use hyperscale_launch::kubernetes::{Kubernetes, Settings};
+use hyperscale_launch::transcript::Reader;
+use hyperscale_launch::{Keys, Wanted};
 use hyperscale_loader::Test;
 use hyperscale_node::{Transcript, TranscriptEntry};
 use hyperscale_plan::Plan;
-use hyperscale_report::plain;
+use hyperscale_report::{JobResult, plain};
 use hyperscale_terminal::Log;
 use serde_json::Value;
 
@@ -20,13 +23,26 @@ use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
 use crate::local::Local;
 use crate::output::Out;
+use crate::remote::Remote;
 use crate::{baseline, cores, history, k6, output, signals};
 
 /// Lines of `log` steps that may wait for the terminal; more are dropped.
 const LOG_LINES_MAX: usize = 1_000;
 
-/// Runs a test within this process.
+/// Where the nodes of a test are.
+pub(crate) enum Place {
+    /// Within this process.
+    Here,
+    Kubernetes {
+        settings: Box<Settings>,
+        wanted: Wanted,
+        is_forced: bool,
+    },
+}
+
+/// Starts nodes, runs a test on them, and removes them.
 pub(crate) async fn run(
+    place: Place,
     baseline: Option<Baseline>,
     test: Test,
     load: &LoadArgs,
@@ -50,13 +66,38 @@ pub(crate) async fn run(
             (Some(log), Some(logging))
         }
     };
-    let local = Local::start(cores::of(load.cores), history, log.clone()).await?;
-    let mut result = local.run(compiled, display, outs, opens).await?;
-    let compared = baseline::judge(baseline, &mut result, Kept::Here).await?;
-    if opens {
-        signals::until_stopped().await?;
-    }
-    let stopped = local.stop();
+    let conclude = async |mut result: JobResult| -> Result<_, Failure> {
+        let compared = baseline::judge(baseline, &mut result, Kept::Here).await?;
+        if opens {
+            signals::until_stopped().await?;
+        }
+        Ok((result, compared))
+    };
+    let ((result, compared), stopped) = match place {
+        Place::Here => {
+            let local = Local::start(cores::of(load.cores), history, log.clone()).await?;
+            (conclude(local.run(compiled, display, outs, opens).await?).await?, local.stop())
+        }
+        Place::Kubernetes { settings, wanted, is_forced } => {
+            hyperscale_protocols::check(&compiled.plan).map_err(|problem| {
+                Failure::new(Exit::Invalid, format!("the plan is invalid: {problem}"))
+            })?;
+            let keys = Keys::new(&wanted.datacenters)?;
+            let reader = log.clone().map(|log| Reader::new(&keys, log));
+            let engine = Kubernetes::new(&settings, &keys, reader).await?;
+            let (client_timeout, token) = (settings.client_timeout, keys.token);
+            let mut remote = Remote { engine, wanted, client_timeout, token, is_forced };
+            let concluded = match Box::pin(remote.run(compiled, display, outs, opens)).await {
+                Ok(result) => {
+                    history.iter().for_each(|history| history::keep(history, &result));
+                    conclude(result).await
+                }
+                Err(failure) => Err(failure),
+            };
+            remote.remove().await;
+            (concluded?, Ok(()))
+        }
+    };
     log.iter().for_each(Transcript::end);
     match logging.map(JoinHandle::join) {
         Some(Err(_panic)) => {

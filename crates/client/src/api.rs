@@ -143,6 +143,12 @@ impl Api {
         Self { authority, ..self }
     }
 
+    /// The first gate, as a browser opens it.
+    pub fn origin(&self) -> String {
+        let address = self.addresses.first().map_or(DEFAULT_GATE, String::as_str);
+        if address.contains("://") { address.to_owned() } else { format!("http://{address}") }
+    }
+
     /// The flag that names these gates, for commands that people copy; nothing for the default.
     pub fn as_flag(&self) -> String {
         let gates = self.addresses.join(",");

@@ -73,6 +73,7 @@ pub use crate::keys::{GossipKeys, KeyStep, change_keys};
 pub use crate::observe::{Count, Observer, Part, family_head, sample};
 pub use crate::otlp::{OtlpEndpoint, ParseOtlpEndpointError};
 pub use crate::readiness::{ProbeError, Unready};
+pub use crate::seal::Seal;
 pub use crate::timers::Timers;
 pub use crate::tls::{Certificates, make_authority, make_node, revoke};
 pub use crate::traces::TraceId;

@@ -12,7 +12,7 @@ const NONCE_BYTES: usize = 24;
 
 /// Encrypts and decrypts values.
 #[derive(Clone)]
-pub(crate) struct Seal(XChaCha20Poly1305);
+pub struct Seal(XChaCha20Poly1305);
 
 impl std::fmt::Debug for Seal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -21,11 +21,17 @@ impl std::fmt::Debug for Seal {
 }
 
 impl Seal {
-    pub(crate) fn new(key: &[u8; 32]) -> Self {
+    /// With this key.
+    pub fn new(key: &[u8; 32]) -> Self {
         Self(XChaCha20Poly1305::new(Key::from_slice(key)))
     }
 
-    pub(crate) fn seal(&self, clear: &[u8]) -> io::Result<Vec<u8>> {
+    /// Encrypts a value.
+    ///
+    /// # Errors
+    ///
+    /// If the system has no random numbers.
+    pub fn seal(&self, clear: &[u8]) -> io::Result<Vec<u8>> {
         let mut sealed = vec![0; NONCE_BYTES];
         getrandom::fill(&mut sealed)?;
         let cipher = self.0.encrypt(XNonce::from_slice(&sealed), clear);
@@ -33,7 +39,12 @@ impl Seal {
         Ok(sealed)
     }
 
-    pub(crate) fn open(&self, sealed: &[u8]) -> io::Result<Vec<u8>> {
+    /// Decrypts a value.
+    ///
+    /// # Errors
+    ///
+    /// If it is damaged, or was encrypted with another key.
+    pub fn open(&self, sealed: &[u8]) -> io::Result<Vec<u8>> {
         let (nonce, cipher) = sealed.split_at_checked(NONCE_BYTES).unwrap_or_default();
         let clear = (nonce.len() == NONCE_BYTES)
             .then(|| self.0.decrypt(XNonce::from_slice(nonce), cipher).ok())

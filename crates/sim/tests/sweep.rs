@@ -1,4 +1,4 @@
-//! A short sweep, and equal traces in equal processes.
+//! A short sweep with debug assertions (`.ci/run` adds a longer, optimized one), and equal traces in equal processes.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail")]
 
@@ -18,7 +18,7 @@ fn holds(seeds: Range<u64>, options: &Options) {
 #[test]
 fn chs_01_no_seed_breaks_an_invariant() {
     let options = Options { faults: true, ..Options::default() };
-    holds(0..12, &options);
+    holds(0..6, &options);
 }
 
 #[test]
@@ -50,7 +50,8 @@ fn trace(world: &str, seed: u64) -> String {
 #[test]
 fn chs_02_equal_seeds_give_equal_traces_in_two_processes() {
     for world in ["local", "cluster"] {
-        assert_eq!(trace(world, 7), trace(world, 7));
-        assert_ne!(trace(world, 7), trace(world, 8));
+        let first = trace(world, 7);
+        assert_eq!(first, trace(world, 7));
+        assert_ne!(first, trace(world, 8));
     }
 }

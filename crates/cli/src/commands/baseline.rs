@@ -1,7 +1,6 @@
 //! `hyperscale baseline`: chooses the run with which later ones are compared.
 
 use hyperscale_history::Run;
-use hyperscale_model::WallTime;
 use hyperscale_report::{Mark, Remark, plain};
 
 use crate::console::say;
@@ -31,7 +30,7 @@ pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
     let (name, place) = match (history, run) {
         (Some(history), Some(Run { name, .. })) => {
             let what = Remark::Baseline { name: name.clone() };
-            let mark = Mark { job, by: "local".into(), at: now(), what };
+            let mark = Mark { job, by: "local".into(), at: history::now(), what };
             history.mark(&mark).map_err(|error| history::unreadable(&error))?;
             (name, "on this machine")
         }
@@ -45,8 +44,4 @@ pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
     };
     say(&plain(&format!("runs of {name} {place} are compared with {job} from now on")));
     Ok(Exit::Passed)
-}
-
-fn now() -> WallTime {
-    hyperscale_node::Clock::start().wall_at_zero()
 }

@@ -10,6 +10,7 @@ use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
 use crate::flags::values;
+use crate::runner::Place;
 use crate::{output, runner};
 
 const TEST: &str = include_str!("../../../../examples/demo.yaml");
@@ -51,7 +52,8 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
 
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
     let exit =
-        runner::run(baseline, test, &LoadArgs::default(), &args.outputs, &outs, false).await?;
+        runner::run(Place::Here, baseline, test, &LoadArgs::default(), &args.outputs, &outs, false)
+            .await?;
 
     say(&format!("the target counted {} requests", counts.stats().requests));
     say("to start a test of your own from this one: hyperscale demo --print > shop.yaml");

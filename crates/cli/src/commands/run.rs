@@ -2,13 +2,19 @@
 
 mod debug;
 
+use hyperscale_launch::Keys;
+use hyperscale_launch::kubernetes::Kubernetes;
 use hyperscale_testfile::Compiled;
 
 use crate::baseline::Baseline;
+use crate::console::{print_json, say};
 use crate::exit::{Exit, Failure};
+use crate::flags::engine::EngineArgs;
 use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
 use crate::output::Out;
+use crate::reach::Checker;
+use crate::runner::Place;
 use crate::{output, reach, runner, source};
 
 /// Flags of `run`.
@@ -17,6 +23,7 @@ use crate::{output, reach, runner, source};
   hyperscale run http://127.0.0.1:8080 --vus 50 --duration 30s
   hyperscale run http://127.0.0.1:8080 --rate 500/s --duration 1m --out html=report.html
   hyperscale run test.yaml --vus 5 --duration 10s
+  hyperscale run test.yaml --on kubernetes --workers 20
   hyperscale run test.yaml --debug
   hyperscale run test.yaml --baseline=main.json --tolerance 10%
   hyperscale run test.yaml --set workflows.browse.load.max_vus=50")]
@@ -40,10 +47,12 @@ pub(crate) struct RunArgs {
     pub(crate) open: bool,
     #[command(flatten)]
     pub(crate) outputs: OutputArgs,
+    #[command(flatten)]
+    pub(crate) engine: EngineArgs,
 }
 
 pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
-    let test = source::of(&args.source, &args.load)?;
+    let mut test = source::of(&args.source, &args.load)?;
     let outs = output::parse_with(&args.outputs.outs, &test.compiled.outputs, &args.source)?;
     if args.debug {
         if !args.outputs.outs.is_empty() || args.outputs.compares() {
@@ -53,11 +62,28 @@ pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
         return debug::debug(test.compiled, args.step.as_deref(), &args.outputs).await;
     }
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+    let place = match args.engine.on {
+        None => Place::Here,
+        Some(_) => {
+            let (settings, wanted) = args.engine.settings(&mut test.compiled)?;
+            if args.load.cores.is_some() {
+                say(
+                    "warning: --cores has no effect with --on; --worker-cpu sets the cores of each worker",
+                );
+            }
+            if args.engine.dry_run {
+                let engine =
+                    Kubernetes::new(&settings, &Keys::new(&wanted.datacenters)?, None).await?;
+                return print_json(&engine.objects()).map(|()| Exit::Passed);
+            }
+            Place::Kubernetes { settings: settings.into(), wanted, is_forced: args.force }
+        }
+    };
     output::clear(&without_baseline(&outs, &args.outputs, &test.compiled)?)?;
-    if !args.force {
-        reach::check(&test.compiled).await?;
+    if !args.force && matches!(place, Place::Here) {
+        reach::check(&test.compiled.plan, &test.compiled.secrets, Checker::Client).await?;
     }
-    runner::run(baseline, test, &args.load, &args.outputs, &outs, args.open).await
+    runner::run(place, baseline, test, &args.load, &args.outputs, &outs, args.open).await
 }
 
 /// The outputs that do not replace the baseline file, which must outlive a run without a result.

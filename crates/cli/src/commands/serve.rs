@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyperscale_launch::transcript;
 use hyperscale_model::{ClientId, DatacenterId, Role};
 use hyperscale_node::{
     ApiCertificate, Certificates, Node, NodeConfig, NodeError, Quota, Retention, Targets, Timers,
@@ -92,7 +93,10 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         timers,
         start_margin: Duration::from_millis(200),
         otlp: args.otlp_endpoint.clone(),
-        transcript: None,
+        transcript: std::env::var(transcript::KEY)
+            .ok()
+            .map(|key| transcript::to_stdout(&key))
+            .transpose()?,
         quota: Quota {
             vus: args.quota.max_vus,
             rate: args.quota.max_rate,

@@ -1,0 +1,122 @@
+//! Kubernetes as an [`Engine`], through `kubectl`: it knows the login of every cloud, and adds no dependency.
+//!
+//! Each datacenter is a Job with one pod for the manager, which owns all else: two Secrets, a ReplicaSet of
+//! workers, and perhaps a Service. The Job has a deadline that this process keeps moving, so Kubernetes removes
+//! everything soon after the process has gone. Workers join the address of that pod, so no DNS is involved.
+
+mod forward;
+mod kubectl;
+mod objects;
+mod patch;
+mod reasons;
+mod settings;
+mod site;
+
+use std::sync::Arc;
+
+use hyperscale_client::Api;
+use serde_json::{Value, json};
+
+use self::forward::Forward;
+pub use self::patch::Patch;
+pub use self::settings::{Context, Cpu, Memory, Settings};
+use self::site::Site;
+use crate::transcript::Reader;
+use crate::{Cause, Engine, Error, Keys, NodeKind, Wait};
+
+/// The nodes of one run.
+pub struct Kubernetes {
+    /// The gate is in the first.
+    sites: Vec<Site>,
+    token: String,
+    forward: Option<Forward>,
+    is_allowed: bool,
+}
+
+impl Kubernetes {
+    /// Prepares the objects; nothing is sent to a cluster yet. `reader` gets the output of the workers.
+    pub async fn new(
+        settings: &Settings,
+        keys: &Keys,
+        reader: Option<Reader>,
+    ) -> Result<Self, Error> {
+        let (reader, mut sites) = (reader.map(Arc::new), Vec::new());
+        for place in 0..settings.contexts.len() {
+            sites.push(Site::new(settings, keys, place, reader.clone()).await?);
+        }
+        Ok(Self { sites, token: keys.token.clone(), forward: None, is_allowed: false })
+    }
+
+    /// The objects that it would create, as a `List`. Keys and addresses are placeholders.
+    pub fn objects(&self) -> Value {
+        let others = vec!["MANAGER-ADDRESS:7700".to_owned(); self.sites.len().saturating_sub(1)];
+        let items: Vec<Value> = self.sites.iter().flat_map(|site| site.shown(&others)).collect();
+        json!({ "apiVersion": "v1", "kind": "List", "items": items })
+    }
+}
+
+impl Engine for Kubernetes {
+    async fn advance(&mut self) -> Result<Vec<Wait>, Error> {
+        if !self.is_allowed {
+            for site in &self.sites {
+                site.check_permissions().await?;
+            }
+            self.is_allowed = true;
+        }
+        let Some((first, others)) = self.sites.split_first_mut() else { return Ok(Vec::new()) };
+        let mut waits = Vec::new();
+        for site in others.iter_mut() {
+            waits.extend(site.advance(&[]).await?);
+        }
+        // The gate calls the other managers, so it starts when their addresses are known.
+        let managers: Option<Vec<String>> = others.iter().map(Site::address).collect();
+        let Some(managers) = managers else { return Ok(waits) };
+        waits.extend(first.advance(&managers).await?);
+        if self.forward.is_none() {
+            self.forward = first.forward(&self.token);
+        }
+        let trouble = self.forward.as_ref().and_then(Forward::trouble);
+        if let Some(detail) = trouble.filter(|_| waits.iter().all(|w| w.kind != NodeKind::Gate)) {
+            let (datacenter, cause) = (first.datacenter().to_owned(), Cause::Unreachable);
+            waits.push(Wait { datacenter, kind: NodeKind::Gate, count: 1, cause, detail });
+        }
+        Ok(waits)
+    }
+
+    fn gate(&self) -> Option<Api> {
+        self.forward.as_ref()?.api()
+    }
+
+    async fn execute(
+        &self,
+        datacenter: &str,
+        command: &str,
+        input: Vec<u8>,
+    ) -> Result<(i32, String), Error> {
+        let site = self.sites.iter().find(|site| site.datacenter() == datacenter);
+        let site = site.ok_or_else(|| Error::Invalid(format!("no datacenter {datacenter}")))?;
+        site.execute(command, input).await
+    }
+
+    async fn remove_workers(&mut self) -> Result<(), Error> {
+        let mut outcome = Ok(());
+        for site in &mut self.sites {
+            outcome = outcome.and(site.remove_workers().await);
+        }
+        outcome
+    }
+
+    async fn remove(&mut self) -> Result<(), Error> {
+        self.forward = None;
+        // A cluster that fails must not keep the others from being cleaned.
+        let mut outcome = Ok(());
+        for site in &mut self.sites {
+            outcome = outcome.and(site.remove().await);
+        }
+        outcome?;
+        for site in &self.sites {
+            site.until_gone().await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,102 @@
+//! The way to the gate: a local port that `kubectl port-forward` serves, started again when it fails.
+
+use std::time::Duration;
+
+use hyperscale_client::Api;
+use serde_json::Value;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::kubectl::{Kubectl, complaint};
+use super::objects::API_PORT;
+
+const RETRY_AFTER: Duration = Duration::from_millis(300);
+/// A forward can outlive its connection to the cluster, so the gate is asked through it.
+const ASK_EVERY: Duration = Duration::from_secs(5);
+/// Above the time that an answer may wait behind a large upload.
+const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Once chosen, it stays.
+    port: Option<u16>,
+    /// Why the last try failed, until one succeeds.
+    trouble: Option<String>,
+}
+
+/// Forwards until it is dropped.
+pub(super) struct Forward {
+    state: watch::Receiver<State>,
+    token: String,
+    task: JoinHandle<()>,
+}
+
+impl Forward {
+    pub(super) fn start(kubectl: Kubectl, pod: String, token: &str) -> Self {
+        let (sender, state) = watch::channel(State::default());
+        let own_token = token.to_owned();
+        let task = tokio::spawn(async move {
+            loop {
+                let why = once(&kubectl, &pod, &own_token, &sender).await;
+                tracing::info!(why, "the port forward has ended");
+                sender.send_modify(|state| state.trouble = Some(why));
+                sleep(RETRY_AFTER).await;
+            }
+        });
+        Self { state, token: token.to_owned(), task }
+    }
+
+    pub(super) fn api(&self) -> Option<Api> {
+        self.state.borrow().port.map(|port| api(port, &self.token))
+    }
+
+    pub(super) fn trouble(&self) -> Option<String> {
+        self.state.borrow().trouble.clone()
+    }
+}
+
+impl Drop for Forward {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+fn api(port: u16, token: &str) -> Api {
+    Api::new(vec![format!("127.0.0.1:{port}")], Some(token.to_owned()))
+}
+
+/// Forwards until that fails; returns why.
+async fn once(kubectl: &Kubectl, pod: &str, token: &str, state: &watch::Sender<State>) -> String {
+    let local = state.borrow().port.map_or_else(String::new, |port| port.to_string());
+    let (pod, ports) = (format!("pod/{pod}"), format!("{local}:{API_PORT}"));
+    let told = state.clone();
+    let on_line = move |line: &str| {
+        let rest = line.strip_prefix("Forwarding from 127.0.0.1:").unwrap_or_default();
+        if let Some(Ok(port)) = rest.split(' ').next().map(str::parse) {
+            told.send_replace(State { port: Some(port), trouble: None });
+        }
+    };
+    let started = kubectl.start(&["port-forward", "--address=127.0.0.1", &pod, &ports], on_line);
+    let mut forward = match started {
+        Ok(forward) => forward,
+        Err(error) => return error.to_string(),
+    };
+    let is_silent = async {
+        loop {
+            sleep(ASK_EVERY).await;
+            let Some(port) = state.borrow().port else { continue };
+            // Even a refusal shows that the way is open.
+            if timeout(ANSWER_WITHIN, api(port, token).get::<Value>("/health")).await.is_err() {
+                break;
+            }
+        }
+    };
+    tokio::select! {
+        ended = &mut forward.ended => match ended {
+            Ok(Ok(stderr)) => complaint(&stderr),
+            Ok(Err(_)) | Err(_) => "kubectl has ended".to_owned(),
+        },
+        () = is_silent => format!("no answer for {} s", ANSWER_WITHIN.as_secs()),
+    }
+}

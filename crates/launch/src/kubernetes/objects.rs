@@ -1,0 +1,252 @@
+//! The objects of one datacenter. They are built as JSON values, so that users' text stays text.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::Settings;
+use crate::{Error, Keys, NodeKind, transcript};
+
+/// The names of the containers, and the values of [`COMPONENT`].
+pub(super) const CONTROL: &str = "control";
+pub(super) const WORKER: &str = "worker";
+pub(super) const INSTANCE: &str = "app.kubernetes.io/instance";
+pub(super) const COMPONENT: &str = "app.kubernetes.io/component";
+
+/// On the loopback of the gate's pod, so that only a port forward reaches it.
+pub(super) const API_PORT: u16 = 7780;
+pub(super) const LINK_PORT: u16 = 7700;
+
+/// An evicted worker hands its load to its replacement within this time.
+const DRAIN_SECONDS: u32 = 25;
+/// A Job that has failed stays this long, so that its reason can be read.
+const KEPT_SECONDS: u32 = 8;
+/// A gate has the files of a test as JSON, as bytes, in its ledger, and in the messages to each worker.
+const COPIES_OF_DATA: u64 = 12;
+
+/// All that is known before anything is created.
+pub(super) struct Objects {
+    /// Of the Job, and the start of all other names.
+    pub(super) name: String,
+    pub(super) kind: NodeKind,
+    pub(super) workers: u32,
+    pub(super) has_service: bool,
+    pub(super) deadline_seconds: u64,
+    control_pod: Value,
+    worker_pod: Value,
+    secrets: [(&'static str, BTreeMap<String, String>); 2],
+}
+
+impl Objects {
+    pub(super) async fn new(settings: &Settings, keys: &Keys, place: usize) -> Result<Self, Error> {
+        let kind = NodeKind::control(place);
+        let name = match settings.contexts.len() {
+            1 => format!("hyperscale-{}", keys.run),
+            _ => format!("hyperscale-{}-{place}", keys.run),
+        };
+        let datacenter = &settings.contexts[place].datacenter;
+        let (mut control, mut worker) =
+            (keys.files(place, kind), keys.files(place, NodeKind::Worker));
+        worker.insert(transcript::KEY.to_owned(), transcript::key_of(keys));
+        let mut arguments = vec!["manager".to_owned()];
+        if kind == NodeKind::Gate {
+            control.insert(TOKENS.to_owned(), format!("local:admin:{}", keys.token));
+            let api = format!("--api=127.0.0.1:{API_PORT}");
+            // Its one client must not be held back.
+            let gate =
+                ["serve", "--roles=gate,manager", &api, "--api-rate=1000", "--api-burst=1000"];
+            arguments = gate.map(str::to_owned).into();
+        }
+        let data_mib = (settings.data_bytes * COPIES_OF_DATA) >> 20;
+        let memory = format!("{}Mi", 512 + data_mib + 4 * u64::from(settings.workers));
+        let mut control_pod = Pod {
+            component: CONTROL,
+            arguments,
+            variable: (kind == NodeKind::Gate).then_some(TOKENS),
+            resources: json!({
+                "requests": { "cpu": "100m", "memory": memory },
+                "limits": { "cpu": "1", "memory": memory },
+            }),
+        }
+        .template(&name, datacenter, &settings.image);
+        control_pod["spec"]["restartPolicy"] = json!("Never");
+        // It keeps nothing, and has nobody to hand over to.
+        control_pod["spec"]["terminationGracePeriodSeconds"] = json!(1);
+        let (cores, memory) = (settings.cpu.cores(), format!("{}Mi", settings.memory.0));
+        let mut worker_pod = Pod {
+            component: WORKER,
+            arguments: vec![
+                "worker".to_owned(),
+                format!("--cores={cores}"),
+                format!("--drain={DRAIN_SECONDS}s"),
+                "--allow-plugin=all".to_owned(),
+            ],
+            variable: Some(transcript::KEY),
+            resources: json!({
+                "requests": { "cpu": format!("{}m", settings.cpu.0), "memory": memory },
+                "limits": { "cpu": cores.to_string(), "memory": memory },
+            }),
+        }
+        .template(&name, datacenter, &settings.image);
+        worker_pod["spec"]["terminationGracePeriodSeconds"] = json!(DRAIN_SECONDS + 5);
+        if let Some(patch) = &settings.patch {
+            control_pod = patch.apply(&control_pod, CONTROL).await?;
+            worker_pod = patch.apply(&worker_pod, WORKER).await?;
+        }
+        Ok(Self {
+            name,
+            kind,
+            workers: settings.workers,
+            has_service: settings.has_load_balancers && kind == NodeKind::Manager,
+            deadline_seconds: settings.client_timeout.as_secs(),
+            control_pod,
+            worker_pod,
+            secrets: [(CONTROL, control), (WORKER, worker)],
+        })
+    }
+
+    /// The owner of all others. A gate calls the `managers` of the other datacenters.
+    pub(super) fn job(&self, managers: &[String]) -> Value {
+        let managers = if self.kind == NodeKind::Gate { managers } else { &[] };
+        json!({
+            "apiVersion": "batch/v1",
+            "kind": "Job",
+            "metadata": { "name": self.name, "labels": labels(&self.name, CONTROL) },
+            "spec": {
+                "backoffLimit": 0,
+                "activeDeadlineSeconds": self.deadline_seconds,
+                "ttlSecondsAfterFinished": KEPT_SECONDS,
+                "template": joining(&self.control_pod, CONTROL, managers),
+            },
+        })
+    }
+
+    /// What follows the Job at once: its Secrets, and its Service if it has one.
+    pub(super) fn belongings(&self, owner: &str) -> Vec<Value> {
+        let secrets = self.secrets.iter().map(|(component, files)| {
+            json!({
+                "apiVersion": "v1",
+                "kind": "Secret",
+                "metadata": self.owned(component, owner),
+                "immutable": true,
+                "stringData": files,
+            })
+        });
+        let service = self.has_service.then(|| {
+            json!({
+                "apiVersion": "v1",
+                "kind": "Service",
+                "metadata": self.owned(CONTROL, owner),
+                "spec": {
+                    "type": "LoadBalancer",
+                    "selector": labels(&self.name, CONTROL),
+                    "ports": [{ "name": "tcp-link", "port": LINK_PORT }],
+                },
+            })
+        });
+        secrets.chain(service).collect()
+    }
+
+    /// Not a Job: an evicted worker ends without an error, and a Job would not replace it.
+    pub(super) fn replica_set(&self, owner: &str, manager: &str) -> Value {
+        json!({
+            "apiVersion": "apps/v1",
+            "kind": "ReplicaSet",
+            "metadata": self.owned(WORKER, owner),
+            "spec": {
+                "replicas": self.workers,
+                "selector": { "matchLabels": labels(&self.name, WORKER) },
+                "template": joining(&self.worker_pod, WORKER, &[manager.to_owned()]),
+            },
+        })
+    }
+
+    fn owned(&self, component: &str, owner: &str) -> Value {
+        json!({
+            "name": format!("{}-{component}", self.name),
+            "labels": labels(&self.name, component),
+            "ownerReferences": [{ "apiVersion": "batch/v1", "kind": "Job", "name": self.name, "uid": owner }],
+        })
+    }
+}
+
+const TOKENS: &str = "HYPERSCALE_TOKENS";
+
+fn labels(name: &str, component: &str) -> Value {
+    json!({ "app.kubernetes.io/name": "hyperscale", INSTANCE: name, COMPONENT: component })
+}
+
+/// A pod template whose container joins these managers.
+fn joining(template: &Value, component: &str, managers: &[String]) -> Value {
+    let mut template = template.clone();
+    let containers = template["spec"]["containers"].as_array_mut().into_iter().flatten();
+    for container in containers.filter(|container| container["name"] == component) {
+        if let Some(arguments) = container["args"].as_array_mut() {
+            arguments.extend(managers.iter().map(|manager| json!(format!("--join={manager}"))));
+        }
+    }
+    template
+}
+
+/// What differs between the pods.
+struct Pod {
+    component: &'static str,
+    arguments: Vec<String>,
+    /// A variable whose value is in the Secret, under the same name.
+    variable: Option<&'static str>,
+    resources: Value,
+}
+
+impl Pod {
+    /// It passes the `restricted` level, and names no user: OpenShift chooses one.
+    fn template(mut self, name: &str, datacenter: &str, image: &str) -> Value {
+        let secret = format!("{name}-{}", self.component);
+        // The name of a datacenter has no `$`, which Kubernetes would expand.
+        self.arguments.extend([
+            format!("--datacenter={datacenter}"),
+            format!("--listen=$(POD_IP):{LINK_PORT}"),
+            "--certs=/certs".to_owned(),
+        ]);
+        let ip = json!({ "name": "POD_IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } });
+        let variable = self.variable.map(|variable| {
+            json!({ "name": variable, "valueFrom": { "secretKeyRef": { "name": secret, "key": variable } } })
+        });
+        json!({
+            "metadata": {
+                "labels": labels(name, self.component),
+                // Autoscalers must not move a test to save a machine.
+                "annotations": {
+                    "cluster-autoscaler.kubernetes.io/safe-to-evict": "false",
+                    "karpenter.sh/do-not-disrupt": "true",
+                },
+            },
+            "spec": {
+                "automountServiceAccountToken": false,
+                // A Service named `hyperscale` would set variables that look like settings.
+                "enableServiceLinks": false,
+                "securityContext": { "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } },
+                "volumes": [
+                    { "name": "certs", "secret": { "secretName": secret } },
+                    { "name": "tmp", "emptyDir": {} },
+                ],
+                "containers": [{
+                    "name": self.component,
+                    "image": image,
+                    "args": self.arguments,
+                    "env": std::iter::once(ip).chain(variable).collect::<Vec<_>>(),
+                    "resources": self.resources,
+                    "volumeMounts": [
+                        { "name": "certs", "mountPath": "/certs", "readOnly": true },
+                        { "name": "tmp", "mountPath": "/tmp" },
+                    ],
+                    "terminationMessagePolicy": "FallbackToLogsOnError",
+                    "securityContext": {
+                        "readOnlyRootFilesystem": true,
+                        "allowPrivilegeEscalation": false,
+                        "capabilities": { "drop": ["ALL"] },
+                    },
+                }],
+            },
+        })
+    }
+}

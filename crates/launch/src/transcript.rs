@@ -1,0 +1,157 @@
+//! What a test logs, and what its `setup()` returns, on the way from a worker to the client.
+//!
+//! A worker writes it to its standard output, which every engine can pass on. Engines also store that output,
+//! and `setup()` often returns credentials, so its data is encrypted with a key of the run. Lines are numbered:
+//! an engine may deliver them more than once.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Mutex, PoisonError};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyperscale_model::WorkflowIndex;
+use hyperscale_node::{Seal, Transcript, TranscriptEntry};
+use serde::{Deserialize, Serialize};
+
+use crate::{Error, Keys};
+
+/// The variable with the key, in Base64. A worker that has it writes a transcript.
+pub const KEY: &str = "HYPERSCALE_TRANSCRIPT_KEY";
+/// Lines that may wait for the standard output; more are dropped.
+const LINES_MAX: usize = 1_000;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Line {
+    /// Random for each process.
+    transcript: u32,
+    /// From 1.
+    number: u64,
+    #[serde(flatten)]
+    content: Content,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Content {
+    Log { workflow: u16, text: String },
+    SetupData(String),
+}
+
+pub(crate) fn key_of(keys: &Keys) -> String {
+    STANDARD.encode(keys.transcript)
+}
+
+/// A transcript that goes to the standard output of this process.
+pub fn to_stdout(key: &str) -> Result<Transcript, Error> {
+    let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
+    let key = key.ok_or_else(|| Error::Invalid(format!("{KEY} must be 32 bytes in Base64")))?;
+    let process = getrandom::u32().map_err(|error| Error::Keys(error.to_string()))?;
+    let (entries, receiver) = sync_channel(LINES_MAX);
+    std::thread::spawn(move || {
+        let seal = Seal::new(&key);
+        for (number, entry) in (1..).zip(receiver) {
+            let line = line(entry, process, number, &seal);
+            let written = line.and_then(|line| std::io::stdout().write_all(line.as_bytes()));
+            if let Err(error) = written {
+                tracing::warn!(%error, "cannot write what the test logs");
+            }
+        }
+    });
+    Ok(Transcript { entries, has_requests: false })
+}
+
+fn line(
+    entry: TranscriptEntry,
+    transcript: u32,
+    number: u64,
+    seal: &Seal,
+) -> std::io::Result<String> {
+    let content = match entry {
+        TranscriptEntry::Log { workflow, text } => Content::Log { workflow: workflow.0, text },
+        TranscriptEntry::SetupData(json) => {
+            Content::SetupData(STANDARD.encode(seal.seal(json.as_bytes())?))
+        }
+        TranscriptEntry::Request(_) | TranscriptEntry::End => return Ok(String::new()),
+    };
+    Ok(serde_json::to_string(&Line { transcript, number, content })? + "\n")
+}
+
+/// Passes the lines of all workers on to a transcript of this process, each once.
+pub struct Reader {
+    seal: Seal,
+    to: Transcript,
+    /// The last number of each process.
+    seen: Mutex<BTreeMap<u32, u64>>,
+}
+
+impl Reader {
+    /// For the workers that have these keys.
+    pub fn new(keys: &Keys, to: Transcript) -> Self {
+        Self { seal: Seal::new(&keys.transcript), to, seen: Mutex::default() }
+    }
+
+    /// Takes a line of a worker's output. It waits while the transcript is full.
+    pub(crate) fn read(&self, text: &str) {
+        let Ok(line) = serde_json::from_str::<Line>(text) else {
+            return tracing::info!(line = text, "output of a worker");
+        };
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = seen.entry(line.transcript).or_default();
+        if line.number <= *last {
+            return;
+        }
+        if line.number > *last + 1 {
+            tracing::warn!(
+                lines = line.number - *last - 1,
+                "lines that the test logged are missing"
+            );
+        }
+        *last = line.number;
+        let entry = match line.content {
+            Content::Log { workflow, text } => {
+                TranscriptEntry::Log { workflow: WorkflowIndex(workflow), text }
+            }
+            Content::SetupData(sealed) => {
+                match self.seal.open(&STANDARD.decode(sealed).unwrap_or_default()) {
+                    Ok(json) => TranscriptEntry::SetupData(String::from_utf8_lossy(&json).into()),
+                    Err(_damaged) => return tracing::warn!("the data of setup() is damaged"),
+                }
+            }
+        };
+        // The receiver goes when the result is shown.
+        drop(self.to.entries.send(entry));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_arrive_once_and_the_data_of_setup_is_unreadable_on_its_way() {
+        let keys = Keys::new(&["eu".to_owned()]).unwrap();
+        let (entries, receiver) = sync_channel(10);
+        let reader = Reader::new(&keys, Transcript { entries, has_requests: false });
+        let seal = Seal::new(&keys.transcript);
+        let log =
+            |text: &str| TranscriptEntry::Log { workflow: WorkflowIndex(1), text: text.into() };
+        let setup = TranscriptEntry::SetupData(r#"{"token":"hunter2"}"#.to_owned());
+        let lines = [(setup, 7, 1), (log("a\nb"), 7, 2), (log("other"), 8, 1)]
+            .map(|(entry, process, number)| line(entry, process, number, &seal).unwrap())
+            .concat();
+
+        for text in lines.lines().chain(["WARN something else"]).chain(lines.lines()) {
+            reader.read(text);
+        }
+
+        assert!(!lines.contains("hunter2"));
+        let text = |entry| match entry {
+            TranscriptEntry::Log { text, .. } | TranscriptEntry::SetupData(text) => text,
+            other => panic!("{other:?}"),
+        };
+        let texts: Vec<String> = receiver.try_iter().map(text).collect();
+        assert_eq!(texts, [r#"{"token":"hunter2"}"#, "a\nb", "other"]);
+    }
+}
