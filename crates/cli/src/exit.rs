@@ -106,6 +106,13 @@ impl Failure {
         &self.message
     }
 
+    /// Says what went wrong at once, for a command that has more to do.
+    pub(crate) fn tell(&self) -> Exit {
+        // If even standard error is closed, the exit code has to say it all.
+        drop(writeln!(std::io::stderr(), "hyperscale: {}", for_terminal(&self.message)));
+        self.exit
+    }
+
     pub(crate) fn internal(what: &str, error: &dyn Error) -> Self {
         Self::caused(Exit::Internal, what, error)
     }
@@ -124,9 +131,7 @@ pub(crate) fn for_terminal(text: &str) -> String {
 
 /// Says what went wrong.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
-    // If even standard error is closed, the exit code has to say it all.
-    drop(writeln!(std::io::stderr(), "hyperscale: {}", for_terminal(&failure.message)));
-    failure.exit.into()
+    failure.tell().into()
 }
 
 #[cfg(test)]

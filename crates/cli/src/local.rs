@@ -22,6 +22,7 @@ use crate::exit::{Exit, Failure};
 use crate::follow::{self, Followed};
 use crate::gate::{self, refused};
 use crate::output::Out;
+use crate::source;
 use crate::stream::Streaming;
 
 /// How long a system within this process may take to be ready.
@@ -86,9 +87,7 @@ impl Local {
     /// Hands a test to the gate directly: over HTTP, its files would be in memory several times.
     async fn submit(&self, compiled: Compiled) -> Result<JobId, Failure> {
         let Compiled { plan, secrets, blobs, .. } = compiled;
-        hyperscale_protocols::check(&plan).map_err(|problem| {
-            Failure::new(Exit::Invalid, format!("the plan is invalid: {problem}"))
-        })?;
+        source::check_protocols(&plan)?;
         let blobs: Vec<Bytes> = blobs.into_iter().map(|(_, bytes)| bytes.into()).collect();
         let gate = gate_of(&self.node)?;
         hyperscale_client::submit_with(async |key| {

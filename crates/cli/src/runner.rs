@@ -16,7 +16,7 @@ use hyperscale_report::{JobResult, plain};
 use hyperscale_terminal::Log;
 use serde_json::Value;
 
-use crate::baseline::{Baseline, Kept};
+use crate::baseline::{Baseline, Compared, Kept};
 use crate::console::{Display, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
@@ -24,7 +24,7 @@ use crate::flags::outputs::OutputArgs;
 use crate::local::Local;
 use crate::output::Out;
 use crate::remote::Remote;
-use crate::{baseline, cores, history, k6, output, signals};
+use crate::{baseline, cores, history, k6, output, signals, source};
 
 /// Lines of `log` steps that may wait for the terminal; more are dropped.
 const LOG_LINES_MAX: usize = 1_000;
@@ -73,50 +73,55 @@ pub(crate) async fn run(
         }
         Ok((result, compared))
     };
-    let ((result, compared), stopped) = match place {
+    let show = |(result, compared): (JobResult, Compared), stopped: Result<(), Failure>| {
+        log.iter().for_each(Transcript::end);
+        match logging.map(JoinHandle::join) {
+            Some(Err(_panic)) => {
+                return Err(Failure::new(
+                    Exit::Internal,
+                    "the thread that shows `log` steps panicked",
+                ));
+            }
+            Some(Ok(setup_data)) => {
+                script
+                    .as_mut()
+                    .into_iter()
+                    .for_each(|script| script.setup_data = setup_data.clone());
+            }
+            None => {}
+        }
+        let is_taken = script.as_ref().is_some_and(Script::has_summary);
+        let no_color = outputs.is_colorless();
+        let exit = output::finish_beside(is_taken, outs, &result, no_color, again.as_deref());
+        stopped?;
+        let exit = match &script {
+            Some(script) => k6::finish(script, &result, &load.script, no_color, exit?)?,
+            None => exit?,
+        };
+        compared.show().map(|()| exit)
+    };
+    match place {
         Place::Here => {
             let local = Local::start(cores::of(load.cores), history, log.clone()).await?;
-            (conclude(local.run(compiled, display, outs, opens).await?).await?, local.stop())
+            show(conclude(local.run(compiled, display, outs, opens).await?).await?, local.stop())
         }
         Place::Kubernetes { settings, wanted, is_forced } => {
-            hyperscale_protocols::check(&compiled.plan).map_err(|problem| {
-                Failure::new(Exit::Invalid, format!("the plan is invalid: {problem}"))
-            })?;
+            source::check_protocols(&compiled.plan)?;
             let keys = Keys::new(&wanted.datacenters)?;
             let reader = log.clone().map(|log| Reader::new(&keys, log));
             let engine = Kubernetes::new(&settings, &keys, reader).await?;
             let (client_timeout, token) = (settings.client_timeout, keys.token);
             let mut remote = Remote { engine, wanted, client_timeout, token, is_forced };
-            let concluded = match Box::pin(remote.run(compiled, display, outs, opens)).await {
-                Ok(result) => {
-                    history.iter().for_each(|history| history::keep(history, &result));
-                    conclude(result).await
-                }
-                Err(failure) => Err(failure),
+            let ran = async {
+                let result = remote.run(compiled, display, outs, opens).await?;
+                history.iter().for_each(|history| history::keep(history, &result));
+                show(conclude(result).await?, Ok(()))
             };
+            let exit = Box::pin(ran).await.unwrap_or_else(|failure| failure.tell());
             remote.remove().await;
-            (concluded?, Ok(()))
+            Ok(exit)
         }
-    };
-    log.iter().for_each(Transcript::end);
-    match logging.map(JoinHandle::join) {
-        Some(Err(_panic)) => {
-            return Err(Failure::new(Exit::Internal, "the thread that shows `log` steps panicked"));
-        }
-        Some(Ok(setup_data)) => {
-            script.as_mut().into_iter().for_each(|script| script.setup_data = setup_data.clone());
-        }
-        None => {}
     }
-    let is_taken = script.as_ref().is_some_and(Script::has_summary);
-    let no_color = outputs.is_colorless();
-    let exit = output::finish_beside(is_taken, outs, &result, no_color, again.as_deref());
-    stopped?;
-    let exit = match &script {
-        Some(script) => k6::finish(script, &result, &load.script, no_color, exit?)?,
-        None => exit?,
-    };
-    compared.show().map(|()| exit)
 }
 
 /// Shows the lines of `log` steps, or writes them to a file; a screen holds them back until it closes.

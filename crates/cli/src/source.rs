@@ -318,6 +318,12 @@ pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     Ok(test)
 }
 
+/// What a gate checks when a plan comes over HTTP.
+pub(crate) fn check_protocols(plan: &Plan) -> Result<(), Failure> {
+    hyperscale_protocols::check(plan)
+        .map_err(|problem| Failure::new(Exit::Invalid, format!("the plan is invalid: {problem}")))
+}
+
 /// The test in a file, or from standard input.
 pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     let script = |name: &str, text: Option<&str>| {

@@ -1,8 +1,9 @@
 //! Kubernetes as an [`Engine`], through `kubectl`: it knows the login of every cloud, and adds no dependency.
 //!
-//! Each datacenter is a Job with one pod for the manager, which owns all else: two Secrets, a ReplicaSet of
-//! workers, and perhaps a Service. The Job has a deadline that this process keeps moving, so Kubernetes removes
-//! everything soon after the process has gone. Workers join the address of that pod, so no DNS is involved.
+//! Each datacenter is a Job with one pod for the manager, which owns all else: two Secrets, a Service, and a
+//! ReplicaSet of workers. The Job has a deadline that this process keeps moving, so Kubernetes removes everything
+//! soon after the process has gone. Workers join the IP address of the Service: it is known before the pod starts,
+//! and no DNS cache can remember that it was missing.
 
 mod forward;
 mod kubectl;

@@ -1,11 +1,12 @@
 //! Waiting for nodes: what is told, and when the test starts or is given up.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use hyperscale_client::Api;
 use hyperscale_gate::DatacenterView;
-use hyperscale_report::{duration, many};
+use hyperscale_report::many;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{Cause, Engine, Error, NodeKind, Wait, Wanted};
@@ -27,7 +28,11 @@ pub async fn until_ready(
 ) -> Result<Api, Error> {
     let (began, mut seen) = (Instant::now(), Seen::default());
     loop {
-        let mut waits = engine.advance().await?;
+        let asked = Instant::now();
+        let mut waits = tokio::select! {
+            waits = engine.advance() => waits?,
+            never = tell_silence(&tell) => match never {},
+        };
         let gate = engine.gate();
         let ready = match &gate {
             Some(gate) => joined(gate, wanted, &mut waits).await,
@@ -38,7 +43,7 @@ pub async fn until_ready(
         let reasons = || seen.all().map(|(wait, _)| format!("\n  {wait}")).collect::<String>();
         let all = u64::from(wanted.workers) * ready.len() as u64;
         let some: u64 = ready.iter().copied().map(u64::from).sum();
-        let state = format!("{some} of {} after {}", many(all, "worker"), duration(elapsed));
+        let state = format!("{some} of {} after {}", many(all, "worker"), seconds(elapsed));
         match (decide(wanted, &ready, &seen, elapsed), gate) {
             (Decision::Start, Some(gate)) => return Ok(gate),
             (Decision::StartWithFewer, Some(gate)) => {
@@ -50,9 +55,27 @@ pub async fn until_ready(
             }
             (Decision::Wait, _) | (_, None) => {}
         }
-        let left = duration(Duration::from_secs(wanted.timeout.saturating_sub(elapsed).as_secs()));
+        let left = seconds(wanted.timeout.saturating_sub(elapsed));
         news.iter().for_each(|wait| tell(&format!("waiting (at most {left}) for {wait}")));
-        sleep(if elapsed < EAGER_FOR { LOOK_SOON } else { LOOK_LATER }).await;
+        // An engine that answers slowly is asked less often.
+        let pause = if elapsed < EAGER_FOR { asked.elapsed() } else { LOOK_LATER };
+        sleep(pause.clamp(LOOK_SOON, LOOK_LATER)).await;
+    }
+}
+
+async fn tell_silence(tell: impl Fn(&str)) -> Infallible {
+    sleep(ANSWER_WITHIN).await;
+    loop {
+        tell("waiting for an answer from the cluster");
+        sleep(REMIND_AFTER).await;
+    }
+}
+
+/// Such as `9s` or `4m57s`.
+fn seconds(time: Duration) -> String {
+    match (time.as_secs() / 60, time.as_secs() % 60) {
+        (0, seconds) => format!("{seconds}s"),
+        (minutes, seconds) => format!("{minutes}m{seconds}s"),
     }
 }
 
@@ -88,10 +111,11 @@ async fn joined(gate: &Api, wanted: &Wanted, waits: &mut Vec<Wait>) -> Vec<u32> 
         let mut all = views.iter().flatten();
         let view = all.find(|view| view.is_fresh && view.datacenter.as_str() == datacenter);
         let workers = view.filter(|view| view.free_cores == view.cores).map_or(0, |v| v.workers);
-        ready.push(workers);
         let own = waits.iter().filter(|wait| wait.datacenter == *datacenter);
         let (control, others): (Vec<_>, Vec<_>) = own.partition(|w| w.kind != NodeKind::Worker);
         let explained: u32 = others.iter().map(|wait| wait.count).sum();
+        // The engine may hear of a worker later than the gate, and needs to know it to read its output.
+        ready.push(workers.min(wanted.workers.saturating_sub(explained)));
         let (kind, count, cause, detail) = match (&views, view) {
             _ if !control.is_empty() => continue,
             (Err(why), _) if place == 0 => (NodeKind::Gate, 1, Cause::Joining, why.as_str()),

@@ -101,7 +101,7 @@ pub struct Wait {
     pub datacenter: String,
     /// Their kind.
     pub kind: NodeKind,
-    /// Their number; 0 for a node that runs again after this cause.
+    /// Their number; 0 for a node that runs again, or has a replacement.
     pub count: u32,
     /// Why.
     pub cause: Cause,
@@ -114,7 +114,7 @@ impl fmt::Display for Wait {
         let who = match (self.kind, self.count) {
             (NodeKind::Gate, _) => "the gate".to_owned(),
             (NodeKind::Manager, _) => "the manager".to_owned(),
-            (NodeKind::Worker, 0) => "a restarted worker".to_owned(),
+            (NodeKind::Worker, 0) => "a worker".to_owned(),
             (NodeKind::Worker, count) => many(count.into(), "worker"),
         };
         write!(f, "{who} in {}: {}", self.datacenter, self.cause.as_str())?;

@@ -217,6 +217,19 @@ fn kubernetes_removes_everything_after_the_client_is_killed_and_not_before() {
 
 #[test]
 #[ignore = "needs a Kubernetes cluster"]
+fn a_lost_gate_is_named_and_its_workers_are_removed() {
+    let user = User::new();
+    let run = user.run("http://127.0.0.1:1 --rate 5/s --duration 10m --force");
+    run.stderr.wait_for("main started", &run.stdout);
+
+    user.namespace.kubectl(&["delete", "pods", "--selector=app.kubernetes.io/component=control"]);
+
+    run.end(WITHIN).refuses(112, &["lost with the gate in kubernetes: removed by the cluster"]);
+    user.expect_nothing_left();
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster"]
 fn each_obstacle_is_named_and_nothing_is_left() {
     let user = User::new();
     let named = |flags: &str, words: &str| {
@@ -284,15 +297,14 @@ fn each_context_is_a_datacenter_from_which_the_target_is_checked() {
     ended.expect(0);
     let result = user.read("result.json");
     let datacenters = result["datacenters"].as_array().unwrap().iter();
-    let sent: Vec<Value> =
-        datacenters.map(|it| json!([it["name"], it["totals"]["requests"]])).collect();
-    assert_eq!(json!(sent), json!([["eu", 50], ["west", 50]]), "{result:#}");
+    let sent: Vec<Value> = datacenters.map(|it| json!([it["name"], it["requests"]])).collect();
+    assert_eq!(json!(sent), json!([["eu", 50], ["west", 50]]));
     assert_eq!(target.requests(), 100);
 
     // The test stands in for a cloud that provides the load balancer.
     let run = user.run(&format!("http://localhost:1 {contexts} --load-balancer"));
     run.stderr.wait_for("its load balancer has no address yet", &run.stdout);
-    let service = user.names("services", "app.kubernetes.io/component=control").remove(0);
+    let service = user.names("services", "app.kubernetes.io/component=balancer").remove(0);
     let ip = &user.namespace.get(&service)["spec"]["clusterIP"];
     let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": ip}]}}}).to_string();
     user.namespace.kubectl(&[

@@ -182,7 +182,9 @@ pub(super) fn complaint(stderr: &str) -> String {
             .is_some_and(|date| date.len() == 4 && date.parse::<u16>().is_ok())
     };
     let all = stderr.lines().map(str::trim).filter(|line| !line.is_empty());
-    let (log, said): (Vec<&str>, Vec<&str>) = all.partition(is_log);
+    let (log, mut said): (Vec<&str>, Vec<&str>) = all.partition(is_log);
+    // It fails for each object of its input.
+    said.dedup();
     match said.is_empty() {
         true => log.last().unwrap_or(&"kubectl gives no reason").to_string(),
         false => said.join("; "),
@@ -198,7 +200,7 @@ mod tests {
         let log = "E1226 06:00:01.123456   77 memcache.go:265] \"Unhandled Error\"\n";
 
         assert_eq!(
-            complaint(&format!("{log}{log}Error from server: no\n")),
+            complaint(&format!("{log}{log}Error from server: no\nError from server: no\n")),
             "Error from server: no"
         );
         assert_eq!(complaint(log), log.trim());

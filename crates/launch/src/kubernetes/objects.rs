@@ -10,6 +10,8 @@ use crate::{Error, Keys, NodeKind, transcript};
 /// The names of the containers, and the values of [`COMPONENT`].
 pub(super) const CONTROL: &str = "control";
 pub(super) const WORKER: &str = "worker";
+/// The component of the Service through which a gate elsewhere calls the manager.
+pub(super) const BALANCER: &str = "balancer";
 pub(super) const INSTANCE: &str = "app.kubernetes.io/instance";
 pub(super) const COMPONENT: &str = "app.kubernetes.io/component";
 
@@ -30,7 +32,7 @@ pub(super) struct Objects {
     pub(super) name: String,
     pub(super) kind: NodeKind,
     pub(super) workers: u32,
-    pub(super) has_service: bool,
+    pub(super) has_balancer: bool,
     pub(super) deadline_seconds: u64,
     control_pod: Value,
     worker_pod: Value,
@@ -97,7 +99,7 @@ impl Objects {
             name,
             kind,
             workers: settings.workers,
-            has_service: settings.has_load_balancers && kind == NodeKind::Manager,
+            has_balancer: settings.has_load_balancers && kind == NodeKind::Manager,
             deadline_seconds: settings.client_timeout.as_secs(),
             control_pod,
             worker_pod,
@@ -121,7 +123,7 @@ impl Objects {
         })
     }
 
-    /// What follows the Job at once: its Secrets, and its Service if it has one.
+    /// What follows the Job at once: its Secrets and Services.
     pub(super) fn belongings(&self, owner: &str) -> Vec<Value> {
         let secrets = self.secrets.iter().map(|(component, files)| {
             json!({
@@ -132,19 +134,24 @@ impl Objects {
                 "stringData": files,
             })
         });
-        let service = self.has_service.then(|| {
+        let service = |component, kind: &str, ports: &[&Value]| {
             json!({
                 "apiVersion": "v1",
                 "kind": "Service",
-                "metadata": self.owned(CONTROL, owner),
+                "metadata": self.owned(component, owner),
                 "spec": {
-                    "type": "LoadBalancer",
+                    "type": kind,
                     "selector": labels(&self.name, CONTROL),
-                    "ports": [{ "name": "tcp-link", "port": LINK_PORT }],
+                    "publishNotReadyAddresses": true,
+                    "ports": ports,
                 },
             })
-        });
-        secrets.chain(service).collect()
+        };
+        let link = json!({ "name": "tcp-link", "port": LINK_PORT });
+        let gossip = json!({ "name": "udp-gossip", "port": LINK_PORT, "protocol": "UDP" });
+        // Gates do not gossip with managers, and many load balancers have only one protocol.
+        let balancer = self.has_balancer.then(|| service(BALANCER, "LoadBalancer", &[&link]));
+        secrets.chain([service(CONTROL, "ClusterIP", &[&link, &gossip])]).chain(balancer).collect()
     }
 
     /// Not a Job: an evicted worker ends without an error, and a Job would not replace it.

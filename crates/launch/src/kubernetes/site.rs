@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::Settings;
 use super::forward::Forward;
 use super::kubectl::{Kubectl, Lasting, complaint};
-use super::objects::{COMPONENT, CONTROL, INSTANCE, LINK_PORT, Objects, WORKER};
+use super::objects::{BALANCER, COMPONENT, CONTROL, INSTANCE, LINK_PORT, Objects, WORKER};
 use super::reasons::{Snapshot, text};
 use crate::transcript::Reader;
 use crate::{Cause, Error, Keys, NodeKind, Wait};
@@ -21,15 +21,14 @@ use crate::{Cause, Error, Keys, NodeKind, Wait};
 const PERMISSIONS: &[(&str, &str, &[&str])] = &[
     ("batch", "jobs", &["create", "get", "list", "patch", "delete"]),
     ("apps", "replicasets", &["create", "list", "delete"]),
+    ("", "services", &["create", "list", "delete"]),
     ("", "secrets", &["create", "delete"]),
-    ("", "pods", &["get", "list"]),
+    ("", "pods", &["get", "list", "delete"]),
     ("", "pods/log", &["get"]),
     ("", "pods/portforward", &["create"]),
     ("", "events", &["list"]),
 ];
-const FOR_SERVICE: (&str, &str, &[&str]) = ("", "services", &["create", "list", "delete"]);
 
-/// Above the grace period of workers.
 const GONE_WITHIN: Duration = Duration::from_secs(40);
 const LOOK_EVERY: Duration = Duration::from_millis(400);
 
@@ -44,8 +43,9 @@ pub(super) struct Site {
     is_begun: bool,
     /// The Job's UID, and the task that moves its deadline.
     job: Option<(String, JoinHandle<()>)>,
-    /// The name of the pod of the gate or manager, and where workers call it.
+    /// The name and the address of the pod of the gate or manager, once it has run.
     control: Option<(String, String)>,
+    has_replica_set: bool,
     /// The address of its load balancer.
     balancer: Option<String>,
     /// The pods of the workers that run, each with the number of its restarts.
@@ -71,6 +71,7 @@ impl Site {
             is_begun: false,
             job: None,
             control: None,
+            has_replica_set: false,
             balancer: None,
             workers: BTreeSet::new(),
             reader,
@@ -85,7 +86,7 @@ impl Site {
     /// Its objects for people to read, without keys.
     pub(super) fn shown(&self, managers: &[String]) -> Vec<Value> {
         let (objects, owner) = (&self.objects, "UID-OF-THE-JOB");
-        let workers = objects.replica_set(owner, &format!("CONTROL-POD-IP:{LINK_PORT}"));
+        let workers = objects.replica_set(owner, &format!("IP-OF-THE-SERVICE:{LINK_PORT}"));
         let mut all =
             [vec![objects.job(managers)], objects.belongings(owner), vec![workers]].concat();
         for object in &mut all {
@@ -113,8 +114,8 @@ impl Site {
                 placed.first().map_or("default", |it| text(&it["metadata"]["namespace"])).to_owned()
             }
         };
-        let needs = PERMISSIONS.iter().chain(self.objects.has_service.then_some(&FOR_SERVICE));
-        let needs = needs
+        let needs = PERMISSIONS
+            .iter()
             .flat_map(|(group, what, verbs)| verbs.iter().map(move |verb| (group, *what, verb)));
         let (mut names, mut reviews) = (Vec::new(), Vec::new());
         for (group, what, verb) in needs {
@@ -163,19 +164,26 @@ impl Site {
         let snapshot = self.look().await?;
         let kind = self.objects.kind;
         let mut reasons =
-            Vec::from_iter(snapshot.control(self.control.is_some()).map(|it| (kind, it)));
-        let pod = snapshot.running(CONTROL).find(|pod| pod["status"]["podIP"].is_string());
-        if let (None, Some(pod)) = (&self.control, pod) {
-            let manager = with_port(text(&pod["status"]["podIP"]));
-            self.send("the workers", &[self.objects.replica_set(&owner, &manager)]).await?;
-            self.control = Some((text(&pod["metadata"]["name"]).to_owned(), manager));
+            Vec::from_iter(snapshot.control(self.has_replica_set).map(|it| (kind, it)));
+        if let Some(pod) = snapshot.running(CONTROL).find(|pod| pod["status"]["podIP"].is_string())
+        {
+            let (name, ip) = (text(&pod["metadata"]["name"]), text(&pod["status"]["podIP"]));
+            self.control = Some((name.to_owned(), with_port(ip)));
         }
-        if self.control.is_some() {
+        // Any earlier, workers could take the last of the quota or of the nodes from the manager.
+        let is_placed = snapshot.all("Pod", CONTROL).any(|pod| pod["spec"]["nodeName"].is_string());
+        let service = snapshot.all("Service", CONTROL).next();
+        if let Some(service) = service.filter(|_| is_placed && !self.has_replica_set) {
+            let manager = with_port(text(&service["spec"]["clusterIP"]));
+            self.send("the workers", &[self.objects.replica_set(&owner, &manager)]).await?;
+            self.has_replica_set = true;
+        }
+        if self.has_replica_set {
             let workers = snapshot.workers(self.objects.workers).into_iter();
             reasons.extend(workers.map(|reason| (NodeKind::Worker, reason)));
             self.follow_logs(&snapshot)?;
         }
-        if let Some(service) = snapshot.all("Service", CONTROL).next() {
+        if let Some(service) = snapshot.all("Service", BALANCER).next() {
             let ingress = &service["status"]["loadBalancer"]["ingress"][0];
             self.balancer = ingress["ip"].as_str().or(ingress["hostname"].as_str()).map(with_port);
             if self.balancer.is_none() {
@@ -203,7 +211,7 @@ impl Site {
         let (kubectl, name) = (self.kubectl.clone(), self.objects.name.clone());
         let ahead = Duration::from_secs(self.objects.deadline_seconds);
         self.job = Some((owner.clone(), tokio::spawn(keep_alive(kubectl, name, began, ahead))));
-        self.send("the Secrets", &self.objects.belongings(&owner)).await?;
+        self.send("the Secrets and Services", &self.objects.belongings(&owner)).await?;
         Ok(owner)
     }
 
@@ -218,14 +226,11 @@ impl Site {
     }
 
     async fn look(&self) -> Result<Snapshot, Error> {
-        let services = if self.objects.has_service { ",services" } else { "" };
-        let (kinds, selector) =
-            (format!("jobs.batch,replicasets.apps,pods{services}"), self.selector(None));
-        let objects =
-            self.kubectl.objects("list the pods", &["get", &kinds, &selector], &[]).await?;
+        let arguments = ["get", "jobs.batch,replicasets.apps,pods,services", &self.selector(None)];
+        let objects = self.kubectl.objects("list the pods", &arguments, &[]).await?;
         let mut snapshot = Snapshot { objects, warnings: Vec::new() };
         let running = snapshot.running(CONTROL).count() + snapshot.running(WORKER).count();
-        let has_address = !self.objects.has_service || self.balancer.is_some();
+        let has_address = !self.objects.has_balancer || self.balancer.is_some();
         // A busy namespace has many events, so they are read only if they can explain something.
         if running <= self.objects.workers as usize || !has_address {
             let arguments = ["get", "events", "--field-selector=type=Warning"];
@@ -237,7 +242,7 @@ impl Site {
     /// Where the gate calls its manager, once that is known.
     pub(super) fn address(&self) -> Option<String> {
         let (_, address) = self.control.as_ref()?;
-        if self.objects.has_service { self.balancer.clone() } else { Some(address.clone()) }
+        if self.objects.has_balancer { self.balancer.clone() } else { Some(address.clone()) }
     }
 
     /// Opens the way to its gate, if that has started.
@@ -286,7 +291,8 @@ impl Site {
 
     pub(super) async fn remove_workers(&mut self) -> Result<(), Error> {
         let mut read = Ok(());
-        if let (Some(reader), Some(_following)) = (&self.reader, self.logs.take()) {
+        self.logs = None;
+        if let Some(reader) = &self.reader {
             let selector = self.selector(Some(WORKER));
             let text = self
                 .kubectl
@@ -307,9 +313,12 @@ impl Site {
             format!("job.batch/{name}"),
             format!("secret/{name}-{CONTROL}"),
             format!("secret/{name}-{WORKER}"),
+            format!("service/{name}-{CONTROL}"),
         ];
-        all.extend(self.objects.has_service.then(|| format!("service/{name}-{CONTROL}")));
-        self.delete(&all).await
+        all.extend(self.objects.has_balancer.then(|| format!("service/{name}-{BALANCER}")));
+        self.delete(&all).await?;
+        // A worker that still has load would drain, with nobody to hand it to.
+        self.delete(&["pods".to_owned(), self.selector(None), "--grace-period=1".to_owned()]).await
     }
 
     async fn delete(&self, objects: &[String]) -> Result<(), Error> {
