@@ -234,6 +234,9 @@ const SNAPSHOT: Duration = Duration::from_secs(3);
 /// How many entries a node may be behind that has caught up: those that are on their way.
 const CAUGHT_UP_WITHIN: u64 = 100;
 
+/// The end of the lease of a single voter.
+const FOREVER: Time = Time::from_nanos(u64::MAX);
+
 type Consensus = Raft<Types, Machine>;
 
 /// One node of a ledger.
@@ -497,12 +500,13 @@ impl Ledger {
         }
         if leads {
             let until = if voters.len() == 1 {
-                Time::from_nanos(u64::MAX) // Nobody else can be elected.
+                FOREVER // Nobody else can be elected.
             } else {
                 let acknowledged = metrics.last_quorum_acked.map(|at| at.into_inner().0);
                 acknowledged.map_or(Time::ZERO, |at| at + self.config.leader_lease)
             };
-            if until > self.confirmed {
+            // A single voter that has got company needs a majority like any other leader.
+            if until > self.confirmed || (self.confirmed == FOREVER && until != FOREVER) {
                 self.confirmed = until;
                 self.node.output(Output::Confirmed { until });
             }

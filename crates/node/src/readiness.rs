@@ -33,7 +33,7 @@ pub enum Unready {
     Unlisted,
     #[error("waits for all voters, to create the ledger")]
     NoLedger,
-    #[error("reaches {reached} of {voters} voters, which is no majority")]
+    #[error("reaches {reached} of {voters} voters, which is not a majority")]
     NoQuorum { reached: usize, voters: usize },
     #[error("is a spare without a vote")]
     Spare,
