@@ -489,7 +489,7 @@ mod tests {
         let text = observer.text();
 
         let ours = |line: &&str| line.starts_with("hyperscale_");
-        assert_eq!(text.lines().filter(ours).count(), Count::ALL.len() + Part::ALL.len() + 1);
+        assert_eq!(text.lines().filter(ours).count(), Count::ALL.len() + Part::ALL.len() + 2);
         assert!(text.contains("\nhyperscale_manager_late_requests_total 7\n"), "{text}");
         assert!(text.contains("\nhyperscale_link_peers_linked{role=\"worker\"} 1\n"), "{text}");
         assert!(text.contains("background_errors_total{part=\"web\"} 1\n"), "{text}");
