@@ -335,7 +335,16 @@ impl Api {
 
     /// The result of a job that has ended.
     pub async fn results(&self, job: JobId) -> Result<JobResult, ApiError> {
-        let response = self.send(Method::GET, &format!("/jobs/{job}/results"), None, None).await?;
+        self.result_at(&format!("/jobs/{job}/results")).await
+    }
+
+    /// The same with later notes among its events.
+    pub async fn results_with_notes(&self, job: JobId) -> Result<JobResult, ApiError> {
+        self.result_at(&format!("/jobs/{job}/results?notes")).await
+    }
+
+    async fn result_at(&self, path: &str) -> Result<JobResult, ApiError> {
+        let response = self.send(Method::GET, path, None, None).await?;
         let result = hyperscale_migrate::result_from_json(&read(response).await?);
         result.map_err(|error| ApiError::Unreadable(error.to_string()))
     }

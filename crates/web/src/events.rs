@@ -44,7 +44,7 @@ pub(crate) async fn follow(
 }
 
 /// Whether a query has a switch, as `name`, `name=`, `name=true`, or `name=1`.
-fn is_set(query: &str, name: &str) -> bool {
+pub(crate) fn is_set(query: &str, name: &str) -> bool {
     let mut values = query.split('&').filter_map(|pair| pair.strip_prefix(name));
     values.any(|value| ["", "=", "=true", "=1"].contains(&value))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Extension, FromRequestParts, Path, Request, State};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use hyperscale_gate::{Reply, Request as Ask};
 use hyperscale_model::{ClientId, JobId, NodeId};
@@ -13,6 +13,7 @@ use hyperscale_node::Part;
 use hyperscale_report::{JobResult, notes_as_events};
 use hyperscale_wire::StopMode;
 
+use crate::events::is_set;
 use crate::problem::Problem;
 use crate::server::Peer;
 use crate::{
@@ -147,15 +148,26 @@ pub(crate) async fn results(
     State(api): State<Api>,
     Extension(Caller { client, .. }): Extension<Caller>,
     NamedJob(job): NamedJob,
+    uri: Uri,
 ) -> Answer {
-    Ok(Json(&*with_notes(&api, client, job).await?).into_response())
+    let result = if is_set(uri.query().unwrap_or_default(), "notes") {
+        with_notes(&api, client, job).await?
+    } else {
+        result_of(&api, client, job).await?
+    };
+    Ok(Json(&*result).into_response())
+}
+
+async fn result_of(api: &Api, client: ClientId, job: JobId) -> Result<Arc<JobResult>, Problem> {
+    match api.ask(client, Ask::Results { job }).await? {
+        Reply::Results(result) => Ok(result),
+        _ => Err(unexpected()),
+    }
 }
 
 /// The results of a job, with the notes that came after its end among the events.
 async fn with_notes(api: &Api, client: ClientId, job: JobId) -> Result<Arc<JobResult>, Problem> {
-    let Reply::Results(mut result) = api.ask(client, Ask::Results { job }).await? else {
-        return Err(unexpected());
-    };
+    let mut result = result_of(api, client, job).await?;
     let notes = api.recall(move |history| history.notes(job)).await?;
     let notes: Vec<_> = notes_as_events(&notes, &result.events).collect();
     if !notes.is_empty() {

@@ -149,7 +149,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         is_limited: true,
         class: Class::Progress,
         summary: "Show the results of a finished job. Responds with 409 while the job is running.",
-        query: &[],
+        query: &[("notes", "Include the notes written after the job's end in `events`.")],
         body: None,
         answer: Answer {
             status: 200,

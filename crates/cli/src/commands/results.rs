@@ -19,7 +19,7 @@ pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
     let (mut result, kept, again) = match history::result(job)? {
         Some(result) => (result, Kept::Here, "hyperscale results".to_owned()),
         None => {
-            let result = api.results(job).await.map_err(|error| refused(&error))?;
+            let result = api.results_with_notes(job).await.map_err(|error| refused(&error))?;
             (result, Kept::At(&api), watching::results_of(&api))
         }
     };
