@@ -53,10 +53,9 @@ managers:
   resources:
     requests: { cpu: 100m, memory: 128Mi }
     limits: { memory: 1Gi }
-  # A Service for each manager, through which gates outside of this Kubernetes cluster connect.
-  expose:
-    enabled: false
-    type: LoadBalancer
+  # Each manager has a Service. For gates outside of this Kubernetes cluster, use the type LoadBalancer.
+  service:
+    type: ClusterIP
     annotations: {}
     loadBalancerSourceRanges: []
 

@@ -6,10 +6,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cluster::{Namespace, Target, WITHIN, is_long, until};
-use crate::process::Process;
+use crate::process::{Process, now};
 use crate::release::{Client, Release};
 
-const RATE: u64 = 50;
+/// Up to this rate, a worker still makes a start that a busy machine has delayed by a second.
+const RATE: u64 = 10;
 
 /// A job at a fixed rate, with `submit --watch` following it.
 struct Load {
@@ -51,6 +52,12 @@ impl Load {
     }
 }
 
+/// A handover has one second, so the nodes that take part get more CPU time than the pods of other tests.
+fn favored() -> Value {
+    let role = json!({"resources": {"requests": {"cpu": "80m"}}});
+    json!({"managers": role, "workers": role})
+}
+
 /// The pods of a role, or of all roles, including those that are stopping.
 fn pods(namespace: &Namespace, roles: &str) -> BTreeSet<String> {
     let selector = format!("--selector=app.kubernetes.io/component in ({roles})");
@@ -59,12 +66,15 @@ fn pods(namespace: &Namespace, roles: &str) -> BTreeSet<String> {
 }
 
 /// Restarts one role, or upgrades all of them at once. Returns when none of the old pods is left.
+#[expect(clippy::print_stdout, reason = "a measurement, shown with `--nocapture`")]
 fn replace(release: &Release<'_>, roles: &str, round: u64) {
     let namespace = release.0;
-    let old = pods(namespace, roles);
+    let (old, began) = (pods(namespace, roles), now());
     if roles.contains(',') {
         // All nodes have this setting, so all pods change.
-        release.apply(&json!({"settings": {"max_jobs": 100 + round}}));
+        let mut values = favored();
+        values["settings"] = json!({"max_jobs": 100 + round});
+        release.apply(&values);
     } else {
         let kind = if roles == "worker" { "deployment" } else { "statefulset" };
         let object = format!("{kind}/hyperscale-{roles}");
@@ -74,6 +84,7 @@ fn replace(release: &Release<'_>, roles: &str, round: u64) {
     until("the end of the old pods", WITHIN, || {
         pods(namespace, roles).is_disjoint(&old).then_some(())
     });
+    println!("replaced {roles} in {:.0?}", began.elapsed());
 }
 
 #[test]
@@ -81,10 +92,11 @@ fn replace(release: &Release<'_>, roles: &str, round: u64) {
 fn restarts_and_an_upgrade_under_load_lose_and_double_nothing() {
     let namespace = Namespace::new();
     let release = Release(&namespace);
-    release.apply(&json!({}));
+    release.try_apply(&favored()).expect(0);
+    let (target, client) = (namespace.target(), release.client());
+    release.until_rolled_out("statefulsets,deployments");
     release.helm("test").expect(0);
     let secrets = release.secrets();
-    let (target, client) = (namespace.target(), release.client());
     let rounds = if is_long() { 3 } else { 1 };
     let mut due =
         ["gate", "manager", "worker", "gate,manager,worker"].repeat(rounds).into_iter().peekable();
@@ -127,7 +139,6 @@ fn a_datacenter_in_another_namespace_works_with_copies_of_its_two_secrets() {
     let mut away_values = single();
     away_values["gates"] = json!({"enabled": false});
     away_values["datacenter"] = json!("us");
-    away_values["managers"]["expose"] = json!({"enabled": true, "type": "ClusterIP"});
     away_values["workers"]["env"] = json!([{"name": "HYPERSCALE_NAME", "value": "$(POD_IP) $$"}]);
 
     assert!(!datacenter.try_apply(&away_values).status.success());

@@ -169,7 +169,7 @@ impl Namespace {
     fn describe(&self) {
         for arguments in [
             "get pods --output=wide",
-            "get events --field-selector=type=Warning",
+            "get events --field-selector=type=Warning,reason!=Unhealthy",
             "logs --selector=!none --prefix --tail=60 --ignore-errors",
         ] {
             let words: Vec<&str> = arguments.split(' ').collect();

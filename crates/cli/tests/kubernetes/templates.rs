@@ -50,7 +50,7 @@ fn the_chart_has_the_version_of_the_program() {
 fn helm_finds_no_fault_with_or_without_the_options() {
     let all = json!({
         "image": {"pullSecrets": ["registry"]},
-        "managers": {"replicas": 5, "expose": {"enabled": true}, "nodeSelector": {"a": "b: c"}},
+        "managers": {"replicas": 5, "service": {"type": "NodePort"}, "nodeSelector": {"a": "b: c"}},
         "workers": {"podAnnotations": {"note": "\"}\n---\n"}, "tolerations": [{"operator": "Exists"}]},
         "remoteDatacenters": {"us": {"managers": ["us.example:7700"]}},
         "ingress": {"enabled": true, "host": "load.example", "tlsSecretName": "load"},

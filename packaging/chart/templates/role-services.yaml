@@ -7,7 +7,7 @@ metadata:
   {{- include "hyperscale.metadata" (list $ .) | nindent 2 }}
 spec:
   clusterIP: None
-  {{- /* Nodes become ready only after they have found each other. */}}
+  {{- /* Metrics and probes matter most while a node is not ready. */}}
   publishNotReadyAddresses: true
   selector:
     {{- include "hyperscale.selector" (list $ .) | nindent 4 }}
