@@ -42,6 +42,8 @@ pub struct Peers {
     founders: usize,
     /// Those that are linked, with what each has said of itself.
     linked: BTreeMap<NodeId, Option<PeerStatus>>,
+    /// The last reported release of each linked peer, and of each voter that is away.
+    versions: BTreeMap<NodeId, String>,
     /// Whether the cluster's ledger has been started, as far as this node knows.
     is_founded: bool,
     /// Who votes and who follows, once that is known.
@@ -71,6 +73,7 @@ impl Peers {
             name: String::new(),
             founders,
             linked: BTreeMap::new(),
+            versions: BTreeMap::new(),
             is_founded: false,
             electorate: Electorate::default(),
             removed: Vec::new(),
@@ -98,6 +101,8 @@ impl Peers {
     /// A link is down.
     pub fn disconnect(&mut self, peer: NodeId) {
         self.linked.remove(&peer);
+        let voters = &self.electorate.voters;
+        self.versions.retain(|node, _| voters.contains(node) || self.linked.contains_key(node));
     }
 
     /// Whether there is a link to a peer.
@@ -150,6 +155,7 @@ impl Peers {
     /// What a peer says of itself.
     pub fn on_status(&mut self, from: NodeId, status: PeerStatus) {
         if let Some(known) = self.linked.get_mut(&from) {
+            self.versions.insert(from, status.software.clone());
             *known = Some(status);
         }
     }
@@ -177,6 +183,13 @@ impl Peers {
     pub fn told(&self) -> impl Iterator<Item = (NodeId, &PeerStatus)> {
         let told = self.linked.iter();
         told.filter_map(|(&node, status)| Some((node, status.as_ref()?)))
+    }
+
+    /// The release of each linked peer and each voter that has reported one. That of a voter without a link
+    /// is a lower bound: an earlier release could not open its data directory.
+    pub fn versions(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        let known = self.versions.iter().map(|(&node, version)| (node, version.as_str()));
+        known.filter(|(node, _)| self.is_linked(*node) || self.electorate.voters.contains(node))
     }
 
     /// The ledger has been started.
@@ -383,6 +396,21 @@ mod tests {
 
     fn vote(nodes: &[u64]) -> Option<ElectorateChange> {
         Some(ElectorateChange::Vote(nodes.iter().copied().map(NodeId).collect()))
+    }
+
+    #[test]
+    fn the_version_of_a_peer_outlasts_its_link_only_while_it_votes() {
+        let mut peers = leader(&[2, 4], &[(4, true)]);
+        for node in [2, 4].map(NodeId) {
+            peers.on_status(node, PeerStatus { software: "9.0.0".into(), ..PeerStatus::default() });
+            peers.disconnect(node);
+        }
+        assert_eq!(peers.versions().collect::<Vec<_>>(), [(NodeId(2), "9.0.0")]);
+
+        let voters = [1, 3, 4].map(NodeId).into();
+        peers.set_electorate(Electorate { voters, ..Electorate::default() });
+
+        assert_eq!(peers.versions().count(), 0);
     }
 
     #[test]
