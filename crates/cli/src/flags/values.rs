@@ -1,6 +1,6 @@
 //! Parsers of the values of flags.
 
-use std::net::SocketAddr;
+use std::net::{AddrParseError, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 /// An address; a port alone is one of this machine.
@@ -8,6 +8,15 @@ pub(crate) fn local_address(text: &str) -> Result<SocketAddr, String> {
     match text.trim_start_matches(':').parse::<u16>() {
         Ok(port) => Ok(SocketAddr::from(([127, 0, 0, 1], port))),
         Err(_) => text.parse().map_err(|_error| "expected an address such as 0.0.0.0:8080".into()),
+    }
+}
+
+/// An address with a port. IPv4 may have brackets too, so that `[$(POD_IP)]:7700` fits every pod.
+pub(crate) fn socket_address(text: &str) -> Result<SocketAddr, AddrParseError> {
+    let bracketed = text.strip_prefix('[').and_then(|rest| rest.split_once(']'));
+    match bracketed.filter(|(ip, _)| ip.parse::<Ipv4Addr>().is_ok()) {
+        Some((ip, port)) if port.starts_with(':') => format!("{ip}{port}").parse(),
+        _ => text.parse(),
     }
 }
 
@@ -60,4 +69,19 @@ pub(crate) fn size(text: &str) -> Result<u64, String> {
         Some(hint) => format!("{error}; {hint}"),
         None => error.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_families_of_addresses_may_have_brackets() {
+        let read =
+            |text| socket_address(text).map(|address| address.to_string()).unwrap_or_default();
+
+        assert_eq!(["[10.0.0.1]:7700", "10.0.0.1:7700"].map(read), ["10.0.0.1:7700"; 2]);
+        assert_eq!(read("[fd00::1]:7700"), "[fd00::1]:7700");
+        assert_eq!(["[10.0.0.1]", "[10.0.0.1]1:7700", "fd00::1:7700"].map(read), [""; 3]);
+    }
 }

@@ -211,7 +211,7 @@ impl Pod {
         // The name of a datacenter has no `$`, which Kubernetes would expand.
         self.arguments.extend([
             format!("--datacenter={datacenter}"),
-            format!("--listen=$(POD_IP):{LINK_PORT}"),
+            format!("--listen=[$(POD_IP)]:{LINK_PORT}"),
             "--certs=/certs".to_owned(),
         ]);
         let ip = json!({ "name": "POD_IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } });

@@ -33,7 +33,7 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "NAME", env = "HYPERSCALE_NAME")]
     pub(crate) name: Option<String>,
     /// Address to listen on for other nodes; workers receive only gossip there
-    #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_LISTEN")]
+    #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_LISTEN", value_parser = values::socket_address)]
     pub(crate) listen: Option<SocketAddr>,
     /// Address or name at which other nodes reach this one, as HOST:PORT, if it differs from the one to
     /// listen on
