@@ -5,9 +5,11 @@ mod host;
 mod http;
 mod meters;
 mod numbers;
+mod operations;
 mod source;
 
 use std::cell::{Cell, OnceCell};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +30,10 @@ use crate::strain::note_init;
 use crate::user::{Flow, User};
 pub(crate) use host::ScriptVu;
 use host::VuHost;
+use http::{Origin, TagSource};
 pub(crate) use meters::{Known, Meters};
 use numbers::{Numbers, Vus};
+use operations::{Open, Operations, beside};
 use source::Source;
 pub(crate) use source::Sources;
 
@@ -331,16 +335,27 @@ impl User {
         script: &mut ScriptVu,
         op: &ScriptOp,
     ) -> Result<Option<String>, Thrown> {
-        let mut reply = Reply::Done;
+        let (mut reply, mut open): (_, Open<'_>) = (Reply::Done, None);
         loop {
             reply = match script.vu.step(reply) {
-                Next::Over(result) => return result,
+                Next::Over(result) => {
+                    // As in k6, an exception lets open requests end. Any other end cancels them.
+                    let has_thrown =
+                        result.as_ref().is_err_and(|it| it.cause == ThrownCause::Exception);
+                    if let Some(operations) = &mut open {
+                        if has_thrown {
+                            operations.finish().await;
+                        }
+                        operations.give_back(self);
+                    }
+                    return result;
+                }
                 Next::Asks(Ask::Turn) => {
-                    yield_now().await;
+                    beside(&mut open, pin!(yield_now())).await;
                     Reply::Done
                 }
                 Next::Asks(Ask::Sleep(time)) => {
-                    self.pause(time).await;
+                    beside(&mut open, pin!(self.pause(time))).await;
                     Reply::Done
                 }
                 Next::Asks(Ask::Cookies { jar, url, what }) => {
@@ -349,13 +364,25 @@ impl User {
                 // These must not take memory while the VU waits for anything else.
                 Next::Asks(Ask::Http(requests)) => {
                     let_others_go_first().await;
-                    let reply = Box::pin(self.requests(requests, script, op)).await;
+                    open.iter_mut().for_each(|operations| operations.give_back(self));
+                    let origin = Origin { host: &script.host, tags: TagSource::Vu(&script.vu) };
+                    let reply =
+                        beside(&mut open, Box::pin(self.requests(requests, &origin, op))).await;
                     let_others_go_first().await;
                     reply
                 }
                 Next::Asks(Ask::Call(asked)) => {
                     consume_budget().await; // A call can fail without waiting for anything.
-                    Reply::Call(Box::new(Box::pin(self.talk(*asked, op)).await))
+                    Reply::Call(Box::new(beside(&mut open, Box::pin(self.talk(*asked, op))).await))
+                }
+                Next::Asks(Ask::Start(id, operation)) => {
+                    let operations =
+                        open.get_or_insert_with(|| Operations::new(op, &script.host).into());
+                    Box::pin(operations.start(self, id, *operation, script.vu.call_tags())).await
+                }
+                Next::Asks(Ask::Wait(wait)) => {
+                    consume_budget().await; // There can always be another message.
+                    Box::pin(self.wait(&mut open, *wait, op)).await
                 }
             };
         }

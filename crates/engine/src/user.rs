@@ -185,24 +185,53 @@ impl User {
         }
         let mut helpers = std::mem::take(&mut self.helpers);
         let intended = self.intended.take();
-        for helper in &mut helpers[..count] {
-            (helper.place, helper.intended) = (self.place, intended);
-            (helper.has_requested, helper.unleased) = (false, self.unleased);
-            helper.locals.clone_from(&self.locals);
-            helper.random = self.random.fork();
-            self.net.sessions.lend_to(&mut helper.net.sessions);
-        }
+        helpers[..count].iter_mut().for_each(|helper| self.brief(helper, intended));
         helpers
     }
 
     /// The first ones of them have worked.
     pub(crate) fn take_helpers(&mut self, mut helpers: Vec<Self>, count: usize) {
-        for helper in &mut helpers[..count] {
-            self.has_requested |= helper.has_requested;
-            self.limit = self.limit.or(helper.limit.take());
-            self.unleased = self.unleased.max(helper.unleased);
-        }
+        helpers[..count].iter_mut().for_each(|helper| self.debrief(helper));
         self.helpers = helpers;
+    }
+
+    /// One who works for this VU while that goes on. It gets the VU's connections in exchange for its own, and
+    /// [`Self::take_helper`] exchanges them again. So the VU always has the last ones that became idle.
+    pub(crate) fn lend_helper(&mut self) -> Self {
+        let (mut helper, intended) = (self.spare_helper(), self.intended.take());
+        self.brief(&mut helper, intended);
+        self.net.sessions.swap_connections(&mut helper.net.sessions);
+        helper
+    }
+
+    pub(crate) fn take_helper(&mut self, mut helper: Self) {
+        self.debrief(&mut helper);
+        self.net.sessions.swap_connections(&mut helper.net.sessions);
+        self.keep_helper(helper);
+    }
+
+    /// A helper that has nothing of this VU.
+    pub(crate) fn spare_helper(&mut self) -> Self {
+        let new = || Self::new(Rc::clone(&self.run), Rc::clone(&self.control), self.number);
+        self.helpers.pop().unwrap_or_else(new)
+    }
+
+    pub(crate) fn keep_helper(&mut self, helper: Self) {
+        self.helpers.push(helper);
+    }
+
+    fn brief(&mut self, helper: &mut Self, intended: Option<Instant>) {
+        (helper.place, helper.intended) = (self.place, intended);
+        (helper.has_requested, helper.unleased) = (false, self.unleased);
+        helper.locals.clone_from(&self.locals);
+        helper.random = self.random.fork();
+        self.net.sessions.lend_to(&mut helper.net.sessions);
+    }
+
+    fn debrief(&mut self, helper: &mut Self) {
+        self.has_requested |= helper.has_requested;
+        self.limit = self.limit.or(helper.limit.take());
+        self.unleased = self.unleased.max(helper.unleased);
     }
 
     pub(crate) fn set(&mut self, local: LocalIndex, value: Value) {

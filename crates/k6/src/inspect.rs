@@ -2,13 +2,14 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use hyperscale_script::{
-    Ask, Bundle, Host, HttpAnswer, HttpRequest, InstanceInfo, Kind, Level, Limits, Next, Place,
-    Program, Reply, ScenarioInfo, SharedArrays, Tags, Thrown, Vu,
+    Ask, Bundle, Host, HttpAnswer, HttpRequest, InstanceInfo, Kind, Level, Limits, Next, Operation,
+    Place, Program, Reply, ScenarioInfo, SharedArrays, Tags, Thrown, Vu,
 };
 use serde_json::Value;
 
@@ -133,21 +134,35 @@ impl Host for Inspector {
 
 /// Runs a call to its end, without waiting for time to pass.
 fn finish(vu: &mut Vu, outside: Option<&dyn Outside>) -> Result<Option<String>, Thrown> {
-    let mut reply = Reply::Done;
+    let send = |requests: Vec<HttpRequest>| match outside {
+        Some(outside) => {
+            Reply::Http(requests.into_iter().map(|it| Box::new(outside.send(it))).collect())
+        }
+        None => no_network(),
+    };
+    let (mut reply, mut ended) = (Reply::Done, VecDeque::new());
     loop {
         reply = match vu.step(reply) {
             Next::Over(result) => return result,
             Next::Asks(Ask::Turn | Ask::Sleep(_)) => Reply::Done,
             Next::Asks(Ask::Cookies { .. }) => Reply::Cookies(Vec::new()),
-            Next::Asks(Ask::Http(requests)) if let Some(outside) = outside => {
-                let send = |request| Box::new(outside.send(request));
-                Reply::Http(requests.into_iter().map(send).collect())
+            Next::Asks(Ask::Http(requests)) => send(requests),
+            Next::Asks(Ask::Call(_)) => no_network(),
+            Next::Asks(Ask::Start(id, operation)) => {
+                let reply = match *operation {
+                    Operation::Http(request) => send(vec![request]),
+                    Operation::Call(_) => no_network(),
+                };
+                ended.push_back(Reply::Ended(id, Box::new(reply)));
+                Reply::Done
             }
-            Next::Asks(Ask::Http(_) | Ask::Call(_)) => {
-                Reply::Refused("there is no network here".to_owned())
-            }
+            Next::Asks(Ask::Wait(_)) => ended.pop_front().unwrap_or(Reply::Done),
         };
     }
+}
+
+fn no_network() -> Reply {
+    Reply::Refused("there is no network here".to_owned())
 }
 
 fn started(

@@ -297,6 +297,19 @@ impl Sessions {
         &mut self.http.cookies
     }
 
+    /// Exchanges the connections that carry one request at a time.
+    pub fn swap_connections(&mut self, other: &mut Self) {
+        self.http.swap_connections(&mut other.http);
+    }
+
+    /// Exchanges all that the two have of the protocol in a slot.
+    pub fn swap_protocol(&mut self, slot: usize, other: &mut Self) {
+        let [own, others] = [self, other].map(|it| it.others.get_or_insert_default());
+        let (taken, given) = (own.remove(&slot), others.remove(&slot));
+        own.extend(given.map(|session| (slot, session)));
+        others.extend(taken.map(|session| (slot, session)));
+    }
+
     /// A branch that runs beside this VU shares its cookies, and connections that carry several requests at once.
     pub fn lend_to(&self, branch: &mut Self) {
         branch.http.lanes = Rc::clone(&self.http.lanes);

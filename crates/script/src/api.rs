@@ -8,6 +8,7 @@ use rquickjs::{Array, ArrayBuffer, Class, Ctx, Exception, Function, Object, Resu
 
 use crate::ask::{Ask, CallAnswer, CookieAsk, HttpRequest, ProtocolAsk, Reply};
 use crate::digests;
+use crate::events;
 use crate::html;
 use crate::jar::{self, JarArgument};
 use crate::params::{each, milliseconds, ranges, request};
@@ -37,6 +38,7 @@ pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     surroundings(&host)?;
     bytes(&host)?;
     protocols(&host)?;
+    events::add(&host)?;
     host.object.set("userAgent", USER_AGENT)?;
     host.object.set("csv", crate::csv::host(ctx)?)?;
     host.object.set("dom", html::host(ctx)?)?;
@@ -44,13 +46,13 @@ pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     Ok(host.object)
 }
 
-struct Maker<'a, 'js> {
+pub(crate) struct Maker<'a, 'js> {
     ctx: &'a Ctx<'js>,
     object: Object<'js>,
 }
 
 impl<'js> Maker<'_, 'js> {
-    fn add<P>(&self, name: &str, function: impl IntoJsFunc<'js, P> + 'js) -> Result<()> {
+    pub(crate) fn add<P>(&self, name: &str, function: impl IntoJsFunc<'js, P> + 'js) -> Result<()> {
         self.object.set(name, Function::new(self.ctx.clone(), function)?)
     }
 }
@@ -102,7 +104,7 @@ fn requests<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     )? {
         Reply::Cookies(found) => Ok(found.into_iter().map(|(n, v)| vec![n, v]).collect()),
         Reply::Refused(why) => Err(Exception::throw_message(ctx, &why)),
-        Reply::Done | Reply::Http(_) | Reply::Call(_) => Ok::<Vec<Vec<String>>, _>(Vec::new()),
+        _ => Ok::<Vec<Vec<String>>, _>(Vec::new()),
     };
     host.add("cookies", move |ctx: Ctx<'js>, jar: JarArgument<'js>, url: String| {
         cookies(&ctx, jar, url, CookieAsk::Get)
@@ -166,16 +168,23 @@ fn send<'js>(
     ctx: &Ctx<'js>,
     requests: Vec<HttpRequest>,
 ) -> Result<Vec<Class<'js, Host<Response>>>> {
-    let answers = match ask(ctx, Ask::Http(requests))? {
+    responses(ctx, ask(ctx, Ask::Http(requests))?)
+}
+
+/// The responses of a reply to requests. A refusal throws.
+pub(crate) fn responses<'js>(
+    ctx: &Ctx<'js>,
+    reply: Reply,
+) -> Result<Vec<Class<'js, Host<Response>>>> {
+    let answers = match reply {
         Reply::Http(answers) => answers,
         Reply::Refused(why) => return Err(Exception::throw_message(ctx, &why)),
-        Reply::Done | Reply::Cookies(_) | Reply::Call(_) => Vec::new(),
+        _ => Vec::new(),
     };
     let state = state(ctx)?;
     let mut responses = Vec::with_capacity(answers.len());
     for answer in answers {
-        let bytes = answer.body.len() + answer.head.len() + answer.request.bytes();
-        let response = Response { answer, _held: state.hold(ctx, bytes)? };
+        let response = Response { _held: state.hold(ctx, answer.bytes())?, answer };
         responses.push(Class::instance(ctx.clone(), Host(response))?);
     }
     Ok(responses)
@@ -424,6 +433,40 @@ fn bytes<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     })
 }
 
+/// A step of a protocol. `files` are pairs of a name and a key.
+pub(crate) fn protocol_ask(
+    protocol: String,
+    keys: String,
+    timeout_ms: f64,
+    files: Vec<Vec<String>>,
+) -> ProtocolAsk {
+    let pair = |mut pair: Vec<String>| Some((pair.pop()?, pair.pop()?));
+    let files = files.into_iter().filter_map(pair).map(|(key, name)| (name, key)).collect();
+    ProtocolAsk { protocol, keys, timeout: seconds(timeout_ms / 1e3), files, jar: None }
+}
+
+/// The reply to a step of a protocol, as `HostAnswer` of `host.d.ts`.
+pub(crate) fn talked<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Array<'js>> {
+    let answer = match reply {
+        Reply::Call(answer) => *answer,
+        Reply::Refused(error) => CallAnswer { error, ..CallAnswer::default() },
+        _ => CallAnswer::default(),
+    };
+    let (ctx, result) = (ctx.clone(), Array::new(ctx.clone())?);
+    result.set(0, (!answer.error.is_empty()).then_some(answer.error))?;
+    result.set(1, answer.status)?;
+    match answer.body {
+        Some(bytes) if answer.is_binary => result.set(2, ArrayBuffer::new_copy(ctx, bytes)?)?,
+        Some(bytes) => result.set(2, String::from_utf8_lossy(&bytes).into_owned())?,
+        None => result.set(2, Value::new_undefined(ctx))?,
+    }
+    result.set(3, answer.is_late)?;
+    result.set(4, answer.head)?;
+    result.set(5, answer.is_mistake)?;
+    result.set(6, answer.took.as_secs_f64() * 1e3)?;
+    Ok(result)
+}
+
 fn protocols<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     let talk = |ctx: Ctx<'js>,
                 protocol: String,
@@ -431,28 +474,9 @@ fn protocols<'js>(host: &Maker<'_, 'js>) -> Result<()> {
                 timeout: f64,
                 files: Vec<Vec<String>>,
                 jar: JarArgument<'js>| {
-        let pair = |mut pair: Vec<String>| Some((pair.pop()?, pair.pop()?));
-        let files = files.into_iter().filter_map(pair).map(|(key, name)| (name, key)).collect();
-        let timeout = seconds(timeout / 1e3);
-        let jar = jar::slot(&jar);
-        let asked = Ask::Call(Box::new(ProtocolAsk { protocol, keys, timeout, files, jar }));
-        let answer = match ask(&ctx, asked)? {
-            Reply::Call(answer) => *answer,
-            Reply::Refused(error) => CallAnswer { error, ..CallAnswer::default() },
-            Reply::Done | Reply::Http(_) | Reply::Cookies(_) => CallAnswer::default(),
-        };
-        let result = Array::new(ctx.clone())?;
-        result.set(0, (!answer.error.is_empty()).then_some(answer.error))?;
-        result.set(1, answer.status)?;
-        match answer.body {
-            Some(bytes) if answer.is_binary => result.set(2, ArrayBuffer::new_copy(ctx, bytes)?)?,
-            Some(bytes) => result.set(2, String::from_utf8_lossy(&bytes).into_owned())?,
-            None => result.set(2, Value::new_undefined(ctx))?,
-        }
-        result.set(3, answer.is_late)?;
-        result.set(4, answer.head)?;
-        result.set(5, answer.is_mistake)?;
-        Ok::<_, rquickjs::Error>(result)
+        let asked =
+            ProtocolAsk { jar: jar::slot(&jar), ..protocol_ask(protocol, keys, timeout, files) };
+        talked(&ctx, ask(&ctx, Ask::Call(Box::new(asked)))?)
     };
     host.add("talk", talk)?;
     host.add("readFile", |ctx: Ctx<'js>, path: String| {

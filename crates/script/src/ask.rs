@@ -25,6 +25,41 @@ pub enum Ask {
     },
     /// A step of another protocol.
     Call(Box<ProtocolAsk>),
+    /// Starts an operation with this ID, and goes on at once.
+    Start(u64, Box<Operation>),
+    /// Whatever comes first: [`Reply::Ended`], [`Reply::Heard`], or the time.
+    Wait(Box<Wait>),
+}
+
+/// What runs beside the script that has started it.
+#[derive(Debug)]
+pub enum Operation {
+    /// A request.
+    Http(HttpRequest),
+    /// A step of another protocol that leaves no connection of its own.
+    Call(ProtocolAsk),
+}
+
+impl Operation {
+    /// Roughly the memory that it takes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Http(request) => request.bytes(),
+            Self::Call(call) => call.keys.len(),
+        }
+    }
+}
+
+/// What a script waits for when it has nothing else to do.
+#[derive(Debug)]
+pub struct Wait {
+    /// The time until its next timer.
+    pub within: Duration,
+    /// How long that timer has been due. Operations that ended since then come after it.
+    pub overdue: Duration,
+    /// Steps that wait for a message, one for each protocol.
+    pub listens: Vec<ProtocolAsk>,
 }
 
 /// A step of another protocol, as test files have it.
@@ -59,6 +94,8 @@ pub struct CallAnswer {
     pub is_mistake: bool,
     /// What the protocol says beside the answer: names and values, line by line.
     pub head: String,
+    /// How long the step took.
+    pub took: Duration,
 }
 
 /// Room for the cookies of a `new http.CookieJar()`. They are freed when the script drops the jar.
@@ -98,6 +135,23 @@ pub enum Reply {
     Call(Box<CallAnswer>),
     /// It cannot be done.
     Refused(String),
+    /// The operation with this ID has ended, with the reply to the same call if it had blocked.
+    Ended(u64, Box<Reply>),
+    /// The listen at this place in a [`Wait`] has ended.
+    Heard(usize, Box<CallAnswer>),
+}
+
+impl Reply {
+    /// Roughly the memory of its responses.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Http(answers) => answers.iter().map(|answer| answer.bytes()).sum(),
+            Self::Call(answer) | Self::Heard(_, answer) => answer.body.as_ref().map_or(0, Vec::len),
+            Self::Ended(_, reply) => reply.bytes(),
+            Self::Done | Self::Cookies(_) | Self::Refused(_) => 0,
+        }
+    }
 }
 
 /// A request as the script wants it.
@@ -152,8 +206,6 @@ pub struct HttpOptions {
     pub body_as: Option<BodyAs>,
     /// The statuses of responses that did not fail, as ranges; empty if nothing counts as failed.
     pub expected: Option<Vec<(u16, u16)>>,
-    /// Whether it goes out at once, however many others are on their way.
-    pub is_async: bool,
 }
 
 /// What a script gets of a response's body.
@@ -197,6 +249,13 @@ pub struct HttpAnswer {
     pub sent_cookies: String,
     /// How long it took.
     pub timings: Timings,
+}
+
+impl HttpAnswer {
+    /// Roughly the memory that it takes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.body.len() + self.head.len() + self.request.bytes()
+    }
 }
 
 /// Durations of a request.

@@ -12,6 +12,7 @@ mod clock;
 mod csv;
 mod digests;
 mod digits;
+mod events;
 mod html;
 mod jar;
 mod library;
@@ -28,10 +29,12 @@ mod tests;
 mod ticker;
 
 pub use ask::{
-    Ask, BodyAs, CallAnswer, CookieAsk, HttpAnswer, HttpOptions, HttpRequest, JarSlot, ProtocolAsk,
-    Reply, Timings,
+    Ask, BodyAs, CallAnswer, CookieAsk, HttpAnswer, HttpOptions, HttpRequest, JarSlot, Operation,
+    ProtocolAsk, Reply, Timings, Wait,
 };
 pub use bundle::{Bundle, Module, ModuleKind};
 pub use program::{Limits, LoadError, Next, Program, Thrown, ThrownCause, Vu};
 pub use realm::RealmError;
-pub use state::{Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, SharedArrays, Tags};
+pub use state::{
+    CallTags, Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, SharedArrays, Tags,
+};

@@ -48,7 +48,6 @@ fn options<'js>(
     if let Some(more) = more {
         of_body = more.get::<Option<String>>(0)?;
         options.name = more.get(1)?;
-        options.is_async = more.get::<Option<bool>>(2)? == Some(true);
     }
     if let Some(params) = params {
         for pair in params.props::<String, Value<'js>>() {

@@ -13,7 +13,7 @@ use crate::bundle::Bundle;
 use crate::clock::now;
 use crate::digits::Digits;
 use crate::realm::{self, Job, Kept, Realm, RealmError, Step, User};
-use crate::state::{Host, Level, SharedArrays, State, Tags};
+use crate::state::{CallTags, Host, Level, SharedArrays, State, Tags};
 
 /// So long may a script compute while its modules are loaded, and before and after the load.
 const LOADING_MAX: Duration = Duration::from_secs(60);
@@ -457,6 +457,12 @@ impl Vu {
     /// The tags of a value that the VU records now.
     pub fn with_tags<R>(&self, own: &[(String, String)], work: impl FnOnce(&Tags<'_>) -> R) -> R {
         self.user.state().with_tags(own, work)
+    }
+
+    /// Its tags now, for values that are recorded later.
+    #[must_use]
+    pub fn call_tags(&self) -> CallTags {
+        self.with_tags(&[], |tags| CallTags { group: tags.group.to_owned(), vu: tags.vu.to_vec() })
     }
 
     /// Ends what it does. Neither `catch` nor `finally` of the script run.

@@ -252,7 +252,7 @@ impl<R> Job<R> {
         };
         match step {
             CoroutineResult::Yield(ask) => {
-                self.has_waited = !matches!(ask, Ask::Cookies { .. });
+                self.has_waited = !matches!(ask, Ask::Cookies { .. } | Ask::Start(..));
                 if self.has_waited && !matches!(ask, Ask::Turn) {
                     user.running.computed.set(Duration::ZERO);
                     user.running.busy.set(None);

@@ -138,6 +138,21 @@ impl Tags<'_> {
     }
 }
 
+/// The group and the tags of a VU as they were at a call.
+#[derive(Debug)]
+pub struct CallTags {
+    pub(crate) group: String,
+    pub(crate) vu: Vec<(String, String)>,
+}
+
+impl CallTags {
+    /// The tags of a value that the call records.
+    #[must_use]
+    pub fn with<'a>(&'a self, own: &'a [(String, String)]) -> Tags<'a> {
+        Tags { group: &self.group, vu: &self.vu, own }
+    }
+}
+
 /// What a VU can hold without triggering a garbage collection.
 const COLLECT_BYTES_MIN: usize = 8 << 20;
 /// Memory for all data that VUs share.

@@ -110,10 +110,16 @@ fn vu(program: &Program, vu: u64, lines: &Rc<RefCell<Vec<String>>>) -> Vu {
 
 /// Answers whatever a VU asks for at once, up to its end.
 fn finish(vu: &mut Vu) -> Result<Option<String>, Thrown> {
-    let mut reply = Reply::Done;
+    let (mut reply, mut ended) = (Reply::Done, std::collections::VecDeque::new());
     loop {
         reply = match vu.step(reply) {
             Next::Over(result) => return result,
+            Next::Asks(Ask::Start(id, operation)) => {
+                let crate::Operation::Http(request) = *operation else { panic!("no network") };
+                ended.push_back(Reply::Ended(id, Reply::Http(vec![answer(request)]).into()));
+                Reply::Done
+            }
+            Next::Asks(Ask::Wait(_)) => ended.pop_front().unwrap_or(Reply::Done),
             Next::Asks(Ask::Http(requests)) => {
                 Reply::Http(requests.into_iter().map(answer).collect())
             }
@@ -231,16 +237,12 @@ fn the_last_header_of_a_name_counts_however_it_is_written() {
 }
 
 #[test]
-fn only_requests_of_promises_wait_for_no_other() {
-    for (code, is_async) in [
-        ("for (let i = 0; i < 30; i++) http.asyncRequest('GET', '/')", true),
-        ("http.batch(Array(30).fill('/'))", false),
-    ] {
-        let Ask::Http(requests) = first_ask(code) else { panic!("no request") };
+fn the_request_of_a_promise_starts_at_the_call() {
+    let code = "http.asyncRequest('GET', '/first'); http.get('/second')";
 
-        assert_eq!(requests.len(), 30, "{code}");
-        assert!(requests.iter().all(|one| one.more.as_ref().unwrap().is_async == is_async));
-    }
+    let Ask::Start(_, operation) = first_ask(code) else { panic!("nothing was started") };
+
+    assert!(matches!(*operation, crate::Operation::Http(request) if request.url == "/first"));
 }
 
 #[test]

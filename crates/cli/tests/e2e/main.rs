@@ -19,6 +19,7 @@ mod commands;
 mod conservation;
 mod data_files;
 mod demo;
+mod event_loop;
 mod exchanges;
 mod faults;
 mod first_hour;

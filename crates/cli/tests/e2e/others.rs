@@ -137,6 +137,7 @@ service Store {
   rpc Sum(stream Item) returns (Item);
   rpc Swap(stream Item) returns (stream Item);
   rpc Missing(Item) returns (Item);
+  rpc Meet(Item) returns (Item);
   rpc Refuse(stream Item) returns (stream Item);
 }
 "#;
@@ -147,6 +148,7 @@ import collections, json, signal, threading, grpc
 from concurrent import futures
 messages, services = grpc.protos_and_services("shop.proto")
 counts, lock = collections.Counter(), threading.Lock()
+three = threading.Barrier(3, timeout=20)
 def count(name):
     with lock:
         counts[name] += 1
@@ -170,6 +172,9 @@ class Store(services.StoreServicer):
     def Missing(self, item, context):
         count("missing")
         context.abort(grpc.StatusCode.NOT_FOUND, "no such item: ü")
+    def Meet(self, item, context):
+        three.wait()
+        return item
     def Refuse(self, items, context):
         next(items)
         context.abort(grpc.StatusCode.INVALID_ARGUMENT, "no such thing")
@@ -293,6 +298,21 @@ fn streams_and_schemas_of_scripts_work_with_a_grpc_server() {
     let own = run_streams(&world, world.command(), &target);
 
     assert_eq!(own["grpc_streams_msgs_sent count"], "1260", "{own:?}");
+}
+
+#[needs("k6", "openssl", "python:grpc_reflection", "python:grpc_tools")]
+#[test]
+fn sockets_streams_and_calls_of_one_vu_overlap_as_in_k6() {
+    let world = World::new();
+    let ((_server, target), web) = (grpc_server(&world), world.target());
+    world.write("mixed.js", include_str!("../scripts/sockets/mixed.js"));
+    let web = web.url("").replace("http://", "WEB=");
+
+    for mut command in [world.command(), world.of("k6")] {
+        command.args(["run", "-e", &target, "-e", &web, "--summary-export", "export.json", "mixed.js"]);
+        Process::start(&mut command).end(WITHIN).expect(0);
+        assert_eq!(figures(&world.path("export.json"))["checks passes"], "2");
+    }
 }
 
 #[needs("k6", "openssl", "python:grpc_reflection", "python:grpc_tools")]

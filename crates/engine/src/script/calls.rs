@@ -43,7 +43,7 @@ impl Caller for Talk {
     }
 
     fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<CallAnswer> {
-        let Tried { result, is_late, .. } = tried;
+        let Tried { result, is_late, end, .. } = tried;
         let (outcome, error) = match result {
             Ok(ended) => ended,
             Err(failure) if is_late => (failure.outcome, "request timeout".to_owned()),
@@ -62,6 +62,7 @@ impl Caller for Talk {
             is_binary: kept.header("type").as_deref() == Some("binary"),
             is_mistake,
             head: String::from_utf8_lossy(&kept.head).into_owned(),
+            took: end.saturating_duration_since(flight.start),
         };
         Judged::new(outcome, error, answer)
     }

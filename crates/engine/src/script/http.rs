@@ -13,8 +13,8 @@ use hyperscale_protocols::{
     Address, Keep, KeptResponse, PlainRequest, Ready, Unreadable, encode, whole_body,
 };
 use hyperscale_script::{
-    BodyAs, CookieAsk, Host, HttpAnswer, HttpOptions, HttpRequest, JarSlot, Level, Reply, Tags,
-    Timings,
+    BodyAs, CallTags, CookieAsk, Host, HttpAnswer, HttpOptions, HttpRequest, JarSlot, Level, Reply,
+    Tags, Timings, Vu,
 };
 use tokio::task::yield_now;
 
@@ -22,14 +22,26 @@ use crate::flight::Flight;
 use crate::user::{Caller, Judged, Role, Terms, Tried, User, limit_behind};
 
 use super::ScriptOp;
-use super::host::{ScriptVu, VuHost};
+use super::host::VuHost;
 use super::meters::Known;
 use super::source::Source;
 
-/// Requests of `http.asyncRequest()` that a VU has on their way.
-const ASYNC_MAX: usize = 1_000;
 /// The largest body that scripts can read. If it is compressed, the limit is that of checks.
 const BODY_BYTES_MAX: usize = 64 << 20;
+
+/// Whose requests these are.
+pub(super) struct Origin<'a> {
+    pub(super) host: &'a VuHost,
+    pub(super) tags: TagSource<'a>,
+}
+
+/// Where the group and the tags of a request come from.
+pub(super) enum TagSource<'a> {
+    /// The VU, which waits for it.
+    Vu(&'a Vu),
+    /// A copy, because the VU goes on.
+    Call(&'a CallTags),
+}
 
 impl User {
     pub(super) fn cookies(&mut self, jar: Option<&JarSlot>, url: &str, what: CookieAsk) -> Reply {
@@ -62,7 +74,7 @@ impl User {
     pub(super) async fn requests(
         &mut self,
         mut requests: Vec<HttpRequest>,
-        script: &ScriptVu,
+        origin: &Origin<'_>,
         op: &ScriptOp,
     ) -> Reply {
         let settings = &op.source.settings;
@@ -72,10 +84,10 @@ impl User {
         };
         let answers = match requests.len() {
             1 => match requests.pop() {
-                Some(request) => vec![self.fetch(request, script, op).await],
+                Some(request) => vec![self.fetch(request, origin, op).await],
                 None => Vec::new(),
             },
-            _ => Box::pin(self.batch(requests, script, op)).await,
+            _ => Box::pin(self.batch(requests, origin, op)).await,
         };
         match answers.iter().find(|answer| !answer.error.is_empty() && throws(answer)) {
             Some(failed) => Reply::Refused(failed.error.clone()),
@@ -83,12 +95,11 @@ impl User {
         }
     }
 
-    /// Sends requests at once, as many as the options allow. Those that promises stand for do not wait for
-    /// each other.
+    /// Sends requests at once, as many as the options allow.
     async fn batch(
         &mut self,
         requests: Vec<HttpRequest>,
-        script: &ScriptVu,
+        origin: &Origin<'_>,
         op: &ScriptOp,
     ) -> Vec<Box<HttpAnswer>> {
         let settings = &op.source.settings;
@@ -102,12 +113,7 @@ impl User {
             0 => usize::MAX,
             most => most.saturating_mul(hosts.len()),
         };
-        let is_async = |one: &HttpRequest| one.more.as_ref().is_some_and(|more| more.is_async);
-        let most = match requests.iter().all(is_async) {
-            true => ASYNC_MAX,
-            false => settings.batch.unwrap_or(20).max(1).min(per_host),
-        };
-        let at_once = most.min(requests.len());
+        let at_once = settings.batch.unwrap_or(20).max(1).min(per_host).min(requests.len());
         let mut helpers = self.lend_helpers(at_once);
         let answers: RefCell<Vec<Option<Box<HttpAnswer>>>> =
             RefCell::new(requests.iter().map(|_| None).collect());
@@ -117,7 +123,7 @@ impl User {
             Box::pin(async move {
                 loop {
                     let Some((at, request)) = left.borrow_mut().next() else { return };
-                    let answer = helper.fetch(request, script, op).await;
+                    let answer = helper.fetch(request, origin, op).await;
                     answers.borrow_mut()[at] = Some(answer);
                 }
             })
@@ -131,7 +137,7 @@ impl User {
     async fn fetch(
         &mut self,
         mut request: HttpRequest,
-        script: &ScriptVu,
+        origin: &Origin<'_>,
         op: &ScriptOp,
     ) -> Box<HttpAnswer> {
         let settings = &op.source.settings;
@@ -141,7 +147,7 @@ impl User {
         let given = request.more.take();
         let more = given.as_deref().unwrap_or(&op.source.no_options);
         let own_jar = self.use_jar(more.jar.as_ref());
-        let mut answer = self.fetch_with(&mut request, more, script, op).await;
+        let mut answer = self.fetch_with(&mut request, more, origin, op).await;
         self.return_to_jar(own_jar);
         if answer.status == 0 {
             // Requests that fail before they wait for anything must not keep the core from
@@ -174,7 +180,7 @@ impl User {
         &mut self,
         request: &mut HttpRequest,
         more: &HttpOptions,
-        script: &ScriptVu,
+        origin: &Origin<'_>,
         op: &ScriptOp,
     ) -> Box<HttpAnswer> {
         let (run, settings) = (Rc::clone(&self.run), &op.source.settings);
@@ -199,7 +205,7 @@ impl User {
             plain_body = Some(body.clone());
             match encode(encodings, &body) {
                 Some(encoded) => body = encoded,
-                None => script.host.log(Level::Warn, &format!("cannot compress with {encodings}")),
+                None => origin.host.log(Level::Warn, &format!("cannot compress with {encodings}")),
             }
             headers.push(("Content-Encoding".to_owned(), encodings.clone()));
         }
@@ -228,7 +234,7 @@ impl User {
                 };
                 let failure = Failure { kind, ..Failure::new(Outcome::Protocol, why) };
                 let hop = Hop { url: &request.url, method: &request.method, more };
-                return self.count_hop(hop, (Err(failure), Measured::default()), script);
+                return self.count_hop(hop, (Err(failure), Measured::default()), origin);
             }
         };
         request.body = plain_body.unwrap_or_else(|| ready.head_and_body(usize::MAX).1);
@@ -257,7 +263,7 @@ impl User {
             // Scripts and thresholds compare it with what they wrote, but it must not show a password.
             let is_as_written = !is_redirected && !request.url.contains('@');
             let url = if is_as_written { &request.url } else { url };
-            let mut answer = self.count_hop(Hop { url, method, more }, (result, measured), script);
+            let mut answer = self.count_hop(Hop { url, method, more }, (result, measured), origin);
             match next {
                 Some(Ok(next)) => {
                     redirects -= 1;
@@ -280,7 +286,7 @@ impl User {
         &mut self,
         hop: Hop<'_>,
         (result, measured): Fetched,
-        script: &ScriptVu,
+        origin: &Origin<'_>,
     ) -> Box<HttpAnswer> {
         let mut answer = Box::new(HttpAnswer { url: hop.url.to_owned(), ..HttpAnswer::default() });
         match result {
@@ -299,18 +305,20 @@ impl User {
             }
             Err(failure) => {
                 (answer.error_code, answer.error) = k6_error(&failure);
-                if script.host.run.transcript.is_some() {
+                if origin.host.run.transcript.is_some() {
                     let error =
                         format!("request failed: {} {}: {}", hop.method, hop.url, failure.message);
-                    script.host.log(Level::Warn, &error);
+                    origin.host.log(Level::Warn, &error);
                 }
             }
         }
         let Measured { timings, traffic, peer, .. } = measured;
         (answer.timings, answer.remote, answer.tls) = (timings, peer.address, peer.tls);
-        script.vu.with_tags(&hop.more.tags, |tags| {
-            script.host.count_request(&hop, &answer, traffic, tags);
-        });
+        let count = |tags: &Tags<'_>| origin.host.count_request(&hop, &answer, traffic, tags);
+        match origin.tags {
+            TagSource::Vu(vu) => vu.with_tags(&hop.more.tags, count),
+            TagSource::Call(tags) => count(&tags.with(&hop.more.tags)),
+        }
         answer
     }
 }

@@ -90,6 +90,10 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    pub(crate) const fn swap_connections(&mut self, other: &mut Self) {
+        std::mem::swap(&mut self.connections, &mut other.connections);
+    }
+
     /// Sends a request, and follows redirects and demands for digest authentication.
     ///
     /// # Errors

@@ -7,6 +7,18 @@ type HostTags = Record<string, unknown> | null | undefined;
 type HostJar = object | null | undefined;
 type HostRequest = [method: string, url: string, body: unknown, params: unknown, more: unknown[] | undefined];
 
+type HostAnswer = [
+  error: string | undefined,
+  status: number,
+  body: string | ArrayBuffer | undefined,
+  isLate: boolean,
+  head: string,
+  isMistake: boolean,
+  tookMs: number,
+];
+/** The end of the operation `id`, or a message for the listen at the place `listen`. */
+type HostEvent = { id: number; value?: object; error?: string } | { listen: number; value: HostAnswer };
+
 /** The signs of a kind of CSV. An empty one never matches. */
 interface CsvDialect {
   delimiter: string;
@@ -41,7 +53,13 @@ declare const host: {
     keysAsJson: string,
     timeoutMs: number,
     files: [name: string, key: string][],
-  ): [error: string | undefined, status: number, body: string | ArrayBuffer | undefined, isLate: boolean, head: string, isMistake: boolean];
+  ): HostAnswer;
+
+  // The event loop
+  startFetch(id: number, request: HostRequest): void;
+  startTalk(id: number, protocol: string, keysAsJson: string, timeoutMs: number, files: [name: string, key: string][]): void;
+  /** Returns nothing when the time has come. A negative time is that of a timer which is overdue. */
+  wait(withinMs: number, listens: { protocol: string; keys: string }[]): HostEvent | undefined;
 
   // Metrics
   check(name: string, passed: boolean, tags: HostTags): void;
@@ -59,7 +77,7 @@ declare const host: {
   /** Milliseconds on a monotonic clock. */
   time(): number;
   sleep(seconds: number): void;
-  /** Announces that timers or requests are left when the current function returns. */
+  /** Announces that timers or connections are left when the current function returns. */
   later(): void;
   milliseconds(duration: string): number | undefined;
   place(which: number): number;

@@ -176,13 +176,7 @@
   const request = (method, url, body, params) => sent(String(method), url, body, params);
   const asyncRequest = (method, url, body, params) => {
     inRun('making a request');
-    return new Promise((resolve, reject) => {
-      host.later();
-      const tags = { group: my().group, ...params?.tags }; // It is sent after its group has ended.
-      const request = prepared(String(method), url, body, { ...params, tags });
-      request[4].push(true); // It waits for no other.
-      my().asked.push({ request, resolve, reject });
-    });
+    return operation((id) => host.startFetch(id, prepared(String(method), url, body, params)));
   };
   const batch = (requests) => {
     if (requests === null || typeof requests !== 'object') throw new TypeError('http.batch() needs an array or an object');
@@ -417,26 +411,40 @@
   };
   const timers = { setTimeout: later(false), setInterval: later(true), clearTimeout: cleared, clearInterval: cleared };
 
-  // Does one thing that the VU waits for; false if there is nothing left.
+  // The promise of an operation that `start` begins under an ID.
+  const operation = (start) =>
+    new Promise((resolve, reject) => {
+      const vu = my();
+      const id = ++vu.lastTimer;
+      start(id);
+      (vu.open ??= new Map()).set(id, { resolve, reject });
+    });
+
+  // Handles one event of the VU; false if there is nothing left to wait for.
   const pump = () => {
     const vu = my();
-    if (vu.asked.length > 0) {
-      const asked = vu.asked;
-      vu.asked = [];
-      const answers = host.batch(asked.map((one) => one.request));
-      asked.forEach((one, at) => one.resolve(answers[at]));
-      return true;
-    }
     const next = vu.timers.reduce((first, timer) => (first && first.at <= timer.at ? first : timer), undefined);
-    if (talks()) {
-      step(next ? next.at - host.time() : 1e9);
-      if (!next || next.at > host.time()) return true;
+    if (talks() || vu.open?.size > 0) {
+      if (proceed()) return true;
+      const now = host.time();
+      // Timers and messages take turns, so that neither can keep the other waiting.
+      const listens = vu.hasHeard && next?.at <= now ? NONE : listening();
+      const event = host.wait(Math.min(next?.at ?? Infinity, deadline()) - now, listens);
+      vu.hasHeard = event?.listen !== undefined;
+      if (vu.hasHeard) {
+        listens[event.listen].heard(event.value);
+      } else if (event) {
+        const { resolve, reject } = vu.open.get(event.id);
+        vu.open.delete(event.id);
+        if (event.error === undefined) resolve(event.value);
+        else reject(new Error(event.error));
+      }
+      if (event || !next || next.at > host.time()) return true;
     } else if (next) {
       host.sleep((next.at - host.time()) / 1e3);
     } else {
       return false;
     }
-    if (!vu.timers.includes(next)) return true;
     if (next.every) next.at = Math.max(next.at + next.every, host.time()); // No burst after a stall.
     else cleared(next.id);
     next.work(...next.values);
@@ -529,7 +537,7 @@
   });
 
   const { parseHTML, Selection, Element } = html(host.dom, host.response, http, form, printed);
-  const { ws, websockets, grpc, talks, step, reset } = talk(host, my, milliseconds);
+  const { ws, websockets, grpc, talks, proceed, listening, deadline, reset } = talk(host, my, milliseconds, operation);
 
   const gone = (name, instead) => () => {
     throw new Error(`the module ${name} no longer exists; use ${instead}`);
@@ -575,7 +583,7 @@
     },
     // Before the modules of a VU are made.
     enter(vu, env) {
-      const own = { runs: false, group: '', timers: [], lastTimer: 0, asked: [], sockets: NONE, streams: NONE, lastSocket: 0 };
+      const own = { runs: false, group: '', timers: [], lastTimer: 0, sockets: NONE, streams: NONE, lastSocket: 0 };
       Object.defineProperty(globalThis, OWN, { value: own });
       Object.assign(globalThis, { global: globalThis, __VU: vu, __ENV: JSON.parse(env) });
     },
@@ -586,7 +594,7 @@
       vu.group = group;
       if (isNew) {
         vu.timers = [];
-        vu.asked = [];
+        vu.open?.clear();
         if (talks()) reset();
       }
       globalThis.__ITER = iteration;

@@ -1,11 +1,11 @@
 // `k6/ws`, `k6/websockets` and `k6/net/grpc`, over the protocols that test files have, too.
-(function (host, my, milliseconds) {
+(function (host, my, milliseconds, operation) {
   'use strict';
   const bytes = (value) => value instanceof ArrayBuffer || ArrayBuffer.isView(value);
   const inRun = () => {
     if (!my().runs) throw new Error('connecting is not available in the init context');
   };
-  // Asks for one step of a protocol; gives [error, status, body, isLate, head, isMistake].
+  // Asks for one step of a protocol; gives [error, status, body, isLate, head, isMistake, took].
   const talk = (protocol, keys, timeout, files, jar) => host.talk(protocol, JSON.stringify(keys), timeout ?? 60000, files ?? [], jar);
   let known, userAgent;
   const metrics = () =>
@@ -64,14 +64,12 @@
   const ponged = ({ pings, tags }) => {
     if (pings.length > 0) host.record(metrics().ping, host.time() - pings.shift(), tags);
   };
-  // Whatever comes first from any of these connections, or nothing within so many milliseconds.
-  const hear = (connections, within) => {
-    const ids = connections.map(({ id }) => id);
-    const [error, , data, isLate, head] = talk('websocket', { listen: ids }, Math.max(0, Math.min(within, 1e9)));
+  // What came first from any of these connections; nothing if the time was up.
+  const heard = (connections, [error, , data, isLate, head]) => {
     if (isLate) return undefined;
     if (error) throw new Error(error);
     const fields = Object.fromEntries(head.trim().split('\n').map((line) => line.split(': ')));
-    const { id, tags } = connections[ids.indexOf(Number(fields.socket))];
+    const { id, tags } = connections.find(({ id }) => id === Number(fields.socket));
     if (fields.type === 'text' || fields.type === 'binary') host.record(metrics().received, 1, tags);
     return { type: fields.type, id, code: Number(fields.code), data };
   };
@@ -124,7 +122,8 @@
     run() {
       while (this.isOpen) {
         const next = this.timers.reduce((first, timer) => (first && first.at <= timer.at ? first : timer), undefined);
-        const got = hear([this.own], next ? next.at - host.time() : 1e9);
+        const within = next ? Math.max(0, next.at - host.time()) : 1e9;
+        const got = heard([this.own], talk('websocket', { listen: [this.own.id] }, within));
         if (got) this.hear(got);
         const now = host.time();
         for (const timer of [...this.timers]) {
@@ -244,13 +243,14 @@
     }
   }
   Object.assign(WebSocket, { CONNECTING: 0, OPEN: 1, CLOSING: 2, CLOSED: 3 });
-  const stepSockets = (within) => {
-    const { sockets } = my();
-    const waiting = sockets.find((socket) => socket.readyState !== 1);
-    if (waiting) return waiting.proceed();
-    const got = hear(sockets.map((socket) => socket.own), within);
-    if (got) sockets.find((socket) => socket.own.id === got.id).hear(got);
-  };
+  const listenToSockets = (sockets) => ({
+    protocol: 'websocket',
+    keys: JSON.stringify({ listen: sockets.map((socket) => socket.own.id) }),
+    heard(answer) {
+      const got = heard(sockets.map((socket) => socket.own), answer);
+      sockets.find((socket) => socket.own.id === got.id).hear(got);
+    },
+  });
 
   // ---- k6/net/grpc ----
   const statuses = ['OK', 'Canceled', 'Unknown', 'InvalidArgument', 'DeadlineExceeded', 'NotFound', 'AlreadyExists', 'PermissionDenied', 'ResourceExhausted', 'FailedPrecondition', 'Aborted', 'OutOfRange', 'Unimplemented', 'Internal', 'Unavailable', 'DataLoss', 'Unauthenticated'];
@@ -310,15 +310,19 @@
         delete ignored[name]; // Once is enough.
       }
     }
-    // Asks for a method, or for a stream of it.
-    call(method, { metadata: given = {} }, keys, timeout) {
+    // The keys and the files for a method, or for a stream of it.
+    step(method, { metadata: given = {} }, keys) {
       if (!this.url) throw new Error('the gRPC client has no address yet: call connect() before this');
       const metadata = {};
       for (const name in given) {
         metadata[name] = name.endsWith('-bin') ? host.b64encode(given[name], 'rawstd') : String(given[name]);
       }
       const all = { url: this.url, authority: this.authority, call: String(method).replace(/^\//, ''), metadata, ...keys };
-      const answer = talk('grpc', all, timeout, this.filesFor(all.call.split('/')[0]));
+      return [all, this.filesFor(all.call.split('/')[0])];
+    }
+    call(method, params, keys, timeout) {
+      const [all, files] = this.step(method, params, keys);
+      const answer = talk('grpc', all, timeout, files);
       if (answer[5]) throw new Error(answer[0]);
       return answer;
     }
@@ -327,20 +331,31 @@
       const name = `/${service}/${method}`;
       return { service, method, name, url: this.url?.replace(/^\w+:\/\//, '') + name };
     }
-    invoke(method, message, params) {
+    // A call of a method, as its arguments are now, and what makes the response of its answer.
+    unary(method, message, params) {
       if (message === undefined || message === null) throw new Error('a gRPC call needs a message: pass {} for an empty one');
       params = params ?? {};
       const timeout = params.timeout === undefined ? 60000 : milliseconds(params.timeout, 'timeout');
-      const since = host.time();
-      const [error, status, body, isLate, head] = this.call(method, params, { message }, timeout);
-      const [headers, trailers] = head.split('\r\n\r\n').map(fieldsOf);
-      const code = isLate ? 4 : status ?? 14;
-      const tags = { ...this.tagsOf(method), status: code, ...params.tags };
-      host.record(host.metric('grpc_req_duration', 3, true), host.time() - since, tags);
-      const parsed = body ? JSON.parse(body) : null;
-      return { status: code, message: code === 0 && !params.discardResponseMessage ? parsed : null, error: problem(code, error), headers, trailers: trailers || {} };
+      const [keys, files] = this.step(method, params, { message });
+      const [tags, discards] = [{ group: my().group, ...this.tagsOf(method), ...params.tags }, params.discardResponseMessage];
+      const response = ([error, status, body, isLate, head, isMistake, took]) => {
+        if (isMistake) throw new Error(error);
+        const [headers, trailers] = head.split('\r\n\r\n').map(fieldsOf);
+        const code = isLate ? 4 : status ?? 14;
+        host.record(host.metric('grpc_req_duration', 3, true), took, { status: code, ...tags });
+        const parsed = body ? JSON.parse(body) : null;
+        return { status: code, message: code === 0 && !discards ? parsed : null, error: problem(code, error), headers, trailers: trailers || {} };
+      };
+      return { keys, timeout, files, response };
     }
-    async asyncInvoke(method, message, params) { return this.invoke(method, message, params); }
+    invoke(method, message, params) {
+      const { keys, timeout, files, response } = this.unary(method, message, params);
+      return response(talk('grpc', keys, timeout, files));
+    }
+    async asyncInvoke(method, message, params) {
+      const { keys, timeout, files, response } = this.unary(method, message, params);
+      return response(await operation((id) => host.startTalk(id, 'grpc', JSON.stringify(keys), timeout, files)));
+    }
     healthCheck(service = '') {
       const { message, error } = this.invoke(`${HEALTH}/Check`, { service });
       if (error) throw new Error(`the health check failed: ${error.message}`);
@@ -403,32 +418,41 @@
       this.emit('end', {});
     }
   }
-  const stepStreams = (within) => {
-    const { streams } = my();
-    const first = streams.reduce((first, stream) => (first.own.until <= stream.own.until ? first : stream));
-    const left = first.own.until - host.time();
-    if (left <= 0) return first.over(4, 'context deadline exceeded');
-    const listen = streams.map((stream) => stream.own.id);
-    const [error, , body, isLate, head] = talk('grpc', { stream: 0, listen }, Math.max(0, Math.min(within, left, 1e9)));
-    if (isLate) return;
-    if (error) throw new Error(error);
-    const { type, stream: id } = Object.fromEntries(head.trim().split('\n').map((line) => line.split(': ')));
-    const stream = streams.find((stream) => stream.own.id === Number(id));
-    if (type === 'end') return stream.over();
-    stream.count('grpc_streams_msgs_received');
-    stream.emit('data', JSON.parse(body));
-  };
+  const listenToStreams = (streams) => ({
+    protocol: 'grpc',
+    keys: JSON.stringify({ stream: 0, listen: streams.map((stream) => stream.own.id) }),
+    heard([error, , body, , head]) {
+      if (error) throw new Error(error);
+      const { type, stream: id } = Object.fromEntries(head.trim().split('\n').map((line) => line.split(': ')));
+      const stream = streams.find((stream) => stream.own.id === Number(id));
+      if (type === 'end') return stream.over();
+      stream.count('grpc_streams_msgs_received');
+      stream.emit('data', JSON.parse(body));
+    },
+  });
   const grpc = { Client, Stream, HealthCheckUnknown: 0, HealthCheckServing: 1, HealthCheckNotServing: 2, HealthCheckServiceUnknown: 3 };
   statuses.forEach((name, code) => (grpc[`Status${name}`] = code));
 
   // ---- For the event loop ----
   const talks = () => my().sockets.length + my().streams.length > 0;
-  // One thing that comes from connections, within so many milliseconds. Two kinds take turns.
-  const step = (within) => {
+  // Opens or closes one connection that is due for it; false if none is.
+  const proceed = () => {
     const { sockets, streams } = my();
-    const most = sockets.length > 0 && streams.length > 0 ? Math.min(within, 5) : within;
-    if (sockets.length > 0) stepSockets(most);
-    if (streams.length > 0) stepStreams(most);
+    const socket = sockets.find((socket) => socket.readyState !== 1);
+    const stream = socket ? undefined : streams.find((stream) => stream.own.until <= host.time());
+    socket?.proceed();
+    stream?.over(4, 'context deadline exceeded');
+    return (socket ?? stream) !== undefined;
+  };
+  // When the first stream takes too long.
+  const deadline = () => my().streams.reduce((first, stream) => Math.min(first, stream.own.until), Infinity);
+  // What to wait for. The first one wins if both have a message, so they change places.
+  const listening = () => {
+    const vu = my();
+    const all = [];
+    if (vu.sockets.length > 0) all.push(listenToSockets(vu.sockets));
+    if (vu.streams.length > 0) all.push(listenToStreams(vu.streams));
+    return all.length > 1 && (vu.isReversed = !vu.isReversed) ? all.reverse() : all;
   };
   // Connections that an iteration has left when it failed.
   const reset = () => {
@@ -437,5 +461,5 @@
     for (const { own } of vu.streams) talk('grpc', { stream: own.id, close: own.method });
     [vu.sockets, vu.streams] = [[], []];
   };
-  return { ws, websockets: { WebSocket, Blob }, grpc, talks, step, reset };
+  return { ws, websockets: { WebSocket, Blob }, grpc, talks, proceed, listening, deadline, reset };
 })
