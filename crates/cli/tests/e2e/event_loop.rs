@@ -26,7 +26,8 @@ fn run(options: Value, code: &str) -> (Ended, Value, (u64, u64)) {
 
 #[test]
 fn blocking_and_asynchronous_requests_share_their_connections() {
-    let round = "http.get(url); await get('/'); await Promise.all([1, 2, 3].map(() => get('/delay/20')));";
+    let round =
+        "http.get(url); await get('/'); await Promise.all([1, 2, 3].map(() => get('/delay/20')));";
 
     let (ended, _, counted) = run(json!({}), &round.repeat(5));
 
@@ -36,7 +37,8 @@ fn blocking_and_asynchronous_requests_share_their_connections() {
 
 #[test]
 fn an_iteration_that_is_cut_cancels_its_open_requests() {
-    let scenario = json!({"executor": "constant-vus", "vus": 1, "duration": "2s", "gracefulStop": "0s"});
+    let scenario =
+        json!({"executor": "constant-vus", "vus": 1, "duration": "2s", "gracefulStop": "0s"});
 
     let (_, result, (requests, _)) = run(
         json!({"scenarios": {"main": scenario}}),

@@ -309,7 +309,16 @@ fn sockets_streams_and_calls_of_one_vu_overlap_as_in_k6() {
     let web = web.url("").replace("http://", "WEB=");
 
     for mut command in [world.command(), world.of("k6")] {
-        command.args(["run", "-e", &target, "-e", &web, "--summary-export", "export.json", "mixed.js"]);
+        command.args([
+            "run",
+            "-e",
+            &target,
+            "-e",
+            &web,
+            "--summary-export",
+            "export.json",
+            "mixed.js",
+        ]);
         Process::start(&mut command).end(WITHIN).expect(0);
         assert_eq!(figures(&world.path("export.json"))["checks passes"], "2");
     }

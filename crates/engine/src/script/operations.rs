@@ -79,9 +79,10 @@ impl<'a> Operations<'a> {
             self.queued.push_back(started);
         }
         poll_fn(|cx| {
- self.poll(cx);
- Poll::Ready(())
- }).await;
+            self.poll(cx);
+            Poll::Ready(())
+        })
+        .await;
         Reply::Done
     }
 
