@@ -119,8 +119,8 @@ pub(crate) enum Command {
     Playground(Box<playground::PlaygroundArgs>),
     /// Generate shell completions
     Completions(completions::CompletionsArgs),
-    /// Internal: check the target of a plan
-    #[command(hide = true)]
+    /// Check the target of a submission on standard input, as `run --on` does beside a worker
+    #[command(hide = true, after_help = "Examples:\n  hyperscale reach < submission.json")]
     Reach,
 }
 

@@ -339,15 +339,8 @@ impl User {
         loop {
             reply = match script.vu.step(reply) {
                 Next::Over(result) => {
-                    // As in k6, an exception lets open requests end. Any other end cancels them.
-                    let has_thrown =
-                        result.as_ref().is_err_and(|it| it.cause == ThrownCause::Exception);
-                    if let Some(operations) = &mut open {
-                        if has_thrown {
-                            operations.finish().await;
-                        }
-                        operations.give_back(self);
-                    }
+                    // What is still open after an exception is cancelled, as in k6.
+                    open.iter_mut().for_each(|operations| operations.give_back(self));
                     return result;
                 }
                 Next::Asks(Ask::Turn) => {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::system::{Ended, World, read_json};
+use crate::system::{Ended, World, get_json, read_json};
 
 /// Runs one iteration of this code, in which `get(path)` starts a request. Also returns the result, and the
 /// requests and connections that the target has counted.
@@ -10,17 +10,17 @@ fn run(options: Value, code: &str) -> (Ended, Value, (u64, u64)) {
     let world = World::new();
     let target = world.target();
     let script = format!(
-        "import http from 'k6/http';\nexport const options = {options};\nconst url = '{}';\n\
+        "import http from 'k6/http';\nimport {{ sleep }} from 'k6';\nexport const options = {options};\nconst url = '{}';\n\
          const get = (path) => http.asyncRequest('GET', url + path);\n\
          export default async function () {{ {code} }}",
         target.url("")
     );
     world.write("test.js", script);
-    let before = target.counted();
     let ended = world.run(["run", "--quiet", "test.js", "--out", "json=result.json"]);
-    let after = target.counted();
-    // Each look at the counts is a connection too.
-    let counted = (after.requests - before.requests, after.connections - before.connections - 1);
+    let stats = get_json(&target.address, "/_target/stats").unwrap();
+    let number = |name: &str| stats[name].as_u64().unwrap();
+    // This look at the counts is a connection too.
+    let counted = (number("requests"), number("connections") - 1);
     (ended, read_json(&world.path("result.json")), counted)
 }
 
@@ -50,6 +50,15 @@ fn an_iteration_that_is_cut_cancels_its_open_requests() {
 }
 
 #[test]
+fn an_exception_cancels_the_open_requests() {
+    let (_, result, _) =
+        run(json!({}), "get('/delay/50000'); await get('/'); throw new Error('no');");
+
+    let outcomes = &result["totals"]["outcomes"];
+    assert_eq!([&outcomes["ok"], &outcomes["cancelled"]], [1, 1]);
+}
+
+#[test]
 fn requests_beyond_the_limit_wait_for_their_turn() {
     let code = "await Promise.all([...Array(1100)].map(() => get('/delay/100')));";
 
@@ -63,7 +72,8 @@ fn requests_beyond_the_limit_wait_for_their_turn() {
 #[test]
 fn calls_that_are_never_awaited_cannot_take_all_memory() {
     let code = "const body = new ArrayBuffer(32 << 20);
-        const all = await Promise.allSettled([...Array(10)].map(() => http.asyncRequest('POST', 'http://[', body)));
+        const post = () => (sleep(0.001), http.asyncRequest('POST', url, body));
+        const all = await Promise.allSettled([...Array(10)].map(post));
         console.log(all.map((one) => one.reason?.message).at(-1));";
 
     let (ended, ..) = run(json!({}), code);

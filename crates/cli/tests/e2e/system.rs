@@ -305,7 +305,6 @@ pub(crate) struct Target {
 #[derive(Debug, Clone)]
 pub(crate) struct Counted {
     pub(crate) requests: u64,
-    pub(crate) connections: u64,
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
     /// Requests of protocols other than HTTP.
@@ -326,7 +325,6 @@ impl Target {
         let number = |name: &str| stats[name].as_u64().unwrap();
         Counted {
             requests: number("requests"),
-            connections: number("connections"),
             bytes_in: number("bytes_in"),
             bytes_out: number("bytes_out"),
             messages: number("messages"),

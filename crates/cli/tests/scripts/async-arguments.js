@@ -22,7 +22,4 @@ export default async function () {
   const late = () => http.asyncRequest('GET', `${T}/slow/3000`, null, { timeout: 1000, throw: true });
   const all = await Promise.allSettled([late(), http.asyncRequest('GET', `${T}/fine`)]);
   check(all.map(({ status }) => status).join(), { 'only the failure rejects': (it) => it === 'rejected,fulfilled' });
-
-  http.asyncRequest('GET', `${T}/slow/200`);
-  throw new Error('a request that is open still ends');
 }

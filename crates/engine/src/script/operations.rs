@@ -122,16 +122,6 @@ impl<'a> Operations<'a> {
         self.bytes -= BYTES_EACH + reply.bytes();
         Some(Reply::Ended(id, Box::new(reply)))
     }
-
-    /// Lets all end, though the script is told nothing more.
-    pub(super) async fn finish(&mut self) {
-        poll_fn(|cx| {
-            self.poll(cx);
-            self.ended.clear();
-            if self.running.is_empty() { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
-    }
 }
 
 /// Those of a call of the script, from the first one on. Most calls have none.
