@@ -102,7 +102,7 @@ fn restarts_and_an_upgrade_under_load_lose_and_double_nothing() {
         ["gate", "manager", "worker", "gate,manager,worker"].repeat(rounds).into_iter().peekable();
 
     // A step counts only if the load outlasts it. On a slow machine, the rest gets another job.
-    for (job, seconds) in (0..).zip([75, 100, 200].map(|seconds| seconds * rounds as u64)) {
+    for (job, seconds) in (0..).zip([75, 50, 150].map(|seconds| seconds * rounds as u64)) {
         let mut load = Load::start(&client, &target, seconds);
         while let Some(&roles) = due.peek() {
             replace(&release, roles, 100 * job + due.len() as u64);
@@ -134,8 +134,7 @@ fn a_datacenter_in_another_namespace_works_with_copies_of_its_two_secrets() {
     let (home, away) = (Namespace::new(), Namespace::new());
     let (gates, datacenter) = (Release(&home), Release(&away));
     let mut home_values = single();
-    let managers = [format!("hyperscale-manager-0.{}.svc:7700", away.name)];
-    home_values["remoteDatacenters"] = json!({"us": {"managers": managers}});
+    home_values["remoteDatacenters"] = json!({"us": {"managers": []}});
     let mut away_values = single();
     away_values["gates"] = json!({"enabled": false});
     away_values["datacenter"] = json!("us");
@@ -158,7 +157,9 @@ fn a_datacenter_in_another_namespace_works_with_copies_of_its_two_secrets() {
     }
     datacenter.apply(&away_values);
     datacenter.helm("test").expect(0);
-    gates.until_rolled_out("statefulsets,deployments");
+    let managers = [format!("hyperscale-manager-0.{}.svc:7700", away.name)];
+    home_values["remoteDatacenters"]["us"]["managers"] = json!(managers);
+    gates.apply(&home_values);
     let (target, client) = (home.target(), gates.client());
     let nodes = until("both workers at the gate", WITHIN, || {
         let nodes = client.json(&["nodes", "--output=json"]).to_string();
@@ -170,8 +171,8 @@ fn a_datacenter_in_another_namespace_works_with_copies_of_its_two_secrets() {
         client.json(&["submit", &url, "--iterations=40", both, "--watch", "--out=json=-"]);
 
     let parts = summary["datacenters"].as_array().unwrap().iter();
-    let parts: Vec<Value> = parts.map(|part| json!([part["name"], part["requests"]])).collect();
-    assert_eq!(parts, [json!(["local", 20]), json!(["us", 20])]);
+    let parts = parts.map(|part| (part["name"].as_str().unwrap(), part["requests"].clone()));
+    assert_eq!(parts.collect::<Value>(), json!({"local": 20, "us": 20}));
     assert_eq!(target.requests(), 40);
     assert!(nodes.contains("\"$(POD_IP) $$\""), "values must stay text: {nodes}");
 }
