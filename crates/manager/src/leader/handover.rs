@@ -33,7 +33,8 @@ impl Manager {
 
     /// Whether two attempts of one of the workflow's shards may be open at a time.
     pub(super) fn may_relieve(&self, subject: &Subject<'_>, plan: &Plan) -> bool {
-        let versions = || self.peers.told().map(|(node, status)| (node, status.software.as_str()));
+        // They include a voter that restarts, as one does while an upgrade replaces the workers.
+        let versions = || self.peers.versions();
         let voters = versions().filter(|(node, _)| self.peers.votes(*node)).count() + 1;
         // The VUs of both attempts would have the same rows.
         !plan.vus_own_unique_rows(subject.index)

@@ -1,5 +1,6 @@
 //! Load that moves from a draining or lost worker to another one.
 
+use hyperscale_model::Electorate;
 use hyperscale_plan::Distribution;
 use hyperscale_wire::Assignment;
 
@@ -97,6 +98,28 @@ fn no_attempt_is_relieved_while_a_manager_could_not_apply_that() {
     desk.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
 
     assert_eq!(desk.open(), [(first, WORKER)]);
+}
+
+#[test]
+fn an_attempt_is_relieved_while_a_manager_of_a_known_release_is_away() {
+    for (reported, open) in [(&[3, 4][..], 2), (&[3], 1)] {
+        let mut desk = Desk::new();
+        let first = desk.run_load(rate());
+        desk.connect_worker(OTHER);
+        let voters = [MANAGER, NodeId(3), NodeId(4)].into();
+        desk.input(Input::Electorate(Electorate { voters, ..Electorate::default() }));
+        for manager in reported.iter().copied().map(NodeId) {
+            let software = env!("CARGO_PKG_VERSION").to_owned();
+            let status = PeerStatus { software, is_founded: true, ..PeerStatus::default() };
+            desk.input(Input::ManagerConnected { manager });
+            desk.message(manager, Message::BetweenPeers(BetweenPeers::PeerStatus(status)));
+        }
+        desk.input(Input::Disconnected { node: NodeId(4) });
+
+        desk.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
+
+        assert_eq!(desk.open().len(), open, "versions of {reported:?} are known");
+    }
 }
 
 #[test]
