@@ -68,12 +68,11 @@ pub(crate) async fn run(
     };
     let conclude = async |mut result: JobResult| -> Result<_, Failure> {
         let compared = baseline::judge(baseline, &mut result, Kept::Here).await?;
-        if opens {
-            signals::until_stopped().await?;
-        }
         Ok((result, compared))
     };
-    let show = |(result, compared): (JobResult, Compared), stopped: Result<(), Failure>| {
+    // The result comes first: it must not depend on how the page is closed.
+    let keep_page = async || if opens { signals::until_stopped().await } else { Ok(()) };
+    let show = |(result, compared): (JobResult, Compared)| {
         log.iter().for_each(Transcript::end);
         match logging.map(JoinHandle::join) {
             Some(Err(_panic)) => {
@@ -93,7 +92,6 @@ pub(crate) async fn run(
         let is_taken = script.as_ref().is_some_and(Script::has_summary);
         let no_color = outputs.is_colorless();
         let exit = output::finish_beside(is_taken, outs, &result, no_color, again.as_deref());
-        stopped?;
         let exit = match &script {
             Some(script) => k6::finish(script, &result, &load.script, no_color, exit?)?,
             None => exit?,
@@ -103,7 +101,9 @@ pub(crate) async fn run(
     match place {
         Place::Here => {
             let local = Local::start(cores::of(load.cores), history, log.clone()).await?;
-            show(conclude(local.run(compiled, display, outs, opens).await?).await?, local.stop())
+            let exit = show(conclude(local.run(compiled, display, outs, opens).await?).await?)?;
+            keep_page().await?;
+            local.stop().map(|()| exit)
         }
         Place::Kubernetes { settings, wanted, is_forced } => {
             source::check_protocols(&compiled.plan)?;
@@ -115,7 +115,8 @@ pub(crate) async fn run(
             let ran = async {
                 let result = remote.run(compiled, display, outs, opens).await?;
                 history.iter().for_each(|history| history::keep(history, &result));
-                show(conclude(result).await?, Ok(()))
+                let exit = show(conclude(result).await?)?;
+                keep_page().await.map(|()| exit)
             };
             let exit = Box::pin(ran).await.unwrap_or_else(|failure| failure.tell());
             remote.remove().await;

@@ -7,8 +7,9 @@ use crate::exit::Failure;
 
 /// Waits for Ctrl-C, while somebody looks at a page.
 pub(crate) async fn until_stopped() -> Result<(), Failure> {
+    let mut signals = Signals::new()?;
     say("the page stays until Ctrl-C");
-    Signals::new()?.next().await;
+    signals.next().await;
     Ok(())
 }
 

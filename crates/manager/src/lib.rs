@@ -551,6 +551,12 @@ impl Manager {
         Some(leading.job_times.get(&id)?.read(now))
     }
 
+    /// How long it is until the job's time of a part begins. Its workflows are prepared meanwhile.
+    fn until_start(&self, now: Time, id: PartId) -> Duration {
+        let Leadership::Leading(leading) = &self.leadership else { return Duration::ZERO };
+        leading.job_times.get(&id).map_or(Duration::ZERO, |clock| clock.until_start(now))
+    }
+
     /// The plan of a blob that is held.
     fn plan(&mut self, hash: BlobHash) -> Option<Arc<Plan>> {
         if let Some(plan) = self.plans.get(&hash) {

@@ -266,7 +266,6 @@ impl Values<Histogram> {
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "people look at a few digits")]
     pub fn aggregate(&self, aggregate: Aggregate, over: Duration) -> Option<f64> {
-        let seconds = over.as_secs_f64().max(f64::MIN_POSITIVE);
         let sum = match self {
             Self::Counter(sum) => sum.get(),
             Self::Rate { hits, .. } => *hits as f64,
@@ -275,7 +274,9 @@ impl Values<Histogram> {
         };
         match (aggregate, self) {
             (Aggregate::Count, _) => Some(sum),
-            (Aggregate::Rate, _) => Some(sum / seconds),
+            (Aggregate::Rate, _) if sum == 0.0 => Some(0.0),
+            // In no time there is no rate, and JSON could not hold an infinite one.
+            (Aggregate::Rate, _) => (!over.is_zero()).then(|| sum / over.as_secs_f64()),
             (Aggregate::Share, Self::Rate { total, .. }) if *total > 0 => Some(sum / *total as f64),
             (_, Self::Distribution(histogram)) => histogram.aggregate(aggregate),
             _ => None,
@@ -341,6 +342,9 @@ mod tests {
             let found = of(kind, &[0.2, -0.5, 0.3]).aggregate(aggregate, SECOND * 2).unwrap();
             assert!((found - expected).abs() < 1e-3, "{kind:?} {aggregate:?}: {found}");
         }
+        let in_no_time =
+            of(MetricKind::Counter, &[50.0]).aggregate(Aggregate::Rate, Duration::ZERO);
+        assert_eq!(in_no_time, None);
         assert_eq!(of(MetricKind::Gauge, &[]).aggregate(Aggregate::Last, SECOND), None);
     }
 

@@ -130,6 +130,12 @@ impl JobClock {
         self.job + now.since(self.at)
     }
 
+    /// How long it is until a job begins whose start lies ahead. Until then, its age is zero.
+    #[must_use]
+    pub fn until_start(&self, now: Time) -> Duration {
+        self.at.since(now)
+    }
+
     /// Takes what a report says. Each is a little late, and none is early: the furthest is nearest.
     pub fn hear(&mut self, now: Time, job: Duration) {
         if job > self.read(now) {

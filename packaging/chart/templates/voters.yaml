@@ -8,6 +8,10 @@
 {{- if ne $installed $fixed }}
 {{- fail (printf "cannot change `%s` to `%s`: these values are fixed after the installation" $installed $fixed) }}
 {{- end }}
+{{- /* Volumes outlive `helm uninstall`. */}}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name (int $values.replicas)) }}
+{{- fail (printf "the volumes data-%s-N are of a cluster with more than %d %ss; use as many replicas, or delete these volumes and their data" $name (int $values.replicas) $role) }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

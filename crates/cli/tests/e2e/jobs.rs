@@ -494,3 +494,48 @@ fn wrk_05_a_job_without_workers_says_so_and_waits_for_them() {
     assert_ne!(before["state"]["state"], "ended", "{before}");
     assert_eq!(summary["totals"]["requests"], 5);
 }
+
+#[test]
+fn load_begins_at_its_start_time_and_its_duration_counts_from_there() {
+    let world = World::new();
+    let target = world.target();
+    let seconds = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 4;
+    let start_at = hyperscale_report::utc(seconds * 1_000).replace(" UTC", "Z").replace(' ', "T");
+    let (set, url) = (format!("run.start_at={start_at}"), target.url("/delay/300"));
+
+    let run = world.start(["run", &url, "--iterations", "1", "--set", &set, "--out", "json=-"]);
+
+    target.until_counted(1);
+    // Clocks are compared to the millisecond.
+    let early =
+        Duration::from_secs(seconds).saturating_sub(std::time::UNIX_EPOCH.elapsed().unwrap());
+    assert!(early < Duration::from_millis(10), "{early:?} before {start_at}");
+    let ended = run.end(WITHIN);
+    ended.expect(0);
+    let summary: Value = serde_json::from_str(&ended.stdout).unwrap();
+    assert!(summary["duration_ms"].as_u64().unwrap() >= 290, "{}", summary["duration_ms"]);
+}
+
+#[test]
+fn the_result_is_written_while_the_page_stays_open() {
+    let world = World::new();
+    let target = world.target();
+    let mut command = world.command();
+    // Without a path, no browser is found.
+    command.env("PATH", "").args([
+        "run",
+        &target.url("/"),
+        "-n",
+        "3",
+        "--open",
+        "-o",
+        "json=result.json",
+    ]);
+
+    let run = Process::start(&mut command);
+
+    run.stderr.wait_for("the page stays until Ctrl-C", &run.stdout);
+    assert_eq!(read_json(&world.path("result.json"))["totals"]["requests"], 3);
+    run.signal(Signal::INT);
+    run.end(WITHIN).expect(0);
+}

@@ -195,6 +195,12 @@ fn a_release_keeps_its_identity_and_replaces_only_deleted_secrets() {
     let claims =
         ["gate", "manager"].map(|it| format!("persistentvolumeclaim/data-hyperscale-{it}-0"));
     assert_eq!(left, claims.join("\n"));
+    let spec =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
+    let metadata = json!({"name": "data-hyperscale-gate-1"});
+    namespace.apply(&json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}));
+    release.try_apply(&values).refuses(1, &["of a cluster with more than 1 gates"]);
+    namespace.kubectl(&["delete", "pvc", "data-hyperscale-gate-1"]);
     namespace.kubectl(&["delete", "secret", "hyperscale-worker-local"]);
     release.apply(&values);
 

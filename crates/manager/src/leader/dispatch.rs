@@ -85,6 +85,7 @@ impl Manager {
         let Some(shard) = self.state.shard(attempt.shard) else { return };
         let Some(known) = self.state.attempt(attempt) else { return };
         let now_elapsed = self.elapsed(now, part_id).unwrap_or_default();
+        let until_start = self.until_start(now, part_id);
         let plan = self.plans.get(&part.plan);
         let needs_secrets = plan.is_some_and(|plan| !plan.secrets.is_empty());
         let has_blobs =
@@ -132,7 +133,7 @@ impl Manager {
                 Message::ManagerToWorker(ManagerToWorker::StartAttempt {
                     attempt,
                     fence,
-                    start_in: at.saturating_sub(now_elapsed),
+                    start_in: until_start + at.saturating_sub(now_elapsed),
                     job_elapsed,
                     load_elapsed: job_elapsed.saturating_sub(workflow_started),
                     late: job_elapsed.saturating_sub(at),

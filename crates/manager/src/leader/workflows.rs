@@ -342,7 +342,8 @@ impl Manager {
         }
         let is_due = all_accepted && stop.is_none() && subject.workflow.started.is_none();
         if is_due && !self.prepares_others(subject) {
-            let at = subject.elapsed + self.config.start_margin;
+            let margin = self.config.start_margin.saturating_sub(self.until_start(now, part));
+            let at = subject.elapsed + margin;
             entries.push(Entry::WorkflowStarted { part, workflow, at });
         }
     }
