@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rquickjs::context::EvalOptions;
+use rquickjs::promise::PromiseState;
 use rquickjs::{CatchResultExt as _, CaughtError, Ctx, Exception, Function, Object, Value};
 
 use crate::api;
@@ -197,8 +198,11 @@ fn settle<'js>(
             let thrown = job.into_value(&ctx)?;
             return Err(ctx.throw(thrown));
         }
+        // The exception of an async function ends its call at once, like that of any other.
+        let has_thrown =
+            || value.as_promise().is_some_and(|it| it.state() == PromiseState::Rejected);
         // Most calls leave nothing: they need not ask.
-        if !state.has_more.get() || !pump.call::<_, bool>(())? {
+        if !state.has_more.get() || has_thrown() || !pump.call::<_, bool>(())? {
             break;
         }
     }

@@ -73,8 +73,7 @@ fn requests_beyond_the_limit_wait_for_their_turn() {
 fn calls_that_are_never_awaited_cannot_take_all_memory() {
     let code = "const body = new ArrayBuffer(32 << 20);
         const post = () => (sleep(0.001), http.asyncRequest('POST', url, body));
-        const all = await Promise.allSettled([...Array(10)].map(post));
-        console.log(all.map((one) => one.reason?.message).at(-1));";
+        await [...Array(10)].map(post).at(-1).catch((error) => console.log(error.message));";
 
     let (ended, ..) = run(json!({}), code);
 
