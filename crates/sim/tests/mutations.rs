@@ -19,7 +19,7 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::AwaitSilent
         | Mutation::ForgetUnheard
         | Mutation::KeepJobs => return None,
-        Mutation::ForgetBlobs | Mutation::EarlyCompletion | Mutation::ForgetCopies => 0,
+        Mutation::ForgetBlobs | Mutation::EarlyCompletion => 0,
         Mutation::EarlyRedispatch
         | Mutation::CountDuplicates
         | Mutation::ReleaseTwice
@@ -27,10 +27,10 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::SkipBarrier
         | Mutation::ForgetSteering
         | Mutation::ForgetMissing
+        | Mutation::ForgetCopies
         | Mutation::ProgressByFence => 1,
         Mutation::ForgetGaps => 2,
-        Mutation::ServeUnconfirmed
-        | Mutation::OldSteering
+        Mutation::OldSteering
         | Mutation::IgnoreLeadershipLoss
         | Mutation::StretchLease
         | Mutation::OutliveStops => 3,
@@ -39,7 +39,10 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::SentProbeIsLife
         | Mutation::WaitAlone => 5,
         Mutation::ForgetLostRows | Mutation::LoseCheckpoints | Mutation::LoseChanges => 6,
-        Mutation::ForgetAbort | Mutation::DrawAgain | Mutation::RecomputeContext => 8,
+        Mutation::ServeUnconfirmed
+        | Mutation::ForgetAbort
+        | Mutation::DrawAgain
+        | Mutation::RecomputeContext => 8,
         Mutation::StartEmpty => 9,
         Mutation::IgnoreLease => 17,
         Mutation::DropResult => 36,

@@ -163,7 +163,7 @@ fn a_test_outlasts_a_port_forward_and_a_worker_and_ends_at_an_interrupt() {
     let user = User::new();
     let target = user.namespace.target();
     let run = user.run(&format!(
-        "{} --rate 40/s --duration 10m --workers 2 --force --out json=result.json",
+        "{} --rate 40/s --duration 10m --force --out json=result.json",
         target.url("/")
     ));
     until("load", WITHIN, || (target.requests() > 40).then_some(()));
@@ -172,14 +172,15 @@ fn a_test_outlasts_a_port_forward_and_a_worker_and_ends_at_an_interrupt() {
     let (forward, _) =
         descendants(run.id()).into_iter().find(|(_, line)| is_forward(line)).unwrap();
     kill_process(Pid::from_raw(forward.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
-    let workers = || user.names("pods", "app.kubernetes.io/component=worker");
-    let victim = workers().remove(0);
-    // As under memory pressure of its node: there is no time to hand the load over.
+    let victim = user.names("pods", "app.kubernetes.io/component=worker").remove(0);
+    // Its replacement is held back, so that there is nobody to hand the load to.
+    user.namespace.kubectl(&["create", "quota", "full", "--hard=pods=2"]);
+    user.namespace.wait("jsonpath={.status.used.pods}=3", "quota/full");
     user.namespace.kubectl(&["delete", &victim, "--grace-period=1"]);
-    run.stderr.wait_for("lost", &run.stdout);
-    until("its replacement", WITHIN, || {
-        (workers().len() == 2 && !workers().contains(&victim)).then_some(())
-    });
+    run.stderr.wait_for("1 worker in kubernetes: the quota does not allow it", &run.stdout);
+    let before = target.requests();
+    user.namespace.kubectl(&["delete", "quota", "full"]);
+    until("load from the replacement", WITHIN, || (target.requests() > before + 80).then_some(()));
     run.signal(Signal::INT);
 
     let ended = run.end(WITHIN);
