@@ -5,19 +5,77 @@ type HostBytes = string | ArrayBuffer | ArrayBufferView | null | undefined | Hos
 type HostTags = Record<string, unknown> | null | undefined;
 /** A cookie jar from `newJar()`; without one, that of the VU. */
 type HostJar = object | null | undefined;
-type HostRequest = [method: string, url: string, body: unknown, params: unknown, more: unknown[] | undefined];
+/** What the parameters of a request do not say: the type of its body, the name of its URL, or why it cannot be sent. */
+type HostExtras = { type?: string; name?: string; mistake?: string };
+type HostRequest = [method: string, url: string, body: unknown, params: unknown, extras: HostExtras | undefined];
+type HostField = [name: string, value: string];
+/** A file that travels with the test: its name in a step, and the key from `carry()`. */
+type HostFile = [name: string, key: string];
 
-type HostAnswer = [
-  error: string | undefined,
-  status: number,
-  body: string | ArrayBuffer | undefined,
-  isLate: boolean,
-  head: string,
-  isMistake: boolean,
-  tookMs: number,
-];
-/** The end of the operation `id`, or a message for the listen at the place `listen`. */
-type HostEvent = { id: number; value?: object; error?: string } | { listen: number; value: HostAnswer };
+/** A step of a protocol, with the keys that it has in test files. */
+interface HostCall {
+  protocol: string;
+  keys: object;
+  /** Milliseconds; a minute by default. */
+  timeout?: number;
+  /** For each key that names files. */
+  files?: Record<string, HostFile[]>;
+  jar?: HostJar;
+  /** For `start()`: a connection of the VU that the step takes with it. */
+  takes?: number;
+}
+
+type HostEventKind = 'text' | 'binary' | 'ping' | 'pong' | 'end';
+/** What has happened on a connection. An end has a code, and its reason as the body of the answer. */
+type HostProtocolEvent = { connection: number; kind: HostEventKind; code?: number };
+
+interface HostAnswer {
+  error?: string;
+  status?: number;
+  body?: string | ArrayBuffer;
+  headers: HostField[];
+  trailers: HostField[];
+  /** For a step with `listen`. */
+  event?: HostProtocolEvent;
+  isLate: boolean;
+  /** The step cannot be taken as it is written, so nothing was sent. */
+  isMistake: boolean;
+  /** Milliseconds. */
+  took: number;
+}
+
+/** A part of a stream of server-sent events. */
+type HostPart = { kind: 'head' } | { kind: 'event'; lines: string[] };
+/** The end of the operation `id`, or a part of its response. */
+type HostEnd = { id: number; value?: any; error?: string; part?: HostPart };
+type HostEvent = HostEnd | { heard: HostAnswer };
+
+/** A parsed page. Its nodes are numbers, and the document itself is 0. */
+type HostDoc = object;
+
+/** See `html.rs`. */
+interface HostDom {
+  parse(text: string): HostDoc;
+  /** The `nodeType` of the DOM. */
+  kind(doc: HostDoc, node: number): 1 | 3 | 8 | 9 | 10;
+  name(doc: HostDoc, node: number): string;
+  data(doc: HostDoc, node: number): string;
+  parent(doc: HostDoc, node: number): number | undefined;
+  first(doc: HostDoc, node: number): number | undefined;
+  last(doc: HostDoc, node: number): number | undefined;
+  next(doc: HostDoc, node: number): number | undefined;
+  previous(doc: HostDoc, node: number): number | undefined;
+  children(doc: HostDoc, node: number): number[];
+  elements(doc: HostDoc, node: number): number[];
+  attributes(doc: HostDoc, node: number): HostField[];
+  attribute(doc: HostDoc, node: number, name: string): string | undefined;
+  text(doc: HostDoc, nodes: number[]): string;
+  inner(doc: HostDoc, node: number): string;
+  outer(doc: HostDoc, node: number): string;
+  find(doc: HostDoc, nodes: number[], selector: string): number[];
+  filter(doc: HostDoc, nodes: number[], selector: string): number[];
+  join(base: string, path: string): string | undefined;
+}
 
 /** The signs of a kind of CSV. An empty one never matches. */
 interface CsvDialect {
@@ -38,28 +96,37 @@ interface CsvRecord {
 declare const host: {
   // Requests
   readonly userAgent: string;
-  /** The prototype of responses. */
-  readonly response: object;
+  /** See `response.rs`. */
+  readonly response: {
+    readonly prototype: object;
+    readonly fields: Record<string, (response: object) => unknown>;
+    json(response: object, path?: string): unknown;
+    timings(response: object, make: (...times: number[]) => unknown): unknown;
+    /** Gives every later response the own properties of this object. */
+    adopt(model: object): void;
+  };
   fetch(...request: HostRequest): object;
   batch(requests: HostRequest[]): object[];
-  timings(response: object, make: (...times: number[]) => unknown): unknown;
+  /** Names and values in turn, as the body of a form. */
+  form(parts: string[]): string;
+  /** With names as Go writes them, and the values of each joined. */
+  headers(fields: HostField[]): Record<string, string>;
   expect(statuses: unknown[] | null | undefined): void;
   newJar(): object;
   cookies(jar: HostJar, url: string): [name: string, value: string][];
   setCookie(jar: HostJar, url: string, cookie: string): boolean;
   clearCookies(jar: HostJar, url: string, name: string | undefined): void;
-  talk(
-    protocol: string,
-    keysAsJson: string,
-    timeoutMs: number,
-    files: [name: string, key: string][],
-  ): HostAnswer;
+  call(step: HostCall): HostAnswer;
 
   // The event loop
   startFetch(id: number, request: HostRequest): void;
-  startTalk(id: number, protocol: string, keysAsJson: string, timeoutMs: number, files: [name: string, key: string][]): void;
+  /** Starts a request whose response is read with `nextPart()`. */
+  startStream(id: number, request: HostRequest): void;
+  start(id: number, step: HostCall): void;
   /** Returns nothing when the time has come. A negative time is that of a timer which is overdue. */
-  wait(withinMs: number, listens: { protocol: string; keys: string }[]): HostEvent | undefined;
+  wait(withinMs: number, listens: HostCall[]): HostEvent | undefined;
+  /** Waits for the next part or the end of a stream, and closes it unless it `goesOn`. */
+  nextPart(id: number, goesOn: boolean): HostEnd;
 
   // Metrics
   check(name: string, passed: boolean, tags: HostTags): void;
@@ -80,7 +147,8 @@ declare const host: {
   /** Announces that timers or connections are left when the current function returns. */
   later(): void;
   milliseconds(duration: string): number | undefined;
-  place(which: number): number;
+  readonly place: { vu(): number; iteration(): number; iterationInTest(): number };
+  instance(): { completed: number; interrupted: number; active: number; initialized: number; milliseconds: number };
   scenario(): { name: string; executor: string; startTime: number; progress: number };
   /** As JSON. */
   options(): string;
@@ -93,7 +161,7 @@ declare const host: {
 
   // SharedArray: elements are JSON, and -1 stands for no array.
   shared(name: string): number;
-  beginBuilding(): void;
+  beginBuilding(): boolean;
   endBuilding(): void;
   share(name: string, elements: string[]): number;
   sharedLength(array: number): number;
@@ -113,13 +181,15 @@ declare const host: {
   /** Protocol, user, password, host name, port, path, query, and fragment. */
   parseUrl(text: string, base: string | undefined): string[] | undefined;
   readFile(path: string): ArrayBuffer;
-  proto(folders: string[], name: string): [key: string, text: string];
-  /** See `html.rs`. */
-  readonly dom: Record<string, (...given: unknown[]) => unknown>;
+  /** Opens the first file of this name in the folders, so that it travels with the test. */
+  carry(folders: string[], name: string): { key: string; text: string };
+  readonly dom: HostDom;
   readonly csv: {
     read(text: string, dialect: CsvDialect): CsvRecord[];
     write(fields: string[], quoted: boolean[], dialect: CsvDialect): string;
   };
+  /** The file of a module that `library.rs` lists. */
+  moduleFile(name: string): string;
   /** Compiles a file that `library.rs` lists. */
   library(path: string): (module: { exports?: unknown }, require: (file: string) => unknown, host: unknown) => void;
 };

@@ -1,0 +1,40 @@
+// The methods for locales, where QuickJS differs from k6. Neither knows any locale.
+'use strict';
+
+/** @param {string} text */
+const plain = (text) => text.normalize('NFD').toLowerCase();
+/** @param {string} text */
+const letters = (text) => plain(text).replace(/\p{M}/gu, '');
+/** @param {string} text */
+const swapped = (text) => text.replace(/\p{L}/gu, (c) => (c === c.toLowerCase() ? c.toUpperCase() : c.toLowerCase()));
+/** @type {(a: string, b: string) => number} */
+const order = (a, b) => (a < b ? -1 : a > b ? 1 : 0);
+
+/** @param {number} number */
+const two = (number) => String(number).padStart(2, '0');
+/** @param {Date} date */
+const day = (date) => `${two(date.getMonth() + 1)}/${two(date.getDate())}/${String(date.getFullYear()).padStart(4, '0')}`;
+/** @param {Date} date */
+const time = (date) => `${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
+
+/** @type {(target: object, name: string, value: Function) => void} */
+const replace = (target, name, value) => void Object.defineProperty(target, name, { value });
+
+replace(String.prototype, 'localeCompare', /** @this {unknown} @param {unknown} other */ function (other) {
+  const [a, b] = [String(this), String(other)];
+  return order(letters(a), letters(b)) || order(plain(a), plain(b)) || order(swapped(a), swapped(b));
+});
+
+/** @type {Record<string, (date: Date) => string>} */
+const formats = {
+  toLocaleDateString: day,
+  toLocaleTimeString: time,
+  toLocaleString: (date) => `${day(date)}, ${time(date)}`,
+};
+for (const [name, format] of Object.entries(formats)) {
+  replace(Date.prototype, name, /** @this {Date} */ function () {
+    return Number.isNaN(this.getTime()) ? 'Invalid Date' : format(this);
+  });
+}
+
+module.exports = {};

@@ -1,0 +1,77 @@
+// `k6/execution`.
+'use strict';
+const { my } = require('../vu.js');
+
+/**
+ * @param {string} name
+ * @param {unknown} value
+ */
+function tagValue(name, value) {
+  if (['string', 'number', 'boolean', 'bigint'].includes(typeof value)) return String(value);
+  throw new TypeError(`the value of "${name}" must be a string, a number or a boolean`);
+}
+
+/** @type {Record<string, any>} */
+const tags = new Proxy({}, {
+  get: (target, name) => (typeof name === 'string' ? host.tag(name) : undefined) ?? Reflect.get(target, name),
+  set: (_, name, value) => (host.setTag(String(name), tagValue(String(name), value)), true),
+  deleteProperty: (_, name) => (host.setTag(String(name), undefined), true),
+  has: (_, name) => host.tag(String(name)) !== undefined,
+  ownKeys: () => host.tagNames(),
+  getOwnPropertyDescriptor(_, name) {
+    const value = host.tag(String(name));
+    return value === undefined ? undefined : { value, enumerable: true, configurable: true, writable: true };
+  },
+});
+
+/** @type {ProxyHandler<Record<string, string>>} */
+const AS_TEXT = { set: (target, name, value) => Reflect.set(target, name, tagValue(String(name), value)) };
+
+/**
+ * An object whose members are computed when they are read.
+ * @template {Record<string, () => unknown>} T
+ * @param {T} getters
+ * @returns {{ [K in keyof T]: ReturnType<T[K]> }}
+ */
+function live(getters) {
+  const fields = Object.entries(getters).map(([name, get]) => [name, { enumerable: true, get }]);
+  return /** @type {any} */ (Object.defineProperties({}, Object.fromEntries(fields)));
+}
+
+const scenario = live({
+  name: () => host.scenario().name,
+  executor: () => host.scenario().executor,
+  startTime: () => host.scenario().startTime,
+  progress: () => host.scenario().progress,
+  iterationInInstance: () => host.place.iterationInTest(),
+  iterationInTest: () => host.place.iterationInTest(),
+});
+const instance = live({
+  currentTestRunDuration: () => host.instance().milliseconds,
+  iterationsCompleted: () => host.instance().completed,
+  iterationsInterrupted: () => host.instance().interrupted,
+  vusActive: () => host.instance().active,
+  vusInitialized: () => host.instance().initialized,
+});
+const metrics = live({ tags: () => tags, metadata: () => (my().metadata ??= new Proxy({}, AS_TEXT)) });
+const vu = live({
+  idInInstance: () => host.place.vu(),
+  idInTest: () => host.place.vu(),
+  iterationInInstance: () => host.place.iteration(),
+  iterationInScenario: () => host.place.iteration(),
+  tags: () => tags,
+  metrics: () => metrics,
+});
+
+/** @type {(why?: unknown) => never} */
+const abort = (why) => host.abort(why === undefined ? 'test aborted' : `test aborted: ${why}`);
+/** @type {(why?: unknown) => void} */
+const fail = (why) => host.failTest(why === undefined ? '' : String(why));
+const test = live({
+  abort: () => abort,
+  fail: () => fail,
+  // The init code does not see the final ones.
+  options: () => (my().runs ? (my().options ??= JSON.parse(host.options())) : JSON.parse(host.options())),
+});
+
+module.exports = { instance, scenario, test, vu };

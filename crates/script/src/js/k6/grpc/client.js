@@ -1,0 +1,178 @@
+// The client of `k6/net/grpc`, and its unary calls.
+'use strict';
+const { my, inInit, inRun } = require('../../vu.js');
+const { promised } = require('../../loop.js');
+const { milliseconds, warnOfOthers } = require('../../values.js');
+const { Schemas, HEALTH } = require('./schemas.js');
+
+/** @typedef {{ metadata?: object, tags?: object, timeout?: unknown, discardResponseMessage?: boolean }} Params */
+
+const [DEADLINE_EXCEEDED, UNAVAILABLE] = [4, 14];
+const TIMEOUT_MS = 60_000;
+const SERVING_STATES = ['UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN'];
+const CONNECT_PARAMS = [
+  'plaintext', 'reflect', 'reflectMetadata', 'timeout', 'maxReceiveSize', 'maxSendSize', 'tls', 'authority',
+];
+
+/** @param {object | null | undefined} given */
+function metadataOf(given) {
+  const pairs = Object.entries(given ?? {});
+  return Object.fromEntries(
+    pairs.map(([name, value]) => [name, name.endsWith('-bin') ? host.b64encode(value, 'rawstd') : String(value)]),
+  );
+}
+
+/** @param {HostField[]} fields */
+function listsOf(fields) {
+  /** @type {Record<string, string[]>} */
+  const lists = {};
+  for (const [name, value] of fields) if (!name.startsWith('grpc-')) (lists[name] ??= []).push(value);
+  return lists;
+}
+
+/** @type {(code: number, error?: string) => { code: number, message: string, details: unknown[] } | null} */
+const problem = (code, error = '') =>
+  code === 0 ? null : { code, message: error.replace(/^status \d+ \(\w+\): /, ''), details: [] };
+
+/**
+ * @param {unknown} size
+ * @param {string} name
+ */
+function limitOf(size = 0, name) {
+  if (!Number.isInteger(size) || Number(size) < 0) throw new Error(`${name} must be a whole number of bytes`);
+  return size || undefined;
+}
+
+/** @param {any} tls */
+function tlsOf({ cert, key, password, cacerts }) {
+  if (password) throw new Error('an encrypted tls.key cannot be read; decrypt it with `openssl pkey -in KEY -out PLAIN`');
+  return { cert, key, ca: cacerts ? [cacerts].flat().join('\n') : undefined };
+}
+
+class Client {
+  #schemas = new Schemas();
+  #reflects = false;
+  /** @type {{ url: string } | undefined} The keys that all its calls have. */
+  #server;
+
+  /** @param {string} path */
+  loadProtoset(path) {
+    inInit('loadProtoset()');
+    this.#schemas.addSet(path);
+    return [];
+  }
+
+  /**
+   * @param {string[] | null | undefined} folders
+   * @param {string[]} files
+   */
+  load(folders, ...files) {
+    inInit('load()');
+    for (const file of files) this.#schemas.addFile(folders?.length ? folders : ['.'], file);
+    return [];
+  }
+
+  /**
+   * @param {unknown} address
+   * @param {any} [given]
+   */
+  connect(address, given) {
+    inRun('connecting');
+    const params = given ?? {};
+    warnOfOthers(params, CONNECT_PARAMS, 'gRPC parameter');
+    const server = {
+      url: `${params.plaintext ? 'http' : 'https'}://${address}`,
+      authority: params.authority,
+      tls: params.tls && !params.plaintext ? tlsOf(params.tls) : undefined,
+      reflect_metadata: params.reflectMetadata ? metadataOf(params.reflectMetadata) : undefined,
+      receive_max: limitOf(params.maxReceiveSize, 'maxReceiveSize'),
+      send_max: limitOf(params.maxSendSize, 'maxSendSize'),
+    };
+    const timeout = milliseconds(params.timeout ?? TIMEOUT_MS, 'timeout');
+    const { error } = host.call({ protocol: 'grpc', keys: { ...server, dial: true }, timeout });
+    if (error) throw new Error(`cannot connect to ${address}: ${error}`);
+    this.#server = server;
+    this.#reflects = !!params.reflect;
+    return true;
+  }
+
+  /**
+   * The step for a method or a stream of it, as its arguments are now, and the tags of its metrics.
+   * @param {Client} client
+   * @param {unknown} path
+   * @param {Params} params
+   * @param {object} keys
+   */
+  static step(client, path, params, keys) {
+    if (!client.#server) throw new Error('the gRPC client has no address yet: call connect() before this');
+    const call = String(path).replace(/^\//, '');
+    const [service, method] = call.split('/');
+    const url = `${client.#server.url.replace(/^\w+:\/\//, '')}/${call}`;
+    /** @type {HostCall} */
+    const step = {
+      protocol: 'grpc',
+      keys: { ...client.#server, call, metadata: metadataOf(params.metadata), ...keys },
+      files: { proto: client.#schemas.filesFor(service, client.#reflects) },
+      timeout: milliseconds(params.timeout ?? TIMEOUT_MS, 'timeout'),
+    };
+    return { step, call, tags: { group: my().group, service, method, name: `/${call}`, url, ...params.tags } };
+  }
+
+  /**
+   * A unary call, and what makes the response of its answer.
+   * @param {unknown} method
+   * @param {unknown} message
+   * @param {Params | null | undefined} params
+   */
+  #unary(method, message, params) {
+    if (message === undefined || message === null) throw new Error('a gRPC call needs a message: pass {} for an empty one');
+    const { step, tags } = Client.step(this, method, params ?? {}, { message, unset_as_null: true });
+    const discards = params?.discardResponseMessage;
+    /** @param {HostAnswer} answer */
+    const respond = ({ error, status, body, isLate, isMistake, headers, trailers, took }) => {
+      if (isMistake) throw new Error(error);
+      const code = isLate ? DEADLINE_EXCEEDED : (status ?? UNAVAILABLE);
+      host.record(host.metric('grpc_req_duration', 3, true), took, { status: code, ...tags });
+      return {
+        status: code,
+        message: code === 0 && body && !discards ? JSON.parse(String(body)) : null,
+        error: problem(code, error),
+        headers: listsOf(headers),
+        trailers: listsOf(trailers),
+      };
+    };
+    return { step, respond };
+  }
+
+  /**
+   * @param {unknown} method
+   * @param {unknown} message
+   * @param {Params} [params]
+   */
+  invoke(method, message, params) {
+    const { step, respond } = this.#unary(method, message, params);
+    return respond(host.call(step));
+  }
+
+  /**
+   * @param {unknown} method
+   * @param {unknown} message
+   * @param {Params} [params]
+   */
+  async asyncInvoke(method, message, params) {
+    const { step, respond } = this.#unary(method, message, params);
+    return respond(await promised((id) => host.start(id, step)));
+  }
+
+  healthCheck(service = '') {
+    const { message, error } = this.invoke(`${HEALTH}/Check`, { service });
+    if (error) throw new Error(`the health check failed: ${error.message}`);
+    return { status: SERVING_STATES.indexOf(message.status) };
+  }
+
+  close() {
+    this.#server = undefined;
+  }
+}
+
+module.exports = { Client, problem, DEADLINE_EXCEEDED, UNAVAILABLE };

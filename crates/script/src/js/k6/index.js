@@ -1,0 +1,80 @@
+// `k6`.
+'use strict';
+const { my } = require('../vu.js');
+const { AsyncFunction, isAsync, text, warnOnce } = require('../values.js');
+
+const { check: count } = host;
+const { keys } = Object;
+
+/**
+ * @param {unknown} value
+ * @param {Record<string, unknown>} sets
+ * @param {HostTags} [tags]
+ */
+function check(value, sets, tags) {
+  if (sets === null || sets === undefined) throw new TypeError('check() needs an object with conditions');
+  let all = true;
+  // `for … in` would look at every prototype as well, which takes longer than the check.
+  const names = keys(sets);
+  for (let at = 0; at < names.length; at++) {
+    const name = names[at];
+    let passed = sets[name];
+    if (typeof passed === 'function') {
+      if (passed.constructor === AsyncFunction) {
+        throw new TypeError('check() does not support async functions: await the value first');
+      }
+      try {
+        passed = passed(value);
+      } catch (error) {
+        count(name, false, tags);
+        throw error;
+      }
+    }
+    count(name, !!passed, tags);
+    if (!passed) all = false;
+  }
+  return all;
+}
+
+/**
+ * @template T
+ * @param {unknown} name
+ * @param {() => T} work
+ */
+function group(name, work) {
+  if (typeof work !== 'function') throw new TypeError('group() needs a function');
+  if (isAsync(work)) throw new TypeError('the function of a group must be synchronous: await outside of group()');
+  const own = text(name);
+  if (own.includes('::')) throw new Error(`invalid group name "${own}": "::" separates nested groups`);
+  const vu = my();
+  const outer = vu.group;
+  vu.group = `${outer}::${own}`;
+  const since = host.enter(vu.group);
+  try {
+    return work();
+  } finally {
+    vu.group = outer;
+    host.leave(outer, since);
+  }
+}
+
+/**
+ * @param {unknown} [why]
+ * @returns {never}
+ */
+function fail(why) {
+  throw new Error(text(why));
+}
+
+/** @param {unknown} seconds */
+function sleep(seconds) {
+  if (typeof seconds === 'string' && Number.isNaN(Number(seconds))) {
+    warnOnce(`sleep('${seconds}') does not wait: pass a number of seconds, as in sleep(1)`);
+  }
+  host.sleep(Number(seconds) || 0);
+}
+
+/** @param {unknown} seed */
+const randomSeed = (seed) => host.randomSeed(Math.trunc(Number(seed)) || 0);
+
+module.exports = { check, fail, group, randomSeed, sleep };

@@ -1,0 +1,4 @@
+// `k6/options`, which has only types.
+'use strict';
+
+module.exports = {};

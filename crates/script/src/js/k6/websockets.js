@@ -1,0 +1,178 @@
+// `k6/websockets`.
+'use strict';
+const { begin, forget, listen } = require('../loop.js');
+const { Connection, isExpected } = require('./socket.js');
+
+const [CONNECTING, OPEN, CLOSING, CLOSED] = [0, 1, 2, 3];
+
+class Blob {
+  /**
+   * @param {HostBytes[]} parts
+   * @param {{ type?: string }} options
+   */
+  constructor(parts = [], { type = '' } = {}) {
+    this.type = type;
+    this.data = host.bytes(parts.map((part) => (part instanceof Blob ? part.data : part)));
+    this.size = this.data.byteLength;
+  }
+
+  async text() {
+    return host.text(this.data);
+  }
+
+  async arrayBuffer() {
+    return this.data;
+  }
+
+  async bytes() {
+    return new Uint8Array(this.data.slice(0));
+  }
+
+  /**
+   * @param {number} [start]
+   * @param {number} [end]
+   * @param {string} [type]
+   */
+  slice(start, end, type) {
+    return new Blob([this.data.slice(start ?? 0, end)], { type });
+  }
+}
+
+/** @param {Error} error */
+function rethrow(error) {
+  throw error;
+}
+
+class WebSocket {
+  static CONNECTING = CONNECTING;
+  static OPEN = OPEN;
+  static CLOSING = CLOSING;
+  static CLOSED = CLOSED;
+
+  readyState = CONNECTING;
+  binaryType = 'blob';
+  protocol = '';
+  /** @type {string[]} */
+  extensions = [];
+  bufferedAmount = 0;
+  #connection;
+  /** @type {Record<string, Function[]>} */
+  #listeners = Object.create(null);
+  /** @type {{ code: unknown, reason: string } | undefined} What `close()` was called with. */
+  #closing;
+
+  /**
+   * @param {unknown} url
+   * @param {unknown} [protocols]
+   * @param {import('./socket.js').Params} [params]
+   */
+  constructor(url, protocols, params) {
+    this.url = String(url);
+    const connection = new Connection(this.url, params, [protocols ?? []].flat());
+    this.#connection = connection;
+    begin((id) => host.start(id, connection.opening), { resolve: (answer) => this.#opened(answer), reject: rethrow });
+  }
+
+  /**
+   * @param {string} event
+   * @param {Function} work
+   */
+  addEventListener(event, work) {
+    (this.#listeners[event] ??= []).push(work);
+  }
+
+  /** @param {unknown} data */
+  send(data) {
+    this.#expectOpen('send');
+    this.#fail(this.#connection.send(data instanceof Blob ? data.data : data));
+  }
+
+  ping() {
+    this.#expectOpen('ping');
+    const error = this.#connection.ping();
+    this.#connection.count('ws_msgs_sent'); // As in k6.
+    this.#fail(error);
+  }
+
+  /**
+   * @param {unknown} code
+   * @param {unknown} reason
+   */
+  close(code = 1000, reason = '') {
+    if (this.readyState >= CLOSING) return;
+    this.#closing = { code, reason: String(reason) };
+    if (this.readyState === OPEN) this.#finish(this.#closing);
+    this.readyState = CLOSING;
+  }
+
+  /** @param {string} what */
+  #expectOpen(what) {
+    if (this.readyState !== OPEN) throw new Error(`InvalidStateError: cannot ${what}, the WebSocket is not open`);
+  }
+
+  /**
+   * @param {string} type
+   * @param {object} [more]
+   */
+  #emit(type, more) {
+    const event = { type, timestamp: Date.now(), target: this, ...more };
+    const handler = Reflect.get(this, `on${type}`);
+    if (typeof handler === 'function') handler.call(this, event);
+    for (const work of this.#listeners[type] ?? []) work(event);
+  }
+
+  /** @param {unknown} error */
+  #fail(error) {
+    if (error) this.#emit('error', { error });
+  }
+
+  /** @param {HostAnswer} answer */
+  #opened(answer) {
+    const connection = this.#connection;
+    connection.opened(answer);
+    if (answer.error) {
+      this.readyState = CLOSED;
+      this.#fail(answer.error);
+      return this.#emit('close', { code: 1006, reason: answer.error });
+    }
+    connection.count('ws_sessions');
+    if (this.#closing) return this.#finish(this.#closing);
+    const drop = () => void host.call(connection.closing());
+    listen(connection.id, { protocol: 'websocket', hear: (heard) => this.#hear(heard), drop });
+    this.protocol = connection.headers['Sec-Websocket-Protocol'] ?? '';
+    this.readyState = OPEN;
+    this.#emit('open');
+  }
+
+  /** @param {HostAnswer} answer */
+  #hear({ event, body }) {
+    const { kind, code } = /** @type {HostProtocolEvent} */ (event);
+    this.#connection.heard(kind);
+    if (kind === 'text' || kind === 'binary') {
+      const isBlob = kind === 'binary' && this.binaryType === 'blob';
+      return this.#emit('message', { data: isBlob ? new Blob([body]) : body });
+    }
+    if (kind !== 'end') return this.#emit(kind);
+    forget(this.#connection.id);
+    if (!isExpected(code)) this.#fail(body);
+    this.#end({ code, reason: body });
+  }
+
+  /** @param {{ code: unknown, reason: string }} closing */
+  #finish(closing) {
+    const connection = this.#connection;
+    forget(connection.id);
+    connection.count('ws_msgs_sent'); // As in k6.
+    const step = { ...connection.closing(closing.code, closing.reason), takes: connection.id };
+    begin((id) => host.start(id, step), { resolve: () => this.#end(closing), reject: rethrow });
+  }
+
+  /** @param {object} event */
+  #end(event) {
+    this.readyState = CLOSED;
+    this.#connection.ended();
+    this.#emit('close', event);
+  }
+}
+
+module.exports = { WebSocket, Blob };

@@ -1,0 +1,121 @@
+// `k6/ws`. As in k6, `connect()` blocks, and only the socket's own timers run meanwhile.
+'use strict';
+const { Connection, isExpected } = require('./socket.js');
+
+class Socket {
+  #connection;
+  #isOpen = true;
+  /** @type {Record<string, Function[]>} */
+  #handlers = Object.create(null);
+  /** @type {{ at: number, every: number, work: Function }[]} */
+  #timers = [];
+
+  /** @param {InstanceType<typeof Connection>} connection */
+  constructor(connection) {
+    this.#connection = connection;
+  }
+
+  /** @type {(event: string, work: Function) => void} */
+  on = (event, work) => void (typeof work === 'function' && (this.#handlers[event] ??= []).push(work));
+  /** @param {unknown} data */
+  send = (data) => this.#fail(this.#connection.send(String(data)));
+  /** @param {unknown} data */
+  sendBinary = (data) => this.#fail(this.#connection.send(data));
+  ping = () => this.#fail(this.#connection.ping());
+  /** @type {(work: Function, ms: number) => void} */
+  setTimeout = (work, ms) => this.#later(work, Math.max(0, ms), 0);
+  /** @type {(work: Function, ms: number) => void} */
+  setInterval = (work, ms) => this.#later(work, Math.max(1, ms), Math.max(1, ms));
+  /** @param {Function} work */
+  setLoop = (work) => this.setInterval(work, 1);
+
+  close = (code = 1001) => {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    host.call(this.#connection.closing(code));
+    this.#emit('close', code);
+  };
+
+  /**
+   * @param {Function} work
+   * @param {number} ms
+   * @param {number} every
+   */
+  #later(work, ms, every) {
+    this.#timers.push({ at: host.time() + (ms || 0), every, work });
+  }
+
+  /**
+   * @param {string} event
+   * @param {unknown[]} values
+   */
+  #emit(event, ...values) {
+    for (const work of this.#handlers[event] ?? []) work(...values);
+  }
+
+  /** @param {unknown} error */
+  #fail(error) {
+    if (error) this.#emit('error', { error: () => error, toString: () => error });
+  }
+
+  /** @param {HostAnswer} answer */
+  #hear({ event, error, body }) {
+    if (!event) throw new Error(error);
+    this.#connection.heard(event.kind);
+    if (event.kind === 'text') return this.#emit('message', body);
+    if (event.kind === 'binary') return this.#emit('binaryMessage', body);
+    if (event.kind !== 'end') return this.#emit(event.kind);
+    this.#isOpen = false;
+    if (!isExpected(event.code)) this.#fail(body);
+    this.#emit('close', event.code);
+  }
+
+  /**
+   * Calls the handlers and timers of a socket until it is closed.
+   * @param {Socket} socket
+   */
+  static run(socket) {
+    const keys = { listen: [socket.#connection.id] };
+    socket.#emit('open');
+    while (socket.#isOpen) {
+      const timeout = socket.#timers.reduce((first, { at }) => Math.min(first, at), Infinity) - host.time();
+      const answer = host.call({ protocol: 'websocket', keys, timeout });
+      if (!answer.isLate) socket.#hear(answer);
+      const now = host.time();
+      for (const timer of socket.#timers.filter(({ at }) => at <= now)) {
+        if (!socket.#isOpen) break;
+        if (timer.every) timer.at = Math.max(timer.at + timer.every, now);
+        else socket.#timers.splice(socket.#timers.indexOf(timer), 1);
+        timer.work();
+      }
+    }
+  }
+}
+
+/**
+ * @param {unknown} url
+ * @param {any} params
+ * @param {(socket: Socket) => void} work
+ */
+function connect(url, params, work) {
+  if (typeof params === 'function') [params, work] = [undefined, params];
+  if (typeof work !== 'function') throw new TypeError('the last argument of ws.connect() must be a function');
+  const connection = new Connection(String(url), params, params?.subprotocols);
+  const answer = host.call(connection.opening);
+  connection.opened(answer);
+  connection.count('ws_sessions');
+  const { error = '', status = 0 } = answer;
+  const response = { url: String(url), status: error ? status : 101, headers: connection.headers, body: '', error };
+  if (error) return response;
+  const socket = new Socket(connection);
+  try {
+    work(socket);
+    Socket.run(socket);
+  } finally {
+    socket.close();
+    connection.ended();
+  }
+  return response;
+}
+
+module.exports = { connect };

@@ -1,0 +1,58 @@
+// The module `hyperscale/NAME` of each protocol of test files. A call takes the keys of a step.
+'use strict';
+const { inInit, inRun } = require('./vu.js');
+const { promised } = require('./loop.js');
+const { milliseconds } = require('./values.js');
+
+/** @typedef {{ name: string, keys: string[], required: string[], files: string[] }} Spec */
+/** @typedef {{ timeout?: unknown }} Params */
+
+/** @param {HostAnswer} answer */
+function response({ error = '', isMistake, status = 0, body = null, headers, took }) {
+  if (isMistake) throw new Error(error);
+  const json = () => JSON.parse(typeof body === 'string' ? body : host.text(body));
+  return { ok: error === '', error, status, body, headers: host.headers(headers), timings: { duration: took }, json };
+}
+
+/**
+ * @param {Spec} spec
+ * @param {Record<string, unknown>} fixed
+ * @param {Record<string, HostFile[]>} files
+ */
+function client(spec, fixed, files) {
+  /** @type {(keys?: object, params?: Params) => HostCall} */
+  const step = (keys, params) => {
+    inRun(`a call of ${spec.name}`);
+    const all = { ...fixed, ...keys };
+    for (const name of Object.keys(all)) {
+      if (spec.files.includes(name)) throw new Error(`\`${name}\` names files: pass it to with() in the init context`);
+      if (!spec.keys.includes(name)) throw new Error(`${spec.name} has no key \`${name}\`: use ${spec.keys.join(', ')}`);
+    }
+    const missing = spec.required.find((name) => all[name] === undefined && !(name in files));
+    if (missing) throw new Error(`a call of ${spec.name} needs \`${missing}\``);
+    const timeout = params?.timeout === undefined ? undefined : milliseconds(params.timeout, 'timeout');
+    return { protocol: spec.name, keys: all, files, timeout };
+  };
+  return {
+    /** @type {(keys?: object, params?: Params) => object} */
+    call: (keys, params) => response(host.call(step(keys, params))),
+    /** @type {(keys?: object, params?: Params) => Promise<object>} */
+    asyncCall: (keys, params) => promised((id) => host.start(id, step(keys, params))).then(response),
+    /**
+     * A client whose calls all have these keys.
+     * @param {Record<string, unknown>} keys
+     * @returns {object}
+     */
+    with(keys) {
+      const [more, carried] = [{ ...fixed, ...keys }, { ...files }];
+      for (const name of spec.files.filter((name) => name in more)) {
+        inInit(`\`${name}\`, which names files,`);
+        carried[name] = [more[name]].flat().map((path) => [String(path), host.carry(['.', ''], String(path)).key]);
+        delete more[name];
+      }
+      return client(spec, more, carried);
+    },
+  };
+}
+
+module.exports = { of: (/** @type {Spec} */ spec) => client(spec, {}, {}) };

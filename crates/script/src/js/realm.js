@@ -1,0 +1,52 @@
+// What Rust calls in a realm: see `program.rs`.
+'use strict';
+const { load } = require('./files.js');
+const { my, enter } = require('./vu.js');
+const { pump, reset } = require('./loop.js');
+require('./globals/index.js');
+
+/** @this {object} */
+function itself() {
+  return this;
+}
+
+/**
+ * A built-in module. Each VU gets an object of its own, because scripts put their functions into it.
+ * @param {string} name
+ */
+function builtin(name) {
+  const exports = load(host.moduleFile(name));
+  const members = typeof exports === 'function' ? exports() : exports;
+  const made = Object.defineProperty({ ...members }, 'default', { get: itself });
+  if (name === 'k6/http') my().http = made;
+  return made;
+}
+
+/**
+ * Calls a function that the script exports.
+ * @param {(argument: unknown) => unknown} called
+ * @param {unknown} argument
+ * @param {number} iteration
+ * @param {string} group
+ * @param {boolean} hasLeftovers Whether the call before may have left timers or connections.
+ */
+function call(called, argument, iteration, group, hasLeftovers) {
+  const vu = my();
+  vu.runs = true;
+  vu.group = group;
+  if (hasLeftovers) reset();
+  /** @type {any} */ (globalThis).__ITER = iteration;
+  return called(argument);
+}
+
+/**
+ * Begins to watch what the VUs share, with these built-in modules.
+ * @param {string[]} names
+ */
+function watch(names) {
+  const modules = names.map((name) => load(host.moduleFile(name)));
+  const iterators = [[].values(), ''[Symbol.iterator](), new Map().values(), new Set().values()];
+  return require('./builtins.js').watch([globalThis, ...modules, ...iterators.map(Object.getPrototypeOf)]);
+}
+
+module.exports = { builtin, enter, call, pump, watch };

@@ -1,0 +1,46 @@
+// What a VU has of its own. It lies behind a symbol of the VU's global object.
+'use strict';
+
+/**
+ * @typedef {object} Vu
+ * @property {boolean} runs False while its init code runs.
+ * @property {string} group
+ * @property {number} lastId Of its timers, operations, and connections.
+ * @property {import('./loop.js').Loop} [loop] Since it first started something.
+ * @property {any} [http] Its copy of `k6/http`, for libraries that change it.
+ * @property {any} [chai]
+ * @property {any} [options]
+ * @property {Record<string, string>} [metadata]
+ */
+
+const OWN = Symbol('vu');
+
+/** @returns {Vu} */
+const my = () => /** @type {any} */ (globalThis)[OWN];
+
+/**
+ * Gives a new VU its record and its globals.
+ * @param {number} number
+ * @param {string} environment As JSON.
+ */
+function enter(number, environment) {
+  Object.defineProperty(globalThis, OWN, { value: { runs: false, group: '', lastId: 0 } });
+  Object.assign(globalThis, { global: globalThis, __VU: number, __ENV: JSON.parse(environment) });
+}
+
+/** @param {string} what */
+function inRun(what) {
+  if (!my().runs) throw new Error(`${what} is not available in the init context`);
+}
+
+/** @param {string} what */
+function inInit(what) {
+  if (my().runs) throw new Error(`${what} is only available in the init context`);
+}
+
+/** @type {{ throw?: boolean, userAgent?: string } | undefined} */
+let known;
+/** The options of the test that modules apply. They are known once the init code has run. */
+const settings = () => (known ??= JSON.parse(host.options()) ?? {});
+
+module.exports = { my, enter, inRun, inInit, settings };
