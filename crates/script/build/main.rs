@@ -41,6 +41,7 @@ fn main() {
     for (name, patches) in patches::FILES {
         let mut code = patches::apply(fs::read_to_string(source.join(name)).unwrap(), patches);
         if name == "quickjs.c" {
+            code += concat!(include_str!("json.c"), include_str!("model.c"));
             code += &layout_probe();
         }
         fs::write(out.join(name), code).unwrap();

@@ -1,4 +1,5 @@
-//! Our changes to QuickJS. All but `regexp_start.c` let a VU be interrupted inside built-in functions.
+//! Our changes to QuickJS. Most let a VU be interrupted inside built-in functions; the others call the
+//! C files of this folder.
 //!
 //! Other VUs run during `js_poll_interrupts`. Call it only where a getter could run as well, or where
 //! the function holds nothing but immutable values: never with a pointer into an array or a buffer.
@@ -11,6 +12,14 @@ pub(crate) const FILES: [(&str, &[Patch]); 4] =
     [("quickjs.c", QUICKJS), ("libregexp.c", REGEXP), ("libunicode.c", UNICODE), ("dtoa.c", &[])];
 
 const QUICKJS: &[Patch] = &[
+    (
+        "JS_ParseJSON_internal",
+        "js_parse_init(",
+        "JSValue hyperscale_parse_json(JSContext *, const char *, size_t); \
+         if (!pr && !JS_IsUninitialized(val = hyperscale_parse_json(ctx, buf, buf_len))) return val; \
+         val = JS_UNDEFINED; @",
+    ),
+    ("JS_ThrowOutOfMemory", "if (", "hyperscale_out_of_memory = 1; @"),
     // Poll by time, not by the number of calls: a single call can take long. See src/ticker.rs.
     ("js_poll_interrupts", "--ctx->interrupt_counter <= 0", "IS_POLL_DUE"),
     ("__js_poll_interrupts", "JS_INTERRUPT_COUNTER_INIT", "TICK"),
@@ -90,6 +99,7 @@ const UNICODE: &[Patch] = &[
 
 const PRELUDE: &str = "
 __attribute__((weak)) int hyperscale_quickjs_tick;
+static _Thread_local int hyperscale_out_of_memory;
 #define TICK __atomic_load_n(&hyperscale_quickjs_tick, __ATOMIC_RELAXED)
 #define IS_POLL_DUE (ctx->interrupt_counter != TICK)
 #define POLL(on_interrupt) do { if (js_poll_interrupts(ctx)) on_interrupt; } while (0)

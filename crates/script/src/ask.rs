@@ -5,6 +5,8 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use serde_json::Value;
+
 /// What a script waits for.
 #[derive(Debug)]
 pub enum Ask {
@@ -36,7 +38,7 @@ pub enum Ask {
 pub enum Operation {
     /// A request.
     Http(HttpRequest),
-    /// A step of another protocol that leaves no connection of its own.
+    /// A step of another protocol.
     Call(ProtocolAsk),
 }
 
@@ -46,7 +48,7 @@ impl Operation {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Http(request) => request.bytes(),
-            Self::Call(call) => call.keys.len(),
+            Self::Call(call) => call.bytes,
         }
     }
 }
@@ -60,6 +62,26 @@ pub struct Wait {
     pub overdue: Duration,
     /// Steps that wait for a message, one for each protocol.
     pub listens: Vec<ProtocolAsk>,
+    /// A stream of events that it waits for, instead of all else.
+    pub stream: Option<StreamAsk>,
+}
+
+/// What a script wants of a request with [`HttpOptions::is_stream`].
+#[derive(Debug, Clone, Copy)]
+pub struct StreamAsk {
+    /// The ID of its operation.
+    pub id: u64,
+    /// False if the response is to be closed.
+    pub goes_on: bool,
+}
+
+/// A part of a stream of server-sent events.
+#[derive(Debug)]
+pub enum StreamPart {
+    /// The headers have arrived.
+    Head,
+    /// The lines of an event.
+    Event(Vec<String>),
 }
 
 /// A step of another protocol, as test files have it.
@@ -67,12 +89,14 @@ pub struct Wait {
 pub struct ProtocolAsk {
     /// Its name.
     pub protocol: String,
-    /// Its keys, as JSON.
-    pub keys: String,
+    /// Its keys.
+    pub keys: Value,
+    /// Roughly the memory that they take.
+    pub bytes: usize,
     /// Maximum time.
     pub timeout: Duration,
-    /// Files that it needs: name and key among those of the script.
-    pub files: Vec<(String, String)>,
+    /// For each key that names files: their names, and their keys among the files of the script.
+    pub files: Vec<(String, Vec<(String, String)>)>,
     /// The cookie jar, unless it is that of the VU.
     pub jar: Option<JarSlot>,
 }
@@ -92,10 +116,25 @@ pub struct CallAnswer {
     pub is_binary: bool,
     /// Whether the step cannot be taken as it is written, so that nothing was sent.
     pub is_mistake: bool,
-    /// What the protocol says beside the answer: names and values, line by line.
-    pub head: String,
+    /// What the protocol says before the answer.
+    pub headers: Vec<(String, String)>,
+    /// What it says afterwards.
+    pub trailers: Vec<(String, String)>,
+    /// What a listen has heard.
+    pub event: Option<ProtocolEvent>,
     /// How long the step took.
     pub took: Duration,
+}
+
+/// What has happened on a connection of a script.
+#[derive(Debug, Clone, Copy)]
+pub struct ProtocolEvent {
+    /// The number that the script gave it.
+    pub connection: u64,
+    /// A `HostEventKind` of `js/host.d.ts`.
+    pub kind: &'static str,
+    /// The code of its end.
+    pub code: Option<u16>,
 }
 
 /// Room for the cookies of a `new http.CookieJar()`. They are freed when the script drops the jar.
@@ -137,8 +176,10 @@ pub enum Reply {
     Refused(String),
     /// The operation with this ID has ended, with the reply to the same call if it had blocked.
     Ended(u64, Box<Reply>),
-    /// The listen at this place in a [`Wait`] has ended.
-    Heard(usize, Box<CallAnswer>),
+    /// A listen of a [`Wait`] has ended.
+    Heard(Box<CallAnswer>),
+    /// The next part of the stream of a [`Wait`].
+    Part(StreamPart),
 }
 
 impl Reply {
@@ -147,9 +188,9 @@ impl Reply {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Http(answers) => answers.iter().map(|answer| answer.bytes()).sum(),
-            Self::Call(answer) | Self::Heard(_, answer) => answer.body.as_ref().map_or(0, Vec::len),
+            Self::Call(answer) | Self::Heard(answer) => answer.body.as_ref().map_or(0, Vec::len),
             Self::Ended(_, reply) => reply.bytes(),
-            Self::Done | Self::Cookies(_) | Self::Refused(_) => 0,
+            Self::Done | Self::Part(_) | Self::Cookies(_) | Self::Refused(_) => 0,
         }
     }
 }
@@ -204,6 +245,8 @@ pub struct HttpOptions {
     pub compression: Option<String>,
     /// What becomes of the response's body.
     pub body_as: Option<BodyAs>,
+    /// Whether the script reads the response as server-sent events while it arrives.
+    pub is_stream: bool,
     /// The statuses of responses that did not fail, as ranges; empty if nothing counts as failed.
     pub expected: Option<Vec<(u16, u16)>>,
 }

@@ -17,6 +17,12 @@ pub struct Bundle {
     /// The options of the test, with all defaults.
     #[serde(default)]
     pub options: serde_json::Value,
+    /// The URL of the script's folder, if a module reads `import.meta`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
+    /// Whether its code assigns to a builtin, so that its VUs cannot share them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub changes_builtins: bool,
 }
 
 /// A module as a function that makes it for one VU.

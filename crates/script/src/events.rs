@@ -1,28 +1,39 @@
 //! The functions of `host` for the event loop: start an operation, and wait for the next event.
 
+use std::time::Duration;
+
 use rquickjs::{Array, Ctx, Exception, Object, Result};
 
-use crate::api::{Maker, protocol_ask, responses, seconds, talked};
-use crate::ask::{Ask, Operation, Reply, Wait};
-use crate::params::request;
+use crate::api::{Maker, seconds};
+use crate::ask::{Ask, Operation, Reply, StreamAsk, StreamPart, Wait};
+use crate::calls;
 use crate::realm::{ask, state};
+use crate::requests::{listed, responses, unsent};
 
 pub(crate) fn add<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     host.add("startFetch", |ctx: Ctx<'js>, id: u64, given: Array<'js>| {
-        let (state, what) = (state(&ctx)?, (given.get(0)?, given.get(1)?));
-        let request = request(&ctx, &state, what, &given.get(2)?, given.get(3)?, given.get(4)?)?;
+        match listed(&ctx, &given) {
+            Ok(request) => start(&ctx, id, Operation::Http(request)).map(|()| None),
+            Err(unread) => unsent(&ctx, unread).map(Some),
+        }
+    })?;
+    host.add("startStream", |ctx: Ctx<'js>, id: u64, given: Array<'js>| {
+        let mut request = listed(&ctx, &given).map_err(|unread| unread.thrown(&ctx))?;
+        request.more.get_or_insert_default().is_stream = true;
         start(&ctx, id, Operation::Http(request))
     })?;
-    let talk = |ctx: Ctx<'js>,
-                id: u64,
-                protocol: String,
-                keys: String,
-                timeout: f64,
-                files: Vec<Vec<String>>| {
-        start(&ctx, id, Operation::Call(protocol_ask(protocol, keys, timeout, files)))
-    };
-    host.add("startTalk", talk)?;
-    host.add("wait", wait)
+    host.add("start", |ctx: Ctx<'js>, id: u64, step: Object<'js>| {
+        start(&ctx, id, Operation::Call(calls::read(&step)?))
+    })?;
+    host.add("wait", |ctx: Ctx<'js>, within_ms: f64, listens: Vec<Object<'js>>| {
+        let listens = listens.iter().map(calls::read).collect::<Result<_>>()?;
+        let (within, overdue) = (seconds(within_ms / 1e3), seconds(-within_ms / 1e3));
+        wait(&ctx, Wait { within, overdue, listens, stream: None })
+    })?;
+    host.add("nextPart", |ctx: Ctx<'js>, id: u64, goes_on: bool| {
+        let (never, stream) = (Duration::ZERO, Some(StreamAsk { id, goes_on }));
+        wait(&ctx, Wait { within: never, overdue: never, listens: Vec::new(), stream })
+    })
 }
 
 fn start(ctx: &Ctx<'_>, id: u64, operation: Operation) -> Result<()> {
@@ -34,28 +45,28 @@ fn start(ctx: &Ctx<'_>, id: u64, operation: Operation) -> Result<()> {
 }
 
 /// Returns a `HostEvent` of `host.d.ts`, or nothing when the time has come.
-fn wait<'js>(
-    ctx: Ctx<'js>,
-    within_ms: f64,
-    listens: Vec<Object<'js>>,
-) -> Result<Option<Object<'js>>> {
-    let listen =
-        |it: &Object<'js>| Ok(protocol_ask(it.get("protocol")?, it.get("keys")?, 0.0, Vec::new()));
-    let listens = listens.iter().map(listen).collect::<Result<_>>()?;
-    let (within, overdue) = (seconds(within_ms / 1e3), seconds(-within_ms / 1e3));
-    let reply = ask(&ctx, Ask::Wait(Box::new(Wait { within, overdue, listens })))?;
+fn wait<'js>(ctx: &Ctx<'js>, wait: Wait) -> Result<Option<Object<'js>>> {
+    let reply = ask(ctx, Ask::Wait(Box::new(wait)))?;
     let event = Object::new(ctx.clone())?;
     match reply {
-        Reply::Heard(place, answer) => {
-            event.set("listen", place)?;
-            event.set("value", talked(&ctx, Reply::Call(answer))?)?;
+        Reply::Heard(_) => event.set("heard", calls::answer(ctx, reply)?)?,
+        Reply::Part(part) => {
+            let object = Object::new(ctx.clone())?;
+            match part {
+                StreamPart::Head => object.set("kind", "head")?,
+                StreamPart::Event(lines) => {
+                    object.set("kind", "event")?;
+                    object.set("lines", lines)?;
+                }
+            }
+            event.set("part", object)?;
         }
         Reply::Ended(id, reply) => {
             event.set("id", id)?;
             match *reply {
                 Reply::Refused(why) => event.set("error", why)?,
-                Reply::Call(answer) => event.set("value", talked(&ctx, Reply::Call(answer))?)?,
-                reply => event.set("value", responses(&ctx, reply)?.pop())?,
+                reply @ Reply::Call(_) => event.set("value", calls::answer(ctx, reply)?)?,
+                reply => event.set("value", responses(ctx, reply)?.pop())?,
             }
         }
         _ => return Ok(None),

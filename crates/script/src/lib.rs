@@ -8,19 +8,22 @@
 mod api;
 mod ask;
 mod bundle;
+mod calls;
 mod clock;
 mod csv;
+mod data;
 mod digests;
 mod digits;
 mod events;
 mod html;
 mod jar;
 mod library;
+mod native;
 mod params;
 mod program;
 mod realm;
+mod requests;
 mod response;
-mod selector;
 mod state;
 mod subtle;
 mod swap;
@@ -30,10 +33,11 @@ mod ticker;
 
 pub use ask::{
     Ask, BodyAs, CallAnswer, CookieAsk, HttpAnswer, HttpOptions, HttpRequest, JarSlot, Operation,
-    ProtocolAsk, Reply, Timings, Wait,
+    ProtocolAsk, ProtocolEvent, Reply, StreamAsk, StreamPart, Timings, Wait,
 };
 pub use bundle::{Bundle, Module, ModuleKind};
-pub use program::{Limits, LoadError, Next, Program, Thrown, ThrownCause, Vu};
+pub use library::is_built_in;
+pub use program::{Limits, LoadError, Next, Program, Thrown, ThrownCause, Vu, Watch};
 pub use realm::RealmError;
 pub use state::{
     CallTags, Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, SharedArrays, Tags,

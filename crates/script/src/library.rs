@@ -1,42 +1,107 @@
-//! The files of the larger built-in libraries. Only scripts that import one compile it.
+//! The built-in modules and their files. A realm compiles only those that its script uses.
 
 use rquickjs::context::EvalOptions;
 use rquickjs::{Ctx, Exception, Function};
+
+/// Every module that scripts can import, and its file. Libraries of jslib have the names that the
+/// bundler gives to their URLs.
+const MODULES: &[(&str, &str)] = &[
+    ("k6", "k6/index.js"),
+    ("k6/browser", "k6/browser.js"),
+    ("k6/crypto", "k6/crypto.js"),
+    ("k6/data", "k6/data.js"),
+    ("k6/encoding", "k6/encoding.js"),
+    ("k6/execution", "k6/execution.js"),
+    ("k6/experimental/csv", "k6/experimental/csv.js"),
+    ("k6/experimental/fs", "k6/experimental/fs.js"),
+    ("k6/experimental/redis", "k6/x/redis.js"),
+    ("k6/experimental/streams", "k6/experimental/streams/index.js"),
+    ("k6/experimental/timers", "k6/timers.js"),
+    ("k6/experimental/webcrypto", "globals/crypto.js"),
+    ("k6/experimental/websockets", "k6/websockets.js"),
+    ("k6/html", "k6/html/index.js"),
+    ("k6/http", "k6/http/index.js"),
+    ("k6/metrics", "k6/metrics.js"),
+    ("k6/net/grpc", "k6/grpc/index.js"),
+    ("k6/options", "k6/options.js"),
+    ("k6/secrets", "k6/secrets.js"),
+    ("k6/timers", "k6/timers.js"),
+    ("k6/websockets", "k6/websockets.js"),
+    ("k6/ws", "k6/ws.js"),
+    ("k6/x/redis", "k6/x/redis.js"),
+    ("k6/x/sse", "k6/x/sse.js"),
+    ("k6/x/tcp", "k6/x/tcp.js"),
+    ("jslib/formdata", "jslib/formdata.js"),
+    ("jslib/http-instrumentation", "jslib/http-instrumentation.js"),
+    ("jslib/httpx", "jslib/httpx.js"),
+    ("jslib/k6-reporter", "jslib/k6-reporter.js"),
+    ("jslib/k6-summary", "jslib/k6-summary.js"),
+    ("jslib/k6-testing", "jslib/k6-testing.js"),
+    ("jslib/k6-utils", "jslib/k6-utils.js"),
+    ("jslib/k6chaijs", "jslib/k6chaijs.js"),
+    ("jslib/papaparse", "papaparse/index.js"),
+    ("jslib/totp", "jslib/totp.js"),
+    ("jslib/url", "jslib/url.js"),
+    // From which the bundler makes `hyperscale/NAME` for each protocol.
+    ("hyperscale:protocol", "protocol.js"),
+];
 
 macro_rules! files {
     ($($path:literal),* $(,)?) => { [$(($path, include_str!(concat!("js/", $path)))),*] };
 }
 
 const FILES: &[(&str, &str)] = &files![
-    "chai/amounts.js",
-    "chai/assert.js",
-    "chai/assertion.js",
-    "chai/basics.js",
-    "chai/config.js",
-    "chai/contents.js",
-    "chai/equal.js",
-    "chai/errors.js",
-    "chai/functions.js",
-    "chai/index.js",
-    "chai/inspect.js",
-    "chai/layout.js",
-    "chai/should.js",
-    "chai/util.js",
-    "chai/values.js",
-    "chai/words.js",
-    "papaparse/dialect.js",
-    "papaparse/index.js",
-    "papaparse/parse.js",
-    "papaparse/rows.js",
-    "papaparse/unparse.js",
 ];
+
+/// Whether workers have a module of this name.
+#[must_use]
+pub fn is_built_in(name: &str) -> bool {
+    file_of(name).is_some()
+}
+
+pub(crate) fn file_of(module: &str) -> Option<&'static str> {
+    MODULES.iter().find(|(name, _)| *name == module).map(|(_, file)| *file)
+}
 
 /// A CommonJS file, as a function of `module`, `require`, and `host`.
 pub(crate) fn compile<'js>(ctx: Ctx<'js>, path: String) -> rquickjs::Result<Function<'js>> {
+    // DEV{
+    if let Ok(dir) = std::env::var("HYPERSCALE_JS_DIR") {
+        let text = std::fs::read_to_string(format!("{dir}/{path}")).map_err(|e| Exception::throw_message(&ctx, &format!("{path}: {e}")))?;
+        let mut options = EvalOptions::default();
+        options.filename = Some(format!("k6-{path}"));
+        return ctx.eval_with_options(format!("(function (module, require, host) {{{text}\n}})"), options);
+    }
+    // }DEV
     let Some((_, text)) = FILES.iter().find(|(known, _)| *known == path) else {
         return Err(Exception::throw_message(&ctx, &format!("{path} is not built in")));
     };
     let mut options = EvalOptions::default();
     options.filename = Some(format!("k6:{path}"));
     ctx.eval_with_options(format!("(function (module, require, host) {{{text}\n}})"), options)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::{Path, PathBuf};
+
+    use super::*;
+
+    fn files_in(folder: &Path) -> Vec<PathBuf> {
+        let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
+    }
+
+    #[test]
+    fn all_files_are_built_in() {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/js");
+        let files = files_in(&folder);
+        let names = files.iter().map(|file| file.strip_prefix(&folder).unwrap().to_str().unwrap());
+
+        let wanted = names.chain(MODULES.iter().map(|(_, file)| *file));
+        let mut missing: Vec<_> = wanted.filter(|it| FILES.iter().all(|(name, _)| name != it)).collect();
+
+        missing.sort_unstable();
+        assert_eq!(missing, ["errors.js", "host.d.ts", "link.js"]);
+    }
 }

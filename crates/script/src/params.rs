@@ -2,8 +2,9 @@
 
 use rquickjs::{Array, Coerced, Ctx, Exception, Object, Result, Value};
 
-use crate::api::{all_bytes, seconds};
+use crate::api::seconds;
 use crate::ask::{BodyAs, HttpOptions, HttpRequest};
+use crate::data::all_bytes;
 use crate::jar;
 use crate::state::State;
 
@@ -13,46 +14,74 @@ const ENCODINGS: &[&str] = &["gzip", "deflate", "br", "zstd"];
 const MEMBERS_MAX: usize = 1_000;
 const MEMBERS_MIB_MAX: usize = 4;
 
-/// Reads a request. `more` has what does not stand in its parameters: the type that the body implies, the
-/// name of the URL, and whether it waits for no other.
+/// Why arguments could not be read.
+pub(crate) enum Unread {
+    /// The script has thrown, or has reached a limit.
+    Thrown(rquickjs::Error),
+    /// A value is not what it must be.
+    Mistake(String),
+}
+
+type Read<T> = std::result::Result<T, Unread>;
+
+impl From<rquickjs::Error> for Unread {
+    fn from(error: rquickjs::Error) -> Self {
+        Self::Thrown(error)
+    }
+}
+
+impl Unread {
+    pub(crate) fn thrown(self, ctx: &Ctx<'_>) -> rquickjs::Error {
+        match self {
+            Self::Thrown(error) => error,
+            Self::Mistake(why) => Exception::throw_type(ctx, &why),
+        }
+    }
+}
+
+/// Reads a request. `extras` is a `HostExtras` of `host.d.ts`.
 pub(crate) fn request<'js>(
     ctx: &Ctx<'js>,
     state: &State,
     (method, url): (String, String),
     body: &Value<'js>,
     params: Value<'js>,
-    more: Option<Array<'js>>,
-) -> Result<HttpRequest> {
+    extras: Option<Object<'js>>,
+) -> Read<HttpRequest> {
     if !state.runs.get() {
         let why = "making a request is not available in the init context; \
                    move it into setup() or the default function";
-        return Err(Exception::throw_message(ctx, why));
+        return Err(Exception::throw_message(ctx, why).into());
     }
-    let body = if body.is_undefined() { Vec::new() } else { all_bytes(body)? };
+    let has_body = !body.is_undefined();
+    let body = if has_body { all_bytes(body)? } else { Vec::new() };
     let params = params.into_object(); // Anything else says nothing.
-    let is_plain = params.is_none() && more.is_none() && state.expected.borrow().is_none();
-    let more = if is_plain { None } else { Some(options(ctx, state, params, more)?) };
+    let is_plain = params.is_none() && extras.is_none() && state.expected.borrow().is_none();
+    let more = if is_plain { None } else { Some(options(state, params, extras, has_body)?) };
     Ok(HttpRequest { method, url, body, more })
 }
 
 /// Most VUs never touch the memory that this needs on their stacks.
 #[inline(never)]
 fn options<'js>(
-    ctx: &Ctx<'js>,
     state: &State,
     params: Option<Object<'js>>,
-    more: Option<Array<'js>>,
-) -> Result<Box<HttpOptions>> {
+    extras: Option<Object<'js>>,
+    has_body: bool,
+) -> Read<Box<HttpOptions>> {
     let mut options = Box::<HttpOptions>::default();
     let mut of_body = None;
-    if let Some(more) = more {
-        of_body = more.get::<Option<String>>(0)?;
-        options.name = more.get(1)?;
+    if let Some(extras) = extras {
+        if let Some(mistake) = extras.get("mistake")? {
+            return Err(Unread::Mistake(mistake));
+        }
+        of_body = extras.get::<_, Option<String>>("type")?;
+        options.name = extras.get("name")?;
     }
     if let Some(params) = params {
         for pair in params.props::<String, Value<'js>>() {
             let (name, value) = pair?;
-            read(ctx, &name, &value, &mut options)?;
+            read(&name, &value, &mut options)?;
         }
     }
     if let Some(of_body) = of_body
@@ -60,61 +89,54 @@ fn options<'js>(
     {
         options.headers.push(("Content-Type".to_owned(), of_body));
     }
+    options.compression.take_if(|_| !has_body);
     if options.expected.is_none() {
         options.expected.clone_from(&state.expected.borrow());
     }
     Ok(options)
 }
 
-fn read<'js>(
-    ctx: &Ctx<'js>,
-    name: &str,
-    value: &Value<'js>,
-    options: &mut HttpOptions,
-) -> Result<()> {
+/// A value as `String()` converts it.
+fn text(value: &Value<'_>) -> Result<String> {
+    match value.as_string() {
+        Some(text) => text.to_string_lossy(),
+        None => Ok(value.get::<Coerced<String>>()?.0),
+    }
+}
+
+fn read(name: &str, value: &Value<'_>, options: &mut HttpOptions) -> Read<()> {
+    let ctx = value.ctx();
     if name == "responseCallback" && value.is_null() {
         options.expected = Some(Vec::new());
     }
     if value.is_undefined() || value.is_null() {
         return Ok(());
     }
-    let text = || Ok::<_, rquickjs::Error>(Some(value.get::<Coerced<String>>()?.0));
+    let mistake = |why: String| Err(Unread::Mistake(why));
     match name {
         "headers" => each(value, |name, value| {
             // Names that differ only in case are the same header.
             options.headers.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
-            let value = value.get::<Coerced<String>>()?.0;
-            let bytes = value.len();
-            options.headers.push((name, value));
-            Ok(bytes)
+            Ok(options.headers.push_mut((name, text(&value)?)).1.len())
         })?,
-        "tags" => each(value, |name, value| {
-            let value = value.get::<Coerced<String>>()?.0;
-            let bytes = value.len();
-            match name.as_str() {
-                "name" => options.name = Some(value),
-                _ => options.tags.push((name, value)),
-            }
-            Ok(bytes)
-        })?,
+        "tags" => {
+            options.tags = tags_of(value)?;
+            let name = options.tags.extract_if(.., |(name, _)| name == "name").last();
+            options.name = name.map(|(_, name)| name).or(options.name.take());
+        }
         "cookies" => each(value, |name, value| {
-            let (value, replaces) = match value.as_object() {
-                Some(cookie) => {
-                    (cookie.get("value")?, cookie.get::<_, Coerced<bool>>("replace")?.0)
-                }
-                None => (value.get::<Coerced<String>>()?, false),
-            };
-            let bytes = value.len();
-            options.cookies.push((name, value.0, replaces));
-            Ok(bytes)
+            let Some((value, replaces)) = cookie(&value)? else { return Ok(0) };
+            Ok(options.cookies.push_mut((name, value, replaces)).1.len())
         })?,
         "timeout" => {
             let time = match value.as_number() {
                 Some(number) => Some(number),
-                None => milliseconds(&value.get::<Coerced<String>>()?.0),
+                None => milliseconds(&text(value)?),
             };
-            let invalid = || Exception::throw_message(ctx, "invalid timeout: use 60000 or '60s'");
-            options.timeout = Some(seconds(time.ok_or_else(invalid)? / 1e3));
+            let Some(time) = time else {
+                return mistake(format!("invalid timeout {:?}: use 60000 or '60s'", text(value)?));
+            };
+            options.timeout = Some(seconds(time / 1e3));
         }
         "redirects" => {
             let most = value.get::<Coerced<f64>>()?.0.clamp(0.0, 1e6);
@@ -124,66 +146,106 @@ fn read<'js>(
         }
         "throw" => options.throws = Some(value.get::<Coerced<bool>>()?.0),
         "auth" => {
-            options.auth = text()?.filter(|auth| !auth.is_empty());
+            options.auth = Some(text(value)?).filter(|auth| !auth.is_empty());
             if options.auth.as_deref() == Some("ntlm") {
                 let why = "NTLM authentication is not supported; use 'basic' or 'digest'";
-                return Err(Exception::throw_message(ctx, why));
+                return Err(Exception::throw_message(ctx, why).into());
             }
         }
         "compression" => {
-            options.compression = text()?.filter(|encodings| !encodings.is_empty());
+            options.compression = Some(text(value)?).filter(|all| !all.trim().is_empty());
             let mut encodings = options.compression.iter().flat_map(|all| all.split(','));
             if encodings.clone().count() > ENCODINGS.len() {
-                return Err(Exception::throw_range(ctx, "too many compression algorithms"));
+                return Err(Exception::throw_range(ctx, "too many compression algorithms").into());
             }
             if let Some(unknown) = encodings.find(|one| !ENCODINGS.contains(&one.trim())) {
-                let why = format!("unknown compression {unknown:?}: use {}", ENCODINGS.join(", "));
-                return Err(Exception::throw_message(ctx, &why));
+                let known = ENCODINGS.join(", ");
+                return mistake(format!("unknown compression {unknown:?}: use {known}"));
             }
         }
         "responseType" => {
-            options.body_as = match text()?.unwrap_or_default().as_str() {
+            options.body_as = match text(value)?.as_str() {
                 "" => None,
                 "text" => Some(BodyAs::Text),
                 "binary" => Some(BodyAs::Binary),
                 "none" => Some(BodyAs::Nothing),
                 other => {
-                    let why = format!("invalid responseType {other:?}: use text, binary or none");
-                    return Err(Exception::throw_type(ctx, &why));
+                    return mistake(format!(
+                        "invalid responseType {other:?}: use text, binary or none"
+                    ));
                 }
             };
         }
         "responseCallback" => {
             let given = value.as_object().map(|callback| callback.get("ranges")).transpose()?;
-            options.expected = given.map(ranges).transpose()?;
+            let Some(given) = given.flatten() else {
+                let why = "responseCallback must be what http.expectedStatuses() returns, or null";
+                return mistake(why.to_owned());
+            };
+            options.expected = Some(ranges(given)?);
         }
         "jar" => {
-            let given = value.as_object().map(|jar| jar.get("cookies")).transpose();
+            let given = value.as_object().map(|jar| jar.get("cookies")).transpose()?;
             // The copy of a jar that setup() returned is a plain object, and k6 ignores it.
-            options.jar = jar::slot(&given?.flatten());
+            let jar = given.filter(Value::is_object).and_then(Value::into_object);
+            options.jar = jar::slot(&jar.and_then(|jar| jar.into_class().ok()));
         }
         _ => {}
     }
     Ok(())
 }
 
-/// The members of an object that have a value. `work` returns the size of what it has copied.
-pub(crate) fn each<'js>(
+/// The value of a cookie among the parameters, and whether it replaces that of the jar. A list, as from
+/// `cookiesForURL()`, stands for its values.
+fn cookie(given: &Value<'_>) -> Result<Option<(String, bool)>> {
+    let (mut value, mut replaces) = (String::new(), false);
+    match given.as_object().filter(|_| !given.is_array() && !given.is_function()) {
+        _ if given.is_null() => return Ok(None),
+        None => value = text(given)?,
+        Some(fields) => {
+            for field in fields.props::<String, Value<'_>>() {
+                let (name, field) = field?;
+                if name.eq_ignore_ascii_case("value") {
+                    value = text(&field)?;
+                } else if name.eq_ignore_ascii_case("replace") {
+                    replaces = field.get::<Coerced<bool>>()?.0;
+                }
+            }
+        }
+    }
+    Ok(Some((value, replaces)))
+}
+
+/// The tags in an object of a script. Those without a value are left out.
+pub(crate) fn tags_of(tags: &Value<'_>) -> Read<Vec<(String, String)>> {
+    let mut pairs = Vec::new();
+    each(tags, |name, value| match value {
+        _ if value.is_null() => Ok(0),
+        _ if value.is_object() || value.is_symbol() => Err(Unread::Mistake(format!(
+            "the value of the tag {name:?} must be a string, a number or a boolean"
+        ))),
+        _ => Ok(pairs.push_mut((name, text(&value)?)).1.len()),
+    })?;
+    Ok(pairs)
+}
+
+/// The members of an object that are not `undefined`. `work` returns the size of what it has copied.
+fn each<'js>(
     object: &Value<'js>,
-    mut work: impl FnMut(String, Value<'js>) -> Result<usize>,
-) -> Result<()> {
+    mut work: impl FnMut(String, Value<'js>) -> Read<usize>,
+) -> Read<()> {
     let Some(object) = object.as_object() else { return Ok(()) };
     let mut bytes = 0;
     for (count, pair) in object.props::<String, Value<'js>>().enumerate() {
         let (name, value) = pair?;
-        if !value.is_undefined() && !value.is_null() {
+        if !value.is_undefined() {
             bytes += name.len() + work(name, value)?;
         }
         if count == MEMBERS_MAX || bytes > MEMBERS_MIB_MAX << 20 {
             let why = format!(
                 "headers, cookies and tags are limited to {MEMBERS_MAX} entries and {MEMBERS_MIB_MAX} MiB"
             );
-            return Err(Exception::throw_range(object.ctx(), &why));
+            return Err(Exception::throw_range(object.ctx(), &why).into());
         }
     }
     Ok(())

@@ -13,6 +13,8 @@ use crate::ask::{Ask, Reply};
 use crate::bundle::Bundle;
 use crate::clock::now;
 use crate::digits::Digits;
+use crate::library::{self, is_built_in};
+use crate::native::{parse_json, take_out_of_memory};
 use crate::realm::{self, Job, Kept, Realm, RealmError, Step, User};
 use crate::state::{CallTags, Host, Level, SharedArrays, State, Tags};
 
@@ -49,6 +51,23 @@ struct Functions {
     call: Kept<Function<'static>>,
     pump: Kept<Function<'static>>,
     instantiate: Kept<Function<'static>>,
+    setup_data: Kept<Function<'static>>,
+    watch: Kept<Function<'static>>,
+}
+
+/// The builtins of a [`Program`] as they were before its first VU.
+pub struct Watch {
+    has_changed: Kept<Function<'static>>,
+    realm: Realm,
+}
+
+impl Watch {
+    /// Whether a VU has changed one of them. No VU may be within a call.
+    #[must_use]
+    pub fn has_changed(&self) -> bool {
+        // If the comparison itself fails, they were changed.
+        self.realm.with(|ctx| self.has_changed.get(ctx).and_then(|it| it.call(())).unwrap_or(true))
+    }
 }
 
 /// Why a script cannot be run at all.
@@ -123,6 +142,22 @@ impl Program {
         Ok(Self { functions: Rc::new(made?), realm, limits, shared, zero: now() })
     }
 
+    /// Begins to watch what its VUs share. It must have none yet.
+    ///
+    /// # Errors
+    ///
+    /// If a built-in module cannot be loaded.
+    pub fn watch(&self, bundle: &Bundle) -> Result<Watch, LoadError> {
+        let imports = bundle.modules.values().flat_map(|module| module.imports.values());
+        let names: Vec<&str> = imports.map(String::as_str).filter(|it| is_built_in(it)).collect();
+        let has_changed = self.realm.with(|ctx| {
+            let made = self.functions.watch.get(ctx).and_then(|watch| watch.call((names,)));
+            let made = made.catch(ctx).map_err(|error| LoadError::Script(thrown(error).to_string()));
+            made.map(|function| self.realm.keep(function))
+        });
+        Ok(Watch { has_changed: has_changed?, realm: self.realm.clone() })
+    }
+
     /// A new VU, whose script has not begun.
     ///
     /// # Errors
@@ -152,14 +187,12 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
     };
     let errors = function(include_str!("js/errors.js"), "k6:errors")?;
     errors.call::<_, ()>((Function::new(ctx.clone(), place)?,))?;
-    let jslib = function(include_str!("js/jslib.js"), "k6:jslib")?;
-    let k6 = function(include_str!("js/k6.js"), "k6:k6")?;
-    let html = function(include_str!("js/html.js"), "k6:html")?;
-    let talk = function(include_str!("js/talk.js"), "k6:talk")?;
-    let subtle = function(include_str!("js/subtle.js"), "k6:subtle")?;
-    let host = api::host(ctx)?;
-    host.set("library", Function::new(ctx.clone(), crate::library::compile)?)?;
-    let k6: Object<'js> = k6.call((host, jslib, html, talk, subtle))?;
+    let files = Object::new(ctx.clone())?;
+    let nothing = Value::new_undefined(ctx.clone());
+    let given = (files.clone(), nothing, api::host(ctx)?);
+    library::compile(ctx.clone(), "files.js".to_owned())?.call::<_, ()>(given)?;
+    let load: Function<'js> = files.get::<_, Object<'js>>("exports")?.get("load")?;
+    let k6: Object<'js> = load.call(("realm.js",))?;
     let modules = Object::new(ctx.clone())?;
     for (name, module) in &bundle.modules {
         let (made, imports) = (Object::new(ctx.clone())?, Object::new(ctx.clone())?);
@@ -176,13 +209,26 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
     let open = Function::new(ctx.clone(), api::open)?;
     let settle = Function::new(ctx.clone(), settle)?;
     let (entry, pump) = (bundle.entry.as_str(), k6.get::<_, Function<'js>>("pump")?);
-    let instantiate: Function<'js> =
-        link.call((modules, entry, builtin, open, settle, pump.clone()))?;
+    let outside = Object::new(ctx.clone())?;
+    outside.set("builtin", builtin)?;
+    outside.set("open", open)?;
+    outside.set("settle", settle)?;
+    outside.set("pump", pump.clone())?;
+    outside.set("missing", Function::new(ctx.clone(), api::missing)?)?;
+    let folder = bundle.folder.clone().unwrap_or_else(|| "file:///".to_owned());
+    let locate = move |module: String, relative: String| {
+        let module = url::Url::parse(&folder).and_then(|folder| folder.join(&module));
+        module.and_then(|module| module.join(&relative)).map_or(relative, String::from)
+    };
+    outside.set("locate", Function::new(ctx.clone(), locate)?)?;
+    let instantiate: Function<'js> = link.call((modules, entry, outside))?;
     Ok(Functions {
         enter: realm.keep(k6.get("enter")?),
         call: realm.keep(k6.get("call")?),
         pump: realm.keep(pump),
         instantiate: realm.keep(instantiate),
+        setup_data: realm.keep(k6.get("setupData")?),
+        watch: realm.keep(k6.get("watch")?),
     })
 }
 
@@ -232,7 +278,7 @@ fn import_of(name: &str) -> Option<String> {
 
 /// What is known of an exception.
 fn thrown(error: CaughtError<'_>) -> Thrown {
-    let mut cause = ThrownCause::Exception;
+    let (mut cause, was_full) = (ThrownCause::Exception, take_out_of_memory());
     let (message, stack) = match &error {
         CaughtError::Exception(exception) => {
             // A script may give its error a name that is no text; the message still counts.
@@ -254,9 +300,9 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
             (message, calls.map(str::to_owned).collect())
         }
         // Without memory there is none for an exception either.
-        CaughtError::Value(value) if value.is_null() => {
+        CaughtError::Value(value) if value.is_null() && was_full => {
             cause = ThrownCause::Memory;
-            ("null was thrown, or the VU is out of memory".to_owned(), Vec::new())
+            ("InternalError: out of memory".to_owned(), Vec::new())
         }
         CaughtError::Value(value) => {
             let text = value.get::<rquickjs::Coerced<String>>().map(|text| text.0);
@@ -392,7 +438,7 @@ impl Vu {
                 _ => String::new(),
             };
             state.group.borrow_mut().clone_from(&group);
-            let called: Function<'_> = exports(ctx, &state)?.get(function)?;
+            let called: Function<'_> = exports(ctx, &state)?.get(function.as_str())?;
             let argument = match argument {
                 Some(_) if let Some(value) = digits.as_ref().and_then(|it| it.argument(ctx)) => {
                     value?
@@ -410,6 +456,7 @@ impl Vu {
             }
             match &digits {
                 Some(digits) => digits.result(ctx, result),
+                None if function == "setup" => functions.setup_data.get(ctx)?.call((result,)),
                 None => ctx.json_stringify(result)?.map(|text| text.to_string()).transpose(),
             }
         })
@@ -497,7 +544,7 @@ fn parsed<'js>(
     {
         return value.get(ctx)?.get("value");
     }
-    let (holder, value) = (Object::new(ctx.clone())?, ctx.json_parse(&*json)?);
+    let (holder, value) = (Object::new(ctx.clone())?, parse_json(ctx, &json)?);
     holder.set("value", value.clone())?;
     *state.argument.borrow_mut() = Some((json, functions.enter.beside(holder)));
     Ok(value)

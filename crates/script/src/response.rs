@@ -1,13 +1,17 @@
 //! k6's response: its fields become values of the script only when the script reads them.
 
+use std::cell::OnceCell;
+
 use rquickjs::class::{JsClass, Readable};
-use rquickjs::function::{Constructor, This};
-use rquickjs::object::Accessor;
+use rquickjs::function::Constructor;
 use rquickjs::prelude::Opt;
 use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Value};
 
+use crate::api::Maker;
 use crate::ask::{BodyAs, HttpAnswer, HttpRequest, Timings};
-use crate::realm::Host;
+use crate::data::lossy;
+use crate::native::{copy_model, parse_json};
+use crate::realm::{Host, state};
 use crate::state::Held;
 
 pub(crate) const USER_AGENT: &str = concat!("hyperscale/", env!("CARGO_PKG_VERSION"));
@@ -15,13 +19,17 @@ pub(crate) const USER_AGENT: &str = concat!("hyperscale/", env!("CARGO_PKG_VERSI
 const PATH_STEPS_MAX: usize = 64;
 const PATH_COPIES_MAX: usize = 256;
 
+/// What k6 shows as the expiry of a cookie that has none.
+const NO_EXPIRY: f64 = -6_795_364_578_871.0;
+
 /// A response with its request.
-pub(crate) struct Response {
-    pub(crate) answer: Box<HttpAnswer>,
-    pub(crate) _held: Held,
+struct Response {
+    answer: Box<HttpAnswer>,
+    is_json: OnceCell<bool>,
+    _held: Held,
 }
 
-type Me<'js> = This<Class<'js, Host<Response>>>;
+type Me<'js> = Class<'js, Host<Response>>;
 
 impl<'js> JsClass<'js> for Host<Response> {
     const NAME: &'static str = "Response";
@@ -30,66 +38,62 @@ impl<'js> JsClass<'js> for Host<Response> {
     fn constructor(_: &Ctx<'js>) -> Result<Option<Constructor<'js>>> {
         Ok(None)
     }
+}
 
-    fn prototype(ctx: &Ctx<'js>) -> Result<Option<Object<'js>>> {
-        let object = Object::new(ctx.clone())?;
-        macro_rules! fields {
-            ($($name:literal $get:expr;)*) => {{
-                $({
-                    let get = $get;
-                    let read = move |ctx: Ctx<'js>, me: Me<'js>| get(&ctx, &me.borrow().0);
-                    object.prop($name, Accessor::from(read).enumerable().configurable())?;
-                })*
-                &[$($name),*] as &[&str]
-            }};
-        }
-        let names = fields! {
-            "status" |_: &Ctx<'js>, me: &Response| Ok::<_, rquickjs::Error>(me.answer.status);
-            "status_text" |_: &Ctx<'js>, me: &Response| Ok::<_, rquickjs::Error>(status_text(&me.answer));
-            "url" |_: &Ctx<'js>, me: &Response| Ok::<_, rquickjs::Error>(me.answer.url.clone());
-            "proto" |_: &Ctx<'js>, me: &Response| Ok::<_, rquickjs::Error>(proto(&me.answer.head));
-            "headers" |ctx: &Ctx<'js>, me: &Response| headers(ctx, &me.answer.head);
-            "cookies" |ctx: &Ctx<'js>, me: &Response| cookies(ctx, &me.answer.head);
-            "body" body;
-            "error" |_: &Ctx<'js>, me: &Response| Ok::<_, rquickjs::Error>(me.answer.error.clone());
-            "error_code" |_: &Ctx<'js>, me: &Response| Ok::<_, rquickjs::Error>(me.answer.error_code);
-            "remote_ip" |_: &Ctx<'js>, me: &Response| {
-                let remote = me.answer.remote.map(|remote| remote.ip().to_string());
-                Ok::<_, rquickjs::Error>(remote.unwrap_or_default())
-            };
-            "remote_port" |_: &Ctx<'js>, me: &Response| {
-                Ok::<_, rquickjs::Error>(me.answer.remote.map_or(0, |remote| remote.port()))
-            };
-            "tls_version" |_: &Ctx<'js>, me: &Response| {
-                let version = me.answer.tls.map_or("", |(version, _)| version);
-                Ok::<_, rquickjs::Error>(version.replace("TLSv1_", "tls1."))
-            };
-            "tls_cipher_suite" |_: &Ctx<'js>, me: &Response| {
-                let suite = me.answer.tls.map_or("", |(_, suite)| suite);
-                Ok::<_, rquickjs::Error>(suite.replace("TLS13_", "TLS_"))
-            };
-            "ocsp" |ctx: &Ctx<'js>, me: &Response| {
-                let ocsp = Object::new(ctx.clone())?;
-                ocsp.set("status", if me.answer.tls.is_some() { "unknown" } else { "" })?;
-                Ok::<_, rquickjs::Error>(ocsp)
-            };
-            "request" request;
-        };
-        let names: Vec<&str> = [names, &["timings"]].concat();
-        object.set("json", Function::new(ctx.clone(), json)?)?;
-        let to_json = move |ctx: Ctx<'js>, me: Me<'js>| {
-            let all = Object::new(ctx)?;
-            let me = me.0.into_value().into_object();
-            for name in &names {
-                if let Some(me) = &me {
-                    all.set(*name, me.get::<_, Value<'js>>(*name)?)?;
-                }
-            }
-            Ok::<_, rquickjs::Error>(all)
-        };
-        object.set("toJSON", Function::new(ctx.clone(), to_json)?)?;
-        Ok(Some(object))
+pub(crate) fn create<'js>(ctx: &Ctx<'js>, answer: Box<HttpAnswer>) -> Result<Value<'js>> {
+    let (status, _held) = (answer.status, state(ctx)?.hold(ctx, answer.bytes())?);
+    let response = Response { answer, is_json: OnceCell::new(), _held };
+    let response = Class::instance(ctx.clone(), Host(response))?;
+    copy_model(&response, status)?;
+    Ok(response.into_value())
+}
+
+/// The functions from which `js/k6/http/response.js` makes the members of responses.
+pub(crate) fn add<'js>(host: &Maker<'_, 'js>) -> Result<()> {
+    host.add("headers", |ctx: Ctx<'js>, fields: Vec<rquickjs::convert::List<(String, String)>>| {
+        joined(&ctx, fields.into_iter().map(|field| (canonical(&field.0.0), field.0.1)))
+    })?;
+    let response = host.within("response")?;
+    response.set("prototype", Class::<Host<Response>>::prototype(host.ctx)?)?;
+    response.add("json", json)?;
+    response.add("timings", timings)?;
+    let fields = response.within("fields")?;
+    macro_rules! fields {
+        ($($name:literal |$ctx:ident, $answer:ident| $value:expr;)*) => {$(
+            fields.add($name, |$ctx: Ctx<'js>, me: Me<'js>| {
+                let $answer: &HttpAnswer = &me.borrow().0.answer;
+                $value
+            })?;
+        )*};
     }
+    fields! {
+        "status_text" |_ctx, answer| status_text(answer);
+        "url" |_ctx, answer| answer.url.clone();
+        "proto" |_ctx, answer| proto(&answer.head);
+        "headers" |ctx, answer| joined(&ctx, lines(&answer.head).filter(is_shown));
+        "cookies" |ctx, answer| cookies(&ctx, &answer.head);
+        "body" |ctx, answer| body(&ctx, answer);
+        "error" |_ctx, answer| answer.error.clone();
+        "error_code" |_ctx, answer| answer.error_code;
+        "remote_ip" |_ctx, answer| answer.remote.map(|it| it.ip().to_string()).unwrap_or_default();
+        "remote_port" |_ctx, answer| answer.remote.map_or(0, |remote| remote.port());
+        "tls_version" |_ctx, answer| answer.tls.map_or("", |tls| tls.0).replace("TLSv1_", "tls1.");
+        "tls_cipher_suite" |_ctx, answer| answer.tls.map_or("", |tls| tls.1).replace("TLS13_", "TLS_");
+        "ocsp" |ctx, answer| ocsp(ctx, answer);
+        "request" |ctx, answer| request(&ctx, answer);
+    }
+    Ok(())
+}
+
+/// Stapled answers are not read.
+fn ocsp<'js>(ctx: Ctx<'js>, answer: &HttpAnswer) -> Result<Object<'js>> {
+    let ocsp = Object::new(ctx)?;
+    for name in ["produced_at", "this_update", "next_update", "revoked_at"] {
+        ocsp.set(name, 0)?;
+    }
+    ocsp.set("revocation_reason", "")?;
+    ocsp.set("status", if answer.tls.is_some() { "unknown" } else { "" })?;
+    Ok(ocsp)
 }
 
 /// The first line without its version.
@@ -160,10 +164,18 @@ fn canonical(name: &str) -> String {
     name.chars().map(letter).collect()
 }
 
+/// Go takes the header for chunks away when it joins them.
+fn is_shown((name, _): &(String, String)) -> bool {
+    name != "Transfer-Encoding"
+}
+
 /// Several values of one name are joined.
-fn headers<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
+fn joined<'js>(
+    ctx: &Ctx<'js>,
+    fields: impl Iterator<Item = (String, String)>,
+) -> Result<Object<'js>> {
     let mut all: Vec<(String, String)> = Vec::new();
-    for (name, value) in lines(head) {
+    for (name, value) in fields {
         match all.iter_mut().find(|(known, _)| *known == name) {
             Some((_, joined)) => *joined = format!("{joined}, {value}"),
             None => all.push((name, value)),
@@ -183,8 +195,7 @@ fn cookies<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
         let Some((name, value)) = parts.next().and_then(|pair| pair.split_once('=')) else {
             continue;
         };
-        let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
-        let value = quoted.unwrap_or(value);
+        let value = unquoted(value);
         let cookie = Object::new(ctx.clone())?;
         for (key, value) in [("name", name), ("value", value), ("domain", ""), ("path", "")] {
             cookie.set(key, value)?;
@@ -192,7 +203,7 @@ fn cookies<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
         cookie.set("http_only", false)?;
         cookie.set("secure", false)?;
         cookie.set("max_age", 0)?;
-        cookie.set("expires", 0)?;
+        cookie.set("expires", NO_EXPIRY)?;
         for part in parts {
             let (key, value) = part.split_once('=').unwrap_or((part, ""));
             match key.to_ascii_lowercase().as_str() {
@@ -213,15 +224,23 @@ fn cookies<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
                 _ => {}
             }
         }
-        let known: Option<rquickjs::Array<'js>> = all.get(name)?;
-        let list = match known {
-            Some(list) => list,
-            None => rquickjs::Array::new(ctx.clone())?,
-        };
-        list.set(list.len(), cookie)?;
-        all.set(name, list)?;
+        append(&all, name, cookie)?;
     }
     Ok(all)
+}
+
+fn unquoted(value: &str) -> &str {
+    value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value)
+}
+
+/// Adds a cookie to the list of its name.
+fn append<'js>(all: &Object<'js>, name: &str, cookie: Object<'js>) -> Result<()> {
+    let list = match all.get::<_, Value<'js>>(name)?.into_array() {
+        Some(list) => list,
+        None => rquickjs::Array::new(all.ctx().clone())?,
+    };
+    list.set(list.len(), cookie)?;
+    all.set(name, list)
 }
 
 fn whole_body<'a>(ctx: &Ctx<'_>, answer: &'a HttpAnswer) -> Result<&'a [u8]> {
@@ -232,60 +251,64 @@ fn whole_body<'a>(ctx: &Ctx<'_>, answer: &'a HttpAnswer) -> Result<&'a [u8]> {
     Ok(&answer.body)
 }
 
-fn body<'js>(ctx: &Ctx<'js>, me: &Response) -> Result<Value<'js>> {
-    let answer = &me.answer;
+fn has_body(answer: &HttpAnswer) -> bool {
+    !matches!(answer.status, 0 | 204 | 304) && answer.body_as != BodyAs::Nothing
+}
+
+fn body<'js>(ctx: &Ctx<'js>, answer: &HttpAnswer) -> Result<Value<'js>> {
+    if !has_body(answer) {
+        return Ok(Value::new_null(ctx.clone()));
+    }
+    let body = whole_body(ctx, answer)?;
     match answer.body_as {
-        _ if matches!(answer.status, 0 | 204 | 304) => Ok(Value::new_null(ctx.clone())),
-        BodyAs::Nothing => Ok(Value::new_null(ctx.clone())),
-        BodyAs::Binary => {
-            Ok(ArrayBuffer::new_copy(ctx.clone(), whole_body(ctx, answer)?)?.into_value())
-        }
-        BodyAs::Text => {
-            let text = String::from_utf8_lossy(whole_body(ctx, answer)?);
-            Ok(rquickjs::String::from_str(ctx.clone(), &text)?.into_value())
-        }
+        BodyAs::Binary => Ok(ArrayBuffer::new_copy(ctx.clone(), body)?.into_value()),
+        _ => Ok(rquickjs::String::from_str(ctx.clone(), &lossy(body))?.into_value()),
     }
 }
 
-/// Passes the timings to a function of `k6.js`: an object literal is much cheaper than setting eight
+/// Passes the timings to a function of the script: an object literal is much cheaper than setting eight
 /// properties by name from here.
-pub(crate) fn timings<'js>(
-    me: Class<'js, Host<Response>>,
-    make: Function<'js>,
-) -> Result<Value<'js>> {
+fn timings<'js>(me: Me<'js>, make: Function<'js>) -> Result<Value<'js>> {
     let timings = me.borrow().0.answer.timings;
     let Timings { blocked, connecting, tls, sending, waiting, receiving } = timings;
     let all = [timings.duration(), blocked, connecting, tls, sending, waiting, receiving];
     make.call(<(_, _, _, _, _, _, _)>::from(all.map(|time| time.as_secs_f64() * 1e3)))
 }
 
-fn request<'js>(ctx: &Ctx<'js>, me: &Response) -> Result<Object<'js>> {
-    let HttpRequest { method, url, body, more } = &me.answer.request;
+fn request<'js>(ctx: &Ctx<'js>, answer: &HttpAnswer) -> Result<Value<'js>> {
+    let HttpRequest { method, url, body, more } = &answer.request;
+    if method.is_empty() {
+        return Ok(Value::new_null(ctx.clone())); // Its arguments could not be read.
+    }
     let (object, headers) = (Object::new(ctx.clone())?, Object::new(ctx.clone())?);
+    let options = serde_json::from_str::<serde_json::Value>(&state(ctx)?.host.options());
+    let agent = options.as_ref().ok().and_then(|options| options["userAgent"].as_str());
+    headers.set("User-Agent", vec![agent.unwrap_or(USER_AGENT)])?;
     for (name, value) in more.iter().flat_map(|more| &more.headers) {
         headers.set(canonical(name), vec![value.clone()])?;
     }
-    if !headers.contains_key("User-Agent")? {
-        headers.set("User-Agent", vec![USER_AGENT])?;
+    if let Some(encodings) = more.as_ref().and_then(|more| more.compression.as_deref()) {
+        headers.set("Content-Encoding", vec![encodings])?;
     }
-    let cookies = Object::new(ctx.clone())?;
-    if !me.answer.sent_cookies.is_empty() {
-        headers.set("Cookie", vec![me.answer.sent_cookies.clone()])?;
-        let pairs = me.answer.sent_cookies.split("; ").filter_map(|pair| pair.split_once('='));
-        for (name, value) in pairs {
-            let cookie = Object::new(ctx.clone())?;
-            cookie.set("name", name)?;
-            cookie.set("value", value)?;
-            cookie.set("replace", false)?;
-            cookies.set(name, vec![cookie])?;
-        }
+    let given = headers.get::<_, Option<Vec<String>>>("Cookie")?.into_iter().flatten();
+    let sent = given.chain([answer.sent_cookies.clone()]).filter(|part| !part.is_empty());
+    let (sent, cookies) = (sent.collect::<Vec<_>>().join("; "), Object::new(ctx.clone())?);
+    if !sent.is_empty() {
+        headers.set("Cookie", vec![sent.as_str()])?;
+    }
+    for (name, value) in sent.split(';').filter_map(|pair| pair.trim().split_once('=')) {
+        let cookie = Object::new(ctx.clone())?;
+        cookie.set("name", name)?;
+        cookie.set("value", unquoted(value))?;
+        cookie.set("replace", false)?;
+        append(&cookies, name, cookie)?;
     }
     object.set("method", method.as_str())?;
     object.set("url", url.as_str())?;
     object.set("headers", headers)?;
-    object.set("body", String::from_utf8_lossy(body).into_owned())?;
+    object.set("body", &*lossy(body))?;
     object.set("cookies", cookies)?;
-    Ok(object)
+    Ok(object.into_value())
 }
 
 /// What a path finds in JSON, as JSON. The library knows all of k6's modifiers but two.
@@ -327,27 +350,27 @@ fn is_simple(path: &str) -> bool {
 }
 
 /// The whole body as a value, or what a path finds in it.
-fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<Option<String>>) -> Result<Value<'js>> {
-    let me = me.borrow();
-    let answer = &me.0.answer;
-    let text = String::from_utf8_lossy(whole_body(&ctx, answer)?);
-    let Some(path) = path.0.flatten().filter(|path| !path.is_empty()) else {
-        if answer.body.is_empty() {
-            let why = "the body is null so we can't transform it to JSON - this likely was because \
-                       of a request error getting the response";
-            return Err(Exception::throw_message(&ctx, why));
-        }
-        return ctx.json_parse(text.into_owned());
-    };
+fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>> {
+    let Response { answer, is_json, .. } = &me.borrow().0;
+    if !has_body(answer) {
+        let why = "the body is null so we can't transform it to JSON - this likely was because \
+                   of a request error getting the response";
+        return Err(Exception::throw_message(&ctx, why));
+    }
+    let text = lossy(whole_body(&ctx, answer)?);
+    let Some(path) = path.0.filter(|path| !path.is_empty()) else { return parse_json(&ctx, &text) };
     if !is_simple(&path) {
         let why = "the path is too complex; call json() without a path instead";
         return Err(Exception::throw_range(&ctx, why));
     }
-    let Some(json) = look_up(&text, &path) else { return Ok(Value::new_undefined(ctx)) };
-    // What is found in text that is no JSON may be none either.
-    let parsed = ctx.json_parse(json);
-    parsed.or_else(|_error| {
-        drop(ctx.catch());
-        Ok(Value::new_undefined(ctx))
-    })
+    // A part of a body that was cut off must not pass for a value.
+    let is_json = || *is_json.get_or_init(|| serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok());
+    match look_up(&text, &path).filter(|_| is_json()) {
+        // A modifier can make text that is no JSON.
+        Some(json) => parse_json(&ctx, &json).or_else(|_error| {
+            drop(ctx.catch());
+            Ok(Value::new_undefined(ctx))
+        }),
+        None => Ok(Value::new_undefined(ctx)),
+    }
 }

@@ -42,6 +42,8 @@ pub trait Host {
     ///
     /// If there is none.
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, String>;
+    /// A module has required another one by a computed name, which the bundle lacks.
+    fn lacks_module(&self, _module: &str, _wanted: &str) {}
     /// The value of a secret.
     fn secret(&self, name: &str) -> Option<String>;
     /// The options of the test, as JSON.
@@ -52,7 +54,7 @@ pub trait Host {
     fn fail(&self, why: &str);
 }
 
-/// Kind of a metric, in the order in which `k6.js` numbers them.
+/// Kind of a metric, in the order in which `js/host.d.ts` numbers them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A sum.
@@ -277,6 +279,11 @@ impl State {
         }
         self.held.set(total);
         Ok(Held { bytes, total: Rc::clone(&self.held) })
+    }
+
+    /// False in `setup()` and `teardown()`.
+    pub(crate) fn is_in_scenario(&self) -> bool {
+        self.host.place().vu > 0
     }
 
     /// Time that only goes forward.

@@ -21,8 +21,6 @@ interface HostCall {
   /** For each key that names files. */
   files?: Record<string, HostFile[]>;
   jar?: HostJar;
-  /** For `start()`: a connection of the VU that the step takes with it. */
-  takes?: number;
 }
 
 type HostEventKind = 'text' | 'binary' | 'ping' | 'pong' | 'end';
@@ -102,8 +100,6 @@ declare const host: {
     readonly fields: Record<string, (response: object) => unknown>;
     json(response: object, path?: string): unknown;
     timings(response: object, make: (...times: number[]) => unknown): unknown;
-    /** Gives every later response the own properties of this object. */
-    adopt(model: object): void;
   };
   fetch(...request: HostRequest): object;
   batch(requests: HostRequest[]): object[];
@@ -119,7 +115,8 @@ declare const host: {
   call(step: HostCall): HostAnswer;
 
   // The event loop
-  startFetch(id: number, request: HostRequest): void;
+  /** Returns a response at once if the request cannot be sent. */
+  startFetch(id: number, request: HostRequest): object | undefined;
   /** Starts a request whose response is read with `nextPart()`. */
   startStream(id: number, request: HostRequest): void;
   start(id: number, step: HostCall): void;

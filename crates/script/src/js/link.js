@@ -1,5 +1,5 @@
 // Makes the modules of a script for one VU after the other. They are compiled once a realm.
-(function (modules, entry, builtin, open, settle, pump) {
+(function (modules, entry, { builtin, open, settle, pump, missing, locate }) {
   'use strict';
   // What compiled TypeScript decorators call.
   globalThis.babelHelpers = {
@@ -29,7 +29,10 @@
     if (!module) return (loaded[name] = builtin(name));
     const { kind, run, imports } = module;
     if (kind === 'json') return (loaded[name] = { default: run() });
-    const from = (text) => load(imports[text] || text, loaded, cjs);
+    const from = (text) => {
+      if (!Object.hasOwn(imports, text)) missing(name, String(text));
+      return load(imports[text] || text, loaded, cjs);
+    };
     const require = (text) => {
       const found = from(text);
       const name = imports[text] || text;
@@ -45,8 +48,7 @@
     }
     // What bundlers add to a module of CommonJS looks for the mark.
     const exports = (loaded[name] = Object.defineProperty({}, '__esModule', { value: true }));
-    const url = 'file:///' + name;
-    const meta = { url, resolve: (text) => imports[text] || text };
+    const meta = { get url() { return locate(name, ''); }, resolve: (text) => locate(name, String(text)) };
     const done = bound(from, exports, others(exports), meta, async (text) => from(text));
     if (kind === 'async') settle(done, pump);
     return exports;

@@ -50,20 +50,20 @@ function clearTimer(id) {
 }
 
 /**
- * Registers an operation that `start` begins under an ID.
- * @param {(id: number) => void} start
+ * Registers an operation that `start` begins under an ID. If that returns something, it has ended at once.
+ * @param {(id: number) => unknown} start
  * @param {Operation} operation
  */
 function begin(start, operation) {
   const id = nextId();
-  start(id);
-  own().operations.set(id, operation);
-  return id;
+  const result = start(id);
+  if (result === undefined) own().operations.set(id, operation);
+  else operation.resolve(result);
 }
 
 /**
  * The promise of an operation.
- * @param {(id: number) => void} start
+ * @param {(id: number) => unknown} start
  * @returns {Promise<any>}
  */
 const promised = (start) => new Promise((resolve, reject) => begin(start, { resolve, reject }));

@@ -49,4 +49,7 @@ function watch(names) {
   return require('./builtins.js').watch([globalThis, ...modules, ...iterators.map(Object.getPrototypeOf)]);
 }
 
-module.exports = { builtin, enter, call, pump, watch };
+/** @param {unknown} result */
+const setupData = (result) => load('setup-data.js').asJson(result);
+
+module.exports = { builtin, enter, call, pump, watch, setupData };

@@ -163,7 +163,7 @@ class WebSocket {
     const connection = this.#connection;
     forget(connection.id);
     connection.count('ws_msgs_sent'); // As in k6.
-    const step = { ...connection.closing(closing.code, closing.reason), takes: connection.id };
+    const step = connection.closing(closing.code, closing.reason);
     begin((id) => host.start(id, step), { resolve: () => this.#end(closing), reject: rethrow });
   }
 

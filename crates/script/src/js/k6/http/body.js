@@ -34,7 +34,7 @@ function printedNumber(number) {
   if (Object.is(number, -0)) return '-0';
   if (Number.isSafeInteger(number)) return String(number);
   const [digits, exponent] = number.toExponential().split('e');
-  if (Number(exponent) >= -4 && Number(exponent) < 21) return String(number);
+  if (Number(exponent) >= -4 && Number(exponent) < 6) return String(number);
   return `${digits}e${exponent[0]}${exponent.slice(1).padStart(2, '0')}`;
 }
 

@@ -80,6 +80,7 @@ for (const name of Object.keys(methods).sort()) {
   });
 }
 
-host.response.adopt(model);
+// `build/model.c` looks for it here.
+if (!(Symbol.species in prototype)) Object.defineProperty(prototype, Symbol.species, { value: model });
 
 module.exports = { layouts };

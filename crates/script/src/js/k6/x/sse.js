@@ -82,4 +82,5 @@ function open(url, given, work) {
   }
 }
 
-module.exports = { open };
+// Metrics are declared in the init context, so that thresholds can name them.
+module.exports = () => (host.metric('sse_event', 0, false), { open });

@@ -197,7 +197,7 @@ function blocking({ id }, keys) {
 /** @type {(connection: Connection, data: HostBytes) => void} */
 const send = (connection, data) => void blocking(connection, { base64: host.b64encode(data, 'std') });
 
-module.exports = {
+const members = {
   Socket,
   /** @param {unknown} address */
   connect(address) {
@@ -217,4 +217,11 @@ module.exports = {
   },
   /** @param {Connection} connection */
   close: (connection) => void blocking(connection, { close: true }),
+};
+
+// Metrics are declared in the init context, so that thresholds can name them.
+module.exports = () => {
+  for (const name of ['sockets', 'reads', 'writes', 'errors', 'timeouts']) host.metric(`tcp_${name}`, 0, false);
+  for (const name of ['connecting', 'duration']) host.metric(`tcp_socket_${name}`, 3, true);
+  return members;
 };

@@ -1,0 +1,266 @@
+//! What selectors of k6 have beyond CSS, and their translation for the crate `selectors`.
+
+use std::fmt::{self, Write as _};
+use std::sync::LazyLock;
+
+use cssparser::{CowRcStr, ParseError, ToCss};
+use html5ever::LocalName;
+use precomputed_hash::PrecomputedHash;
+use regex::{Captures, Regex};
+use selectors::parser::{self, ParseRelative, SelectorParseErrorKind};
+use selectors::{SelectorImpl, SelectorList};
+
+/// Longer selectors are refused.
+pub(super) const SELECTOR_BYTES_MAX: usize = 4 << 10;
+/// Parentheses and combinators of a selector. Each takes room on the stack.
+const NESTING_MAX: usize = 8;
+const PARTS_MAX: usize = 64;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct K6;
+
+impl SelectorImpl for K6 {
+    type ExtraMatchingData<'a> = ();
+    type AttrValue = Word;
+    type Identifier = Word;
+    type LocalName = Word;
+    type NamespaceUrl = Word;
+    type NamespacePrefix = Word;
+    type BorrowedNamespaceUrl = Word;
+    type BorrowedLocalName = Word;
+    type NonTSPseudoClass = Pseudo;
+    type PseudoElement = NoElement;
+}
+
+/// A name or a value.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Word(LocalName);
+
+impl From<&str> for Word {
+    fn from(text: &str) -> Self {
+        Self(text.into())
+    }
+}
+
+impl AsRef<str> for Word {
+    fn as_ref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl ToCss for Word {
+    fn to_css<W: fmt::Write>(&self, out: &mut W) -> fmt::Result {
+        out.write_str(&self.0)
+    }
+}
+
+impl PrecomputedHash for Word {
+    fn precomputed_hash(&self) -> u32 {
+        self.0.precomputed_hash()
+    }
+}
+
+/// The pseudo-classes that do not follow from the structure of a document.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Pseudo {
+    /// States that only a browser has.
+    Never,
+    Input,
+    Link,
+    Checked,
+    Selected,
+    Enabled,
+    Disabled,
+    Lang(String),
+    /// In lower case.
+    Contains { text: String, is_own: bool },
+    Matches { pattern: Pattern, is_own: bool },
+    /// `[name#=pattern]`.
+    Attribute(String, Pattern),
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Pattern(pub(super) Regex);
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_str() == other.0.as_str()
+    }
+}
+
+impl Eq for Pattern {}
+
+impl parser::NonTSPseudoClass for Pseudo {
+    fn is_active_or_hover(&self) -> bool {
+        false
+    }
+
+    fn is_user_action_state(&self) -> bool {
+        false
+    }
+}
+
+impl ToCss for Pseudo {
+    fn to_css<W: fmt::Write>(&self, out: &mut W) -> fmt::Result {
+        write!(out, ":{self:?}")
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum NoElement {}
+
+impl parser::PseudoElement for NoElement {}
+
+impl ToCss for NoElement {
+    fn to_css<W: fmt::Write>(&self, _: &mut W) -> fmt::Result {
+        match *self {}
+    }
+}
+
+/// The pseudo-classes with patterns that [`as_css`] took out; `:pattern(N)` stands for one.
+struct Patterns(Vec<Pseudo>);
+
+type Refusal = ParseError<SelectorParseErrorKind>;
+
+fn unknown() -> Refusal {
+    ParseError::custom(SelectorParseErrorKind::InvalidState)
+}
+
+impl<'i> parser::Parser<'i> for Patterns {
+    type Impl = K6;
+    type Error = SelectorParseErrorKind;
+
+    fn parse_is_and_where(&self) -> bool {
+        true
+    }
+
+    fn parse_has(&self) -> bool {
+        true
+    }
+
+    fn allow_forgiving_selectors(&self) -> bool {
+        false
+    }
+
+    fn parse_non_ts_pseudo_class(&self, name: CowRcStr<'i>) -> Result<Pseudo, Refusal> {
+        Ok(match name.to_ascii_lowercase().as_str() {
+            "visited" | "hover" | "active" | "focus" | "target" => Pseudo::Never,
+            "input" => Pseudo::Input,
+            "link" => Pseudo::Link,
+            "checked" => Pseudo::Checked,
+            "selected" => Pseudo::Selected,
+            "enabled" => Pseudo::Enabled,
+            "disabled" => Pseudo::Disabled,
+            _ => return Err(unknown()),
+        })
+    }
+
+    fn parse_non_ts_functional_pseudo_class(
+        &self,
+        name: CowRcStr<'i>,
+        arguments: &mut cssparser::Parser<'i>,
+        _after_part: bool,
+    ) -> Result<Pseudo, Refusal> {
+        let name = name.to_ascii_lowercase();
+        if name == "pattern" {
+            let place = usize::try_from(arguments.expect_integer()?).ok();
+            return place.and_then(|place| self.0.get(place).cloned()).ok_or_else(unknown);
+        }
+        let text = arguments.expect_ident_or_string()?.to_lowercase();
+        match name.as_str() {
+            "lang" => Ok(Pseudo::Lang(text)),
+            "contains" => Ok(Pseudo::Contains { text, is_own: false }),
+            "containsown" => Ok(Pseudo::Contains { text, is_own: true }),
+            _ => Err(unknown()),
+        }
+    }
+}
+
+/// The next place where a selector is no CSS, or the next text that stays as it is.
+static SPECIAL: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
+    Regex::new(
+        r#"(?xis)
+          \\. | "(?:[^"\\]|\\.)*" | '(?:[^'\\]|\\.)*'
+        | :matches(?<own>own)?\(
+        | \[ \s* (?<name>(?:[^\s\]=~|^$*!\#\\]|\\.)+) \s* (?:
+            (?<pattern>\#=)
+          | (?<sign>[~|^$*!]?=) \s*
+            (?: (?<quoted>"(?:[^"\\]|\\.)*" | '(?:[^'\\]|\\.)*') | (?<bare>(?:[^\]\\]|\\.)*?) ) (?<flag>\s+i)? \s* \] )
+        | (?<start>[\#.]) (?<digit>\d)
+        | :(?<word>haschild\( | first\b-? | last\b-?)
+        | :contains\( \s* (?<text>[^"')][^)]*?) \s* \)"#,
+    )
+});
+
+/// The pattern up to the bracket that closes it, and what follows that.
+fn pattern(text: &str) -> Option<(Pattern, &str)> {
+    let mut open = 0;
+    let (end, _) = text.char_indices().find(|(_, char)| {
+        open += i32::from("([".contains(*char)) - i32::from(")]".contains(*char));
+        open < 0
+    })?;
+    Some((Pattern(Regex::new(text[..end].trim_start()).ok()?), &text[end + 1..]))
+}
+
+/// What stands for a find of [`SPECIAL`] that has no pattern.
+fn translated(found: &Captures<'_>, css: &mut String) -> fmt::Result {
+    let part = |name: &str| found.name(name).map(|part| part.as_str());
+    let quoted = |bare: &str| format!("\"{}\"", bare.replace('"', "\\\""));
+    if let (Some(name), Some(sign)) = (part("name"), part("sign")) {
+        let value = part("quoted").map_or_else(|| quoted(part("bare").unwrap_or("")), str::to_owned);
+        let flag = part("flag").map_or("", |_| " i");
+        return match sign {
+            "!=" => write!(css, ":not([{name}={value}{flag}])"),
+            _ => write!(css, "[{name}{sign}{value}{flag}]"),
+        };
+    }
+    if let (Some(start), Some(digit)) = (part("start"), part("digit")) {
+        return write!(css, "{start}\\3{digit} ");
+    }
+    match (part("word").map(str::to_ascii_lowercase).as_deref(), part("text")) {
+        (Some("haschild("), _) => css.write_str(":has(>"),
+        (Some(word @ ("first" | "last")), _) => write!(css, ":{word}-child"),
+        (_, Some(text)) => write!(css, ":contains({})", quoted(text)),
+        _ => css.write_str(&found[0]),
+    }
+}
+
+fn as_css(mut text: &str) -> Option<(String, Patterns)> {
+    let (mut css, mut patterns) = (String::new(), Vec::new());
+    while let Some(found) = SPECIAL.as_ref().ok()?.captures(text) {
+        let whole = found.get(0)?;
+        css.push_str(&text[..whole.start()]);
+        text = &text[whole.end()..];
+        let is_of_text = whole.as_str().to_ascii_lowercase().starts_with(":matches");
+        if !is_of_text && found.name("pattern").is_none() {
+            translated(&found, &mut css).ok()?;
+            continue;
+        }
+        let pattern = pattern(text).map(|(pattern, rest)| {
+            text = rest;
+            pattern
+        })?;
+        write!(css, ":pattern({})", patterns.len()).ok()?;
+        patterns.push(match found.name("name") {
+            Some(name) => Pseudo::Attribute(name.as_str().to_ascii_lowercase(), pattern),
+            None => Pseudo::Matches { pattern, is_own: found.name("own").is_some() },
+        });
+    }
+    Some((css + text, Patterns(patterns)))
+}
+
+fn is_small(css: &str) -> bool {
+    let mut depths = css.chars().scan(0_usize, |depth, char| {
+        *depth = (*depth + usize::from(char == '(')).saturating_sub(usize::from(char == ')'));
+        Some(*depth)
+    });
+    let parts = |one: &str| one.split([' ', '\t', '\n', '>', '+', '~']).filter(|it| !it.is_empty()).count();
+    depths.all(|depth| depth <= NESTING_MAX) && css.split(',').all(|one| parts(one) <= PARTS_MAX)
+}
+
+/// `None` if the selector is invalid.
+pub(super) fn parse(text: &str) -> Option<SelectorList<K6>> {
+    let (css, patterns) = as_css(Some(text).filter(|text| text.len() <= SELECTOR_BYTES_MAX)?)?;
+    let mut parser = cssparser::Parser::new(Some(css.as_str()).filter(|css| is_small(css))?);
+    SelectorList::parse(&patterns, &mut parser, ParseRelative::No).ok()
+}
