@@ -1,21 +1,53 @@
+// The library `formdata`: multipart bodies whose fields keep their order and can repeat.
 'use strict';
+const { isBytes } = require('../values.js');
 
-const form = {
-  FormData: class {
-    constructor() {
-      this.boundary = `----${host.random(16)}`;
-      this.parts = [];
-    }
-    append(name, value) {
-      const isFile = value !== null && typeof value === 'object' && 'data' in value;
-      const { data, filename, content_type } = isFile ? value : { data: String(value), content_type: 'text/plain' };
-      this.parts.push(`--${this.boundary}\r\nContent-Disposition: form-data; name="${name}"`);
-      if (filename) this.parts.push(`; filename="${filename.replaceAll('"', '%22')}"`);
-      this.parts.push(`\r\nContent-Type: ${content_type || 'application/octet-stream'}\r\n\r\n`);
-      this.parts.push(Array.isArray(data) ? new Uint8Array(data) : data, '\r\n');
-    }
-    body() { return host.bytes([...this.parts, `--${this.boundary}--\r\n`]); }
+/** @typedef {{ data?: unknown, filename?: string, content_type?: string }} File */
+/** @typedef {{ boundary: string, parts: { field: string, file: File }[] }} Form */
+
+/**
+ * As in the original, each character of a string is one byte, so that binary strings arrive unchanged.
+ * @param {any} data
+ * @returns {HostBytes}
+ */
+function bytesOf(data) {
+  if (typeof data === 'string') {
+    return /[\x80-\uffff]/.test(data) ? Uint8Array.from(data.split(''), (unit) => unit.charCodeAt(0)) : data;
+  }
+  if (Array.isArray(data)) return new Uint8Array(data);
+  return isBytes(data) ? data : '';
+}
+
+const methods = {
+  /**
+   * A value that is neither a string nor a file gives an empty part, as in the original.
+   * @this {Form}
+   * @param {string} field
+   * @param {string | File} value
+   */
+  append(field, value) {
+    if (arguments.length < 2) throw new SyntaxError('append() needs a name and a value');
+    this.parts.push({ field, file: typeof value === 'string' ? { data: value, content_type: 'text/plain' } : value });
+  },
+
+  /** @this {Form} */
+  body() {
+    const pieces = this.parts.flatMap(({ field, file: { data, filename, content_type } }) => [
+      `--${this.boundary}\r\nContent-Disposition: form-data; name="${field}"`,
+      filename ? `; filename="${filename.replaceAll('"', '%22')}"` : '',
+      `\r\nContent-Type: ${content_type || 'application/octet-stream'}\r\n\r\n`,
+      data,
+      '\r\n',
+    ]);
+    return host.bytes([...pieces, `--${this.boundary}--\r\n`].map(bytesOf));
   },
 };
 
-module.exports = form;
+/** Works with and without `new`. */
+function FormData() {
+  const form = Object.create((new.target ?? FormData).prototype);
+  return Object.assign(form, { boundary: `------${host.random(16)}`, parts: [] });
+}
+Object.assign(FormData.prototype, methods);
+
+module.exports = { FormData };

@@ -1,46 +1,237 @@
+// The library `httpx`: sessions with a base URL and common parameters.
 'use strict';
-const http = require('../k6/http/index.js');
+const sharedHttp = require('../k6/http/index.js');
+const { my } = require('../vu.js');
+
+/** @typedef {Record<string, any>} Params */
+/** @typedef {string | { url: string, name: string }} Url Text, or the result of `http.url`. */
+
+const NAMES = ['Get', 'Head', 'Post', 'Put', 'Patch', 'Delete', 'Connect', 'Options', 'Trace'];
+const METHODS = NAMES.map((name) => name.toUpperCase());
+
+/**
+ * The VU's own copy has the changes of other libraries.
+ * @returns {any}
+ */
+const http = () => my().http ?? sharedHttp;
+
+/**
+ * Later parameters take precedence. Headers and tags are merged by name.
+ * @param {(Params | null | undefined)[]} all
+ * @returns {Params}
+ */
+function merged(...all) {
+  const joined = (/** @type {string} */ key) => Object.assign({}, ...all.map((params) => params?.[key]));
+  return Object.assign({}, ...all, { headers: joined('headers'), tags: joined('tags') });
+}
 
 class Request {
-  constructor(method, url, body = null, params = {}) { Object.assign(this, { method, url, body, params }); }
-}
-class Httpx {
-  constructor({ baseURL = '', headers = {}, tags = {}, timeout, ...defaults } = {}) {
-    Object.assign(this, { baseURL, headers: { ...headers }, tags: { ...tags }, timeout, defaults });
+  /**
+   * @param {string} method
+   * @param {Url} url
+   * @param {Params | null} [params] Those of k6, and `body`.
+   */
+  constructor(method, url, params) {
+    const { body, ...others } = params ?? {};
+    this.method = method;
+    this.url = typeof url === 'string' ? url : url.url;
+    this.body = body || null;
+    this.params = others;
+    if (typeof url !== 'string') this.addTag('name', url.name);
   }
-  setBaseUrl(url) { this.baseURL = url; }
-  addHeader(name, value) { this.headers[name] = value; }
-  addHeaders(headers) { Object.assign(this.headers, headers); }
-  clearHeader(name) { delete this.headers[name]; }
-  addTag(name, value) { this.tags[name] = value; }
-  addTags(tags) { Object.assign(this.tags, tags); }
-  clearTag(name) { delete this.tags[name]; }
-  paramsOf(params) {
-    const merged = { ...this.defaults, ...params, headers: { ...this.headers, ...(params && params.headers) }, tags: { ...this.tags, ...(params && params.tags) } };
-    if (this.timeout !== undefined && merged.timeout === undefined) merged.timeout = this.timeout;
-    return merged;
+
+  /**
+   * @param {string} name
+   * @param {unknown} value
+   */
+  addHeader(name, value) {
+    this.params.headers = { ...this.params.headers, [name]: value };
+    return this;
   }
-  urlOf(url) { return typeof url !== 'string' || /^https?:/.test(url) ? url : this.baseURL + url; }
-  request(method, url, body, params) { return http.request(method, this.urlOf(url), body, this.paramsOf(params)); }
-  async asyncRequest(method, url, body, params) { return http.asyncRequest(method, this.urlOf(url), body, this.paramsOf(params)); }
-  batch(requests, params = {}) {
-    const all = requests.map(({ method, url, body, params: own = {} }) => {
-      const merged = { ...params, ...own, headers: { ...params.headers, ...own.headers }, tags: { ...params.tags, ...own.tags } };
-      return { method, url: this.urlOf(url), body, params: this.paramsOf(merged) };
-    });
-    return http.batch(all);
+
+  /**
+   * @param {string} name
+   * @param {unknown} value
+   */
+  addTag(name, value) {
+    this.params.tags = { ...this.params.tags, [name]: value };
+    return this;
   }
-}
-const httpx = { Httpx, Request };
-for (const name of ['Get', 'Head', 'Post', 'Put', 'Patch', 'Delete', 'Connect', 'Options', 'Trace']) {
-  const method = name.toUpperCase();
-  httpx[name] = class extends Request {
-    constructor(url, body, params) { super(method, url, body, params); }
-  };
-  Object.assign(Httpx.prototype, {
-    [name.toLowerCase()](url, body, params) { return this.request(method, url, body, params); },
-    [`async${name}`](url, body, params) { return this.asyncRequest(method, url, body, params); },
-  });
 }
 
-module.exports = httpx;
+/** @param {{ status: number }} response */
+const isSuccess = ({ status }) => status >= 200 && status < 400;
+
+class Httpx {
+  /** @param {Params} [options] Further keys are parameters for all requests. */
+  constructor(options = {}) {
+    const { baseURL = '', errorMetric = null, errorMetricCondition = isSuccess, ...params } = options;
+    const { headers = {}, tags = {} } = params;
+    this.baseURL = baseURL;
+    this.errorMetric = errorMetric;
+    this.errorMetricCondition = errorMetricCondition;
+    /** @type {Params} */
+    this.k6params = { ...params, headers, tags };
+    /** @type {{ responseObject: unknown, responseChainDuration: number | null }} */
+    this.lastRequest = { responseObject: null, responseChainDuration: null };
+  }
+
+  /** Milliseconds that the last synchronous call took, with its redirects. */
+  get lastRequestChainDuration() {
+    return this.lastRequest.responseChainDuration;
+  }
+
+  /** @param {string} url */
+  setBaseUrl(url) {
+    this.baseURL = url;
+  }
+
+  /** @param {Params} headers */
+  addHeaders(headers) {
+    Object.assign(this.k6params.headers, headers);
+  }
+
+  /**
+   * @param {string} name
+   * @param {unknown} value
+   */
+  addHeader(name, value) {
+    this.k6params.headers[name] = value;
+  }
+
+  /** @param {string} name */
+  clearHeader(name) {
+    delete this.k6params.headers[name];
+  }
+
+  /** @param {Params} tags */
+  addTags(tags) {
+    Object.assign(this.k6params.tags, tags);
+  }
+
+  /**
+   * @param {string} name
+   * @param {unknown} value
+   */
+  addTag(name, value) {
+    this.k6params.tags[name] = value;
+  }
+
+  /** @param {string} name */
+  clearTag(name) {
+    delete this.k6params.tags[name];
+  }
+
+  /** @param {string} method */
+  validateMethod(method) {
+    if (!METHODS.includes(method)) throw new Error(`invalid method "${method}": expected one of ${METHODS.join(', ')}`);
+  }
+
+  /**
+   * The arguments for `k6/http`.
+   * @param {string} method
+   * @param {Url} url
+   * @param {unknown} body
+   * @param {Params | undefined} own
+   * @returns {[string, string, unknown, Params]}
+   */
+  #prepared(method, url, body, own) {
+    const text = typeof url === 'string' ? url : url?.url;
+    if (typeof text !== 'string') throw new TypeError('a request needs a URL: pass a string, or the result of http.url');
+    const params = merged(this.k6params, own, typeof url === 'string' ? null : { tags: { name: url.name } });
+    return [method, text.startsWith('http') ? text : this.baseURL + text, body, params];
+  }
+
+  /**
+   * @param {unknown} response
+   * @param {Date} start
+   * @param {Date} end
+   */
+  #remember(response, start, end) {
+    Object.assign(this.lastRequest, { responseObject: response, responseChainDuration: Number(end) - Number(start) });
+  }
+
+  /**
+   * Runs after each single synchronous request. Scripts override it.
+   * @param {unknown} response
+   * @param {Params} params
+   * @param {Date} start
+   * @param {Date} end
+   */
+  postRequestHook(response, params, start, end) {
+    this.errorMetric?.add(!(params.expect || this.errorMetricCondition)(response));
+    this.#remember(response, start, end);
+  }
+
+  /**
+   * @param {string} method
+   * @param {Url} url
+   * @param {unknown} [body]
+   * @param {Params} [params]
+   */
+  request(method, url, body, params) {
+    this.validateMethod(method);
+    const prepared = this.#prepared(method, url, body, params);
+    const start = new Date();
+    const response = http().request(...prepared);
+    this.postRequestHook(response, prepared[3], start, new Date());
+    return response;
+  }
+
+  /**
+   * @param {string} method
+   * @param {Url} url
+   * @param {unknown} [body]
+   * @param {Params} [params]
+   */
+  asyncRequest(method, url, body, params) {
+    this.validateMethod(method);
+    return http().asyncRequest(...this.#prepared(method, url, body, params));
+  }
+
+  /** @param {Request} request */
+  execute({ method, url, body, params }) {
+    return this.request(method, url, body, params);
+  }
+
+  /**
+   * @param {(Request | [method: string, url: Url, body?: unknown, params?: Params])[]} requests
+   * @param {Params} [common]
+   */
+  batch(requests, common) {
+    const prepared = requests.map((one) => {
+      const [method, url, body, params] = Array.isArray(one) ? one : [one.method, one.url, one.body, one.params];
+      return this.#prepared(method, url, body || null, merged(common, params));
+    });
+    const start = new Date();
+    const responses = http().batch(prepared);
+    this.#remember(responses, start, new Date());
+    return responses;
+  }
+}
+
+/** @type {Record<string, unknown>} */
+const library = { Httpx, Request };
+for (const name of NAMES) {
+  const method = name.toUpperCase();
+  library[name] = class extends Request {
+    /**
+     * @param {Url} url
+     * @param {Params} [params]
+     */
+    constructor(url, params) {
+      super(method, url, params);
+    }
+  };
+  /** @type {[string, 'request' | 'asyncRequest'][]} */
+  const shortcuts = [[name.toLowerCase(), 'request'], [`async${name}`, 'asyncRequest']];
+  for (const [shortcut, send] of shortcuts) {
+    /** @type {(this: Httpx, url: Url, body?: unknown, params?: Params) => unknown} */
+    const value = function (url, body, params) {
+      return this[send](method, url, body, params);
+    };
+    Object.defineProperty(Httpx.prototype, shortcut, { value, writable: true, configurable: true });
+  }
+}
+
+module.exports = library;

@@ -1,76 +1,76 @@
+// The library `k6-utils`.
 'use strict';
 const k6 = require('../k6/index.js');
-const execution = require('../k6/execution.js');
-const { milliseconds } = require('../values.js');
+const stages = require('./utils/stages.js');
 
-const share = (count) => Math.random() * count;
-const randomIntBetween = (least, most) => Math.floor(least + share(1 + most - least));
-const randomItem = (items) => items[Math.trunc(share(items.length))];
-const randomString = (length, charset = 'abcdefghijklmnopqrstuvwxyz') => {
+/** @param {number} count */
+const below = (count) => Math.floor(Math.random() * count);
+
+/**
+ * Includes both ends.
+ * @param {number} least
+ * @param {number} most
+ */
+const randomIntBetween = (least, most) => Math.floor(Math.random() * (1 + (most - least)) + least);
+
+/**
+ * @template T
+ * @param {ArrayLike<T>} items
+ */
+const randomItem = (items) => items[below(items.length)];
+
+/** @param {number} length */
+function randomString(length, charset = 'abcdefghijklmnopqrstuvwxyz') {
   let text = '';
-  for (let left = length; left > 0; left--) text += charset[Math.floor(Math.random() * charset.length)];
+  for (let left = length; left > 0; left--) text += randomItem(charset);
   return text;
-};
-const uuidv4 = () => globalThis.crypto.randomUUID();
-const findBetween = (content, left, right, repeat = false) => {
-  const found = [];
-  let at = 0;
-  for (;;) {
-    const start = content.indexOf(left, at);
-    const end = start < 0 ? -1 : content.indexOf(right, start + left.length);
-    if (end < 0) break;
-    found.push(content.slice(start + left.length, end));
-    if (!repeat) return found[0];
-    at = end + right.length;
-  }
-  return repeat ? found : null;
-};
-// A sixth of the time to the first target and back to none, the rest in equal parts along the curve.
-const normalDistributionStages = (maxVus, durationSeconds, numberOfStages = 10) => {
-  const curve = Array.from({ length: numberOfStages + 1 }, (_, at) => Math.exp(-(((4 * at) / numberOfStages - 2) ** 2) / 2));
-  const peak = Math.max(...curve);
-  const edge = `${Math.ceil(durationSeconds / 6)}s`;
-  const inner = `${Math.ceil((durationSeconds * 2) / 3 / numberOfStages)}s`;
-  const stages = curve.map((height, at) => ({ duration: at === 0 ? edge : inner, target: Math.round((maxVus * height) / peak) }));
-  return [...stages, { duration: edge, target: 0 }];
-};
-const currentStages = () => {
-  const scenario = execution.test.options.scenarios[execution.scenario.name];
-  if (!scenario || !scenario.stages) throw new Error('only ramping-vus and ramping-arrival-rate have stages');
-  return scenario.stages;
-};
-const getCurrentStageIndex = () => {
-  const stages = currentStages();
-  let left = Date.now() - execution.scenario.startTime;
-  const index = stages.findIndex((stage) => (left -= milliseconds(stage.duration, 'duration')) < 0);
-  return index < 0 ? stages.length - 1 : index;
-};
-const tagWithCurrentStageIndex = () => {
-  execution.vu.tags.stage = getCurrentStageIndex();
-};
-const tagWithCurrentStageProfile = () => {
-  const stages = currentStages();
-  const index = getCurrentStageIndex();
-  const before = index > 0 ? stages[index - 1].target : 0;
-  const { target } = stages[index];
-  execution.vu.tags.stage_profile = target > before ? 'ramp-up' : target < before ? 'ramp-down' : 'steady';
-};
-// Unlike that of `k6`, it takes promises.
-const asyncCheck = (value, sets, tags) => {
-  const waiting = [];
-  const done = {};
-  for (const name in sets) {
-    const result = typeof sets[name] === 'function' ? sets[name](value) : sets[name];
-    if (result && typeof result.then === 'function') waiting.push(result.then((passed) => (done[name] = !!passed)));
-    else done[name] = !!result;
-  }
-  if (waiting.length === 0) return k6.check(value, done, tags);
-  return Promise.all(waiting).then(() => k6.check(value, done, tags));
-};
-const utils = {
-  randomIntBetween, randomItem, randomString, uuidv4, findBetween, normalDistributionStages,
-  parseDuration: (text) => milliseconds(text, 'duration'),
-  getCurrentStageIndex, tagWithCurrentStageIndex, tagWithCurrentStageProfile, check: asyncCheck,
-};
+}
 
-module.exports = utils;
+/** @param {number} digits At most 13, which a random number has enough bits for. */
+const randomHex = (digits) => below(16 ** digits).toString(16).padStart(digits, '0');
+
+/** Follows `randomSeed()` unless it is secure. */
+function uuidv4(isSecure = false) {
+  const hex = isSecure ? host.random(16) : randomHex(8) + randomHex(12) + randomHex(12);
+  const variant = '89ab'[parseInt(hex[16], 16) & 3];
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20)}`;
+}
+
+/**
+ * Returns null if there is no match.
+ * @param {string} content
+ * @param {string} left
+ * @param {string} right
+ */
+function findBetween(content, left, right, findsAll = false) {
+  const found = [];
+  for (let start = content.indexOf(left); start >= 0; ) {
+    const end = content.indexOf(right, start + left.length);
+    if (end < 0) break;
+    const inner = content.slice(start + left.length, end);
+    if (!findsAll) return inner;
+    found.push(inner);
+    start = content.indexOf(left, end + right.length);
+  }
+  return found.length > 0 ? found : null;
+}
+
+/**
+ * Like `check()` of `k6`, but the value and the conditions can be promises. Then the result is one, too.
+ * @param {unknown} value
+ * @param {Record<string, unknown>} conditions
+ * @param {HostTags} [tags]
+ * @returns {boolean | Promise<boolean>}
+ */
+function check(value, conditions, tags) {
+  if (value instanceof Promise) return value.then((settled) => check(settled, conditions, tags));
+  const results = Object.entries(conditions).map(([name, condition]) => {
+    const record = (/** @type {unknown} */ passed) => k6.check(null, { [name]: Boolean(passed) }, tags);
+    const result = typeof condition === 'function' ? condition(value) : condition;
+    return result instanceof Promise ? result.then(record) : record(result);
+  });
+  if (!results.some((result) => result instanceof Promise)) return results.every(Boolean);
+  return Promise.all(results).then((settled) => settled.every(Boolean));
+}
+
+module.exports = { ...stages, check, findBetween, randomIntBetween, randomItem, randomString, uuidv4 };

@@ -1,59 +1,95 @@
+// The library `k6chaijs`: chai, where each assertion is a check, too.
 'use strict';
-const k6 = require('../k6/index.js');
-const execution = require('../k6/execution.js');
-const { my } = require('../vu.js');
 const { fresh } = require('../files.js');
-const { describeWith, isJson } = require('./k6-testing.js');
+const execution = require('../k6/execution.js');
+const k6 = require('../k6/index.js');
+const { my } = require('../vu.js');
+const { describe, hasJson } = require('./testing/describe.js');
 
-// Chai, where each assertion is a check too.
-const newChai = () => {
-  const chai = fresh('chai/index.js');
+/** @param {string} text */
+function cut(text) {
+  const length = my().chai.truncateVariableThreshold;
+  return text.length > length ? `${text.slice(0, length)}...` : text;
+}
+
+/**
+ * @param {string} template
+ * @param {string[]} values The subject, the actual value, and the expected one.
+ */
+const filled = (template, values) =>
+  template.replace(/#\{(this|act|exp)\}/g, (_, what) => values[['this', 'act', 'exp'].indexOf(what)]);
+
+/** @returns {any} */
+function newChai() {
+  const chai = /** @type {any} */ (fresh('chai/index.js'));
   const { util, Assertion, AssertionError } = chai;
-  const cut = (text) => {
-    const length = my().chai.truncateVariableThreshold;
-    return text.length > length ? `${text.slice(0, length)}...` : text;
-  };
-  Assertion.prototype.assert = function (holds, words, opposite, expected, _, showDiff) {
-    const passed = util.test(this, arguments);
+
+  /** @param {any[]} given The outcome, its message and that of its opposite, two values, and `showDiff`. */
+  Assertion.prototype.assert = function (...given) {
+    const [, words, opposite, expected, , showDiff] = given;
+    const passed = util.test(this, given);
     const { aggregateChecks, logFailures, exitOnError } = my().chai;
-    const given = util.flag(this, 'negate') ? opposite : words;
-    const template = String((typeof given === 'function' ? given() : given) || '').replace(/ but /g, ' ');
+    const chosen = util.flag(this, 'negate') ? opposite : words;
+    const template = String((typeof chosen === 'function' ? chosen() : chosen) || '').replace(/ but /g, ' ');
     const name = util.flag(this, 'message');
-    const filled = (subject, actual, shown) => template.replace(/#\{(this|act|exp)\}/g, (_, what) => (what === 'this' ? subject : what === 'act' ? actual : shown));
-    const actual = util.getActual(this, arguments);
-    const exact = () => `${name && !aggregateChecks ? `${name}: ` : ''}${filled(...[util.flag(this, 'object'), actual, expected].map((value) => cut(util.objDisplay(value))))}`;
+    const actual = util.getActual(this, given);
+    const exact = () => {
+      const values = [util.flag(this, 'object'), actual, expected].map((value) => cut(util.objDisplay(value)));
+      return (name && !aggregateChecks ? `${name}: ` : '') + filled(template, values);
+    };
+    const general = () => cut(filled(template, [name || '${this}', '${actual}', util.objDisplay(expected)]));
     // One check for all values, unless the script wants one for each.
-    k6.check(null, { [aggregateChecks ? cut(filled(name || '${this}', '${actual}', util.objDisplay(expected))) : exact()]: passed });
+    k6.check(null, { [aggregateChecks ? general() : exact()]: passed });
     if (passed) return;
     const message = cut(exact());
     if (logFailures) host.log(2, message);
     if (exitOnError) execution.test.abort(message);
-    throw new AssertionError(message, { showDiff: showDiff !== false, actual, expected, operator: util.getOperator(this, arguments) });
+    const operator = util.getOperator(this, given);
+    throw new AssertionError(message, { showDiff: showDiff !== false, actual, expected, operator });
   };
-  Assertion.addMethod('validJsonBody', function () {
-    const passed = isJson(util.flag(this, 'object'));
-    k6.check(null, { 'has valid json body': passed });
-    if (!passed) throw new AssertionError('has valid json body');
-  });
+
+  /** @this {unknown} */
+  function validJsonBody() {
+    const name = 'has valid json body';
+    if (!k6.check(null, { [name]: hasJson(util.flag(this, 'object')) })) throw new AssertionError(name);
+  }
+  Assertion.addMethod('validJsonBody', validJsonBody);
   return chai;
-};
-let sharedChai;
-// VUs share one Chai; who extends it gets one of its own.
-const chaiOfVu = () => {
-  const shared = (sharedChai = sharedChai || newChai());
+}
+
+const shared = newChai();
+
+// VUs share one chai. A VU that extends or configures it gets one of its own.
+module.exports = () => {
   let chai = shared;
   const own = () => (chai === shared ? (chai = newChai()) : chai);
-  const config = (my().chai = { truncateVariableThreshold: 100, truncateMsgThreshold: 300, aggregateChecks: true, logFailures: false, exitOnError: false });
+  const config = {
+    truncateVariableThreshold: 100,
+    truncateMsgThreshold: 300,
+    aggregateChecks: true,
+    logFailures: false,
+    exitOnError: false,
+  };
+  my().chai = config;
   for (const name in chai.config) {
-    Object.defineProperty(config, name, { enumerable: true, get: () => chai.config[name], set: (value) => (own().config[name] = value) });
+    const set = (/** @type {unknown} */ value) => (own().config[name] = value);
+    Object.defineProperty(config, name, { enumerable: true, get: () => chai.config[name], set });
   }
-  const expect = (value, message) => chai.expect(value, message);
-  expect.fail = (...given) => chai.expect.fail(...given);
-  const describe = describeWith((error) => error instanceof chai.AssertionError || error instanceof shared.AssertionError);
-  const all = { ...chai, config, describe, expect };
-  all.use = (plugin) => (own().use(plugin), all);
+  const expect = (/** @type {unknown} */ value, /** @type {unknown} */ message) => chai.expect(value, message);
+  expect.fail = (/** @type {unknown[]} */ ...given) => chai.expect.fail(...given);
+  /** @param {unknown} error */
+  const isRecorded = (error) => error instanceof chai.AssertionError || error instanceof shared.AssertionError;
+  const all = {
+    ...chai,
+    config,
+    expect,
+    describe: (/** @type {string} */ name, /** @type {() => void} */ work) => describe(name, work, isRecorded),
+    /** @param {unknown} plugin */
+    use(plugin) {
+      own().use(plugin);
+      return all;
+    },
+  };
   all.chai = all;
   return all;
 };
-
-module.exports = chaiOfVu;

@@ -1,25 +1,45 @@
+// The library `totp`: one-time passwords as in RFC 6238.
 'use strict';
 
-class TOTP {
-  constructor(secret, digits = 6) {
-    let [bits, count, bytes] = [0, 0, []];
-    for (const c of String(secret).toUpperCase().replace(/[= ]/g, '')) {
-      bits = ((bits << 5) | 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567'.indexOf(c)) & 0xfff;
-      count += 5;
-      if (count >= 8) bytes.push((bits >> (count -= 8)) & 255);
-    }
-    Object.assign(this, { key: new Uint8Array(bytes), digits });
+const BASE32 = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
+
+/** @param {string} secret */
+function keyOf(secret) {
+  const bytes = [];
+  let [bits, count] = [0, 0];
+  for (const character of String(secret).toUpperCase().replace(/[=\s]/g, '')) {
+    const digit = BASE32.indexOf(character);
+    if (digit < 0) throw new SyntaxError('invalid TOTP secret: expected Base32');
+    bits = ((bits << 5) | digit) & 0xfff;
+    count += 5;
+    if (count >= 8) bytes.push(bits >> (count -= 8));
   }
-  // A code is valid for so many seconds.
-  async gen(step = 30) {
+  return new Uint8Array(bytes);
+}
+
+class TOTP {
+  /** @param {string} key In Base32. */
+  constructor(key, digits = 6) {
+    this.key = key;
+    this.digits = digits;
+  }
+
+  /** The code that was valid `bias` seconds ago, for periods of `step` seconds. */
+  async gen(step = 30, bias = 0) {
     const counter = new DataView(new ArrayBuffer(8));
-    const count = Math.floor(Date.now() / 1e3 / step);
-    if (Number.isFinite(count)) counter.setBigInt64(0, BigInt(count));
-    const code = new DataView(host.hash('sha1', this.key, [counter.buffer], 'binary'));
-    const number = code.getUint32(code.getUint8(19) & 15) & 0x7fffffff;
+    counter.setUint32(4, Math.floor((Date.now() / 1e3 - bias) / step));
+    const mac = new DataView(/** @type {ArrayBuffer} */ (host.hash('sha1', keyOf(this.key), [counter], 'binary')));
+    const number = mac.getUint32(mac.getUint8(19) & 15) & 0x7fffffff;
     return String(number % 10 ** this.digits).padStart(this.digits, '0');
   }
-  async verify(code, step) { return (await this.gen(step)) === String(code); }
+
+  /**
+   * @param {string} code
+   * @param {number} [step]
+   */
+  async verify(code, step) {
+    return code === (await this.gen(step));
+  }
 }
 
 module.exports = { TOTP };

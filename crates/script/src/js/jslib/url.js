@@ -1,69 +1,195 @@
+// The library `url`: URL and URLSearchParams of the WHATWG URL standard.
 'use strict';
+const { encode } = require('../percent.js');
+const { format, hostOf, isSpecial, parse } = require('./url/record.js');
+const { URLSearchParams, bind } = require('./url/search-params.js');
 
-const decoded = (text) => {
-  try {
-    return decodeURIComponent(text.replace(/\+/g, ' '));
-  } catch (error) {
-    return text;
-  }
-};
-const encoded = (text) => encodeURIComponent(text).replace(/%20/g, '+').replace(/[!'()~]/g, (c) => '%' + c.charCodeAt(0).toString(16).toUpperCase());
-class URLSearchParams {
-  constructor(init = '') {
-    this.pairs = [];
-    if (typeof init === 'string') {
-      for (const part of init.replace(/^\?/, '').split('&')) {
-        if (!part) continue;
-        const at = part.indexOf('=');
-        this.pairs.push(at < 0 ? [decoded(part), ''] : [decoded(part.slice(0, at)), decoded(part.slice(at + 1))]);
-      }
-    } else {
-      const entries = typeof init[Symbol.iterator] === 'function' ? init : Object.entries(init);
-      for (const [name, value] of entries) this.pairs.push([String(name), String(value)]);
-    }
-    Object.defineProperty(this, 'changed', { value: () => {}, writable: true });
-  }
-  append(name, value) { this.pairs.push([String(name), String(value)]); this.changed(); }
-  delete(name) { this.pairs = this.pairs.filter(([known]) => known !== name); this.changed(); }
-  get(name) { const found = this.pairs.find(([known]) => known === name); return found ? found[1] : null; }
-  getAll(name) { return this.pairs.filter(([known]) => known === name).map(([, value]) => value); }
-  has(name) { return this.pairs.some(([known]) => known === name); }
-  set(name, value) {
-    const at = this.pairs.findIndex(([known]) => known === name);
-    if (at < 0) this.pairs.push([String(name), String(value)]);
-    else this.pairs = this.pairs.filter(([known], index) => known !== name || index === at).map((pair) => (pair[0] === name ? [pair[0], String(value)] : pair));
-    this.changed();
-  }
-  sort() { this.pairs.sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0)); this.changed(); }
-  forEach(work) { for (const [name, value] of this.pairs) work(value, name, this); }
-  keys() { return this.pairs.map(([name]) => name)[Symbol.iterator](); }
-  values() { return this.pairs.map(([, value]) => value)[Symbol.iterator](); }
-  entries() { return this.pairs.map((pair) => [...pair])[Symbol.iterator](); }
-  [Symbol.iterator]() { return this.entries(); }
-  toString() { return this.pairs.map(([name, value]) => `${encoded(name)}=${encoded(value)}`).join('&'); }
+/** @typedef {import('./url/record.js').UrlRecord} UrlRecord */
+
+const UNSAFE_IN_USER = /[^\w!$%&'()*+,.~-]/gu;
+
+/**
+ * @param {unknown} text
+ * @param {UrlRecord} [base]
+ */
+function valid(text, base) {
+  const record = parse(String(text), base);
+  if (!record) throw new TypeError(`Invalid URL: ${text}`);
+  return record;
 }
-// Scripts assign the parts of a URL with or without their first character.
-const after = (sign, part) => (String(part) === '' || String(part).startsWith(sign) ? part : sign + part);
+
+/**
+ * The value of a setter, without the tabs and line breaks that a URL ignores.
+ * @param {unknown} value
+ */
+const oneLine = (value) => String(value).replace(/[\t\n\r]/g, '');
+
+/**
+ * @param {string} sign
+ * @param {unknown} value With or without the sign.
+ * @param {RegExp} unsafe
+ */
+function signed(sign, value, unsafe) {
+  const text = oneLine(value);
+  return String(value) && sign + encode(text.startsWith(sign) ? text.slice(1) : text, unsafe);
+}
+
 class URL {
+  #record;
+  /** @type {URLSearchParams | undefined} */
+  #params;
+  /** @type {((query: string) => void) | undefined} */
+  #updateParams;
+
+  /**
+   * @param {unknown} text
+   * @param {unknown} [base]
+   */
   constructor(text, base) {
-    const parts = host.parseUrl(String(text), base === undefined ? undefined : String(base));
-    if (!parts) throw new TypeError(`Invalid URL: ${text}`);
-    [this.protocol, this.username, this.password, this.hostname, this.port, this.pathname, this.search, this.hash] = parts;
-    const params = new URLSearchParams(this.search);
-    params.changed = () => {
-      const query = params.toString();
-      this.search = query ? `?${query}` : '';
-    };
-    Object.defineProperty(this, 'searchParams', { value: params, enumerable: true });
+    this.#record = valid(text, base === undefined ? undefined : valid(base));
   }
-  get host() { return this.port ? `${this.hostname}:${this.port}` : this.hostname; }
-  get origin() { return `${this.protocol}//${this.host}`; }
+
+  /**
+   * A change that would make the URL invalid has no effect.
+   * @param {Partial<UrlRecord>} parts
+   */
+  #change(parts) {
+    this.#record = parse(format({ ...this.#record, ...parts })) ?? this.#record;
+  }
+
+  get #isOpaque() {
+    return this.#record.hostname === undefined && !this.#record.pathname.startsWith('/');
+  }
+
+  /** Only a server has credentials and a port. */
+  get #hasServer() {
+    return this.hostname !== '' && this.protocol !== 'file:';
+  }
+
+  /**
+   * @param {unknown} value
+   * @param {boolean} withPort
+   */
+  #setHost(value, withPort) {
+    const [authority] = oneLine(value).split(isSpecial(this.protocol) ? /[/?#\\]/ : /[/?#]/);
+    const [, hostname, digits] = /^(\[.*\]|[^:]*)(?::(\d*))?/.exec(authority) ?? [];
+    const needsName = authority !== '' || (isSpecial(this.protocol) && this.protocol !== 'file:');
+    if (this.#isOpaque || hostname.includes('@') || (hostname === '' && needsName)) return;
+    this.#change({ hostname });
+    if (withPort && digits && parse(`${this.protocol}//${hostname}`)) this.port = digits;
+  }
+
   get href() {
-    const user = this.username ? `${this.username}${this.password ? `:${this.password}` : ''}@` : '';
-    return `${this.protocol}//${user}${this.host}${after('/', this.pathname)}${after('?', this.search)}${after('#', this.hash)}`;
+    return format(this.#record);
   }
-  toString() { return this.href; }
-  toJSON() { return this.href; }
+
+  set href(value) {
+    this.#record = valid(value);
+    this.#updateParams?.(this.search);
+  }
+
+  get origin() {
+    return isSpecial(this.protocol) && this.#hasServer ? `${this.protocol}//${this.host}` : 'null';
+  }
+
+  get protocol() {
+    return this.#record.protocol;
+  }
+
+  set protocol(value) {
+    const protocol = `${oneLine(value).split(':')[0].toLowerCase()}:`;
+    const isValid = /^[a-z][a-z\d+.-]*:$/.test(protocol) && isSpecial(protocol) === isSpecial(this.protocol);
+    if (isValid && (this.hostname !== '' || !isSpecial(protocol))) this.#change({ protocol });
+  }
+
+  get username() {
+    return this.#record.username;
+  }
+
+  set username(value) {
+    if (this.#hasServer) this.#record.username = encode(String(value), UNSAFE_IN_USER);
+  }
+
+  get password() {
+    return this.#record.password;
+  }
+
+  set password(value) {
+    if (this.#hasServer) this.#record.password = encode(String(value), UNSAFE_IN_USER);
+  }
+
+  get host() {
+    return hostOf(this.#record);
+  }
+
+  set host(value) {
+    this.#setHost(value, true);
+  }
+
+  get hostname() {
+    return this.#record.hostname ?? '';
+  }
+
+  set hostname(value) {
+    this.#setHost(value, false);
+  }
+
+  get port() {
+    return this.#record.port;
+  }
+
+  set port(value) {
+    const [port] = /^\d*/.exec(oneLine(value)) ?? [];
+    if (this.#hasServer && (port || String(value) === '')) this.#change({ port });
+  }
+
+  get pathname() {
+    return this.#record.pathname;
+  }
+
+  set pathname(value) {
+    if (this.#isOpaque) return;
+    const path = encode(oneLine(value), /[^!-~]|[?#]/gu);
+    const isRooted = path === '' || (isSpecial(this.protocol) ? /^[/\\]/ : /^\//).test(path);
+    this.#change({ pathname: isRooted ? path : `/${path}` });
+  }
+
+  get search() {
+    return this.#record.query === '?' ? '' : this.#record.query;
+  }
+
+  set search(value) {
+    this.#record.query = signed('?', value, isSpecial(this.protocol) ? /[^!-~]|["#<>']/gu : /[^!-~]|["#<>]/gu);
+    this.#updateParams?.(this.search);
+  }
+
+  get searchParams() {
+    if (!this.#params) {
+      this.#params = new URLSearchParams(this.search);
+      this.#updateParams = bind(this.#params, (query) => (this.#record.query = query && `?${query}`));
+    }
+    return this.#params;
+  }
+
+  get hash() {
+    return this.#record.fragment === '#' ? '' : this.#record.fragment;
+  }
+
+  set hash(value) {
+    this.#record.fragment = signed('#', value, /[^!-~]|["<>`]/gu);
+  }
+
+  toString() {
+    return this.href;
+  }
+
+  toJSON() {
+    return this.href;
+  }
+
+  get [Symbol.toStringTag]() {
+    return 'URL';
+  }
 }
 
 module.exports = { URL, URLSearchParams };

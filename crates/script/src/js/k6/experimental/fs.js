@@ -1,28 +1,24 @@
+// The module `k6/experimental/fs`.
 'use strict';
+const { my } = require('../../vu.js');
+const { File, SeekMode } = require('./file.js');
 
-const SeekMode = { Start: 0, Current: 1, End: 2 };
-class File {
-  constructor(path, bytes) {
-    Object.assign(this, { path, at: 0 });
-    Object.defineProperty(this, 'bytes', { value: new Uint8Array(bytes) });
-  }
-  async stat() { return { name: this.path.split('/').pop(), size: this.bytes.length }; }
-  async read(buffer) {
-    const part = this.bytes.subarray(this.at, this.at + buffer.length);
-    buffer.set(part);
-    this.at += part.length;
-    return part.length === 0 ? null : part.length;
-  }
-  async seek(offset, from) {
-    this.at = offset + (from === SeekMode.Start ? 0 : from === SeekMode.Current ? this.at : this.bytes.length);
-    return this.at;
+/**
+ * @param {string} name
+ * @param {string} message
+ */
+const failure = (name, message) => Object.assign(new Error(message), { name });
+
+/** @param {unknown} given */
+async function open(given) {
+  if (my().runs) throw failure('ForbiddenError', 'open() is only available in the init context');
+  const path = String(given ?? '');
+  if (path === '') throw new TypeError('open() needs a path');
+  try {
+    return new File(path, host.readFile(path));
+  } catch (error) {
+    throw failure('NotFoundError', error instanceof Error ? error.message : String(error));
   }
 }
-const fs = {
-  SeekMode,
-  async open(path) {
-    return new File(path, host.readFile(String(path)));
-  },
-};
 
-module.exports = fs;
+module.exports = { SeekMode, open };
