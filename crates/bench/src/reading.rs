@@ -48,7 +48,7 @@ fn page() -> String {
 }
 
 /// nginx and its URL, unless it is not installed.
-fn serve(directory: &Path) -> anyhow::Result<Option<(Running, String)>> {
+pub(crate) fn serve(directory: &Path) -> anyhow::Result<Option<(Running, String)>> {
     if !is_installed("nginx") {
         println!("# nginx is not installed");
         return Ok(None);

@@ -25,6 +25,44 @@ const JOURNEY: &str = "import http from 'k6/http'; import { check, group } from 
       group('buy', () => { for (const n of [1, 2, 3]) { const r = http.post(`${T}/echo`, JSON.stringify({ n, items: [{ id: 7, price: 1.5 }] }), { headers }); spent += r.timings.duration; check(r, { echoed: (r) => r.json('n') === n }); } });\n\
       total.add(spent);\n\
     }\n";
+/// What scripts do with responses: a name, the body of the function, and the iterations of k6.
+const WORK: [(&str, &str, u32); 5] = [
+    (
+        "json",
+        "const ids = http.get(`${T}items.json`).json().items.filter((item) => item.price > 1100).map((item) => item.id);\n\
+         verify(ids.length === 100);",
+        3_000,
+    ),
+    (
+        "json_path",
+        "verify(http.get(`${T}items.json`).json('token') === '0123456789abcdef');",
+        10_000,
+    ),
+    (
+        "regex",
+        r#"verify(http.get(`${T}page.html`).body.match(/name="csrf" value="([^"]+)"/)[1] === 'k&#43;9/Q=');"#,
+        10_000,
+    ),
+    (
+        "signed",
+        "const body = JSON.stringify({ order: __ITER, items: [{ id: 7, price: 1.5 }] }), time = String(Date.now());\n\
+         const signed = ['POST', '/', time, crypto.sha256(body, 'hex')].join('\\n');\n\
+         const signature = crypto.hmac('sha256', 'secret', signed, 'base64');\n\
+         const headers = { 'Content-Type': 'application/json', 'X-Time': time, Authorization: `HMAC key:${signature}` };\n\
+         verify(http.post(__ENV.TARGET, body, { headers }).status === 200);",
+        15_000,
+    ),
+    (
+        "html",
+        "verify(http.get(`${T}page.html`).html().find('input[name=csrf]').attr('value') === 'k+9/Q=');",
+        2_000,
+    ),
+];
+/// A wrong result ends the test with an exit code that ends the benchmark.
+const AROUND_WORK: &str = "import http from 'k6/http'; import crypto from 'k6/crypto'; import { check } from 'k6';\n\
+    export const options = { thresholds: { checks: ['rate==1'], right: ['count>0'] } };\n\
+    import { Counter } from 'k6/metrics'; const right = new Counter('right'), T = __ENV.FILES;\n\
+    const verify = (isRight) => check(isRight, { right: isRight }) && __ITER === 0 && right.add(1);\n";
 const WAIT: &str = "import http from 'k6/http'; import { sleep } from 'k6';\n\
     export default function () { http.get(`${__ENV.TARGET}/json`); sleep(60); }\n";
 const START: &str = "import exec from 'k6/execution'; import { sleep } from 'k6'; import { Trend } from 'k6/metrics';\n\
@@ -45,11 +83,18 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
         Ok(path)
     };
     let variable = format!("TARGET={}", target.url);
-    let count = effort.choose(2_000, 60_000);
-    for (name, code, count) in [("get", GET, count), ("journey", JOURNEY, count / 6)] {
-        let script = write(&format!("{name}.js"), code)?;
+    let nginx = crate::reading::serve(folder.path())?;
+    let files = format!("FILES={}", nginx.as_ref().map_or("", |(_, url)| url));
+    let count = effort.choose(1_000, 60_000);
+    let plain = [("get", GET.to_owned(), count), ("journey", JOURNEY.to_owned(), count / 6)];
+    let work = WORK.iter().filter(|_| nginx.is_some()).map(|(name, body, count)| {
+        let code = format!("{AROUND_WORK}export default function () {{\n{body}\n}}\n");
+        (*name, code, effort.choose(50, *count))
+    });
+    for (name, code, count) in plain.into_iter().chain(work) {
+        let script = write(&format!("{name}.js"), &code)?;
         let side = |mut command: Command, more: &str, count: u32| {
-            command.args(["run", "--quiet", more, "--vus", "50", "-e", &variable]);
+            command.args(["run", "--quiet", more, "--vus", "50", "-e", &variable, "-e", &files]);
             command.args(["--iterations", &count.to_string()]).arg(&script);
             Side { command, count: Some(count) }
         };

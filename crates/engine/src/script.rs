@@ -37,6 +37,9 @@ use operations::{Open, Operations, beside};
 use source::Source;
 pub(crate) use source::Sources;
 
+/// What a `setup()` publishes that returns `null`. One that returns nothing publishes `null` itself.
+const SETUP_NULL: &str = r#"{"hyperscale:setup":null}"#;
+
 /// A call of a script, ready to be made.
 pub(crate) struct ScriptOp {
     pub(crate) step: ScriptStep,
@@ -128,9 +131,12 @@ impl User {
         {
             return Ok(Flow::Next); // setup() did not end well: there is nothing to clean up.
         }
-        // A setup() that returns nothing publishes null.
-        let argument =
-            argument.filter(|json| op.step.part == ScriptPart::Step || &**json != "null");
+        let argument = match argument.as_deref() {
+            _ if op.step.part == ScriptPart::Step => argument,
+            Some("null") => None,
+            Some(SETUP_NULL) => Some("null".into()),
+            _ => argument,
+        };
         if op.step.part == ScriptPart::Iteration
             && run.workflow().load.kind() != LoadKind::Iterations
         {
@@ -190,7 +196,10 @@ impl User {
                     transcript.setup_data(json.clone());
                 }
                 if let Some(local) = op.step.result {
-                    let json = result.as_deref().unwrap_or("null"); // It has returned nothing.
+                    let json = match result.as_deref() {
+                        Some("null") if op.step.part == ScriptPart::Setup => SETUP_NULL,
+                        json => json.unwrap_or("null"),
+                    };
                     self.set(local, parse_json(json).map_err(|e| EvalError(e.to_string()))?);
                 }
                 Ok(Flow::Next)
@@ -292,13 +301,15 @@ impl User {
         }
         let failed =
             |message: String| Thrown { message, stack: Vec::new(), cause: ThrownCause::Exception };
-        let program = op.source.program(self.place.user).map_err(failed)?;
+        let (program, probe) = op.source.program_for(self.place.user).await.map_err(failed)?;
         let as_host: Rc<dyn Host> = Rc::<VuHost>::clone(&host);
         let vu = program.vu(as_host).map_err(|error| failed(error.to_string()))?;
         let mut script = Box::new(ScriptVu { vu, host, source: Rc::clone(&op.source) });
         let environment = Rc::clone(&op.source.environment);
         script.vu.load(environment).map_err(|error| no_stack(&error))?;
-        match self.follow(&mut script, op).await {
+        let loaded = self.follow(&mut script, op).await;
+        op.source.on_loaded(probe);
+        match loaded {
             Ok(_) => Ok(script),
             Err(thrown) => {
                 script.host.count_error(&thrown);

@@ -3,31 +3,34 @@
 //! TypeScript and unused imports go; `import` and `export` become calls. Modules that workers have
 //! themselves (`k6/…`) stay names.
 
+mod seen;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-use hyperscale_script::{Bundle, Module, ModuleKind};
-use oxc::allocator::Allocator;
-use oxc::ast::ast::{
-    Argument, ArrowFunctionExpression, AwaitExpression, BindingPattern, CallExpression,
-    ComputedMemberExpression, Expression, ForOfStatement, Function, PropertyKey, SpreadElement,
-    StaticMemberExpression, VariableDeclarator,
-};
-use oxc::ast_visit::{Visit, walk};
+use hyperscale_protocols::spec::Kind;
+use hyperscale_script::{Bundle, Module, ModuleKind, is_built_in};
+use oxc::allocator::{Allocator, CloneIn as _};
+use oxc::ast::ast::{ImportDeclarationSpecifier, Program, Statement};
+use oxc::ast_visit::Visit as _;
 use oxc::codegen::{Codegen, CodegenOptions};
 use oxc::diagnostics::OxcDiagnostic;
 use oxc::parser::{ParseOptions, Parser};
 use oxc::semantic::SemanticBuilder;
 use oxc::span::SourceType;
-use oxc::syntax::scope::ScopeFlags;
 use oxc::transformer::{HelperLoaderMode, TransformOptions, Transformer};
 use oxc::transformer_plugins::ModuleRunnerTransform;
 use oxc_resolver::{ResolveOptions, Resolver, TsconfigDiscovery};
+use serde_json::json;
 use url::Url;
+
+use seen::Seen;
 
 /// The names that the transform gives to what a module gets from outside.
 const OUTSIDE: &str = "__vite_ssr_import__, __vite_ssr_exports__, __vite_ssr_exportAll__, \
                        __vite_ssr_import_meta__, __vite_ssr_dynamic_import__";
+/// How the names of modules begin that throw, because a `require()` names what is not there.
+const MISSING: &str = "missing:";
 /// Modules of a script.
 const MODULES_MAX: usize = 10_000;
 /// The places of larger modules, which are libraries, do not travel.
@@ -48,30 +51,6 @@ const LIBRARIES: &[(&str, &str)] = &[
     ("https://jslib.k6.io/http-instrumentation-", "jslib/http-instrumentation"),
     ("https://raw.githubusercontent.com/benc-uk/k6-reporter/", "jslib/k6-reporter"),
     ("https://raw.githubusercontent.com/grafana/k6-jslib-summary/", "jslib/k6-summary"),
-];
-
-/// Modules of k6 that workers have.
-const MODULES: &[&str] = &[
-    "k6",
-    "k6/http",
-    "k6/metrics",
-    "k6/execution",
-    "k6/data",
-    "k6/encoding",
-    "k6/crypto",
-    "k6/timers",
-    "k6/secrets",
-    "k6/options",
-    "k6/html",
-    "k6/ws",
-    "k6/websockets",
-    "k6/experimental/websockets",
-    "k6/net/grpc",
-    "k6/experimental/timers",
-    "k6/experimental/fs",
-    "k6/experimental/csv",
-    "k6/experimental/webcrypto",
-    "k6/experimental/tracing",
 ];
 
 /// What a script is made of.
@@ -150,6 +129,10 @@ pub(crate) fn bundle(
             Place::Remote(url) => (PathBuf::from(url.path()), fetch(url.as_str())?),
         };
         let (mut module, seen) = module(&name, &path, &text)?;
+        all.bundle.changes_builtins |= seen.changes_builtins && !name.contains("node_modules");
+        if seen.reads_meta {
+            all.bundle.folder = Url::from_directory_path(&root).ok().map(String::from);
+        }
         for (want, offset) in seen.wanted {
             let at = position(&text, offset);
             let target = match target(&want, &place, &resolver) {
@@ -159,7 +142,20 @@ pub(crate) fn bundle(
                     open.push(found);
                     name
                 }
-                Err(why) => return Err(format!("{name}:{at}: cannot import {want:?}: {why}")),
+                Ok(Target::Generated(code)) => {
+                    all.bundle.modules.insert(want.clone(), generated(ModuleKind::Cjs, code));
+                    want.clone()
+                }
+                Err(why) => {
+                    let why = format!("{name}:{at}: cannot import {want:?}: {why}");
+                    if !seen.optional.contains(&want) {
+                        return Err(why);
+                    }
+                    let code = format!("(() => {{ throw new Error({}) }})", json!(why));
+                    let missing = format!("{MISSING}{name}:{want}");
+                    all.bundle.modules.insert(missing.clone(), generated(ModuleKind::Json, code));
+                    missing
+                }
             };
             module.imports.insert(want, target);
         }
@@ -205,14 +201,50 @@ enum Target {
     /// Workers have it.
     Known(String),
     Module(Place),
+    /// The code of a module that is no file.
+    Generated(String),
+}
+
+const fn generated(kind: ModuleKind, code: String) -> Module {
+    Module { kind, code, imports: BTreeMap::new(), places: Vec::new() }
+}
+
+/// The module for a protocol of test files.
+fn protocol(name: &str) -> Result<String, String> {
+    let all = || hyperscale_protocols::ALL.iter().map(|known| known.spec);
+    let Some(spec) = all().find(|spec| spec.key.name == name) else {
+        let names: Vec<&str> = all().map(|spec| spec.key.name).collect();
+        return Err(format!("there is no such protocol; there are {}", names.join(", ")));
+    };
+    let names = |only_files: bool| {
+        let keys = spec.section.keys.iter().filter(|key| !only_files || is_file(&key.kind));
+        keys.map(|key| key.name).collect::<Vec<_>>()
+    };
+    let required = spec.section.required;
+    let spec =
+        json!({ "name": name, "keys": names(false), "required": required, "files": names(true) });
+    Ok(format!(
+        "((open, require) => (exports, module) => {{ module.exports = require('hyperscale:protocol').of({spec}) }})"
+    ))
+}
+
+fn is_file(kind: &Kind) -> bool {
+    match kind {
+        Kind::List(inner) => is_file(inner),
+        Kind::OneOf(kinds) => kinds.iter().any(is_file),
+        other => matches!(other, Kind::File),
+    }
 }
 
 fn target(want: &str, from: &Place, resolver: &Resolver) -> Result<Target, String> {
     if want == "k6" || want.starts_with("k6/") {
-        return match MODULES.contains(&want) {
+        return match is_built_in(want) {
             true => Ok(Target::Known(want.to_owned())),
             false => Err(unsupported(want)),
         };
+    }
+    if let Some(name) = want.strip_prefix("hyperscale/") {
+        return protocol(name).map(Target::Generated);
     }
     if let Some((_, name)) = LIBRARIES.iter().find(|(start, _)| want.starts_with(start)) {
         return Ok(Target::Known((*name).to_owned()));
@@ -248,21 +280,15 @@ fn target(want: &str, from: &Place, resolver: &Resolver) -> Result<Target, Strin
 /// What to do without a module of k6.
 fn unsupported(name: &str) -> String {
     let instead = match name {
-        "k6/browser" | "k6/experimental/browser" => {
-            "browsers are driven by a plug-in (`hyperscale reference plug-ins`)"
+        "k6/experimental/browser" => "it has become k6/browser",
+        "k6/experimental/grpc" => "it has become k6/net/grpc",
+        "k6/experimental/tracing" => "use the jslib http-instrumentation-tempo",
+        _ if name.starts_with("k6/x/") => {
+            "of the extensions of k6, only redis, sse, and tcp are here; a plug-in can replace others"
         }
-        "k6/x/sql"
-        | "k6/x/kafka"
-        | "k6/x/redis"
-        | "k6/x/tcp"
-        | "k6/x/mqtt"
-        | "k6/experimental/redis" => {
-            "extensions of k6 do not run here; Redis, TCP and others have steps in test files"
-        }
-        _ if name.starts_with("k6/x/") => "extensions of k6 do not run here",
         _ => "it is not supported yet",
     };
-    format!("{instead}; docs/k6.md lists what is")
+    format!("{instead}; see docs/k6.md")
 }
 
 /// The text of a module. As in k6, a byte that is not valid, in a comment for example, does not stop it.
@@ -280,8 +306,7 @@ fn module(name: &str, path: &Path, source: &str) -> Result<(Module, Seen), Strin
         serde_json::from_str::<serde::de::IgnoredAny>(source)
             .map_err(|error| format!("{name}: {error}"))?;
         let code = format!("(() => ({}))", source.trim());
-        let (imports, places) = (BTreeMap::new(), Vec::new());
-        return Ok((Module { kind: ModuleKind::Json, code, imports, places }, Seen::default()));
+        return Ok((generated(ModuleKind::Json, code), Seen::default()));
     }
     let allocator = Allocator::default();
     let kind = SourceType::from_path(path).unwrap_or_default();
@@ -300,6 +325,7 @@ fn module(name: &str, path: &Path, source: &str) -> Result<(Module, Seen), Strin
         return Err(failed(parsed.diagnostics.into_iter().collect()));
     }
     let mut program = parsed.program;
+    separate_imports(&allocator, &mut program);
     let is_esm = program.source_type.is_module();
     let built = SemanticBuilder::new().with_enum_eval(true).build(&program);
     let mut scoping = built.semantic.into_scoping();
@@ -345,6 +371,22 @@ fn module(name: &str, path: &Path, source: &str) -> Result<(Module, Seen), Strin
     Ok((Module { kind, code, imports: BTreeMap::new(), places }, seen))
 }
 
+/// Makes two statements of `import a, * as b from`, of which the transform would lose the first name.
+fn separate_imports<'a>(allocator: &'a Allocator, program: &mut Program<'a>) {
+    for at in (0..program.body.len()).rev() {
+        let Statement::ImportDeclaration(import) = &mut program.body[at] else { continue };
+        let Some([_, ImportDeclarationSpecifier::ImportNamespaceSpecifier(_)]) =
+            import.specifiers.as_ref().map(|names| names.as_slice())
+        else {
+            continue;
+        };
+        let mut second = import.clone_in(allocator);
+        import.specifiers.iter_mut().for_each(|names| names.truncate(1));
+        second.specifiers.iter_mut().for_each(|names| drop(names.remove(0)));
+        program.body.insert(at + 1, Statement::ImportDeclaration(second));
+    }
+}
+
 /// The places of a source map as differences. The code stands one line further down.
 fn places(map: &oxc_sourcemap::SourceMap<'_>) -> Vec<i32> {
     let mut before = [0i32; 4];
@@ -361,97 +403,4 @@ fn places(map: &oxc_sourcemap::SourceMap<'_>) -> Vec<i32> {
         before = position;
     }
     places
-}
-
-/// What a module names.
-#[derive(Default)]
-struct Seen {
-    /// Whether it awaits something outside of functions.
-    awaits: bool,
-    /// What it imports, with the offset of that.
-    wanted: Vec<(String, u32)>,
-    variables: BTreeSet<String>,
-    reads_any_variable: bool,
-    depth: usize,
-}
-
-fn is_environment(expression: &Expression<'_>) -> bool {
-    matches!(expression, Expression::Identifier(name) if name.name == "__ENV")
-}
-
-impl<'a> Visit<'a> for Seen {
-    fn visit_function(&mut self, function: &Function<'a>, flags: ScopeFlags) {
-        self.depth += 1;
-        walk::walk_function(self, function, flags);
-        self.depth -= 1;
-    }
-
-    fn visit_arrow_function_expression(&mut self, function: &ArrowFunctionExpression<'a>) {
-        self.depth += 1;
-        walk::walk_arrow_function_expression(self, function);
-        self.depth -= 1;
-    }
-
-    fn visit_await_expression(&mut self, expression: &AwaitExpression<'a>) {
-        self.awaits |= self.depth == 0;
-        walk::walk_await_expression(self, expression);
-    }
-
-    fn visit_for_of_statement(&mut self, statement: &ForOfStatement<'a>) {
-        self.awaits |= statement.r#await && self.depth == 0;
-        walk::walk_for_of_statement(self, statement);
-    }
-
-    fn visit_call_expression(&mut self, call: &CallExpression<'a>) {
-        if let (Expression::Identifier(function), Some(Argument::StringLiteral(what))) =
-            (&call.callee, call.arguments.first())
-            && function.name == "require"
-        {
-            self.wanted.push((what.value.to_string(), what.span.start));
-        }
-        let mut arguments = call.arguments.iter().filter_map(Argument::as_expression);
-        self.reads_any_variable |= arguments.any(is_environment);
-        walk::walk_call_expression(self, call);
-    }
-
-    fn visit_spread_element(&mut self, spread: &SpreadElement<'a>) {
-        self.reads_any_variable |= is_environment(&spread.argument);
-        walk::walk_spread_element(self, spread);
-    }
-
-    fn visit_static_member_expression(&mut self, member: &StaticMemberExpression<'a>) {
-        if is_environment(&member.object) {
-            self.variables.insert(member.property.name.to_string());
-        }
-        walk::walk_static_member_expression(self, member);
-    }
-
-    fn visit_computed_member_expression(&mut self, member: &ComputedMemberExpression<'a>) {
-        if is_environment(&member.object) {
-            match &member.expression {
-                Expression::StringLiteral(name) => {
-                    self.variables.insert(name.value.to_string());
-                }
-                _ => self.reads_any_variable = true,
-            }
-        }
-        walk::walk_computed_member_expression(self, member);
-    }
-
-    fn visit_variable_declarator(&mut self, declarator: &VariableDeclarator<'a>) {
-        if declarator.init.as_ref().is_some_and(is_environment) {
-            match &declarator.id {
-                BindingPattern::ObjectPattern(pattern) => {
-                    for property in &pattern.properties {
-                        if let PropertyKey::StaticIdentifier(name) = &property.key {
-                            self.variables.insert(name.name.to_string());
-                        }
-                    }
-                    self.reads_any_variable |= pattern.rest.is_some();
-                }
-                _ => self.reads_any_variable = true,
-            }
-        }
-        walk::walk_variable_declarator(self, declarator);
-    }
 }

@@ -34,6 +34,21 @@ pub enum Traffic {
     Other,
 }
 
+/// Certificates in PEM format that one client of a script has instead of those of the test.
+#[derive(PartialEq, Eq)]
+pub struct OwnTls {
+    /// The authorities that it trusts.
+    pub ca: Option<String>,
+    /// Its certificate and its key.
+    pub identity: Option<(String, String)>,
+}
+
+impl fmt::Debug for OwnTls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OwnTls").finish_non_exhaustive()
+    }
+}
+
 /// Opens the connections of an attempt on a core.
 pub struct Dialer {
     /// For whom, as logs call it.
@@ -81,6 +96,21 @@ impl Dialer {
             #[cfg(feature = "http3")]
             endpoints: RefCell::default(),
         }
+    }
+
+    /// The same dialer, or one with other certificates.
+    #[must_use]
+    pub fn with_tls(self: &Rc<Self>, own: Option<&OwnTls>) -> Rc<Self> {
+        const KEY: &str = "the key of a client";
+        let Some(OwnTls { ca, identity }) = own else { return Rc::clone(self) };
+        let (mut settings, mut secrets) = (self.settings.clone(), self.secrets.clone());
+        settings.tls.ca = ca.clone().or(settings.tls.ca);
+        if let Some((cert, key)) = identity {
+            (settings.tls.cert, settings.tls.key_secret) =
+                (Some(cert.clone()), Some(KEY.to_owned()));
+            secrets.0.insert(KEY.to_owned(), key.clone());
+        }
+        Rc::new(Self::new(self.owner.clone(), &settings, &secrets, &self.targets))
     }
 
     /// Uses the proxies in the environment of this process, unless the test names one.

@@ -13,7 +13,7 @@ mod targets;
 mod tls;
 mod tunnel;
 
-pub use dial::{Dialer, Offer, Traffic};
+pub use dial::{Dialer, Offer, OwnTls, Traffic};
 pub use proxy::{ParseProxyError, ProxyServer};
 pub use stream::{Failure, FailureKind, Opened, Origin, Peer, SCRATCH_BYTES, Session, Stream};
 pub use targets::{Addresses, Targets};

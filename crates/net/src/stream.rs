@@ -186,6 +186,15 @@ impl Stream {
         stream.get_ref().1.alpn_protocol()
     }
 
+    /// The address of this end; none if the connection is lost.
+    #[must_use]
+    pub fn local_address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(stream) => stream.local_addr().ok(),
+            Self::Tls(stream) => stream.get_ref().0.local_addr().ok(),
+        }
+    }
+
     /// Who is at the other end.
     #[must_use]
     pub fn peer(&self) -> Peer {

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use hyperscale_net::{Opened, Peer, clock};
 
-use crate::http::Events;
+use crate::http::{Events, Feed};
 use crate::notes::Notes;
+use crate::script::{Event, EventKind};
 
 /// The largest body that checks and captures read.
 pub const KEPT_BYTES_MAX: usize = 16 << 20;
@@ -140,6 +141,10 @@ pub struct KeptResponse {
     pub(crate) earlier_cookies: Vec<String>,
     /// Reads the events of the body, if it is a stream of them.
     pub(crate) events: Option<Rc<RefCell<Events>>>,
+    /// Passes the events of the body on to a script. It stays for all requests until it is taken away.
+    pub feed: Option<Rc<Feed>>,
+    /// What a script has heard on one of its connections.
+    pub event: Option<Event>,
     pub(crate) loan: Loan,
 }
 
@@ -210,6 +215,12 @@ impl<'a> Answer<'a> {
         self.kept.head.extend_from_slice(head.as_bytes());
         self.kept.add(Some(limit), body);
     }
+
+    /// Keeps what has happened on a connection of a script.
+    pub(crate) fn keep_event(&mut self, connection: u64, kind: EventKind, body: &[u8]) {
+        self.keep_message("", body);
+        self.kept.event = Some(Event { connection, kind });
+    }
 }
 
 /// Which responses are kept, and how much of their bodies. Of an error page, it may be more.
@@ -270,6 +281,7 @@ impl KeptResponse {
         if let Some(events) = &self.events {
             events.borrow_mut().take(bytes);
         }
+        self.feed.iter().for_each(|feed| feed.take(bytes));
         let Some(limit) = limit.filter(|_| !self.is_dropped) else { return };
         let bytes = &bytes[..bytes.len().min(limit.saturating_sub(self.body.len()))];
         let length = self.body.len() + bytes.len();

@@ -1,6 +1,7 @@
 //! gRPC without generated code: `.proto` files travel with the test, and messages come from JSON. The VUs
 //! of a core share their connections.
 
+mod limits;
 mod messages;
 mod status;
 mod streams;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use hyperscale_model::{BlobHash, Outcome};
-use hyperscale_net::{Failure, Offer, Origin, clock};
+use hyperscale_net::{Failure, Offer, Origin, OwnTls, clock};
 use hyperscale_plan::units::duration;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
@@ -27,9 +28,11 @@ use crate::answer::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace};
 use crate::http::{self, Resend};
 use crate::http2::{self, Connection, Request, StreamLimit};
 use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of};
+use crate::script::{Counts, listened};
 use crate::spec::Kind::{self, Bool, Json, List, Map, OneOf, Template, Text};
 use crate::spec::{Section, Spec, key, sub};
-use messages::{decoded, framed};
+use limits::Limits;
+use messages::{Shape, decoded, framed};
 use status::Status;
 use streams::Session;
 
@@ -82,6 +85,8 @@ static SECTION: Section = Section {
 
 /// A step.
 pub(crate) enum Call {
+    /// Makes sure that there is a connection, as `connect()` of a script does.
+    Dial(Rc<Server>),
     /// A whole call, with all that is sent.
     Whole(Method),
     /// What is done with a stream. VUs of scripts have several, with numbers; others have number 0.
@@ -105,9 +110,33 @@ pub(crate) enum Part {
     Close { is_late: bool },
 }
 
+/// Calls share the connections to a server if they have the same certificates.
+#[derive(PartialEq)]
+pub(crate) struct Server {
+    origin: Origin,
+    tls: Option<Rc<OwnTls>>,
+}
+
+impl Server {
+    /// The server of a step, and its URL.
+    fn read(keys: &Keys<'_>) -> Result<(Rc<Self>, Url), String> {
+        let url = keys.text("url").unwrap_or_default();
+        let parsed = Url::parse(&url).map_err(|error| format!("invalid URL `{url}`: {error}"))?;
+        let is_tls = match parsed.scheme() {
+            "http" => false,
+            "https" => true,
+            _ => return Err(format!("`{url}` does not start with `http://` or `https://`")),
+        };
+        let host = parsed.host_str().ok_or_else(|| format!("`{url}` has no host"))?;
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let port = parsed.port_or_known_default().unwrap_or(if is_tls { 443 } else { 80 });
+        Ok((Rc::new(Self { origin: Origin { is_tls, host, port }, tls: keys.own_tls() }), parsed))
+    }
+}
+
 /// A method of a server, and what is sent to it.
 pub(crate) struct Method {
-    origin: Rc<Origin>,
+    server: Rc<Server>,
     /// The headers of its requests.
     fields: Vec<(Vec<u8>, Vec<u8>)>,
     service: String,
@@ -116,7 +145,10 @@ pub(crate) struct Method {
     deadline: Option<Duration>,
     /// Whether messages are sent later.
     goes_on: bool,
-    is_full: bool,
+    shape: Shape,
+    limits: Limits,
+    /// The headers for reflection, if they are not those of the call.
+    reflection_fields: Option<Vec<(Vec<u8>, Vec<u8>)>>,
     /// What follows from its types. Without `proto` it is there once the server has described them.
     typed: OnceCell<Typed>,
 }
@@ -130,16 +162,18 @@ struct Typed {
     is_stream: bool,
     /// Whether it takes more than one message.
     takes_stream: bool,
-    /// Whether fields that have their default value are there. Only streams of scripts lack them, as in k6.
-    is_full: bool,
+    shape: Shape,
+    limits: Limits,
+    /// Why the request is not sent.
+    too_large: Option<Status>,
 }
 
 /// What the VUs of a core share.
 pub(crate) struct Core {
     shared: Shared,
-    channels: RefCell<Vec<(Rc<Origin>, Rc<Channel>)>>,
+    channels: RefCell<Vec<(Rc<Server>, Rc<Channel>)>>,
     /// Services that servers have described.
-    described: Mutex<Vec<(Rc<Origin>, String, DescriptorPool)>>,
+    described: Mutex<Vec<(Rc<Server>, String, DescriptorPool)>>,
 }
 
 /// The connections to a server.
@@ -278,6 +312,12 @@ impl Protocol for Grpc {
 
     fn prepare(keys: &Value, files: &Files) -> Result<Call, String> {
         let named = Keys(keys);
+        if named.is_set("dial") {
+            return Ok(Call::Dial(Server::read(&named)?.0));
+        }
+        if let Some(streams) = listened(keys) {
+            return Ok(Call::Part(0, Part::Listen(streams)));
+        }
         let Some(stream) = keys.get("stream").and_then(Value::as_u64) else {
             let (send, expect) = (keys.get("send").cloned(), named.text("expect"));
             let talks = send.is_some() || expect.is_some();
@@ -297,8 +337,6 @@ impl Protocol for Grpc {
         };
         let part = if let Some(message) = keys.get("send") {
             Part::Send(message.clone())
-        } else if let Some(streams) = keys.get("listen").and_then(Value::as_array) {
-            Part::Listen(streams.iter().filter_map(Value::as_u64).collect())
         } else if keys.get("finish").is_some() {
             Part::Finish
         } else if keys.get("close").is_some() {
@@ -320,6 +358,18 @@ impl Protocol for Grpc {
         Some(json!({ "url": url, "call": "grpc.health.v1.Health/Check" }))
     }
 
+    fn counts(keys: &Value) -> Counts {
+        let (named, stream) = (Keys(keys), keys.get("stream").and_then(Value::as_u64));
+        match (named.text("call"), stream) {
+            (Some(call), Some(stream)) => Counts::Opens(stream, call),
+            (Some(call), None) => Counts::Request(call),
+            (None, Some(stream)) if keys.get("close").is_some() => Counts::Closes(stream),
+            (None, Some(_)) => Counts::Message,
+            (None, None) if named.is_set("dial") || listened(keys).is_some() => Counts::Message,
+            (None, None) => Counts::Request("message".to_owned()),
+        }
+    }
+
     fn session(core: &Rc<Core>) -> Session {
         Session::new(core)
     }
@@ -331,6 +381,9 @@ impl Protocol for Grpc {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         match call {
+            Call::Dial(server) => {
+                session.core.connection(server, answer).await.map(|_| Outcome::Ok)
+            }
             Call::Whole(method) => whole(&session.core, method, answer).await,
             Call::Part(stream, part) => session.part(*stream, part, answer).await,
         }
@@ -340,17 +393,10 @@ impl Protocol for Grpc {
 impl Method {
     fn new(keys: &Value, files: &Files) -> Result<Self, String> {
         let named = Keys(keys);
-        let text = |name: &str| named.text(name).unwrap_or_default();
-        let (url, path) = (text("url"), text("call"));
+        let path = named.text("call").unwrap_or_default();
         let path = path.trim_start_matches('/');
-        let parsed = Url::parse(&url).map_err(|error| format!("invalid URL `{url}`: {error}"))?;
-        let is_tls = match parsed.scheme() {
-            "http" => false,
-            "https" => true,
-            _ => return Err(format!("`{url}` does not start with `http://` or `https://`")),
-        };
-        let host = parsed.host_str().ok_or_else(|| format!("`{url}` has no host"))?;
-        let port = parsed.port_or_known_default().unwrap_or(if is_tls { 443 } else { 80 });
+        let (server, parsed) = Server::read(&named)?;
+        let host = parsed.host_str().unwrap_or_default();
         let (service, method) = path.split_once('/').ok_or("write `call` as `Service/Method`")?;
         let authority = match parsed.port() {
             Some(port) => format!("{host}:{port}"),
@@ -358,7 +404,7 @@ impl Method {
         };
         let authority = named.text("authority").unwrap_or(authority);
         let field = |name: &str, value: &str| (name.as_bytes().to_vec(), value.as_bytes().to_vec());
-        let mut fields = vec![
+        let fields = vec![
             field(":method", "POST"),
             field(":scheme", parsed.scheme()),
             field(":authority", &authority),
@@ -368,29 +414,35 @@ impl Method {
             field("grpc-accept-encoding", messages::ENCODINGS),
             field("user-agent", concat!("hyperscale/", env!("CARGO_PKG_VERSION"))),
         ];
-        for (name, value) in named.pairs("metadata") {
-            let is_valid =
-                crate::http::is_header_name(name) && !value.chars().any(|c| c.is_control());
-            if !is_valid {
-                return Err(format!("invalid metadata `{name}`"));
+        let with_metadata = |key: &str| {
+            let mut fields = fields.clone();
+            for (name, value) in named.pairs(key) {
+                if !crate::http::is_header_name(name) || value.chars().any(char::is_control) {
+                    return Err(format!("invalid metadata `{name}`"));
+                }
+                fields.push(field(&name.to_ascii_lowercase(), &value));
             }
-            fields.push(field(&name.to_ascii_lowercase(), &value));
-        }
+            Ok(fields)
+        };
+        let reflection_fields =
+            keys.get("reflect_metadata").map(|_| with_metadata("reflect_metadata"));
+        let mut fields = with_metadata("metadata")?;
         let deadline = named.text("deadline").map(|text| duration(&text)).transpose();
         let deadline = deadline.map_err(|error| format!("`deadline`: {error}"))?;
         // At most eight digits.
         let millis = deadline.map(|deadline| deadline.as_millis().clamp(1, 99_999_999));
         fields.extend(millis.map(|millis| field("grpc-timeout", &format!("{millis}m"))));
-        let host = host.trim_matches(['[', ']']).to_owned();
         let call = Self {
-            origin: Rc::new(Origin { is_tls, host, port }),
+            server,
             fields,
             service: service.to_owned(),
             method: method.to_owned(),
             message: keys.get("message").cloned(),
             deadline,
             goes_on: keys.get("stream").is_some() || named.is_set("open"),
-            is_full: keys.get("stream").is_none(),
+            shape: if named.is_set("unset_as_null") { Shape::WithNulls } else { Shape::Full },
+            limits: Limits::read(keys),
+            reflection_fields: reflection_fields.transpose()?,
             typed: OnceCell::new(),
         };
         let pool = schema(keys, files)?;
@@ -415,36 +467,42 @@ impl Method {
             true => Vec::new(),
             false => framed(&method, self.message.as_ref())?,
         };
+        let too_large = self.limits.refuses_to_send(&body);
         let (fields, is_open) = (self.fields.clone(), self.goes_on);
         let request = Request { index: None, fields, body: body.into(), is_open };
         let (input, output) = (method.input(), method.output());
         let takes_stream = method.is_client_streaming();
-        let (is_stream, is_full) = (method.is_server_streaming(), self.is_full);
+        let (is_stream, shape, limits) = (method.is_server_streaming(), self.shape, self.limits);
         Ok(self.typed.get_or_init(|| Typed {
             request,
             input,
             output,
             is_stream,
             takes_stream,
-            is_full,
+            shape,
+            limits,
+            too_large,
         }))
     }
 
-    /// A call of another method of the same server, by the same user.
+    /// A call of the reflection service of the same server.
     fn another(&self, service: &str, method: &str, message: Value) -> Self {
         let path = format!("/{service}/{method}").into_bytes();
-        let fields = self.fields.iter().map(|(name, value)| {
+        let fields = self.reflection_fields.as_ref().unwrap_or(&self.fields);
+        let fields = fields.iter().map(|(name, value)| {
             (name.clone(), if name == b":path" { path.clone() } else { value.clone() })
         });
         Self {
-            origin: Rc::clone(&self.origin),
+            server: Rc::clone(&self.server),
             fields: fields.collect(),
             service: service.to_owned(),
             method: method.to_owned(),
             message: Some(message),
             deadline: self.deadline,
             goes_on: false,
-            is_full: false,
+            shape: Shape::Sparse,
+            limits: Limits::read(&Value::Null),
+            reflection_fields: None,
             typed: OnceCell::new(),
         }
     }
@@ -457,6 +515,9 @@ async fn whole(
     answer: &mut Answer<'_>,
 ) -> Result<Outcome, Failure> {
     let typed = core.types(call, answer).await?;
+    if let Some(status) = typed.too_large.clone() {
+        return Ok(status.report(answer));
+    }
     // Messages are decoded only if they are read.
     let looks = answer.looks();
     let wanted = std::mem::replace(&mut answer.keep, Keep::Nothing);
@@ -464,10 +525,12 @@ async fn whole(
         answer.keep = Keep::All(KEPT_BYTES_MAX);
     }
     let due = call.deadline.map(|deadline| clock::now() + deadline);
-    let reply = exchange(core, &call.origin, &typed.request, answer).await;
+    let reply = exchange(core, &call.server, &typed.request, answer).await;
     answer.keep = wanted;
     let has_message = reply.as_ref().is_ok_and(|reply| reply.has_body);
-    let outcome = Status::of(reply, due)?.report(answer);
+    let status = Status::of(reply, due)?;
+    let outcome =
+        typed.limits.refuses_to_receive(&answer.kept.body).unwrap_or(status).report(answer);
     if outcome == Outcome::Ok && !typed.is_stream && !has_message {
         return Err(status::invalid("the response has no message".to_owned(), answer));
     }
@@ -492,13 +555,13 @@ async fn whole(
 
 async fn exchange(
     core: &Core,
-    origin: &Rc<Origin>,
+    server: &Rc<Server>,
     request: &Request,
     answer: &mut Answer<'_>,
 ) -> Result<http2::Reply, Failure> {
     let mut resend = Resend::default();
     loop {
-        let connection = core.connection(origin, answer).await?;
+        let connection = core.connection(server, answer).await?;
         let pause = match connection.exchange(request, answer).await {
             Ok(reply) => return Ok(reply),
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,
@@ -528,13 +591,13 @@ impl Core {
         let mut described = self.described.lock().await;
         let found = described
             .iter()
-            .find(|(origin, service, _)| *origin == call.origin && *service == call.service);
+            .find(|(server, service, _)| *server == call.server && *service == call.service);
         let pool = match found {
             Some((.., pool)) => pool.clone(),
             None => {
                 let pool = self.reflect(call).await?;
-                let (origin, service) = (Rc::clone(&call.origin), call.service.clone());
-                described.push((origin, service, pool.clone()));
+                let (server, service) = (Rc::clone(&call.server), call.service.clone());
+                described.push((server, service, pool.clone()));
                 pool
             }
         };
@@ -618,23 +681,23 @@ impl Core {
     /// A connection with room for another call.
     async fn connection(
         &self,
-        origin: &Rc<Origin>,
+        server: &Rc<Server>,
         answer: &Answer<'_>,
     ) -> Result<Rc<Connection>, Failure> {
-        let channel = self.channel(origin);
+        let channel = self.channel(server);
         match channel.best() {
             Some(connection) => Ok(connection),
-            None => Box::pin(channel.open(self, origin, answer)).await,
+            None => Box::pin(channel.open(self, server, answer)).await,
         }
     }
 
-    fn channel(&self, origin: &Rc<Origin>) -> Rc<Channel> {
+    fn channel(&self, server: &Rc<Server>) -> Rc<Channel> {
         let mut channels = self.channels.borrow_mut();
-        if let Some((_, known)) = channels.iter().find(|(known, _)| known == origin) {
+        if let Some((_, known)) = channels.iter().find(|(known, _)| known == server) {
             return Rc::clone(known);
         }
         let channel = Rc::<Channel>::default();
-        channels.push((Rc::clone(origin), Rc::clone(&channel)));
+        channels.push((Rc::clone(server), Rc::clone(&channel)));
         channel
     }
 }
@@ -652,14 +715,15 @@ impl Channel {
     async fn open(
         &self,
         core: &Core,
-        origin: &Origin,
+        server: &Server,
         answer: &Answer<'_>,
     ) -> Result<Rc<Connection>, Failure> {
         let _turn = self.opening.lock().await;
         if let Some(connection) = self.best() {
             return Ok(connection);
         }
-        let (stream, opened) = core.shared.dialer.dial(origin, HTTP2).await?;
+        let dialer = core.shared.dialer.with_tls(server.tls.as_deref());
+        let (stream, opened) = dialer.dial(&server.origin, HTTP2).await?;
         answer.trace.opened(opened);
         let connection = Rc::new(Connection::new(stream, &core.shared.scratch, &self.limit));
         self.connections.borrow_mut().push(Rc::clone(&connection));

@@ -5,6 +5,7 @@ mod connection;
 mod cookie;
 mod digest;
 mod events;
+mod feed;
 mod head;
 mod jar;
 mod lanes;
@@ -24,6 +25,7 @@ pub use call::{
 pub use connection::{Connection, Response};
 pub(crate) use events::Events;
 pub use events::METRICS;
+pub use feed::{Feed, FeedPart};
 pub(crate) use head::{has_word, values};
 pub use jar::Jar;
 pub(crate) use jar::Site;

@@ -15,6 +15,7 @@ mod payload;
 mod plugin;
 mod protocol;
 mod redis;
+mod script;
 pub mod spec;
 mod step;
 mod tcp;
@@ -35,6 +36,7 @@ pub use protocol::{
     ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, Vu, find,
     metrics, metrics_of, ping, prepare,
 };
+pub use script::{Counts, Event, EventKind, ScriptCall, connection_of};
 pub use step::{Planned, Ready, VariableCall, check};
 pub use url_template::Base;
 pub use view::{ResponseView, readable_body, whole_body};

@@ -20,7 +20,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use hyperscale_model::{BlobHash, Outcome};
-use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES, Tickets};
+use hyperscale_net::{Dialer, Failure, OwnTls, SCRATCH_BYTES, Tickets};
 use hyperscale_plan::{Call, LoadKind, NetSettings, ProtocolSettings, Secrets};
 use serde_json::Value;
 use url::Url;
@@ -28,6 +28,7 @@ use url::Url;
 use crate::answer::Answer;
 use crate::context::{Context, PluginRule};
 use crate::http::{Cookies, Http, HttpCall, HttpSettings};
+use crate::script::Counts;
 use crate::spec::{MetricSpec, Spec};
 use crate::{grpc, http, plugin, redis, tcp, udp, websocket};
 
@@ -101,6 +102,15 @@ pub trait Protocol: 'static {
         None
     }
 
+    /// How a step counts when a script takes it.
+    #[must_use]
+    fn counts(keys: &Value) -> Counts {
+        Counts::titled(&Self::SPEC, keys)
+    }
+
+    /// Moves a connection that a script has numbered to another session of its VU.
+    fn hand_over(_connection: u64, _from: &mut Self::Session, _to: &mut Self::Session) {}
+
     /// Ends a session politely, if there is time.
     fn close(_session: &mut Self::Session) -> impl Future<Output = ()> {
         std::future::ready(())
@@ -136,6 +146,7 @@ pub struct Registered {
     pub spec: &'static Spec,
     prepare: Prepare,
     ping: fn(&Url) -> Option<Value>,
+    pub(crate) counts: fn(&Value) -> Counts,
     start: fn(&Shared) -> Rc<dyn Any>,
 }
 
@@ -147,6 +158,7 @@ const fn of<P: Protocol>() -> Registered {
             Ok(Box::new(Typed::<P> { slot, call: P::prepare(keys, files)? }))
         },
         ping: P::ping,
+        counts: P::counts,
         start: |shared| Rc::new(P::core(shared)),
     }
 }
@@ -310,6 +322,14 @@ impl Sessions {
         others.extend(taken.map(|session| (slot, session)));
     }
 
+    /// Moves a connection that a script has numbered, if this has it.
+    pub fn hand_over(&mut self, slot: usize, connection: u64, other: &mut Self) {
+        let Some(own) = self.others.as_mut().and_then(|all| all.get_mut(&slot)) else { return };
+        let others = other.others.get_or_insert_default();
+        let other = others.entry(slot).or_insert_with(|| own.another());
+        own.hand_over(connection, &mut **other);
+    }
+
     /// A branch that runs beside this VU shares its cookies, and connections that carry several requests at once.
     pub fn lend_to(&self, branch: &mut Self) {
         branch.http.lanes = Rc::clone(&self.http.lanes);
@@ -325,13 +345,26 @@ impl fmt::Debug for dyn AnySession {
 
 trait AnySession: Any {
     fn close(&mut self) -> Boxed<'_, ()>;
+    /// A new one of the same protocol.
+    fn another(&self) -> Box<dyn AnySession>;
+    fn hand_over(&mut self, connection: u64, to: &mut dyn Any);
 }
 
-struct Session<P: Protocol>(P::Session);
+struct Session<P: Protocol>(P::Session, Rc<P::Core>);
 
 impl<P: Protocol> AnySession for Session<P> {
     fn close(&mut self) -> Boxed<'_, ()> {
         Box::pin(P::close(&mut self.0))
+    }
+
+    fn another(&self) -> Box<dyn AnySession> {
+        Box::new(Self(P::session(&self.1), Rc::clone(&self.1)))
+    }
+
+    fn hand_over(&mut self, connection: u64, to: &mut dyn Any) {
+        if let Some(to) = to.downcast_mut::<Self>() {
+            P::hand_over(connection, &mut self.0, &mut to.0);
+        }
     }
 }
 
@@ -371,7 +404,7 @@ impl<P: Protocol> AnyCall for Typed<P> {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(place) => {
                     let core = protocols.core::<P>(self.slot).ok_or_else(lost)?;
-                    place.insert(Box::new(Session::<P>(P::session(&core))))
+                    place.insert(Box::new(Session::<P>(P::session(&core), core)))
                 }
             };
             let session: &mut dyn Any = &mut **session;
@@ -434,6 +467,14 @@ impl<'a> Keys<'a> {
             Ok((path.to_owned(), hash, bytes.clone()))
         });
         files.collect()
+    }
+
+    /// The certificates that a script gives a client in the key `tls`.
+    pub(crate) fn own_tls(&self) -> Option<Rc<OwnTls>> {
+        let tls = Keys(self.0.get("tls").filter(|tls| tls.is_object())?);
+        let [ca, cert, key] =
+            ["ca", "cert", "key"].map(|name| tls.text(name).filter(|it| !it.is_empty()));
+        Some(Rc::new(OwnTls { ca, identity: cert.zip(key) }))
     }
 
     /// The pairs of a mapping.

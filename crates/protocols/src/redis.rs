@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Stream, Traffic, clock};
+use hyperscale_net::{Failure, Origin, OwnTls, Stream, Traffic, clock};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use url::Url;
@@ -46,6 +46,7 @@ const CONFIRMED: [&str; 6] =
 #[derive(Debug, Clone, PartialEq)]
 struct Server {
     origin: Origin,
+    tls: Option<Rc<OwnTls>>,
     greeting: Vec<Command>,
 }
 
@@ -71,6 +72,8 @@ struct Connection {
 pub(crate) struct Call {
     server: Server,
     command: Command,
+    /// Whether the reply is JSON in any case, so that a script knows its type.
+    as_json: bool,
 }
 
 /// Connections of a VU.
@@ -115,8 +118,10 @@ impl Protocol for Redis {
         if let Some(database) = named.text("database").filter(|number| number != "0") {
             greet(&["SELECT".to_owned(), database]);
         }
-        let origin = Origin { is_tls: named.is_set("tls"), host, port };
-        Ok(Call { server: Server { origin, greeting }, command: Command::new(&words) })
+        let tls = named.own_tls();
+        let origin = Origin { is_tls: named.is_set("tls") || tls.is_some(), host, port };
+        let (command, as_json) = (Command::new(&words), named.is_set("as_json"));
+        Ok(Call { server: Server { origin, tls, greeting }, command, as_json })
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -156,6 +161,10 @@ impl Protocol for Redis {
         session.open.push(connection);
         let invalid = |why| Failure::new(Outcome::Protocol, why);
         match reply::piece(&bytes).map_err(invalid)? {
+            Some(_) if call.as_json => {
+                let value = reply::value(&mut &bytes[..], 0).map_err(invalid)?;
+                answer.keep_message("", value.to_string().as_bytes());
+            }
             Some((Piece::Text(text) | Piece::Error(text), _)) => answer.keep_message("", text),
             Some((Piece::Number(number), _)) => {
                 answer.keep_message("", number.to_string().as_bytes());
@@ -193,7 +202,8 @@ impl Connection {
         vu: Vu<'_>,
         trace: &Trace,
     ) -> Result<Self, Failure> {
-        let dialed = shared.dialer.dial_for(&server.origin, Traffic::Other, &[], Some(vu.tickets));
+        let dialer = shared.dialer.with_tls(server.tls.as_deref());
+        let dialed = dialer.dial_for(&server.origin, Traffic::Other, &[], Some(vu.tickets));
         let (stream, opened) = dialed.await?;
         trace.opened(opened);
         let mut connection = Self {

@@ -14,14 +14,14 @@ use crate::spec::Kind;
 use crate::{plugin, url_template};
 
 /// Refuses programs that no rule allows with all their files.
-fn check_plugin(call: &Call, rules: &[PluginRule]) -> Result<(), EvalError> {
+pub(crate) fn check_plugin(files: &[BlobHash], rules: &[PluginRule]) -> Result<(), EvalError> {
     let is_allowed = |file: &BlobHash| {
         rules.contains(&PluginRule::All) || rules.contains(&PluginRule::One(*file))
     };
-    if call.protocol != plugin::NAME || call.files.iter().all(is_allowed) {
+    if files.iter().all(is_allowed) {
         return Ok(());
     }
-    let files: Vec<String> = call.files.iter().map(BlobHash::to_string).collect();
+    let files: Vec<String> = files.iter().map(BlobHash::to_string).collect();
     let rules = files.join(" --allow-plugin ");
     let why =
         format!("workers run only plug-ins that their operator allows: --allow-plugin {rules}");
@@ -70,7 +70,9 @@ impl Planned {
                 }
             });
         }
-        check_plugin(call, context.plugins)?;
+        if call.protocol == plugin::NAME {
+            check_plugin(&call.files, context.plugins)?;
+        }
         Ok(match &call.keys {
             JsonTemplate::Constant(keys) => Self::Constant(ready(call, keys.clone(), context)?),
             _ => Self::Variable(VariableCall::Other(call.clone())),
@@ -272,9 +274,7 @@ mod tests {
         let [first, second, other] = [1, 2, 3].map(|byte| BlobHash([byte; 32]));
         let allowed = |rules: &[&str], files: &[BlobHash]| {
             let rules: Result<Vec<PluginRule>, _> = rules.iter().map(|rule| rule.parse()).collect();
-            let (protocol, keys) = (plugin::NAME.to_owned(), JsonTemplate::Constant(String::new()));
-            let call = Call { protocol, keys, files: files.to_vec() };
-            check_plugin(&call, &rules.unwrap()).is_ok()
+            check_plugin(files, &rules.unwrap()).is_ok()
         };
         let (one, two) = (first.to_string(), second.to_string());
 

@@ -1,5 +1,7 @@
 //! TCP: bytes out, bytes in, over connections that VUs keep.
 
+mod sockets;
+
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
@@ -9,8 +11,10 @@ use url::Url;
 
 use crate::answer::{Answer, KEPT_BYTES_MAX};
 use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of, host_and_port};
+use crate::script::{Counts, connection_of};
 use crate::spec::Kind::{Bool, Count, Template, Text};
 use crate::spec::{Section, Spec, key, sub};
+use sockets::{Sockets, Step};
 
 /// TCP.
 pub(crate) struct Tcp;
@@ -58,7 +62,14 @@ impl End {
 
 /// A step.
 #[derive(Debug)]
-pub(crate) struct Call {
+pub(crate) enum Call {
+    Exchange(Exchange),
+    OfScript(Step),
+}
+
+/// Sends and reads on the connection to an address.
+#[derive(Debug)]
+pub(crate) struct Exchange {
     origin: Origin,
     send: Vec<u8>,
     end: End,
@@ -70,6 +81,7 @@ pub(crate) struct Session {
     shared: Shared,
     /// Each with what was read beyond the last response.
     open: Vec<(Origin, (Stream, Vec<u8>))>,
+    sockets: Sockets,
 }
 
 impl Protocol for Tcp {
@@ -89,6 +101,9 @@ impl Protocol for Tcp {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+        if let Some(step) = Step::read(keys)? {
+            return Ok(Call::OfScript(step));
+        }
         let keys = Keys(keys);
         let (host, port) = host_and_port(&keys.text("to").unwrap_or_default())?;
         let bytes = keys.text("bytes").map(|bytes| bytes.parse::<usize>());
@@ -100,12 +115,24 @@ impl Protocol for Tcp {
             (None, Some(_)) => return Err("`until` is empty".to_owned()),
             (Some(_), Some(_)) => return Err("use either `bytes` or `until`".to_owned()),
         };
-        Ok(Call {
+        Ok(Call::Exchange(Exchange {
             origin: Origin { is_tls: keys.is_set("tls"), host, port },
             send: keys.message()?.unwrap_or_default(),
             end,
             closes: keys.is_set("close"),
-        })
+        }))
+    }
+
+    fn counts(keys: &Value) -> Counts {
+        match Keys(keys).text("to") {
+            Some(to) if connection_of(keys).is_some() => Counts::Request(format!("connect {to}")),
+            Some(to) => Counts::Request(to),
+            None => Counts::Message,
+        }
+    }
+
+    fn hand_over(connection: u64, from: &mut Session, to: &mut Session) {
+        to.sockets.0.extend(from.sockets.0.remove_entry(&connection));
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -114,7 +141,7 @@ impl Protocol for Tcp {
     }
 
     fn session(core: &Rc<Shared>) -> Session {
-        Session { shared: Shared::clone(core), open: Vec::new() }
+        Session { shared: Shared::clone(core), open: Vec::new(), sockets: Sockets::default() }
     }
 
     async fn call(
@@ -123,6 +150,12 @@ impl Protocol for Tcp {
         vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
+        let call = match call {
+            Call::Exchange(exchange) => exchange,
+            Call::OfScript(step) => {
+                return session.sockets.take(step, &session.shared, vu, answer).await;
+            }
+        };
         let lost = |error: std::io::Error| Failure::new(Outcome::Reset, error.to_string());
         // Taken out: if this call is cut, what comes after it must not read its answer.
         let found = session.open.iter().position(|(origin, _)| *origin == call.origin);

@@ -24,6 +24,7 @@ use url::Url;
 
 use crate::answer::Answer;
 use crate::protocol::{Files, Keys, Protocol, Pump, Shared, Vu};
+use crate::script::{Counts, EventKind, connection_of, listened};
 use crate::spec::Kind::{Bool, Count, List, Map, Template, Text};
 use crate::spec::{self, MetricSpec, Section, Spec, key, sub};
 use frames::{Broken, Deflate, Kind, Message, Reader};
@@ -364,10 +365,9 @@ impl Protocol for WebSocket {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
-        let number = |value: &Value| value.as_u64();
-        let socket = keys.get("socket").and_then(number).unwrap_or(0);
-        if let Some(sockets) = keys.get("listen").and_then(Value::as_array) {
-            return Ok(Call(socket, What::Listen(sockets.iter().filter_map(number).collect())));
+        let socket = connection_of(keys).unwrap_or(0);
+        if let Some(sockets) = listened(keys) {
+            return Ok(Call(socket, What::Listen(sockets)));
         }
         let keys = Keys(keys);
         if keys.is_set("ping") {
@@ -392,6 +392,18 @@ impl Protocol for WebSocket {
 
     fn ping(url: &Url) -> Option<Value> {
         matches!(url.scheme(), "ws" | "wss").then(|| json!({ "connect": url.as_str() }))
+    }
+
+    fn counts(keys: &Value) -> Counts {
+        match Keys(keys).text("connect") {
+            Some(url) => Counts::Request(url),
+            None if connection_of(keys).is_some() || listened(keys).is_some() => Counts::Message,
+            None => Counts::Request("message".to_owned()),
+        }
+    }
+
+    fn hand_over(connection: u64, from: &mut Session, to: &mut Session) {
+        to.open.extend(from.open.remove_entry(&connection));
     }
 
     fn session(core: &Rc<Core>) -> Session {
@@ -497,8 +509,7 @@ async fn end(open: &Open, core: &Core, data: Vec<u8>) {
     }
 }
 
-/// Waits for whatever comes first from any of these connections. Its kind and its connection stand in the
-/// head of the answer. Connections that have ended are forgotten.
+/// Waits for whatever comes first from any of these connections. Connections that have ended are forgotten.
 async fn listen(session: &mut Session, sockets: &[u64], answer: &mut Answer<'_>) {
     loop {
         for socket in sockets {
@@ -507,14 +518,18 @@ async fn listen(session: &mut Session, sockets: &[u64], answer: &mut Answer<'_>)
                 Some(Ok((at, Message { kind, data }))) => {
                     answer.trace.first_byte.set(Some(at));
                     answer.trace.received(data.len());
-                    answer
-                        .keep_message(&format!("type: {}\nsocket: {socket}\n", kind.name()), &data);
+                    let kind = match kind {
+                        Kind::Text => EventKind::Text,
+                        Kind::Ping => EventKind::Ping,
+                        Kind::Pong => EventKind::Pong,
+                        _ => EventKind::Binary,
+                    };
+                    answer.keep_event(*socket, kind, &data);
                     return;
                 }
                 Some(Err(End { code, why, .. })) => {
                     session.open.remove(socket);
-                    let head = format!("type: close\nsocket: {socket}\ncode: {code}\n");
-                    answer.keep_message(&head, why.as_bytes());
+                    answer.keep_event(*socket, EventKind::End(Some(code)), why.as_bytes());
                     return;
                 }
                 None => {}

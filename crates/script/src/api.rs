@@ -256,7 +256,8 @@ pub(crate) fn missing(ctx: Ctx<'_>, module: String, wanted: String) -> Result<bo
         return Ok(false);
     }
     state(&ctx)?.host.lacks_module(&module, &wanted);
-    let why = format!("cannot require {wanted:?}: the init code did not load it when the test began");
+    let why =
+        format!("cannot require {wanted:?}: the init code did not load it when the test began");
     Err(Exception::throw_message(&ctx, &why))
 }
 

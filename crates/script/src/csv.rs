@@ -5,7 +5,7 @@
 
 use rquickjs::{Array, Ctx, Exception, FromJs, Function, Object, Result, Value};
 
-use crate::api::check_size;
+use crate::data::check_size;
 use crate::realm::checkpoint;
 
 const DELIMITER: u8 = 0xff;

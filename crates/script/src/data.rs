@@ -163,4 +163,3 @@ pub(crate) fn add<'js>(host: &Maker<'_, 'js>) -> Result<()> {
         })
     })
 }
-

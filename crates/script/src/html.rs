@@ -81,7 +81,9 @@ fn matching(
                 if known.len() >= SELECTORS_MAX {
                     known.clear();
                 }
-                known.extend((text.len() <= dialect::SELECTOR_BYTES_MAX).then(|| (text, selector.clone())));
+                known.extend(
+                    (text.len() <= dialect::SELECTOR_BYTES_MAX).then(|| (text, selector.clone())),
+                );
             });
             selector
         }

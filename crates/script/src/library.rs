@@ -51,6 +51,111 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &str)] = &files![
+    "builtins.js",
+    "chai/amounts.js",
+    "chai/assert.js",
+    "chai/assertion.js",
+    "chai/basics.js",
+    "chai/config.js",
+    "chai/contents.js",
+    "chai/equal.js",
+    "chai/errors.js",
+    "chai/functions.js",
+    "chai/index.js",
+    "chai/inspect.js",
+    "chai/layout.js",
+    "chai/should.js",
+    "chai/util.js",
+    "chai/values.js",
+    "chai/words.js",
+    "files.js",
+    "globals/console.js",
+    "globals/crypto.js",
+    "globals/index.js",
+    "globals/locale.js",
+    "globals/text.js",
+    "jslib/formdata.js",
+    "jslib/http-instrumentation.js",
+    "jslib/httpx.js",
+    "jslib/k6-reporter.js",
+    "jslib/k6-summary.js",
+    "jslib/k6-testing.js",
+    "jslib/k6-utils.js",
+    "jslib/k6chaijs.js",
+    "jslib/summary/end-of-test.js",
+    "jslib/summary/junit.js",
+    "jslib/summary/text.js",
+    "jslib/summary/values.js",
+    "jslib/testing/chain.js",
+    "jslib/testing/describe.js",
+    "jslib/testing/equal.js",
+    "jslib/testing/matchers.js",
+    "jslib/testing/schema.js",
+    "jslib/totp.js",
+    "jslib/url.js",
+    "jslib/url/record.js",
+    "jslib/url/search-params.js",
+    "jslib/utils/stages.js",
+    "k6/browser.js",
+    "k6/crypto.js",
+    "k6/data.js",
+    "k6/encoding.js",
+    "k6/execution.js",
+    "k6/experimental/csv-reader.js",
+    "k6/experimental/csv.js",
+    "k6/experimental/file.js",
+    "k6/experimental/fs.js",
+    "k6/experimental/streams/index.js",
+    "k6/experimental/streams/state.js",
+    "k6/grpc/client.js",
+    "k6/grpc/index.js",
+    "k6/grpc/schemas.js",
+    "k6/grpc/stream.js",
+    "k6/html/candidate.js",
+    "k6/html/element.js",
+    "k6/html/index.js",
+    "k6/html/nodes.js",
+    "k6/html/reference.js",
+    "k6/html/response.js",
+    "k6/html/selection.js",
+    "k6/html/types/forms.js",
+    "k6/html/types/index.js",
+    "k6/html/types/links.js",
+    "k6/html/types/media.js",
+    "k6/html/types/readers.js",
+    "k6/html/types/tables.js",
+    "k6/html/values.js",
+    "k6/http/body.js",
+    "k6/http/index.js",
+    "k6/http/jar.js",
+    "k6/http/response.js",
+    "k6/index.js",
+    "k6/metrics.js",
+    "k6/options.js",
+    "k6/secrets.js",
+    "k6/socket.js",
+    "k6/timers.js",
+    "k6/websockets.js",
+    "k6/ws.js",
+    "k6/x/redis.js",
+    "k6/x/sse.js",
+    "k6/x/tcp.js",
+    "loop.js",
+    "papaparse/dialect.js",
+    "papaparse/index.js",
+    "papaparse/parse.js",
+    "papaparse/rows.js",
+    "papaparse/unparse.js",
+    "percent.js",
+    "protocol.js",
+    "realm.js",
+    "setup-data.js",
+    "values.js",
+    "vu.js",
+    "webcrypto/algorithms.js",
+    "webcrypto/formats.js",
+    "webcrypto/keys.js",
+    "webcrypto/subtle.js",
 ];
 
 /// Whether workers have a module of this name.
@@ -67,10 +172,14 @@ pub(crate) fn file_of(module: &str) -> Option<&'static str> {
 pub(crate) fn compile<'js>(ctx: Ctx<'js>, path: String) -> rquickjs::Result<Function<'js>> {
     // DEV{
     if let Ok(dir) = std::env::var("HYPERSCALE_JS_DIR") {
-        let text = std::fs::read_to_string(format!("{dir}/{path}")).map_err(|e| Exception::throw_message(&ctx, &format!("{path}: {e}")))?;
+        let text = std::fs::read_to_string(format!("{dir}/{path}"))
+            .map_err(|e| Exception::throw_message(&ctx, &format!("{path}: {e}")))?;
         let mut options = EvalOptions::default();
         options.filename = Some(format!("k6-{path}"));
-        return ctx.eval_with_options(format!("(function (module, require, host) {{{text}\n}})"), options);
+        return ctx.eval_with_options(
+            format!("(function (module, require, host) {{{text}\n}})"),
+            options,
+        );
     }
     // }DEV
     let Some((_, text)) = FILES.iter().find(|(known, _)| *known == path) else {
@@ -99,7 +208,8 @@ mod tests {
         let names = files.iter().map(|file| file.strip_prefix(&folder).unwrap().to_str().unwrap());
 
         let wanted = names.chain(MODULES.iter().map(|(_, file)| *file));
-        let mut missing: Vec<_> = wanted.filter(|it| FILES.iter().all(|(name, _)| name != it)).collect();
+        let mut missing: Vec<_> =
+            wanted.filter(|it| FILES.iter().all(|(name, _)| name != it)).collect();
 
         missing.sort_unstable();
         assert_eq!(missing, ["errors.js", "host.d.ts", "link.js"]);

@@ -213,7 +213,9 @@ fn cookie(given: &Value<'_>) -> Result<Option<(String, bool)>> {
             }
         }
     }
-    Ok(Some((value, replaces)))
+    // As Go writes them: nothing can end the cookie early.
+    value.retain(|char| !char.is_ascii_control() && !matches!(char, '"' | ';' | '\\'));
+    Ok(Some((if value.contains([' ', ',']) { format!("\"{value}\"") } else { value }, replaces)))
 }
 
 /// The tags in an object of a script. Those without a value are left out.

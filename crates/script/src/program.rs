@@ -152,7 +152,8 @@ impl Program {
         let names: Vec<&str> = imports.map(String::as_str).filter(|it| is_built_in(it)).collect();
         let has_changed = self.realm.with(|ctx| {
             let made = self.functions.watch.get(ctx).and_then(|watch| watch.call((names,)));
-            let made = made.catch(ctx).map_err(|error| LoadError::Script(thrown(error).to_string()));
+            let made =
+                made.catch(ctx).map_err(|error| LoadError::Script(thrown(error).to_string()));
             made.map(|function| self.realm.keep(function))
         });
         Ok(Watch { has_changed: has_changed?, realm: self.realm.clone() })

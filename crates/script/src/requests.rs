@@ -81,7 +81,11 @@ fn batch<'js>(ctx: Ctx<'js>, list: Vec<Array<'js>>) -> Result<Vec<Value<'js>>> {
             }
         }
     }
-    if requests.is_empty() { Ok(Vec::new()) } else { responses(&ctx, ask(&ctx, Ask::Http(requests))?) }
+    if requests.is_empty() {
+        Ok(Vec::new())
+    } else {
+        responses(&ctx, ask(&ctx, Ask::Http(requests))?)
+    }
 }
 
 pub(crate) fn add<'js>(host: &Maker<'_, 'js>) -> Result<()> {

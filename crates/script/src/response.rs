@@ -50,9 +50,12 @@ pub(crate) fn create<'js>(ctx: &Ctx<'js>, answer: Box<HttpAnswer>) -> Result<Val
 
 /// The functions from which `js/k6/http/response.js` makes the members of responses.
 pub(crate) fn add<'js>(host: &Maker<'_, 'js>) -> Result<()> {
-    host.add("headers", |ctx: Ctx<'js>, fields: Vec<rquickjs::convert::List<(String, String)>>| {
-        joined(&ctx, fields.into_iter().map(|field| (canonical(&field.0.0), field.0.1)))
-    })?;
+    host.add(
+        "headers",
+        |ctx: Ctx<'js>, fields: Vec<rquickjs::convert::List<(String, String)>>| {
+            joined(&ctx, fields.into_iter().map(|field| (canonical(&field.0.0), field.0.1)))
+        },
+    )?;
     let response = host.within("response")?;
     response.set("prototype", Class::<Host<Response>>::prototype(host.ctx)?)?;
     response.add("json", json)?;
@@ -364,7 +367,8 @@ fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>
         return Err(Exception::throw_range(&ctx, why));
     }
     // A part of a body that was cut off must not pass for a value.
-    let is_json = || *is_json.get_or_init(|| serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok());
+    let is_json =
+        || *is_json.get_or_init(|| serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok());
     match look_up(&text, &path).filter(|_| is_json()) {
         // A modifier can make text that is no JSON.
         Some(json) => parse_json(&ctx, &json).or_else(|_error| {

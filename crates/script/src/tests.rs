@@ -265,8 +265,9 @@ fn cookies_of_scripts_have_dates_that_every_jar_reads() {
 #[test]
 fn unknown_compressions_are_refused() {
     assert_eq!(value("return http.post('/', 'x', { compression: 'gzip, br' }).body"), r#""x""#);
-    let (result, _) = run("http.post('/', 'x', { compression: 'lzma' })");
-    assert!(result.unwrap_err().message.contains("unknown compression \"lzma\""));
+    let (result, lines) = run("return http.post('/', 'x', { compression: 'lzma' }).status");
+    assert_eq!(result.unwrap().unwrap(), "0");
+    assert!(lines[0].contains("not sent: unknown compression \"lzma\""), "{lines:?}");
 }
 
 #[test]
@@ -294,7 +295,7 @@ fn talked(
     let program = program(&format!("exports.default = () => {{ {code} }}"), Limits::default());
     let mut vu = vu(&program.unwrap(), 1, &Rc::default());
     vu.call("default", None, true).unwrap();
-    let (mut reply, mut asked) = (Reply::Done, Vec::new());
+    let (mut reply, mut asked, mut ended) = (Reply::Done, Vec::new(), Vec::new());
     loop {
         reply = match vu.step(reply) {
             Next::Over(result) => {
@@ -302,10 +303,15 @@ fn talked(
                 return (result.map_err(|thrown| thrown.message), asked);
             }
             Next::Asks(Ask::Call(call)) => {
-                let reply = answer(&call.keys);
-                asked.push(call.keys);
-                Reply::Call(Box::new(reply))
+                Reply::Call(answer(asked.push_mut(call.keys.to_string())).into())
             }
+            Next::Asks(Ask::Start(id, operation)) => {
+                let crate::Operation::Call(call) = *operation else { panic!("no HTTP") };
+                let reply = Reply::Call(answer(asked.push_mut(call.keys.to_string())).into());
+                ended.push(Reply::Ended(id, reply.into()));
+                Reply::Done
+            }
+            Next::Asks(Ask::Wait(_)) => ended.remove(0),
             Next::Asks(_) => Reply::Done,
         };
     }
@@ -314,7 +320,9 @@ fn talked(
 #[test]
 fn websockets_know_their_protocol_and_end_as_the_script_says() {
     let server = |_: &str| CallAnswer {
-        head: "\nupgrade: websocket\r\nSec-WebSocket-Protocol: v1\r\n\r\n".to_owned(),
+        headers: [("upgrade", "websocket"), ("Sec-WebSocket-Protocol", "v1")]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
         ..CallAnswer::default()
     };
     let standard = "const w = new (require('k6/websockets').WebSocket)('ws://h/', 'v1'); \
@@ -333,7 +341,11 @@ fn websockets_know_their_protocol_and_end_as_the_script_says() {
 fn mistakes_in_grpc_calls_throw_and_refusals_do_not() {
     let server = |keys: &str| CallAnswer {
         is_mistake: keys.contains("Nope"),
-        error: if keys.contains("Say") { String::new() } else { "no such method".to_owned() },
+        error: if keys.contains("Say") || keys.contains("dial") {
+            String::new()
+        } else {
+            "no such method".to_owned()
+        },
         status: Some(if keys.contains("Say") { 0 } else { 12 }),
         body: Some(b"{}".to_vec()),
         ..CallAnswer::default()
@@ -468,9 +480,9 @@ fn an_endless_loop_lets_others_run_and_is_stopped() {
         "new Uint8Array(Array(1e5).fill('1'.padStart(1e7)))",
         r"for (;;) '\u0301\u0316'.repeat(1e5).normalize()",
         "const b = new ArrayBuffer(1e6); for (;;) require('k6/crypto').sha512(b)",
-        "require('k6/encoding').b64encode(new Array(2 ** 32 - 1))",
+        "new (require('k6/websockets').Blob)([new Array(2 ** 32 - 1)])",
         "require('k6/html').parseHTML('<div>'.repeat(5e5))",
-        "require('k6/html').parseHTML('<i>'.repeat(200)).find('i:has('.repeat(8) + 'p' + ')'.repeat(8))",
+        "require('k6/html').parseHTML('<i>x'.repeat(3e3)).find('i:not(:contains(y) p) '.repeat(9) + 'i')",
     ] {
         let code = format!("exports.default = () => {{ {endless} }}; exports.other = () => 7");
         let limits = Limits { stretch: Duration::from_millis(500), ..Limits::default() };

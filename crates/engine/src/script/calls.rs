@@ -1,9 +1,8 @@
-//! WebSocket and gRPC calls of scripts.
+//! Steps of other protocols than HTTP that scripts take.
 
 use hyperscale_model::{BlobHash, Outcome};
-use hyperscale_protocols::{Files, KEPT_BYTES_MAX, Keep, Ready, find, prepare};
-use hyperscale_script::{CallAnswer, ProtocolAsk};
-use serde_json::Value;
+use hyperscale_protocols::{Counts, Event, EventKind, KEPT_BYTES_MAX, Keep, Ready, ScriptCall};
+use hyperscale_script::{CallAnswer, ProtocolAsk, ProtocolEvent};
 
 use crate::flight::Flight;
 use crate::run::Run;
@@ -11,21 +10,17 @@ use crate::user::{Caller, Judged, Role, Terms, Tried, User};
 
 use super::ScriptOp;
 
-/// Protocols that modules of scripts use, beside HTTP.
-const PROTOCOLS: &[&str] = &["websocket", "grpc"];
-/// Keys that examples and transcripts show of a request. The others may have credentials.
-const SHOWN: &[&str] = &["connect", "url", "call", "message", "close"];
-
 impl User {
     /// Takes a step of another protocol. Connections and calls count as requests; messages do not.
-    pub(super) async fn talk(&mut self, asked: ProtocolAsk, op: &ScriptOp) -> CallAnswer {
-        let (ready, role) = match prepared(&asked, &self.run, op) {
+    pub(super) async fn talk(&mut self, mut asked: ProtocolAsk, op: &ScriptOp) -> CallAnswer {
+        let (ready, role) = match prepared(&mut asked, &self.run, op) {
             Ok(prepared) => prepared,
             Err(error) => return CallAnswer { error, is_mistake: true, ..CallAnswer::default() },
         };
         let (step, keep) = (op.step.step, Keep::All(KEPT_BYTES_MAX));
         let terms = Terms { step, role, timeout: asked.timeout, limits_first_byte: false, keep };
         let own_jar = self.use_jar(asked.jar.as_ref());
+        self.net.kept.clear();
         let answer = self.exchange(&ready, &Talk(terms)).await;
         self.return_to_jar(own_jar);
         self.net.kept.free_large();
@@ -53,53 +48,67 @@ impl Caller for Talk {
         let is_mistake = outcome == Outcome::Protocol
             && !matches!(self.0.role, Role::Closes(_))
             && flight.trace.bytes_out.get() == 0;
-        let kept = &user.net.kept;
+        let kept = &mut user.net.kept;
+        let event = kept.event.take();
+        let head = String::from_utf8_lossy(&kept.head);
+        let (headers, trailers) = head.split_once("\r\n\r\n").unwrap_or((&head, ""));
         let answer = CallAnswer {
             error: error.clone(),
             is_late,
             status: flight.trace.status.get(),
             body: (outcome == Outcome::Ok).then(|| kept.body.clone()),
-            is_binary: kept.header("type").as_deref() == Some("binary"),
+            is_binary: match event {
+                Some(event) => event.kind == EventKind::Binary,
+                None => str::from_utf8(&kept.body).is_err(),
+            },
             is_mistake,
-            head: String::from_utf8_lossy(&kept.head).into_owned(),
+            headers: fields(headers),
+            trailers: fields(trailers),
+            event: event.map(for_script),
             took: end.saturating_duration_since(flight.start),
         };
         Judged::new(outcome, error, answer)
     }
 }
 
-/// A step of a protocol that scripts may use, made ready, and how it counts.
-fn prepared(asked: &ProtocolAsk, run: &Run, op: &ScriptOp) -> Result<(Ready, Role), String> {
-    let bundle = &op.source.bundle;
-    let slot = find(&asked.protocol).filter(|_| PROTOCOLS.contains(&&*asked.protocol));
-    let slot = slot.ok_or("scripts cannot use this protocol")?;
-    let mut keys: Value = serde_json::from_str(&asked.keys).map_err(|error| error.to_string())?;
-    let mut files = Files::new();
-    let mut named = Vec::new();
-    for (name, key) in &asked.files {
-        let hash = bundle.files.get(key).and_then(|hash| hash.parse::<BlobHash>().ok());
-        let bytes = hash.and_then(|hash| Some((hash, run.work.blobs.get(&hash)?.clone())));
-        let (hash, bytes) = bytes.ok_or_else(|| format!("the file {name} is missing"))?;
-        named.push(serde_json::json!([name, hash.to_string()]));
-        files.insert(hash, bytes);
-    }
-    if !named.is_empty() {
-        keys["proto"] = named.into();
-    }
-    let call = prepare(slot, &keys, &files)?;
-    let text = |name: &str| keys.get(name).and_then(Value::as_str);
-    let part = text("call").or_else(|| text("connect")).map(|name| {
-        let label = run.work.secrets.mask(&format!("{} {name}", asked.protocol));
-        run.recorder.borrow_mut().part(op.step.step, &label)
-    });
-    let role = match (part, keys.get("stream").and_then(Value::as_u64)) {
-        (Some(part), Some(stream)) => Role::Opens(stream, part),
-        (Some(part), None) => Role::Request(Some(part)),
-        (None, Some(stream)) if text("close").is_some() => Role::Closes(stream),
-        (None, _) => return Ok((Ready::Other(call, asked.keys.clone()), Role::Message)),
+fn fields(lines: &str) -> Vec<(String, String)> {
+    let pairs = lines.lines().filter_map(|line| line.split_once(':'));
+    let named = pairs.filter(|(name, _)| !name.is_empty() && !name.contains(' '));
+    named.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect()
+}
+
+const fn for_script(Event { connection, kind }: Event) -> ProtocolEvent {
+    let (kind, code) = match kind {
+        EventKind::Text => ("text", None),
+        EventKind::Binary => ("binary", None),
+        EventKind::Ping => ("ping", None),
+        EventKind::Pong => ("pong", None),
+        EventKind::End(code) => ("end", code),
     };
-    if let Some(keys) = keys.as_object_mut() {
-        keys.retain(|name, _| SHOWN.contains(&name.as_str()));
+    ProtocolEvent { connection, kind, code }
+}
+
+/// A step, made ready, and how it counts.
+fn prepared(asked: &mut ProtocolAsk, run: &Run, op: &ScriptOp) -> Result<(Ready, Role), String> {
+    let mut named = Vec::new();
+    for (key, files) in &asked.files {
+        let hashed = files.iter().map(|(name, key)| {
+            let hash = op.source.bundle.files.get(key).and_then(|it| it.parse::<BlobHash>().ok());
+            Ok((name.as_str(), hash.ok_or_else(|| format!("the file {name} is missing"))?))
+        });
+        named.push((key.as_str(), hashed.collect::<Result<_, String>>()?));
     }
-    Ok((Ready::Other(call, keys.to_string()), role))
+    let ScriptCall { ready, counts } =
+        ScriptCall::new(&asked.protocol, asked.keys.take(), &named, run.context())?;
+    let part = |name: &str| {
+        let label = run.work.secrets.mask(format!("{} {name}", asked.protocol).trim_end());
+        run.recorder.borrow_mut().part(op.step.step, &label)
+    };
+    let role = match counts {
+        Counts::Request(name) => Role::Request(Some(part(&name))),
+        Counts::Opens(stream, name) => Role::Opens(stream, part(&name)),
+        Counts::Closes(stream) => Role::Closes(stream),
+        Counts::Message => Role::Message,
+    };
+    Ok((ready, role))
 }

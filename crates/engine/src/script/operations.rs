@@ -13,8 +13,9 @@ use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hyperscale_net::clock;
-use hyperscale_protocols::find;
-use hyperscale_script::{CallTags, Operation, ProtocolAsk, Reply, Wait};
+use hyperscale_protocols::http::{Feed, FeedPart};
+use hyperscale_protocols::{connection_of, find};
+use hyperscale_script::{CallTags, Operation, ProtocolAsk, Reply, StreamAsk, StreamPart, Wait};
 
 use super::ScriptOp;
 use super::host::VuHost;
@@ -34,8 +35,31 @@ struct Started {
     tags: CallTags,
 }
 
-/// An operation that has ended, the bytes of its request, and the helper that it ran on.
-type Finished = (u64, usize, Reply, Box<User>);
+/// The slot of a protocol, and the number that the script gave a connection of it.
+type Connection = (usize, u64);
+
+struct Finished {
+    id: u64,
+    request_bytes: usize,
+    reply: Reply,
+    helper: Box<User>,
+    connection: Option<Connection>,
+}
+
+struct Ended {
+    id: u64,
+    at: Instant,
+    reply: Reply,
+    /// The helper that has its connection. The VU gets that when the script learns of it.
+    holder: Option<(Box<User>, Connection)>,
+}
+
+fn connection(operation: &Operation) -> Option<Connection> {
+    match operation {
+        Operation::Http(_) => None,
+        Operation::Call(asked) => find(&asked.protocol).zip(connection_of(&asked.keys)),
+    }
+}
 
 /// Dropping this cancels all that is open.
 pub(super) struct Operations<'a> {
@@ -43,8 +67,10 @@ pub(super) struct Operations<'a> {
     host: Rc<VuHost>,
     running: FuturesUnordered<LocalBoxFuture<'a, Finished>>,
     queued: VecDeque<Started>,
-    /// In the order of their ends, each with that time.
-    ended: VecDeque<(u64, Instant, Reply)>,
+    /// In the order of their ends.
+    ended: VecDeque<Ended>,
+    /// The responses that the script reads while they arrive.
+    feeds: Vec<(u64, Rc<Feed>)>,
     /// Helpers that have not gone back to the VU yet.
     idle: Vec<User>,
     bytes: usize,
@@ -52,8 +78,17 @@ pub(super) struct Operations<'a> {
 
 impl<'a> Operations<'a> {
     pub(super) fn new(op: &'a ScriptOp, host: &Rc<VuHost>) -> Self {
-        let (running, queued, ended) = Default::default();
-        Self { op, host: Rc::clone(host), running, queued, ended, idle: Vec::new(), bytes: 0 }
+        let (running, queued, ended, feeds) = Default::default();
+        Self {
+            op,
+            host: Rc::clone(host),
+            running,
+            queued,
+            ended,
+            feeds,
+            idle: Vec::new(),
+            bytes: 0,
+        }
     }
 
     /// Starts an operation, and lets it go as far as it can without waiting.
@@ -71,10 +106,19 @@ impl<'a> Operations<'a> {
             ));
         }
         self.bytes += BYTES_EACH + operation.bytes();
+        let connection = connection(&operation);
+        let is_stream = matches!(&operation, Operation::Http(it) if it.more.as_ref().is_some_and(|it| it.is_stream));
         let started = Started { id, operation, tags };
-        if self.running.len() < RUNNING_MAX {
+        if self.running.len() < RUNNING_MAX || connection.is_some() || is_stream {
             self.give_back(vu);
-            self.run(vu.lend_helper().into(), started);
+            let mut helper = Box::new(vu.lend_helper());
+            if let Some((slot, number)) = connection {
+                vu.net.sessions.hand_over(slot, number, &mut helper.net.sessions);
+            }
+            if is_stream {
+                helper.net.kept.feed = Some(Rc::clone(&self.feeds.push_mut((id, Rc::default())).1));
+            }
+            self.run(helper, started);
         } else {
             self.queued.push_back(started);
         }
@@ -87,7 +131,8 @@ impl<'a> Operations<'a> {
     }
 
     fn run(&self, mut helper: Box<User>, Started { id, operation, tags }: Started) {
-        let (op, host, bytes) = (self.op, Rc::clone(&self.host), operation.bytes());
+        let (op, host) = (self.op, Rc::clone(&self.host));
+        let (request_bytes, connection) = (operation.bytes(), connection(&operation));
         self.running.push(Box::pin(async move {
             let reply = match operation {
                 Operation::Http(request) => {
@@ -96,18 +141,30 @@ impl<'a> Operations<'a> {
                 }
                 Operation::Call(asked) => Reply::Call(Box::new(helper.talk(asked, op).await)),
             };
-            (id, bytes, reply, helper)
+            helper.net.kept.feed = None;
+            Finished { id, request_bytes, reply, helper, connection }
         }));
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some((id, bytes, reply, helper))) = self.running.poll_next_unpin(cx) {
-            self.bytes = self.bytes - bytes + reply.bytes();
-            self.ended.push_back((id, clock::now(), reply));
-            match self.queued.pop_front() {
-                Some(next) => self.run(helper, next),
-                None => self.idle.push(*helper),
-            }
+        while let Poll::Ready(Some(finished)) = self.running.poll_next_unpin(cx) {
+            let Finished { id, request_bytes, reply, helper, connection } = finished;
+            self.bytes = self.bytes - request_bytes + reply.bytes();
+            let holder = match connection {
+                Some(connection) => Some((helper, connection)),
+                None => {
+                    self.release(helper);
+                    None
+                }
+            };
+            self.ended.push_back(Ended { id, at: clock::now(), reply, holder });
+        }
+    }
+
+    fn release(&mut self, helper: Box<User>) {
+        match self.queued.pop_front() {
+            Some(next) => self.run(helper, next),
+            None => self.idle.push(*helper),
         }
     }
 
@@ -116,11 +173,39 @@ impl<'a> Operations<'a> {
         self.idle.drain(..).for_each(|helper| vu.take_helper(helper));
     }
 
-    /// The first operation that has ended, if that was not after `until`.
-    fn next_ended(&mut self, until: Instant) -> Option<Reply> {
-        let (id, _, reply) = self.ended.pop_front_if(|(_, at, _)| *at <= until)?;
+    /// Tells the script that an operation has ended.
+    fn deliver(&mut self, vu: &mut User, Ended { id, reply, holder, .. }: Ended) -> Reply {
+        if let Some((mut helper, (slot, number))) = holder {
+            helper.net.sessions.hand_over(slot, number, &mut vu.net.sessions);
+            self.release(helper);
+        }
+        self.feeds.retain(|(known, _)| *known != id);
         self.bytes -= BYTES_EACH + reply.bytes();
-        Some(Reply::Ended(id, Box::new(reply)))
+        self.give_back(vu);
+        Reply::Ended(id, Box::new(reply))
+    }
+
+    /// Waits for the next part of a stream, or else its end.
+    async fn next_part(&mut self, vu: &mut User, StreamAsk { id, goes_on }: StreamAsk) -> Reply {
+        let Some((_, feed)) = self.feeds.iter().find(|(known, _)| *known == id).cloned() else {
+            return Reply::Ended(id, Reply::Refused("the stream has ended".to_owned()).into());
+        };
+        poll_fn(|cx| {
+            if !goes_on {
+                feed.close();
+            }
+            self.poll(cx);
+            let ended = self.ended.iter().position(|ended| ended.id == id);
+            match feed.next() {
+                Some(FeedPart::Head) => Poll::Ready(Reply::Part(StreamPart::Head)),
+                Some(FeedPart::Event(lines)) => Poll::Ready(Reply::Part(StreamPart::Event(lines))),
+                None => match ended.and_then(|at| self.ended.remove(at)) {
+                    Some(ended) => Poll::Ready(self.deliver(vu, ended)),
+                    None => Poll::Pending,
+                },
+            }
+        })
+        .await
     }
 }
 
@@ -143,7 +228,10 @@ pub(super) fn beside<'w, T>(
 impl User {
     /// Waits for the first end of an operation, message on a connection, or the time.
     pub(super) async fn wait(&mut self, open: &mut Open<'_>, wait: Wait, op: &ScriptOp) -> Reply {
-        let Wait { within, overdue, mut listens } = wait;
+        let Wait { within, overdue, mut listens, stream } = wait;
+        if let (Some(operations), Some(stream)) = (open.as_mut(), stream) {
+            return operations.next_part(self, stream).await;
+        }
         let now = clock::now();
         let until = (now + within).checked_sub(overdue).unwrap_or(now);
         listens.iter_mut().for_each(|listen| listen.timeout = within);
@@ -159,6 +247,7 @@ impl User {
             }
         };
         exchange(self, &mut helpers);
+        let mut ended = None;
         let reply = {
             let users = std::iter::once(&mut *self).chain(&mut helpers);
             let mut listening: Vec<_> =
@@ -167,17 +256,18 @@ impl User {
             poll_fn(|cx| {
                 if let Some(operations) = open {
                     operations.poll(cx);
-                    if let Some(ended) = operations.next_ended(until) {
-                        return Poll::Ready(ended);
+                    ended = operations.ended.pop_front_if(|ended| ended.at <= until);
+                    if ended.is_some() {
+                        return Poll::Ready(Reply::Done);
                     }
                 }
                 // A listen that is dropped before its end has taken no message.
-                for (place, listen) in listening.iter_mut().enumerate() {
+                for listen in &mut listening {
                     if let Poll::Ready(answer) = listen.as_mut().poll(cx) {
                         return Poll::Ready(if answer.is_late {
                             Reply::Done
                         } else {
-                            Reply::Heard(place, Box::new(answer))
+                            Reply::Heard(Box::new(answer))
                         });
                     }
                 }
@@ -192,7 +282,8 @@ impl User {
         };
         exchange(self, &mut helpers);
         helpers.into_iter().for_each(|helper| self.keep_helper(helper));
-        open.iter_mut().for_each(|operations| operations.give_back(self));
-        reply
+        let Some(operations) = open else { return reply };
+        operations.give_back(self);
+        ended.map_or(reply, |ended| operations.deliver(self, ended))
     }
 }

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use hyperscale_expr::EvalError;
 use hyperscale_plan::ScriptStep;
 use hyperscale_protocols::Address;
-use hyperscale_script::{Bundle, HttpOptions, Limits, Program, SharedArrays};
+use hyperscale_script::{Bundle, HttpOptions, Limits, Program, SharedArrays, Watch};
 use serde::Deserialize;
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::Work;
 
@@ -34,9 +35,16 @@ pub(crate) struct Source {
     addresses: RefCell<HashMap<String, Rc<Address>>>,
     /// One program for each so many VUs.
     programs: RefCell<BTreeMap<u64, Rc<Program>>>,
+    /// The builtins of the first program, until the init code of one VU has run there.
+    probe: Mutex<Option<Watch>>,
+    /// Whether each VU needs builtins of its own.
+    changes_builtins: Cell<bool>,
     /// When the next request may go, if the script limits them.
     pub(super) next_request: Cell<Option<Instant>>,
 }
+
+/// The right to run the first init code of a core.
+pub(super) struct Probe<'a>(Option<MutexGuard<'a, Option<Watch>>>);
 
 /// What the options of a script say about requests.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -115,7 +123,9 @@ impl Sources {
         variables.extend(secrets.map(|(name, value)| (name.clone(), value.clone())));
         variables.extend(step.env.clone());
         let environment = serde_json::json!(variables).to_string();
-        let source = Source {
+        let mut source = Source {
+            changes_builtins: Cell::new(bundle.changes_builtins),
+            probe: Mutex::default(),
             bundle: Rc::new(bundle),
             settings,
             environment: environment.into(),
@@ -126,7 +136,12 @@ impl Sources {
             next_request: Cell::new(None),
         };
         // Whether its code can be read at all is known before the load begins.
-        source.program(0).map_err(EvalError)?;
+        let first = source.program(0).map_err(EvalError)?;
+        if !source.bundle.changes_builtins {
+            let watch =
+                first.watch(&source.bundle).map_err(|error| EvalError(error.to_string()))?;
+            source.probe = Mutex::new(Some(watch));
+        }
         let source = Rc::new(source);
         self.0.insert(at, Rc::clone(&source));
         Ok(source)
@@ -153,7 +168,24 @@ impl Source {
         Ok(address)
     }
 
-    pub(super) fn program(&self, vu: u64) -> Result<Rc<Program>, String> {
+    /// The program for a new VU. Other VUs wait until the first one has passed its [`Probe`] to
+    /// [`Self::on_loaded`], or has dropped it.
+    pub(super) async fn program_for(&self, vu: u64) -> Result<(Rc<Program>, Probe<'_>), String> {
+        let probe = self.probe.lock().await;
+        match probe.is_some() {
+            true => Ok((self.program(0)?, Probe(Some(probe)))),
+            false => Ok((self.program(vu)?, Probe(None))),
+        }
+    }
+
+    pub(super) fn on_loaded(&self, probe: Probe<'_>) {
+        if probe.0.and_then(|mut watch| watch.take()).is_some_and(|watch| watch.has_changed()) {
+            self.changes_builtins.set(true);
+            self.programs.take();
+        }
+    }
+
+    fn program(&self, vu: u64) -> Result<Rc<Program>, String> {
         let number = vu / VUS_PER_REALM;
         if let Some(program) = self.programs.borrow().get(&number) {
             return Ok(Rc::clone(program));
@@ -168,7 +200,9 @@ impl Source {
         };
         let program = Program::new(&self.bundle, limits, Arc::clone(&self.shared));
         let program = Rc::new(program.map_err(|error| error.to_string())?);
-        self.programs.borrow_mut().insert(number, Rc::clone(&program));
+        if !self.changes_builtins.get() {
+            self.programs.borrow_mut().insert(number, Rc::clone(&program));
+        }
         Ok(program)
     }
 }

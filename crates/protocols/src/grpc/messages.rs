@@ -72,17 +72,58 @@ pub(super) fn message(
 fn as_json(call: &Typed, bytes: &[u8]) -> Result<Value, String> {
     let mut message = DynamicMessage::decode(call.output.clone(), bytes)
         .map_err(|error| format!("invalid response: {error}"))?;
-    let options = SerializeOptions::new().skip_default_fields(!call.is_full);
+    let options = SerializeOptions::new().skip_default_fields(call.shape == Shape::Sparse);
     let serialized = |message: &DynamicMessage| {
         message.serialize_with_options(serde_json::value::Serializer, &options)
     };
     // Unknown types are rare, so they are looked for only after a failure.
-    serialized(&message).or_else(|_unknown| {
+    let mut json = serialized(&message).or_else(|_unknown| {
         wrap_unknown(&mut message, 0)?;
         let mut json = serialized(&message).map_err(|error| error.to_string())?;
         restore_types(&mut json);
-        Ok(json)
-    })
+        Ok::<_, String>(json)
+    })?;
+    if call.shape == Shape::WithNulls {
+        add_nulls(&call.output, &mut json);
+    }
+    Ok(json)
+}
+
+/// Which fields the JSON of a message has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// Those that are set.
+    Sparse,
+    /// Also those that have their default value.
+    Full,
+    /// Also `null` for messages that are not set, as in k6.
+    WithNulls,
+}
+
+fn add_nulls(kind: &MessageDescriptor, json: &mut Value) {
+    // Well-known types have forms of their own.
+    let Some(members) = json.as_object_mut().filter(|_| kind.package_name() != "google.protobuf")
+    else {
+        return;
+    };
+    for field in kind.fields() {
+        if field.supports_presence() && field.containing_oneof().is_none() {
+            members.entry(field.json_name()).or_insert(Value::Null);
+        }
+        let (inner, Some(value)) = (field.kind(), members.get_mut(field.json_name())) else {
+            continue;
+        };
+        let Some(inner) = inner.as_message() else { continue };
+        match value {
+            Value::Array(list) => list.iter_mut().for_each(|value| add_nulls(inner, value)),
+            Value::Object(map) if field.is_map() => {
+                if let Some(inner) = inner.map_entry_value_field().kind().as_message() {
+                    map.values_mut().for_each(|value| add_nulls(inner, value));
+                }
+            }
+            value => add_nulls(inner, value),
+        }
+    }
 }
 
 /// The messages of a response as JSON: one, or a list if the method returns a stream.

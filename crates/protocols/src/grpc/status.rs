@@ -24,7 +24,7 @@ const CANCEL: u32 = 8;
 const ENHANCE_YOUR_CALM: u32 = 11;
 const INADEQUATE_SECURITY: u32 = 12;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Status {
     code: u32,
     message: String,
@@ -59,6 +59,16 @@ impl Status {
             Err(failure) => return Err(failure),
         };
         Ok(Self { code, message })
+    }
+
+    pub(super) const fn exhausted(message: String) -> Self {
+        Self { code: RESOURCE_EXHAUSTED, message }
+    }
+
+    /// Makes it the status of a step that this side gives up.
+    pub(super) fn failure(&self, answer: &Answer<'_>) -> Failure {
+        answer.trace.status.set(u16::try_from(self.code).ok());
+        Failure::new(Outcome::Rejected, self.message.clone())
     }
 
     /// Makes it the status of a step, and gives its outcome.

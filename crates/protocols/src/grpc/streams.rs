@@ -10,15 +10,16 @@ use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, clock};
+use hyperscale_net::{Failure, clock};
 use serde_json::Value;
 
 use super::messages::{self, frame, framed_length};
 use super::status::Status;
-use super::{Core, Method, Part, Typed};
+use super::{Core, Method, Part, Server, Typed};
 use crate::answer::Answer;
 use crate::http::Resend;
 use crate::http2::Duplex;
+use crate::script::EventKind;
 
 /// Streams of a script's VU.
 const STREAMS_MAX: usize = 1_000;
@@ -34,12 +35,14 @@ pub(crate) struct Session {
 struct Stream {
     duplex: Duplex,
     typed: Typed,
-    origin: Rc<Origin>,
+    server: Rc<Server>,
     due: Option<Instant>,
     /// What was sent, as long as it may have to be sent again.
     replay: Option<Vec<u8>>,
     is_finished: bool,
     resend: Resend,
+    /// Set when a message was too large.
+    exceeded: Option<Status>,
 }
 
 impl Session {
@@ -83,7 +86,10 @@ impl Session {
             Part::Finish => self.streams.get_mut(&number).into_iter().for_each(Stream::finish),
             Part::Listen(numbers) => self.listen(numbers, answer).await?,
             Part::Close { is_late } => {
-                let Some(stream) = self.streams.remove(&number) else { return Ok(Outcome::Ok) };
+                let Some(mut stream) = self.streams.remove(&number) else { return Ok(Outcome::Ok) };
+                if let Some(status) = stream.exceeded.take() {
+                    return Ok(status.report(answer));
+                }
                 return stream.outcome(answer).unwrap_or_else(|| match is_late {
                     true => Err(Failure::new(Outcome::Timeout, "request timeout")),
                     false => Ok(Outcome::Ok),
@@ -98,13 +104,16 @@ impl Session {
         loop {
             let (number, part) = poll_fn(|cx| self.poll_any(cx, numbers)).await;
             let stream = self.streams.get_mut(&number).ok_or_else(no_stream)?;
+            let limits = stream.typed.limits;
+            stream.exceeded = part.as_ref().and_then(|part| limits.refuses_to_receive(part));
             let (kind, message) = match part {
-                Some(part) => ("data", stream.message(&part)?),
+                Some(_) if stream.exceeded.is_some() => (EventKind::End(None), String::new()),
+                Some(part) => (EventKind::Text, stream.message(&part)?),
                 // If it cannot be opened again, it has ended, and closing it reports why.
                 None if matches!(stream.reopen(&self.core, answer).await, Ok(true)) => continue,
-                None => ("end", String::new()),
+                None => (EventKind::End(None), String::new()),
             };
-            answer.keep_message(&format!("type: {kind}\nstream: {number}\n"), message.as_bytes());
+            answer.keep_event(number, kind, message.as_bytes());
             return Ok(());
         }
     }
@@ -128,10 +137,11 @@ impl Stream {
     ) -> Result<Self, Failure> {
         let typed = core.types(method, answer).await?.clone();
         let due = method.deadline.map(|deadline| clock::now() + deadline);
-        let (origin, mut resend) = (Rc::clone(&method.origin), Resend::default());
-        let duplex = begin(core, &origin, &typed, &mut resend, answer).await?;
+        let (server, mut resend) = (Rc::clone(&method.server), Resend::default());
+        let duplex = begin(core, &server, &typed, &mut resend, answer).await?;
         let replay = Some(Vec::new());
-        let mut stream = Self { duplex, typed, origin, due, replay, is_finished: false, resend };
+        let mut stream =
+            Self { duplex, typed, server, due, replay, is_finished: false, resend, exceeded: None };
         if let Some(message) = &method.message {
             stream.send(message, answer).await?;
         }
@@ -145,7 +155,7 @@ impl Stream {
         };
         let Some(pause) = self.resend.after(&failure, answer.trace) else { return Ok(false) };
         Resend::wait(pause).await;
-        self.duplex = begin(core, &self.origin, &self.typed, &mut self.resend, answer).await?;
+        self.duplex = begin(core, &self.server, &self.typed, &mut self.resend, answer).await?;
         answer.trace.sent(replay.len());
         self.duplex.send(replay).await;
         if self.is_finished {
@@ -158,6 +168,11 @@ impl Stream {
         let mut bytes = Vec::new();
         frame(&self.typed.input, message, &mut bytes)
             .map_err(|why| Failure::new(Outcome::Protocol, why))?;
+        if let Some(status) = self.typed.limits.refuses_to_send(&bytes) {
+            let failure = status.failure(answer);
+            self.exceeded = Some(status);
+            return Err(failure);
+        }
         answer.trace.sent(bytes.len());
         self.duplex.send(&bytes).await;
         let has_response = self.duplex.has_response();
@@ -244,13 +259,13 @@ impl Stream {
 
 async fn begin(
     core: &Core,
-    origin: &Rc<Origin>,
+    server: &Rc<Server>,
     typed: &Typed,
     resend: &mut Resend,
     answer: &mut Answer<'_>,
 ) -> Result<Duplex, Failure> {
     loop {
-        let connection = core.connection(origin, answer).await?;
+        let connection = core.connection(server, answer).await?;
         let pause = match connection.open(&typed.request, answer).await {
             Ok(duplex) => return Ok(duplex),
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,

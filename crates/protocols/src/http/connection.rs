@@ -224,6 +224,7 @@ impl Connection {
                 if limit.is_some() {
                     kept.head.extend_from_slice(unfolded.as_deref().unwrap_or(head));
                 }
+                kept.feed.iter().for_each(|feed| feed.on_head(response.status));
                 let left = consume(&mut framing, rest, kept, limit)?;
                 break (response, is_keep_alive, framing, left, limit);
             }
@@ -241,13 +242,21 @@ impl Connection {
             upload.on_response(response.status);
         }
         while !is_done(framing) && !kept.is_over() && response.status != 101 {
-            let read =
-                poll_fn(|cx| upload::poll_read(&mut upload, &mut self.stream, cx, scratch, trace));
-            let read = match read.await {
-                // Many servers close TLS without `close_notify`.
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
-                read => read.map_err(|error| lost(&error, true))?,
-            };
+            let read = poll_fn(|cx| {
+                if let Some(feed) = &kept.feed
+                    && !std::task::ready!(feed.poll_wanted(cx))?
+                {
+                    return Poll::Ready(Ok(None));
+                }
+                upload::poll_read(&mut upload, &mut self.stream, cx, scratch, trace).map(|read| {
+                    match read {
+                        // Many servers close TLS without `close_notify`.
+                        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(Some(0)),
+                        read => read.map(Some).map_err(|error| lost(&error, true)),
+                    }
+                })
+            });
+            let Some(read) = read.await? else { break };
             if read == 0 {
                 if framing == Framing::UntilClose {
                     break;

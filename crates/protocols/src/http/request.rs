@@ -411,7 +411,8 @@ impl PreparedRequest {
         if !self.is_of_script && given("accept").is_none() {
             add("accept", "*/*");
         }
-        for (name, value) in headers.iter().filter(|(name, value)| http2::carries(name, value)) {
+        for (name, value) in self.sent_headers().filter(|(name, value)| http2::carries(name, value))
+        {
             add(name, value);
         }
         if let Some(authorization) = authorization.filter(|_| given("authorization").is_none()) {
@@ -431,9 +432,16 @@ impl PreparedRequest {
         http2::Request { index, fields, body: body.clone(), is_open: false }
     }
 
+    /// As in k6, a script removes the `User-Agent` by making it empty.
+    fn sent_headers(&self) -> impl Iterator<Item = &(String, String)> {
+        self.headers.iter().filter(|(name, value)| {
+            !(self.is_of_script && value.is_empty() && name.eq_ignore_ascii_case("user-agent"))
+        })
+    }
+
     /// The request with headers that only the VU knows.
     pub(crate) fn to_bytes(&self, cookies: Option<&[u8]>, authorization: Option<&str>) -> Vec<u8> {
-        let Self { method, headers, body, .. } = self;
+        let Self { method, body, .. } = self;
         let has = |wanted: &str| self.has_header(wanted);
         // The cookies of the jar are bytes, so they are put in afterwards, here.
         let mut cookies_at = None;
@@ -453,7 +461,7 @@ impl PreparedRequest {
         if !self.is_of_script && !has("accept") {
             add(&["accept: */*\r\n"]);
         }
-        for (name, value) in headers {
+        for (name, value) in self.sent_headers() {
             add(&[name, ": ", value]);
             // Those of a step go beside those of the jar.
             if cookies.is_some() && cookies_at.is_none() && name.eq_ignore_ascii_case("cookie") {

@@ -245,7 +245,9 @@ async fn exchange(
         made = Some(forwarded(made.as_deref().unwrap_or(&prepared.bytes), prepared, proxy));
     }
     let bytes = made.as_deref().unwrap_or(&prepared.bytes);
+    // Only HTTP/1.1 feeds events to scripts.
     let response = if http.may_multiplex(&prepared.origin)
+        && answer.kept.feed.is_none()
         && let Some(response) = multiplexed(http, session, prepared, answer, &own).await?
     {
         response

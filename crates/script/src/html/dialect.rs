@@ -73,8 +73,14 @@ pub(super) enum Pseudo {
     Disabled,
     Lang(String),
     /// In lower case.
-    Contains { text: String, is_own: bool },
-    Matches { pattern: Pattern, is_own: bool },
+    Contains {
+        text: String,
+        is_own: bool,
+    },
+    Matches {
+        pattern: Pattern,
+        is_own: bool,
+    },
     /// `[name#=pattern]`.
     Attribute(String, Pattern),
 }
@@ -207,7 +213,8 @@ fn translated(found: &Captures<'_>, css: &mut String) -> fmt::Result {
     let part = |name: &str| found.name(name).map(|part| part.as_str());
     let quoted = |bare: &str| format!("\"{}\"", bare.replace('"', "\\\""));
     if let (Some(name), Some(sign)) = (part("name"), part("sign")) {
-        let value = part("quoted").map_or_else(|| quoted(part("bare").unwrap_or("")), str::to_owned);
+        let value =
+            part("quoted").map_or_else(|| quoted(part("bare").unwrap_or("")), str::to_owned);
         let flag = part("flag").map_or("", |_| " i");
         return match sign {
             "!=" => write!(css, ":not([{name}={value}{flag}])"),
@@ -254,7 +261,8 @@ fn is_small(css: &str) -> bool {
         *depth = (*depth + usize::from(char == '(')).saturating_sub(usize::from(char == ')'));
         Some(*depth)
     });
-    let parts = |one: &str| one.split([' ', '\t', '\n', '>', '+', '~']).filter(|it| !it.is_empty()).count();
+    let parts =
+        |one: &str| one.split([' ', '\t', '\n', '>', '+', '~']).filter(|it| !it.is_empty()).count();
     depths.all(|depth| depth <= NESTING_MAX) && css.split(',').all(|one| parts(one) <= PARTS_MAX)
 }
 

@@ -34,7 +34,8 @@ pub(super) fn matching(
     );
     let elements = nodes.filter(|node| tree.is_element(*node)).enumerate();
     let in_time = elements.take_while(|(at, _)| at % STEPS > 0 || may_continue());
-    let is_match = |node: &usize| matches_selector_list(selector, &Element(tree, *node), &mut context);
+    let is_match =
+        |node: &usize| matches_selector_list(selector, &Element(tree, *node), &mut context);
     in_time.map(|(_, node)| node).filter(is_match).collect()
 }
 
@@ -133,7 +134,8 @@ impl selectors::Element for Element<'_> {
         operation: &AttrSelectorOperation<&Word>,
     ) -> bool {
         let attributes = self.0.attributes(self.1).iter();
-        let mut named = attributes.filter(|it| (*it.name.local).eq_ignore_ascii_case(name.as_ref()));
+        let mut named =
+            attributes.filter(|it| (*it.name.local).eq_ignore_ascii_case(name.as_ref()));
         named.any(|attribute| operation.eval_str(&attribute.value))
     }
 
@@ -146,7 +148,9 @@ impl selectors::Element for Element<'_> {
             Pseudo::Checked if self.is(&["option"]) => has("selected"),
             Pseudo::Checked => {
                 let kind = self.attribute("type").unwrap_or_default().to_ascii_lowercase();
-                self.is(&["input", "menuitem"]) && has("checked") && matches!(&*kind, "checkbox" | "radio")
+                self.is(&["input", "menuitem"])
+                    && has("checked")
+                    && matches!(&*kind, "checkbox" | "radio")
             }
             Pseudo::Selected => has("selected"),
             Pseudo::Enabled => self.is_link() || (self.is(FIELDS) && !self.is_disabled()),

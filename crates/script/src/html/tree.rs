@@ -114,7 +114,8 @@ impl Tree {
         let mut open = vec![(root, false)];
         while let Some((node, is_end)) = open.pop() {
             let (Node { data, parent, last, first, .. }, name) = (self.node(node), self.name(node));
-            let is_raw = || node != root && parent.get().is_some_and(|it| RAW.contains(&self.name(it)));
+            let is_raw =
+                || node != root && parent.get().is_some_and(|it| RAW.contains(&self.name(it)));
             match data {
                 Data::Element(..) if is_end => html.extend(["</", name, ">"]),
                 Data::Document => {}

@@ -111,7 +111,7 @@ class Client {
     /** @type {HostCall} */
     const step = {
       protocol: 'grpc',
-      keys: { ...client.#server, call, metadata: metadataOf(params.metadata), ...keys },
+      keys: { ...client.#server, call, metadata: metadataOf(params.metadata), unset_as_null: true, ...keys },
       files: { proto: client.#schemas.filesFor(service, client.#reflects) },
       timeout: milliseconds(params.timeout ?? TIMEOUT_MS, 'timeout'),
     };
@@ -126,7 +126,7 @@ class Client {
    */
   #unary(method, message, params) {
     if (message === undefined || message === null) throw new Error('a gRPC call needs a message: pass {} for an empty one');
-    const { step, tags } = Client.step(this, method, params ?? {}, { message, unset_as_null: true });
+    const { step, tags } = Client.step(this, method, params ?? {}, { message });
     const discards = params?.discardResponseMessage;
     /** @param {HostAnswer} answer */
     const respond = ({ error, status, body, isLate, isMistake, headers, trailers, took }) => {
