@@ -137,7 +137,7 @@ class Httpx {
    */
   #prepared(method, url, body, own) {
     const text = typeof url === 'string' ? url : url?.url;
-    if (typeof text !== 'string') throw new TypeError('a request needs a URL: pass a string, or the result of http.url');
+    if (typeof text !== 'string') throw new TypeError('a request needs a URL: pass a string or use http.url');
     const params = merged(this.k6params, own, typeof url === 'string' ? null : { tags: { name: url.name } });
     return [method, text.startsWith('http') ? text : this.baseURL + text, body, params];
   }

@@ -55,7 +55,8 @@ function secretKey(asked, bytes) {
   if (isAes(asked.algorithm) && !AES_BITS.includes(length)) fail('DataError', `invalid key length ${length / 8} bytes`);
   if (name === 'HMAC' && length === 0) fail('DataError', 'an HMAC key needs at least one byte');
   const more = name === 'HMAC' ? { hash: { name: hashName(hash) } } : {};
-  return keyOf({ ...asked, type: 'secret', algorithm: name === 'PBKDF2' ? { name } : { name, ...more, length } }, bytes);
+  const algorithm = name === 'PBKDF2' ? { name } : { name, ...more, length };
+  return keyOf({ ...asked, type: 'secret', algorithm }, bytes);
 }
 
 /**

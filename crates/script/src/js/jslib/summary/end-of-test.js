@@ -62,7 +62,7 @@ function checkLines({ metrics, root_group, state }, paint) {
   ];
   const [, width] = widthsOf(rows);
   const totals = rows.map(
-    ([name, first, second]) => `  ${name}${paint.faint('.'.repeat(35 - name.length))}: ${first.padEnd(width)} ${second}`,
+    ([name, sum, rest]) => `  ${name}${paint.faint('.'.repeat(35 - name.length))}: ${sum.padEnd(width)} ${rest}`,
   );
   const results = checksOf(root_group).flatMap((check) => [
     `  ${mark(check.fails === 0, paint)} ${check.name}`,

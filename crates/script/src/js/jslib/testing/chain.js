@@ -38,7 +38,8 @@ class Chain {
       host.log(2, `the check "${name}" was skipped, because an earlier one in its chain failed`);
       return this;
     }
-    return shared.record(name, passed, value === undefined ? value : { value: String(value) }) ? this : this.#break(name);
+    const tags = value === undefined ? undefined : { value: String(value) };
+    return shared.record(name, passed, tags) ? this : this.#break(name);
   }
 
   /**

@@ -78,7 +78,7 @@ const RULES = {
     ...sizes('Length', (value) => [...value].length, ['be longer', 'be shorter', 'characters']),
     pattern: (pattern, value) => !new RegExp(pattern).test(value) && `should match pattern "${pattern}"`,
     format(name, value) {
-      if (!FORMATS.has(name)) throw new Error(`unsupported format "${name}": expected ${[...FORMATS.keys()].join(', ')}`);
+      if (!FORMATS.has(name)) throw new Error(`unsupported format "${name}": expected one of ${[...FORMATS.keys()]}`);
       return !new RegExp(`^${FORMATS.get(name)}$`, 'i').test(value) && `should match format "${name}"`;
     },
   },
@@ -143,7 +143,8 @@ const RULES = {
     not: (schema, value, place) => problems(schema, value, place).length === 0 && 'should NOT be valid',
     anyOf(/** @type {Schema[]} */ all, value, place) {
       const found = all.map((schema) => problems(schema, value, place));
-      return found.every(({ length }) => length) && [...found.flat(), `${place.path} should match some schema in anyOf`];
+      const hasMatch = found.some(({ length }) => length === 0);
+      return !hasMatch && [...found.flat(), `${place.path} should match some schema in anyOf`];
     },
     oneOf(/** @type {Schema[]} */ all, value, place) {
       const found = all.map((schema) => problems(schema, value, place));
@@ -165,7 +166,7 @@ function referred(root, reference) {
   const [start, ...steps] = reference.split('/');
   const keys = steps.map((key) => decodeURIComponent(key).replaceAll('~1', '/').replaceAll('~0', '~'));
   const schema = start === '#' ? keys.reduce((outer, key) => outer?.[key], root) : undefined;
-  if (schema === undefined) throw new Error(`cannot resolve "${reference}": expected a path such as #/definitions/user`);
+  if (schema === undefined) throw new Error(`cannot resolve "${reference}": expected a path like #/definitions/a`);
   return schema;
 }
 

@@ -54,7 +54,9 @@ class File {
   async seek(offset, mode) {
     const { bytes, at } = this.#cursor;
     const origin = Number.isInteger(mode) ? [0, at, bytes.length - 1][mode] : undefined;
-    if (!Number.isInteger(offset) || origin === undefined) throw new TypeError('seek() needs an integer and a SeekMode');
+    if (!Number.isInteger(offset) || origin === undefined) {
+      throw new TypeError('seek() needs an integer and a SeekMode');
+    }
     const target = origin + offset;
     if (target < 0 || target > bytes.length || (mode === SeekMode.End && offset > 0)) {
       throw new TypeError(`cannot seek by ${offset} from ${origin}: the file has ${bytes.length} bytes`);

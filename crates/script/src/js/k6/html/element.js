@@ -212,6 +212,7 @@ Element.define(Element, {
   nodeType: ({ doc }, id) => dom.kind(doc, id),
   // k6 gives the text content, which is empty for a comment.
   nodeValue: ({ doc }, id) => ([KIND.text, KIND.comment].includes(dom.kind(doc, id)) ? dom.text(doc, [id]) : undefined),
+  /** @type {Reader} */
   toString: (page, id) => `[object ${isElement(page, id) ? 'html.Node' : nodeName(page, id)}]`,
   textContent: ({ doc }, id) => dom.text(doc, [id]),
   innerHTML: ({ doc }, id) => dom.inner(doc, id),

@@ -129,7 +129,7 @@ class Selection {
   /** @param {unknown} by */
   add(by) {
     const [page, ids] = Selection.#partsOf(typeof by === 'string' ? this.#like([ROOT]).find(by) : by);
-    if (page !== this.#page) throw new Error('add() cannot combine two documents: call html() once and keep the result');
+    if (page !== this.#page) throw new Error('add() cannot combine two documents: call html() only once');
     return this.#then([...new Set([...this.#ids, ...ids])]);
   }
 
