@@ -12,7 +12,7 @@ for (const options of VALID) {
 const refused = [attempt(() => new csv.Parser('./lib/rows.csv'))];
 for (const options of [...INVALID, { delimiter: ';;' }]) {
   const file = await openFile('./lib/rows.csv');
-  refused.push(attempt(() => new csv.Parser(file, options) && 'accepted'));
+  refused.push(attempt(() => typeof new csv.Parser(file, options)));
 }
 const rows = await openFile('./lib/rows.csv');
 const parser = new csv.Parser(rows, { skipFirstLine: true });
