@@ -45,7 +45,7 @@ interface HostAnswer {
 /** A part of a stream of server-sent events. */
 type HostPart = { kind: 'head' } | { kind: 'event'; lines: string[] };
 /** The end of the operation `id`, or a part of its response. */
-type HostEnd = { id: number; value?: any; error?: string; part?: HostPart };
+type HostEnd = { id: number; value?: Record<string, unknown>; error?: string; part?: HostPart };
 type HostEvent = HostEnd | { heard: HostAnswer };
 
 /** A parsed page. Its nodes are numbers, and the document itself is 0. */

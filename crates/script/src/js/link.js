@@ -1,6 +1,7 @@
 // Makes the modules of a script for one VU after the other. They are compiled once a realm.
-(function (modules, entry, { builtin, open, settle, pump, missing, locate }) {
+(function (modules, entry, outside) {
   'use strict';
+  const { builtin, open, settle, pump, missing, locate } = outside;
   // What compiled TypeScript decorators call.
   globalThis.babelHelpers = {
     decorate(decorators, target, key, property) {

@@ -8,10 +8,10 @@ const { milliseconds } = require('./values.js');
 /** @typedef {{ timeout?: unknown }} Params */
 
 /** @param {HostAnswer} answer */
-function response({ error = '', isMistake, status = 0, body = null, headers, took }) {
+function response({ error = '', isMistake, status = 0, body, headers, took }) {
   if (isMistake) throw new Error(error);
   const json = () => JSON.parse(typeof body === 'string' ? body : host.text(body));
-  return { ok: error === '', error, status, body, headers: host.headers(headers), timings: { duration: took }, json };
+  return { ok: error === '', error, status, body: body ?? null, headers: host.headers(headers), timings: { duration: took }, json };
 }
 
 /**

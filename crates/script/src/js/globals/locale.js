@@ -25,11 +25,10 @@ replace(String.prototype, 'localeCompare', /** @this {unknown} @param {unknown} 
   return order(letters(a), letters(b)) || order(plain(a), plain(b)) || order(swapped(a), swapped(b));
 });
 
-/** @type {Record<string, (date: Date) => string>} */
 const formats = {
   toLocaleDateString: day,
   toLocaleTimeString: time,
-  toLocaleString: (date) => `${day(date)}, ${time(date)}`,
+  toLocaleString: (/** @type {Date} */ date) => `${day(date)}, ${time(date)}`,
 };
 for (const [name, format] of Object.entries(formats)) {
   replace(Date.prototype, name, /** @this {Date} */ function () {

@@ -26,7 +26,8 @@ class Stream {
     inRun('connecting');
     if (!(client instanceof Client)) throw new Error('the first argument of Stream must be a gRPC client');
     const { step, call, tags } = Client.step(client, method, params ?? {}, { stream: this.#id });
-    [this.#call, this.#tags] = [call, tags];
+    this.#call = call;
+    this.#tags = tags;
     const { error, isMistake } = host.call(step);
     if (error) throw new Error(isMistake ? error : `cannot open the gRPC stream: ${error}`);
     this.#count('grpc_streams');

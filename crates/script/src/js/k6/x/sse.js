@@ -75,10 +75,10 @@ function open(url, given, work) {
       if (isOpen) take(event.part);
       continue;
     }
-    const error = event.error ?? event.value.error;
+    const { url: last, status, headers: answered, error = event.error } = event.value ?? {};
     if (error) emit('error', { error: () => error, toString: () => error });
-    if (event.error) throw new Error(error);
-    return { url: event.value.url, status: event.value.status, headers: event.value.headers, error };
+    if (event.error) throw new Error(event.error);
+    return { url: last, status, headers: answered, error };
   }
 }
 

@@ -1,0 +1,2 @@
+export const path = import.meta.resolve('./beside.txt');
+export const name = 'beside';
