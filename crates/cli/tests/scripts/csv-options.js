@@ -3,7 +3,7 @@ import { SeekMode, open as openFile } from 'k6/experimental/fs';
 import { attempt, record } from './lib/record.js';
 
 const VALID = [{}, { skipFirstLine: true }, { asObjects: true }, { fromLine: 2 }, { toLine: 1 }, { toLine: 0 }];
-const INVALID = [{ fromLine: 2, toLine: 2 }, { fromLine: -1 }, { fromLine: 9 }, { asObjects: true, skipFirstLine: true }];
+const INVALID = [{ fromLine: 2, toLine: 2 }, { fromLine: -1 }, { fromLine: 9 }, { asObjects: true, fromLine: 1 }];
 
 const tables = [];
 for (const options of VALID) {
@@ -20,7 +20,9 @@ const broken = new csv.Parser(await openFile('./lib/broken.csv'));
 
 async function take(from, count) {
   const results = [];
-  while (results.length < count) results.push(await from.next().then(({ done, value }) => [done, value], () => 'error'));
+  while (results.length < count) {
+    results.push(await from.next().then(({ done, value }) => [done, value], () => 'error'));
+  }
   return results;
 }
 

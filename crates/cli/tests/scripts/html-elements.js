@@ -75,8 +75,9 @@ const CHOSEN = `autocapitalize=words autocomplete=off class="a  b" crossorigin=a
   scope=row type=reset wrap=hard`;
 
 const LINKS = [
-  'http://u:p%40@H.example:81/a%20b/../c?q=1#f%20g', 'https://h.example:443', '//h.example/x', 'http://[::1]:80/', 'x/y',
-  '../../é z?é z#é z', '?q', '#top', '', 'mailto:ann@example.com', 'javascript:void(0)', 'file:///a', '%zz', 'a b:c',
+  'http://u:p%40@H.example:81/a%20b/../c?q=1#f%20g', 'https://h.example:443', '//h.example/x', 'http://[::1]:80/',
+  'x/y', '../../é z?é z#é z', '?q', '#top', '', 'mailto:ann@example.com', 'javascript:void(0)', 'file:///a', '%zz',
+  'a b:c',
 ];
 
 function received(body) {

@@ -12,13 +12,14 @@ function page(body) {
 }
 
 export default function () {
+  const params = { headers: { 'X-A': 'b' } };
   for (const href of ['next', '../up/./x', '?q=1', '#top', '', '/a b/é', `${T}/whole#part`, '/broken%zz']) {
     record(`click ${href}`, attempt(() => page(`<a href="${href}">link</a>`).clickLink().status));
   }
   for (const form of ['', 'action=""', 'action="sent?a=1#top"', 'method=post', 'method=Put action=/put']) {
     const response = page(`<form ${form}>${FIELDS}</form>`);
     response.submitForm();
-    response.submitForm({ submitSelector: '#b', fields: { u: 5, list: ['a', 'b'] }, params: { headers: { 'X-A': 'b' } } });
+    response.submitForm({ submitSelector: '#b', fields: { u: 5, list: ['a', 'b'] }, params });
   }
   page('<form action="/empty?a=1"></form>').submitForm();
   record('no link', attempt(() => page('<p>').clickLink()));

@@ -27,7 +27,8 @@ export default function () {
   };
   const others = { text: '.x', tag: 'div', invalid: 'p[', empty: '', selection: $('b, #p2, #d2'), none: $('nothing') };
   for (const [name, start] of Object.entries(starts)) {
-    const call = (method, label, ...given) => record(`${name}.${method}(${label})`, attempt(() => start[method](...given)));
+    const call = (method, label, ...given) =>
+      record(`${name}.${method}(${label})`, attempt(() => start[method](...given)));
     for (const method of [...WALKS, ...PLAIN, ...FORMS, ...UNTILS]) call(method, '');
     for (const method of WALKS) call(method, '.y, div', '.y, div');
     for (const [label, other] of Object.entries(others)) {

@@ -16,7 +16,12 @@ const DATA = {
     'wait{a:b}': { type: 'trend', contains: 'time', values: { avg: 9, 'p(95)': 10, count: 1 } },
     wait: { type: 'trend', contains: 'time', values: { avg: 1500, 'p(95)': 12.5, count: 12 } },
     checks: { type: 'rate', values: { rate: 0.8, passes: 4, fails: 1 }, thresholds: { 'rate>0.9': { ok: false } } },
-    data: { type: 'counter', contains: 'data', values: { count: 9960, rate: 99 }, thresholds: { 'rate>1': { ok: true } } },
+    data: {
+      type: 'counter',
+      contains: 'data',
+      values: { count: 9960, rate: 99 },
+      thresholds: { 'rate>1': { ok: true } },
+    },
     vus: { type: 'gauge', values: { value: 1, min: 1, max: 10 } },
   },
 };
@@ -45,7 +50,8 @@ export default function () {
     '    wait^[2m........:^[0m avg=^[36m1.50s^[0m p(95)=^[36m0.01s^[0m  count=^[36m12^[0m',
   ]);
   const report = parseHTML(jUnit(DATA, { name: 'a & b', classname: 'shop' }));
-  same('JUnit suite', ['name', 'tests', 'failures'].map((name) => report.find('testsuite').attr(name)), ['a & b', '2', '1']);
+  const suite = report.find('testsuite');
+  same('JUnit suite', ['name', 'tests', 'failures'].map((name) => suite.attr(name)), ['a & b', '2', '1']);
   const failure = report.find('failure');
   same('JUnit failure', [failure.parent().attr('name'), failure.parent().attr('classname'), failure.attr('message')], [
     'checks - rate>0.9',

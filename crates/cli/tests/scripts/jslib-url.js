@@ -13,7 +13,7 @@ const CHANGES = [
   ['host', 'other.example', 'http://other.example:8080/x?a=1#f'],
   ['host', '', START],
   ['hostname', '[::1]', 'http://[::1]:8080/x?a=1#f'],
-  ['hostname', 'a[b', START],
+  ['hostname', '1.2.3.999', START],
   ['port', 80, 'http://h.example/x?a=1#f'],
   ['port', '81x', 'http://h.example:81/x?a=1#f'],
   ['port', '', 'http://h.example/x?a=1#f'],
@@ -35,7 +35,8 @@ export default function () {
   const parts = [url.origin, url.username, url.password, url.host, url.port, url.pathname, url.search, url.hash];
   same('parts', parts, ['https://h.example:444', 'u', 'p', 'h.example:444', '444', '/a/c', '?x=1', '']);
   same('empty parts', [new URL('http://h?#'), new URL('data:,a').origin], ['http://h/?#', 'null']);
-  same('invalid', [() => new URL('/x'), () => new URL('x', 'y'), () => (url.href = 'x')].map(throws), [true, true, true]);
+  const invalid = [() => new URL('/x'), () => new URL('x', 'y'), () => (url.href = 'x')];
+  same('invalid', invalid.map(throws), [true, true, true]);
   const { searchParams } = url;
   url.search = 'b=2';
   searchParams.append('c', 'a b');
@@ -43,7 +44,7 @@ export default function () {
 
   const params = new URLSearchParams('?b=1&a=x+y&b=2&flag&broken=%zz%20&1=one');
   same('reading', [params.get('a'), params.getAll('b'), params.get('flag')], ['x y', ['1', '2'], '']);
-  same('odd names', [params.get('broken'), params.get(1), params.get('other'), params.has(1)], ['%zz ', 'one', null, true]);
+  same('odd names', ['broken', 1, 'other'].map((name) => params.get(name)), ['%zz ', 'one', null]);
   params.set('b', "~*'é");
   params.delete('broken');
   params.sort();

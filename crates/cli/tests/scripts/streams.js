@@ -27,7 +27,8 @@ function controlled(source, strategy) {
 async function pulling() {
   for (const highWaterMark of [0, 1, 3]) {
     const sizes = [];
-    const pull = (controller) => (sizes.push(controller.desiredSize) > 5 ? controller.close() : controller.enqueue(sizes.length));
+    const pull = (controller) =>
+      sizes.push(controller.desiredSize) > 5 ? controller.close() : controller.enqueue(sizes.length);
     const stream = new ReadableStream({ pull }, new CountQueuingStrategy({ highWaterMark }));
     await idle();
     record(`pulls ahead for ${highWaterMark}`, sizes);
