@@ -1,11 +1,11 @@
-import { randomSeed } from 'k6';
+import { check as plainCheck, randomSeed } from 'k6';
 import execution from 'k6/execution';
 import * as utils from 'https://jslib.k6.io/k6-utils/1.6.0/index.js';
 import { expecting, same, throws } from './lib/same.js';
 
 export const options = {
   scenarios: { ramp: { executor: 'ramping-vus', startVUs: 1, stages: [{ duration: '1s', target: 1 }] } },
-  thresholds: { ...expecting(10), 'checks{kind:late}': ['rate==0.5'] },
+  thresholds: { ...expecting(10), 'checks{kind:late}': ['rate>0.6', 'rate<0.7'] },
 };
 
 async function compare() {
@@ -27,6 +27,7 @@ async function compare() {
   same('stage tags', [execution.vu.tags.stage, execution.vu.tags.stage_profile], ['0', 'ramp-up']);
   const conditions = { five: (value) => value === 5, six: async (value) => value === 6 };
   same('check of promises', await check(Promise.resolve(5), conditions, { kind: 'late' }), false);
+  plainCheck(null, { 'the threshold has a sample': true }, { kind: 'late' });
   same('check of values', check(5, { five: conditions.five }), true);
 }
 

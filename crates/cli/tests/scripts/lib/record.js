@@ -1,5 +1,5 @@
-// Turns values into checks, which are compared with those of k6.
-import { check } from 'k6';
+// Sends values in requests, which are compared with those of k6.
+import http from 'k6/http';
 
 // JSON with sorted keys, because the objects of k6 have no order. Selections and elements become their names.
 function shown(value) {
@@ -12,8 +12,10 @@ function shown(value) {
 }
 
 export function record(name, value) {
-  const text = `${name} gives ${shown(value)}`.split(__ENV.TARGET).join('TARGET');
-  check(null, { [text.replace(/::+/g, ':')]: true });
+  // Each run has a server of its own.
+  const address = __ENV.TARGET.split('//')[1];
+  const text = `${name} gives ${shown(value)}`.split(address).join('ADDRESS');
+  http.post(`${__ENV.TARGET}/value`, text.split(`"${address.split(':')[1]}"`).join('PORT'));
 }
 
 // Messages are worded differently, so only the fact of an exception counts.

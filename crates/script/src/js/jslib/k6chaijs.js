@@ -30,7 +30,8 @@ function newChai() {
     const passed = util.test(this, given);
     const { aggregateChecks, logFailures, exitOnError } = my().chai;
     const chosen = util.flag(this, 'negate') ? opposite : words;
-    const template = String((typeof chosen === 'function' ? chosen() : chosen) || '').replace(/ but /g, ' ');
+    const plain = String((typeof chosen === 'function' ? chosen() : chosen) || '').replace(/ but /g, ' ');
+    const template = util.flag(this, 'anonymizeMsgFunction')?.(plain) ?? plain;
     const name = util.flag(this, 'message');
     const actual = util.getActual(this, given);
     const exact = () => {
@@ -54,6 +55,15 @@ function newChai() {
     if (!k6.check(null, { [name]: hasJson(util.flag(this, 'object')) })) throw new AssertionError(name);
   }
   Assertion.addMethod('validJsonBody', validJsonBody);
+
+  /**
+   * Keeps the subject out of the names of checks and out of messages.
+   * @this {unknown}
+   */
+  function anonymize(rewrite = (/** @type {string} */ template) => template.replaceAll('#{this}', '<anonymized>')) {
+    util.flag(this, 'anonymizeMsgFunction', rewrite);
+  }
+  Assertion.addMethod('anonymize', anonymize);
   return chai;
 }
 

@@ -102,9 +102,11 @@ const RULES = {
   },
   object: {
     ...sizes('Properties', (value) => Object.keys(value).length, ['have more', 'have fewer', 'properties']),
-    // Those with a schema of their own have their turn in `properties`.
-    required: (/** @type {string[]} */ keys, value, _, { properties = {} }) =>
-      first(keys, (key) => !properties[key] && value[key] === undefined && `should have required property '${key}'`),
+    // Those with rules of their own have their turn in `properties`.
+    required(/** @type {string[]} */ keys, value, _, { properties = {} }) {
+      const key = keys.find((one) => value[one] === undefined && Object.keys(properties[one] ?? {}).length === 0);
+      return key !== undefined && `should have required property '${step(key)}'`;
+    },
     dependencies: (all, value, place) =>
       first(Object.entries(all), ([key, needs]) => {
         if (value[key] === undefined) return undefined;
@@ -191,9 +193,10 @@ function problems(schema, value, place) {
 
 /**
  * Each problem begins with the path of its value. A choice of schemas gives several.
+ * The original puts the schema as text before each path, and so into the names of its checks.
  * @param {Schema} schema
  * @param {unknown} value
  */
-const firstProblems = (schema, value) => problems(schema, value, { root: schema, path: '' });
+const firstProblems = (schema, value) => problems(schema, value, { root: schema, path: String(schema) });
 
 module.exports = { firstProblems };
