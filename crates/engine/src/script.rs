@@ -7,6 +7,7 @@ mod meters;
 mod numbers;
 mod operations;
 mod source;
+mod urls;
 
 use std::cell::{Cell, OnceCell};
 use std::pin::pin;

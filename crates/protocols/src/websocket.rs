@@ -35,6 +35,7 @@ use handshake::Opening;
 const SOCKETS_MAX: usize = 1_000;
 /// Messages that wait for a step to look at them. Older ones are dropped; they were counted.
 const WAITING_MAX: usize = 1_000;
+const GOING_AWAY: u16 = 1001;
 /// Codes that no close frame has (RFC 6455, section 7.4.1).
 const NO_CODE: u16 = 1005;
 const LOST: u16 = 1006;
@@ -327,6 +328,19 @@ pub(crate) struct Session {
     open: BTreeMap<u64, Open>,
 }
 
+/// As in k6, the connections of a script that is cut say that it goes away, without waiting for anything.
+impl Drop for Session {
+    fn drop(&mut self) {
+        for (_, open) in self.open.range(1..) {
+            let socket = &mut *open.link.socket.borrow_mut();
+            if socket.inbox.end.is_none() {
+                frames::write(&mut socket.out, Kind::Close, &GOING_AWAY.to_be_bytes(), None);
+                let _lost_anyway = socket.flush();
+            }
+        }
+    }
+}
+
 /// A step, and the number of its connection.
 #[derive(Debug)]
 pub(crate) struct Call(u64, What);
@@ -484,8 +498,9 @@ impl Protocol for WebSocket {
 
     async fn close(session: &mut Session) {
         let open = std::mem::take(&mut session.open);
-        let normal = || frames::NORMAL.to_be_bytes().to_vec();
-        let ends = open.values().map(|open| end(open, &session.core, normal()));
+        let code = |socket: u64| if socket == 0 { frames::NORMAL } else { GOING_AWAY };
+        let ends = (open.iter())
+            .map(|(socket, open)| end(open, &session.core, code(*socket).to_be_bytes().to_vec()));
         futures_util::future::join_all(ends).await;
     }
 }

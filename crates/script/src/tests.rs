@@ -946,3 +946,29 @@ fn regular_expressions_find_the_same_when_they_skip_ahead() {
 
     assert_eq!(value(code), "\"fast\"");
 }
+
+/// With a reviver, `JSON.parse()` is the parser of QuickJS itself.
+#[test]
+fn the_fast_json_parser_agrees_with_that_of_quickjs() {
+    let limits = Limits { stretch: Duration::from_secs(3_600), ..Limits::default() };
+    let mut vu =
+        vu(&program(include_str!("../tests/json.cjs"), limits).unwrap(), 1, &Rc::default());
+    let cases = std::env::var("HYPERSCALE_FUZZ_CASES").unwrap_or_else(|_| "4000".to_owned());
+
+    vu.call("default", Some(cases.into()), true).unwrap();
+
+    assert_eq!(finish(&mut vu).unwrap().unwrap(), "[]");
+}
+
+#[test]
+fn json_counts_against_the_memory_of_a_vu() {
+    let code = "exports.default = () => JSON.parse(`[${'{\"a\":[\"\\\\n\"]},'.repeat(1e5)}1]`); exports.other = () => 7";
+    let limits = Limits { memory: 4 << 20, stretch: Duration::from_secs(20) };
+    let mut vu = vu(&program(code, limits).unwrap(), 1, &Rc::default());
+
+    vu.call("default", None, false).unwrap();
+
+    assert_eq!(finish(&mut vu).unwrap_err().cause, crate::ThrownCause::Memory);
+    vu.call("other", None, true).unwrap();
+    assert_eq!(finish(&mut vu).unwrap().unwrap(), "7");
+}

@@ -42,6 +42,7 @@ mod readme;
 mod receivers;
 mod recorder;
 mod releases;
+mod script_protocols;
 mod scripts;
 mod small_cluster;
 mod soak;

@@ -263,7 +263,7 @@ fn a_grpc_server_in_python_understands_every_kind_of_call() {
 }
 
 /// Writes `streams.js` and starts the gRPC server; also returns the variable that tells scripts its address.
-fn grpc_server(world: &World) -> (Process, String) {
+pub(crate) fn grpc_server(world: &World) -> (Process, String) {
     certify(world);
     world.write("shop.proto", SHOP);
     world.write("streams.js", STREAMS);
@@ -332,8 +332,6 @@ fn streams_of_scripts_are_in_a_grpc_server_what_they_are_in_k6() {
 
     let own = run_streams(&world, world.command(), &target);
 
-    // A known difference: in k6 1.2, messages of streams also have the fields with default values.
-    world.write("streams.js", STREAMS.replace("=== ',1,2'", "=== '0,1,2'"));
     // k6 loses the end of a stream now and then (one in a thousand, without an error): then it runs again.
     let runs = (0..3).map(|_| run_streams(&world, world.of("k6"), &target));
     let different: Vec<_> = runs.take_while(|k6| *k6 != own).collect();

@@ -198,6 +198,8 @@ fn run(world: &World, script: &Path, with_k6: bool) -> (Outcome, Ended) {
     let export = if with_k6 { "k6.json" } else { "own.json" };
     let target = format!("TARGET={}", mirror.url);
     let mut command = if with_k6 { world.of("k6") } else { world.command() };
+    // Otherwise k6 looks for extensions in every `require()`, also in those that never run.
+    command.envs(with_k6.then_some(("K6_AUTO_EXTENSION_RESOLUTION", "false")));
     command.args(["run", "--quiet", "--summary-export", export, "-e", &target]).arg(script);
     let ended = Process::start(&mut command).end(WITHIN);
     let figures = figures(&world.path(export));

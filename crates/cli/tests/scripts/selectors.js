@@ -8,7 +8,7 @@ const doc = parseHTML(`<!doctype html><body lang=en-US><div id=1a class="x y"><p
 const SELECTORS = [
   'P', 'div p b', 'div > b', '#1a.x.y > p', 'p:first-child, b', 'p:nth-child(2n+1)', 'p:nth-last-of-type(1)', 'p + p',
   'p ~ p', 'b:only-of-type', 'b:only-child', ':root', 'p:empty', '#form\\:user', 'ns2\\:id', ':input', ':checked', ':link',
-  ':disabled', 'input:enabled', 'a:hover', ':lang(de)', 'p:lang(en)', '[name=token i]', '[name=token]', '[type=text]',
+  ':disabled', 'input:enabled', 'a:hover', 'b:lang(de)', 'p:lang(en)', '[name=token i]', '[name=token]', '[type=text]',
   'input[type!=radio]', 'a[href$=".pdf"]', '[lang|=en]', '[class~=y]', 'a[href#=(one|two)\\.pdf$]', 'div:has(b)',
   'div:haschild(b)', 'p:haschild(b)', 'p:not(:empty, [lang])', 'p:contains("two B")', 'p:containsOwn(b)', 'b:contains("(c)")',
   'p:matches(^[OT]\\w+)', 'p:matchesOwn(\\s$)', 'p >', '[a', 'p:what', 'a,,b', '',

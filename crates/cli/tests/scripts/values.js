@@ -17,6 +17,7 @@ export default function (data) {
   http.get(`${T}/cookie`, { cookies: { a: { Value: 'x y;"z"' }, skipped: null } });
   http.get(`${T}/header`, { headers: { 'X-Null': null, 'X-List': [1, 2] }, compression: 'gzip' });
   http.post(`${T}/form`, { small: 0.00001, large: 1234567.5, whole: 12345678901, yes: true });
+  for (const path of ['[a](b)%2F', '[object Object]%2F!é', 'a|b?c=[d]|']) http.get(`${T}/${path}`);
   for (const mistake of [() => http.post(`${T}/list`, [1]), () => http.get(T, { responseType: 'json' })]) {
     const { status, error, request } = mistake();
     say('mistake', [status, error !== '', request]);

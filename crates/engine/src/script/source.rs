@@ -13,6 +13,7 @@ use hyperscale_script::{Bundle, HttpOptions, Limits, Program, SharedArrays, Watc
 use serde::Deserialize;
 use tokio::sync::{Mutex, MutexGuard};
 
+use super::urls::as_k6_sends;
 use crate::Work;
 
 /// VUs that share a realm: with more, its memory takes long to tidy up.
@@ -158,7 +159,7 @@ impl Source {
         if let Some(address) = known.get(url) {
             return Ok(Rc::clone(address));
         }
-        let address = Rc::new(Address::parse(url)?);
+        let address = Rc::new(Address::parse(&as_k6_sends(url))?);
         if url.len() <= ADDRESS_BYTES_MAX {
             if known.len() >= ADDRESSES_MAX {
                 known.clear(); // Each request has another one.

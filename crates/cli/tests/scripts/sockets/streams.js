@@ -35,7 +35,7 @@ export default function () {
   const listed = [];
   const list = new grpc.Stream(client, 'shop.Store/List');
   list.on('data', (item) => listed.push(item.id));
-  list.on('end', () => check(listed, { 'one becomes many': () => listed.join() === ',1,2' }));
+  list.on('end', () => check(listed, { 'one becomes many': () => listed.join() === '0,1,2' }));
   list.write({ id: 3 });
   list.end();
 

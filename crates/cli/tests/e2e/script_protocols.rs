@@ -1,0 +1,104 @@
+//! The modules of scripts for other protocols than HTTP.
+
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use hyperscale_needs::needs;
+
+use crate::others::grpc_server;
+use crate::scripts::figures;
+use crate::system::{Process, WITHIN, World, free_addresses, until};
+
+fn script(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sockets").join(name)
+}
+
+/// What a script logs between `@@`.
+fn said(mut command: Command, variables: &[&str], script: &Path) -> Vec<String> {
+    command.args(["run", "--quiet"]).args(variables.iter().flat_map(|it| ["-e", it])).arg(script);
+    let ended = Process::start(&mut command).end(WITHIN);
+    ended.expect(0);
+    ended.stderr.split("@@").skip(1).step_by(2).map(str::to_owned).collect()
+}
+
+#[needs("k6", "redis-server")]
+#[test]
+fn redis_commands_give_what_they_give_in_k6() {
+    let world = World::new();
+    let address = free_addresses(1).remove(0);
+    let port = address.rsplit_once(':').unwrap().1;
+    let options = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--requirepass", "secret"];
+    let _server = Process::start(world.of("redis-server").args(options));
+    until("redis listens", WITHIN, || TcpStream::connect(&address).ok());
+    let target = format!("TARGET={address}");
+
+    let [own, k6] =
+        [world.command(), world.of("k6")].map(|it| said(it, &[&target], &script("redis.js")));
+
+    assert_eq!(own, k6);
+    assert_eq!(own.last().unwrap(), "databases 1,0");
+}
+
+#[needs("k6", "openssl", "python:grpc_reflection", "python:grpc_tools")]
+#[test]
+fn parameters_of_grpc_connections_work_as_in_k6() {
+    let world = World::new();
+    let (server, target) = grpc_server(&world);
+    let secure = format!("SECURE=127.0.0.1:{}", server.announced("with TLS on"));
+    std::fs::copy(script("parameters.js"), world.path("parameters.js")).unwrap();
+
+    let [own, k6] = [world.command(), world.of("k6")]
+        .map(|it| said(it, &[&target, &secure], Path::new("parameters.js")));
+
+    assert_eq!(own, k6);
+    assert_eq!(own.len(), 9, "{own:?}");
+}
+
+#[needs("python3")]
+#[test]
+fn scripts_use_tcp_events_and_the_protocols_of_test_files() {
+    let world = World::new();
+    let target = world.target();
+    let address = target.url("").replace("http://", "TARGET=");
+    let mut command = world.command();
+    command.args(["run", "--summary-export", "export.json", "-e", &address]);
+
+    Process::start(command.arg(script("extensions.js"))).end(WITHIN).expect(0);
+
+    assert_eq!(figures(&world.path("export.json"))["checks passes"], "8");
+}
+
+#[test]
+fn a_websocket_that_is_cut_says_that_it_goes_away() {
+    let world = World::new();
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let target = format!("TARGET=ws://{}", server.local_addr().unwrap());
+    let closing = std::thread::spawn(move || {
+        let mut socket =
+            tokio_tungstenite::tungstenite::accept(server.accept().unwrap().0).unwrap();
+        socket.read().unwrap()
+    });
+    let code = "import ws from 'k6/ws'; export default () => ws.connect(__ENV.TARGET, () => {}); \
+                export const options = { scenarios: { cut: \
+                { executor: 'constant-vus', duration: '2s', gracefulStop: '0s' } } }";
+    world.write("test.js", code);
+
+    said(world.command(), &[&target], Path::new("test.js"));
+
+    let closing = format!("{:?}", closing.join().unwrap());
+    assert!(closing.contains("code: Away"), "{closing}");
+}
+
+#[test]
+fn timers_fire_while_a_websocket_connects() {
+    let world = World::new();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let code = "import { WebSocket } from 'k6/websockets'; export default () => { \
+                const socket = new WebSocket(__ENV.TARGET); \
+                setTimeout(() => { console.log(`@@${socket.readyState}@@`); throw 'enough' }, 50) }";
+    world.write("test.js", code);
+    let target = format!("TARGET=ws://{}", silent.local_addr().unwrap());
+
+    assert_eq!(said(world.command(), &[&target], Path::new("test.js")), ["0"]);
+}
