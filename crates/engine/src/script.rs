@@ -6,6 +6,7 @@ mod http;
 mod meters;
 mod numbers;
 mod operations;
+mod samples;
 mod source;
 
 use std::cell::{Cell, OnceCell};
@@ -34,6 +35,7 @@ use http::{Origin, TagSource};
 pub(crate) use meters::{Known, Meters};
 use numbers::{Numbers, Vus};
 use operations::{Open, Operations, beside};
+pub(crate) use samples::{Traffic, sampled_test};
 use source::Source;
 pub(crate) use source::Sources;
 
