@@ -13,6 +13,7 @@ use hyperscale_protocols::{
 
 use crate::in_flight::Ticket;
 use crate::run::Run;
+use crate::sampler::Unmeasured;
 
 /// A call on its way. If it is a request and its VU is cut, it is counted as cancelled.
 pub(crate) struct Flight {
@@ -119,6 +120,9 @@ impl Drop for Flight {
     fn drop(&mut self) {
         if self.is_request() {
             self.land(Outcome::Cancelled, clock::now());
+            if let Some(sampler) = &self.run.sampler {
+                sampler.unmeasured(&self.run, self.step, Unmeasured::Cancelled);
+            }
         }
     }
 }

@@ -27,6 +27,7 @@ mod program;
 mod reporter;
 mod rows;
 mod run;
+mod sampler;
 mod schedule;
 mod scope;
 mod script;
@@ -41,7 +42,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::WindowFigures;
+use hyperscale_metrics::{SampleSink, WindowFigures};
 use hyperscale_model::{Abort, AttemptId, BlobHash, DatacenterId, WorkflowIndex};
 use hyperscale_net::clock;
 use hyperscale_plan::expr::Value;
@@ -93,6 +94,8 @@ pub struct Work {
     pub window: Duration,
     /// The datacenter's name, for the test.
     pub datacenter: DatacenterId,
+    /// Receives its single values, if an output wants them.
+    pub samples: Option<Arc<dyn SampleSink>>,
 }
 
 impl Work {

@@ -83,9 +83,9 @@ impl User {
         }
         while cause.is_none() && self.next_iteration(quota).await {
             self.begun += 1;
-            run.begin_iteration();
+            run.begin_iteration(self.number);
             let ended = control.until_cut(pin!(self.iteration(&run))).await;
-            run.end_iteration(ended.is_none());
+            run.end_iteration(self.number, ended.is_none());
             if let Some(limit) = self.limit.take().filter(|_| ended.is_some()) {
                 run.tally.borrow_mut().counts.limit(limit);
             }

@@ -57,6 +57,9 @@ impl Reporter {
     pub(crate) async fn tell(&mut self, at: Instant, is_last: bool) {
         let run = &self.run;
         run.tell_rows_wanted();
+        if let Some(sampler) = &run.sampler {
+            sampler.end_window(run, is_last);
+        }
         if !is_last && !run.can_tell() {
             return; // The window stays in the recorder and comes with the next one.
         }

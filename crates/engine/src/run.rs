@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Recorder};
+use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Recorder, SeriesIndex};
 use hyperscale_model::{Abort, Outcome, SplitMix};
 use hyperscale_net::{Dialer, clock};
 use hyperscale_plan::expr::Value;
@@ -26,6 +26,7 @@ use crate::lease::Lease;
 use crate::program::Program;
 use crate::reporter::Reporter;
 use crate::rows::{LastRows, Rows};
+use crate::sampler::Sampler;
 use crate::script::{Known, Meters, ScriptVu, is_scenario};
 use crate::tally::{Share, Tally};
 use crate::{CoreEvent, CoreNews, RunEnd, Shared, Stop, Transcript, Work};
@@ -49,6 +50,7 @@ pub(crate) struct Run {
     pub(crate) iterations_done: u64,
     pub(crate) program: Program,
     pub(crate) recorder: RefCell<Recorder>,
+    pub(crate) sampler: Option<Box<Sampler>>,
     pub(crate) in_flight: RefCell<InFlight>,
     pub(crate) tally: RefCell<Tally>,
     /// Whether the load is a fixed number of iterations, each of which is due when it begins.
@@ -174,6 +176,7 @@ impl Run {
             slice,
             shared,
             iterations_done,
+            sampler: Sampler::of(&work, &program),
             program,
             recorder: RefCell::new(recorder),
             in_flight: RefCell::default(),
@@ -299,7 +302,10 @@ impl Run {
         (ended, cut, u64::from(self.busy.get()))
     }
 
-    pub(crate) fn begin_iteration(&self) {
+    pub(crate) fn begin_iteration(&self, vu: u64) {
+        if let Some(sampler) = &self.sampler {
+            sampler.begin_iteration(self, vu);
+        }
         if self.has_fixed_count {
             self.tally.borrow_mut().counts.due += 1;
         }
@@ -308,7 +314,10 @@ impl Run {
         self.most_busy.set(self.most_busy.get().max(busy));
     }
 
-    pub(crate) fn end_iteration(&self, was_cut: bool) {
+    pub(crate) fn end_iteration(&self, vu: u64, was_cut: bool) {
+        if let Some(sampler) = &self.sampler {
+            sampler.end_iteration(self, vu, was_cut);
+        }
         let (ended, cut) = self.ended.get();
         self.ended.set((ended + u64::from(!was_cut), cut + u64::from(was_cut)));
         self.recorder.borrow_mut().iteration(was_cut);
@@ -362,6 +371,9 @@ impl Run {
     /// Counts iterations of a script that never start, as k6 does.
     pub(crate) fn drop_iterations(&self, iterations: u64) {
         let workflow = self.workflow();
+        if let Some(sampler) = self.sampler.as_ref().filter(|_| iterations > 0) {
+            sampler.drop_iterations(self, iterations);
+        }
         if iterations == 0 || !is_scenario(workflow) {
             return;
         }
@@ -370,6 +382,15 @@ impl Run {
         let value = (Known::DroppedIterations as usize, iterations as f64);
         let tag = |name: &str, wanted: &str| name == "scenario" && wanted == workflow.name;
         self.meters.borrow().record(&mut self.recorder.borrow_mut(), value, || at, tag);
+    }
+
+    /// Counts a value of a test file's custom metric, or of a protocol's.
+    pub(crate) fn record_now(&self, series: SeriesIndex, value: f64) {
+        let job_time = self.job_time(clock::now()).unwrap_or_default();
+        self.recorder.borrow_mut().record(series, job_time, value);
+        if let Some(sampler) = &self.sampler {
+            sampler.value(self, series, value);
+        }
     }
 
     pub(crate) fn is_over(&self) -> bool {

@@ -240,6 +240,7 @@ fn work(plan: Plan, cores: u32) -> Work {
     let (job, part) = (JobId::from_u128(1), PartIndex(0));
     let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(0) };
     Work {
+        samples: None,
         attempt: AttemptId { shard, number: AttemptNumber(1) },
         plan: Arc::new(plan),
         blobs: BTreeMap::new(),

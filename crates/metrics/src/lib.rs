@@ -32,6 +32,7 @@ mod load_counts;
 mod metric;
 mod names;
 mod recorder;
+mod samples;
 mod series;
 mod strain;
 mod threshold;
@@ -50,6 +51,10 @@ pub use load_counts::LoadCounts;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
 pub use recorder::{PartIndex, Recorder, SeriesIndex};
+pub use samples::{
+    SampleBatch, SampleBuffer, SampleMetric, SampleSink, SampleTags, SampleUnit, SampleValue,
+    SampledTest, TagWriter,
+};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
 pub use strain::Strain;
 pub use threshold::{

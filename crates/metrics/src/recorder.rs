@@ -114,6 +114,12 @@ impl Recorder {
         }))
     }
 
+    /// The key and the kind of a series.
+    #[must_use]
+    pub fn key(&self, SeriesIndex(at): SeriesIndex) -> (&SeriesKey, MetricKind) {
+        (&self.series[at].0, self.series[at].1.kind())
+    }
+
     /// Counts one value of a series, at a time of the job.
     pub fn record(&mut self, SeriesIndex(at): SeriesIndex, job_time: Duration, value: f64) {
         self.series[at].1.record(job_time, value);

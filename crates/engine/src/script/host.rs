@@ -1,5 +1,6 @@
 //! The services that a script uses without waiting: metrics, logs, files, and its position in the test.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use hyperscale_script::{Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Ta
 
 use crate::Stop;
 use crate::run::Run;
+use crate::sampler::in_sample_unit;
 
 use super::meters::Known;
 use super::source::Source;
@@ -51,17 +53,36 @@ impl VuHost {
         self.run.job_time(clock::now()).unwrap_or_default()
     }
 
-    /// Counts values that have the same tags. `has` knows more of them, or says nothing.
-    pub(super) fn count(
+    /// Counts values that have the same tags; times are in seconds. `system` knows their system tags.
+    pub(super) fn count<'a>(
         &self,
         values: &[(usize, f64)],
         tags: &Tags<'_>,
-        has: impl Fn(&str, &str) -> Option<bool>,
+        system: impl Fn(&str) -> Option<Cow<'a, str>>,
+    ) {
+        self.add_up(values, tags, &system);
+        if let Some(sampler) = &self.run.sampler {
+            let meters = self.run.meters.borrow();
+            let values = values.iter().filter_map(|&(metric, value)| {
+                Some((metric, in_sample_unit(meters.sampled(metric)?.unit, value)))
+            });
+            self.sample(sampler, values, tags, &system);
+        }
+    }
+
+    fn add_up<'a>(
+        &self,
+        values: &[(usize, f64)],
+        tags: &Tags<'_>,
+        system: impl Fn(&str) -> Option<Cow<'a, str>>,
     ) {
         let (mut recorder, meters) = (self.run.recorder.borrow_mut(), self.run.meters.borrow());
         let has = |name: &str, wanted: &str| {
-            let own = if tags.get(name).is_none() { has(name, wanted) } else { None };
-            own.unwrap_or_else(|| self.has_tag(tags, name, wanted))
+            let is_system = tags.get(name).is_none() && self.source.settings.has_tag(name);
+            match is_system.then(|| system(name)).flatten() {
+                Some(value) => value == wanted,
+                None => self.has_tag(tags, name, wanted),
+            }
         };
         for &value in values {
             meters.record(&mut recorder, value, || self.now(), has);
@@ -69,7 +90,7 @@ impl VuHost {
     }
 
     pub(super) fn count_one(&self, metric: Known, value: f64, tags: &Tags<'_>) {
-        self.count(&[(metric as usize, value)], tags, |_, _| None);
+        self.count(&[(metric as usize, value)], tags, |_| None);
     }
 
     /// Shows each line of a text.
@@ -143,8 +164,10 @@ impl Host for VuHost {
     fn record(&self, metric: usize, value: f64, tags: &Tags<'_>) {
         // Times of scripts are milliseconds.
         let is_time = self.run.meters.borrow().is_time(metric);
-        let value = if is_time { value / 1e3 } else { value };
-        self.count(&[(metric, value)], tags, |_, _| None);
+        self.add_up(&[(metric, if is_time { value / 1e3 } else { value })], tags, |_| None);
+        if let Some(sampler) = &self.run.sampler {
+            self.sample(sampler, [(metric, value)].into_iter(), tags, |_| None);
+        }
     }
 
     fn check(&self, name: &str, passed: bool, tags: &Tags<'_>) {
@@ -154,10 +177,10 @@ impl Host for VuHost {
             meters.check(&mut recorder, (tags.group, name), passed);
             meters.has_parts(Known::Checks as usize)
         };
-        if has_parts {
+        if has_parts || self.run.sampler.is_some() {
             let value = f64::from(u8::from(passed));
-            let is_it = |tag: &str, wanted: &str| (tag == "check").then(|| wanted == name);
-            self.count(&[(Known::Checks as usize, value)], tags, is_it);
+            let system = |tag: &str| (tag == "check").then_some(Cow::Borrowed(name));
+            self.count(&[(Known::Checks as usize, value)], tags, system);
         }
     }
 

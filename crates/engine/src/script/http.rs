@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use hyperscale_metrics::SampleMetric;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, Peer, clock};
 use hyperscale_plan::{Load, Workflow};
@@ -19,6 +20,7 @@ use hyperscale_script::{
 use tokio::task::yield_now;
 
 use crate::flight::Flight;
+use crate::sampler::milliseconds;
 use crate::user::{Caller, Judged, Role, Terms, Tried, User, limit_behind};
 
 use super::ScriptOp;
@@ -359,29 +361,33 @@ struct Measured {
     peer: Peer,
 }
 
+fn timings(flight: &Flight, end: Instant, has_failed: bool) -> Timings {
+    let trace = &flight.trace;
+    // A request that timed out has taken its time; one that was never sent has not.
+    if has_failed && trace.bytes_out.get() == 0 {
+        return Timings::default();
+    }
+    let connecting = trace.connect.get().unwrap_or_default();
+    let tls = trace.tls.get().unwrap_or_default();
+    let first = trace.first_byte.get().unwrap_or(end);
+    let connected = flight.start + connecting + tls;
+    let sent = trace.sent_at.get().unwrap_or(connected).min(first).max(connected);
+    Timings {
+        blocked: connecting + tls,
+        connecting,
+        tls,
+        sending: sent - connected,
+        waiting: first.saturating_duration_since(sent),
+        receiving: end.saturating_duration_since(first),
+    }
+}
+
 impl Measured {
     fn of(flight: &Flight, tried: &Tried) -> Self {
         let (trace, start, end) = (&flight.trace, flight.start, tried.end);
-        let connecting = trace.connect.get().unwrap_or_default();
-        let tls = trace.tls.get().unwrap_or_default();
-        let first = trace.first_byte.get().unwrap_or(end);
-        let connected = start + connecting + tls;
-        let sent = trace.sent_at.get().unwrap_or(connected).min(first).max(connected);
-        // A request that timed out has taken its time; one that was never sent has not.
-        let timings = match tried.result.is_err() && trace.bytes_out.get() == 0 {
-            true => Timings::default(),
-            false => Timings {
-                blocked: connecting + tls,
-                connecting,
-                tls,
-                sending: sent - connected,
-                waiting: first.saturating_duration_since(sent),
-                receiving: end.saturating_duration_since(first),
-            },
-        };
         Self {
             took: end.saturating_duration_since(start),
-            timings,
+            timings: timings(flight, end, tried.result.is_err()),
             traffic: (trace.bytes_in.get(), trace.bytes_out.get()),
             peer: trace.peer.take().map(|peer| *peer).unwrap_or_default(),
         }
@@ -514,44 +520,72 @@ impl VuHost {
     ) {
         let is_expected = answer.error.is_empty() && is_expected(hop.more, answer.status);
         let counts_failures = hop.more.expected.as_ref().is_none_or(|ranges| !ranges.is_empty());
-        let is_number = |number: u16, wanted: &str| wanted.parse() == Ok(number);
-        let has = |name: &str, wanted: &str| {
-            if !self.source.settings.has_tag(name) {
-                return None;
-            }
+        let system = |name: &str| -> Option<Cow<'_, str>> {
             Some(match name {
-                "proto" => wanted == proto(&answer.head),
-                "tls_version" => {
-                    let version = answer.tls.map_or("", |(version, _)| version);
-                    wanted == version.replace("TLSv1_", "tls1.")
-                }
-                "ip" => answer.remote.is_some_and(|remote| wanted == remote.ip().to_string()),
-                "expected_response" => wanted.parse() == Ok(is_expected),
-                "name" | "url" => wanted == hop.more.name.as_deref().unwrap_or(hop.url),
-                "method" => wanted == hop.method,
-                "status" => is_number(answer.status, wanted),
-                "error" => wanted == answer.error,
-                "error_code" if answer.error_code > 0 => is_number(answer.error_code, wanted),
+                "proto" if answer.status > 0 => proto(&answer.head).into(),
+                "tls_version" => answer.tls?.0.replace("TLSv1_", "tls1.").into(),
+                "ip" => answer.remote?.ip().to_string().into(),
+                "expected_response" => if is_expected { "true" } else { "false" }.into(),
+                "name" | "url" => hop.more.name.as_deref().unwrap_or(hop.url).into(),
+                "method" => hop.method.into(),
+                "status" => answer.status.to_string().into(),
+                "error" if !answer.error.is_empty() => answer.error.as_str().into(),
+                "error_code" if answer.error_code > 0 => answer.error_code.to_string().into(),
                 _ => return None,
             })
         };
-        let timings = &answer.timings;
-        let time = |metric: Known, time: Duration| (metric as usize, time.as_secs_f64());
+        let [duration, blocked, connecting, tls, sending, waiting, receiving] =
+            times(&answer.timings).map(|(metric, time)| (metric as usize, time.as_secs_f64()));
         #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
         let values = [
             (Known::HttpReqs as usize, 1.0),
             (Known::DataReceived as usize, bytes_in as f64),
             (Known::DataSent as usize, bytes_out as f64),
-            time(Known::HttpReqDuration, timings.duration()),
-            time(Known::HttpReqBlocked, timings.blocked),
-            time(Known::HttpReqConnecting, timings.connecting),
-            time(Known::HttpReqTlsHandshaking, timings.tls),
-            time(Known::HttpReqSending, timings.sending),
-            time(Known::HttpReqWaiting, timings.waiting),
-            time(Known::HttpReqReceiving, timings.receiving),
+            duration,
+            blocked,
+            connecting,
+            tls,
+            sending,
+            waiting,
+            receiving,
             (Known::HttpReqFailed as usize, f64::from(u8::from(!is_expected))),
         ];
         let counted = if counts_failures { &values[..] } else { &values[..values.len() - 1] };
-        self.count(counted, tags, has);
+        match hop.more.name.as_ref().filter(|_| !self.source.settings.has_tag("name")) {
+            // A name that the script gives is its own tag, whatever `systemTags` says.
+            Some(name) => {
+                let own = [tags.own, &[("name".to_owned(), name.clone())]].concat();
+                self.count(counted, &Tags { own: &own, ..*tags }, system);
+            }
+            None => self.count(counted, tags, system),
+        }
+    }
+}
+
+fn times(timings: &Timings) -> [(Known, Duration); 7] {
+    [
+        (Known::HttpReqDuration, timings.duration()),
+        (Known::HttpReqBlocked, timings.blocked),
+        (Known::HttpReqConnecting, timings.connecting),
+        (Known::HttpReqTlsHandshaking, timings.tls),
+        (Known::HttpReqSending, timings.sending),
+        (Known::HttpReqWaiting, timings.waiting),
+        (Known::HttpReqReceiving, timings.receiving),
+    ]
+}
+
+impl Known {
+    /// The samples that k6 would have of a request of a test file.
+    pub(crate) fn of_step(
+        flight: &Flight,
+        end: Instant,
+        outcome: Outcome,
+    ) -> impl Iterator<Item = (SampleMetric<&'static str>, f64)> {
+        let times = times(&timings(flight, end, outcome != Outcome::Ok));
+        let failed = (Self::HttpReqFailed, f64::from(u8::from(outcome != Outcome::Ok)));
+        (std::iter::once((Self::HttpReqs, 1.0)))
+            .chain(times.map(|(metric, time)| (metric, milliseconds(time))))
+            .chain([failed])
+            .map(|(metric, value)| (metric.sampled(), value))
     }
 }

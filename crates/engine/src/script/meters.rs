@@ -3,14 +3,18 @@
 //! A metric is a series, and each part of it that a threshold names (`http_req_duration{status:200}`)
 //! is another one: what the threshold says is then exact, however many values a tag has.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    MetricKind, PartIndex, Recorder, SeriesIndex, SeriesKey, StepIndex, Unit, series_of_script,
+    MetricKind, PartIndex, Recorder, SampleMetric, SampleUnit, SeriesIndex, SeriesKey, StepIndex,
+    Unit, series_of_script,
 };
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 use hyperscale_plan::{Plan, Secrets, Tags};
+
+use crate::sampler::sample_unit;
 
 /// Names of checks, of groups, and of errors that a core remembers.
 const CHECKS_MAX: usize = 1_000;
@@ -53,6 +57,13 @@ known! {
     VusMax "vus_max" Gauge NONE,
 }
 
+impl Known {
+    pub(crate) fn sampled(self) -> SampleMetric<&'static str> {
+        let (name, kind, unit) = &KNOWN[self as usize];
+        SampleMetric { name, kind: *kind, unit: sample_unit(unit) }
+    }
+}
+
 /// The metric that always has this part.
 const EXPECTED: &str = "http_req_duration{expected_response:true}";
 
@@ -71,6 +82,8 @@ pub(crate) struct Meters {
     requests: BTreeMap<String, Vec<(String, PartIndex)>>,
     workflow: String,
     secrets: Secrets,
+    /// The largest value of `vus_max`.
+    vus_max: Cell<f64>,
 }
 
 /// A part of a metric: the metric, the tags of its values, and the name of the series.
@@ -80,7 +93,7 @@ type Part = (String, Vec<(String, String)>, String);
 struct Meter {
     name: String,
     kind: MetricKind,
-    is_time: bool,
+    unit: SampleUnit,
     /// Checks and groups have none: each has its own.
     series: Option<SeriesIndex>,
     parts: Vec<(Vec<(String, String)>, SeriesIndex)>,
@@ -136,6 +149,7 @@ impl Meters {
             requests: BTreeMap::new(),
             workflow: workflow.to_owned(),
             secrets: secrets.clone(),
+            vus_max: Cell::new(0.0),
         };
         for (name, kind, unit) in KNOWN {
             meters.add(name, *kind, unit.clone(), recorder);
@@ -163,8 +177,8 @@ impl Meters {
         let parts = parts
             .map(|(_, tags, key)| (tags.clone(), self.series(recorder, key.clone(), kind, &unit)))
             .collect();
-        let is_time = unit == Unit::SECONDS;
-        self.all.push(Meter { name: name.to_owned(), kind, is_time, series, parts });
+        let unit = sample_unit(&unit);
+        self.all.push(Meter { name: name.to_owned(), kind, unit, series, parts });
         self.all.len() - 1
     }
 
@@ -196,7 +210,18 @@ impl Meters {
 
     /// Whether the values of a metric are times.
     pub(crate) fn is_time(&self, metric: usize) -> bool {
-        self.all.get(metric).is_some_and(|meter| meter.is_time)
+        self.all.get(metric).is_some_and(|meter| meter.unit == SampleUnit::Milliseconds)
+    }
+
+    pub(crate) fn sampled(&self, metric: usize) -> Option<SampleMetric<&str>> {
+        let Meter { name, kind, unit, .. } = self.all.get(metric)?;
+        Some(SampleMetric { name, kind: *kind, unit: *unit })
+    }
+
+    /// The VUs of the whole test; 0 until the first VU of this core has been loaded.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
+    pub(crate) const fn vus_max(&self) -> u64 {
+        self.vus_max.get() as u64
     }
 
     /// Counts a value of a metric, and of its parts whose tags it has.
@@ -208,7 +233,13 @@ impl Meters {
         tag: impl Fn(&str, &str) -> bool,
     ) {
         let Some(meter) = self.all.get(metric) else { return };
-        let at = if meter.kind == MetricKind::Gauge { now() } else { ANY_TIME };
+        let mut at = ANY_TIME;
+        if meter.kind == MetricKind::Gauge {
+            at = now();
+            if metric == Known::VusMax as usize {
+                self.vus_max.set(self.vus_max.get().max(value));
+            }
+        }
         if let Some(series) = meter.series {
             recorder.record(series, at, value);
         }

@@ -62,6 +62,9 @@ impl User {
             let result = check.condition.is_true(&mut scope);
             let passed = matches!(result, Ok(true));
             run.recorder.borrow_mut().check(check.check, passed);
+            if let Some(sampler) = &run.sampler {
+                sampler.check(run, check.check, passed);
+            }
             if let Some(notes) = &mut net.notes {
                 notes.checks.push((check.check, passed));
             }

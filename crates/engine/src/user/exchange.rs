@@ -13,6 +13,7 @@ use hyperscale_protocols::{Answer, KEPT_BYTES_MAX, Keep, Notes, Ready, Trace};
 
 use super::{Net, UNSENT_PAUSE, User};
 use crate::flight::Flight;
+use crate::sampler::{Try, Unmeasured};
 use crate::transcript::{self, RequestEntry, Transcript};
 use crate::watchdog::limit_of;
 
@@ -20,6 +21,9 @@ use crate::watchdog::limit_of;
 pub(crate) trait Caller {
     /// What the caller takes from the call.
     type Made;
+
+    /// Whether it is a step of a test file. Scripts record their own samples.
+    const IS_STEP: bool = false;
 
     fn terms(&self) -> Terms;
 
@@ -179,6 +183,11 @@ impl User {
         if self.net.notes.is_some() && flight.is_request() {
             self.transcribe(flight, tries, (outcome, &message), end);
         }
+        let sample = |which| {
+            if let Some(sampler) = flight.run.sampler.as_ref().filter(|_| C::IS_STEP) {
+                sampler.request(flight, ready, (outcome, end), which);
+            }
+        };
         if outcome != Outcome::Ok && flight.is_request() {
             self.net.sessions.drop_broken();
             let status = flight.trace.status.get();
@@ -187,10 +196,12 @@ impl User {
                 && is_retried(retry, outcome, has_failed_check, status)
             {
                 self.run.recorder.borrow_mut().retry(flight.step);
+                sample(Try::Repeated);
                 return ControlFlow::Continue(end + retry.backoff * 2u32.saturating_pow(tries));
             }
             flight.keep_example(ready, (outcome, &message), &self.net.kept);
         }
+        sample(Try::Last);
         self.limit = self.limit.or(limit);
         ControlFlow::Break((outcome, end, made))
     }
@@ -229,6 +240,9 @@ impl User {
         let error = format!("request not sent: {error}");
         self.transcribe(&flight, 0, (outcome, &error), start);
         run.recorder.borrow_mut().unsent(step, outcome);
+        if let Some(sampler) = &run.sampler {
+            sampler.unmeasured(&run, step, Unmeasured::Unsent);
+        }
         drop(flight);
         // A VU that sends nothing waits for nothing: it would take the whole core.
         clock::sleep_until(start + UNSENT_PAUSE).await;

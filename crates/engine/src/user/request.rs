@@ -67,6 +67,8 @@ impl User {
 impl Caller for Request {
     type Made = Ended;
 
+    const IS_STEP: bool = true;
+
     fn terms(&self) -> Terms {
         let (step, timeout, keep) = (self.step.step, self.step.timeout, self.keep);
         Terms { step, role: Role::Request(None), timeout, limits_first_byte: true, keep }
@@ -80,8 +82,7 @@ impl Caller for Request {
     fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<Ended> {
         for (metric, value) in tried.values {
             if let Some(series) = self.series.get(metric) {
-                let job_time = user.run.job_time(clock::now()).unwrap_or_default();
-                user.run.recorder.borrow_mut().record(*series, job_time, value);
+                user.run.record_now(*series, value);
             }
         }
         let has_response = tried.result.is_ok();

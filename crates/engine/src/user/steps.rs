@@ -185,8 +185,7 @@ impl User {
                         )));
                     }
                 };
-                let job_time = self.run.job_time(clock::now()).unwrap_or_default();
-                self.run.recorder.borrow_mut().record(*series, job_time, value);
+                self.run.record_now(*series, value);
                 Flow::Next
             }
         })

@@ -1,0 +1,245 @@
+//! Single values with their time and tags, for outputs that want each of them.
+//!
+//! A core collects them in a [`SampleBuffer`] of its own and hands whole batches to a [`SampleSink`].
+//! They are never part of windows, deltas, or checkpoints.
+
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use crate::{MetricKind, Tags};
+
+/// A batch is handed over when its samples would have about this size as text.
+const BATCH_TEXT_BYTES: usize = 1 << 20;
+/// Text of a sample beside its tags.
+const SAMPLE_TEXT_BYTES: usize = 64;
+/// Memory of a tag beside its text.
+const TAG_BYTES: usize = 96;
+
+/// The tags that k6 gives to samples unless a script names others in `systemTags`.
+const SYSTEM_TAGS: [&str; 14] = [
+    "check",
+    "error",
+    "error_code",
+    "expected_response",
+    "group",
+    "method",
+    "name",
+    "proto",
+    "scenario",
+    "service",
+    "status",
+    "subproto",
+    "tls_version",
+    "url",
+];
+
+/// Receives the batches of all cores.
+pub trait SampleSink: Debug + Send + Sync {
+    /// Takes a batch without waiting. What has no room is counted as lost.
+    fn take(&self, batch: SampleBatch);
+}
+
+/// The unit of samples.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SampleUnit {
+    /// Plain numbers.
+    None,
+    /// Times.
+    Milliseconds,
+    /// Sizes.
+    Bytes,
+}
+
+/// A metric of samples. `N` is its name, borrowed or owned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SampleMetric<N = String> {
+    /// Name in outputs.
+    pub name: N,
+    /// Kind of the values.
+    pub kind: MetricKind,
+    /// Unit of the values.
+    pub unit: SampleUnit,
+}
+
+/// The tags of samples, without secrets.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SampleTags {
+    /// Tags that identify a series.
+    pub tags: Tags,
+    /// Tags with too many values for that, such as the number of the iteration.
+    pub metadata: Tags,
+}
+
+/// One sample.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct SampleValue {
+    /// Nanoseconds since the Unix epoch.
+    pub at_ns: u64,
+    /// In the unit of its metric.
+    pub value: f64,
+    /// Index in [`SampleBatch::metrics`].
+    pub metric: usize,
+    /// Index in [`SampleBatch::tags`].
+    pub tags: usize,
+}
+
+/// Settings of a test that outputs repeat.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SampledTest {
+    /// Names of the system tags that are enabled.
+    pub system_tags: Vec<String>,
+    /// Tags of the whole test.
+    pub tags: Tags,
+    /// The option `thresholds` of a script, as JSON.
+    pub thresholds: Option<String>,
+}
+
+impl Default for SampledTest {
+    fn default() -> Self {
+        let system_tags = SYSTEM_TAGS.map(str::to_owned).into();
+        Self { system_tags, tags: Tags::default(), thresholds: None }
+    }
+}
+
+/// Samples of one core, in the order of their times.
+#[derive(Debug, Clone)]
+pub struct SampleBatch {
+    /// The test that they are of.
+    pub test: Arc<SampledTest>,
+    /// Metrics that the values refer to.
+    pub metrics: Vec<SampleMetric>,
+    /// Tags that the values refer to.
+    pub tags: Vec<SampleTags>,
+    /// The samples.
+    pub values: Vec<SampleValue>,
+    /// Change of the core's active VUs since its last batch.
+    pub vus_change: i64,
+    /// VUs of the whole test, as far as the core knows; 0 if it does not.
+    pub vus_max: u64,
+}
+
+impl SampleBatch {
+    /// A batch without samples.
+    #[must_use]
+    pub fn new(test: Arc<SampledTest>) -> Self {
+        let (metrics, tags, values) = (Vec::new(), Vec::new(), Vec::new());
+        Self { test, metrics, tags, values, vus_change: 0, vus_max: 0 }
+    }
+
+    /// Its approximate memory.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let tags = self.tags.iter().flat_map(|set| set.tags.iter().chain(set.metadata.iter()));
+        tags.map(|(name, value)| name.len() + value.len() + TAG_BYTES).sum::<usize>()
+            + self.values.capacity() * size_of::<SampleValue>()
+    }
+}
+
+/// Takes the tags of samples. Of two with the same name, the first counts.
+#[derive(Debug)]
+pub struct TagWriter<'a>(Writing<'a>);
+
+#[derive(Debug)]
+enum Writing<'a> {
+    /// Looks for tags that the batch has already, without an allocation.
+    Key(&'a mut Vec<u8>),
+    Tags(&'a mut SampleTags),
+}
+
+impl TagWriter<'_> {
+    /// Adds a tag.
+    pub fn tag(&mut self, name: &str, value: &str) {
+        self.write(b't', name, value, |set| &mut set.tags);
+    }
+
+    /// Adds metadata.
+    pub fn metadata(&mut self, name: &str, value: &str) {
+        self.write(b'm', name, value, |set| &mut set.metadata);
+    }
+
+    fn write(&mut self, mark: u8, name: &str, value: &str, of: fn(&mut SampleTags) -> &mut Tags) {
+        match &mut self.0 {
+            Writing::Key(key) => {
+                key.push(mark);
+                for text in [name, value] {
+                    key.extend_from_slice(text.as_bytes());
+                    key.push(0xff); // UTF-8 never has this byte.
+                }
+            }
+            Writing::Tags(set) => {
+                let tags = of(set);
+                if tags.get(name).is_none() {
+                    tags.set(name, value);
+                }
+            }
+        }
+    }
+}
+
+/// The samples of one core since its last batch. Its memory is bounded by the size of a batch.
+#[derive(Debug)]
+pub struct SampleBuffer {
+    sink: Arc<dyn SampleSink>,
+    batch: SampleBatch,
+    /// Indices of the batch's tags, by their keys.
+    known: HashMap<Vec<u8>, usize>,
+    key: Vec<u8>,
+    text_bytes: usize,
+}
+
+impl SampleBuffer {
+    /// An empty buffer.
+    #[must_use]
+    pub fn new(sink: Arc<dyn SampleSink>, test: Arc<SampledTest>) -> Self {
+        let batch = SampleBatch::new(test);
+        Self { sink, batch, known: HashMap::new(), key: Vec::new(), text_bytes: 0 }
+    }
+
+    /// Adds values that have the same time and tags. `mask` removes secrets from the tags.
+    pub fn record<'a>(
+        &mut self,
+        at_ns: u64,
+        values: impl IntoIterator<Item = (SampleMetric<&'a str>, f64)>,
+        write_tags: impl Fn(&mut TagWriter<'_>),
+        mask: impl Fn(&str) -> String,
+    ) {
+        self.key.clear();
+        write_tags(&mut TagWriter(Writing::Key(&mut self.key)));
+        let tags = self.known.get(&self.key).copied().unwrap_or_else(|| {
+            let mut set = SampleTags::default();
+            write_tags(&mut TagWriter(Writing::Tags(&mut set)));
+            let masked = |tags: &Tags| {
+                let mut masked = Tags::default();
+                tags.iter().for_each(|(name, value)| masked.set(mask(name), mask(value)));
+                masked
+            };
+            let set = SampleTags { tags: masked(&set.tags), metadata: masked(&set.metadata) };
+            self.known.insert(self.key.clone(), self.batch.tags.len());
+            self.batch.tags.push(set);
+            self.batch.tags.len() - 1
+        });
+        for (SampleMetric { name, kind, unit }, value) in values {
+            let metrics = &mut self.batch.metrics;
+            let known = metrics.iter().position(|known| known.name == name && known.kind == kind);
+            let metric = known.unwrap_or_else(|| {
+                metrics.push(SampleMetric { name: name.to_owned(), kind, unit });
+                metrics.len() - 1
+            });
+            self.batch.values.push(SampleValue { at_ns, value, metric, tags });
+            self.text_bytes += self.key.len() + SAMPLE_TEXT_BYTES;
+        }
+        if self.text_bytes >= BATCH_TEXT_BYTES {
+            self.hand_over(0, 0);
+        }
+    }
+
+    /// Hands the samples to the sink, with news of the core's VUs.
+    pub fn hand_over(&mut self, vus_change: i64, vus_max: u64) {
+        let empty = SampleBatch::new(Arc::clone(&self.batch.test));
+        let batch = std::mem::replace(&mut self.batch, empty);
+        self.known.clear();
+        self.text_bytes = 0;
+        self.sink.take(SampleBatch { vus_change, vus_max, ..batch });
+    }
+}
