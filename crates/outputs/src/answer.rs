@@ -7,6 +7,7 @@ use hyper::{HeaderMap, StatusCode};
 use hyperscale_net::clock;
 use serde_json::Value;
 
+use crate::protobuf::{read_bytes, read_varint};
 use crate::send::Failure;
 
 /// The longest wait for a receiver that asks for one: figures are not kept longer.
@@ -21,6 +22,8 @@ pub(crate) enum Answers {
     Usual,
     /// <https://opentelemetry.io/docs/specs/otlp/#otlphttp-response>
     Otlp,
+    /// The same, in Protocol Buffers.
+    OtlpProtobuf,
 }
 
 impl Answers {
@@ -31,16 +34,14 @@ impl Answers {
         body: &[u8],
     ) -> Result<(), Failure> {
         if status.is_success() {
-            // Most receivers answer with nothing, or with text.
-            let rejection =
-                serde_json::from_slice(body).ok().and_then(|json| self.rejection(&json));
+            let rejection = self.rejection(body);
             return rejection.map_or(Ok(()), |why| Err(Failure::Lasting(why)));
         }
         let why =
             format!("the receiver answered {status}{}", detail(&String::from_utf8_lossy(body)));
         let is_passing = match self {
             Self::Usual => status.is_server_error() || matches!(status.as_u16(), 408 | 429),
-            Self::Otlp => matches!(status.as_u16(), 429 | 502 | 503 | 504),
+            Self::Otlp | Self::OtlpProtobuf => matches!(status.as_u16(), 429 | 502 | 503 | 504),
         };
         Err(match is_passing {
             true => Failure::Busy { why, wait: retry_after(headers) },
@@ -48,7 +49,9 @@ impl Answers {
         })
     }
 
-    fn rejection(self, json: &Value) -> Option<String> {
+    fn rejection(self, body: &[u8]) -> Option<String> {
+        // Most receivers answer with nothing, or with text.
+        let json: Value = serde_json::from_slice(body).unwrap_or_default();
         let told = |value: &Value| detail(value.as_str().unwrap_or_default());
         match self {
             Self::Otlp => {
@@ -60,6 +63,14 @@ impl Answers {
                 if count == 0 && !message.is_empty() {
                     tracing::warn!(warning = &message[2..], "the OTLP receiver sent a warning");
                 }
+                (count > 0).then(|| format!("the receiver rejected {count} data points{message}"))
+            }
+            Self::OtlpProtobuf => {
+                // The count is the first field of the first field, and absent if it is zero.
+                let mut rest = read_bytes(body, 1)?.strip_prefix(&[1 << 3])?;
+                let count = read_varint(&mut rest)?;
+                let message =
+                    detail(&String::from_utf8_lossy(read_bytes(rest, 2).unwrap_or_default()));
                 (count > 0).then(|| format!("the receiver rejected {count} data points{message}"))
             }
             Self::Usual if json["errors"] == true => {
@@ -77,7 +88,7 @@ impl Answers {
     }
 }
 
-fn detail(text: &str) -> String {
+pub(crate) fn detail(text: &str) -> String {
     let text: String = text.trim().chars().take(SHOWN_CHARS_MAX).collect();
     if text.is_empty() { text } else { format!(": {}", hyperscale_report::plain(&text)) }
 }

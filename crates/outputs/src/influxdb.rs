@@ -31,10 +31,10 @@ pub(crate) const OUTPUT: Registered = Registered {
 struct InfluxDb;
 
 /// Names that no tag can have in version 1 or 2.
-const RESERVED: [&str; 5] = ["time", "_time", "_field", "_measurement", "_value"];
+pub(crate) const RESERVED: [&str; 5] = ["time", "_time", "_field", "_measurement", "_value"];
 
 /// A tag as it may stand in a line. A backslash has no escape, and cannot end a tag or precede one.
-fn tag(text: &str) -> String {
+pub(crate) fn tag(text: &str) -> String {
     const ESCAPED: [char; 3] = [',', ' ', '='];
     let (mut escaped, mut is_changed) = (String::with_capacity(text.len()), false);
     let mut rest = text.chars().peekable();

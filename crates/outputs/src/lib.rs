@@ -5,10 +5,13 @@
 //!
 //! Percentiles of a second have an error of up to 6 %, as in charts; counts are exact. A second that late figures
 //! complete is sent again. What counts up gets only what is new.
+//!
+//! Outputs of single samples, in the formats of k6, begin at [`SampleOutput`].
 
 mod answer;
 mod csv;
 mod figures;
+mod grpc;
 mod influxdb;
 mod json;
 #[cfg(feature = "kafka")]
@@ -20,6 +23,8 @@ mod otlp;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod prometheus;
+mod protobuf;
+mod samples;
 mod send;
 #[cfg(feature = "sql")]
 mod sql;
@@ -37,7 +42,9 @@ use tokio::sync::{mpsc, watch};
 use crate::figures::{Batch, Windows};
 use crate::send::{End, Stats, Way};
 
-/// All outputs.
+pub use crate::samples::{Loss, LossCause, SampleOutput, SampleWriter, Site, Variables};
+
+/// All outputs of figures.
 static ALL: &[Registered] = &[
     influxdb::OUTPUT,
     prometheus::OUTPUT,

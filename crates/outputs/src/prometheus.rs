@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::figures::{Batch, Counts, Run, StepFigures, Tags, exponential};
 use crate::names::{Alphabet, Distinct, dimensions, words};
+use crate::protobuf::{Message, zigzag};
 use crate::send::Way;
 use crate::{Format, Registered};
 
@@ -18,20 +19,21 @@ pub(crate) const OUTPUT: Registered = Registered {
         if url.path() == "/" {
             url.set_path("/api/v1/write");
         }
-        let headers = [
-            ("content-type", "application/x-protobuf"),
-            ("content-encoding", "snappy"),
-            ("x-prometheus-remote-write-version", "0.1.0"),
-        ];
-        Ok((Box::new(Prometheus::new()), Way::http(url, &headers)?))
+        Ok((Box::new(Prometheus::new()), Way::http(url, &HEADERS)?))
     },
 };
+
+pub(crate) const HEADERS: [(&str, &str); 3] = [
+    ("content-type", "application/x-protobuf"),
+    ("content-encoding", "snappy"),
+    ("x-prometheus-remote-write-version", "0.1.0"),
+];
 
 /// Labels of a series, sorted, with its name among them.
 type Labels = BTreeMap<String, String>;
 
 /// The sample that ends a series.
-const STALE: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
+pub(crate) const STALE: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
 const QUANTILES: [(&str, f64); 4] = [("0.5", 50.0), ("0.95", 95.0), ("0.99", 99.0), ("1", 100.0)];
 
 /// Counters only grow: what was counted so far. Each begins at zero a second before, so that `rate` and `increase` see
@@ -75,51 +77,7 @@ struct Latencies {
     all: Counts,
 }
 
-/// Fields of Protocol Buffers.
-#[derive(Default)]
-struct Message(Vec<u8>);
-
-impl Message {
-    fn varint(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            #[expect(
-                clippy::cast_possible_truncation,
-                reason = "seven bits and a sign that more follow"
-            )]
-            self.0.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        #[expect(clippy::cast_possible_truncation, reason = "seven bits")]
-        self.0.push(value as u8);
-    }
-
-    fn number(&mut self, field: u64, value: u64) {
-        self.varint(field << 3);
-        self.varint(value);
-    }
-
-    /// A number with a sign, small if it is near zero.
-    fn signed(&mut self, field: u64, value: i64) {
-        self.number(field, zigzag(value));
-    }
-
-    fn double(&mut self, field: u64, value: f64) {
-        self.varint(field << 3 | 1);
-        self.0.extend(value.to_le_bytes());
-    }
-
-    fn bytes(&mut self, field: u64, bytes: &[u8]) {
-        self.varint(field << 3 | 2);
-        self.varint(bytes.len() as u64);
-        self.0.extend(bytes);
-    }
-}
-
-const fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)).cast_unsigned()
-}
-
-fn series(labels: &Labels) -> Message {
+pub(crate) fn series(labels: &Labels) -> Message {
     let mut series = Message::default();
     for (name, value) in labels {
         let mut label = Message::default();
@@ -131,7 +89,7 @@ fn series(labels: &Labels) -> Message {
 }
 
 /// Samples of a series: values with their times.
-fn samples(labels: &Labels, values: impl IntoIterator<Item = (f64, u64)>) -> Vec<u8> {
+pub(crate) fn samples(labels: &Labels, values: impl IntoIterator<Item = (f64, u64)>) -> Vec<u8> {
     let mut series = series(labels);
     for (value, at) in values {
         let mut sample = Message::default();
@@ -171,32 +129,41 @@ impl Latencies {
         histogram.signed(4, 3); // Buckets grow by the eighth root of two.
         histogram.double(5, 1e-9);
         histogram.number(6, 0);
-        // Spans of buckets that follow each other; each with its distance from the one before.
-        let (mut spans, mut deltas) = (Vec::<(i64, u64)>::new(), Message::default());
-        let (mut next, mut last) = (None, 0);
         let (first, counts) = exponential(&self.all.latency);
-        for (index, count) in (first..).zip(counts).filter(|(_, count)| *count > 0) {
-            // Here a bucket is named by its upper edge.
-            let index = i64::from(index) + 1;
-            match (next, spans.last_mut()) {
-                (Some(next), Some((_, length))) if next == index => *length += 1,
-                (next, _) => spans.push((index - next.unwrap_or(0), 1)),
-            }
-            next = Some(index + 1);
-            let count = i64::try_from(count).unwrap_or(i64::MAX);
-            deltas.varint(zigzag(count - last));
-            last = count;
-        }
-        for (offset, length) in spans {
-            let mut span = Message::default();
-            span.signed(1, offset);
-            span.number(2, length);
-            histogram.bytes(11, &span.0);
-        }
-        histogram.bytes(12, &deltas.0);
+        // Here a bucket is named by its upper edge.
+        let counts = (first..).zip(counts).map(|(index, count)| (i64::from(index) + 1, count));
+        buckets(&mut histogram, 11, counts.filter(|(_, count)| *count > 0));
         histogram.number(15, at);
         histogram
     }
+}
+
+/// Writes the buckets of a native histogram, by ascending index: their spans to a field, their counts to the next.
+pub(crate) fn buckets(
+    histogram: &mut Message,
+    field: u64,
+    counts: impl Iterator<Item = (i64, u64)>,
+) {
+    // Spans of buckets that follow each other; each with its distance from the one before.
+    let (mut spans, mut deltas) = (Vec::<(i64, u64)>::new(), Message::default());
+    let (mut next, mut last) = (None, 0);
+    for (index, count) in counts {
+        match (next, spans.last_mut()) {
+            (Some(next), Some((_, length))) if next == index => *length += 1,
+            (next, _) => spans.push((index - next.unwrap_or(0), 1)),
+        }
+        next = Some(index + 1);
+        let count = i64::try_from(count).unwrap_or(i64::MAX);
+        deltas.varint(zigzag(count - last));
+        last = count;
+    }
+    for (offset, length) in spans {
+        let mut span = Message::default();
+        span.signed(1, offset);
+        span.number(2, length);
+        histogram.bytes(field, &span.0);
+    }
+    histogram.bytes(field + 1, &deltas.0);
 }
 
 /// A name as labels have it. None begins with a digit, and `__` is reserved.
@@ -214,7 +181,7 @@ fn labels(name: &str, run: &Run, own: &[(&str, &str)], tags: &Tags) -> Labels {
 }
 
 /// A request with these series; nothing if there are none.
-fn request(series: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+pub(crate) fn request(series: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut request = Message::default();
     series.for_each(|series| request.bytes(1, &series));
     if request.0.is_empty() {

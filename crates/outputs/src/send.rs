@@ -52,6 +52,10 @@ pub(crate) enum Way {
         headers: HeaderMap,
         answers: Answers,
     },
+    Grpc {
+        url: Url,
+        headers: HeaderMap,
+    },
     Udp(String),
     Tcp(String),
     File(PathBuf),
@@ -168,7 +172,7 @@ impl Stats {
         error.get_or_insert_with(|| why.to_owned());
     }
 
-    fn failed(&self, name: &str, why: &str) {
+    pub(crate) fn failed(&self, name: &str, why: &str) {
         self.fails.store(true, Ordering::Relaxed);
         let mut error = self.error.lock().unwrap_or_else(PoisonError::into_inner);
         if error.as_deref() != Some(why) {
@@ -199,7 +203,7 @@ pub(crate) enum Failure {
 }
 
 /// An open way.
-struct Line {
+pub(crate) struct Line {
     way: Way,
     dialer: Dialer,
     tcp: Option<TcpStream>,
@@ -232,7 +236,7 @@ pub(crate) async fn run(
     let dialer = Dialer::new(name.clone(), &settings, &Secrets::default(), &targets);
     let extension =
         format.extension().map_or(Extension::Known, |warning| Extension::Untried { warning });
-    let mut line = Line { way, dialer, tcp: None, file: None, extension };
+    let mut line = Line { extension, ..Line::new(way, dialer) };
     let mut ended = end.clone();
     let mut is_late = std::pin::pin!(async move {
         let within = ended.wait_for(Option::is_some).await;
@@ -312,7 +316,7 @@ async fn deliver(name: &str, line: &mut Line, messages: &[Vec<u8>], stats: &Stat
 
 /// Tries until the receiver has a message or refuses it. With `refusals_max`, so many errors of the receiver are
 /// a refusal too, unless it says when to come again.
-async fn repeat(
+pub(crate) async fn repeat(
     name: &str,
     line: &mut Line,
     message: &[u8],
@@ -377,11 +381,18 @@ async fn datagram(address: &str, message: &[u8]) -> Result<(), Failure> {
 }
 
 impl Line {
+    pub(crate) const fn new(way: Way, dialer: Dialer) -> Self {
+        Self { way, dialer, tcp: None, file: None, extension: Extension::Known }
+    }
+
     async fn send(&mut self, message: &[u8]) -> Result<(), Failure> {
         let passing = |error: std::io::Error| Failure::Passing(error.to_string());
         match &mut self.way {
             Way::Http { method, url, headers, answers } => {
                 request(&self.dialer, method, url, headers, *answers, message).await
+            }
+            Way::Grpc { url, headers } => {
+                crate::grpc::call(&self.dialer, url, headers, message).await
             }
             Way::Udp(address) => datagram(address, message).await,
             Way::Tcp(address) => {
@@ -419,6 +430,15 @@ impl Line {
     }
 }
 
+pub(crate) fn origin(url: &Url) -> Origin {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+    Origin {
+        is_tls: url.scheme() == "https",
+        host,
+        port: url.port_or_known_default().unwrap_or(80),
+    }
+}
+
 async fn request(
     dialer: &Dialer,
     method: &Method,
@@ -428,10 +448,7 @@ async fn request(
     message: &[u8],
 ) -> Result<(), Failure> {
     let passing = |error: &dyn std::fmt::Display| Failure::Passing(error.to_string());
-    let is_tls = url.scheme() == "https";
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    let port = url.port_or_known_default().unwrap_or(80);
-    let opened = dialer.dial(&Origin { is_tls, host, port }, &[b"http/1.1"]).await;
+    let opened = dialer.dial(&origin(url), &[b"http/1.1"]).await;
     let (stream, _) = opened.map_err(|failure| Failure::Passing(failure.message))?;
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(|error| passing(&error))?;

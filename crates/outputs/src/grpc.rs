@@ -1,0 +1,72 @@
+//! A unary gRPC call, for OTLP: <https://opentelemetry.io/docs/specs/otlp/#otlpgrpc>.
+
+use hyper::body::Bytes;
+use hyper::{HeaderMap, Request};
+use hyperscale_net::Dialer;
+use percent_encoding::percent_decode_str;
+use url::Url;
+
+use crate::answer::{Answers, detail};
+use crate::send::{Failure, origin};
+
+/// Length of the frame head before each message.
+const HEAD_BYTES: usize = 5;
+/// A response has at most a count and a sentence.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
+/// Statuses after which OTLP allows another try.
+const PASSING: [&str; 7] = ["1", "4", "8", "10", "11", "14", "15"];
+
+pub(crate) async fn call(
+    dialer: &Dialer,
+    url: &Url,
+    headers: &HeaderMap,
+    message: &[u8],
+) -> Result<(), Failure> {
+    let passing = |error: h2::Error| Failure::Passing(error.to_string());
+    let lasting = |error: &dyn std::fmt::Display| Failure::Lasting(error.to_string());
+    let mut request = Request::post(url.as_str()).body(()).map_err(|error| lasting(&error))?;
+    request.headers_mut().extend(headers.clone());
+    let length = u32::try_from(message.len()).map_err(|error| lasting(&error))?;
+    let frame = Bytes::from([&[0][..], &length.to_be_bytes(), message].concat());
+    let opened = dialer.dial(&origin(url), &[b"h2"]).await;
+    let (stream, _) = opened.map_err(|failure| Failure::Passing(failure.message))?;
+    let (sender, connection) = h2::client::handshake(stream).await.map_err(passing)?;
+    let exchange = async {
+        let (response, mut body) = sender.ready().await?.send_request(request, false)?;
+        body.send_data(frame, true)?;
+        let (mut head, mut body) = response.await?.into_parts();
+        let mut answer = Vec::new();
+        while let Some(data) = body.data().await.transpose()? {
+            body.flow_control().release_capacity(data.len())?;
+            answer.extend(data.iter().take(RESPONSE_BYTES_MAX - answer.len()));
+        }
+        head.headers.extend(body.trailers().await?.unwrap_or_default());
+        Ok::<_, h2::Error>((head, answer))
+    };
+    // The exchange ends with an error if its connection does.
+    let carried = async {
+        drop(connection.await);
+        std::future::pending().await
+    };
+    let (head, answer) = tokio::select! {
+        exchanged = exchange => exchanged.map_err(passing)?,
+        () = carried => return Err(Failure::Passing("the connection ended".to_owned())),
+    };
+    let message = answer.get(HEAD_BYTES..).unwrap_or_default();
+    Answers::OtlpProtobuf.judge(head.status, &head.headers, message)?;
+    judge(&head.headers)
+}
+
+fn judge(headers: &HeaderMap) -> Result<(), Failure> {
+    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let message = percent_decode_str(text("grpc-message").unwrap_or_default()).decode_utf8_lossy();
+    let why = |status| format!("the receiver answered gRPC status {status}{}", detail(&message));
+    match text("grpc-status") {
+        Some("0") => Ok(()),
+        Some(status) if PASSING.contains(&status) => {
+            Err(Failure::Busy { why: why(status), wait: None })
+        }
+        Some(status) => Err(Failure::Lasting(why(status))),
+        None => Err(Failure::Lasting("the response has no gRPC status".to_owned())),
+    }
+}

@@ -1,0 +1,58 @@
+//! The wire format of Protocol Buffers: <https://protobuf.dev/programming-guides/encoding/>.
+
+/// Fields of a message.
+#[derive(Default)]
+pub(crate) struct Message(pub(crate) Vec<u8>);
+
+impl Message {
+    pub(crate) fn varint(&mut self, mut value: u64) {
+        while value >= 0x80 {
+            self.0.push(value.to_le_bytes()[0] | 0x80);
+            value >>= 7;
+        }
+        self.0.push(value.to_le_bytes()[0]);
+    }
+
+    pub(crate) fn number(&mut self, field: u64, value: u64) {
+        self.varint(field << 3);
+        self.varint(value);
+    }
+
+    /// A number with a sign, small if it is near zero.
+    pub(crate) fn signed(&mut self, field: u64, value: i64) {
+        self.number(field, zigzag(value));
+    }
+
+    pub(crate) fn fixed(&mut self, field: u64, value: u64) {
+        self.varint(field << 3 | 1);
+        self.0.extend(value.to_le_bytes());
+    }
+
+    pub(crate) fn double(&mut self, field: u64, value: f64) {
+        self.fixed(field, value.to_bits());
+    }
+
+    pub(crate) fn bytes(&mut self, field: u64, bytes: &[u8]) {
+        self.varint(field << 3 | 2);
+        self.varint(bytes.len() as u64);
+        self.0.extend(bytes);
+    }
+}
+
+pub(crate) const fn zigzag(value: i64) -> u64 {
+    ((value << 1) ^ (value >> 63)).cast_unsigned()
+}
+
+/// Reads a number from the front of `bytes`.
+pub(crate) fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let length = bytes.iter().take(10).position(|byte| byte & 0x80 == 0)? + 1;
+    let number = bytes.split_off(..length)?;
+    Some(number.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+}
+
+/// The content of the first field of a message, if that has this number and a length.
+pub(crate) fn read_bytes(mut bytes: &[u8], field: u64) -> Option<&[u8]> {
+    read_varint(&mut bytes).filter(|key| *key == field << 3 | 2)?;
+    let length = usize::try_from(read_varint(&mut bytes)?).ok()?;
+    bytes.get(..length)
+}

@@ -1,0 +1,301 @@
+//! Outputs of single samples, in the formats of k6.
+//!
+//! A [`SampleOutput`] is read where the command runs, with its `K6_…` variables, and can travel to
+//! workers. A [`SampleWriter`] gives each a thread and a bounded queue. Every sample that it takes is
+//! either delivered or part of a [`Loss`].
+
+mod csv;
+mod influxdb;
+mod json;
+mod lane;
+mod opentelemetry;
+mod prometheus;
+mod totals;
+mod variables;
+mod writer;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use hyper::HeaderMap;
+use hyper::header::{HeaderName, HeaderValue};
+use hyperscale_metrics::SampleBatch;
+use hyperscale_plan::{Secrets, Tls};
+use serde::{Deserialize, Serialize};
+use url::{Host, Url};
+
+use crate::answer::Answers;
+use crate::send::Way;
+use crate::without_login;
+
+pub use lane::{Loss, LossCause};
+pub use variables::Variables;
+pub use writer::{SampleWriter, Site};
+
+/// Reads the argument of an output, and its variables.
+type Read = fn(&str, &mut Variables) -> Result<SampleOutput, String>;
+
+/// Names, prefixes of variables, and readers.
+const KINDS: [(&str, Option<&str>, Read); 5] = [
+    (json::KIND, None, json::read),
+    (csv::KIND, Some("K6_CSV_"), csv::read),
+    (influxdb::KIND, Some("K6_INFLUXDB_"), influxdb::read),
+    (prometheus::KIND, Some("K6_PROMETHEUS_RW_"), prometheus::read),
+    (opentelemetry::KIND, Some("K6_OTEL_"), opentelemetry::read),
+];
+
+/// The name under which a connection finds the key of its client certificate.
+const KEY_SECRET: &str = "key";
+
+/// Turns samples into the messages of a format.
+trait Encoder: Send {
+    /// Takes a batch. Returns the number of its samples for which there is no room.
+    fn add(&mut self, batch: &SampleBatch) -> u64;
+
+    /// Whether it has enough for a message before its interval is over.
+    fn is_full(&self) -> bool {
+        false
+    }
+
+    /// The messages with all that was added since the last call.
+    fn take(&mut self, now_ns: u64) -> Vec<Vec<u8>>;
+
+    /// The messages that follow the last samples.
+    fn end(&mut self, _now_ns: u64) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+}
+
+/// An output of samples with all its settings, among them credentials.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SampleOutput {
+    /// Time between two messages.
+    interval: Duration,
+    place: Place,
+    format: Format,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Place {
+    /// `-` is the standard output.
+    File(PathBuf),
+    Receiver(Box<Receiver>),
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Format {
+    Json,
+    Csv(csv::TimeFormat),
+    Influxdb(influxdb::Settings),
+    Prometheus(prometheus::Settings),
+    Opentelemetry(opentelemetry::Settings),
+}
+
+/// A server that takes samples. Certificates are PEM text, not paths, because workers use them too.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Receiver {
+    url: String,
+    /// Of two with the same name, the later one counts.
+    headers: Vec<(String, String)>,
+    is_insecure: bool,
+    authority: Option<String>,
+    certificate: Option<String>,
+    key: Option<String>,
+}
+
+impl std::fmt::Debug for SampleOutput {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name())
+    }
+}
+
+impl SampleOutput {
+    /// The names of all kinds.
+    pub fn kinds() -> impl Iterator<Item = &'static str> {
+        KINDS.iter().map(|(kind, ..)| *kind)
+    }
+
+    /// Reads `KIND=ARGUMENT`; `None` if no output of samples has this name. Settings without an effect
+    /// become warnings of `variables`.
+    ///
+    /// # Errors
+    ///
+    /// The setting that is invalid or not supported, in words.
+    pub fn parse(
+        kind: &str,
+        argument: &str,
+        variables: &mut Variables,
+    ) -> Option<Result<Self, String>> {
+        let (_, prefix, read) = KINDS.iter().find(|(known, ..)| *known == kind)?;
+        let read = read(argument, variables).and_then(|output| {
+            prefix.iter().for_each(|prefix| variables.warn_of_unread(prefix));
+            if let Place::Receiver(receiver) = &output.place {
+                receiver.check(&output.format)?;
+            }
+            Ok(output)
+        });
+        Some(read)
+    }
+
+    /// Its kind, as in `--out`.
+    #[must_use]
+    pub const fn kind(&self) -> &'static str {
+        match self.format {
+            Format::Json => json::KIND,
+            Format::Csv(_) => csv::KIND,
+            Format::Influxdb(_) => influxdb::KIND,
+            Format::Prometheus(_) => prometheus::KIND,
+            Format::Opentelemetry(_) => opentelemetry::KIND,
+        }
+    }
+
+    /// Its kind and its place, without credentials.
+    #[must_use]
+    pub fn name(&self) -> String {
+        match &self.place {
+            Place::File(path) => format!("{}={}", self.kind(), path.display()),
+            Place::Receiver(receiver) => {
+                format!("{}={}", self.kind(), without_login(&receiver.url))
+            }
+        }
+    }
+
+    /// Its file, if it writes one; `-` is the standard output.
+    #[must_use]
+    pub fn file(&self) -> Option<&Path> {
+        match &self.place {
+            Place::File(path) => Some(path),
+            Place::Receiver(_) => None,
+        }
+    }
+
+    /// The end of the name that a worker gives to its file, such as `json.gz`.
+    #[must_use]
+    pub fn extension(&self) -> Option<String> {
+        let packed = if is_gzip(self.file()?) { ".gz" } else { "" };
+        Some(format!("{}{packed}", self.kind().trim_start_matches("k6-")))
+    }
+
+    /// The same output with another file, if it writes one.
+    #[must_use]
+    pub fn with_file(mut self, file: PathBuf) -> Self {
+        if let Place::File(path) = &mut self.place {
+            *path = file;
+        }
+        self
+    }
+
+    /// Whether its receiver is on the machine that sends.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        let Place::Receiver(receiver) = &self.place else { return false };
+        Url::parse(&receiver.url).is_ok_and(|url| match url.host() {
+            Some(Host::Domain(name)) => name == "localhost",
+            Some(Host::Ipv4(address)) => address.is_loopback(),
+            Some(Host::Ipv6(address)) => address.is_loopback(),
+            None => false,
+        })
+    }
+}
+
+fn is_gzip(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "gz")
+}
+
+impl Place {
+    /// A file as k6 names it: an empty name is the standard output, too.
+    fn file(name: &str) -> Self {
+        Self::File(if name.is_empty() { "-" } else { name }.into())
+    }
+}
+
+impl Format {
+    fn encoder(&self) -> Result<Box<dyn Encoder>, String> {
+        Ok(match self {
+            Self::Json => Box::<json::Json>::default(),
+            Self::Csv(times) => Box::new(csv::Csv::new(*times)),
+            Self::Influxdb(settings) => Box::new(influxdb::Influxdb::new(settings.clone())),
+            Self::Prometheus(settings) => Box::new(prometheus::Prometheus::new(settings)?),
+            Self::Opentelemetry(settings) => Box::new(opentelemetry::Otlp::new(settings.clone())),
+        })
+    }
+}
+
+impl Receiver {
+    /// Finds mistakes before any load.
+    fn check(&self, format: &Format) -> Result<(), String> {
+        self.way(format)?;
+        if self.authority.is_some() || self.certificate.is_some() {
+            let (tls, secrets) = self.tls();
+            hyperscale_net::connector(&tls, &secrets).map_err(|why| why.to_string())?;
+        }
+        Ok(())
+    }
+
+    fn tls(&self) -> (Tls, Secrets) {
+        let tls = Tls {
+            ca: self.authority.clone(),
+            cert: self.certificate.clone(),
+            key_secret: self.key.as_ref().map(|_| KEY_SECRET.to_owned()),
+            insecure: self.is_insecure,
+            ..Tls::default()
+        };
+        (tls, Secrets(self.key.iter().map(|key| (KEY_SECRET.to_owned(), key.clone())).collect()))
+    }
+
+    fn way(&self, format: &Format) -> Result<Way, String> {
+        let url =
+            Way::url(&self.url).map_err(|why| why.replace(&self.url, &without_login(&self.url)))?;
+        let mut given = HeaderMap::new();
+        for (name, value) in &self.headers {
+            let invalid = |error: &dyn std::fmt::Display| format!("header `{name}`: {error}");
+            let name = HeaderName::try_from(name.trim()).map_err(|error| invalid(&error))?;
+            let value = HeaderValue::try_from(value.trim()).map_err(|error| invalid(&error))?;
+            given.insert(name, value);
+        }
+        let (is_grpc, answers) = match format {
+            Format::Opentelemetry(settings) => (settings.is_grpc, Answers::OtlpProtobuf),
+            Format::Json | Format::Csv(_) | Format::Influxdb(_) | Format::Prometheus(_) => {
+                (false, Answers::Usual)
+            }
+        };
+        if is_grpc {
+            return Ok(Way::Grpc { url, headers: given });
+        }
+        let mut way = Way::http_as(None, url, &[])?.with_answers(answers);
+        if let Way::Http { headers, .. } = &mut way {
+            headers.extend(given);
+        }
+        Ok(way)
+    }
+
+    fn header(&mut self, name: &str, value: &str) {
+        self.headers.push((name.to_owned(), value.to_owned()));
+    }
+
+    fn log_in(&mut self, user: &str, password: &str) {
+        use base64::Engine as _;
+        let pair = base64::engine::general_purpose::STANDARD.encode(format!("{user}:{password}"));
+        self.header("authorization", &format!("Basic {pair}"));
+    }
+
+    /// Reads a client certificate from the files that two variables name.
+    fn read_certificate(
+        &mut self,
+        variables: &mut Variables,
+        [certificate, key]: [&str; 2],
+    ) -> Result<(), String> {
+        (self.certificate, self.key) = (variables.file(certificate)?, variables.file(key)?);
+        match self.certificate.is_some() == self.key.is_some() {
+            true => Ok(()),
+            false => Err(format!("set both {certificate} and {key}, or neither")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,349 @@
+//! One output at work: from its queue, through its encoder, to its file or receiver.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::time::Duration;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use hyperscale_metrics::SampleBatch;
+use hyperscale_net::{Dialer, Targets, clock};
+use hyperscale_plan::NetSettings;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::totals::SERIES_MAX;
+use super::{Encoder, Format, Place, Receiver, SampleOutput, is_gzip};
+use crate::send::{Line, Stats, Way, repeat};
+
+/// Size from which on samples go into another message. gRPC servers refuse more than 4 MiB.
+pub(super) const MESSAGE_BYTES: usize = 1 << 20;
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+
+/// A batch in a queue, with its memory.
+pub(super) type Queued = (Arc<SampleBatch>, usize);
+
+/// The reason why an output lacks samples.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LossCause {
+    /// Its queue was full.
+    Backlog,
+    /// They would have needed more series than it keeps.
+    Series,
+    /// Their values are infinite or not numbers.
+    NotFinite,
+    /// Its file or receiver failed, or did not take them in time.
+    Undelivered,
+}
+
+/// Samples that an output lacks for one reason.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Loss {
+    /// The output, without credentials.
+    pub output: String,
+    /// The number of samples; 0 if only the end of the output is missing.
+    pub samples: u64,
+    /// The reason.
+    pub cause: LossCause,
+    /// The last error of its file or receiver.
+    pub error: Option<String>,
+}
+
+impl Loss {
+    /// The reason in words.
+    #[must_use]
+    pub fn reason(&self) -> String {
+        match (self.cause, &self.error) {
+            (LossCause::Backlog, None) => "the output is slower than the load".to_owned(),
+            (LossCause::Backlog, Some(error)) => format!("its queue was full; {error}"),
+            (LossCause::Series, _) => format!(
+                "the output keeps at most {SERIES_MAX} series; give requests with varying URLs a \
+                 `name` tag"
+            ),
+            (LossCause::NotFinite, _) => "their values are not finite".to_owned(),
+            (LossCause::Undelivered, Some(error)) => error.clone(),
+            (LossCause::Undelivered, None) => "the output did not finish in time".to_owned(),
+        }
+    }
+}
+
+/// The account of an output's samples.
+#[derive(Debug, Default)]
+pub(super) struct Account {
+    pub(super) name: String,
+    pub(super) queued_bytes: AtomicUsize,
+    /// Samples that have entered the queue.
+    pub(super) queued: AtomicU64,
+    pub(super) backlog: AtomicU64,
+    pub(super) not_finite: AtomicU64,
+    without_series: AtomicU64,
+    stats: Stats,
+}
+
+impl Account {
+    pub(super) fn new(name: String) -> Self {
+        Self { name, ..Self::default() }
+    }
+
+    /// All that is not known to be delivered by now.
+    pub(super) fn losses(&self) -> impl Iterator<Item = Loss> {
+        let without_series = self.without_series.load(SeqCst);
+        let settled = self.stats.sent.load(SeqCst) + without_series;
+        let has_lost_end = self.stats.has_lost_end.load(SeqCst);
+        let counts = [
+            (LossCause::Backlog, self.backlog.load(SeqCst)),
+            (LossCause::Series, without_series),
+            (LossCause::NotFinite, self.not_finite.load(SeqCst)),
+            (LossCause::Undelivered, self.queued.load(SeqCst).saturating_sub(settled)),
+        ];
+        let lost = counts.into_iter().filter(move |(cause, samples)| {
+            *samples > 0 || (has_lost_end && *cause == LossCause::Undelivered)
+        });
+        lost.map(|(cause, samples)| Loss {
+            output: self.name.clone(),
+            samples,
+            cause,
+            error: self.stats.error(),
+        })
+    }
+}
+
+/// Groups items so that a group has little more than [`MESSAGE_BYTES`].
+pub(super) fn in_messages<T>(
+    items: impl IntoIterator<Item = T>,
+    size: impl Fn(&T) -> usize,
+) -> Vec<Vec<T>> {
+    let (mut groups, mut bytes) = (Vec::<Vec<T>>::new(), 0);
+    for item in items {
+        bytes += size(&item);
+        match groups.last_mut().filter(|_| bytes <= MESSAGE_BYTES) {
+            Some(group) => group.push(item),
+            None => {
+                bytes = size(&item);
+                groups.push(vec![item]);
+            }
+        }
+    }
+    groups
+}
+
+/// An open file. Writing blocks the lane's own thread only.
+enum SampleFile {
+    Plain(Box<dyn Write + Send>),
+    Gzip(Box<GzEncoder<File>>),
+    /// After a failed write, the next line would continue half of one.
+    Broken,
+}
+
+impl SampleFile {
+    fn create(path: &Path) -> Result<Self, String> {
+        if path.as_os_str() == "-" {
+            return Ok(Self::Plain(Box::new(std::io::stdout())));
+        }
+        let file = File::create(path)
+            .map_err(|error| format!("cannot create {}: {error}", path.display()))?;
+        Ok(match is_gzip(path) {
+            true => Self::Gzip(Box::new(GzEncoder::new(file, Compression::fast()))),
+            false => Self::Plain(Box::new(file)),
+        })
+    }
+
+    /// Whether the bytes were written.
+    fn write(&mut self, bytes: &[u8], account: &Account) -> bool {
+        let file: &mut dyn Write = match self {
+            Self::Plain(file) => file,
+            Self::Gzip(file) => file,
+            Self::Broken => return false,
+        };
+        let written = file.write_all(bytes).and_then(|()| file.flush());
+        self.check(written, account)
+    }
+
+    fn finish(&mut self, account: &Account) -> bool {
+        let finished = match self {
+            Self::Gzip(file) => file.try_finish(),
+            Self::Plain(_) | Self::Broken => Ok(()),
+        };
+        self.check(finished, account)
+    }
+
+    fn check(&mut self, result: std::io::Result<()>, account: &Account) -> bool {
+        let Err(error) = result else { return true };
+        account.stats.failed(&account.name, &format!("cannot write: {error}"));
+        *self = Self::Broken;
+        false
+    }
+}
+
+/// Where the messages of a lane go. `R` is a receiver before or after its connection is set up.
+enum Outlet<R> {
+    File(SampleFile),
+    Receiver(R),
+}
+
+/// A receiver, the way to it, and the way of a request that prepares it.
+type Unconnected = Box<(Receiver, Way, Option<Way>)>;
+
+/// An output that is ready for its thread.
+pub(super) struct Lane {
+    encoder: Box<dyn Encoder>,
+    outlet: Outlet<Unconnected>,
+    interval: Duration,
+    account: Arc<Account>,
+}
+
+impl Lane {
+    pub(super) fn open(output: SampleOutput, account: Arc<Account>) -> Result<Self, String> {
+        let SampleOutput { interval, place, format } = output;
+        let outlet = match place {
+            Place::File(path) => Outlet::File(SampleFile::create(&path)?),
+            Place::Receiver(receiver) => {
+                let first = match &format {
+                    Format::Influxdb(settings) => {
+                        let url = settings.creation.clone();
+                        Some(Receiver { url, ..Receiver::clone(&receiver) }.way(&format)?)
+                    }
+                    Format::Json | Format::Csv(_) => None,
+                    Format::Prometheus(_) | Format::Opentelemetry(_) => None,
+                };
+                let way = receiver.way(&format)?;
+                Outlet::Receiver(Box::new((*receiver, way, first)))
+            }
+        };
+        let (encoder, interval) = (format.encoder()?, interval.max(INTERVAL_MIN));
+        Ok(Self { encoder, outlet, interval, account })
+    }
+
+    /// Works until `end` has the time that is left, and the queue is empty or that time is over.
+    pub(super) async fn run(
+        self,
+        queue: mpsc::Receiver<Queued>,
+        end: watch::Receiver<Option<Duration>>,
+        targets: Targets,
+    ) {
+        let Self { encoder, outlet, interval, account } = self;
+        let (mut outlet, first) = match outlet {
+            Outlet::File(file) => (Outlet::File(file), None),
+            Outlet::Receiver(unconnected) => {
+                let ((receiver, way, first), targets) = (*unconnected, Rc::new(targets));
+                let (tls, secrets) = receiver.tls();
+                let settings = NetSettings { tls, ..NetSettings::default() };
+                let line = |way| {
+                    Line::new(way, Dialer::new(account.name.clone(), &settings, &secrets, &targets))
+                };
+                (Outlet::Receiver(Box::new(line(way))), first.map(line))
+            }
+        };
+        let (mut ended, mut late) = (end.clone(), end);
+        let work = async {
+            if let Some(mut first) = first {
+                // A user who may only write cannot create a database, and need not. Writes show if it is missing.
+                let once = Some(1);
+                if let Err(why) = repeat(&account.name, &mut first, &[], &account.stats, once).await
+                {
+                    tracing::debug!(output = account.name, why, "database not created");
+                }
+            }
+            let ended = async { drop(ended.wait_for(Option::is_some).await) };
+            let sender = Sender { encoder, outlet: &mut outlet, account: &account, unsent: 0 };
+            sender.send_all(queue, interval, ended).await;
+        };
+        let is_late = async {
+            let within = late.wait_for(Option::is_some).await.map(|within| *within);
+            sleep(within.ok().flatten().unwrap_or_default()).await;
+        };
+        tokio::select! {
+            () = work => {}
+            () = is_late => {}
+        }
+        if let Outlet::File(file) = &mut outlet
+            && !file.finish(&account)
+        {
+            account.stats.has_lost_end.store(true, SeqCst);
+        }
+    }
+}
+
+struct Sender<'a> {
+    encoder: Box<dyn Encoder>,
+    outlet: &'a mut Outlet<Box<Line>>,
+    account: &'a Account,
+    /// Samples in the encoder.
+    unsent: u64,
+}
+
+pub(super) fn now_ns() -> u64 {
+    clock::wall_millis().saturating_mul(1_000_000)
+}
+
+impl Sender<'_> {
+    async fn send_all(
+        mut self,
+        mut queue: mpsc::Receiver<Queued>,
+        every: Duration,
+        ended: impl Future<Output = ()>,
+    ) {
+        let (mut ticks, mut ended) = (interval(every), std::pin::pin!(ended));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = &mut ended, if !queue.is_closed() => queue.close(),
+                _ = ticks.tick() => {
+                    self.flush().await;
+                    // A receiver that is slower than the interval must leave time for the queue.
+                    ticks.reset();
+                }
+                queued = queue.recv() => match queued {
+                    Some(queued) => self.add(queued).await,
+                    None => break,
+                },
+            }
+        }
+        self.flush().await;
+        let last = self.encoder.end(now_ns());
+        let has_lost_end = &self.account.stats.has_lost_end;
+        // Set first: the time may run out while they are sent.
+        has_lost_end.store(last.iter().any(|message| !message.is_empty()), SeqCst);
+        has_lost_end.store(!self.deliver(last).await, SeqCst);
+    }
+
+    async fn add(&mut self, (batch, bytes): Queued) {
+        let refused = self.encoder.add(&batch);
+        self.unsent += batch.values.len() as u64 - refused;
+        self.account.without_series.fetch_add(refused, SeqCst);
+        self.account.queued_bytes.fetch_sub(bytes, Relaxed);
+        if self.encoder.is_full() {
+            self.flush().await;
+        }
+        // Writing a file waits for nothing, so timers would never fire.
+        tokio::task::yield_now().await;
+    }
+
+    async fn flush(&mut self) {
+        let (messages, samples) = (self.encoder.take(now_ns()), std::mem::take(&mut self.unsent));
+        if self.deliver(messages).await {
+            self.account.stats.sent.fetch_add(samples, SeqCst);
+        }
+    }
+
+    /// Whether all messages have arrived.
+    async fn deliver(&mut self, messages: Vec<Vec<u8>>) -> bool {
+        let Account { name, stats, .. } = self.account;
+        let mut has_arrived = true;
+        for message in messages.iter().filter(|message| !message.is_empty()) {
+            has_arrived &= match self.outlet {
+                Outlet::File(file) => file.write(message, self.account),
+                Outlet::Receiver(line) => {
+                    let sent = repeat(name, line, message, stats, None).await;
+                    sent.inspect_err(|why| stats.failed(name, why)).is_ok()
+                }
+            };
+        }
+        has_arrived
+    }
+}

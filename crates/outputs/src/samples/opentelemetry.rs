@@ -1,0 +1,230 @@
+//! k6's instruments for OpenTelemetry, as cumulative OTLP metrics over gRPC or HTTP.
+//!
+//! The numbers of fields are those of `opentelemetry/proto/metrics/v1/metrics.proto`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyperscale_metrics::{MetricKind, SampleBatch, SampleMetric, SampleUnit};
+use percent_encoding::percent_decode_str;
+use serde::{Deserialize, Serialize};
+
+use super::lane::in_messages;
+use super::totals::{Labels, Total, Totals};
+use super::{Encoder, Format, Place, Receiver, SampleOutput, Variables};
+use crate::protobuf::Message;
+
+pub(super) const KIND: &str = "k6-opentelemetry";
+
+const GRPC_PATH: &str = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
+/// The release of k6 whose instruments these are.
+const K6_VERSION: &str = "1.2.3";
+/// The default upper bounds of OpenTelemetry's histograms.
+const BOUNDS: [f64; 15] =
+    [0.0, 5.0, 10.0, 25.0, 50.0, 75.0, 100.0, 250.0, 500.0, 750.0, 1e3, 2.5e3, 5e3, 7.5e3, 1e4];
+const CUMULATIVE: u64 = 2;
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Settings {
+    pub(super) is_grpc: bool,
+    prefix: String,
+    resource: BTreeMap<String, String>,
+}
+
+/// Reads `NAME=VALUE,…`, in which both may be percent-encoded.
+fn pairs(variables: &mut Variables, name: &str) -> Result<Vec<(String, String)>, String> {
+    let decoded = |text: &str| percent_decode_str(text.trim()).decode_utf8_lossy().into_owned();
+    let list = variables.text(name);
+    let pairs = list.iter().flat_map(|list| list.split(',')).map(|pair| {
+        let (key, value) = pair.split_once('=')?;
+        Some((decoded(key), decoded(value)))
+    });
+    pairs.collect::<Option<_>>().ok_or_else(|| format!("{name}: expected NAME=VALUE,…"))
+}
+
+fn url(variables: &mut Variables, is_grpc: bool) -> Result<String, String> {
+    let (own, other, port) = if is_grpc { ("GRPC", "HTTP", 4317) } else { ("HTTP", "GRPC", 4318) };
+    for setting in ["ENDPOINT", "INSECURE", "URL_PATH"] {
+        let reason = format!("K6_OTEL_EXPORTER_TYPE is `{}`", own.to_ascii_lowercase());
+        variables.warn_if_set(&format!("K6_OTEL_{other}_EXPORTER_{setting}"), &reason);
+    }
+    let name = |setting| format!("K6_OTEL_{own}_EXPORTER_{setting}");
+    let endpoint = variables.text(&name("ENDPOINT")).unwrap_or(format!("localhost:{port}"));
+    if endpoint.contains('/') {
+        return Err(format!("{}: expected HOST:PORT, without a scheme", name("ENDPOINT")));
+    }
+    let scheme = if variables.flag(&name("INSECURE"))? { "http" } else { "https" };
+    let path = match is_grpc {
+        true => GRPC_PATH.to_owned(),
+        false => variables.text(&name("URL_PATH")).unwrap_or_else(|| "/v1/metrics".to_owned()),
+    };
+    Ok(format!("{scheme}://{endpoint}/{}", path.trim_start_matches('/')))
+}
+
+pub(super) fn read(argument: &str, variables: &mut Variables) -> Result<SampleOutput, String> {
+    if !argument.is_empty() {
+        variables.warn("the argument has no effect, as in k6; set K6_OTEL_… variables".to_owned());
+    }
+    for (rest, _) in variables.with_prefix("OTEL_EXPORTER_OTLP_") {
+        variables.warn(format!("OTEL_EXPORTER_OTLP_{rest} has no effect; set K6_OTEL_… variables"));
+    }
+    variables.warn_if_set("K6_OTEL_FLUSH_INTERVAL", "samples are added up as they arrive");
+    let is_grpc = match variables.text("K6_OTEL_EXPORTER_TYPE").as_deref() {
+        None | Some("grpc") => true,
+        Some("http") => false,
+        Some(other) => {
+            return Err(format!("K6_OTEL_EXPORTER_TYPE: expected grpc or http, found `{other}`"));
+        }
+    };
+    let mut receiver = Receiver {
+        url: url(variables, is_grpc)?,
+        headers: pairs(variables, "K6_OTEL_HEADERS")?,
+        is_insecure: variables.flag("K6_OTEL_TLS_INSECURE_SKIP_VERIFY")?,
+        authority: variables.file("K6_OTEL_TLS_CERTIFICATE")?,
+        ..Receiver::default()
+    };
+    receiver.read_certificate(
+        variables,
+        ["K6_OTEL_TLS_CLIENT_CERTIFICATE", "K6_OTEL_TLS_CLIENT_KEY"],
+    )?;
+    if is_grpc {
+        receiver.header("content-type", "application/grpc");
+        receiver.header("te", "trailers");
+    } else {
+        receiver.header("content-type", "application/x-protobuf");
+    }
+    let mut resource = BTreeMap::from_iter(pairs(variables, "OTEL_RESOURCE_ATTRIBUTES")?);
+    let service = variables.text("K6_OTEL_SERVICE_NAME").or(variables.text("OTEL_SERVICE_NAME"));
+    let version = variables.text("K6_OTEL_SERVICE_VERSION");
+    resource.insert("service.name".to_owned(), service.unwrap_or_else(|| "k6".to_owned()));
+    resource.insert("service.version".to_owned(), version.unwrap_or_else(|| K6_VERSION.to_owned()));
+    let prefix = variables.text("K6_OTEL_METRIC_PREFIX").unwrap_or_default();
+    Ok(SampleOutput {
+        interval: variables.interval("K6_OTEL_EXPORT_INTERVAL", Duration::from_secs(10))?,
+        place: Place::Receiver(receiver.into()),
+        format: Format::Opentelemetry(Settings { is_grpc, prefix, resource }),
+    })
+}
+
+type Buckets = [u64; BOUNDS.len() + 1];
+
+/// A metric of OTLP.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Instrument {
+    name: String,
+    unit: &'static str,
+    data: Data,
+}
+
+/// With the numbers of their fields.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Data {
+    Gauge = 5,
+    Sum = 7,
+    Histogram = 9,
+}
+
+pub(super) struct Otlp {
+    settings: Settings,
+    totals: Totals<Buckets>,
+}
+
+fn attributes(message: &mut Message, field: u64, all: &BTreeMap<String, String>) {
+    for (name, value) in all {
+        let (mut pair, mut text) = (Message::default(), Message::default());
+        text.bytes(1, value.as_bytes());
+        pair.bytes(1, name.as_bytes());
+        pair.bytes(2, &text.0);
+        message.bytes(field, &pair.0);
+    }
+}
+
+/// The data points of a series. A rate has two counters.
+fn points(
+    metric: &SampleMetric,
+    labels: &Labels,
+    total: &Total<Buckets>,
+    now_ns: u64,
+) -> Vec<(Instrument, Message)> {
+    let unit = match metric.unit {
+        SampleUnit::None => "",
+        SampleUnit::Milliseconds => "ms",
+        SampleUnit::Bytes => "By",
+    };
+    let point = |suffix: &str, data, fill: &dyn Fn(&mut Message)| {
+        let mut point = Message::default();
+        point.fixed(2, total.first_ns);
+        point.fixed(3, now_ns.max(total.last.1));
+        attributes(&mut point, if data == Data::Histogram { 9 } else { 7 }, labels);
+        fill(&mut point);
+        (Instrument { name: format!("{}{suffix}", metric.name), unit, data }, point)
+    };
+    match metric.kind {
+        MetricKind::Counter => vec![point("", Data::Sum, &|it| it.double(4, total.sum))],
+        MetricKind::Gauge => vec![point("", Data::Gauge, &|it| it.double(4, total.last.0))],
+        MetricKind::Rate => [(".occurred", total.non_zero), (".total", total.count)]
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+            .map(|(suffix, count)| point(suffix, Data::Sum, &|it| it.fixed(6, count)))
+            .collect(),
+        MetricKind::Distribution => vec![point("", Data::Histogram, &|it| {
+            it.fixed(4, total.count);
+            it.double(5, total.sum);
+            it.bytes(6, total.distribution.map(u64::to_le_bytes).as_flattened());
+            it.bytes(7, BOUNDS.map(f64::to_le_bytes).as_flattened());
+            it.double(11, total.min);
+            it.double(12, total.max);
+        })],
+    }
+}
+
+impl Otlp {
+    pub(super) const fn new(settings: Settings) -> Self {
+        Self { settings, totals: Totals::new() }
+    }
+
+    fn request(&self, points: Vec<(Instrument, Message)>) -> Vec<u8> {
+        let mut instruments = BTreeMap::<Instrument, Message>::new();
+        for (instrument, point) in points {
+            instruments.entry(instrument).or_default().bytes(1, &point.0);
+        }
+        let [mut scope, mut metrics, mut resource, mut all, mut request] =
+            std::array::from_fn(|_| Message::default());
+        scope.bytes(1, b"k6");
+        metrics.bytes(1, &scope.0);
+        for (Instrument { name, unit, data }, mut points) in instruments {
+            if data != Data::Gauge {
+                points.number(2, CUMULATIVE);
+            }
+            if data == Data::Sum {
+                points.number(3, 1); // Monotonic.
+            }
+            let mut metric = Message::default();
+            metric.bytes(1, format!("{}{name}", self.settings.prefix).as_bytes());
+            metric.bytes(3, unit.as_bytes());
+            metric.bytes(data as u64, &points.0);
+            metrics.bytes(2, &metric.0);
+        }
+        attributes(&mut resource, 1, &self.settings.resource);
+        all.bytes(1, &resource.0);
+        all.bytes(2, &metrics.0);
+        request.bytes(1, &all.0);
+        request.0
+    }
+}
+
+impl Encoder for Otlp {
+    fn add(&mut self, batch: &SampleBatch) -> u64 {
+        self.totals.add(batch, |buckets, _, value| {
+            buckets[BOUNDS.partition_point(|bound| *bound < value)] += 1;
+        })
+    }
+
+    fn take(&mut self, now_ns: u64) -> Vec<Vec<u8>> {
+        let all = self.totals.all();
+        let all = all.flat_map(|(metric, labels, total)| points(metric, labels, total, now_ns));
+        let messages = in_messages(all, |(_, point)| point.0.len());
+        messages.into_iter().map(|points| self.request(points)).collect()
+    }
+}
