@@ -33,6 +33,7 @@ mod pem;
 mod process;
 mod readiness;
 mod remembered;
+mod samples;
 mod seal;
 mod shelf;
 mod storage;
@@ -73,6 +74,7 @@ pub use crate::keys::{GossipKeys, KeyStep, change_keys};
 pub use crate::observe::{Count, Observer, Part, family_head, sample};
 pub use crate::otlp::{OtlpEndpoint, ParseOtlpEndpointError};
 pub use crate::readiness::{ProbeError, Unready};
+pub use crate::samples::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, Sampling};
 pub use crate::seal::Seal;
 pub use crate::timers::Timers;
 pub use crate::tls::{Certificates, make_authority, make_node, revoke};
@@ -92,6 +94,7 @@ use crate::memory::Gauge;
 use crate::net::Net;
 use crate::otlp::{Export, SpanQueue};
 use crate::readiness::Report;
+use crate::samples::Writers;
 use crate::storage::{Identity, Storage};
 use crate::traces::{Source, Traces};
 use crate::voter_list::VoterList;
@@ -157,6 +160,8 @@ pub struct NodeConfig {
     pub quota: Quota,
     /// Receives what tests do on its worker, if somebody reads along.
     pub transcript: Option<Transcript>,
+    /// Where the samples of its worker may go.
+    pub sampling: Sampling,
 }
 
 impl NodeConfig {
@@ -189,6 +194,7 @@ impl NodeConfig {
             otlp: None,
             quota: Quota::DEFAULT,
             transcript: None,
+            sampling: Sampling::default(),
         }
     }
 
@@ -555,6 +561,7 @@ impl Roles {
             // Files of addresses (`@FILE`) are no rules.
             targets.nodes.extend(config.others().filter_map(|address| address.parse().ok()));
             let cluster = targets.cluster.clone();
+            let writers = Writers::new(config.sampling.clone(), targets.clone());
             let engine = EngineConfig {
                 cores: config.cores,
                 stop_limit: timers.stop_limit,
@@ -570,7 +577,7 @@ impl Roles {
             (settings.renewal, settings.drain_limit) = (timers.renewal, timers.drain);
             settings.stop_limit = timers.stop_limit;
             let (shelf, observer) = (storage.shelf.clone(), Arc::clone(&observer));
-            let mut host = WorkerHost::new(settings, engine, memory, shelf, observer);
+            let mut host = WorkerHost::new(settings, engine, writers, memory, shelf, observer);
             host.traces = traces(Role::Worker, identity);
             host.links.cluster = cluster;
             Some((host, identity, cores))

@@ -17,6 +17,7 @@ use crate::links::{Change, Links};
 use crate::memory::{Gauge, Memory, release};
 use crate::observe::{Count, Observer, Part};
 use crate::readiness::Report;
+use crate::samples::Writers;
 use crate::shelf::Shelf;
 use crate::traces::{Traces, trace_of};
 
@@ -38,6 +39,7 @@ pub(crate) enum Ask {
 pub(crate) struct WorkerHost {
     worker: Worker,
     engine: Engine,
+    writers: Writers,
     pub(crate) links: Links,
     shelf: Shelf,
     observer: Arc<Observer>,
@@ -54,6 +56,7 @@ impl WorkerHost {
     pub(crate) fn new(
         config: WorkerConfig,
         engine: Engine,
+        writers: Writers,
         memory: Gauge,
         shelf: Shelf,
         observer: Arc<Observer>,
@@ -61,6 +64,7 @@ impl WorkerHost {
         Self {
             worker: Worker::new(config),
             engine,
+            writers,
             links: Links::new(Arc::clone(&observer)),
             shelf,
             observer,
@@ -98,16 +102,31 @@ impl WorkerHost {
                 EngineEvent::Ended { attempt, end, published, draws_made: Some(draws_made) }
             }
         };
-        self.tell(now, event);
+        if let Some(event) = self.writers.pass(now, attempt, event) {
+            self.tell(now, event);
+        }
+    }
+
+    fn prepare(&mut self, mut work: Work) -> Result<(), String> {
+        let attempt = work.attempt;
+        self.writers.begin(&mut work)?;
+        if !self.engine.prepare(work) {
+            self.discard(attempt);
+            return Err("a load thread of this worker does not accept work".to_owned());
+        }
+        Ok(())
+    }
+
+    fn discard(&mut self, attempt: AttemptId) {
+        self.engine.discard(attempt);
+        self.writers.discard(attempt);
     }
 
     fn command(&mut self, now: Time, command: EngineCommand) {
         let (attempt, is_told) = match command {
             EngineCommand::Prepare(preparation) => {
                 let attempt = preparation.assignment.attempt;
-                if !self.engine.prepare(work(*preparation)) {
-                    self.engine.discard(attempt);
-                    let message = "a load thread of this worker does not accept work".to_owned();
+                if let Err(message) = self.prepare(work(*preparation)) {
                     self.tell(now, EngineEvent::Unprepared { attempt, message });
                 }
                 return;
@@ -130,13 +149,15 @@ impl WorkerHost {
                     StopMode::Graceful => Stop::Graceful,
                     StopMode::Now | StopMode::Kill => Stop::Now,
                 };
+                self.writers.stop(attempt, now + within);
                 (attempt, self.engine.stop(attempt, stop, within))
             }
             EngineCommand::HandOver { attempt, at, within } => {
+                self.writers.stop(attempt, now + within);
                 (attempt, self.engine.hand_over(attempt, at, within))
             }
             EngineCommand::Discard { attempt } => {
-                self.engine.discard(attempt);
+                self.discard(attempt);
                 return;
             }
         };
@@ -147,6 +168,7 @@ impl WorkerHost {
     }
 
     fn lost(&mut self, now: Time, attempt: AttemptId) {
+        self.writers.discard(attempt);
         if let Some(held_back) = self.observer.trouble(Part::Worker, "core gone", attempt) {
             let (job, trace_id) = (attempt.shard.job, trace_of(&attempt));
             tracing::error!(%job, %trace_id, %attempt, held_back, "attempt lost, load thread gone");
@@ -175,6 +197,7 @@ fn work(preparation: Preparation) -> Work {
         secrets: assignment.secrets,
         window: assignment.window,
         datacenter: assignment.datacenter,
+        samples: None,
     }
 }
 
@@ -282,6 +305,9 @@ impl Host for WorkerHost {
     }
 
     fn tick(&mut self, now: Time) {
+        for event in self.writers.due(now) {
+            self.tell(now, event);
+        }
         if now >= self.next_check {
             self.next_check = now + CHECK;
             let lost = self.engine.lost();
@@ -308,7 +334,8 @@ impl Host for WorkerHost {
     }
 
     fn next_deadline(&self) -> Option<Time> {
-        let checks = [Some(self.next_check), Some(self.next_memory_check)];
+        let checks =
+            [Some(self.next_check), Some(self.next_memory_check), self.writers.next_deadline()];
         checks.into_iter().chain([self.worker.next_deadline()]).flatten().min()
     }
 

@@ -1,0 +1,204 @@
+//! Connects the attempts of a worker to the outputs of their samples.
+//!
+//! A job's outputs travel among its secrets, because they have credentials. Each attempt has a writer
+//! of its own. Its last window waits for that writer, and then has two counters for the submitter: the
+//! requests that were sampled, and the samples that were lost.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use hyperscale_engine::{Targets, Work};
+use hyperscale_metrics::{MetricKind, Recorder, SampleSink, SeriesKey, Unit, WindowFigures};
+use hyperscale_model::{AttemptId, Time};
+use hyperscale_outputs::{Loss, SampleOutput, SampleWriter, Site};
+use hyperscale_worker::EngineEvent;
+
+/// The secret with a job's outputs of samples, as JSON. A test cannot declare a name with a colon.
+pub const SAMPLE_OUTPUTS: &str = "samples:outputs";
+/// The counter of requests whose attempts had outputs of samples, and closed them.
+pub const SAMPLED_REQUESTS: &str = "samples:requests";
+/// The counter of lost samples, with the tags `output` and `reason`.
+pub const SAMPLES_LOST: &str = "samples:lost";
+
+/// Outputs of a job, each of which costs a thread.
+const OUTPUTS_MAX: usize = 8;
+/// Time for the outputs after the load of an attempt. What follows the attempt waits for it.
+const CLOSE_WITHIN: Duration = Duration::from_secs(5);
+/// The same after the limit of a stop. A worker waits 3 s for the last metrics.
+const CLOSE_AFTER_STOP: Duration = Duration::from_secs(2);
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+/// Where the samples of a worker may go.
+#[derive(Debug, Clone, Default)]
+pub struct Sampling {
+    /// The directory for files that jobs ask for. Without it, such jobs are refused.
+    pub directory: Option<PathBuf>,
+    /// Receives the samples of all attempts once it is set, for a test that runs in its own process.
+    pub sink: Arc<OnceLock<Arc<dyn SampleSink>>>,
+}
+
+struct Open {
+    writer: SampleWriter,
+    requests: u64,
+    /// The last window and the end, once the load is over.
+    held: Vec<EngineEvent>,
+    /// When they go on at the latest.
+    by: Option<Time>,
+}
+
+impl Open {
+    fn limit(&mut self, by: Time) {
+        self.by = Some(self.by.map_or(by, |known| known.min(by)));
+    }
+}
+
+/// The writers of a worker's attempts.
+pub(crate) struct Writers {
+    sampling: Sampling,
+    targets: Targets,
+    open: BTreeMap<AttemptId, Open>,
+    /// When it last looked for writers that are done.
+    looked: Time,
+}
+
+impl Writers {
+    pub(crate) const fn new(sampling: Sampling, targets: Targets) -> Self {
+        Self { sampling, targets, open: BTreeMap::new(), looked: Time::ZERO }
+    }
+
+    /// Gives an attempt its sink, if its samples are wanted. Its test never sees their settings.
+    pub(crate) fn begin(&mut self, work: &mut Work) -> Result<(), String> {
+        let Some(outputs) = work.secrets.0.remove(SAMPLE_OUTPUTS) else {
+            work.samples = self.sampling.sink.get().cloned();
+            return Ok(());
+        };
+        // The error could quote a credential.
+        let outputs: Vec<SampleOutput> = serde_json::from_str(&outputs).map_err(|_unknown| {
+            "this worker does not know the job's outputs of samples; upgrade it".to_owned()
+        })?;
+        if outputs.len() > OUTPUTS_MAX {
+            return Err(format!("a job can have at most {OUTPUTS_MAX} outputs of samples"));
+        }
+        let AttemptId { shard, number } = work.attempt;
+        let instance =
+            format!("{}-{}-{}-{}", shard.part.0, shard.workflow.0, shard.shard.0, number.0);
+        let mut placed = Vec::new();
+        for (index, output) in outputs.into_iter().enumerate() {
+            placed.push(match output.extension() {
+                Some(extension) => {
+                    let directory = self.directory(work.attempt, output.kind())?;
+                    output.with_file(directory.join(format!("{instance}.{index}.{extension}")))
+                }
+                None => output,
+            });
+        }
+        let site = Site { instance: Some(instance), targets: self.targets.clone() };
+        let writer = SampleWriter::start(placed, site)?;
+        work.samples = Some(writer.sink());
+        self.open.insert(work.attempt, Open { writer, requests: 0, held: Vec::new(), by: None });
+        Ok(())
+    }
+
+    /// Creates the directory of a job. No part of a path comes from its submitter.
+    fn directory(&self, attempt: AttemptId, kind: &str) -> Result<PathBuf, String> {
+        let root = self.sampling.directory.as_ref().ok_or_else(|| {
+            format!(
+                "--out {kind}: this worker has no directory for files of samples; start workers \
+                 with --samples-dir DIR"
+            )
+        })?;
+        let directory = root.join(attempt.shard.job.to_string());
+        std::fs::create_dir_all(&directory)
+            .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
+        Ok(directory)
+    }
+
+    /// Returns an event of the engine, unless it must wait for the attempt's outputs.
+    pub(crate) fn pass(
+        &mut self,
+        now: Time,
+        attempt: AttemptId,
+        event: EngineEvent,
+    ) -> Option<EngineEvent> {
+        let Some(open) = self.open.get_mut(&attempt) else { return Some(event) };
+        if let EngineEvent::Window { figures, .. } = &event {
+            open.requests += figures.figures.requests();
+            if figures.is_last {
+                open.writer.close(CLOSE_WITHIN, CLOSE_WITHIN);
+                open.limit(now + CLOSE_WITHIN);
+                open.held.push(event);
+                return None;
+            }
+        }
+        if !open.held.is_empty() {
+            open.held.push(event);
+            return None;
+        }
+        if matches!(event, EngineEvent::Ended { .. } | EngineEvent::Unprepared { .. }) {
+            self.discard(attempt);
+        }
+        Some(event)
+    }
+
+    /// Notes that an attempt's load must be over at a time.
+    pub(crate) fn stop(&mut self, attempt: AttemptId, by: Time) {
+        if let Some(open) = self.open.get_mut(&attempt) {
+            open.limit(by + CLOSE_AFTER_STOP);
+        }
+    }
+
+    /// Lets the outputs of an attempt finish by themselves.
+    pub(crate) fn discard(&mut self, attempt: AttemptId) {
+        if let Some(mut open) = self.open.remove(&attempt) {
+            open.writer.close(CLOSE_WITHIN, CLOSE_WITHIN);
+        }
+    }
+
+    /// The events whose wait is over.
+    pub(crate) fn due(&mut self, now: Time) -> Vec<EngineEvent> {
+        self.looked = now;
+        let is_due = |_: &AttemptId, open: &mut Open| {
+            !open.held.is_empty() && (open.writer.is_done() || open.by.is_some_and(|by| now >= by))
+        };
+        let mut events = Vec::new();
+        for (attempt, Open { writer, requests, mut held, .. }) in self.open.extract_if(.., is_due) {
+            let losses = writer.losses();
+            for loss in &losses {
+                let (job, output, reason) = (attempt.shard.job, &loss.output, loss.reason());
+                tracing::warn!(%job, %attempt, output, samples = loss.samples, reason, "samples lost");
+            }
+            if let Some(EngineEvent::Window { figures, .. }) = held.first_mut() {
+                add_account(figures, requests, &losses);
+            }
+            events.append(&mut held);
+        }
+        events
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
+        self.open.values().any(|open| !open.held.is_empty()).then(|| self.looked + LOOK_EVERY)
+    }
+}
+
+fn add_account(window: &mut WindowFigures, requests: u64, losses: &[Loss]) {
+    let mut recorder = Recorder::new(0, 0);
+    let mut count = |metric: &str, tags: &[(&str, &str)], count: u64| {
+        let (metric, tags) = (metric.to_owned(), tags.iter().copied().collect());
+        let series =
+            recorder.series(SeriesKey { metric, tags, unit: Unit::NONE }, MetricKind::Counter);
+        #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
+        recorder.record(series, Duration::ZERO, count as f64);
+    };
+    count(SAMPLED_REQUESTS, &[], requests);
+    for loss in losses {
+        // Without its place, which for a file differs in each attempt.
+        let output = loss.output.split('=').next().unwrap_or_default();
+        // A counter of zero is not reported, so a missing end counts as one sample.
+        count(SAMPLES_LOST, &[("output", output), ("reason", &loss.reason())], loss.samples.max(1));
+    }
+    let series = &mut window.figures.series;
+    series.extend(recorder.take().series);
+    series.sort_by(|(a, a_values), (b, b_values)| (a, a_values.kind()).cmp(&(b, b_values.kind())));
+}
