@@ -163,7 +163,7 @@ impl Api {
     /// Sends a request to a gate, to the others if that fails, and again when they say that it may
     /// be. Each of ours may be repeated: submissions have keys, and a second stop stops nothing
     /// more.
-    async fn send(
+    pub(crate) async fn send(
         &self,
         method: Method,
         path: &str,

@@ -7,6 +7,7 @@
 
 mod api;
 mod follow;
+mod mirror;
 mod runs;
 mod submit;
 

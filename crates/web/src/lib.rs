@@ -48,10 +48,11 @@ pub use crate::blob::Blob;
 pub use crate::drafts::{Checked, Draft, KnownTest, Mistake, Needed};
 pub use crate::limits::Limits;
 pub use crate::openapi::document as openapi;
+pub use crate::pages::page;
 pub use crate::problem::Problem;
 pub use crate::runs::Note;
 pub(crate) use crate::tokens::Caller;
-pub use crate::tokens::{Access, Token, Tokens};
+pub use crate::tokens::{Access, Token, Tokens, is_local};
 pub use hyperscale_resilience::Rate;
 
 use hyperscale_resilience::{Shed, ShedReason, Shedder, ShedderConfig};
@@ -295,9 +296,7 @@ impl Drop for InFlight {
 
 /// A web page, or nothing.
 async fn no_path(State(api): State<Api>, request: Request) -> Response {
-    if let Some(page) =
-        pages::find(request.uri().path()).filter(|_| request.method() == Method::GET)
-    {
+    if let Some(page) = page(request.uri().path()).filter(|_| request.method() == Method::GET) {
         api.front.counts.answered(None, page.status());
         return page;
     }

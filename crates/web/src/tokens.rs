@@ -151,6 +151,12 @@ fn check_origin(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
+/// Whether a request to the loopback comes from a program of this machine, and not from a foreign web page.
+#[must_use]
+pub fn is_local(headers: &HeaderMap) -> bool {
+    check_origin(headers).is_ok()
+}
+
 /// Whether a `host` header names this machine's loopback, whatever a resolver says.
 fn is_loopback(host: &str) -> bool {
     let Ok(authority) = host.parse::<Authority>() else { return false };
