@@ -8,6 +8,11 @@ use crate::console::say;
 pub(crate) fn open(origin: &str, page: &str, token: &str) {
     let address = format!("{origin}/{page}#token={token}");
     say(&format!("live page: {address}"));
+    show(address);
+}
+
+/// Opens an address, if there is a browser.
+pub(crate) fn show(address: String) {
     let mut program = Command::new(if cfg!(target_os = "macos") { "open" } else { "xdg-open" });
     program.arg(address);
     std::thread::spawn(move || match program.output() {

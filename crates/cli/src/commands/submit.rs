@@ -9,7 +9,7 @@ use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
-use crate::{gate, output, source, watching};
+use crate::{gate, output, samples, source, watching};
 
 /// Flags of `submit`.
 #[derive(Debug, clap::Args)]
@@ -32,7 +32,7 @@ pub(crate) struct SubmitArgs {
 }
 
 pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
-    let Test { compiled, script } = source::of(&args.source, &args.load)?;
+    let Test { mut compiled, script } = source::of(&args.source, &args.load)?;
     let outs = output::parse_with(&args.outputs.outs, &compiled.outputs, &args.source)?;
     if args.load.script.console_output.is_some() {
         let message =
@@ -47,10 +47,11 @@ pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
+    samples::send_along(&outs, &mut compiled, samples::Workers::Stay)?;
     let api = gate::api(&args.gate);
     let job = api.submit(compiled).await.map_err(|error| gate::not_submitted(&error))?;
     if !args.watch {
-        if !outs.is_empty() {
+        if outs.len() > output::Out::sampling(&outs).count() {
             say("outputs are written with --watch only; later, `hyperscale results` writes files");
         }
         if baseline.is_some() {
