@@ -62,6 +62,7 @@ const SETTINGS: &[Setting] = &[
     setting("tokens", Kind::Tokens),
     setting("certs", Kind::Text),
     setting("data_dir", Kind::Text),
+    setting("samples_dir", Kind::Text),
     setting("history", Kind::Text),
     setting("history_mib", Kind::Count),
     setting("cluster", Kind::Text),

@@ -9,7 +9,7 @@ use hyperscale_client::{Api, ApiError};
 use hyperscale_gate::{DatacenterView, Reply, Request};
 use hyperscale_history::History;
 use hyperscale_model::{ClientId, JobId};
-use hyperscale_node::{GateHandle, Node, NodeConfig, Transcript};
+use hyperscale_node::{GateHandle, Node, NodeConfig, Sampling, Transcript};
 use hyperscale_report::JobResult;
 use hyperscale_terminal::Interrupt;
 use hyperscale_testfile::Compiled;
@@ -22,8 +22,8 @@ use crate::exit::{Exit, Failure};
 use crate::follow::{self, Followed};
 use crate::gate::{self, refused};
 use crate::output::Out;
-use crate::source;
 use crate::stream::Streaming;
+use crate::{samples, source};
 
 /// How long a system within this process may take to be ready.
 const READY_WITHIN: Duration = Duration::from_secs(10);
@@ -36,6 +36,7 @@ pub(crate) struct Local {
     api: Api,
     /// The token for its web page.
     secret: String,
+    sampling: Sampling,
 }
 
 impl Local {
@@ -45,6 +46,7 @@ impl Local {
         transcript: Option<Transcript>,
     ) -> Result<Self, Failure> {
         let config = NodeConfig { history, transcript, ..NodeConfig::local(cores) };
+        let sampling = config.sampling.clone();
         let node = Node::start(config)
             .map_err(|error| Failure::caused(Exit::Io, "cannot start the local system", &error))?;
         let (address, secret) = serve(&node).await?;
@@ -56,7 +58,7 @@ impl Local {
                 return Err(Failure::new(Exit::Internal, message));
             }
         }
-        Ok(Self { node, api, secret })
+        Ok(Self { node, api, secret, sampling })
     }
 
     /// Runs a test to its end; an interrupt stops it.
@@ -67,8 +69,15 @@ impl Local {
         outs: &[Out],
         opens: bool,
     ) -> Result<JobResult, Failure> {
+        let writer = samples::start_here(outs)?;
+        if writer.as_ref().is_some_and(|writer| self.sampling.sink.set(writer.sink()).is_err()) {
+            return Err(Failure::new(
+                Exit::Internal,
+                "the local worker has samples of another test",
+            ));
+        }
         let job = self.submit(compiled).await?;
-        let streaming = Streaming::start(outs, &self.api, job)?;
+        let streaming = Streaming::without_samples(outs, &self.api, job)?;
         if opens {
             self.open(&format!("run.html?run={job}"));
         }
@@ -78,6 +87,9 @@ impl Local {
             return Err(failure);
         }
         let result = self.api.results(job).await;
+        if let Some(writer) = writer {
+            samples::finish_here(writer).await;
+        }
         if let Some(streaming) = streaming {
             streaming.finish(result.as_ref().ok()).await?;
         }

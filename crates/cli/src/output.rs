@@ -4,10 +4,12 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use hyperscale_model::{Abort, Verdict};
-use hyperscale_outputs::{Output, without_login};
+use hyperscale_outputs::{Output, SampleOutput, Variables, without_login};
 use hyperscale_page::html;
 use hyperscale_report::{JobResult, Summary, csv, junit, summary_text};
 
+use crate::console::say;
+use crate::dashboard::{self, Page};
 use crate::exit::{Exit, Failure};
 
 /// A file to write.
@@ -25,7 +27,23 @@ impl Out {
 
     /// Whether it gets figures while a test runs.
     pub(crate) const fn is_streaming(&self) -> bool {
-        matches!(self.kind, Kind::Stream(_))
+        matches!(self.kind, Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_))
+    }
+
+    /// The outputs of single samples.
+    pub(crate) fn sampling(outs: &[Self]) -> impl Iterator<Item = &SampleOutput> {
+        outs.iter().filter_map(|out| match &out.kind {
+            Kind::Samples(output) => Some(&**output),
+            _ => None,
+        })
+    }
+
+    /// The live pages.
+    pub(crate) fn pages(outs: &[Self]) -> impl Iterator<Item = Page> {
+        outs.iter().filter_map(|out| match out.kind {
+            Kind::Page(page) => Some(page),
+            _ => None,
+        })
     }
 
     /// The outputs that get figures while a test runs, ready for one.
@@ -37,7 +55,7 @@ impl Out {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
     Json,
     Csv,
@@ -45,6 +63,9 @@ enum Kind {
     Junit,
     /// Figures that go out while the test runs; the path is where.
     Stream(&'static str),
+    /// The path is its file, or empty.
+    Samples(Box<SampleOutput>),
+    Page(Page),
 }
 
 /// What the command line asks for, and what the test asks for besides.
@@ -61,7 +82,7 @@ pub(crate) fn parse_with(
         false => format!("{kind}={path}"),
     });
     let of_test: Vec<String> = of_test.collect();
-    let given: Vec<Kind> = all.iter().map(|out| out.kind).collect();
+    let given: Vec<Kind> = all.iter().map(|out| out.kind.clone()).collect();
     all.extend(parse(&of_test)?.into_iter().filter(|out| !given.contains(&out.kind)));
     // A URL and `-` have no path, nor has an output that does not exist yet: nothing is overwritten.
     let test = std::fs::canonicalize(test).ok();
@@ -80,7 +101,18 @@ pub(crate) fn check_requests(test: &str, outputs: &[(String, String)]) -> Result
 }
 
 pub(crate) fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
-    let parsed = parse_each(outs)?;
+    let mut parsed = Vec::new();
+    for out in outs {
+        parsed.extend(match parse_of_k6(out)? {
+            Some(all) => all,
+            None => vec![parse_own(out)?],
+        });
+    }
+    let is_shared = |file: &&Path| parsed.iter().filter(|out| out.path == **file).count() > 1;
+    if let Some(file) = Out::sampling(&parsed).filter_map(SampleOutput::file).find(is_shared) {
+        let message = format!("only one --out can go to `{}`", file.display());
+        return Err(Failure::new(Exit::Invalid, message));
+    }
     if parsed.iter().filter(|out| out.is_stdout()).count() > 1 {
         let message = "only one --out can go to standard output (`-`)";
         return Err(Failure::new(Exit::Invalid, message));
@@ -97,76 +129,98 @@ pub(crate) fn clear(outs: &[Out]) -> Result<(), Failure> {
     })
 }
 
-fn parse_each(outs: &[String]) -> Result<Vec<Out>, Failure> {
-    (outs.iter())
-        .map(|out| {
-            let (kind, path) = out.split_once('=').unwrap_or((out, ""));
-            // Messages go where passwords do not belong.
-            let out = match path {
-                "" => without_login(out),
-                path => format!("{kind}={}", without_login(path)),
-            };
-            let stream = Output::kinds().find(|name| *name == kind);
-            if let Some(name) = stream {
-                match Output::parse(name, path) {
-                    Some(Err(why)) => {
-                        return Err(Failure::new(Exit::Invalid, format!("--out {name}: {why}")));
-                    }
-                    Some(Ok(output)) if !output.is_file() => {
-                        return Ok(Out { kind: Kind::Stream(name), path: PathBuf::from(path) });
-                    }
-                    _ => {}
-                }
+/// Reads an output that has k6's settings; `None` for any other.
+fn parse_of_k6(out: &str) -> Result<Option<Vec<Out>>, Failure> {
+    let (kind, argument) = out.split_once('=').unwrap_or((out, ""));
+    let invalid = |why| Failure::new(Exit::Invalid, format!("--out {kind}: {why}"));
+    let (mut variables, mut outs) = (Variables::of_process(), Vec::new());
+    if kind == dashboard::KIND {
+        let (page, report) = dashboard::parse(argument, &mut variables).map_err(invalid)?;
+        outs.extend(page.map(|page| Out { kind: Kind::Page(page), path: PathBuf::new() }));
+        outs.extend(report.map(|path| parse_own(&format!("html={path}"))).transpose()?);
+    } else {
+        let Some(output) = SampleOutput::parse(kind, argument, &mut variables) else {
+            return Ok(None);
+        };
+        let output = output.map_err(invalid)?;
+        // Its file is checked by creating it, here or on a worker, before any load.
+        let path = output.file().map(Path::to_owned).unwrap_or_default();
+        outs.push(Out { kind: Kind::Samples(output.into()), path });
+    }
+    for warning in variables.warnings() {
+        say(&format!("warning: --out {kind}: {warning}"));
+    }
+    Ok(Some(outs))
+}
+
+fn parse_own(out: &str) -> Result<Out, Failure> {
+    let (kind, path) = out.split_once('=').unwrap_or((out, ""));
+    // Messages go where passwords do not belong.
+    let out = match path {
+        "" => without_login(out),
+        path => format!("{kind}={}", without_login(path)),
+    };
+    let stream = Output::kinds().find(|name| *name == kind);
+    if let Some(name) = stream {
+        match Output::parse(name, path) {
+            Some(Err(why)) => {
+                return Err(Failure::new(Exit::Invalid, format!("--out {name}: {why}")));
             }
-            let kind = match (stream, kind) {
-                (Some(name), _) => Kind::Stream(name),
-                (None, "json") => Kind::Json,
-                (None, "csv") => Kind::Csv,
-                (None, "html") => Kind::Html,
-                (None, "junit") => Kind::Junit,
-                (None, _) => {
-                    let kinds = Output::kinds().collect::<Vec<_>>().join(", ");
-                    let message = format!(
-                        "--out `{out}`: expected json=PATH, csv=PATH, html=PATH or junit=PATH; or one \
-                         of {kinds}, with the address of a receiver"
-                    );
-                    return Err(Failure::new(Exit::Invalid, message));
-                }
-            };
-            if path.is_empty() {
-                let message = format!("--out `{out}` has no path");
-                return Err(Failure::new(Exit::Invalid, message));
+            Some(Ok(output)) if !output.is_file() => {
+                return Ok(Out { kind: Kind::Stream(name), path: PathBuf::from(path) });
             }
-            let path = PathBuf::from(path);
-            // Found out now, not after an hour of load.
-            let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
-            if let Some(directory) = directory.filter(|directory| !directory.is_dir()) {
-                let message = format!(
-                    "--out `{out}`: the directory {} does not exist; create it first",
-                    directory.display()
-                );
-                return Err(Failure::new(Exit::Io, message));
-            }
-            let place = directory.unwrap_or(Path::new("."));
-            // Neither standard output nor a device is made anew.
-            let is_new = path.as_os_str() != "-" && (path.is_file() || !path.exists());
-            if is_new && let Err(error) = rustix::fs::access(place, rustix::fs::Access::WRITE_OK) {
-                let what = format!("--out `{out}`: cannot write to {}", place.display());
-                return Err(Failure::caused(Exit::Io, &what, &error));
-            }
-            if path.is_dir() {
-                let message = format!("--out `{out}` names a directory; name a file in it");
-                return Err(Failure::new(Exit::Io, message));
-            }
-            Ok(Out { kind, path })
-        })
-        .collect()
+            _ => {}
+        }
+    }
+    let kind = match (stream, kind) {
+        (Some(name), _) => Kind::Stream(name),
+        (None, "json") => Kind::Json,
+        (None, "csv") => Kind::Csv,
+        (None, "html") => Kind::Html,
+        (None, "junit") => Kind::Junit,
+        (None, _) => {
+            let kinds = Output::kinds().collect::<Vec<_>>().join(", ");
+            let of_k6 = SampleOutput::kinds().collect::<Vec<_>>().join(", ");
+            let message = format!(
+                "--out `{out}`: expected json=PATH, csv=PATH, html=PATH or junit=PATH; or one \
+                         of {kinds}, with the address of a receiver; or one of {of_k6}, {}",
+                dashboard::KIND
+            );
+            return Err(Failure::new(Exit::Invalid, message));
+        }
+    };
+    if path.is_empty() {
+        let message = format!("--out `{out}` has no path");
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    let path = PathBuf::from(path);
+    // Found out now, not after an hour of load.
+    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
+    if let Some(directory) = directory.filter(|directory| !directory.is_dir()) {
+        let message = format!(
+            "--out `{out}`: the directory {} does not exist; create it first",
+            directory.display()
+        );
+        return Err(Failure::new(Exit::Io, message));
+    }
+    let place = directory.unwrap_or(Path::new("."));
+    // Neither standard output nor a device is made anew.
+    let is_new = path.as_os_str() != "-" && (path.is_file() || !path.exists());
+    if is_new && let Err(error) = rustix::fs::access(place, rustix::fs::Access::WRITE_OK) {
+        let what = format!("--out `{out}`: cannot write to {}", place.display());
+        return Err(Failure::caused(Exit::Io, &what, &error));
+    }
+    if path.is_dir() {
+        let message = format!("--out `{out}` names a directory; name a file in it");
+        return Err(Failure::new(Exit::Io, message));
+    }
+    Ok(Out { kind, path })
 }
 
 fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
     for out in outs {
         let text = match out.kind {
-            Kind::Stream(_) => continue,
+            Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) => continue,
             Kind::Json => {
                 let mut text = serde_json::to_string_pretty(&result.summary)
                     .map_err(|error| Failure::internal("cannot write the summary", &error))?;
@@ -260,7 +314,7 @@ fn show(
     let mut text = summary_text(result);
     for out in outs.iter().filter(|out| !out.is_stdout()) {
         let kind = match out.kind {
-            Kind::Stream(_) => continue,
+            Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) => continue,
             Kind::Html => "report",
             Kind::Json => "summary",
             Kind::Csv => "series",

@@ -22,7 +22,7 @@ use crate::gate::{not_submitted, refused};
 use crate::output::Out;
 use crate::signals::Signals;
 use crate::stream::Streaming;
-use crate::{browser, reach};
+use crate::{browser, reach, samples};
 
 const RETRY_EVERY: Duration = Duration::from_millis(500);
 /// Ctrl-C is often pressed once too often, so for this long it does not end the removal.
@@ -44,11 +44,12 @@ impl<E: Engine> Remote<E> {
     /// Starts the nodes, and runs a test to its end; an interrupt stops it. Only the gate stays.
     pub(crate) async fn run(
         &mut self,
-        compiled: Compiled,
+        mut compiled: Compiled,
         display: Display,
         outs: &[Out],
         opens: bool,
     ) -> Result<JobResult, Failure> {
+        samples::send_along(outs, &mut compiled, samples::Workers::Vanish)?;
         let mut signals = Signals::new()?;
         let (api, job) = tokio::select! {
             started = self.start(compiled, display) => started?,

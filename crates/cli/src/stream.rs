@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use crate::console::say;
 use crate::exit::{Exit, Failure};
 use crate::output::Out;
+use crate::samples;
 
 /// How long receivers may take at the end of a test.
 const FINISH_MAX: Duration = Duration::from_secs(10);
@@ -23,11 +24,29 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The figures of a job on their way.
-pub(crate) struct Streaming(JoinHandle<Exporter>);
+pub(crate) struct Streaming {
+    figures: Option<JoinHandle<Exporter>>,
+    /// Whether the job has asked the workers of a cluster for samples.
+    has_samples: bool,
+}
 
 impl Streaming {
-    /// Starts to send the figures of a job, if some output wants them.
+    /// Starts to send the figures of a cluster's job, if some output wants them.
     pub(crate) fn start(outs: &[Out], api: &Api, job: JobId) -> Result<Option<Self>, Failure> {
+        let figures = Self::without_samples(outs, api, job)?.and_then(|started| started.figures);
+        let has_samples = Out::sampling(outs).next().is_some();
+        Ok((has_samples || figures.is_some()).then_some(Self { figures, has_samples }))
+    }
+
+    /// The same for a job whose samples this process writes.
+    pub(crate) fn without_samples(
+        outs: &[Out],
+        api: &Api,
+        job: JobId,
+    ) -> Result<Option<Self>, Failure> {
+        for page in Out::pages(outs) {
+            tokio::spawn(page.serve(api.clone(), job));
+        }
         // Found out before, unless a file has changed since.
         let outputs: Result<Vec<Output>, String> = Out::streaming(outs).collect();
         let outputs = outputs.map_err(|why| Failure::new(Exit::Io, why))?;
@@ -36,12 +55,15 @@ impl Streaming {
         }
         let cannot = |error| Failure::internal("cannot start a thread for outputs", &error);
         let exporter = Exporter::start(outputs).map_err(cannot)?;
-        Ok(Some(Self(tokio::spawn(follow(api.clone(), job, exporter)))))
+        let figures = Some(tokio::spawn(follow(api.clone(), job, exporter)));
+        Ok(Some(Self { figures, has_samples: false }))
     }
 
     /// Waits until receivers have all of an ended job, and tells what they do not have.
     pub(crate) async fn finish(self, result: Option<&JobResult>) -> Result<(), Failure> {
-        let exporter = self.0.await.map_err(lost)?;
+        result.filter(|_| self.has_samples).into_iter().for_each(samples::tell_of_workers);
+        let Some(figures) = self.figures else { return Ok(()) };
+        let exporter = figures.await.map_err(lost)?;
         let summary = result.map(|result| result.summary.clone());
         let (done, mut finishing) = tokio::sync::oneshot::channel();
         // A thread of its own: whoever does not wait for it can end the process.

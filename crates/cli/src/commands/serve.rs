@@ -11,8 +11,8 @@ use std::time::Duration;
 use hyperscale_launch::transcript;
 use hyperscale_model::{ClientId, DatacenterId, Role};
 use hyperscale_node::{
-    ApiCertificate, Certificates, Node, NodeConfig, NodeError, Quota, Retention, Targets, Timers,
-    export_all_jobs, make_authority, make_node,
+    ApiCertificate, Certificates, Node, NodeConfig, NodeError, Quota, Retention, Sampling, Targets,
+    Timers, export_all_jobs, make_authority, make_node,
 };
 use hyperscale_outputs::Output;
 use hyperscale_playground::OWNED;
@@ -97,6 +97,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
             .ok()
             .map(|key| transcript::to_stdout(&key))
             .transpose()?,
+        sampling: Sampling { directory: args.samples_dir.clone(), ..Sampling::default() },
         quota: Quota {
             vus: args.quota.max_vus,
             rate: args.quota.max_rate,
@@ -340,12 +341,13 @@ fn tokens(texts: &[String]) -> Result<Tokens, Failure> {
 /// Reads what an operator has set for all jobs.
 fn outputs(outs: &[String]) -> Result<Vec<Out>, Failure> {
     let outs = output::parse(outs)?;
-    match outs.iter().all(Out::is_streaming) {
+    match outs.len() == Out::streaming(&outs).count() {
         true => Ok(outs),
         false => {
             let kinds = Output::kinds().collect::<Vec<_>>().join(", ");
             let message = format!(
-                "a gate sends figures as the tests run, to {kinds}; not to files of results"
+                "a gate sends figures as the tests run, to {kinds}; not to files of results, and \
+                 workers send samples only for jobs that ask for them"
             );
             Err(Failure::new(Exit::Invalid, message))
         }

@@ -25,6 +25,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ),
     ("certs", r#""certs""#, "certs"),
     ("data_dir", r#""data""#, "data"),
+    ("samples_dir", r#""samples""#, "samples"),
     ("history", r#""90d""#, "90d"),
     ("history_mib", "500", "500"),
     ("cluster", r#""blue""#, "blue"),

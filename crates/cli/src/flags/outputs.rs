@@ -11,7 +11,8 @@ use crate::console::Display;
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct OutputArgs {
     /// Write results to a file: html=PATH, json=PATH, csv=PATH or junit=PATH, `-` for standard output; or send figures
-    /// as the test runs, such as influxdb=http://HOST:8086/write?db=load; repeatable
+    /// as the test runs, such as influxdb=http://HOST:8086/write?db=load; or write single samples as k6 does,
+    /// such as k6-json=PATH; repeatable
     #[arg(long = "out", short = 'o', value_name = "KIND=PATH")]
     pub(crate) outs: Vec<String>,
     /// Compare the result with the baseline of this test, or with a file that --out json wrote; end with exit code

@@ -88,13 +88,13 @@ fn until_equal(wanted: &Figures, stored: impl Fn() -> Option<Figures>) {
     });
 }
 
-fn query(address: &str, path: &str, text: &str) -> Option<Value> {
+pub(crate) fn query(address: &str, path: &str, text: &str) -> Option<Value> {
     let text: String = url::form_urlencoded::byte_serialize(text.as_bytes()).collect();
     let (status, body) = try_http(address, "GET", &format!("{path}{text}"), &[], "").ok()?;
     (200..300).contains(&status).then(|| serde_json::from_str(&body).unwrap_or_default())
 }
 
-fn prometheus(world: &World, address: &str, features: &str) -> Process {
+pub(crate) fn prometheus(world: &World, address: &str, features: &str) -> Process {
     world.write("prometheus.yml", "global: {}\n");
     let options = [
         "--config.file=prometheus.yml".to_owned(),
@@ -162,10 +162,8 @@ fn prometheus_has_the_summary_by_tag_with_and_without_native_histograms() {
     assert_eq!(value(native, histogram), Some(wanted.requests["read"]));
 }
 
-#[needs("influxd")]
-#[test]
-fn influxdb_has_the_summary_by_tag() {
-    let world = World::new();
+/// The server and its address.
+pub(crate) fn influxdb(world: &World) -> (Process, String) {
     let addresses = free_addresses(2);
     let [influx, nodes] = &addresses[..] else { panic!("two addresses") };
     let config = format!(
@@ -173,8 +171,16 @@ fn influxdb_has_the_summary_by_tag() {
          dir = 'data'\nwal-dir = 'wal'\n[http]\nbind-address = '{influx}'\n"
     );
     world.write("influx.conf", config);
-    let _server = Process::start(world.of("influxd").args(["-config", "influx.conf"]));
+    let server = Process::start(world.of("influxd").args(["-config", "influx.conf"]));
     until("InfluxDB listens", WITHIN, || query(influx, "/ping", ""));
+    (server, influx.clone())
+}
+
+#[needs("influxd")]
+#[test]
+fn influxdb_has_the_summary_by_tag() {
+    let world = World::new();
+    let (_server, influx) = &influxdb(&world);
     assert_eq!(http(influx, "POST", "/query?q=CREATE%20DATABASE%20load", &[], "").0, 200);
 
     let (wanted, ..) =

@@ -91,6 +91,10 @@ pub(crate) struct NodeArgs {
     /// Directory for persistent data [default: none, everything is lost at exit]
     #[arg(long, value_name = "DIR", env = "HYPERSCALE_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+    /// Directory in which a worker writes the files of samples that jobs ask for [default: none, such jobs
+    /// are refused]
+    #[arg(long, value_name = "DIR", env = "HYPERSCALE_SAMPLES_DIR")]
+    pub(crate) samples_dir: Option<PathBuf>,
     /// Retention time of results in a gate's data directory, or `forever`
     #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = values::retention,
           env = "HYPERSCALE_HISTORY")]
