@@ -51,7 +51,7 @@ type Bench = fn(Effort) -> anyhow::Result<()>;
 
 const BENCHES: &[(&str, &str, Bench)] = &[
     ("record", "recording and merging, against hdrhistogram", record),
-    ("tiny", "CPU of a request with a tiny body, 64 connections", peers::tiny),
+    ("tiny", "CPU of a request with a tiny body, 64 connections; also with samples", peers::tiny),
     ("tls", "the same over TLS 1.3", peers::tls),
     ("body", "CPU of a gigabyte in bodies of 100 KiB", peers::body),
     ("scenario", "CPU of a request of a test with checks, captures and data", peers::scenario),

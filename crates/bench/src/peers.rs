@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use serde_json::Value;
 
 use crate::Effort;
-use crate::process::{Core, Target, Used, hyperscale, is_installed, run};
+use crate::process::{Core, Target, Used, hyperscale, is_installed, run, run_with_warnings};
 
 /// Connections, as in `PEERS` of every tool.
 const CONNECTIONS: u32 = 64;
@@ -177,7 +177,39 @@ fn compare(bench: &str, target: &Target, path: &str, effort: Effort) -> anyhow::
 }
 
 pub(crate) fn tiny(effort: Effort) -> anyhow::Result<()> {
-    compare("tiny", &Target::start(false)?, "/", effort)
+    let target = Target::start(false)?;
+    compare("tiny", &target, "/", effort)?;
+    samples(&target, effort)
+}
+
+/// The same requests with samples off and on, in alternating rounds. The CPU time includes the output's thread.
+fn samples(target: &Target, effort: Effort) -> anyhow::Result<()> {
+    let (rounds, seconds) = (effort.choose(1, 5), effort.choose(1, 3));
+    let directory = tempfile::tempdir().context("a directory for results")?;
+    let (json, url) = (directory.path().join("summary.json"), format!("{}/", target.url));
+    let outs =
+        [("off", None), ("json", Some("k6-json=/dev/null")), ("csv", Some("k6-csv=/dev/null"))];
+    let mut costs = outs.map(|_| Vec::new());
+    for _ in 0..rounds {
+        for ((_, out), costs) in outs.iter().zip(&mut costs) {
+            let mut command = Tool::Hyperscale.command(&url, seconds, &json)?;
+            command.args(out.map(|out| format!("--out={out}")));
+            let (text, warnings, used) = run_with_warnings(&mut command, Core::Last)?;
+            // Samples that were never written make the output look cheap.
+            for loss in warnings.lines().filter(|line| line.contains(" lacks ")) {
+                println!("# {loss}");
+            }
+            costs.push(Cost::new(used, Tool::Hyperscale.requests(&text, &json)?));
+        }
+    }
+    let cpu = costs.map(|costs| best(&costs, |cost| cost.total));
+    for ((name, out), own) in outs.into_iter().zip(cpu) {
+        println!("figure tiny.samples_{name}.cpu {own:.2} s/M");
+        if out.is_some() {
+            println!("ratio tiny.samples_{name}_to_off {:.2}", own / cpu[0]);
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn tls(effort: Effort) -> anyhow::Result<()> {

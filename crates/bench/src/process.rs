@@ -76,6 +76,14 @@ pub(crate) fn spawn(command: &mut Command, core: Core) -> anyhow::Result<Child> 
 
 /// Runs a process to its end; returns what it printed and used.
 pub(crate) fn run(command: &mut Command, core: Core) -> anyhow::Result<(String, Used)> {
+    run_with_warnings(command, core).map(|(text, _, used)| (text, used))
+}
+
+/// The same, with its standard error as the second text.
+pub(crate) fn run_with_warnings(
+    command: &mut Command,
+    core: Core,
+) -> anyhow::Result<(String, String, Used)> {
     let before = children()?;
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).stdin(Stdio::null());
     let output = spawn(command, core)?.wait_with_output().context("waiting for a process")?;
@@ -89,7 +97,7 @@ pub(crate) fn run(command: &mut Command, core: Core) -> anyhow::Result<(String, 
         String::from_utf8_lossy(&output.stderr)
     );
     let used = Used { user: after.user - before.user, system: after.system - before.system };
-    Ok((text, used))
+    Ok((text, String::from_utf8_lossy(&output.stderr).into_owned(), used))
 }
 
 /// Runs a process to its end; returns the most memory that it had.
