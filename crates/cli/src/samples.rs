@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::Values;
-use hyperscale_node::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST};
+use hyperscale_node::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING};
 use hyperscale_outputs::{SampleOutput, SampleWriter, Site};
 use hyperscale_report::{JobResult, many};
 use hyperscale_testfile::Compiled;
@@ -130,13 +130,22 @@ pub(crate) fn tell_of_workers(result: &JobResult) {
             let tag = |name| key.tags.get(name).unwrap_or("unknown");
             match key.metric.as_str() {
                 SAMPLED_REQUESTS => confirmed += count,
-                SAMPLES_LOST => *lost.entry((tag("output"), tag("reason"))).or_default() += count,
+                metric @ (SAMPLES_LOST | SAMPLES_PENDING) => {
+                    *lost.entry((metric, tag("output"), tag("reason"))).or_default() += count;
+                }
                 _ => {}
             }
         }
     }
-    for ((output, reason), samples) in lost {
-        warn_of_loss(output, samples, reason);
+    for ((metric, output, reason), samples) in lost {
+        match metric {
+            SAMPLES_LOST => warn_of_loss(output, samples, reason),
+            _ => say(&format!(
+                "warning: {output} lacks {} at the end of the load: {reason}; workers try for \
+                 another 10 s, and log what they lose",
+                many(samples, "sample")
+            )),
+        }
     }
     if requests > confirmed {
         say(&format!(

@@ -74,7 +74,9 @@ pub use crate::keys::{GossipKeys, KeyStep, change_keys};
 pub use crate::observe::{Count, Observer, Part, family_head, sample};
 pub use crate::otlp::{OtlpEndpoint, ParseOtlpEndpointError};
 pub use crate::readiness::{ProbeError, Unready};
-pub use crate::samples::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, Sampling};
+pub use crate::samples::{
+    SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING, Sampling,
+};
 pub use crate::seal::Seal;
 pub use crate::timers::Timers;
 pub use crate::tls::{Certificates, make_authority, make_node, revoke};

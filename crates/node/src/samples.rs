@@ -1,8 +1,8 @@
 //! Connects the attempts of a worker to the outputs of their samples.
 //!
 //! A job's outputs travel among its secrets, because they have credentials. Each attempt has a writer
-//! of its own. Its last window waits for that writer, and then has two counters for the submitter: the
-//! requests that were sampled, and the samples that were lost.
+//! of its own, whose account reaches the submitter as counters in the attempt's last window. That window
+//! waits only briefly for the writer, because the wait counts as time of the test.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use hyperscale_engine::{Targets, Work};
 use hyperscale_metrics::{MetricKind, Recorder, SampleSink, SeriesKey, Unit, WindowFigures};
 use hyperscale_model::{AttemptId, Time};
-use hyperscale_outputs::{Loss, SampleOutput, SampleWriter, Site};
+use hyperscale_outputs::{Loss, LossCause, SampleOutput, SampleWriter, Site};
 use hyperscale_worker::EngineEvent;
 
 /// The secret with a job's outputs of samples, as JSON. A test cannot declare a name with a colon.
@@ -21,13 +21,17 @@ pub const SAMPLE_OUTPUTS: &str = "samples:outputs";
 pub const SAMPLED_REQUESTS: &str = "samples:requests";
 /// The counter of lost samples, with the tags `output` and `reason`.
 pub const SAMPLES_LOST: &str = "samples:lost";
+/// The same for samples that a worker was still trying to deliver when their attempt ended.
+pub const SAMPLES_PENDING: &str = "samples:pending";
 
 /// Outputs of a job, each of which costs a thread.
 const OUTPUTS_MAX: usize = 8;
-/// Time for the outputs after the load of an attempt. What follows the attempt waits for it.
-const CLOSE_WITHIN: Duration = Duration::from_secs(5);
-/// The same after the limit of a stop. A worker waits 3 s for the last metrics.
-const CLOSE_AFTER_STOP: Duration = Duration::from_secs(2);
+/// The longest wait of an attempt's end for its outputs.
+const HOLD_MAX: Duration = Duration::from_millis(100);
+/// Time for the outputs after the load of an attempt.
+const CLOSE_WITHIN: Duration = Duration::from_secs(10);
+/// After this time, a writer that hangs in a write is given up.
+const CLOSING_MAX: Duration = Duration::from_secs(12);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// Where the samples of a worker may go.
@@ -42,16 +46,15 @@ pub struct Sampling {
 struct Open {
     writer: SampleWriter,
     requests: u64,
-    /// The last window and the end, once the load is over.
-    held: Vec<EngineEvent>,
-    /// When they go on at the latest.
-    by: Option<Time>,
+    /// Once the load is over: the last window and the end, and the time at which they go on at the latest.
+    held: Option<(Vec<EngineEvent>, Time)>,
 }
 
-impl Open {
-    fn limit(&mut self, by: Time) {
-        self.by = Some(self.by.map_or(by, |known| known.min(by)));
-    }
+/// The writer of an attempt that has ended.
+struct Closing {
+    attempt: AttemptId,
+    writer: SampleWriter,
+    by: Time,
 }
 
 /// The writers of a worker's attempts.
@@ -59,13 +62,14 @@ pub(crate) struct Writers {
     sampling: Sampling,
     targets: Targets,
     open: BTreeMap<AttemptId, Open>,
+    closing: Vec<Closing>,
     /// When it last looked for writers that are done.
     looked: Time,
 }
 
 impl Writers {
     pub(crate) const fn new(sampling: Sampling, targets: Targets) -> Self {
-        Self { sampling, targets, open: BTreeMap::new(), looked: Time::ZERO }
+        Self { sampling, targets, open: BTreeMap::new(), closing: Vec::new(), looked: Time::ZERO }
     }
 
     /// Gives an attempt its sink, if its samples are wanted. Its test never sees their settings.
@@ -97,7 +101,7 @@ impl Writers {
         let site = Site { instance: Some(instance), targets: self.targets.clone() };
         let writer = SampleWriter::start(placed, site)?;
         work.samples = Some(writer.sink());
-        self.open.insert(work.attempt, Open { writer, requests: 0, held: Vec::new(), by: None });
+        self.open.insert(work.attempt, Open { writer, requests: 0, held: None });
         Ok(())
     }
 
@@ -127,58 +131,59 @@ impl Writers {
             open.requests += figures.figures.requests();
             if figures.is_last {
                 open.writer.close(CLOSE_WITHIN, CLOSE_WITHIN);
-                open.limit(now + CLOSE_WITHIN);
-                open.held.push(event);
-                return None;
+                open.held = Some((Vec::new(), now + HOLD_MAX));
             }
         }
-        if !open.held.is_empty() {
-            open.held.push(event);
+        if let Some((held, _)) = &mut open.held {
+            held.push(event);
             return None;
         }
         if matches!(event, EngineEvent::Ended { .. } | EngineEvent::Unprepared { .. }) {
-            self.discard(attempt);
+            self.discard(now, attempt);
         }
         Some(event)
     }
 
-    /// Notes that an attempt's load must be over at a time.
-    pub(crate) fn stop(&mut self, attempt: AttemptId, by: Time) {
-        if let Some(open) = self.open.get_mut(&attempt) {
-            open.limit(by + CLOSE_AFTER_STOP);
+    /// Lets the outputs of an attempt finish without an account.
+    pub(crate) fn discard(&mut self, now: Time, attempt: AttemptId) {
+        if let Some(Open { mut writer, .. }) = self.open.remove(&attempt) {
+            writer.close(CLOSE_WITHIN, CLOSE_WITHIN);
+            self.closing.push(Closing { attempt, writer, by: now + CLOSING_MAX });
         }
     }
 
-    /// Lets the outputs of an attempt finish by themselves.
-    pub(crate) fn discard(&mut self, attempt: AttemptId) {
-        if let Some(mut open) = self.open.remove(&attempt) {
-            open.writer.close(CLOSE_WITHIN, CLOSE_WITHIN);
-        }
-    }
-
-    /// The events whose wait is over.
+    /// Returns the events whose wait is over, and logs the losses of writers that have ended.
     pub(crate) fn due(&mut self, now: Time) -> Vec<EngineEvent> {
         self.looked = now;
         let is_due = |_: &AttemptId, open: &mut Open| {
-            !open.held.is_empty() && (open.writer.is_done() || open.by.is_some_and(|by| now >= by))
+            open.held.as_ref().is_some_and(|(_, by)| open.writer.is_done() || now >= *by)
         };
         let mut events = Vec::new();
-        for (attempt, Open { writer, requests, mut held, .. }) in self.open.extract_if(.., is_due) {
-            let losses = writer.losses();
-            for loss in &losses {
+        for (attempt, Open { writer, requests, held }) in self.open.extract_if(.., is_due) {
+            let mut held = held.map(|(held, _)| held).unwrap_or_default();
+            if let Some(EngineEvent::Window { figures, .. }) = held.first_mut() {
+                add_account(figures, requests, &writer.losses());
+            }
+            events.append(&mut held);
+            self.closing.push(Closing { attempt, writer, by: now + CLOSING_MAX });
+        }
+        let has_ended = |closing: &mut Closing| closing.writer.is_done() || now >= closing.by;
+        for Closing { attempt, writer, .. } in self.closing.extract_if(.., has_ended) {
+            for loss in writer.losses() {
                 let (job, output, reason) = (attempt.shard.job, &loss.output, loss.reason());
                 tracing::warn!(%job, %attempt, output, samples = loss.samples, reason, "samples lost");
             }
-            if let Some(EngineEvent::Window { figures, .. }) = held.first_mut() {
-                add_account(figures, requests, &losses);
-            }
-            events.append(&mut held);
         }
         events
     }
 
+    /// Whether attempts that have ended still have samples to deliver.
+    pub(crate) const fn is_closing(&self) -> bool {
+        !self.closing.is_empty()
+    }
+
     pub(crate) fn next_deadline(&self) -> Option<Time> {
-        self.open.values().any(|open| !open.held.is_empty()).then(|| self.looked + LOOK_EVERY)
+        self.open.values().any(|open| open.held.is_some()).then(|| self.looked + LOOK_EVERY)
     }
 }
 
@@ -195,8 +200,9 @@ fn add_account(window: &mut WindowFigures, requests: u64, losses: &[Loss]) {
     for loss in losses {
         // Without its place, which for a file differs in each attempt.
         let output = loss.output.split('=').next().unwrap_or_default();
+        let metric = if loss.cause == LossCause::Pending { SAMPLES_PENDING } else { SAMPLES_LOST };
         // A counter of zero is not reported, so a missing end counts as one sample.
-        count(SAMPLES_LOST, &[("output", output), ("reason", &loss.reason())], loss.samples.max(1));
+        count(metric, &[("output", output), ("reason", &loss.reason())], loss.samples.max(1));
     }
     let series = &mut window.figures.series;
     series.extend(recorder.take().series);

@@ -48,6 +48,8 @@ pub(crate) struct WorkerHost {
     next_memory_check: Time,
     /// Active attempts at the last check of memory.
     attempts: usize,
+    /// It leaves once the samples of its last attempts are delivered.
+    is_drained: bool,
     has_left: bool,
     pub(crate) traces: Traces,
 }
@@ -72,6 +74,7 @@ impl WorkerHost {
             memory,
             next_memory_check: Time::ZERO,
             attempts: 0,
+            is_drained: false,
             has_left: false,
             traces: Traces::default(),
         }
@@ -107,26 +110,26 @@ impl WorkerHost {
         }
     }
 
-    fn prepare(&mut self, mut work: Work) -> Result<(), String> {
+    fn prepare(&mut self, now: Time, mut work: Work) -> Result<(), String> {
         let attempt = work.attempt;
         self.writers.begin(&mut work)?;
         if !self.engine.prepare(work) {
-            self.discard(attempt);
+            self.discard(now, attempt);
             return Err("a load thread of this worker does not accept work".to_owned());
         }
         Ok(())
     }
 
-    fn discard(&mut self, attempt: AttemptId) {
+    fn discard(&mut self, now: Time, attempt: AttemptId) {
         self.engine.discard(attempt);
-        self.writers.discard(attempt);
+        self.writers.discard(now, attempt);
     }
 
     fn command(&mut self, now: Time, command: EngineCommand) {
         let (attempt, is_told) = match command {
             EngineCommand::Prepare(preparation) => {
                 let attempt = preparation.assignment.attempt;
-                if let Err(message) = self.prepare(work(*preparation)) {
+                if let Err(message) = self.prepare(now, work(*preparation)) {
                     self.tell(now, EngineEvent::Unprepared { attempt, message });
                 }
                 return;
@@ -149,15 +152,13 @@ impl WorkerHost {
                     StopMode::Graceful => Stop::Graceful,
                     StopMode::Now | StopMode::Kill => Stop::Now,
                 };
-                self.writers.stop(attempt, now + within);
                 (attempt, self.engine.stop(attempt, stop, within))
             }
             EngineCommand::HandOver { attempt, at, within } => {
-                self.writers.stop(attempt, now + within);
                 (attempt, self.engine.hand_over(attempt, at, within))
             }
             EngineCommand::Discard { attempt } => {
-                self.discard(attempt);
+                self.discard(now, attempt);
                 return;
             }
         };
@@ -168,7 +169,7 @@ impl WorkerHost {
     }
 
     fn lost(&mut self, now: Time, attempt: AttemptId) {
-        self.writers.discard(attempt);
+        self.writers.discard(now, attempt);
         if let Some(held_back) = self.observer.trouble(Part::Worker, "core gone", attempt) {
             let (job, trace_id) = (attempt.shard.job, trace_of(&attempt));
             tracing::error!(%job, %trace_id, %attempt, held_back, "attempt lost, load thread gone");
@@ -366,11 +367,11 @@ impl Host for WorkerHost {
                         self.traces.on_worker(now, &event);
                         log(&self.observer, &event);
                     }
-                    Output::Drained => self.has_left = true,
+                    Output::Drained => self.is_drained = true,
                 }
             }
         }
-        if self.has_left {
+        if self.has_left || (self.is_drained && !self.writers.is_closing()) {
             self.links.close();
             return Ok(Progress::Left);
         }

@@ -3,10 +3,11 @@
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::releases::receiver::Receiver;
-use crate::system::{Process, WITHIN, World, free_addresses, http, try_http, until};
+use crate::system::{Process, WITHIN, World, free_addresses, http, read_json, try_http, until};
 
 fn points(file: &Path, metric: &str) -> Vec<Value> {
     let text = std::fs::read_to_string(file).unwrap();
@@ -115,13 +116,13 @@ fn each_worker_writes_and_sends_its_own_samples_and_reports_what_it_loses() {
     let (target, receiver, denied) = (world.target(), Receiver::start(), Receiver::start());
     let control = world.control();
     let words = ["--cores", "1", "--samples-dir", "kept", "--deny-target", &denied.address];
-    let _workers = [(); 2].map(|()| world.worker_with(&control, &words));
+    let workers = [(); 2].map(|()| world.worker_with(&control, &words));
     control.until_free(2);
     let load = "{ cores: 2, load: { vus: 4, iterations: 10 }, steps: [ get: / ] }";
     world.write("test.yaml", format!("target: {}\nworkflows: {{ w: {load} }}", target.url("")));
     let mut command = world.command();
     command.args(["submit", "test.yaml", "--watch", "--gate", &control.api]);
-    command.args(["--out=k6-json=mine.json", "--out=k6-prometheus"]);
+    command.args(["--out=k6-json=mine.json", "--out=k6-prometheus", "--out=json=summary.json"]);
     command.arg(format!("--out=k6-influxdb=http://{}", receiver.address));
     command.env("K6_INFLUXDB_USERNAME", "ann").env("K6_INFLUXDB_PASSWORD", "secret");
     command.env("K6_PROMETHEUS_RW_SERVER_URL", format!("http://{}", denied.address));
@@ -129,6 +130,13 @@ fn each_worker_writes_and_sends_its_own_samples_and_reports_what_it_loses() {
     let ended = Process::start(&mut command).end(WITHIN);
 
     ended.expect(0);
+    let duration = read_json(&world.path("summary.json"))["duration_ms"].as_u64().unwrap();
+    assert!(duration < 4_000, "waiting for an output must not lower the rates: {duration} ms");
+    // A worker that drains first finishes its outputs.
+    workers.iter().for_each(|worker| worker.signal(Signal::TERM));
+    for ended in workers.map(|worker| worker.end(WITHIN)) {
+        assert!(ended.stderr.contains("samples lost"), "{ended}");
+    }
     let job = std::fs::read_dir(world.path("kept")).unwrap().next().unwrap().unwrap().path();
     let files: Vec<_> = std::fs::read_dir(job).unwrap().map(|it| it.unwrap().path()).collect();
     let of_files: Vec<_> = files.iter().map(|file| points(file, "http_reqs")).collect();
@@ -140,7 +148,8 @@ fn each_worker_writes_and_sends_its_own_samples_and_reports_what_it_loses() {
     let lines: String = received.iter().map(|it| String::from_utf8_lossy(&it.body)).collect();
     assert_eq!(lines.lines().filter(|line| line.starts_with("http_reqs,")).count(), 40);
     assert!(denied.received().is_empty(), "a worker must keep its rules for targets");
-    assert!(ended.stderr.contains("k6-prometheus lacks") && lacking(&ended.stderr) >= 40 * 14);
+    let warnings = ended.stderr.lines().filter(|line| line.contains("k6-prometheus lacks"));
+    assert!(warnings.map(lacking).sum::<usize>() >= 40 * 14, "{ended}");
     assert!(!ended.stderr.contains("may be missing"), "{ended}");
 }
 

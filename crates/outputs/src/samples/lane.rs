@@ -39,6 +39,8 @@ pub enum LossCause {
     NotFinite,
     /// Its file or receiver failed, or did not take them in time.
     Undelivered,
+    /// It has not ended, and may still deliver them.
+    Pending,
 }
 
 /// Samples that an output lacks for one reason.
@@ -68,6 +70,8 @@ impl Loss {
             (LossCause::NotFinite, _) => "their values are not finite".to_owned(),
             (LossCause::Undelivered, Some(error)) => error.clone(),
             (LossCause::Undelivered, None) => "the output did not finish in time".to_owned(),
+            (LossCause::Pending, Some(error)) => error.clone(),
+            (LossCause::Pending, None) => "they were still on their way".to_owned(),
         }
     }
 }
@@ -91,19 +95,23 @@ impl Account {
     }
 
     /// All that is not known to be delivered by now.
-    pub(super) fn losses(&self) -> impl Iterator<Item = Loss> {
-        let without_series = self.without_series.load(SeqCst);
-        let settled = self.stats.sent.load(SeqCst) + without_series;
-        let has_lost_end = self.stats.has_lost_end.load(SeqCst);
+    pub(super) fn losses(&self, has_ended: bool) -> impl Iterator<Item = Loss> {
+        let [without_series, refused, sent] =
+            [&self.without_series, &self.stats.dropped, &self.stats.sent].map(|it| it.load(SeqCst));
+        let rest = self.queued.load(SeqCst).saturating_sub(without_series + refused + sent);
+        let pending = if has_ended { 0 } else { rest };
         let counts = [
             (LossCause::Backlog, self.backlog.load(SeqCst)),
             (LossCause::Series, without_series),
             (LossCause::NotFinite, self.not_finite.load(SeqCst)),
-            (LossCause::Undelivered, self.queued.load(SeqCst).saturating_sub(settled)),
+            (LossCause::Undelivered, refused + rest - pending),
+            (LossCause::Pending, pending),
         ];
-        let lost = counts.into_iter().filter(move |(cause, samples)| {
-            *samples > 0 || (has_lost_end && *cause == LossCause::Undelivered)
-        });
+        let of_end = if has_ended { LossCause::Undelivered } else { LossCause::Pending };
+        let of_end = self.stats.has_lost_end.load(SeqCst).then_some(of_end);
+        let lost = counts
+            .into_iter()
+            .filter(move |(cause, samples)| *samples > 0 || Some(*cause) == of_end);
         lost.map(|(cause, samples)| Loss {
             output: self.name.clone(),
             samples,
@@ -326,9 +334,9 @@ impl Sender<'_> {
 
     async fn flush(&mut self) {
         let (messages, samples) = (self.encoder.take(now_ns()), std::mem::take(&mut self.unsent));
-        if self.deliver(messages).await {
-            self.account.stats.sent.fetch_add(samples, SeqCst);
-        }
+        let Stats { sent, dropped, .. } = &self.account.stats;
+        let counter = if self.deliver(messages).await { sent } else { dropped };
+        counter.fetch_add(samples, SeqCst);
     }
 
     /// Whether all messages have arrived.

@@ -178,6 +178,7 @@ impl SampleWriter {
     /// The samples that are not known to be delivered by now.
     #[must_use]
     pub fn losses(&self) -> Vec<Loss> {
-        self.queues.lanes.iter().flat_map(|(_, account)| account.losses()).collect()
+        let lanes = self.queues.lanes.iter().zip(&self.lanes);
+        lanes.flat_map(|((_, account), lane)| account.losses(lane.thread.is_finished())).collect()
     }
 }
