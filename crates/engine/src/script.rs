@@ -6,6 +6,7 @@ mod http;
 mod meters;
 mod numbers;
 mod operations;
+mod samples;
 mod source;
 mod urls;
 
@@ -35,6 +36,7 @@ use http::{Origin, TagSource};
 pub(crate) use meters::{Known, Meters};
 use numbers::{Numbers, Vus};
 use operations::{Open, Operations, beside};
+pub(crate) use samples::{Traffic, sampled_test};
 use source::Source;
 pub(crate) use source::Sources;
 

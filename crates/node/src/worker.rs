@@ -17,6 +17,7 @@ use crate::links::{Change, Links};
 use crate::memory::{Gauge, Memory, release};
 use crate::observe::{Count, Observer, Part};
 use crate::readiness::Report;
+use crate::samples::Writers;
 use crate::shelf::Shelf;
 use crate::traces::{Traces, trace_of};
 
@@ -38,6 +39,7 @@ pub(crate) enum Ask {
 pub(crate) struct WorkerHost {
     worker: Worker,
     engine: Engine,
+    writers: Writers,
     pub(crate) links: Links,
     shelf: Shelf,
     observer: Arc<Observer>,
@@ -46,6 +48,8 @@ pub(crate) struct WorkerHost {
     next_memory_check: Time,
     /// Active attempts at the last check of memory.
     attempts: usize,
+    /// It leaves once the samples of its last attempts are delivered.
+    is_drained: bool,
     has_left: bool,
     pub(crate) traces: Traces,
 }
@@ -54,6 +58,7 @@ impl WorkerHost {
     pub(crate) fn new(
         config: WorkerConfig,
         engine: Engine,
+        writers: Writers,
         memory: Gauge,
         shelf: Shelf,
         observer: Arc<Observer>,
@@ -61,6 +66,7 @@ impl WorkerHost {
         Self {
             worker: Worker::new(config),
             engine,
+            writers,
             links: Links::new(Arc::clone(&observer)),
             shelf,
             observer,
@@ -68,6 +74,7 @@ impl WorkerHost {
             memory,
             next_memory_check: Time::ZERO,
             attempts: 0,
+            is_drained: false,
             has_left: false,
             traces: Traces::default(),
         }
@@ -98,16 +105,31 @@ impl WorkerHost {
                 EngineEvent::Ended { attempt, end, published, draws_made: Some(draws_made) }
             }
         };
-        self.tell(now, event);
+        if let Some(event) = self.writers.pass(now, attempt, event) {
+            self.tell(now, event);
+        }
+    }
+
+    fn prepare(&mut self, now: Time, mut work: Work) -> Result<(), String> {
+        let attempt = work.attempt;
+        self.writers.begin(&mut work)?;
+        if !self.engine.prepare(work) {
+            self.discard(now, attempt);
+            return Err("a load thread of this worker does not accept work".to_owned());
+        }
+        Ok(())
+    }
+
+    fn discard(&mut self, now: Time, attempt: AttemptId) {
+        self.engine.discard(attempt);
+        self.writers.discard(now, attempt);
     }
 
     fn command(&mut self, now: Time, command: EngineCommand) {
         let (attempt, is_told) = match command {
             EngineCommand::Prepare(preparation) => {
                 let attempt = preparation.assignment.attempt;
-                if !self.engine.prepare(work(*preparation)) {
-                    self.engine.discard(attempt);
-                    let message = "a load thread of this worker does not accept work".to_owned();
+                if let Err(message) = self.prepare(now, work(*preparation)) {
                     self.tell(now, EngineEvent::Unprepared { attempt, message });
                 }
                 return;
@@ -136,7 +158,7 @@ impl WorkerHost {
                 (attempt, self.engine.hand_over(attempt, at, within))
             }
             EngineCommand::Discard { attempt } => {
-                self.engine.discard(attempt);
+                self.discard(now, attempt);
                 return;
             }
         };
@@ -147,6 +169,7 @@ impl WorkerHost {
     }
 
     fn lost(&mut self, now: Time, attempt: AttemptId) {
+        self.writers.discard(now, attempt);
         if let Some(held_back) = self.observer.trouble(Part::Worker, "core gone", attempt) {
             let (job, trace_id) = (attempt.shard.job, trace_of(&attempt));
             tracing::error!(%job, %trace_id, %attempt, held_back, "attempt lost, load thread gone");
@@ -175,6 +198,7 @@ fn work(preparation: Preparation) -> Work {
         secrets: assignment.secrets,
         window: assignment.window,
         datacenter: assignment.datacenter,
+        samples: None,
     }
 }
 
@@ -282,6 +306,9 @@ impl Host for WorkerHost {
     }
 
     fn tick(&mut self, now: Time) {
+        for event in self.writers.due(now) {
+            self.tell(now, event);
+        }
         if now >= self.next_check {
             self.next_check = now + CHECK;
             let lost = self.engine.lost();
@@ -308,7 +335,8 @@ impl Host for WorkerHost {
     }
 
     fn next_deadline(&self) -> Option<Time> {
-        let checks = [Some(self.next_check), Some(self.next_memory_check)];
+        let checks =
+            [Some(self.next_check), Some(self.next_memory_check), self.writers.next_deadline()];
         checks.into_iter().chain([self.worker.next_deadline()]).flatten().min()
     }
 
@@ -339,11 +367,11 @@ impl Host for WorkerHost {
                         self.traces.on_worker(now, &event);
                         log(&self.observer, &event);
                     }
-                    Output::Drained => self.has_left = true,
+                    Output::Drained => self.is_drained = true,
                 }
             }
         }
-        if self.has_left {
+        if self.has_left || (self.is_drained && !self.writers.is_closing()) {
             self.links.close();
             return Ok(Progress::Left);
         }
