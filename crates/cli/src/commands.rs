@@ -9,6 +9,7 @@ mod completions;
 mod demo;
 mod history;
 mod jobs;
+mod k6;
 mod new;
 mod nodes;
 mod ping;
@@ -25,6 +26,8 @@ mod submit;
 mod target;
 mod validate;
 mod watch;
+
+use std::ffi::OsString;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use hyperscale_model::Role;
@@ -49,6 +52,8 @@ pub(crate) struct Args {
 pub(crate) enum Command {
     /// Run a test on this machine, or on Kubernetes
     Run(Box<run::RunArgs>),
+    /// Run, inspect and archive scripts with the command line of k6
+    K6(k6::K6Args),
     /// Run a demo test against a built-in shop
     Demo(demo::DemoArgs),
     /// Start a fast HTTP server to test against; it counts its requests
@@ -129,6 +134,9 @@ impl Command {
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         match self {
             Self::Run(run) => block_on(run::run(run)),
+            Self::K6(_) => {
+                Err(Failure::new(Exit::Invalid, "write `k6` directly after `hyperscale`"))
+            }
             Self::Demo(demo) => block_on(demo::demo(demo)),
             Self::Serve(args) => block_on(serve::serve(args)),
             Self::Gate(args) => block_on(serve::node(&args, &[Role::Gate])),
@@ -161,6 +169,11 @@ impl Command {
             Self::Completions(args) => completions::completions(&args, Args::command()),
         }
     }
+}
+
+/// Carries out a command line that is k6's. It has its own global flags, settings and exit codes.
+pub(crate) fn run_as_k6(line: &[OsString]) -> Option<Result<Exit, Failure>> {
+    k6::words_of(line).map(|(name, words)| block_on(k6::k6(name, words)))
 }
 
 fn block_on(work: impl Future<Output = Result<Exit, Failure>>) -> Result<Exit, Failure> {

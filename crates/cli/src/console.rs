@@ -5,6 +5,7 @@ use std::io::Write as _;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure, for_terminal};
+use crate::k6_log::{K6Log, Level};
 
 /// How a job is shown as it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,6 +20,10 @@ pub(crate) enum Display {
 
 /// Says something to people, beside the results.
 pub(crate) fn say(text: &str) {
+    if let Some(log) = K6Log::started() {
+        let (level, message) = Level::of(text);
+        return log.write(level, message, &[]);
+    }
     // If standard error is closed, nobody wants to hear it.
     drop(writeln!(std::io::stderr(), "{}", for_terminal(text)));
 }
@@ -29,7 +34,13 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
 }
 
 fn write(text: &str) -> Result<(), Failure> {
-    match writeln!(std::io::stdout(), "{text}") {
+    print_bytes(format!("{text}\n").as_bytes())
+}
+
+/// Writes to standard output without any change.
+pub(crate) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = std::io::stdout().lock();
+    match out.write_all(bytes).and_then(|()| out.flush()) {
         // Whoever reads has seen enough.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         Err(error) => Err(Failure::caused(Exit::Io, "cannot write", &error)),

@@ -6,6 +6,8 @@ use std::process::ExitCode;
 
 use hyperscale_report::plain;
 
+use crate::k6_log::{K6Log, Level};
+
 /// The exit codes as the help shows them; `docs/exit-codes.md` says more.
 pub(crate) const EXIT_CODES: &str = "Exit codes:
     0  success
@@ -25,7 +27,8 @@ pub(crate) const EXIT_CODES: &str = "Exit codes:
   114  the target does not respond
   115  inconclusive: the test did not take place as written, or could not be compared
   116  Kubernetes could not start the nodes
-  120  internal error: please report it";
+  120  internal error: please report it
+  255  `hyperscale k6`: invalid usage, or the script cannot be read";
 
 /// How a command ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +69,8 @@ pub(crate) enum Exit {
     NoNodes = 116,
     /// Internal error.
     Internal = 120,
+    /// What k6 has no other code for: invalid usage, or a script that cannot be read.
+    Usage = 255,
 }
 
 impl From<Exit> for ExitCode {
@@ -108,8 +113,13 @@ impl Failure {
 
     /// Says what went wrong at once, for a command that has more to do.
     pub(crate) fn tell(&self) -> Exit {
-        // If even standard error is closed, the exit code has to say it all.
-        drop(writeln!(std::io::stderr(), "hyperscale: {}", for_terminal(&self.message)));
+        match K6Log::started() {
+            Some(log) => log.write(Level::Error, &self.message, &[]),
+            // If even standard error is closed, the exit code has to say it all.
+            None => {
+                drop(writeln!(std::io::stderr(), "hyperscale: {}", for_terminal(&self.message)))
+            }
+        }
         self.exit
     }
 
@@ -159,6 +169,7 @@ mod tests {
             Exit::Inconclusive,
             Exit::NoNodes,
             Exit::Internal,
+            Exit::Usage,
         ];
         let page = include_str!("../../../docs/exit-codes.md");
 

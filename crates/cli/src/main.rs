@@ -9,6 +9,7 @@ mod commands;
 mod config;
 mod console;
 mod cores;
+mod ending;
 mod exit;
 mod flags;
 mod follow;
@@ -16,6 +17,7 @@ mod gate;
 mod history;
 mod job_line;
 mod k6;
+mod k6_log;
 mod local;
 mod logging;
 mod nodes;
@@ -38,7 +40,11 @@ use crate::config::ParseError;
 use crate::console::print;
 
 fn main() -> ExitCode {
-    let line = usage::own_flags(std::env::args_os().collect());
+    let line: Vec<_> = std::env::args_os().collect();
+    if let Some(ended) = commands::run_as_k6(&line) {
+        return ended.map_or_else(|failure| exit::report(&failure), ExitCode::from);
+    }
+    let line = usage::own_flags(line);
     let parsed = config::parse(line, &|name| std::env::var_os(name));
     let parsed = match parsed {
         Ok(parsed) => parsed,

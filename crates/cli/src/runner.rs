@@ -1,38 +1,39 @@
 //! Runs a test on nodes that exist for it alone, and shows its result.
 
-use std::fs::File;
-use std::io::Write as _;
 use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 
-use hyperscale_k6::Script;
 use hyperscale_launch::kubernetes::{Kubernetes, Settings};
 use hyperscale_launch::transcript::Reader;
 use hyperscale_launch::{Keys, Wanted};
 use hyperscale_loader::Test;
+use hyperscale_model::WorkflowIndex;
 use hyperscale_node::{Transcript, TranscriptEntry};
 use hyperscale_plan::Plan;
-use hyperscale_report::{JobResult, plain};
-use hyperscale_terminal::Log;
+use hyperscale_report::JobResult;
+use hyperscale_testfile::Compiled;
 use serde_json::Value;
 
 use crate::baseline::{Baseline, Compared, Kept};
-use crate::console::{Display, say};
+use crate::console::{Display, print_json, say};
+use crate::ending::Viewing;
 use crate::exit::{Exit, Failure};
-use crate::flags::load::LoadArgs;
-use crate::flags::outputs::OutputArgs;
+use crate::flags::engine::EngineArgs;
+use crate::k6::Console;
 use crate::local::Local;
 use crate::output::Out;
 use crate::remote::Remote;
-use crate::{baseline, cores, history, k6, output, signals, source};
+use crate::{baseline, cores, ending, history, signals, source};
 
 /// Lines of `log` steps that may wait for the terminal; more are dropped.
 const LOG_LINES_MAX: usize = 1_000;
 
 /// Where the nodes of a test are.
 pub(crate) enum Place {
-    /// Within this process.
-    Here,
+    /// Within this process, on all cores unless their number is given.
+    Here {
+        cores: Option<u32>,
+    },
     Kubernetes {
         settings: Box<Settings>,
         wanted: Wanted,
@@ -40,13 +41,37 @@ pub(crate) enum Place {
     },
 }
 
+impl Place {
+    /// The place that flags name; `None` after `--dry-run` has printed its objects.
+    pub(crate) async fn of(
+        engine: &EngineArgs,
+        cores: Option<u32>,
+        is_forced: bool,
+        test: &mut Compiled,
+    ) -> Result<Option<Self>, Failure> {
+        if engine.on.is_none() {
+            return Ok(Some(Self::Here { cores }));
+        }
+        let (settings, wanted) = engine.settings(test)?;
+        if cores.is_some() {
+            say(
+                "warning: --cores has no effect with --on; --worker-cpu sets the cores of each worker",
+            );
+        }
+        if engine.dry_run {
+            let engine = Kubernetes::new(&settings, &Keys::new(&wanted.datacenters)?, None).await?;
+            return print_json(&engine.objects()).map(|()| None);
+        }
+        Ok(Some(Self::Kubernetes { settings: settings.into(), wanted, is_forced }))
+    }
+}
+
 /// Starts nodes, runs a test on them, and removes them.
 pub(crate) async fn run(
     place: Place,
     baseline: Option<Baseline>,
     test: Test,
-    load: &LoadArgs,
-    outputs: &OutputArgs,
+    viewing: Viewing,
     outs: &[Out],
     opens: bool,
 ) -> Result<Exit, Failure> {
@@ -54,15 +79,18 @@ pub(crate) async fn run(
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
-    let display = outputs.display();
+    let display = viewing.display;
     let history = history::usable();
     let again = history.is_some().then(|| "hyperscale results".to_owned());
     let (log, logging) = match display {
         Display::Quiet if script.is_none() => (None, None),
         // What a script says belongs to its results, as in k6.
         Display::Quiet | Display::Lines | Display::Screen { .. } => {
-            let console = script.as_ref().map(|_| k6::console(&load.script)).transpose()?;
-            let (log, logging) = log_steps(&compiled.plan, console.flatten());
+            let console = script.as_ref().map_or(Ok(Console::default()), Console::of)?;
+            if console.http_debug.is_some() && matches!(place, Place::Kubernetes { .. }) {
+                say("warning: `httpDebug` has no effect with --on");
+            }
+            let (log, logging) = log_steps(&compiled.plan, console);
             (Some(log), Some(logging))
         }
     };
@@ -89,18 +117,12 @@ pub(crate) async fn run(
             }
             None => {}
         }
-        let is_taken = script.as_ref().is_some_and(Script::has_summary);
-        let no_color = outputs.is_colorless();
-        let exit = output::finish_beside(is_taken, outs, &result, no_color, again.as_deref());
-        let exit = match &script {
-            Some(script) => k6::finish(script, &result, &load.script, no_color, exit?)?,
-            None => exit?,
-        };
+        let exit = ending::show(script.as_ref(), &result, outs, viewing, again.as_deref())?;
         compared.show().map(|()| exit)
     };
     match place {
-        Place::Here => {
-            let local = Local::start(cores::of(load.cores), history, log.clone()).await?;
+        Place::Here { cores } => {
+            let local = Local::start(cores::of(cores), history, log.clone()).await?;
             let exit = show(conclude(local.run(compiled, display, outs, opens).await?).await?)?;
             keep_page().await?;
             local.stop().map(|()| exit)
@@ -125,32 +147,29 @@ pub(crate) async fn run(
     }
 }
 
-/// Shows the lines of `log` steps, or writes them to a file; a screen holds them back until it closes.
+/// Hands what the test logs to a console.
 /// Gives what `setup()` of a script returned, which is kept nowhere else.
-fn log_steps(plan: &Plan, mut file: Option<File>) -> (Transcript, JoinHandle<Option<Value>>) {
+fn log_steps(plan: &Plan, mut console: Console) -> (Transcript, JoinHandle<Option<Value>>) {
     let names: Vec<String> = plan.workflows.iter().map(|workflow| workflow.name.clone()).collect();
     let (entries, receiver) = sync_channel(LOG_LINES_MAX);
+    let has_requests = console.http_debug.is_some();
     let logging = std::thread::spawn(move || {
+        let name =
+            |workflow: WorkflowIndex| names.get(usize::from(workflow.0)).map_or("", String::as_str);
         let mut setup_data = None;
         for entry in receiver {
             match entry {
-                TranscriptEntry::Log { workflow, text } => {
-                    let (name, text) = (names.get(usize::from(workflow.0)), plain(&text));
-                    // A file that is full is not written any more.
-                    file = file.filter(|mut file| writeln!(file, "{text}").is_ok());
-                    if file.is_none() {
-                        let name = name.map_or("", String::as_str);
-                        // If standard error is closed, nobody wants to read it.
-                        // In one piece, as others write there too.
-                        drop(Log.write_all(format!("log {name}: {text}\n").as_bytes()));
+                TranscriptEntry::Log { workflow, text } => console.line(name(workflow), &text),
+                TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
+                TranscriptEntry::Request(entry) => {
+                    for (request, response) in &entry.exchanges {
+                        console.exchange(name(entry.workflow), request, response);
                     }
                 }
-                TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
-                TranscriptEntry::Request(_) => {} // Not asked for.
                 TranscriptEntry::End => break,
             }
         }
         setup_data
     });
-    (Transcript { entries, has_requests: false }, logging)
+    (Transcript { entries, has_requests }, logging)
 }

@@ -169,6 +169,7 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
         secret_sources,
         console_output,
         k6_config,
+        k6_off: _,
         include_system_env_vars,
         options,
     } = script;
@@ -326,8 +327,8 @@ pub(crate) fn check_protocols(plan: &Plan) -> Result<(), Failure> {
 
 /// The test in a file, or from standard input.
 pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
-    let script = |name: &str, text: Option<&str>| {
-        let (compiled, script) = k6::compile(name, text, args)?;
+    let script = |name: &str, piped: Option<Vec<u8>>| {
+        let (compiled, script) = k6::of_args(name, piped, args)?;
         Ok(Test { compiled, script: Some(script) })
     };
     let path = Path::new(source);
@@ -341,16 +342,9 @@ pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     if hyperscale_loader::is_script(source) {
         return script(source, None);
     }
-    if path.extension().is_some_and(|extension| extension == "tar") {
-        let message = format!(
-            "{source} looks like an archive of k6, which does not run here; give the script itself: \
-             its imports and files travel with it"
-        );
-        return Err(Failure::new(Exit::Invalid, message));
-    }
     let file = TestFile::read(source)?;
     if source == "-" && is_k6_script(&file.text) {
-        return script("stdin.js", Some(&String::from_utf8_lossy(&file.text)));
+        return script("stdin.js", Some(file.text));
     }
     of_file(source, &file, args).map(Test::from)
 }

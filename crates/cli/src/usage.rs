@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use hyperscale_k6::{Form, Setting};
 use hyperscale_loader::is_script;
 
 use crate::exit::{Exit, for_terminal};
@@ -28,15 +29,30 @@ pub(crate) fn own_flags(line: Vec<OsString>) -> Vec<OsString> {
     let has_script = (2..line.len()).any(|at| is_script(word(at)));
     let own = |at: usize| match word(at) {
         // wrk, hey and oha have a rate or a number of connections there.
-        "-q" if values::rate_text(word(at + 1)).is_err() => Some("--quiet"),
+        "-q" if values::rate_text(word(at + 1)).is_err() => Some("--quiet".to_owned()),
         _ if !has_script => None,
-        "-c" | "--config" if word(at + 1).ends_with(".json") => Some("--k6-config"),
-        "-v" | "--verbose" => Some("--log=info"),
-        "-w" => Some("--throw"),
-        flag if flag.starts_with("--http-debug=") => Some("--debug"),
-        _ => None,
+        "-c" | "--config" if word(at + 1).ends_with(".json") => Some("--k6-config".to_owned()),
+        "-v" | "--verbose" => Some("--log=info".to_owned()),
+        "-w" => Some("--throw".to_owned()),
+        flag => flag.split_once('=').and_then(|(flag, value)| own_spelling(flag, value)),
     };
     (0..line.len()).map(|at| own(at).map_or_else(|| line[at].clone(), OsString::from)).collect()
+}
+
+/// A flag of k6 that has its value after `=`, as our own.
+fn own_spelling(flag: &str, value: &str) -> Option<String> {
+    match flag {
+        "-c" | "--config" if value.ends_with(".json") => Some(format!("--k6-config={value}")),
+        "--http-debug" => Some("--debug".to_owned()),
+        _ => {
+            let setting = Setting::of_flag(flag.strip_prefix("--")?)?;
+            let is_on = (setting.form == Form::Switch).then(|| Form::Switch.of_flag(&[value]));
+            Some(match is_on?.ok()?.as_bool()? {
+                true => flag.to_owned(),
+                false => format!("--k6-off={}", setting.flag),
+            })
+        }
+    }
 }
 
 /// Whether a word looks like a URL or the name of a test file.
@@ -95,13 +111,13 @@ const FLAGS_OF_OTHERS: &[(&[&str], &str)] = &[
     (&["--disable-keepalive"], "use --set defaults.http.max_requests=1"),
     (&["--disable-redirects"], "use --max-redirects 0"),
     (&["--log-output"], "add `2> PATH`, or --console-output PATH for what a script logs"),
-    (&["--local-ips"], "requests leave from the addresses that the system chooses"),
+    (&["--local-ips"], "use `hyperscale k6 run`, or --set defaults.net.source_ips=[ADDRESS]"),
     (&["--linger", "-l"], "use --open, or `hyperscale results` after the test"),
     (&["--address"], "use `hyperscale serve`, which has an API"),
     (&["--paused", "-p"], "use `hyperscale serve`, whose jobs can be paused"),
     (
         &["--execution-segment", "--execution-segment-sequence"],
-        "leave it out, the load is divided automatically",
+        "use `hyperscale k6 run`; in a cluster, the load is divided automatically",
     ),
     (&["--traces-output"], "use --out"),
     (&["--compatibility-mode"], "leave it out, scripts have all of ECMAScript"),

@@ -3,32 +3,35 @@
 use std::time::Duration;
 
 use hyperscale_client::Api;
-use hyperscale_k6::Script;
+use hyperscale_k6::{Dialect, Script};
 use hyperscale_model::JobId;
 use hyperscale_terminal::Interrupt;
 
 use crate::baseline::{Baseline, Kept};
 use crate::console::say;
+use crate::ending::Viewing;
 use crate::exit::{Exit, Failure};
-use crate::flags::load::ScriptArgs;
-use crate::flags::outputs::OutputArgs;
 use crate::follow::Followed;
 use crate::gate::refused;
 use crate::stream::Streaming;
-use crate::{baseline, follow, k6, output};
+use crate::{baseline, ending, follow, output};
 
 pub(crate) async fn finish(
     api: &Api,
     job: JobId,
     unheard: Duration,
-    outputs: &OutputArgs,
+    viewing: Viewing,
     outs: Vec<output::Out>,
     baseline: Option<Baseline>,
-    script: Option<(&Script, &ScriptArgs)>,
+    script: Option<&Script>,
 ) -> Result<Exit, Failure> {
     let streaming = Streaming::start(&outs, api, job)?;
-    let followed =
-        follow::follow(api, job, outputs.display(), unheard, Interrupt::Detaches).await?;
+    // A pipeline that ends k6 expects the load to end too.
+    let interrupt = match script.map(|script| script.settings.dialect) {
+        Some(Dialect::K6) => Interrupt::Stops,
+        Some(Dialect::Own) | None => Interrupt::Detaches,
+    };
+    let followed = follow::follow(api, job, viewing.display, unheard, interrupt).await?;
     let gate = api.as_flag();
     let hints = format!(
         "  to watch it again: hyperscale watch {job}{gate}\n  to cancel it:      hyperscale \
@@ -51,13 +54,7 @@ pub(crate) async fn finish(
     }
     let mut result = result.map_err(|error| refused(&error))?;
     let compared = baseline::judge(baseline, &mut result, Kept::At(api)).await?;
-    let no_color = outputs.is_colorless();
-    let is_taken = script.is_some_and(|(script, _)| script.has_summary());
-    let exit = output::finish_beside(is_taken, &outs, &result, no_color, Some(&results_of(api)))?;
-    let exit = match script {
-        Some((script, args)) => k6::finish(script, &result, args, no_color, exit)?,
-        None => exit,
-    };
+    let exit = ending::show(script, &result, &outs, viewing, Some(&results_of(api)))?;
     compared.show().map(|()| exit)
 }
 

@@ -38,8 +38,8 @@ const PHRASES: &[(&str, &str)] = &[
     ("data center", "\"datacenter\""),
 ];
 
-/// Uses of "is no" that are right.
-const FINE: [&str; 2] = ["there is no ", "is no longer"];
+/// Uses of "is no" that are right, and the name of a Unix user.
+const FINE: [&str; 3] = ["there is no ", "is no longer", "\"nobody\""];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")

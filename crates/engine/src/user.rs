@@ -150,8 +150,21 @@ impl User {
             if !self.has_failed {
                 self.run.record(self.run.program.failed_iterations, 0.0);
             }
+            if run.plan().net.renews_connections {
+                self.drop_connections();
+            }
             flow
         }
+    }
+
+    /// Closes the connections of its requests, also those of its helpers. Cookies and sockets stay.
+    fn drop_connections(&mut self) {
+        let (sessions, mut none) = (&mut self.net.sessions, Sessions::default());
+        // Lending replaces the shared connections, and the jar with them.
+        *none.jar() = sessions.jar().clone();
+        none.lend_to(sessions);
+        none.swap_connections(sessions);
+        self.helpers.iter_mut().for_each(Self::drop_connections);
     }
 
     pub(crate) fn teardown<'a>(&'a mut self, run: &'a Run) -> impl Future<Output = Flow> {

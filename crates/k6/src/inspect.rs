@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use hyperscale_script::{
 use serde_json::Value;
 
 use crate::CompileError;
+use crate::archive::within;
 
 /// Most bytes of all files that a script opens.
 const FILES_BYTES_MAX: usize = 256 << 20;
@@ -28,6 +29,27 @@ pub(crate) struct Inspected {
     pub(crate) metrics: Vec<(String, Kind, bool)>,
     /// Contents by `module`, a line break, and the path as the script has it.
     pub(crate) files: BTreeMap<String, Vec<u8>>,
+    /// Where each of them was found.
+    pub(crate) paths: BTreeMap<String, PathBuf>,
+}
+
+/// Where the files of a script are.
+#[derive(Debug, Default)]
+pub(crate) struct Disk {
+    /// The folder of each module that is a file.
+    pub(crate) folders: BTreeMap<String, PathBuf>,
+    /// The folder that stands for `/`, if the script is in an archive.
+    pub(crate) root: Option<PathBuf>,
+}
+
+impl Disk {
+    fn place(&self, folder: &Path, path: &str) -> PathBuf {
+        let path = folder.join(path);
+        match &self.root {
+            Some(root) => within(root, path.strip_prefix(root).unwrap_or(&path)),
+            None => path,
+        }
+    }
 }
 
 /// What a script can reach when it runs outside of any load.
@@ -43,7 +65,8 @@ struct Inspector {
     /// The message of `exec.test.abort()`.
     aborted: RefCell<Option<String>>,
     outside: Option<Rc<dyn Outside>>,
-    folders: BTreeMap<String, PathBuf>,
+    disk: Disk,
+    paths: RefCell<BTreeMap<String, PathBuf>>,
     entry: String,
     metrics: RefCell<Vec<(String, Kind, bool)>>,
     files: RefCell<BTreeMap<String, Vec<u8>>>,
@@ -99,10 +122,13 @@ impl Host for Inspector {
         }
         let relative = path.strip_prefix("file://").unwrap_or(path);
         // Relative to the module that opens it, or else to the script.
-        let folders = [module, &self.entry].into_iter().filter_map(|name| self.folders.get(name));
-        let mut tried: Vec<PathBuf> = folders.map(|folder| folder.join(relative)).collect();
+        let folders =
+            [module, &self.entry].into_iter().filter_map(|name| self.disk.folders.get(name));
+        let mut tried: Vec<PathBuf> =
+            folders.map(|folder| self.disk.place(folder, relative)).collect();
         tried.dedup();
-        let bytes = tried.iter().find_map(|path| std::fs::read(path).ok()).ok_or_else(|| {
+        let found = tried.iter().find_map(|path| Some((path, std::fs::read(path).ok()?)));
+        let (found, bytes) = found.ok_or_else(|| {
             let tried: Vec<_> = tried.iter().map(|path| path.display().to_string()).collect();
             format!("open(): cannot read {path:?}: there is no {}", tried.join(", nor "))
         })?;
@@ -113,6 +139,7 @@ impl Host for Inspector {
                 FILES_BYTES_MAX >> 20
             ));
         }
+        self.paths.borrow_mut().insert(name.clone(), found.clone());
         files.insert(name, bytes.clone());
         Ok(bytes)
     }
@@ -181,13 +208,14 @@ fn started(
 
 pub(crate) fn inspect(
     bundle: &Rc<Bundle>,
-    folders: BTreeMap<String, PathBuf>,
+    disk: Disk,
     variables: &BTreeMap<String, String>,
 ) -> Result<Inspected, CompileError> {
     let inspector = Rc::new(Inspector {
         aborted: RefCell::default(),
         outside: None,
-        folders,
+        disk,
+        paths: RefCell::default(),
         entry: bundle.entry.clone(),
         metrics: RefCell::default(),
         files: RefCell::default(),
@@ -216,7 +244,7 @@ fn read(
         serde_json::from_str(&functions).map_err(|error| error.to_string())?;
     drop(vu);
     let (metrics, files) = (inspector.metrics.take(), inspector.files.take());
-    Ok(Inspected { options, functions, metrics, files })
+    Ok(Inspected { options, functions, metrics, files, paths: inspector.paths.take() })
 }
 
 /// Calls a function of a script outside of any load; gives its result as JSON.
@@ -231,7 +259,8 @@ pub(crate) fn call(
     let inspector = Rc::new(Inspector {
         outside: outside.clone(),
         aborted: RefCell::default(),
-        folders: BTreeMap::new(),
+        disk: Disk::default(),
+        paths: RefCell::default(),
         entry: bundle.entry.clone(),
         metrics: RefCell::default(),
         files: RefCell::new(files.clone()),

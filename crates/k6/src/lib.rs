@@ -4,18 +4,30 @@
 //! before them and publishes what it returns, and the thresholds are thresholds. Its code and the files
 //! that it opens travel as blobs, so that workers need neither files nor a network for it.
 
+mod archive;
 mod bundle;
+mod describe;
+mod form;
 mod inspect;
 mod load;
 mod options;
 mod outside;
+mod read;
+mod requirements;
+mod secrets;
+mod segment;
 mod settings;
 mod summary;
+mod table;
 mod threshold;
 
+pub use archive::K6_VERSION;
+pub use form::{Form, stages};
 pub use hyperscale_script::{HttpAnswer, HttpOptions, HttpRequest};
 pub use inspect::Outside;
-pub use options::{CompileError, Script, ScriptOptions, code, compile};
+pub use options::{HttpDebug, Script, code, compile};
 pub use outside::{fetch, send};
-pub use settings::{IGNORED_VARIABLES, dns, options_of_variables, secrets, stages};
+pub use read::{CompileError, Loaded};
+pub use settings::{Dialect, Notice, Settings, SettingsError, Values};
 pub use summary::{Shown, SummaryOptions, export, handle_summary, text_summary};
+pub use table::{Effect, SETTINGS, Scope, Setting};

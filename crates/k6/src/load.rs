@@ -6,11 +6,15 @@ use hyperscale_plan::units;
 use hyperscale_plan::{Distribution, Load, Stage};
 use serde_json::{Map, Value, json};
 
+use crate::segment::Segment;
+
 /// A scenario with its defaults applied.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Scenario {
     pub(crate) name: String,
     pub(crate) load: Load,
+    /// The VUs of an arrival rate that exist from the start.
+    pub(crate) preallocated: Option<u32>,
     pub(crate) function: String,
     pub(crate) start: Duration,
     pub(crate) graceful_stop: Duration,
@@ -52,6 +56,13 @@ fn number(fields: &Fields, key: &str) -> Result<Option<u64>, String> {
     found.map(Some).ok_or_else(|| format!("{key} must be a whole number, not {value}"))
 }
 
+/// A rate, also as the text that comes from `__ENV`.
+fn rate(fields: &Fields, key: &str) -> Result<Option<f64>, String> {
+    let Some(value) = fields.get(key).filter(|value| !value.is_null()) else { return Ok(None) };
+    let found = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok());
+    found.map(Some).ok_or_else(|| format!("{key} must be a number, not {value}"))
+}
+
 fn vus(fields: &Fields, key: &str) -> Result<Option<u32>, String> {
     let number = number(fields, key)?;
     number.map(|vus| u32::try_from(vus).map_err(|_large| format!("{key} is too large"))).transpose()
@@ -60,10 +71,11 @@ fn vus(fields: &Fields, key: &str) -> Result<Option<u32>, String> {
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Keys of all scenarios.
-const KEYS: &[&str] = &["executor", "startTime", "gracefulStop", "env", "exec", "tags", "options"];
+pub(crate) const KEYS: &[&str] =
+    &["executor", "startTime", "gracefulStop", "env", "exec", "tags", "options"];
 
 /// Keys of an executor beside [`KEYS`].
-fn keys_of(executor: &str) -> &'static [&'static str] {
+pub(crate) fn keys_of(executor: &str) -> &'static [&'static str] {
     match executor {
         "constant-vus" => &["vus", "duration"],
         "ramping-vus" => &["startVUs", "stages", "gracefulRampDown"],
@@ -112,12 +124,8 @@ fn check_shortcuts(options: &Fields) -> Result<(), String> {
 /// The scenarios that the options ask for, after the shortcuts.
 pub(crate) fn scenarios(options: &Fields) -> Result<Vec<Scenario>, String> {
     check_shortcuts(options)?;
-    let given = options.get("scenarios").and_then(Value::as_object).filter(|all| !all.is_empty());
-    let all = match given {
-        Some(given) => given.clone(),
-        None => [("default".to_owned(), shortcut(options)?)].into_iter().collect(),
-    };
-    all.iter()
+    derived(options)
+        .iter()
         .map(|(name, scenario)| {
             let fields = scenario.as_object().ok_or("expected an object").map_err(str::to_owned);
             fields
@@ -127,14 +135,29 @@ pub(crate) fn scenarios(options: &Fields) -> Result<Vec<Scenario>, String> {
         .collect()
 }
 
+/// What a segment has of scenarios: those in which it has something to do.
+pub(crate) fn part(whole: Vec<Scenario>, segment: Option<&Segment>) -> Vec<Scenario> {
+    let Some(segment) = segment else { return whole };
+    let part = |scenario: Scenario| {
+        let preallocated = scenario.preallocated.map(|vus| segment.vus(vus));
+        Some(Scenario { load: segment.load(&scenario.load)?, preallocated, ..scenario })
+    };
+    whole.into_iter().filter_map(part).collect()
+}
+
+/// The option `scenarios`, or what the shortcuts stand for.
+pub(crate) fn derived(options: &Fields) -> Fields {
+    let given = options.get("scenarios").and_then(Value::as_object).filter(|all| !all.is_empty());
+    given.cloned().unwrap_or_else(|| Map::from_iter([("default".to_owned(), shortcut(options))]))
+}
+
 /// `vus`, `duration`, `iterations` and `stages` as a scenario.
-pub(crate) fn shortcut(options: &Fields) -> Result<Value, String> {
+fn shortcut(options: &Fields) -> Value {
     let is_empty = |value: &Value| value.is_null() || value.as_array().is_some_and(Vec::is_empty);
     let get = |key: &str| options.get(key).filter(|value| !is_empty(value)).cloned();
-    let vus = get("vus").unwrap_or(json!(1));
-    Ok(match (get("iterations"), get("duration"), get("stages")) {
-        (Some(iterations), duration, _) => {
-            let most = duration.unwrap_or(json!("10m"));
+    let vus = get("vus");
+    let mut scenario = match (get("iterations"), get("duration"), get("stages")) {
+        (Some(iterations), most, _) => {
             json!({ "executor": "shared-iterations", "vus": vus, "iterations": iterations, "maxDuration": most })
         }
         (None, Some(duration), _) => {
@@ -143,10 +166,10 @@ pub(crate) fn shortcut(options: &Fields) -> Result<Value, String> {
         (None, None, Some(stages)) => {
             json!({ "executor": "ramping-vus", "startVUs": vus, "stages": stages })
         }
-        (None, None, None) => {
-            json!({ "executor": "per-vu-iterations", "vus": 1, "iterations": 1 })
-        }
-    })
+        (None, None, None) => json!({ "executor": "per-vu-iterations" }),
+    };
+    scenario.as_object_mut().into_iter().for_each(|it| it.retain(|_, value| !value.is_null()));
+    scenario
 }
 
 fn scenario(name: &str, mut fields: Fields) -> Result<Scenario, String> {
@@ -174,6 +197,7 @@ fn scenario(name: &str, mut fields: Fields) -> Result<Scenario, String> {
     Ok(Scenario {
         name: name.to_owned(),
         load: load(fields)?,
+        preallocated: vus(fields, "preAllocatedVUs")?,
         function: function.to_owned(),
         start: time_or(fields, "startTime", Duration::ZERO)?,
         graceful_stop: time_or(fields, "gracefulStop", 30 * SECOND)?,
@@ -217,8 +241,7 @@ fn load(fields: &Fields) -> Result<Load, String> {
             Load::SharedIterations { vus, total, max_duration: most()? }
         }
         "constant-arrival-rate" => {
-            let rate = fields.get("rate").and_then(Value::as_f64);
-            let rate = rate.ok_or("constant-arrival-rate needs a rate")? / unit;
+            let rate = rate(fields, "rate")?.ok_or("constant-arrival-rate needs a rate")? / unit;
             Load::ConstantArrivalRate {
                 rate,
                 duration: needed("duration")?,
@@ -227,7 +250,7 @@ fn load(fields: &Fields) -> Result<Load, String> {
             }
         }
         "ramping-arrival-rate" => Load::RampingArrivalRate {
-            start_rate: fields.get("startRate").and_then(Value::as_f64).unwrap_or(0.0) / unit,
+            start_rate: rate(fields, "startRate")?.unwrap_or(0.0) / unit,
             #[expect(clippy::cast_precision_loss, reason = "rates are floating")]
             stages: stages(fields, |target| Ok(target as f64 / unit))?,
             max_vus: vus_of_rate(fields)?,
@@ -314,6 +337,16 @@ mod tests {
         ));
         assert_eq!((scenario.function.as_str(), scenario.start), ("other", 5 * SECOND));
         assert_eq!(scenario.env, [("A".to_owned(), "1".to_owned())]);
+    }
+
+    #[test]
+    fn rates_can_be_text() {
+        let load = load_of(json!({ "scenarios": { "a": {
+            "executor": "ramping-arrival-rate", "startRate": "4", "preAllocatedVUs": "3",
+            "stages": [{ "duration": "1s", "target": "4" }],
+        } } }));
+
+        assert_eq!(load.arrivals().unwrap().total(), 4);
     }
 
     #[test]

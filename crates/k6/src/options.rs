@@ -22,123 +22,39 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::bundle::{Fetch, bundle};
-use crate::inspect::inspect;
-use crate::load::{self, SHORTCUTS, Scenario, recase, scenarios, time};
+use crate::inspect::{Disk, inspect};
+use crate::load::{self, Scenario, time};
+use crate::read::{CompileError, Loaded};
+use crate::secrets;
+use crate::segment::Segment;
+use crate::settings::{Notice, Settings};
 use crate::threshold::{thresholds, watched};
 
 /// The name under which `setup()` publishes what it returns.
 const SETUP_DATA: &str = "data";
 /// Time beyond the planned one after which a job ends whatever happens.
 const SLACK: Duration = Duration::from_secs(300);
-/// Words in names of variables whose values are not for everybody.
-const SECRET_WORDS: &[&str] =
-    &["password", "passwd", "secret", "token", "apikey", "api_key", "credential", "private"];
-
-/// Options of k6 that mean nothing here, with what to do instead.
-const IGNORED: &[(&str, &str)] = &[
-    ("noVUConnectionReuse", "use noConnectionReuse"),
-    ("httpDebug", "use --debug"),
-    ("executionSegment", "the load is divided automatically"),
-    ("paused", "use `hyperscale jobs pause`"),
-    ("tlsCipherSuites", "use tlsVersion"),
-    ("executionSegmentSequence", "the load is divided automatically"),
-];
-
-/// All options of k6.
-const KNOWN: &[&str] = &[
-    "batch",
-    "batchPerHost",
-    "blacklistIPs",
-    "blockHostnames",
-    "cloud",
-    "discardResponseBodies",
-    "dns",
-    "duration",
-    "executionSegment",
-    "executionSegmentSequence",
-    "ext",
-    "hosts",
-    "httpDebug",
-    "insecureSkipTLSVerify",
-    "iterations",
-    "maxRedirects",
-    "metricSamplesBufferSize",
-    "minIterationDuration",
-    "noConnectionReuse",
-    "noCookiesReset",
-    "noSetup",
-    "noTeardown",
-    "noVUConnectionReuse",
-    "paused",
-    "rps",
-    "scenarios",
-    "setupTimeout",
-    "stages",
-    "summaryTimeUnit",
-    "summaryTrendStats",
-    "systemTags",
-    "tags",
-    "teardownTimeout",
-    "thresholds",
-    "throw",
-    "tlsAuth",
-    "tlsCipherSuites",
-    "tlsVersion",
-    "userAgent",
-    "vus",
-];
-
 /// `setup()` and `teardown()` end at their own timeouts; this is for a worker that does not.
 const TIMEOUT_SLACK: Duration = Duration::from_secs(10);
 /// The secret that is the key of `tlsAuth`.
 const CLIENT_KEY: &str = "tlsAuth.key";
 
-/// What a script is compiled with.
-#[expect(missing_debug_implementations, reason = "its functions have nothing to show")]
-pub struct ScriptOptions<'a> {
-    /// Options from a configuration file, which those of the script replace.
-    pub defaults: Map<String, Value>,
-    /// Options from the command line and the environment, which replace those of the script.
-    pub options: Map<String, Value>,
-    /// Whether thresholds only choose what the summary shows.
-    pub no_thresholds: bool,
-    /// Variables for `__ENV` (`-e`).
-    pub variables: Vec<(String, String)>,
-    /// Secrets for the module `k6/secrets`.
-    pub secrets: Vec<(String, String)>,
-    /// The value of an environment variable.
-    pub environment: &'a dyn Fn(&str) -> Option<String>,
-    /// Overrides of settings that test files have (`--set run.datacenters=all`).
-    pub sets: Vec<(String, String)>,
-    /// Fetches a module by its address.
-    pub fetch: Fetch<'a>,
-}
-
-/// Why a script is not compiled.
-#[derive(Debug, thiserror::Error)]
-pub enum CompileError {
-    /// Its code cannot be read, or throws.
-    #[error("{0}")]
-    Code(String),
-    /// The init code called `exec.test.abort()`.
-    #[error("{0}")]
-    Aborted(String),
-    /// Its options are wrong.
-    #[error("{0}")]
-    Options(String),
-}
-
-impl From<String> for CompileError {
-    fn from(why: String) -> Self {
-        Self::Options(why)
-    }
+/// What the option `httpDebug` shows of requests and responses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HttpDebug {
+    /// Their heads.
+    Heads,
+    /// Their heads and bodies.
+    Full,
 }
 
 /// What is left of a script once it is compiled: what the end of its test needs.
 #[derive(Debug)]
 pub struct Script {
-    /// What its author should know.
-    pub warnings: Vec<String>,
+    /// What was given and is not applied.
+    pub notices: Vec<Notice>,
+    /// What its command was told.
+    pub settings: Settings,
     /// What `setup()` returned, for `handleSummary()`.
     pub setup_data: Option<Value>,
     pub(crate) bundle: Rc<Bundle>,
@@ -155,6 +71,16 @@ impl Script {
         self.has_summary
     }
 
+    /// What is logged of each request.
+    #[must_use]
+    pub fn http_debug(&self) -> Option<HttpDebug> {
+        match self.options.get("httpDebug")?.as_str()? {
+            "" => None,
+            "full" => Some(HttpDebug::Full),
+            _ => Some(HttpDebug::Heads),
+        }
+    }
+
     /// Whether it accepts any certificate.
     #[must_use]
     pub fn is_insecure(&self) -> bool {
@@ -162,79 +88,37 @@ impl Script {
     }
 }
 
-/// Compiles a script, whose text may have been read already.
+/// Makes the plan of a script. `sets` override settings that test files have (`--set run.datacenters=all`).
 ///
 /// # Errors
 ///
 /// What is wrong with it, in words.
 pub fn compile(
-    path: &Path,
-    source: Option<&str>,
-    given: ScriptOptions<'_>,
+    loaded: Loaded,
+    sets: &[(String, String)],
 ) -> Result<(Compiled, Script), CompileError> {
-    let bundled = bundle(path, source, given.fetch).map_err(CompileError::Code)?;
-    let mut variables: BTreeMap<String, String> = BTreeMap::new();
-    for name in &bundled.variables {
-        variables.extend((given.environment)(name).map(|value| (name.clone(), value)));
-    }
-    variables.extend(given.variables);
-    let mut made = bundled.bundle;
-    let inspected = inspect(&Rc::new(made.clone()), bundled.folders, &variables)?;
-    let mut of_script = match inspected.options {
-        Value::Object(options) => options,
-        Value::Null => Map::new(),
-        other => return Err(format!("`options` must be an object, not {other}").into()),
-    };
-    of_script.retain(|_, value| !value.is_null());
-    let mut warnings: Vec<String> = recase(&mut of_script, KNOWN)
-        .into_iter()
-        .map(|name| format!("the script has an unknown option `{name}`"))
-        .collect();
-    if of_script.is_empty()
-        && made.modules.get(&made.entry).is_some_and(|entry| declares_options(&entry.code))
-    {
-        warnings.push(
-            "`options` is not exported and has no effect; write `export const options`".to_owned(),
-        );
-    }
-    let sets_vus = given.options.contains_key("vus");
-    let mut options = given.defaults;
-    for higher in [of_script, given.options] {
-        override_load(&mut options, &higher);
-        options.extend(higher);
-    }
-    if sets_vus && options.contains_key("scenarios") {
-        warnings.push("--vus has no effect on `scenarios`, as in k6".to_owned());
-    }
-
-    if bundled.reads_any_variable {
-        warnings.push(
-            "the script only gets environment variables that it names; pass others with -e"
-                .to_owned(),
-        );
-    }
-    for (name, instead) in IGNORED {
-        if options.contains_key(*name) {
-            warnings.push(format!("the option `{name}` has no effect here; {instead}"));
+    let segment = Segment::of(&loaded.options)?;
+    let scenarios = load::part(loaded.scenarios()?, segment.as_ref());
+    let Loaded {
+        mut notices,
+        settings,
+        name,
+        bundle: mut made,
+        inspected,
+        variables,
+        mut options,
+        ..
+    } = loaded;
+    let mut warnings = unread_keys(&options);
+    let mut derived = load::derived(&options);
+    if segment.is_some() {
+        warnings.extend(segment_warnings(&made, &scenarios));
+        // Workers read this one number from the options.
+        for Scenario { name, preallocated, .. } in &scenarios {
+            preallocated.iter().for_each(|vus| derived[name]["preAllocatedVUs"] = json!(vus));
         }
     }
-    let scenarios = scenarios(&options)?;
-    for scenario in &scenarios {
-        if !inspected.functions.contains(&scenario.function) {
-            let start = match scenario.function.as_str() {
-                "default" => "export default function ()".to_owned(),
-                name => format!("export function {name}()"),
-            };
-            return Err(format!(
-                "scenario {}: the script exports no function `{}`; write `{start} {{ … }}`",
-                scenario.name, scenario.function
-            )
-            .into());
-        }
-    }
-    if !options.contains_key("scenarios") {
-        options.insert("scenarios".to_owned(), json!({ "default": load::shortcut(&options)? }));
-    }
+    options.insert("scenarios".to_owned(), Value::Object(derived));
 
     // Files travel as blobs of their own.
     let mut blobs = BTreeMap::new();
@@ -261,14 +145,14 @@ pub fn compile(
     let code = serde_json::to_vec(&made).map_err(|error| error.to_string())?;
     let script = hyperscale_plan::Script { bundle: add(code), files: files.into_iter().collect() };
 
-    let name = path.file_stem().map_or("script".into(), |name| name.to_string_lossy());
-    let (mut plan, mut secrets) = base_plan(&name, &options, &given.sets)?;
+    let (mut plan, mut secrets) = base_plan(&name, &options, sets)?;
     plan.scripts = vec![script];
     let all = Value::Object(options.clone());
-    if !given.no_thresholds {
+    let no_thresholds = settings.is_on("noThresholds");
+    if !no_thresholds {
         plan.thresholds = thresholds(&all, &inspected.metrics)?;
     }
-    plan.metrics = watched(&all, &inspected.metrics, given.no_thresholds)?;
+    plan.metrics = watched(&all, &inspected.metrics, no_thresholds)?;
     if plan.metrics.len() > METRICS_MAX {
         plan.metrics.truncate(METRICS_MAX);
         warnings
@@ -282,6 +166,9 @@ pub fn compile(
     };
     add_workflows(&mut plan, &scenarios, parts, &options)?;
     connection_settings(&mut plan, &options, &mut warnings)?;
+    for address in settings.list("localIPs") {
+        plan.net.source_ips.push(address.parse().map_err(|error| format!("{address}: {error}"))?);
+    }
 
     if let Some(Value::Array(certificates)) = client_certificates
         && let Some(first) = certificates.first()
@@ -305,11 +192,9 @@ pub fn compile(
         plan.net.tls.key_secret = Some(CLIENT_KEY.to_owned());
         secrets.0.insert(CLIENT_KEY.to_owned(), text("key").unwrap_or_default());
     }
-    secrets.0.extend(given.secrets);
+    secrets.0.extend(secrets::of_sources(&settings.list("secretSource"))?);
     for (name, value) in &variables {
-        let lower = name.to_ascii_lowercase();
-        let has_proxy_password = lower.contains("proxy") && value.contains('@');
-        if has_proxy_password || SECRET_WORDS.iter().any(|word| lower.contains(word)) {
+        if secrets::is_secret(name, value) {
             secrets.0.insert(name.clone(), value.clone());
         } else {
             plan.env.insert(name.clone(), value.clone());
@@ -327,8 +212,10 @@ pub fn compile(
         outputs: Vec::new(),
         detected: BTreeMap::new(),
     };
+    notices.extend(warnings.into_iter().map(Notice::Warning));
     let script = Script {
-        warnings,
+        notices,
+        settings,
         setup_data: None,
         bundle: Rc::new(made),
         variables,
@@ -339,11 +226,40 @@ pub fn compile(
     Ok((compiled, script))
 }
 
-/// Whether compiled code has a variable `options` that describes a load.
-fn declares_options(code: &str) -> bool {
-    code.split(" options = {").skip(1).filter_map(|rest| rest.split("};").next()).any(|options| {
-        ["vus:", "stages:", "scenarios:", "thresholds:"].iter().any(|key| options.contains(key))
-    })
+/// Warnings about keys within options that nothing reads.
+fn unread_keys(options: &Map<String, Value>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut check = |place: &str, object: &Value, known: &[&str]| {
+        let keys = object.as_object().into_iter().flat_map(Map::keys);
+        let unknown = keys.filter(|key| !known.contains(&key.as_str()));
+        warnings.extend(unknown.map(|key| format!("`{place}`: `{key}` has no effect here")));
+    };
+    let option = |name: &str| options.get(name).unwrap_or(&Value::Null);
+    let own = ["run", "defaults", "labels", "memory", "stretch"];
+    check("ext.hyperscale", &option("ext")["hyperscale"], &own);
+    check("tlsVersion", option("tlsVersion"), &["min", "max"]);
+    for (name, scenario) in option("scenarios").as_object().into_iter().flatten() {
+        check(&format!("scenarios.{name}.options"), &scenario["options"], &[]);
+    }
+    for (name, conditions) in option("thresholds").as_object().into_iter().flatten() {
+        for condition in conditions.as_array().into_iter().flatten() {
+            let known = ["threshold", "abortOnFail", "delayAbortEval"];
+            check(&format!("thresholds.{name}"), condition, &known);
+        }
+    }
+    warnings
+}
+
+/// What is different in a segment of a test.
+fn segment_warnings(bundle: &Bundle, scenarios: &[Scenario]) -> Vec<String> {
+    let is_read = |name: &&str| bundle.modules.values().any(|module| module.code.contains(name));
+    let repeated = ["idInTest", "iterationInTest"].into_iter().filter(is_read).map(|name| {
+        format!(
+            "`{name}` counts within this execution segment, so other segments repeat its values"
+        )
+    });
+    let idle = scenarios.is_empty().then(|| "this execution segment has no load".to_owned());
+    repeated.chain(idle).collect()
 }
 
 /// Compiles a script whose functions are steps of a test file.
@@ -360,8 +276,9 @@ pub fn code(
     let value = |name: &String| Some((name.clone(), environment(name)?));
     let variables: BTreeMap<String, String> = bundled.variables.iter().filter_map(value).collect();
     let mut made = bundled.bundle;
-    let inspected = inspect(&Rc::new(made.clone()), bundled.folders, &variables)
-        .map_err(|error| error.to_string())?;
+    let disk = Disk { folders: bundled.folders, root: None };
+    let inspected =
+        inspect(&Rc::new(made.clone()), disk, &variables).map_err(|error| error.to_string())?;
     for (name, bytes) in &inspected.files {
         made.files.insert(name.clone(), BlobHash(Sha256::digest(bytes).into()).to_string());
     }
@@ -371,13 +288,6 @@ pub fn code(
         files: inspected.files.into_values().collect(),
         functions: inspected.functions,
     })
-}
-
-/// Whoever says what the load is means it instead of all that was said before.
-fn override_load(options: &mut Map<String, Value>, higher: &Map<String, Value>) {
-    if SHORTCUTS.iter().any(|key| higher.contains_key(*key)) {
-        SHORTCUTS.iter().for_each(|key| drop(options.remove(*key)));
-    }
 }
 
 /// What a test file would say about everything that k6 does not know, such as datacenters.
@@ -479,11 +389,19 @@ fn add_workflows(
         }
         plan.workflows.push(made);
     }
+    if scenarios.is_empty() {
+        // A segment without load still has its setup(), teardown(), thresholds and summary.
+        let load = Load::Once { max_duration: TIMEOUT_SLACK };
+        let mut idle = workflow(plan, "idle", load, "", ScriptPart::Iteration, None);
+        idle.steps.clear();
+        idle.after.workflows.extend(parts.setup.then_some(WorkflowIndex(0)));
+        plan.workflows.push(idle);
+    }
     if parts.teardown {
         let load = Load::Once { max_duration: limit("teardownTimeout")? + TIMEOUT_SLACK };
         let mut teardown =
             workflow(plan, &free("teardown"), load, "teardown", ScriptPart::Teardown, argument);
-        let last = u16::try_from(scenarios.len()).map_err(|_many| "too many scenarios")? + first;
+        let last = u16::try_from(plan.workflows.len()).map_err(|_many| "too many scenarios")?;
         teardown.after =
             After { workflows: (first..last).map(WorkflowIndex).collect(), any_end: true };
         if let Some(Action::Script(step)) = teardown.steps.first_mut().map(|step| &mut step.action)
@@ -576,6 +494,7 @@ fn connection_settings(
     http.compression = false;
     http.cookies = if is_set("noCookiesReset") { Cookies::PerVu } else { Cookies::PerIteration };
     net.tls.insecure |= is_set("insecureSkipTLSVerify");
+    net.renews_connections = is_set("noVUConnectionReuse");
     if is_set("noConnectionReuse") {
         http.max_requests = Some(1);
     }

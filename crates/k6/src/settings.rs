@@ -1,176 +1,353 @@
-//! What k6 reads from variables and from the text of its flags.
+//! What a command was told by flags, variables and a configuration file.
+//!
+//! A flag takes precedence over a variable, that over the script, and that over the file. Whatever is not
+//! applied becomes a [`Notice`].
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::path::Path;
 
-/// Environment variables of k6 for options, and how their values are read.
-const VARIABLES: &[(&str, &str, Read)] = &[
-    ("K6_VUS", "vus", Read::Json),
-    ("K6_DURATION", "duration", Read::Text),
-    ("K6_ITERATIONS", "iterations", Read::Json),
-    ("K6_STAGES", "stages", Read::Stages),
-    ("K6_NO_SETUP", "noSetup", Read::Json),
-    ("K6_NO_TEARDOWN", "noTeardown", Read::Json),
-    ("K6_SETUP_TIMEOUT", "setupTimeout", Read::Text),
-    ("K6_TEARDOWN_TIMEOUT", "teardownTimeout", Read::Text),
-    ("K6_MAX_REDIRECTS", "maxRedirects", Read::Json),
-    ("K6_RPS", "rps", Read::Json),
-    ("K6_BLACKLIST_IPS", "blacklistIPs", Read::List),
-    ("K6_BLOCK_HOSTNAMES", "blockHostnames", Read::List),
-    ("K6_DNS", "dns", Read::Dns),
-    ("K6_SYSTEM_TAGS", "systemTags", Read::List),
-    ("K6_MIN_ITERATION_DURATION", "minIterationDuration", Read::Text),
-    ("K6_NO_VU_CONNECTION_REUSE", "noVUConnectionReuse", Read::Json),
-    ("K6_BATCH", "batch", Read::Json),
-    ("K6_BATCH_PER_HOST", "batchPerHost", Read::Json),
-    ("K6_USER_AGENT", "userAgent", Read::Text),
-    ("K6_INSECURE_SKIP_TLS_VERIFY", "insecureSkipTLSVerify", Read::Json),
-    ("K6_NO_CONNECTION_REUSE", "noConnectionReuse", Read::Json),
-    ("K6_NO_COOKIES_RESET", "noCookiesReset", Read::Json),
-    ("K6_DISCARD_RESPONSE_BODIES", "discardResponseBodies", Read::Json),
-    ("K6_THROW", "throw", Read::Json),
-    ("K6_SUMMARY_TREND_STATS", "summaryTrendStats", Read::List),
-    ("K6_SUMMARY_TIME_UNIT", "summaryTimeUnit", Read::Text),
-];
+use serde_json::{Map, Value};
 
-/// Variables of k6 that mean nothing here, with what to do instead.
-pub const IGNORED_VARIABLES: &[(&str, &str)] = &[
-    ("K6_OUT", "use --out"),
-    ("K6_WEB_DASHBOARD", "use --open"),
-    ("K6_WEB_DASHBOARD_EXPORT", "use --out html=PATH"),
-    ("K6_HTTP_DEBUG", "use --debug"),
-    ("K6_LOG_OUTPUT", "add `2> PATH`"),
-    ("K6_LOCAL_IPS", "requests leave from the addresses that the system chooses"),
-    ("K6_EXECUTION_SEGMENT", "the load is divided automatically"),
-    ("K6_EXECUTION_SEGMENT_SEQUENCE", "the load is divided automatically"),
-    ("K6_HOSTS", "use the option `hosts`"),
-    ("K6_TAGS", "use --tag"),
-    ("K6_THRESHOLDS", "use the option `thresholds`"),
-    ("K6_TLSAUTH", "use the option `tlsAuth`"),
-    ("K6_TLS_CIPHER_SUITES", "use the option `tlsVersion`"),
-    ("K6_PAUSED", "use `hyperscale jobs pause`"),
-    ("K6_LINGER", "results are kept in `hyperscale history`"),
-    ("K6_INCLUDE_SYSTEM_ENV_VARS", "use --include-system-env-vars"),
-    ("K6_TRACES_OUTPUT", "use --out"),
-];
+use crate::form::Form;
+use crate::load::{SHORTCUTS, recase};
+use crate::table::{Effect, SETTINGS, Scope, Setting};
 
-#[derive(Debug, Clone, Copy)]
-enum Read {
-    Text,
-    /// A number, `true` or `false`.
-    Json,
-    List,
-    Stages,
-    /// `ttl=5m,select=first`.
-    Dns,
+/// Values by the keys of their settings.
+pub type Values = Map<String, Value>;
+
+/// The command line that a script is run from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Dialect {
+    /// `hyperscale run` and `hyperscale submit`.
+    #[default]
+    Own,
+    /// `hyperscale k6`.
+    K6,
 }
 
-impl Read {
-    fn value(self, text: &str) -> Result<Value, String> {
-        match self {
-            Self::Text => Ok(json!(text)),
-            Self::Json => serde_json::from_str(text.trim())
-                .map_err(|_other| format!("invalid value `{text}`")),
-            Self::List => Ok(text.split(',').map(|part| json!(part.trim())).collect()),
-            Self::Stages => stages(text),
-            Self::Dns => {
-                let settings = text.split(',').map(|setting| {
-                    let (name, value) = setting.split_once('=')?;
-                    Some((name.trim().to_owned(), json!(value.trim())))
-                });
-                let settings: Option<Map<String, Value>> = settings.collect();
-                settings.map(Value::Object).ok_or_else(|| {
-                    format!("invalid value `{text}`; write ttl=5m,select=random,policy=any")
-                })
-            }
+/// Something that was given and is not applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Notice {
+    /// The test is the same without it.
+    Warning(String),
+    /// The test is another one without it: `hyperscale k6` does not run it.
+    Refusal(String),
+}
+
+/// Why settings cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    /// A flag, or a variable that is not an option.
+    #[error("{0}")]
+    Usage(String),
+    /// An option, or the configuration file.
+    #[error("{0}")]
+    Options(String),
+}
+
+/// What a command was told.
+#[derive(Debug, Clone, Default)]
+pub struct Settings {
+    /// The command line.
+    pub dialect: Dialect,
+    flags: Values,
+    variables: Values,
+    file: Values,
+    /// The variables of `-e`.
+    pub(crate) env: BTreeMap<String, String>,
+    /// The environment, if the script may see it.
+    pub(crate) system: BTreeMap<String, String>,
+    /// What is not applied of variables, by their names. A script may read them itself.
+    unapplied: Vec<(String, Notice)>,
+    notices: Vec<Notice>,
+}
+
+impl Settings {
+    /// Reads the variables beside the flags. `shares_environment` is the default of `--include-system-env-vars`.
+    ///
+    /// # Errors
+    ///
+    /// If a value does not fit its setting.
+    pub fn new(
+        dialect: Dialect,
+        flags: Values,
+        environment: BTreeMap<String, String>,
+        shares_environment: bool,
+    ) -> Result<Self, SettingsError> {
+        let mut settings = Self { dialect, flags, ..Self::default() };
+        for (key, value) in &settings.flags {
+            let Some(setting) = Setting::of_key(key) else { continue };
+            let subject = format!("--{}", setting.flag);
+            settings.notices.extend(notice(dialect, setting, &subject, value));
         }
+        let env = settings.list("env").into_iter().map(|pair| variable_of(dialect, pair));
+        settings.env = env.collect::<Result<_, _>>()?;
+        let mut all = environment.clone();
+        // As in k6, where `-e` changes the environment that `run` reads its options from.
+        all.extend(settings.env.clone().into_iter().filter(|_| shares_environment));
+        for (name, text) in all.iter().filter(|(name, _)| name.starts_with("K6_")) {
+            settings.read_variable(name, text)?;
+        }
+        let is_shared = settings.get("includeSystemEnvVars").and_then(Value::as_bool);
+        if is_shared.unwrap_or(shares_environment) {
+            settings.system = environment;
+        }
+        Ok(settings)
     }
-}
 
-/// `10s:20,1m:0` as k6's stages.
-///
-/// # Errors
-///
-/// If a stage is not `DURATION:VUS`.
-pub fn stages(text: &str) -> Result<Value, String> {
-    let stage = |stage: &str| {
-        let (duration, target) = stage.trim().split_once(':')?;
-        Some(json!({ "duration": duration, "target": target.trim().parse::<u64>().ok()? }))
-    };
-    let all: Option<Vec<Value>> = text.split(',').map(stage).collect();
-    all.map(Value::Array).ok_or_else(|| format!("invalid stages `{text}`; write 10s:20,1m:0"))
-}
-
-/// The secrets of `mock=NAME=VALUE,…` and `file=PATH`, whose lines are `NAME=VALUE`. Those of a source with
-/// `name=SOURCE` are called `SOURCE/NAME`.
-///
-/// # Errors
-///
-/// If a source has another form, or its file cannot be read.
-pub fn secrets(sources: &[String]) -> Result<Vec<(String, String)>, String> {
-    let mut all = Vec::new();
-    for source in sources {
-        let invalid = || format!("--secret-source `{source}`: write mock=NAME=VALUE or file=PATH");
-        let (kind, given) = source.split_once('=').ok_or_else(invalid)?;
-        let is_setting = |part: &&str| *part == "default" || part.starts_with("name=");
-        let (settings, parts): (Vec<&str>, Vec<&str>) = given.split(',').partition(is_setting);
-        let source_name = settings.iter().find_map(|setting| setting.strip_prefix("name="));
-        let is_default =
-            source_name.is_none() || sources.len() == 1 || settings.contains(&"default");
-        let text = match kind {
-            "mock" => parts.join("\n"),
-            "file" => {
-                let path = parts.join(",");
-                let path = path.strip_prefix("filename=").unwrap_or(&path);
-                hyperscale_text::read(path).map_err(|error| format!("{path}: {error}"))?
+    fn read_variable(&mut self, name: &str, text: &str) -> Result<(), SettingsError> {
+        let subject = format!("the variable {name}");
+        let warning = |why: &str| Some(Notice::Warning(format!("{subject} has no effect{why}")));
+        let notice = match Setting::of_variable(name) {
+            _ if text.is_empty() => None,
+            None => warning(": k6 1.2.3 does not know it"),
+            Some(Setting { form: Form::Structure, effect: Effect::Applied(_), key, .. }) => {
+                warning(&format!(" here; use the option `{key}`"))
             }
-            _ => return Err(invalid()),
+            Some(setting) => match (value_of(setting, text), setting.scope, self.dialect) {
+                (Ok(value), ..) => {
+                    let notice = notice(self.dialect, setting, &subject, &value);
+                    if notice.is_none() || setting.scope == Scope::Script {
+                        self.variables.insert(setting.key.to_owned(), value);
+                    }
+                    notice
+                }
+                (Err(why), Scope::Script, _) => {
+                    return Err(SettingsError::Options(format!("{name}: {why}")));
+                }
+                (Err(why), _, Dialect::K6) => {
+                    return Err(SettingsError::Usage(format!("{name}: {why}")));
+                }
+                (Err(why), _, Dialect::Own) => warning(&format!(": {why}")),
+            },
         };
-        for line in text.lines().filter(|line| !line.trim().is_empty()) {
-            let (name, value) = line.split_once('=').ok_or_else(invalid)?;
-            let (name, value) = (name.trim(), value.trim().trim_matches('"'));
-            all.extend(is_default.then(|| (name.to_owned(), value.to_owned())));
-            all.extend(source_name.map(|source| (format!("{source}/{name}"), value.to_owned())));
-        }
+        self.unapplied.extend(notice.map(|notice| (name.to_owned(), notice)));
+        Ok(())
     }
-    Ok(all)
+
+    /// Reads the configuration file that is named, or else the usual one if it exists.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read, or is not a JSON object.
+    pub fn read_file(&mut self, usual: Option<&Path>) -> Result<(), SettingsError> {
+        let path = self.text("config").map(Path::new).or(usual.filter(|path| path.exists()));
+        let Some(path) = path else { return Ok(()) };
+        let invalid = |why: String| SettingsError::Options(format!("{}: {why}", path.display()));
+        let text = hyperscale_text::read(path).map_err(|error| invalid(error.to_string()))?;
+        let given = serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+        let (owner, scopes) = (path.display().to_string(), [Scope::Script, Scope::Run]);
+        let mut notices = Vec::new();
+        self.file = self.known(given, &owner, &scopes, &mut notices);
+        self.notices.append(&mut notices);
+        Ok(())
+    }
+
+    /// The options among what a script or a file gives, in their documented case and without `null`.
+    pub(crate) fn known(
+        &self,
+        mut given: Values,
+        owner: &str,
+        scopes: &[Scope],
+        notices: &mut Vec<Notice>,
+    ) -> Values {
+        let is_here = |it: &&Setting| scopes.contains(&it.scope) || it.scope == Scope::Later;
+        let keys: Vec<&str> = SETTINGS.iter().filter(is_here).map(|it| it.key).collect();
+        given.retain(|_, value| !value.is_null());
+        for name in recase(&mut given, &keys) {
+            given.shift_remove(&name);
+            notices.push(Notice::Warning(format!("{owner} has an unknown option `{name}`")));
+        }
+        if let Some(Value::Object(dns)) = given.get_mut("dns") {
+            dns.retain(|_, value| !value.is_null());
+        }
+        given.retain(|key, dns| key != "dns" || dns.as_object().is_none_or(|it| !it.is_empty()));
+        for (key, value) in &mut given {
+            let Some(setting) = Setting::of_key(key) else { continue };
+            // What comes from `__ENV` is text.
+            if let (Form::Count, Some(Ok(number))) =
+                (setting.form, value.as_str().map(|text| Form::Count.of_variable(text)))
+            {
+                *value = number;
+            }
+            notices.extend(notice(self.dialect, setting, &format!("the option `{key}`"), value));
+        }
+        given
+    }
+
+    /// The value of a setting that scripts do not have.
+    fn get(&self, key: &str) -> Option<&Value> {
+        debug_assert!(Setting::of_key(key).is_some(), "{key} is not in the table");
+        [&self.flags, &self.variables, &self.file].into_iter().find_map(|layer| layer.get(key))
+    }
+
+    /// Whether a switch is on.
+    #[must_use]
+    pub fn is_on(&self, key: &str) -> bool {
+        self.get(key) == Some(&Value::Bool(true))
+    }
+
+    /// The text of a setting, unless it is empty.
+    #[must_use]
+    pub fn text(&self, key: &str) -> Option<&str> {
+        self.get(key)?.as_str().filter(|text| !text.is_empty())
+    }
+
+    /// The items of a list.
+    #[must_use]
+    pub fn list(&self, key: &str) -> Vec<&str> {
+        let items = self.get(key).and_then(Value::as_array).into_iter().flatten();
+        items.filter_map(Value::as_str).collect()
+    }
+
+    /// What is not applied, except for variables that the script reads itself.
+    pub(crate) fn notices(&self, is_read: impl Fn(&str) -> bool) -> Vec<Notice> {
+        let is_own = |name: &str| Setting::of_variable(name).is_none() && is_read(name);
+        let of_variables = self.unapplied.iter().filter(|(name, _)| !is_own(name));
+        self.notices.iter().chain(of_variables.map(|(_, notice)| notice)).cloned().collect()
+    }
+
+    /// The options of a test, from those of its script.
+    pub(crate) fn options(&self, of_script: &Values, notices: &mut Vec<Notice>) -> Values {
+        let layers = [
+            ("the configuration file", &self.file),
+            ("the script", of_script),
+            ("variables", &self.variables),
+            ("flags", &self.flags),
+        ];
+        let mut options = Values::new();
+        for (name, layer) in layers {
+            // A layer that says what the load is replaces all that the lower ones say about it.
+            if SHORTCUTS.iter().any(|key| layer.contains_key(*key)) {
+                if options.contains_key("scenarios") {
+                    let text = format!("the load from {name} replaces all `scenarios`");
+                    notices.push(Notice::Warning(text));
+                }
+                options.retain(|key, _| !SHORTCUTS.contains(&key.as_str()));
+            }
+            let is_option = |key| Setting::of_key(key).is_some_and(|it| it.scope == Scope::Script);
+            for (key, value) in layer.iter().filter(|(key, _)| is_option(key.as_str())) {
+                match (options.get_mut(key), value) {
+                    (Some(Value::Object(lower)), Value::Object(higher)) if key == "dns" => {
+                        lower.extend(higher.clone());
+                    }
+                    _ => drop(options.insert(key.clone(), value.clone())),
+                }
+            }
+        }
+        let has = |key: &str| options.contains_key(key);
+        let is_given = self.flags.contains_key("vus") || self.variables.contains_key("vus");
+        if is_given && has("scenarios") {
+            notices
+                .push(Notice::Warning("--vus has no effect on `scenarios`, as in k6".to_owned()));
+        } else if options.get("vus").is_some_and(|vus| vus != 1)
+            && !SHORTCUTS.iter().any(|it| has(it))
+        {
+            let text = "`vus` has no effect without `duration`, `iterations` or `stages`, as in k6";
+            notices.push(Notice::Warning(text.to_owned()));
+        }
+        options
+    }
 }
 
-/// `ttl=5m,select=first` as the option `dns`.
-///
-/// # Errors
-///
-/// If a setting has no value.
-pub fn dns(text: &str) -> Result<Value, String> {
-    Read::Dns.value(text)
+/// The value of a variable. Those of options are checked together with the other options.
+fn value_of(setting: &Setting, text: &str) -> Result<Value, String> {
+    match setting.key {
+        // By convention, any value turns colors off.
+        "noColor" => Ok(Value::Bool(true)),
+        // A source has commas of its own.
+        "secretSource" => setting.form.of_flag(&[text]),
+        key if key == "out" || setting.scope == Scope::Script => setting.form.of_variable(text),
+        _ => setting.form.of_flag(&[text]),
+    }
 }
 
-/// The options that k6's variables stand for.
-///
-/// # Errors
-///
-/// If the value of a variable does not fit its option.
-pub fn options_of_variables(
-    value_of: &dyn Fn(&str) -> Option<String>,
-) -> Result<Map<String, Value>, String> {
-    let mut options = Map::new();
-    for (variable, option, read) in VARIABLES {
-        if let Some(text) = value_of(variable) {
-            let value = read.value(&text).map_err(|why| format!("{variable}: {why}"))?;
-            options.insert((*option).to_owned(), value);
-        }
+/// The name and the value of `-e`.
+fn variable_of(dialect: Dialect, pair: &str) -> Result<(String, String), SettingsError> {
+    let invalid = |why: &str| Err(SettingsError::Usage(format!("--env `{pair}` {why}")));
+    let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+    let is_name = name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    match dialect {
+        Dialect::Own if !pair.contains('=') => invalid("has no value; write NAME=VALUE"),
+        Dialect::K6 if !is_name => invalid("needs a name of letters, digits and `_`"),
+        Dialect::Own | Dialect::K6 => Ok((name.to_owned(), value.to_owned())),
     }
-    Ok(options)
+}
+
+/// What has to be said about a value, unless it is applied.
+fn notice(dialect: Dialect, setting: &Setting, subject: &str, value: &Value) -> Option<Notice> {
+    if let Err(why) = setting.form.check(value) {
+        return Some(Notice::Refusal(format!("{subject} is invalid: {why}")));
+    }
+    // These ask for what happens anyway.
+    let is_off = value == false || ["", "none", "extended"].iter().any(|word| value == word);
+    let text = |why: &str| format!("{subject} has no effect here; {why}");
+    match (setting.effect, dialect) {
+        _ if setting.key == "summaryMode" && value == "legacy" => {
+            Some(Notice::Warning(format!("{subject}: `legacy` shows the compact summary here")))
+        }
+        _ if is_off => None,
+        (Effect::Applied(_), _) | (Effect::AppliedInK6(_), Dialect::K6) => None,
+        (Effect::AppliedInK6(_), Dialect::Own) => {
+            Some(Notice::Warning(text("it applies to `hyperscale k6 run`")))
+        }
+        (Effect::Ignored(why), _) => Some(Notice::Warning(text(why))),
+        (Effect::Refused(why), _) => Some(Notice::Refusal(text(why))),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
+    fn values(json: Value) -> Values {
+        json.as_object().unwrap().clone()
+    }
+
+    fn settings(flags: Value, environment: &[(&str, &str)]) -> Settings {
+        let environment = environment.iter().map(|&(name, value)| (name.into(), value.into()));
+        Settings::new(Dialect::Own, values(flags), environment.collect(), true).unwrap()
+    }
+
     #[test]
-    fn stages_are_read_as_k6_writes_them() {
-        let expected =
-            json!([{ "duration": "10s", "target": 20 }, { "duration": "1m", "target": 0 }]);
-        assert_eq!(stages("10s:20, 1m:0").unwrap(), expected);
-        assert!(stages("10s").unwrap_err().contains("10s:20"));
+    fn a_duration_flag_replaces_the_variable_for_iterations() {
+        let flags = json!({ "duration": "2s", "env": ["K6_VUS=3"] });
+
+        let options = settings(flags, &[("K6_ITERATIONS", "4")]).options(&Map::new(), &mut vec![]);
+
+        assert_eq!(options, values(json!({ "vus": 3, "duration": "2s" })));
+    }
+
+    #[test]
+    fn variables_are_options_and_dns_is_merged_by_key() {
+        let environment = [
+            ("K6_BLACKLIST_IPS", "10.0.0.0/8,192.168.0.1/32"),
+            ("K6_DNS", "ttl=0"),
+            ("K6_THROW", "1"),
+        ];
+        let of_script = values(json!({ "dns": { "ttl": "1m", "select": "first" } }));
+
+        let options = settings(json!({}), &environment).options(&of_script, &mut vec![]);
+
+        let expected = json!({
+            "blacklistIPs": ["10.0.0.0/8", "192.168.0.1/32"], "throw": true,
+            "dns": { "ttl": "0", "select": "first" },
+        });
+        assert_eq!(options, values(expected));
+    }
+
+    #[test]
+    fn a_variable_is_applied_or_reported_unless_the_script_reads_it() {
+        let names =
+            ["K6_OUT", "K6_HOSTS", "K6_FEATURES", "K6_CLOUD_TOKEN", "K6_NO_SUMMARY", "K6_X"];
+        for name in names {
+            let notices = settings(json!({}), &[(name, "x")]).notices(|_| false);
+            assert!(matches!(&notices[..], [Notice::Warning(it)] if it.contains(name)), "{name}");
+        }
+        let quiet = [("K6_X", "x"), ("K6_LINGER", "false"), ("K6_CSV_SAVE_INTERVAL", "1s")];
+        assert_eq!(settings(json!({}), &quiet).notices(|name| name == "K6_X"), []);
     }
 }

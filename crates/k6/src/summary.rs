@@ -263,6 +263,7 @@ pub fn export(result: &JobResult, script: &Script) -> Result<String, String> {
             let rate = flat.remove("rate");
             flat.extend(rate.map(|rate| ("value".to_owned(), rate)));
         }
+        flat.values_mut().for_each(without_fraction);
         let judged = metric["thresholds"].as_object().into_iter().flatten();
         let judged: Map<String, Value> =
             judged.map(|(text, ok)| (text.clone(), json!(ok["ok"] == json!(false)))).collect();
@@ -274,6 +275,14 @@ pub fn export(result: &JobResult, script: &Script) -> Result<String, String> {
     let metrics: Map<String, Value> = metrics.collect();
     let exported = json!({ "root_group": by_name(data["root_group"].take()), "metrics": metrics });
     serde_json::to_string_pretty(&exported).map_err(|error| error.to_string())
+}
+
+/// Writes `5.0` as `5`: programs read counts into integers, and compare them as text.
+fn without_fraction(value: &mut Value) {
+    let whole = value.as_f64().and_then(|number| number.to_string().parse::<i64>().ok());
+    if let Some(whole) = whole {
+        *value = json!(whole);
+    }
 }
 
 /// Groups and checks as objects by name.
@@ -355,21 +364,13 @@ mod tests {
     use hyperscale_report::{Charts, Limited, SeriesPoint, Summary, SummaryInput, ThresholdView};
 
     use super::*;
-    use crate::{ScriptOptions, compile};
+    use crate::{Loaded, Settings, compile};
 
     /// What comes of a script that sends one request within a group.
     fn ended(code: &str) -> (JobResult, Script) {
-        let given = ScriptOptions {
-            defaults: Map::new(),
-            options: Map::new(),
-            no_thresholds: false,
-            variables: Vec::new(),
-            secrets: Vec::new(),
-            environment: &|_| None,
-            sets: Vec::new(),
-            fetch: &|_| Err("no network here".to_owned()),
-        };
-        let (compiled, script) = compile(Path::new("x.js"), Some(code), given).unwrap();
+        let fetch = |_: &str| Err("no network here".to_owned());
+        let loaded = Loaded::new(Path::new("x.js"), Some(code.into()), Settings::default(), &fetch);
+        let (compiled, script) = compile(loaded.unwrap(), &[]).unwrap();
         let plan = compiled.plan;
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
         let rows = [

@@ -20,10 +20,10 @@ impl From<Compiled> for Test {
     }
 }
 
-/// Whether an argument names a script.
+/// Whether an argument names a script, or an archive with one.
 pub fn is_script(source: &str) -> bool {
     let kind = Path::new(source).extension().and_then(|extension| extension.to_str());
-    matches!(kind, Some("js" | "ts" | "mjs" | "cjs" | "mts"))
+    matches!(kind, Some("js" | "ts" | "mjs" | "cjs" | "mts" | "tar"))
 }
 
 /// Why a test file cannot run.

@@ -24,6 +24,9 @@ pub struct NetSettings {
     /// `*.name`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resolve: BTreeMap<String, Vec<Address>>,
+    /// Close the connections of a VU's requests after each iteration.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub renews_connections: bool,
     /// What requests must not reach.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocked: Vec<TargetRule>,
@@ -44,6 +47,7 @@ impl Default for NetSettings {
             first_byte_timeout: None,
             source_ips: Vec::new(),
             resolve: BTreeMap::new(),
+            renews_connections: false,
             blocked: Vec::new(),
             dns: Dns::default(),
             proxy: None,

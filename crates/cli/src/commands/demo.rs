@@ -7,7 +7,6 @@ use hyperscale_testfile::{CompileOptions, Compiled, compile};
 use crate::baseline::Baseline;
 use crate::console::{print, say};
 use crate::exit::{Exit, Failure};
-use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
 use crate::flags::values;
 use crate::runner::Place;
@@ -51,9 +50,15 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     say(&format!("target at {url}"));
 
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
-    let exit =
-        runner::run(Place::Here, baseline, test, &LoadArgs::default(), &args.outputs, &outs, false)
-            .await?;
+    let exit = runner::run(
+        Place::Here { cores: None },
+        baseline,
+        test,
+        (&args.outputs).into(),
+        &outs,
+        false,
+    )
+    .await?;
 
     say(&format!("the target counted {} requests", counts.stats().requests));
     say("to start a test of your own from this one: hyperscale demo --print > shop.yaml");

@@ -2,12 +2,10 @@
 
 mod debug;
 
-use hyperscale_launch::Keys;
-use hyperscale_launch::kubernetes::Kubernetes;
 use hyperscale_testfile::Compiled;
 
 use crate::baseline::Baseline;
-use crate::console::{print_json, say};
+use crate::console::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::engine::EngineArgs;
 use crate::flags::load::LoadArgs;
@@ -34,7 +32,7 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) load: LoadArgs,
     /// Run each workflow once and show every request, response, check and variable
-    #[arg(long, alias = "http-debug")]
+    #[arg(long, alias = "http-debug", conflicts_with = "on")]
     pub(crate) debug: bool,
     /// With --debug, show only this step
     #[arg(long, value_name = "NAME", requires = "debug")]
@@ -54,36 +52,31 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
     let mut test = source::of(&args.source, &args.load)?;
     let outs = output::parse_with(&args.outputs.outs, &test.compiled.outputs, &args.source)?;
+    if test.script.is_some() && args.outputs.outs.iter().any(|out| out.starts_with("json=")) {
+        say(
+            "hint: --out json= writes a summary; for each sample, as in k6, use --out k6-json=PATH",
+        );
+    }
     if args.debug {
         if !args.outputs.outs.is_empty() || args.outputs.compares() {
             let message = "--debug has no results: leave out --out and --baseline";
             return Err(Failure::new(Exit::Invalid, message));
         }
+        if test.script.is_some() {
+            say(
+                "hint: this runs each scenario once, without thresholds; `hyperscale k6 run --http-debug` runs the whole test",
+            );
+        }
         return debug::debug(test.compiled, args.step.as_deref(), &args.outputs).await;
     }
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
-    let place = match args.engine.on {
-        None => Place::Here,
-        Some(_) => {
-            let (settings, wanted) = args.engine.settings(&mut test.compiled)?;
-            if args.load.cores.is_some() {
-                say(
-                    "warning: --cores has no effect with --on; --worker-cpu sets the cores of each worker",
-                );
-            }
-            if args.engine.dry_run {
-                let engine =
-                    Kubernetes::new(&settings, &Keys::new(&wanted.datacenters)?, None).await?;
-                return print_json(&engine.objects()).map(|()| Exit::Passed);
-            }
-            Place::Kubernetes { settings: settings.into(), wanted, is_forced: args.force }
-        }
-    };
+    let place = Place::of(&args.engine, args.load.cores, args.force, &mut test.compiled).await?;
+    let Some(place) = place else { return Ok(Exit::Passed) };
     output::clear(&without_baseline(&outs, &args.outputs, &test.compiled)?)?;
-    if !args.force && matches!(place, Place::Here) {
+    if !args.force && matches!(place, Place::Here { .. }) {
         reach::check(&test.compiled.plan, &test.compiled.secrets, Checker::Client).await?;
     }
-    runner::run(place, baseline, test, &args.load, &args.outputs, &outs, args.open).await
+    runner::run(place, baseline, test, (&args.outputs).into(), &outs, args.open).await
 }
 
 /// The outputs that do not replace the baseline file, which must outlive a run without a result.

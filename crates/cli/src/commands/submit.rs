@@ -9,7 +9,7 @@ use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
-use crate::{gate, output, source, watching};
+use crate::{gate, k6, output, source, watching};
 
 /// Flags of `submit`.
 #[derive(Debug, clap::Args)]
@@ -39,6 +39,7 @@ pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
             "--console-output is for `run`: what a script logs is in the log of its workers";
         return Err(Failure::new(Exit::Invalid, message));
     }
+    script.iter().for_each(k6::warn_of_gate);
     let baseline = Baseline::of(&args.outputs, Some(&compiled.plan))?;
     if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
         let message = "--baseline=FILE and --tolerance need the result of the job; add --watch";
@@ -60,6 +61,6 @@ pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
         return Ok(Exit::Passed);
     }
     say(&job.to_string());
-    let script = script.as_ref().map(|script| (script, &args.load.script));
-    watching::finish(&api, job, HEARD_WITHIN, &args.outputs, outs, baseline, script).await
+    let viewing = (&args.outputs).into();
+    watching::finish(&api, job, HEARD_WITHIN, viewing, outs, baseline, script.as_ref()).await
 }

@@ -15,7 +15,7 @@ pub(crate) async fn watch(args: WatchArgs) -> Result<Exit, Failure> {
         &gate::api(&args.gate),
         job,
         Duration::ZERO,
-        &args.outputs,
+        (&args.outputs).into(),
         outs,
         baseline,
         None,

@@ -20,8 +20,7 @@ const REPOSITORY: Option<&str> = option_env!("HYPERSCALE_IMAGE_REPOSITORY");
 #[derive(Debug, clap::Args)]
 pub(crate) struct EngineArgs {
     /// Run on workers that are started for this test and removed afterwards; needs kubectl
-    #[arg(long, help_heading = HEADING, value_name = "ENGINE", value_parser = ["kubernetes"],
-          conflicts_with = "debug")]
+    #[arg(long, help_heading = HEADING, value_name = "ENGINE", value_parser = ["kubernetes"])]
     pub(crate) on: Option<String>,
     /// Number of workers in each datacenter [default: 1]
     #[arg(long, help_heading = HEADING, value_name = "N", requires = "on",

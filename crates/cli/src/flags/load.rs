@@ -119,6 +119,9 @@ pub(crate) struct ScriptArgs {
     /// JSON file with options, which those of the script replace.
     #[arg(long, hide = true)]
     pub(crate) k6_config: Option<PathBuf>,
+    /// Switches of k6 that were given as `--NAME=false`.
+    #[arg(long, hide = true)]
+    pub(crate) k6_off: Vec<String>,
     #[arg(long, hide = true, num_args = 0..=1, require_equals = true,
           default_missing_value = "true")]
     pub(crate) include_system_env_vars: Option<bool>,

@@ -27,6 +27,7 @@ mod gates;
 mod generated;
 mod generator;
 mod jobs;
+mod k6_cli;
 mod keys;
 mod language;
 mod libraries;

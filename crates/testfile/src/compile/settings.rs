@@ -97,6 +97,7 @@ impl<'n> Compiler<'n> {
             resolve: (net.below("resolve").iter())
                 .map(|(host, _, node)| (host.to_ascii_lowercase(), self.addresses(Some(node))))
                 .collect::<BTreeMap<_, _>>(),
+            renews_connections: false,
             blocked: Vec::new(),
             dns: self.dns(net.below("dns")),
             proxy: net.get("proxy").and_then(|node| self.proxy(node)),

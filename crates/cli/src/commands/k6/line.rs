@@ -1,0 +1,154 @@
+//! The commands and flags of k6, from the table of its settings.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::{Arg, ArgAction, ArgMatches, Args as _, Command, FromArgMatches, value_parser};
+use hyperscale_k6::{Effect, Form, SETTINGS, Scope, Setting, Values};
+
+use super::run::OwnArgs;
+
+/// Commands of k6 that do not exist here, with what to do instead.
+const MISSING: &[(&[&str], &str)] = &[
+    (
+        &["cloud", "login"],
+        "tests run on your own machines, with `run --gate` or `run --on kubernetes`",
+    ),
+    (&["new"], "use `hyperscale new`"),
+    (&["pause", "resume", "scale"], "use the keys of `hyperscale watch`, or the API of a gate"),
+    (&["stats", "status"], "use `hyperscale status` or `hyperscale watch`"),
+    (&["completion"], "use `hyperscale completions`"),
+    (&["deps", "x"], "extensions of k6 do not run here"),
+];
+
+/// The place of `k6` in the help and the completions of `hyperscale`. Its arguments are read by [`root`].
+#[derive(Debug)]
+pub(crate) struct K6Args;
+
+impl clap::Args for K6Args {
+    fn augment_args(command: Command) -> Command {
+        let switch = |name: &'static str, help| switch(Arg::new(name).long(name).help(help));
+        let out = Arg::new("archive-out").long("archive-out").short('O').value_name("PATH");
+        let out = out.help("File to write, or `-` for standard output");
+        let loads = [Scope::Script, Scope::Machine, Scope::Loading];
+        let run = with_file("run", &[&loads[..], &[Scope::Run, Scope::Later]].concat());
+        let run = OwnArgs::augment_args(run)
+            // A variable that is meant for other commands must not send the load elsewhere.
+            .mut_arg("gate", |gate| {
+                gate.env(None).help("Run on the cluster of this gate, such as 10.0.0.5:7780")
+            })
+            .mut_arg("on", |on| on.conflicts_with("gate"))
+            .about("Run a script or an archive");
+        let inspect = with_file("inspect", &[Scope::Loading])
+            .about("Print the options of a script or an archive as JSON")
+            .arg(switch("execution-requirements", "Add scenarios, total duration and maximum VUs"));
+        let archive = with_file("archive", &loads)
+            .about("Pack a script with its options and files")
+            .arg(out.default_value("archive.tar").value_parser(value_parser!(PathBuf)))
+            .arg(switch("exclude-env-vars", "Leave out the variables of __ENV"));
+        let version = Command::new("version")
+            .about("Print the version of k6 whose command line this is")
+            .arg(switch("json", "Print it as JSON"));
+        command
+            .args(args_of(&[Scope::Global]).map(|arg| arg.global(true)))
+            .subcommands([run, inspect, archive, version])
+            .args_override_self(true)
+            .after_help(
+                "Examples:
+  hyperscale k6 run -u 10 -d 30s --out json=samples.json script.js
+  hyperscale k6 run --gate 10.0.0.5:7780 script.js
+  ln -s \"$(command -v hyperscale)\" ~/.local/bin/k6",
+            )
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for K6Args {
+    fn from_arg_matches(_: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self)
+    }
+
+    fn update_from_arg_matches(&mut self, _: &ArgMatches) -> Result<(), clap::Error> {
+        Ok(())
+    }
+}
+
+/// The whole command line, for words that follow its name.
+pub(super) fn root(name: &'static str) -> Command {
+    let version = Arg::new("version").long("version").action(ArgAction::SetTrue);
+    K6Args::augment_args(Command::new("k6").bin_name(name).no_binary_name(true))
+        .about(format!("The command line of k6 {}", hyperscale_k6::K6_VERSION))
+        .arg(version.help("Print the version"))
+        .allow_external_subcommands(true)
+        .external_subcommand_value_parser(value_parser!(OsString))
+}
+
+/// Why a command is not carried out.
+pub(super) fn refusal(command: &str) -> String {
+    match MISSING.iter().find(|(names, _)| names.contains(&command)) {
+        Some((_, instead)) => format!("Hyperscale does not have `k6 {command}`; {instead}"),
+        None => format!("unknown command `{command}`; expected run, inspect, archive or version"),
+    }
+}
+
+fn with_file(name: &'static str, scopes: &[Scope]) -> Command {
+    let file = Arg::new("file").value_name("FILE").required(true);
+    let file = file.help("Script or archive; `-` for standard input");
+    Command::new(name).arg(file.value_parser(value_parser!(PathBuf))).args(args_of(scopes))
+}
+
+/// The same as that of a global flag of `hyperscale` with this name, which it then replaces.
+fn id_of(setting: &Setting) -> String {
+    setting.flag.replace('-', "_")
+}
+
+fn args_of(scopes: &[Scope]) -> impl Iterator<Item = Arg> {
+    let is_here = |setting: &&Setting| !setting.flag.is_empty() && scopes.contains(&setting.scope);
+    SETTINGS.iter().filter(is_here).map(|setting| {
+        let arg = Arg::new(id_of(setting)).long(setting.flag).short(setting.short);
+        let arg = arg.hide(setting.scope == Scope::Later).help(match setting.effect {
+            Effect::Applied(help) | Effect::AppliedInK6(help) => help.to_owned(),
+            Effect::Ignored(why) => format!("No effect: {why}"),
+            Effect::Refused(why) => format!("Refused: {why}"),
+        });
+        let arg = arg.value_name("VALUE").action(ArgAction::Append);
+        match (setting.form, setting.key) {
+            (Form::Switch, _) => switch(arg),
+            (_, "httpDebug") => optional(arg, "headers"),
+            (_, "config") => arg.value_parser(value_parser!(PathBuf)),
+            _ => arg.allow_hyphen_values(true),
+        }
+    })
+}
+
+/// `--name` or `--name=VALUE`.
+fn optional(arg: Arg, usual: &'static str) -> Arg {
+    arg.num_args(0..=1).require_equals(true).default_missing_value(usual)
+}
+
+fn switch(arg: Arg) -> Arg {
+    let check = |text: &str| Form::Switch.of_flag(&[text]).map(|is_on| is_on == true);
+    optional(arg, "true").value_name("BOOL").action(ArgAction::Set).value_parser(check)
+}
+
+/// Whether a switch of one command is on.
+pub(super) fn is_on(matches: &ArgMatches, id: &str) -> bool {
+    matches.get_one(id) == Some(&true)
+}
+
+/// The settings that flags give.
+pub(super) fn flags(matches: &ArgMatches) -> Result<Values, String> {
+    let mut flags = Values::new();
+    for setting in SETTINGS.iter().filter(|setting| !setting.flag.is_empty()) {
+        // No command has all flags.
+        let Ok(Some(given)) = matches.try_get_raw(&id_of(setting)) else { continue };
+        let given: Vec<_> = given.map(|text| text.to_string_lossy()).collect();
+        let value = setting.form.of_flag(&given.iter().map(AsRef::as_ref).collect::<Vec<_>>());
+        let value = value.map_err(|why| format!("--{}: {why}", setting.flag))?;
+        flags.insert(setting.key.to_owned(), value);
+    }
+    Ok(flags)
+}

@@ -1,0 +1,70 @@
+//! `hyperscale k6 run`: on this machine, on Kubernetes, or on the cluster of a gate.
+
+use std::path::PathBuf;
+
+use clap::{ArgMatches, FromArgMatches as _};
+use hyperscale_client::HEARD_WITHIN;
+use hyperscale_k6::{Dialect, Settings};
+use hyperscale_loader::Test;
+
+use super::{load, outs, usage};
+use crate::console::{Display, say};
+use crate::ending::Viewing;
+use crate::exit::{Exit, Failure};
+use crate::flags::engine::EngineArgs;
+use crate::flags::gate::GateArgs;
+use crate::flags::values;
+use crate::k6_log::{Format, K6Log};
+use crate::runner::Place;
+use crate::{gate, k6, output, process, runner, watching};
+
+/// Flags that k6 does not have.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Hyperscale")]
+pub(super) struct OwnArgs {
+    /// Override a setting that test files have, such as run.datacenters=all; repeatable
+    #[arg(long = "set", value_name = "PATH=VALUE")]
+    sets: Vec<String>,
+    /// Number of cores that send load [default: all]
+    #[arg(long, value_name = "N", env = "HYPERSCALE_CORES")]
+    cores: Option<u32>,
+    /// Share of a scenario's planned load that may be missing before the verdict is inconclusive
+    /// (exit code 115) [default: 10%]
+    #[arg(long, value_name = "SHARE", value_parser = values::share, env = "HYPERSCALE_MAX_MISSING")]
+    max_missing: Option<f64>,
+    #[command(flatten)]
+    gate: GateArgs,
+    #[command(flatten)]
+    engine: EngineArgs,
+}
+
+pub(super) async fn run(matches: &ArgMatches, settings: Settings) -> Result<Exit, Failure> {
+    let own = OwnArgs::from_arg_matches(matches).map_err(|error| usage(error.to_string()))?;
+    let outs = outs::of(&settings).map_err(usage)?;
+    // Programs read the other formats.
+    let is_text = K6Log::started().is_some_and(|log| log.format == Format::Text);
+    let display = if is_text && !settings.is_on("quiet") { Display::Lines } else { Display::Quiet };
+    let viewing = Viewing { display, is_colorless: std::env::var_os("NO_COLOR").is_some() };
+    let (mut compiled, script) = k6::compile(load(matches, settings)?, Dialect::K6, &own.sets)?;
+    compiled.plan.run.max_missing = own.max_missing.or(compiled.plan.run.max_missing);
+    let source = matches.get_one::<PathBuf>("file").map(|path| path.to_string_lossy());
+    let outs = output::parse_with(&outs, &[], &source.unwrap_or_default())
+        .map_err(|failure| usage(failure.to_string()))?;
+    process::raise_descriptor_limit();
+    if !own.gate.gate.is_empty() {
+        k6::warn_of_gate(&script);
+        if own.cores.is_some() {
+            say("warning: --cores has no effect with --gate");
+        }
+        output::clear(&outs)?;
+        let api = gate::api(&own.gate);
+        let job = api.submit(compiled).await.map_err(|error| gate::not_submitted(&error))?;
+        say(&format!("submitted as {job}; what the script logs is in the logs of the workers"));
+        return watching::finish(&api, job, HEARD_WITHIN, viewing, outs, None, Some(&script)).await;
+    }
+    let Some(place) = Place::of(&own.engine, own.cores, true, &mut compiled).await? else {
+        return Ok(Exit::Passed);
+    };
+    output::clear(&outs)?;
+    runner::run(place, None, Test { compiled, script: Some(script) }, viewing, &outs, false).await
+}

@@ -1,0 +1,76 @@
+//! What a test logs as it runs: the lines of its script or its `log` steps, and the requests of `httpDebug`.
+
+use std::fs::File;
+use std::io::Write as _;
+
+use hyperscale_k6::{Dialect, HttpDebug, Script};
+use hyperscale_report::plain;
+use hyperscale_terminal::Log;
+
+use crate::console::say;
+use crate::exit::{Exit, Failure, for_terminal};
+use crate::k6_log::{K6Log, Level};
+
+/// Where those lines go.
+#[derive(Debug, Default)]
+pub(crate) struct Console {
+    /// The file of `--console-output`.
+    file: Option<File>,
+    pub(crate) http_debug: Option<HttpDebug>,
+    requests: u64,
+}
+
+impl Console {
+    pub(crate) fn of(script: &Script) -> Result<Self, Failure> {
+        let open = |path: &str| {
+            let (file, exit) = match script.settings.dialect {
+                Dialect::Own => (File::create(path), Exit::Io),
+                Dialect::K6 => (File::options().create(true).append(true).open(path), Exit::Usage),
+            };
+            file.map_err(|error| Failure::caused(exit, &format!("cannot write {path}"), &error))
+        };
+        let file = script.settings.text("consoleOutput").map(open).transpose()?;
+        Ok(Self { file, http_debug: script.http_debug(), requests: 0 })
+    }
+
+    pub(crate) fn line(&mut self, workflow: &str, text: &str) {
+        let (level, message) = Level::of(text);
+        if let Some(file) = &mut self.file {
+            let line = match K6Log::started() {
+                Some(log) => log.format.line(level, message, &[]),
+                None => plain(text) + "\n",
+            };
+            let Err(error) = file.write_all(line.as_bytes()) else { return };
+            say(&format!("warning: cannot write to the file of --console-output: {error}"));
+            self.file = None;
+        }
+        match K6Log::started() {
+            Some(log) => log.write(level, message, &[("source", "console")]),
+            None => show(workflow, &plain(text)),
+        }
+    }
+
+    /// Logs a request with its response, which is empty if there was none.
+    pub(crate) fn exchange(&mut self, workflow: &str, request: &str, response: &str) {
+        self.requests += 1;
+        let id = self.requests.to_string();
+        for (title, text) in [("Request", request), ("Response", response)] {
+            let (head, body) = text.split_once("\r\n\r\n").unwrap_or((text.trim_end(), ""));
+            let body = if self.http_debug == Some(HttpDebug::Full) { body } else { "" };
+            let message = format!("{title}:\n{}\n\n{body}\n", head.replace("\r\n", "\n"));
+            let fields =
+                [("request_id", id.as_str()), ("scenario", workflow), ("source", "http-debug")];
+            match K6Log::started() {
+                _ if text.is_empty() => {}
+                Some(log) => log.write(Level::Info, &message, &fields),
+                None => show(workflow, &for_terminal(message.trim_end())),
+            }
+        }
+    }
+}
+
+/// In one piece, as others write there too. A screen holds it back until it closes.
+fn show(workflow: &str, text: &str) {
+    // If standard error is closed, nobody wants to read it.
+    drop(Log.write_all(format!("log {workflow}: {text}\n").as_bytes()));
+}

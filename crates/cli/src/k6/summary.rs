@@ -1,0 +1,90 @@
+//! What k6 shows and writes at the end of a test.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::rc::Rc;
+
+use hyperscale_k6::{Dialect, HttpAnswer, HttpRequest, Outside, Script, Shown, SummaryOptions};
+use hyperscale_report::{JobResult, plain};
+
+use crate::console::{print_bytes, say};
+use crate::exit::{Exit, Failure};
+use crate::k6_log::{K6Log, Level};
+
+/// What `handleSummary()` reaches: the network of this machine, and its terminal.
+struct Here {
+    is_insecure: bool,
+}
+
+impl Outside for Here {
+    fn send(&self, request: HttpRequest) -> HttpAnswer {
+        hyperscale_k6::send(request, self.is_insecure)
+    }
+
+    fn log(&self, text: &str) {
+        match K6Log::started() {
+            Some(log) => log.write(Level::Info, text, &[("source", "console")]),
+            None => say(&plain(text)),
+        }
+    }
+}
+
+/// Shows k6's summary, and writes the files that the script makes. As in k6, one of them that cannot be written is
+/// reported and does not change the exit code.
+pub(crate) fn show(script: &Script, result: &JobResult, is_colorless: bool) -> Result<(), Failure> {
+    let failed = |why: String| Failure::new(Exit::ScriptFailed, why);
+    let settings = &script.settings;
+    let mode = settings.text("summaryMode");
+    let is_off = settings.is_on("noSummary") || mode == Some("disabled");
+    if let Some(path) = settings.text("summaryExport") {
+        let export = || write(path, &hyperscale_k6::export(result, script).map_err(failed)?);
+        match settings.dialect {
+            Dialect::Own => export()?,
+            Dialect::K6 if is_off => {
+                say(&format!("warning: without a summary, {path} is not written"))
+            }
+            Dialect::K6 => export().unwrap_or_else(|failure| say(&format!("error: {failure}"))),
+        }
+    }
+    if is_off {
+        return Ok(());
+    }
+    let here = Here { is_insecure: script.is_insecure() };
+    let handled = hyperscale_k6::handle_summary(script, result, Rc::new(here));
+    let handled = handled.unwrap_or_else(|why| {
+        say(&format!("error: handleSummary() failed, so here is the usual summary: {why}"));
+        None
+    });
+    let Some(files) = handled else {
+        let is_colorless = is_colorless || settings.is_on("noColor");
+        let has_colors = !is_colorless && std::io::stdout().is_terminal();
+        let options = SummaryOptions { is_full: mode == Some("full"), has_colors };
+        let text = hyperscale_k6::text_summary(result, Some(script), &options).map_err(failed)?;
+        return print_bytes(format!("\n{text}").as_bytes());
+    };
+    for (path, text) in &files {
+        match path.as_str() {
+            "stdout" => print_bytes(text.replace('\u{0}', "").as_bytes())?,
+            "stderr" => drop(write!(std::io::stderr(), "{text}")),
+            path => write(path, text).unwrap_or_else(|failure| say(&format!("error: {failure}"))),
+        }
+    }
+    Ok(())
+}
+
+/// Tells the exceptions of scripts, each kind once.
+pub(crate) fn tell_errors(result: &JobResult) -> Shown {
+    let shown = Shown::of(result);
+    for (error, count) in &shown.errors {
+        let times = if *count == 1 { "once".to_owned() } else { format!("{count} times") };
+        say(&format!("the script threw {times}: {}", plain(error)));
+    }
+    for why in &shown.fails {
+        say(&format!("the script marked the test as failed: {}", plain(why)));
+    }
+    shown
+}
+
+fn write(path: &str, text: &str) -> Result<(), Failure> {
+    std::fs::write(path, text)
+        .map_err(|error| Failure::caused(Exit::Io, &format!("cannot write {path}"), &error))
+}

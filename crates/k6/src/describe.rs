@@ -1,0 +1,120 @@
+//! Options as k6 writes them for `inspect` and into archives: every key, with `null` where it is not set.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::form::Form;
+use crate::load::{KEYS, keys_of, recase, time};
+use crate::segment::Bounds;
+use crate::settings::Values;
+use crate::table::{SETTINGS, Scope};
+
+/// Keys within options whose values are durations, and whole numbers.
+const TIMES: &[&str] =
+    &["startTime", "gracefulStop", "duration", "maxDuration", "timeUnit", "gracefulRampDown"];
+const COUNTS: &[&str] =
+    &["vus", "startVUs", "iterations", "rate", "startRate", "preAllocatedVUs", "maxVUs", "target"];
+
+pub(crate) fn options(given: &Values) -> Values {
+    let all = SETTINGS.iter().filter(|setting| setting.scope == Scope::Script);
+    let all = all.filter(|setting| setting.key != "cloud" || given.contains_key("cloud"));
+    all.map(|setting| {
+        let value = given.get(setting.key).unwrap_or(&Value::Null);
+        (setting.key.to_owned(), option(setting.key, setting.form, value))
+    })
+    .collect()
+}
+
+fn option(key: &str, form: Form, value: &Value) -> Value {
+    let each = |shown: fn(&Value) -> Value| match value {
+        Value::Object(all) => {
+            let mut all: Values = all.iter().map(|(name, it)| (name.clone(), shown(it))).collect();
+            all.sort_keys();
+            Value::Object(all)
+        }
+        other => other.clone(),
+    };
+    match (key, form, value) {
+        (_, Form::Dns, _) => with_keys(value, &["ttl", "select", "policy"]),
+        (_, _, Value::Null) => Value::Null,
+        (_, Form::Time, _) => field("duration", value),
+        (_, Form::Stages, _) => field("stages", value),
+        (_, Form::Segment, _) => Bounds::of_segment(value)
+            .map_or_else(|_invalid| value.clone(), |it| json!(it.to_string().replace(',', ":"))),
+        (_, Form::Sequence, _) => match Bounds::of_sequence(value) {
+            Ok(Some(bounds)) => json!(bounds.to_string()),
+            Ok(None) | Err(_) => value.clone(),
+        },
+        ("scenarios", ..) => each(scenario),
+        ("thresholds", ..) => each(conditions),
+        ("tlsVersion", _, Value::String(_)) => json!({ "min": value, "max": value }),
+        ("systemTags", _, Value::Array(tags)) => {
+            let mut tags = tags.clone();
+            tags.sort_by_key(Value::to_string);
+            Value::Array(tags)
+        }
+        _ => value.clone(),
+    }
+}
+
+fn scenario(value: &Value) -> Value {
+    let Some(mut fields) = value.as_object().cloned() else { return value.clone() };
+    let mut keys = [KEYS, keys_of(value["executor"].as_str().unwrap_or_default())].concat();
+    recase(&mut fields, &keys);
+    keys.retain(|key| *key != "options" || fields.contains_key("options"));
+    if value["executor"] == "externally-controlled" && !fields.contains_key("maxVUs") {
+        fields.insert("maxVUs".to_owned(), value["vus"].clone());
+    }
+    with_keys(&Value::Object(fields), &keys)
+}
+
+fn conditions(value: &Value) -> Value {
+    let condition = |condition: &Value| match condition.get("threshold") {
+        Some(text) if condition["abortOnFail"] == true => json!({
+            "threshold": text,
+            "abortOnFail": true,
+            "delayAbortEval": field("duration", &condition["delayAbortEval"]),
+        }),
+        Some(text) => text.clone(),
+        None => condition.clone(),
+    };
+    let all = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    all.iter().map(condition).collect()
+}
+
+fn with_keys(value: &Value, keys: &[&str]) -> Value {
+    keys.iter().map(|&key| (key, field(key, &value[key]))).collect()
+}
+
+fn field(key: &str, value: &Value) -> Value {
+    let shown = match (key, value) {
+        ("stages", Value::Array(stages)) => {
+            Ok(stages.iter().map(|stage| with_keys(stage, &["duration", "target"])).collect())
+        }
+        _ if TIMES.contains(&key) => time(value).map(|time| json!(duration(time))),
+        (_, Value::String(text)) if COUNTS.contains(&key) => Form::Count.of_variable(text),
+        _ => Ok(value.clone()),
+    };
+    // What is invalid stays as it is, for the error of the run that reads it.
+    shown.unwrap_or_else(|_invalid| value.clone())
+}
+
+/// A duration as Go writes it: `1h0m0s`, `1.5s`, `250ms`.
+pub(crate) fn duration(time: Duration) -> String {
+    let decimal = |nanos: u128, digits: usize| {
+        let text = format!("{nanos:0>width$}", width = digits + 1);
+        let (whole, decimals) = text.split_at(text.len() - digits);
+        format!("{whole}.{}", decimals.trim_end_matches('0')).trim_end_matches('.').to_owned()
+    };
+    let (nanos, minutes) = (time.as_nanos(), time.as_secs() / 60);
+    let seconds = decimal(nanos % 60_000_000_000, 9);
+    match nanos {
+        1..1_000 => format!("{nanos}ns"),
+        1_000..1_000_000 => format!("{}µs", decimal(nanos, 3)),
+        1_000_000..1_000_000_000 => format!("{}ms", decimal(nanos, 6)),
+        _ if minutes == 0 => format!("{seconds}s"),
+        _ if minutes < 60 => format!("{minutes}m{seconds}s"),
+        _ => format!("{}h{}m{seconds}s", minutes / 60, minutes % 60),
+    }
+}

@@ -1,0 +1,190 @@
+//! Every option, flag and variable of k6, with what Hyperscale does with it.
+//!
+//! What is not in this table is unknown, and is reported as such. Options are in the order in which
+//! `k6 inspect` prints them.
+
+use crate::form::Form;
+
+/// Something that k6 can be told.
+#[derive(Debug, Clone, Copy)]
+pub struct Setting {
+    /// Its name in scripts and configuration files, and in [`crate::Settings`].
+    pub key: &'static str,
+    /// Its long flag without dashes; empty if it has none.
+    pub flag: &'static str,
+    /// Its short flag.
+    pub short: Option<char>,
+    /// Its variable; empty if it has none. One that ends with `_` is a prefix.
+    pub variable: &'static str,
+    /// The form of its values.
+    pub form: Form,
+    /// Where it can be given.
+    pub scope: Scope,
+    /// What it does here.
+    pub effect: Effect,
+}
+
+/// Where a setting can be given.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// In a script, in a configuration file, and to `run` and `archive`.
+    Script,
+    /// To `run` and `archive`.
+    Machine,
+    /// To `run`, `archive` and `inspect`.
+    Loading,
+    /// In a configuration file, and to `run`.
+    Run,
+    /// To every command.
+    Global,
+    /// Anywhere; it is from after k6 1.2.
+    Later,
+}
+
+/// What a setting does here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    /// The same as in k6. With its help.
+    Applied(&'static str),
+    /// The same as in k6 with `hyperscale k6`, and nothing with `hyperscale run`. With its help.
+    AppliedInK6(&'static str),
+    /// Nothing, which a warning says. With the reason.
+    Ignored(&'static str),
+    /// Nothing, though the test depends on it: `hyperscale k6` refuses it. With the reason.
+    Refused(&'static str),
+}
+
+impl Setting {
+    pub(crate) fn of_key(key: &str) -> Option<&'static Self> {
+        SETTINGS.iter().find(|setting| setting.key == key)
+    }
+
+    pub(crate) fn of_variable(name: &str) -> Option<&'static Self> {
+        let is_prefix = |known: &str| known.ends_with('_') && name.starts_with(known);
+        SETTINGS.iter().find(|setting| setting.variable == name || is_prefix(setting.variable))
+    }
+
+    /// The setting of a long flag without its dashes.
+    #[must_use]
+    pub fn of_flag(flag: &str) -> Option<&'static Self> {
+        SETTINGS.iter().find(|setting| !flag.is_empty() && setting.flag == flag)
+    }
+
+    const fn short(self, short: char) -> Self {
+        Self { short: Some(short), ..self }
+    }
+}
+
+const fn row(
+    scope: Scope,
+    key: &'static str,
+    flag: &'static str,
+    variable: &'static str,
+    form: Form,
+    effect: Effect,
+) -> Setting {
+    Setting { key, flag, short: None, variable, form, scope, effect }
+}
+
+const NO_API: &str = "there is no REST API of k6; a gate has its own API";
+const NO_CLOUD: &str = "tests do not run in Grafana Cloud";
+const NO_EXTENSIONS: &str = "extensions of k6 are not downloaded";
+const OF_OUTPUT: Effect = Effect::Applied("Read by its output");
+
+/// All settings.
+#[rustfmt::skip]
+pub const SETTINGS: &[Setting] = {
+    use Effect::{Applied, AppliedInK6, Ignored, Refused};
+    use Form::{Addresses, Count, Dns, Each, List, Networks, OneOf, Segment, Sequence, Stages, Stats, Structure, Switch, Tags, Text, Time};
+    use Scope::{Global, Later, Loading, Machine, Run, Script};
+    &[
+    row(Script, "paused", "paused", "K6_PAUSED", Switch, Refused("a test cannot start paused")).short('p'),
+    row(Script, "vus", "vus", "K6_VUS", Count, Applied("Number of VUs")).short('u'),
+    row(Script, "duration", "duration", "K6_DURATION", Time, Applied("Duration, such as 30s")).short('d'),
+    row(Script, "iterations", "iterations", "K6_ITERATIONS", Count, Applied("Total number of iterations")).short('i'),
+    row(Script, "stages", "stage", "K6_STAGES", Stages, Applied("Stage of a ramp, such as 30s:20; repeatable")).short('s'),
+    row(Script, "scenarios", "", "", Structure, Applied("")),
+    row(Script, "executionSegment", "execution-segment", "K6_EXECUTION_SEGMENT", Segment, Applied("Part of the load to send, such as 25% or 1/3:2/3")),
+    row(Script, "executionSegmentSequence", "execution-segment-sequence", "K6_EXECUTION_SEGMENT_SEQUENCE", Sequence, Applied("Bounds of all parts, such as 0,1/3,2/3,1")),
+    row(Script, "noSetup", "no-setup", "K6_NO_SETUP", Switch, Applied("Do not call setup()")),
+    row(Script, "setupTimeout", "", "K6_SETUP_TIMEOUT", Time, Applied("")),
+    row(Script, "noTeardown", "no-teardown", "K6_NO_TEARDOWN", Switch, Applied("Do not call teardown()")),
+    row(Script, "teardownTimeout", "", "K6_TEARDOWN_TIMEOUT", Time, Applied("")),
+    row(Script, "rps", "rps", "K6_RPS", Count, Applied("Maximum number of requests per second")),
+    row(Script, "dns", "dns", "K6_DNS", Dns, Applied("DNS settings, such as ttl=5m,select=random,policy=preferIPv4")),
+    row(Script, "maxRedirects", "max-redirects", "K6_MAX_REDIRECTS", Count, Applied("Maximum number of redirects of a request")),
+    row(Script, "userAgent", "user-agent", "K6_USER_AGENT", Text, Applied("User-Agent header of requests")),
+    row(Script, "batch", "batch", "K6_BATCH", Count, Applied("Maximum number of concurrent requests of a batch")),
+    row(Script, "batchPerHost", "batch-per-host", "K6_BATCH_PER_HOST", Count, Applied("The same for each host")),
+    row(Script, "httpDebug", "http-debug", "K6_HTTP_DEBUG", Text, Applied("Log each request and response; with =full, also their bodies")),
+    row(Script, "insecureSkipTLSVerify", "insecure-skip-tls-verify", "K6_INSECURE_SKIP_TLS_VERIFY", Switch, Applied("Skip TLS certificate verification")),
+    row(Script, "tlsCipherSuites", "", "K6_TLS_CIPHER_SUITES", Structure, Ignored("use the option `tlsVersion`")),
+    row(Script, "tlsVersion", "", "", Structure, Applied("")),
+    row(Script, "tlsAuth", "", "K6_TLSAUTH", Structure, Applied("")),
+    row(Script, "throw", "throw", "K6_THROW", Switch, Applied("Throw an exception if a request fails")).short('w'),
+    row(Script, "thresholds", "", "K6_THRESHOLDS", Structure, Applied("")),
+    row(Script, "blacklistIPs", "blacklist-ip", "K6_BLACKLIST_IPS", Networks, Applied("Network that requests must not reach; repeatable")),
+    row(Script, "blockHostnames", "block-hostnames", "K6_BLOCK_HOSTNAMES", List, Applied("Host that requests must not reach, such as *.example.com; repeatable")),
+    row(Script, "hosts", "", "K6_HOSTS", Structure, Applied("")),
+    row(Script, "noConnectionReuse", "no-connection-reuse", "K6_NO_CONNECTION_REUSE", Switch, Applied("Open a connection for each request")),
+    row(Script, "noVUConnectionReuse", "no-vu-connection-reuse", "K6_NO_VU_CONNECTION_REUSE", Switch, Applied("Close a VU's connections after each iteration")),
+    row(Script, "minIterationDuration", "min-iteration-duration", "K6_MIN_ITERATION_DURATION", Time, Applied("Minimum duration of an iteration")),
+    // `k6 run` does not read it either.
+    row(Script, "cloud", "", "", Structure, Applied("")),
+    row(Script, "ext", "", "", Structure, Applied("")),
+    row(Script, "summaryTrendStats", "summary-trend-stats", "K6_SUMMARY_TREND_STATS", Stats, Applied("Values of trends in the summary, such as 'avg,p(99)'")),
+    row(Script, "summaryTimeUnit", "summary-time-unit", "K6_SUMMARY_TIME_UNIT", OneOf(&["s", "ms", "us"]), Applied("Unit of times in the summary: s, ms or us")),
+    row(Script, "systemTags", "system-tags", "K6_SYSTEM_TAGS", List, Applied("Built-in tags that metrics get, such as status,method")),
+    row(Script, "tags", "tag", "K6_TAGS", Tags, Applied("Tag of all metrics, such as team=shop; repeatable")),
+    row(Script, "metricSamplesBufferSize", "", "K6_METRIC_SAMPLES_BUFFER_SIZE", Count, Ignored("each core aggregates its own samples")),
+    row(Script, "noCookiesReset", "", "K6_NO_COOKIES_RESET", Switch, Applied("")),
+    row(Script, "discardResponseBodies", "discard-response-bodies", "K6_DISCARD_RESPONSE_BODIES", Switch, Applied("Do not keep the bodies of responses")),
+
+    row(Machine, "consoleOutput", "console-output", "K6_CONSOLE_OUTPUT", Text, Applied("File for what the script logs")),
+    row(Machine, "localIPs", "local-ips", "K6_LOCAL_IPS", Addresses, Applied("Addresses to send from, such as 10.0.0.1,10.0.0.5-10.0.0.9,10.0.1.0/28")),
+
+    row(Loading, "includeSystemEnvVars", "include-system-env-vars", "K6_INCLUDE_SYSTEM_ENV_VARS", Switch, Applied("Give the script the environment variables that it names; the default of `run`")),
+    row(Loading, "compatibilityMode", "compatibility-mode", "K6_COMPATIBILITY_MODE", OneOf(&["extended", "base", "experimental_enhanced"]), Ignored("scripts always run in the mode `extended`")),
+    row(Loading, "type", "type", "K6_TYPE", OneOf(&["js", "archive"]), Applied("Type of the file: js or archive")).short('t'),
+    row(Loading, "env", "env", "", Each, Applied("Variable for __ENV, such as BASE_URL=http://localhost; repeatable")).short('e'),
+    row(Loading, "noThresholds", "no-thresholds", "K6_NO_THRESHOLDS", Switch, Applied("Ignore the thresholds")),
+    row(Loading, "noSummary", "no-summary", "K6_NO_SUMMARY", Switch, Applied("Do not show or export the summary")),
+    row(Loading, "summaryMode", "summary-mode", "K6_SUMMARY_MODE", OneOf(&["compact", "full", "legacy", "disabled"]), Applied("Content of the summary: compact, full or disabled")),
+    row(Loading, "summaryExport", "summary-export", "K6_SUMMARY_EXPORT", Text, Applied("Write the summary to a file as JSON")),
+    row(Loading, "tracesOutput", "traces-output", "K6_TRACES_OUTPUT", Text, Ignored("k6 only traces its browser module")),
+
+    row(Run, "out", "out", "K6_OUT", Each, AppliedInK6("Output for samples, as KIND or KIND=SETTINGS; repeatable")).short('o'),
+    row(Run, "linger", "linger", "K6_LINGER", Switch, Ignored("results are kept in `hyperscale history`")).short('l'),
+    row(Run, "noUsageReport", "no-usage-report", "K6_NO_USAGE_REPORT", Switch, Applied("Send no usage report; Hyperscale never sends one")),
+    row(Run, "webDashboard", "", "K6_WEB_DASHBOARD", Switch, AppliedInK6("")),
+    row(Run, "noArchiveUpload", "", "K6_NO_ARCHIVE_UPLOAD", Switch, Ignored(NO_CLOUD)),
+    row(Run, "collectors", "", "", Structure, Ignored("set up outputs with --out and their variables")),
+    row(Run, "K6_CSV_", "", "K6_CSV_", Text, OF_OUTPUT),
+    row(Run, "K6_INFLUXDB_", "", "K6_INFLUXDB_", Text, OF_OUTPUT),
+    row(Run, "K6_OTEL_", "", "K6_OTEL_", Text, OF_OUTPUT),
+    row(Run, "K6_PROMETHEUS_RW_", "", "K6_PROMETHEUS_RW_", Text, OF_OUTPUT),
+    row(Run, "K6_WEB_DASHBOARD_", "", "K6_WEB_DASHBOARD_", Text, OF_OUTPUT),
+    row(Run, "K6_BROWSER_", "", "K6_BROWSER_", Text, Ignored("`k6/browser` does not run here")),
+    row(Run, "K6_CLOUD_", "", "K6_CLOUD_", Text, Ignored(NO_CLOUD)),
+
+    row(Global, "address", "address", "K6_ADDRESS", Text, Ignored(NO_API)).short('a'),
+    row(Global, "config", "config", "K6_CONFIG", Text, Applied("JSON file with options, which those of the script replace")).short('c'),
+    row(Global, "logFormat", "log-format", "K6_LOG_FORMAT", Text, AppliedInK6("Log format: text, json or raw")),
+    row(Global, "logOutput", "log-output", "K6_LOG_OUTPUT", Text, AppliedInK6("Log destination: stderr, stdout, none or file=PATH")),
+    row(Global, "noColor", "no-color", "K6_NO_COLOR", Switch, Applied("Disable colors")),
+    row(Global, "profilingEnabled", "profiling-enabled", "K6_PROFILING_ENABLED", Switch, Ignored(NO_API)),
+    row(Global, "quiet", "quiet", "", Switch, Applied("Do not show progress")).short('q'),
+    row(Global, "secretSource", "secret-source", "K6_SECRET_SOURCE", Each, Applied("Secrets for k6/secrets: mock=NAME=VALUE,… or file=PATH; repeatable")),
+    row(Global, "verbose", "verbose", "", Switch, Applied("Also log what the nodes do")).short('v'),
+    row(Global, "autoExtensionResolution", "", "K6_AUTO_EXTENSION_RESOLUTION", Switch, Ignored(NO_EXTENSIONS)),
+    row(Global, "binaryProvisioning", "", "K6_BINARY_PROVISIONING", Switch, Ignored(NO_EXTENSIONS)),
+    row(Global, "buildServiceUrl", "", "K6_BUILD_SERVICE_URL", Text, Ignored(NO_EXTENSIONS)),
+    row(Global, "communityExtensions", "", "K6_ENABLE_COMMUNITY_EXTENSIONS", Switch, Ignored(NO_EXTENSIONS)),
+
+    row(Later, "once", "once", "", Switch, Refused("it is from after k6 1.2; use --iterations 1")),
+    row(Later, "scenario", "scenario", "", Each, Refused("it is from after k6 1.2; choose scenarios in the script, with __ENV")),
+    row(Later, "features", "features", "K6_FEATURES", Each, Ignored("it is from after k6 1.2")),
+    row(Later, "newMachineReadableSummary", "new-machine-readable-summary", "K6_NEW_MACHINE_READABLE_SUMMARY", Switch, Refused("the summary has the format of k6 1.2")),
+    row(Later, "handleSummaryTimeout", "", "K6_HANDLE_SUMMARY_TIMEOUT", Time, Ignored("it is from after k6 1.2")),
+    ]
+};
