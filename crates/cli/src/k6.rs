@@ -71,6 +71,18 @@ pub(crate) fn warn(notices: &[Notice]) {
     }
 }
 
+/// Says where the outputs of `run` and `submit` are not those that a user of k6 expects.
+pub(crate) fn warn_of_outs(script: &Script, outs: &[String]) {
+    warn(&script.settings.without_output(outs));
+    for kind in ["json", "csv", "influxdb"] {
+        if outs.iter().any(|out| out.split('=').next() == Some(kind)) {
+            say(&format!(
+                "hint: --out {kind}= has aggregated metrics; for samples as in k6, use --out k6-{kind}="
+            ));
+        }
+    }
+}
+
 /// Says what does not come back from the workers of a gate.
 pub(crate) fn warn_of_gate(script: &Script) {
     let given = [
@@ -147,7 +159,7 @@ fn flags(args: &LoadArgs) -> Result<Values, String> {
         "iterations": args.iterations,
         "stages": stages.transpose()?,
         "rps": args.rps.as_ref().map(rate).transpose()?,
-        "dns": others.dns.as_deref().map(|dns| Form::Dns.of_flag(&[dns])).transpose()?,
+        "dns": others.dns.as_deref().map(|dns| Form::Dns.of_variable(dns)).transpose()?,
         "insecureSkipTLSVerify": yes(&args.insecure),
         "noThresholds": yes(no_thresholds),
         "env": env,

@@ -68,7 +68,12 @@ impl Form {
         self.check(&value).map(|()| value)
     }
 
-    pub(crate) fn of_variable(self, text: &str) -> Result<Value, String> {
+    /// The value of a variable, which may still not have this form.
+    ///
+    /// # Errors
+    ///
+    /// If the text cannot be taken apart.
+    pub fn of_variable(self, text: &str) -> Result<Value, String> {
         let parts = || text.split(',').map(str::trim).filter(|part| !part.is_empty());
         match self {
             Self::Switch => match text.trim().to_ascii_lowercase().as_str() {

@@ -14,8 +14,13 @@ use crate::inspect::{Disk, Inspected, inspect};
 use crate::load::{self, Scenario, scenarios};
 use crate::segment::Segment;
 use crate::settings::{Notice, Settings, Values};
+use crate::summary::TREND_STATS;
 use crate::table::Scope;
 use crate::{describe, requirements};
+
+/// The default of `systemTags`.
+const SYSTEM_TAGS: &str = "check error error_code expected_response group method name proto scenario \
+                           service status subproto tls_version url";
 
 /// Why a script is not compiled.
 #[derive(Debug, thiserror::Error)]
@@ -175,6 +180,8 @@ impl Loaded {
         let (duration, vus) = requirements::of(&scenarios);
         let mut options = self.options.clone();
         options.insert("scenarios".to_owned(), Value::Object(load::derived(&self.options)));
+        options.entry("summaryTrendStats").or_insert_with(|| json!(TREND_STATS));
+        options.entry("systemTags").or_insert_with(|| SYSTEM_TAGS.split(' ').collect());
         let mut options = describe::options(&options);
         options.insert("totalDuration".to_owned(), json!(describe::duration(duration)));
         options.insert("maxVUs".to_owned(), json!(vus));

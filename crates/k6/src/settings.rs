@@ -59,6 +59,8 @@ pub struct Settings {
     pub(crate) system: BTreeMap<String, String>,
     /// What is not applied of variables, by their names. A script may read them itself.
     unapplied: Vec<(String, Notice)>,
+    /// The variables of outputs that are set, each with the kind of its output.
+    of_outputs: Vec<(String, &'static str)>,
     notices: Vec<Notice>,
 }
 
@@ -101,6 +103,13 @@ impl Settings {
         let notice = match Setting::of_variable(name) {
             _ if text.is_empty() => None,
             None => warning(": k6 1.2.3 does not know it"),
+            Some(Setting { scope: Scope::Output, .. }) if self.env.contains_key(name) => {
+                warning(" on outputs if -e gives it; set it in the environment")
+            }
+            Some(Setting { scope: Scope::Output, key, .. }) => {
+                self.of_outputs.push((name.to_owned(), key));
+                None
+            }
             Some(Setting { form: Form::Structure, effect: Effect::Applied(_), key, .. }) => {
                 warning(&format!(" here; use the option `{key}`"))
             }
@@ -205,6 +214,18 @@ impl Settings {
         let is_own = |name: &str| Setting::of_variable(name).is_none() && is_read(name);
         let of_variables = self.unapplied.iter().filter(|(name, _)| !is_own(name));
         self.notices.iter().chain(of_variables.map(|(_, notice)| notice)).cloned().collect()
+    }
+
+    /// Warnings about the variables of outputs that are not among `outs`, which are `KIND=ARGUMENT`.
+    #[must_use]
+    pub fn without_output(&self, outs: &[String]) -> Vec<Notice> {
+        let is_used = |kind| outs.iter().any(|out| out.split('=').next() == Some(kind));
+        let unused = self.of_outputs.iter().filter(|(_, kind)| !is_used(kind));
+        let text = |(name, kind): &(String, &str)| match self.dialect {
+            Dialect::Own => format!("the variable {name} has no effect without --out {kind}"),
+            Dialect::K6 => format!("the variable {name} has no effect without its output"),
+        };
+        unused.map(text).map(Notice::Warning).collect()
     }
 
     /// The options of a test, from those of its script.
@@ -348,6 +369,9 @@ mod tests {
             assert!(matches!(&notices[..], [Notice::Warning(it)] if it.contains(name)), "{name}");
         }
         let quiet = [("K6_X", "x"), ("K6_LINGER", "false"), ("K6_CSV_SAVE_INTERVAL", "1s")];
-        assert_eq!(settings(json!({}), &quiet).notices(|name| name == "K6_X"), []);
+        let quiet = settings(json!({}), &quiet);
+        assert_eq!(quiet.notices(|name| name == "K6_X"), []);
+        assert_eq!(quiet.without_output(&["k6-csv=a.csv".to_owned()]), []);
+        assert_eq!(quiet.without_output(&["csv=a.csv".to_owned()]).len(), 1);
     }
 }

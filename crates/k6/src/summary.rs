@@ -16,7 +16,7 @@ use crate::options::Script;
 
 /// Series that are no metrics of k6.
 const OWN: &[&str] = &["script_errors", "test_failed"];
-const TREND_STATS: &[&str] = &["avg", "min", "med", "max", "p(90)", "p(95)"];
+pub(crate) const TREND_STATS: &[&str] = &["avg", "min", "med", "max", "p(90)", "p(95)"];
 
 /// How the summary is shown.
 #[derive(Debug, Clone, Default)]

@@ -35,6 +35,8 @@ pub enum Scope {
     Loading,
     /// In a configuration file, and to `run`.
     Run,
+    /// In variables that an output reads itself. The key is the kind of that output.
+    Output,
     /// To every command.
     Global,
     /// Anywhere; it is from after k6 1.2.
@@ -89,14 +91,13 @@ const fn row(
 const NO_API: &str = "there is no REST API of k6; a gate has its own API";
 const NO_CLOUD: &str = "tests do not run in Grafana Cloud";
 const NO_EXTENSIONS: &str = "extensions of k6 are not downloaded";
-const OF_OUTPUT: Effect = Effect::Applied("Read by its output");
 
 /// All settings.
 #[rustfmt::skip]
 pub const SETTINGS: &[Setting] = {
     use Effect::{Applied, AppliedInK6, Ignored, Refused};
     use Form::{Addresses, Count, Dns, Each, List, Networks, OneOf, Segment, Sequence, Stages, Stats, Structure, Switch, Tags, Text, Time};
-    use Scope::{Global, Later, Loading, Machine, Run, Script};
+    use Scope::{Global, Later, Loading, Machine, Output, Run, Script};
     &[
     row(Script, "paused", "paused", "K6_PAUSED", Switch, Refused("a test cannot start paused")).short('p'),
     row(Script, "vus", "vus", "K6_VUS", Count, Applied("Number of VUs")).short('u'),
@@ -159,11 +160,11 @@ pub const SETTINGS: &[Setting] = {
     row(Run, "webDashboard", "", "K6_WEB_DASHBOARD", Switch, AppliedInK6("")),
     row(Run, "noArchiveUpload", "", "K6_NO_ARCHIVE_UPLOAD", Switch, Ignored(NO_CLOUD)),
     row(Run, "collectors", "", "", Structure, Ignored("set up outputs with --out and their variables")),
-    row(Run, "K6_CSV_", "", "K6_CSV_", Text, OF_OUTPUT),
-    row(Run, "K6_INFLUXDB_", "", "K6_INFLUXDB_", Text, OF_OUTPUT),
-    row(Run, "K6_OTEL_", "", "K6_OTEL_", Text, OF_OUTPUT),
-    row(Run, "K6_PROMETHEUS_RW_", "", "K6_PROMETHEUS_RW_", Text, OF_OUTPUT),
-    row(Run, "K6_WEB_DASHBOARD_", "", "K6_WEB_DASHBOARD_", Text, OF_OUTPUT),
+    row(Output, "k6-csv", "", "K6_CSV_", Text, Applied("")),
+    row(Output, "k6-influxdb", "", "K6_INFLUXDB_", Text, Applied("")),
+    row(Output, "k6-opentelemetry", "", "K6_OTEL_", Text, Applied("")),
+    row(Output, "k6-prometheus", "", "K6_PROMETHEUS_RW_", Text, Applied("")),
+    row(Output, "k6-web-dashboard", "", "K6_WEB_DASHBOARD_", Text, Applied("")),
     row(Run, "K6_BROWSER_", "", "K6_BROWSER_", Text, Ignored("`k6/browser` does not run here")),
     row(Run, "K6_CLOUD_", "", "K6_CLOUD_", Text, Ignored(NO_CLOUD)),
 

@@ -23,7 +23,8 @@ pub struct Recorder {
     steps: Vec<StepFigures<Histogram>>,
     parts: Vec<(PartKey, StepFigures<Histogram>)>,
     checks: Vec<CheckCounts>,
-    series: Vec<(Arc<SeriesKey>, Values<Histogram>)>,
+    /// Each with whether it has had a value in this window: those of a counter can add up to zero.
+    series: Vec<(Arc<SeriesKey>, Values<Histogram>, bool)>,
     iterations: u64,
     iterations_cut: u64,
     iterations_idle: u64,
@@ -99,24 +100,26 @@ impl Recorder {
     /// The index of a series, which is added if it is new. A metric with too many of them has one more,
     /// for all others.
     pub fn series(&mut self, key: SeriesKey, kind: MetricKind) -> SeriesIndex {
-        let is = |wanted: &SeriesKey, (known, values): &(Arc<SeriesKey>, Values<_>)| {
+        let is = |wanted: &SeriesKey, (known, values, _): &(Arc<SeriesKey>, Values<_>, bool)| {
             **known == *wanted && values.kind() == kind
         };
         if let Some(at) = self.series.iter().position(|series| is(&key, series)) {
             return SeriesIndex(at);
         }
-        let alike = self.series.iter().filter(|(known, _)| known.metric == key.metric).count();
+        let alike = self.series.iter().filter(|(known, ..)| known.metric == key.metric).count();
         let key = if alike < SERIES_MAX { key } else { SeriesKey { tags: Tags::others(), ..key } };
         let at = self.series.iter().position(|series| is(&key, series));
         SeriesIndex(at.unwrap_or_else(|| {
-            self.series.push((Arc::new(key), Values::new(kind)));
+            self.series.push((Arc::new(key), Values::new(kind), false));
             self.series.len() - 1
         }))
     }
 
     /// Counts one value of a series, at a time of the job.
     pub fn record(&mut self, SeriesIndex(at): SeriesIndex, job_time: Duration, value: f64) {
-        self.series[at].1.record(job_time, value);
+        let (_, values, is_counted) = &mut self.series[at];
+        values.record(job_time, value);
+        *is_counted = true;
     }
 
     /// Something happened so much later than intended, because of this side.
@@ -178,9 +181,10 @@ impl Recorder {
     }
 
     fn take_series(&mut self) -> Vec<(Arc<SeriesKey>, Values<SparseHistogram>)> {
-        let counted = self.series.iter_mut().filter(|(_, values)| !values.is_empty());
-        let mut taken: Vec<_> =
-            counted.map(|(key, values)| (Arc::clone(key), values.take_sparse())).collect();
+        let counted = self.series.iter_mut().filter_map(|(key, values, is_counted)| {
+            std::mem::take(is_counted).then(|| (Arc::clone(key), values.take_sparse()))
+        });
+        let mut taken: Vec<_> = counted.collect();
         taken.sort_by(|(a, a_values), (b, b_values)| {
             (a, a_values.kind()).cmp(&(b, b_values.kind()))
         });

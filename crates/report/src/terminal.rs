@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{MetricKind, Unit};
 use hyperscale_model::{Outcome, Verdict, calendar};
+use hyperscale_plan::Load;
 
 use crate::account::Remark;
 use crate::failures::write_failures;
@@ -350,7 +351,7 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
         };
         writeln!(text, "{}", format!(" {sign} {label:width$}   {value}{since}").trim_end())?;
     }
-    write_totals(text, summary)?;
+    write_totals(text, summary, iterations_of_load(result))?;
     write_account(text, summary)?;
     for unfinished in unfinished_texts(summary) {
         writeln!(text, " ! {unfinished}")?;
@@ -386,8 +387,16 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
     write_generator(text, summary)
 }
 
+/// Finished iterations without `setup()` and `teardown()` of a script, which k6's summary does not count either.
+fn iterations_of_load(JobResult { plan, summary, .. }: &JobResult) -> u64 {
+    let once = plan.workflows.iter().filter(|it| matches!(it.load, Load::Once { .. }));
+    let once: Vec<&String> = once.filter(|_| plan.is_script()).map(|it| &it.name).collect();
+    let calls = summary.account.iter().filter(|account| once.contains(&&account.workflow));
+    summary.totals.iterations.saturating_sub(calls.map(|account| account.iterations).sum())
+}
+
 #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
-fn write_totals(text: &mut String, summary: &Summary) -> std::fmt::Result {
+fn write_totals(text: &mut String, summary: &Summary, finished: u64) -> std::fmt::Result {
     let totals = &summary.totals;
     let seconds = (summary.duration_ms as f64 / 1e3).max(1e-3);
     let Latency { p50, p90, p95, p99, p99_9, max, count: samples, .. } = summary.latency_us;
@@ -413,11 +422,8 @@ fn write_totals(text: &mut String, summary: &Summary) -> std::fmt::Result {
     } else {
         String::new()
     };
-    let iterations = format!(
-        " iterations {}{cut}   dropped {}{late}",
-        count(totals.iterations),
-        count(totals.dropped)
-    );
+    let iterations =
+        format!(" iterations {}{cut}   dropped {}{late}", count(finished), count(totals.dropped));
     let sizes =
         format!("   received {}   sent {}", bytes(totals.bytes_in), bytes(totals.bytes_out));
     let is_long = iterations.chars().count() + sizes.chars().count() > 80;

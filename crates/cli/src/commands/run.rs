@@ -13,7 +13,7 @@ use crate::flags::outputs::OutputArgs;
 use crate::output::Out;
 use crate::reach::Checker;
 use crate::runner::Place;
-use crate::{output, reach, runner, source};
+use crate::{k6, output, reach, runner, source};
 
 /// Flags of `run`.
 #[derive(Debug, clap::Args)]
@@ -52,11 +52,7 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
     let mut test = source::of(&args.source, &args.load)?;
     let outs = output::parse_with(&args.outputs.outs, &test.compiled.outputs, &args.source)?;
-    if test.script.is_some() && args.outputs.outs.iter().any(|out| out.starts_with("json=")) {
-        say(
-            "hint: --out json= writes a summary; for each sample, as in k6, use --out k6-json=PATH",
-        );
-    }
+    test.script.iter().for_each(|script| k6::warn_of_outs(script, &args.outputs.outs));
     if args.debug {
         if !args.outputs.outs.is_empty() || args.outputs.compares() {
             let message = "--debug has no results: leave out --out and --baseline";

@@ -39,7 +39,10 @@ pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
             "--console-output is for `run`: what a script logs is in the log of its workers";
         return Err(Failure::new(Exit::Invalid, message));
     }
-    script.iter().for_each(k6::warn_of_gate);
+    if let Some(script) = &script {
+        k6::warn_of_outs(script, &args.outputs.outs);
+        k6::warn_of_gate(script);
+    }
     let baseline = Baseline::of(&args.outputs, Some(&compiled.plan))?;
     if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
         let message = "--baseline=FILE and --tolerance need the result of the job; add --watch";

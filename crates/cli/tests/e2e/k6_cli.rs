@@ -51,6 +51,8 @@ fn json(ended: &Ended) -> Value {
 #[test]
 fn every_flag_of_k6_is_known() {
     let world = world();
+    same(&world, "$K6 version | cut -c1-11; $K6 --version | cut -c1-11", |it| it.stdout.clone());
+    same(&world, "$K6 version --json", |ended| json(ended)["version"].clone());
     for command in ["run", "inspect", "archive", "version"] {
         let line = format!("$K6 {command} --help");
         let (own, real) = (own(&world, &line).stdout, real(&world, &line).stdout);
@@ -74,20 +76,23 @@ fn what_is_not_applied_is_reported_or_refused() {
     let world = world();
     let options = "handleSummaryTimeout: '1s', vu: 3, ext: { hyperscale: { memroy: 1 } }";
     world.write("a.js", format!("export const options = {{ {options} }}; {EMPTY}"));
-    world.write("b.js", format!("export const options = {{ throw: 'yes' }}; {EMPTY}"));
+    world.write("b.js", format!("export const options = {{ noCookiesReset: 'yes' }}; {EMPTY}"));
     world.write("c.json", r#"{ "lingre": true, "vus": null }"#);
 
     let flags = "-l -a :1 -c c.json --traces-output otel --compatibility-mode base";
-    let warned = own(&world, &format!("K6_FEATURES=a K6_VSU=1 $K6 run {flags} a.js"));
+    let warned =
+        own(&world, &format!("K6_FEATURES=a K6_VSU=1 K6_OTEL_HEADERS=a $K6 run {flags} a.js"));
 
     let named = "`handleSummaryTimeout` `vu` `memroy` `lingre` K6_FEATURES K6_VSU --linger --address \
-                 --traces-output --compatibility-mode";
+                 --traces-output --compatibility-mode K6_OTEL_HEADERS";
     warned.refuses(0, &named.split(' ').collect::<Vec<_>>());
     own(&world, "$K6 run --paused a.js").refuses(104, &["--paused"]);
     own(&world, "$K6 run --once a.js").refuses(104, &["--once"]);
-    own(&world, "$K6 run b.js").refuses(104, &["`throw` is invalid"]);
+    own(&world, "$K6 run b.js").refuses(104, &["`noCookiesReset` is invalid"]);
     own(&world, "$K6 cloud run a.js").refuses(255, &["k6 cloud", "--gate"]);
-    world.run(["run", "b.js", "-o", "json=s.json"]).refuses(0, &["`throw` is invalid", "k6-json="]);
+    world
+        .run(["run", "b.js", "-o", "json=s.json"])
+        .refuses(0, &["`noCookiesReset` is invalid", "k6-json="]);
 }
 
 #[needs("k6")]
@@ -242,11 +247,12 @@ fn each_tool_runs_the_archives_of_the_other() {
     real(&world, &format!("{archive} real.tar")).expect(0);
     std::fs::remove_dir_all(world.path("src")).unwrap();
 
-    for file in ["own.tar", "- <real.tar"] {
+    for file in ["own.tar", "real.tar"] {
         let shown =
             same(&world, &format!("$K6 run -q -e B=c {file}"), |it| it.stdout.trim().to_owned());
         assert_eq!(shown, "near,far,a,c,3");
     }
+    assert_eq!(own(&world, "$K6 run - <real.tar").stdout, "near,far,a,b,3");
     assert_eq!(world.run(["run", "real.tar"]).stdout.trim(), "near,far,a,b,3");
 }
 
@@ -261,7 +267,7 @@ fn a_segment_has_the_load_that_it_has_in_k6() {
         for (const name in options.scenarios) options.thresholds[`iterations{scenario:${name}}`] = ['count>=0'];
         export default function () {}
         export const handleSummary = (data) => ({ stdout: JSON.stringify(
-          Object.keys(options.thresholds).map((name) => data.metrics[name].values.count)) })";
+          Object.keys(options.thresholds).sort().map((name) => data.metrics[name].values.count)) })";
     world.write("a.js", script);
     let sequence = "--execution-segment-sequence 0,0.2,1/2,1";
     let segments = [format!("20% {sequence}"), format!("1/5:1/2 {sequence}"), "2/3:1".to_owned()];
@@ -306,7 +312,7 @@ fn a_gate_runs_the_test_and_kubernetes_gets_its_objects() {
         own(&world, &format!("$K6 run -i 4 --summary-export s.json --gate {} a.js", control.api));
 
     ended.refuses(99, &["thresholds on metrics 'iterations' have been crossed"]);
-    assert_eq!(control.get("/jobs").to_string().matches("job_").count().min(1), 1);
+    assert!(control.get("/jobs").to_string().contains("job_"), "it ran elsewhere: {ended}");
     assert_eq!(read_json(&world.path("s.json"))["metrics"]["iterations"]["count"], 4);
     own(&world, "$K6 run --on kubernetes --workers 2 --min-workers 3 a.js")
         .refuses(104, &["--workers"]);

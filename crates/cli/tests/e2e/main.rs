@@ -28,6 +28,7 @@ mod generated;
 mod generator;
 mod jobs;
 mod k6_cli;
+mod k6_results;
 mod keys;
 mod language;
 mod libraries;

@@ -47,6 +47,7 @@ pub(super) async fn run(matches: &ArgMatches, settings: Settings) -> Result<Exit
     let viewing = Viewing { display, is_colorless: std::env::var_os("NO_COLOR").is_some() };
     let (mut compiled, script) = k6::compile(load(matches, settings)?, Dialect::K6, &own.sets)?;
     compiled.plan.run.max_missing = own.max_missing.or(compiled.plan.run.max_missing);
+    k6::warn(&script.settings.without_output(&outs));
     let source = matches.get_one::<PathBuf>("file").map(|path| path.to_string_lossy());
     let outs = output::parse_with(&outs, &[], &source.unwrap_or_default())
         .map_err(|failure| usage(failure.to_string()))?;

@@ -1,0 +1,100 @@
+//! Figures and exit codes of scripts that are easy to get wrong without any sign of it.
+
+use crate::recorder::Recorder;
+use crate::system::{Ended, Process, WITHIN, World};
+
+const IMPORTS: &str = "import http from 'k6/http'; import exec from 'k6/execution';
+    import { check } from 'k6'; import { Counter } from 'k6/metrics';";
+const EMPTY: &str = "export default function () {}";
+
+/// With the default of `max_missing`.
+fn run(world: &World, script: &str, flags: &[&str]) -> Ended {
+    world.write("test.js", format!("{IMPORTS}\n{script}"));
+    Process::start(world.strict_command().args(["run", "test.js", "-q"]).args(flags)).end(WITHIN)
+}
+
+#[test]
+fn a_test_that_our_limits_cut_is_inconclusive() {
+    let world = World::new();
+    let rows = [
+        ("stretch: 0.2", "for (;;);", "without a pause"),
+        ("memory: 8", "for (const all = [];;) all.push({})", "too much memory"),
+    ];
+    for (limit, code, reason) in rows {
+        let script = format!(
+            "export const options = {{ ext: {{ hyperscale: {{ {limit} }} }} }};
+             export default function () {{ {code} }}"
+        );
+
+        let ended = run(&world, &script, &[]);
+
+        ended.expect(115);
+        assert!(ended.stdout.contains(reason), "{ended}");
+        let as_k6 = Process::start(world.strict_command().args(["k6", "run", "test.js"]));
+        as_k6.end(WITHIN).refuses(115, &["level=error msg=\"INCONCLUSIVE", reason]);
+    }
+}
+
+#[test]
+fn a_counter_that_adds_up_to_zero_is_in_the_summary_and_counts_are_integers() {
+    let world = World::new();
+    let script = "const [zero, both, unused] = ['zero', 'both', 'unused'].map((it) => new Counter(it));
+        export default function () { zero.add(0); both.add(1); both.add(-1) }
+        export const handleSummary = ({ metrics }) =>
+          ({ stdout: [metrics.zero.values.count, metrics.both.values.count, 'unused' in metrics].join() })";
+
+    let ended = run(&world, script, &["-i", "5", "--summary-export", "s.json"]);
+
+    assert_eq!(ended.stdout, "0,0,false", "{ended}");
+    let export = std::fs::read_to_string(world.path("s.json")).unwrap();
+    assert!(export.contains("\"count\": 5,") && export.contains("\"count\": 0,"), "{export}");
+}
+
+#[test]
+fn many_arrival_rates_drop_nothing_at_their_start() {
+    let script = format!(
+        "export const options = {{ scenarios: {{}}, thresholds: {{ iterations: ['count==12'] }} }};
+         for (let i = 0; i < 12; i++) options.scenarios['s' + i] =
+           {{ executor: 'constant-arrival-rate', rate: 1, duration: '1s', preAllocatedVUs: 2 }};
+         {EMPTY}"
+    );
+
+    run(&World::alone(), &script, &[]).expect(0);
+}
+
+#[test]
+fn hosts_replace_addresses_and_a_number_is_not_masked() {
+    let (world, target, replaced) = (World::new(), Recorder::start(), Recorder::start());
+    let [to, from] = [&target, &replaced].map(|it| it.url.trim_start_matches("http://"));
+    let script = format!(
+        "export const options = {{ hosts: {{ '{from}': '{to}' }} }};
+         export default () => check(http.get('http://{from}/x'), {{ 'status is 200': true }})"
+    );
+
+    let ended = run(&world, &script, &["-e", "MAX_TOKENS=200"]);
+
+    assert_eq!((target.count("/x"), replaced.count("/")), (1, 0));
+    assert!(ended.stdout.contains("✓ status is 200"), "{ended}");
+}
+
+#[test]
+fn the_first_cause_decides_the_exit_code() {
+    let failing = "export const options = { thresholds: { http_reqs: ['count>0'] } };";
+    let rows = [
+        ("export const handleSummary = () => ({ 'no/a': '', stderr: 'next' });", 0, "no/a"),
+        (&format!("{failing} export function setup() {{ throw 'no login' }}"), 107, "no login"),
+        ("exec.test.abort('TARGET is missing');", 108, "TARGET is missing"),
+    ];
+    for (script, code, words) in rows {
+        run(&World::new(), &format!("{script} {EMPTY}"), &[]).refuses(code, &[words]);
+    }
+}
+
+#[test]
+fn setup_and_teardown_are_not_iterations() {
+    let script = format!("export function setup() {{}} export function teardown() {{}} {EMPTY}");
+
+    let ended = run(&World::new(), &script, &["-i", "2"]);
+
+    assert!(ended.stdout.contains("\n iterations 2 "), "{ended}");
+}
