@@ -52,15 +52,15 @@ pub(crate) fn compile(
     dialect: Dialect,
     sets: &[String],
 ) -> Result<(Compiled, Script), Failure> {
-    for notice in &loaded.notices {
-        if let (Notice::Refusal(why), Dialect::K6) = (notice, dialect) {
-            return Err(Failure::new(Exit::Invalid, why));
-        }
-    }
     let compiled = hyperscale_k6::compile(loaded, &pairs(sets, "--set")?);
     let (compiled, script) = compiled.map_err(|error| failure(dialect, error))?;
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
         .map_err(|why| failure(dialect, CompileError::Options(why)))?;
+    for notice in &script.notices {
+        if let (Notice::Refusal(why), Dialect::K6) = (notice, dialect) {
+            return Err(Failure::new(Exit::Invalid, why));
+        }
+    }
     warn(&script.notices);
     Ok((compiled, script))
 }

@@ -110,9 +110,10 @@ impl Form {
             Self::Count => (value.as_f64() >= Some(0.0), "a number from 0".to_owned()),
             Self::Time => return time(value).map(drop),
             Self::Text => (text.is_some(), "text".to_owned()),
-            Self::OneOf(words) => {
-                (text.is_some_and(|text| words.contains(&text)), words.join(" or "))
-            }
+            Self::OneOf(words) => (
+                text.is_some_and(|text| text.is_empty() || words.contains(&text)),
+                words.join(" or "),
+            ),
             Self::List | Self::Each | Self::Addresses => (all(|_| true), "a list".to_owned()),
             Self::Networks => {
                 (all(|it| network(it).is_some()), "networks such as 10.0.0.0/8".to_owned())

@@ -110,6 +110,9 @@ pub fn compile(
         ..
     } = loaded;
     let mut warnings = unread_keys(&options);
+    for Scenario { name, .. } in scenarios.iter().filter(|it| it.load.duration().is_zero()) {
+        notices.push(Notice::Refusal(format!("scenario {name} sends no load: its duration is 0")));
+    }
     let mut derived = load::derived(&options);
     if segment.is_some() {
         warnings.extend(segment_warnings(&made, &scenarios));

@@ -298,7 +298,8 @@ fn by_name(mut group: Value) -> Value {
     group
 }
 
-/// The texts that `handleSummary()` wants to have written, by file; `None` if the script has none.
+/// The texts that `handleSummary()` wants to have written, by file; `None` if the script has none, or it
+/// returns nothing.
 ///
 /// # Errors
 ///
@@ -317,7 +318,7 @@ pub fn handle_summary(
     }
     let Script { bundle, files, variables, .. } = script;
     let text = call(bundle, files, variables, "handleSummary", &data, Some(outside))?;
-    let Some(text) = text else { return Ok(Some(Vec::new())) };
+    let Some(text) = text else { return Ok(None) };
     let found: Map<String, Value> = serde_json::from_str(&text)
         .map_err(|_other| "it must return an object with texts by file".to_owned())?;
     let text = |value: Value| match value {

@@ -48,6 +48,7 @@ async fn carry_out(name: &'static str, words: &[OsString]) -> Result<Exit, Failu
             let text = error.to_string();
             let text = text.split("\n\nUsage:").next().unwrap_or_default();
             let text = text.split("\n\nFor more").next().unwrap_or_default();
+            let text = text.replace("\n\n", "; ");
             let words: Vec<&str> = text.trim_start_matches("error:").split_whitespace().collect();
             return Err(usage(words.join(" ")));
         }

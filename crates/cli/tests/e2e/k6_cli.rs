@@ -147,6 +147,7 @@ fn exit_codes_are_those_of_k6() {
         ("run nothing", 255),
         ("run -c missing empty", 104),
         ("run -u 0 -d 1s empty", 104),
+        ("run -d 0 empty", 104),
         ("run init", 107),
         ("run --summary-export no/folder empty", 0),
         ("run --http-debug fails", 99),
@@ -191,7 +192,11 @@ fn the_console_has_the_formats_of_k6() {
 #[test]
 fn http_debug_shows_each_request_of_the_whole_test() {
     let (world, target) = (world(), Recorder::start());
-    world.write("a.js", "import http from 'k6/http'; export default () => http.get(__ENV.URL)");
+    world.write(
+        "a.js",
+        "import http from 'k6/http'; export default () => http.get(__ENV.URL);
+        export function handleSummary() { /* So the usual one is shown. */ }",
+    );
     for (flag, bodies) in [("--http-debug", 0), ("--http-debug=full", 3)] {
         let ended =
             world.run(["k6", "run", "-i3", flag, "-e", &format!("URL={}/x", target.url), "a.js"]);
@@ -302,7 +307,7 @@ fn no_vu_connection_reuse_connects_once_in_each_iteration() {
 }
 
 #[test]
-fn a_gate_runs_the_test_and_kubernetes_gets_its_objects() {
+fn a_gate_runs_the_test_and_the_flags_of_kubernetes_apply() {
     let world = world();
     let (control, _workers) = world.system(1);
     let options = "export const options = { thresholds: { iterations: ['count<4'] } };";

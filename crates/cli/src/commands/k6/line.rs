@@ -50,9 +50,13 @@ impl clap::Args for K6Args {
             .about("Print the version of k6 whose command line this is")
             .arg(switch("json", "Print it as JSON"));
         command
-            .args(args_of(&[Scope::Global]).map(|arg| arg.global(true)))
+            .args(
+                args_of(&[Scope::Global])
+                    .map(|arg| arg.global(true).help_heading("Options of all commands")),
+            )
             .subcommands([run, inspect, archive, version])
             .args_override_self(true)
+            .disable_version_flag(true)
             .after_help(
                 "Examples:
   hyperscale k6 run -u 10 -d 30s --out json=samples.json script.js
