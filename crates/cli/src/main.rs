@@ -10,6 +10,7 @@ mod config;
 mod console;
 mod cores;
 mod dashboard;
+mod ending;
 mod exit;
 mod flags;
 mod follow;
@@ -17,6 +18,7 @@ mod gate;
 mod history;
 mod job_line;
 mod k6;
+mod k6_log;
 mod local;
 mod logging;
 mod nodes;
@@ -40,7 +42,11 @@ use crate::config::ParseError;
 use crate::console::print;
 
 fn main() -> ExitCode {
-    let line = usage::own_flags(std::env::args_os().collect());
+    let line: Vec<_> = std::env::args_os().collect();
+    if let Some(ended) = commands::run_as_k6(&line) {
+        return ended.map_or_else(|failure| exit::report(&failure), ExitCode::from);
+    }
+    let line = usage::own_flags(line);
     let parsed = config::parse(line, &|name| std::env::var_os(name));
     let parsed = match parsed {
         Ok(parsed) => parsed,
