@@ -30,7 +30,7 @@ use seen::Seen;
 const OUTSIDE: &str = "__vite_ssr_import__, __vite_ssr_exports__, __vite_ssr_exportAll__, \
                        __vite_ssr_import_meta__, __vite_ssr_dynamic_import__";
 /// How the names of modules begin that throw, because a `require()` names what is not there.
-const MISSING: &str = "missing:";
+pub(crate) const MISSING: &str = "missing:";
 /// Modules of a script.
 const MODULES_MAX: usize = 10_000;
 /// The places of larger modules, which are libraries, do not travel.
@@ -46,6 +46,7 @@ const LIBRARIES: &[(&str, &str)] = &[
     ("https://jslib.k6.io/k6chaijs/", "jslib/k6chaijs"),
     ("https://jslib.k6.io/k6-testing/", "jslib/k6-testing"),
     ("https://jslib.k6.io/expect/", "jslib/k6-testing"),
+    ("https://jslib.k6.io/functional/", "jslib/k6-testing"),
     ("https://jslib.k6.io/papaparse/", "jslib/papaparse"),
     ("https://jslib.k6.io/totp/", "jslib/totp"),
     ("https://jslib.k6.io/http-instrumentation-", "jslib/http-instrumentation"),
@@ -67,6 +68,9 @@ pub(crate) struct Bundled {
 /// Fetches a module by its address.
 pub(crate) type Fetch<'a> = &'a dyn Fn(&str) -> Result<String, String>;
 
+/// Modules, and what they require by computed names.
+pub(crate) type Computed = BTreeSet<(String, String)>;
+
 /// Where a module is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Place {
@@ -78,6 +82,7 @@ pub(crate) fn bundle(
     entry: &Path,
     source: Option<&str>,
     fetch: Fetch<'_>,
+    computed: &Computed,
 ) -> Result<Bundled, String> {
     let resolver = Resolver::new(ResolveOptions {
         extensions: [".ts", ".js", ".mjs", ".cjs", ".json"].map(str::to_owned).to_vec(),
@@ -128,7 +133,11 @@ pub(crate) fn bundle(
             }
             Place::Remote(url) => (PathBuf::from(url.path()), fetch(url.as_str())?),
         };
-        let (mut module, seen) = module(&name, &path, &text)?;
+        let (mut module, mut seen) = module(&name, &path, &text)?;
+        for (_, want) in computed.iter().filter(|(from, _)| *from == name) {
+            seen.wanted.push((want.clone(), 0));
+            seen.optional.insert(want.clone());
+        }
         all.bundle.changes_builtins |= seen.changes_builtins && !name.contains("node_modules");
         if seen.reads_meta {
             all.bundle.folder = Url::from_directory_path(&root).ok().map(String::from);

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use crate::form::Form;
 use crate::load::{KEYS, keys_of, recase, time};
 use crate::segment::Bounds;
-use crate::settings::Values;
+use crate::settings::{Dialect, Values};
+use crate::summary::TREND_STATS;
 use crate::table::{SETTINGS, Scope};
 
 /// Keys within options whose values are durations, and whole numbers.
@@ -15,6 +16,32 @@ const TIMES: &[&str] =
     &["startTime", "gracefulStop", "duration", "maxDuration", "timeUnit", "gracefulRampDown"];
 const COUNTS: &[&str] =
     &["vus", "startVUs", "iterations", "rate", "startRate", "preAllocatedVUs", "maxVUs", "target"];
+
+/// The default of `systemTags`.
+const SYSTEM_TAGS: &str = "check error error_code expected_response group method name proto scenario \
+                           service status subproto tls_version url";
+
+/// The options of a test that runs.
+pub(crate) fn with_defaults(mut given: Values) -> Values {
+    given.entry("summaryTrendStats").or_insert_with(|| json!(TREND_STATS));
+    given.entry("systemTags").or_insert_with(|| SYSTEM_TAGS.split(' ').collect());
+    options(&given)
+}
+
+/// `exec.test.options`. k6 leaves out the shortcuts for a scenario, and options that it does not know.
+pub(crate) fn for_script(given: &Values, dialect: Dialect) -> Value {
+    let mut shown = with_defaults(given.clone());
+    match dialect {
+        Dialect::K6 => {
+            shown.retain(|key, _| !["vus", "iterations", "duration", "stages"].contains(&&**key))
+        }
+        Dialect::Own => {
+            given.iter().for_each(|(key, value)| drop(shown.entry(key).or_insert(value.clone())))
+        }
+    }
+    shown.extend(["consoleOutput", "localIPs"].map(|key| (key.to_owned(), Value::Null)));
+    Value::Object(shown)
+}
 
 pub(crate) fn options(given: &Values) -> Values {
     let all = SETTINGS.iter().filter(|setting| setting.scope == Scope::Script);

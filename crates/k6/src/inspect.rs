@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use crate::CompileError;
 use crate::archive::within;
+use crate::bundle::Computed;
 
 /// Most bytes of all files that a script opens.
 const FILES_BYTES_MAX: usize = 256 << 20;
@@ -67,6 +68,7 @@ struct Inspector {
     outside: Option<Rc<dyn Outside>>,
     disk: Disk,
     paths: RefCell<BTreeMap<String, PathBuf>>,
+    lacking: RefCell<Computed>,
     entry: String,
     metrics: RefCell<Vec<(String, Kind, bool)>>,
     files: RefCell<BTreeMap<String, Vec<u8>>>,
@@ -144,6 +146,10 @@ impl Host for Inspector {
         Ok(bytes)
     }
 
+    fn lacks_module(&self, module: &str, wanted: &str) {
+        self.lacking.borrow_mut().insert((module.to_owned(), wanted.to_owned()));
+    }
+
     fn secret(&self, name: &str) -> Option<String> {
         self.secrets.get(name).cloned()
     }
@@ -206,25 +212,28 @@ fn started(
     Ok(vu)
 }
 
+/// Also tells which modules it required that the bundle lacks.
 pub(crate) fn inspect(
     bundle: &Rc<Bundle>,
     disk: Disk,
     variables: &BTreeMap<String, String>,
-) -> Result<Inspected, CompileError> {
+) -> (Result<Inspected, CompileError>, Computed) {
     let inspector = Rc::new(Inspector {
         aborted: RefCell::default(),
         outside: None,
         disk,
         paths: RefCell::default(),
+        lacking: RefCell::default(),
         entry: bundle.entry.clone(),
         metrics: RefCell::default(),
         files: RefCell::default(),
         secrets: variables.clone(),
     });
-    read(bundle, &inspector, variables).map_err(|why| match inspector.aborted.take() {
+    let read = read(bundle, &inspector, variables).map_err(|why| match inspector.aborted.take() {
         Some(message) => CompileError::Aborted(message),
         None => CompileError::Code(why),
-    })
+    });
+    (read, inspector.lacking.take())
 }
 
 fn read(
@@ -261,6 +270,7 @@ pub(crate) fn call(
         aborted: RefCell::default(),
         disk: Disk::default(),
         paths: RefCell::default(),
+        lacking: RefCell::default(),
         entry: bundle.entry.clone(),
         metrics: RefCell::default(),
         files: RefCell::new(files.clone()),

@@ -22,11 +22,13 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::bundle::{Fetch, bundle};
+use crate::describe;
 use crate::inspect::{Disk, inspect};
 use crate::load::{self, Scenario, time};
 use crate::read::{CompileError, Loaded};
 use crate::secrets;
 use crate::segment::Segment;
+use crate::settings::Dialect;
 use crate::settings::{Notice, Settings};
 use crate::threshold::{thresholds, watched};
 
@@ -138,6 +140,8 @@ pub fn compile(
     }
     // Keys are secrets, and the script travels as it is.
     let client_certificates = options.remove("tlsAuth");
+    made.is_strict = settings.dialect == Dialect::K6;
+    made.shown_options = Some(describe::for_script(&options, settings.dialect));
     for name in ["minIterationDuration", "setupTimeout", "teardownTimeout"] {
         if let Some(given) = options.get_mut(name) {
             let limit = time(given).map_err(|why| format!("{name}: {why}"))?;

@@ -9,18 +9,16 @@ use hyperscale_script::Bundle;
 use serde_json::{Value, json};
 
 use crate::archive::{Contents, Unpacked, is_archive};
-use crate::bundle::{Fetch, bundle};
+use crate::bundle::{Computed, Fetch, MISSING, bundle};
 use crate::inspect::{Disk, Inspected, inspect};
 use crate::load::{self, Scenario, scenarios};
 use crate::segment::Segment;
 use crate::settings::{Notice, Settings, Values};
-use crate::summary::TREND_STATS;
 use crate::table::Scope;
 use crate::{describe, requirements};
 
-/// The default of `systemTags`.
-const SYSTEM_TAGS: &str = "check error error_code expected_response group method name proto scenario \
-                           service status subproto tls_version url";
+/// For each of them, the init code runs once more.
+const COMPUTED_MAX: usize = 200;
 
 /// Why a script is not compiled.
 #[derive(Debug, thiserror::Error)]
@@ -103,14 +101,30 @@ impl Loaded {
             remote.borrow_mut().insert(url.to_owned(), code.clone());
             Ok(code)
         };
-        let bundled =
-            bundle(entry, text.as_deref(), &recording).map_err(CompileError::Unreadable)?;
-        let mut variables = archive.as_ref().map(|it| it.env.clone()).unwrap_or_default();
-        let named = settings.system.iter().filter(|(name, _)| bundled.variables.contains(*name));
-        variables.extend(named.chain(&settings.env).map(|(name, it)| (name.clone(), it.clone())));
-        let root = archive.as_ref().map(|archive| archive.root.clone());
-        let disk = Disk { folders: bundled.folders.clone(), root };
-        let mut inspected = inspect(&Rc::new(bundled.bundle.clone()), disk, &variables)?;
+        // Only running the init code shows which modules it requires by computed names.
+        let mut computed = Computed::new();
+        let (bundled, variables, mut inspected) = loop {
+            let bundled = bundle(entry, text.as_deref(), &recording, &computed)
+                .map_err(CompileError::Unreadable)?;
+            let mut variables = archive.as_ref().map(|it| it.env.clone()).unwrap_or_default();
+            let named =
+                settings.system.iter().filter(|(name, _)| bundled.variables.contains(*name));
+            variables
+                .extend(named.chain(&settings.env).map(|(name, it)| (name.clone(), it.clone())));
+            let root = archive.as_ref().map(|archive| archive.root.clone());
+            let disk = Disk { folders: bundled.folders.clone(), root };
+            let (inspected, lacking) = inspect(&Rc::new(bundled.bundle.clone()), disk, &variables);
+            if lacking.is_subset(&computed) {
+                break (bundled, variables, inspected?);
+            }
+            computed.extend(lacking);
+            if computed.len() > COMPUTED_MAX {
+                let why = format!(
+                    "the script requires more than {COMPUTED_MAX} modules by computed names"
+                );
+                return Err(CompileError::Unreadable(why));
+            }
+        };
 
         let mut notices = settings.notices(|name| bundled.variables.contains(name));
         let exported = match (&archive, inspected.options.take()) {
@@ -180,9 +194,7 @@ impl Loaded {
         let (duration, vus) = requirements::of(&scenarios);
         let mut options = self.options.clone();
         options.insert("scenarios".to_owned(), Value::Object(load::derived(&self.options)));
-        options.entry("summaryTrendStats").or_insert_with(|| json!(TREND_STATS));
-        options.entry("systemTags").or_insert_with(|| SYSTEM_TAGS.split(' ').collect());
-        let mut options = describe::options(&options);
+        let mut options = describe::with_defaults(options);
         options.insert("totalDuration".to_owned(), json!(describe::duration(duration)));
         options.insert("maxVUs".to_owned(), json!(vus));
         Ok(options)
@@ -204,6 +216,7 @@ impl Loaded {
         for (want, name) in self.bundle.modules.values().flat_map(|module| &module.imports) {
             let is_url = want.contains("://");
             match self.bundle.modules.contains_key(name) {
+                true if name.starts_with(MISSING) => {}
                 true if !is_url && !want.starts_with(['.', '/']) => {
                     return Err(unreadable(format!(
                         "an archive cannot contain the package {want:?}; bundle the script first"

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_metrics::{
     Aggregate, BuiltIn, Figures, Filter, Histogram, MetricKind, Scoped, Unit, Values, read,
 };
@@ -223,7 +224,7 @@ pub fn text_summary(
     options: &SummaryOptions,
 ) -> Result<String, String> {
     let code = "((open, require) => (function (exports, module) { \
-                exports.show = ({ data, options }) => require('jslib/k6-summary').textSummary(data, options) }))";
+                exports.show = ({ data, options }) => require('jslib/k6-summary').endOfTestSummary(data, options) }))";
     let module = Module {
         kind: ModuleKind::Cjs,
         code: code.to_owned(),
@@ -298,7 +299,7 @@ fn by_name(mut group: Value) -> Value {
     group
 }
 
-/// The texts that `handleSummary()` wants to have written, by file; `None` if the script has none, or it
+/// What `handleSummary()` wants to have written, by file; `None` if the script has none, or it
 /// returns nothing.
 ///
 /// # Errors
@@ -308,24 +309,30 @@ pub fn handle_summary(
     script: &Script,
     result: &JobResult,
     outside: Rc<dyn Outside>,
-) -> Result<Option<Vec<(String, String)>>, String> {
+) -> Result<Option<Vec<(String, Vec<u8>)>>, String> {
     if !script.has_summary {
         return Ok(None);
     }
     let mut data = data(result, &script.options);
-    if let Some(setup_data) = &script.setup_data {
-        data["setup_data"] = setup_data.clone();
-    }
+    data["setup_data"] = script.setup_data.clone().unwrap_or_default();
     let Script { bundle, files, variables, .. } = script;
     let text = call(bundle, files, variables, "handleSummary", &data, Some(outside))?;
     let Some(text) = text else { return Ok(None) };
     let found: Map<String, Value> = serde_json::from_str(&text)
         .map_err(|_other| "it must return an object with texts by file".to_owned())?;
-    let text = |value: Value| match value {
-        Value::String(text) => text,
-        other => other.to_string(),
+    // `results.js` of the script engine writes bytes as a list of one text in base64.
+    let bytes = |value: Value| match value {
+        Value::Array(list) => {
+            BASE64_STANDARD.decode(list.first().and_then(Value::as_str).unwrap_or_default())
+        }
+        Value::String(text) => Ok(text.into_bytes()),
+        other => Ok(other.to_string().into_bytes()),
     };
-    Ok(Some(found.into_iter().map(|(name, value)| (name, text(value))).collect()))
+    let files = found.into_iter().map(|(name, value)| Ok((name, bytes(value)?)));
+    files
+        .collect::<Result<_, _>>()
+        .map(Some)
+        .map_err(|error: base64::DecodeError| error.to_string())
 }
 
 impl Shown {

@@ -75,7 +75,13 @@ fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
             return Err(Exception::throw_message(&ctx, &why));
         }
         let state = state(&ctx)?;
-        let own = tags_of(&tags).map_err(|unread| unread.thrown(&ctx))?;
+        if state.is_strict && !state.runs.get() {
+            return Err(Exception::throw_message(
+                &ctx,
+                "check() is not available in the init context",
+            ));
+        }
+        let own = tags_of(&tags, state.is_strict).map_err(|unread| unread.thrown(&ctx))?;
         state.with_tags(&own, |tags| state.host.check(&name, passed, tags));
         Ok(())
     };
@@ -94,7 +100,7 @@ fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     host.add("metric", metric)?;
     let record = |ctx: Ctx<'js>, metric: usize, value: f64, tags: Value<'js>| {
         let state = state(&ctx)?;
-        let own = tags_of(&tags).map_err(|unread| unread.thrown(&ctx))?;
+        let own = tags_of(&tags, state.is_strict).map_err(|unread| unread.thrown(&ctx))?;
         state.with_tags(&own, |tags| state.host.record(metric, value, tags));
         Ok::<_, rquickjs::Error>(())
     };

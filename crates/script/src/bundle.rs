@@ -23,6 +23,12 @@ pub struct Bundle {
     /// Whether its code assigns to a builtin, so that its VUs cannot share them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changes_builtins: bool,
+    /// Whether arguments that k6 refuses are refused, although their meaning is plain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_strict: bool,
+    /// The options in the form of `exec.test.options`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shown_options: Option<serde_json::Value>,
 }
 
 /// A module as a function that makes it for one VU.

@@ -146,8 +146,11 @@ pub(crate) fn add<'js>(dom: &Maker<'_, 'js>) -> Result<()> {
             let all = tree.attributes(node).iter();
             all.map(|it| List((it.name.local.to_string(), it.value.to_string()))).collect::<Vec<_>>()
         };
-        "inner" |tree, node| rendered(tree, tree.children(node));
-        "outer" |tree, node| rendered(tree, std::iter::once(node));
+        "inner" |tree, node| {
+            let mut html = String::new();
+            tree.children(node).for_each(|child| tree.render(child, &mut html));
+            html
+        };
     }
     dom.add("attribute", |doc: Doc<'js>, node: usize, name: String| {
         doc.borrow().0.tree.attribute(node, &name).map(str::to_owned)
@@ -159,14 +162,5 @@ pub(crate) fn add<'js>(dom: &Maker<'_, 'js>) -> Result<()> {
             check_size(&ctx, text.len())?;
         }
         Ok::<_, rquickjs::Error>(text)
-    })?;
-    dom.add("join", |base: String, path: String| {
-        url::Url::parse(&base).and_then(|base| base.join(&path)).ok().map(String::from)
     })
-}
-
-fn rendered(tree: &Tree, nodes: impl Iterator<Item = usize>) -> String {
-    let mut html = String::new();
-    nodes.for_each(|node| tree.render(node, &mut html));
-    html
 }

@@ -149,7 +149,7 @@ const FILES: &[(&str, &str)] = &files![
     "percent.js",
     "protocol.js",
     "realm.js",
-    "setup-data.js",
+    "results.js",
     "values.js",
     "vu.js",
     "webcrypto/algorithms.js",

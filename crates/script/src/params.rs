@@ -81,7 +81,7 @@ fn options<'js>(
     if let Some(params) = params {
         for pair in params.props::<String, Value<'js>>() {
             let (name, value) = pair?;
-            read(&name, &value, &mut options)?;
+            read(&name, &value, state.is_strict, &mut options)?;
         }
     }
     if let Some(of_body) = of_body
@@ -104,23 +104,29 @@ fn text(value: &Value<'_>) -> Result<String> {
     }
 }
 
-fn read(name: &str, value: &Value<'_>, options: &mut HttpOptions) -> Read<()> {
+fn read(name: &str, value: &Value<'_>, is_strict: bool, options: &mut HttpOptions) -> Read<()> {
     let ctx = value.ctx();
-    if name == "responseCallback" && value.is_null() {
+    if name == "responseCallback" && (value.is_null() || (is_strict && value.is_undefined())) {
         options.expected = Some(Vec::new());
     }
-    if value.is_undefined() || value.is_null() {
+    // k6 converts these even if they have no value.
+    let is_converted =
+        matches!(name, "timeout" | "compression" | "responseType" | "redirects" | "throw");
+    if (value.is_undefined() || value.is_null()) && !(is_strict && is_converted) {
         return Ok(());
     }
     let mistake = |why: String| Err(Unread::Mistake(why));
     match name {
         "headers" => each(value, |name, value| {
+            if value.is_undefined() && !is_strict {
+                return Ok(0);
+            }
             // Names that differ only in case are the same header.
             options.headers.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
             Ok(options.headers.push_mut((name, text(&value)?)).1.len())
         })?,
         "tags" => {
-            options.tags = tags_of(value)?;
+            options.tags = tags_of(value, is_strict)?;
             let name = options.tags.extract_if(.., |(name, _)| name == "name").last();
             options.name = name.map(|(_, name)| name).or(options.name.take());
         }
@@ -165,7 +171,7 @@ fn read(name: &str, value: &Value<'_>, options: &mut HttpOptions) -> Read<()> {
         }
         "responseType" => {
             options.body_as = match text(value)?.as_str() {
-                "" => None,
+                "" if !is_strict => None,
                 "text" => Some(BodyAs::Text),
                 "binary" => Some(BodyAs::Binary),
                 "none" => Some(BodyAs::Nothing),
@@ -200,7 +206,7 @@ fn read(name: &str, value: &Value<'_>, options: &mut HttpOptions) -> Read<()> {
 fn cookie(given: &Value<'_>) -> Result<Option<(String, bool)>> {
     let (mut value, mut replaces) = (String::new(), false);
     match given.as_object().filter(|_| !given.is_array() && !given.is_function()) {
-        _ if given.is_null() => return Ok(None),
+        _ if given.is_null() || given.is_undefined() => return Ok(None),
         None => value = text(given)?,
         Some(fields) => {
             for field in fields.props::<String, Value<'_>>() {
@@ -218,20 +224,26 @@ fn cookie(given: &Value<'_>) -> Result<Option<(String, bool)>> {
     Ok(Some((if value.contains([' ', ',']) { format!("\"{value}\"") } else { value }, replaces)))
 }
 
-/// The tags in an object of a script. Those without a value are left out.
-pub(crate) fn tags_of(tags: &Value<'_>) -> Read<Vec<(String, String)>> {
+/// The tags in an object of a script. Those without a value are left out, unless it is strict.
+pub(crate) fn tags_of(tags: &Value<'_>, is_strict: bool) -> Read<Vec<(String, String)>> {
     let mut pairs = Vec::new();
     each(tags, |name, value| match value {
-        _ if value.is_null() => Ok(0),
-        _ if value.is_object() || value.is_symbol() => Err(Unread::Mistake(format!(
-            "the value of the tag {name:?} must be a string, a number or a boolean"
-        ))),
+        _ if (value.is_null() || value.is_undefined()) && !is_strict => Ok(0),
+        _ if !value.is_string()
+            && !value.is_number()
+            && !value.is_bool()
+            && !value.is_big_int() =>
+        {
+            Err(Unread::Mistake(format!(
+                "the value of the tag {name:?} must be a string, a number or a boolean"
+            )))
+        }
         _ => Ok(pairs.push_mut((name, text(&value)?)).1.len()),
     })?;
     Ok(pairs)
 }
 
-/// The members of an object that are not `undefined`. `work` returns the size of what it has copied.
+/// The members of an object. `work` returns the size of what it has copied.
 fn each<'js>(
     object: &Value<'js>,
     mut work: impl FnMut(String, Value<'js>) -> Read<usize>,
@@ -240,9 +252,7 @@ fn each<'js>(
     let mut bytes = 0;
     for (count, pair) in object.props::<String, Value<'js>>().enumerate() {
         let (name, value) = pair?;
-        if !value.is_undefined() {
-            bytes += name.len() + work(name, value)?;
-        }
+        bytes += name.len() + work(name, value)?;
         if count == MEMBERS_MAX || bytes > MEMBERS_MIB_MAX << 20 {
             let why = format!(
                 "headers, cookies and tags are limited to {MEMBERS_MAX} entries and {MEMBERS_MIB_MAX} MiB"

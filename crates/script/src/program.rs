@@ -42,6 +42,7 @@ pub struct Program {
     limits: Limits,
     shared: Arc<SharedArrays>,
     zero: Instant,
+    is_strict: bool,
     functions: Rc<Functions>,
 }
 
@@ -51,7 +52,7 @@ struct Functions {
     call: Kept<Function<'static>>,
     pump: Kept<Function<'static>>,
     instantiate: Kept<Function<'static>>,
-    setup_data: Kept<Function<'static>>,
+    result_as_json: Kept<Function<'static>>,
     watch: Kept<Function<'static>>,
 }
 
@@ -139,7 +140,14 @@ impl Program {
             let made = prepare(ctx, &realm, bundle).catch(ctx);
             made.map_err(|error| LoadError::Script(thrown(error).to_string()))
         });
-        Ok(Self { functions: Rc::new(made?), realm, limits, shared, zero: now() })
+        Ok(Self {
+            functions: Rc::new(made?),
+            realm,
+            limits,
+            shared,
+            zero: now(),
+            is_strict: bundle.is_strict,
+        })
     }
 
     /// Begins to watch what its VUs share. It must have none yet.
@@ -166,7 +174,7 @@ impl Program {
     /// If there is no memory for it.
     pub fn vu(&self, host: Rc<dyn Host>) -> Result<Vu, RealmError> {
         let Limits { memory, stretch } = self.limits;
-        let state = State::new(host, Arc::clone(&self.shared), self.zero, memory);
+        let state = State::new(host, Arc::clone(&self.shared), self.zero, memory, self.is_strict);
         let user = self.realm.user(memory, Rc::new(state))?;
         Ok(Vu { job: None, user, functions: Rc::clone(&self.functions), stretch })
     }
@@ -190,7 +198,9 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
     errors.call::<_, ()>((Function::new(ctx.clone(), place)?,))?;
     let files = Object::new(ctx.clone())?;
     let nothing = Value::new_undefined(ctx.clone());
-    let given = (files.clone(), nothing, api::host(ctx)?);
+    let host = api::host(ctx)?;
+    host.set("isStrict", bundle.is_strict)?;
+    let given = (files.clone(), nothing, host);
     library::compile(ctx.clone(), "files.js".to_owned())?.call::<_, ()>(given)?;
     let load: Function<'js> = files.get::<_, Object<'js>>("exports")?.get("load")?;
     let k6: Object<'js> = load.call(("realm.js",))?;
@@ -228,7 +238,7 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
         call: realm.keep(k6.get("call")?),
         pump: realm.keep(pump),
         instantiate: realm.keep(instantiate),
-        setup_data: realm.keep(k6.get("setupData")?),
+        result_as_json: realm.keep(k6.get("resultAsJson")?),
         watch: realm.keep(k6.get("watch")?),
     })
 }
@@ -457,7 +467,9 @@ impl Vu {
             }
             match &digits {
                 Some(digits) => digits.result(ctx, result),
-                None if function == "setup" => functions.setup_data.get(ctx)?.call((result,)),
+                None if matches!(function.as_str(), "setup" | "handleSummary") => {
+                    functions.result_as_json.get(ctx)?.call((function, result))
+                }
                 None => ctx.json_stringify(result)?.map(|text| text.to_string()).transpose(),
             }
         })

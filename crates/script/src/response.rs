@@ -259,6 +259,9 @@ fn has_body(answer: &HttpAnswer) -> bool {
 }
 
 fn body<'js>(ctx: &Ctx<'js>, answer: &HttpAnswer) -> Result<Value<'js>> {
+    if answer.request.method.is_empty() && state(ctx)?.is_strict {
+        return Ok(rquickjs::Array::new(ctx.clone())?.into_value()); // Of a request that k6 could not read.
+    }
     if !has_body(answer) {
         return Ok(Value::new_null(ctx.clone()));
     }

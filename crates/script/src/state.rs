@@ -202,6 +202,8 @@ pub(crate) struct State {
     arrays: RefCell<Vec<Arc<[Box<str>]>>>,
     /// Promises that were rejected while nobody waited for them, by their addresses, and why.
     pub(crate) rejected: RefCell<Vec<(usize, String)>>,
+    /// See [`Bundle::is_strict`](crate::Bundle::is_strict).
+    pub(crate) is_strict: bool,
     /// Whether its functions run, and not its modules for the first time.
     pub(crate) runs: Cell<bool>,
     /// The statuses that the script expects, as [`HttpOptions`](crate::HttpOptions) has them.
@@ -240,8 +242,10 @@ impl State {
         shared: Arc<SharedArrays>,
         zero: Instant,
         held_max: usize,
+        is_strict: bool,
     ) -> Self {
         Self {
+            is_strict,
             tags: RefCell::new(host.tags()),
             host,
             group: RefCell::default(),

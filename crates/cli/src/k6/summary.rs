@@ -36,7 +36,8 @@ pub(crate) fn show(script: &Script, result: &JobResult, is_colorless: bool) -> R
     let mode = settings.text("summaryMode");
     let is_off = settings.is_on("noSummary") || mode == Some("disabled");
     if let Some(path) = settings.text("summaryExport") {
-        let export = || write(path, &hyperscale_k6::export(result, script).map_err(failed)?);
+        let export =
+            || write(path, hyperscale_k6::export(result, script).map_err(failed)?.as_bytes());
         match settings.dialect {
             Dialect::Own => export()?,
             Dialect::K6 if is_off => {
@@ -61,11 +62,11 @@ pub(crate) fn show(script: &Script, result: &JobResult, is_colorless: bool) -> R
         let text = hyperscale_k6::text_summary(result, Some(script), &options).map_err(failed)?;
         return print_bytes(format!("\n{text}").as_bytes());
     };
-    for (path, text) in &files {
+    for (path, bytes) in &files {
         match path.as_str() {
-            "stdout" => print_bytes(text.replace('\u{0}', "").as_bytes())?,
-            "stderr" => drop(write!(std::io::stderr(), "{text}")),
-            path => write(path, text).unwrap_or_else(|failure| say(&format!("error: {failure}"))),
+            "stdout" => print_bytes(bytes)?,
+            "stderr" => drop(std::io::stderr().write_all(bytes)),
+            path => write(path, bytes).unwrap_or_else(|failure| say(&format!("error: {failure}"))),
         }
     }
     Ok(())
@@ -84,7 +85,7 @@ pub(crate) fn tell_errors(result: &JobResult) -> Shown {
     shown
 }
 
-fn write(path: &str, text: &str) -> Result<(), Failure> {
-    std::fs::write(path, text)
+fn write(path: &str, bytes: &[u8]) -> Result<(), Failure> {
+    std::fs::write(path, bytes)
         .map_err(|error| Failure::caused(Exit::Io, &format!("cannot write {path}"), &error))
 }

@@ -198,6 +198,9 @@ fn run(world: &World, script: &Path, with_k6: bool) -> (Outcome, Ended) {
     let export = if with_k6 { "k6.json" } else { "own.json" };
     let target = format!("TARGET={}", mirror.url);
     let mut command = if with_k6 { world.of("k6") } else { world.command() };
+    // Some show what only `hyperscale k6` does as k6 does.
+    let is_strict = std::fs::read_to_string(script).unwrap().contains("`hyperscale k6`");
+    command.args((is_strict && !with_k6).then_some("k6"));
     // Otherwise k6 looks for extensions in every `require()`, also in those that never run.
     command.envs(with_k6.then_some(("K6_AUTO_EXTENSION_RESOLUTION", "false")));
     command.args(["run", "--quiet", "--summary-export", export, "-e", &target]).arg(script);

@@ -1,4 +1,5 @@
 import csv from 'k6/experimental/csv';
+// `hyperscale k6` also refuses in an iteration what k6 refuses there.
 import { SeekMode, open as openFile } from 'k6/experimental/fs';
 import { attempt, record } from './lib/record.js';
 

@@ -1,4 +1,5 @@
 import { SeekMode, open as openFile } from 'k6/experimental/fs';
+// `hyperscale k6` also refuses in an iteration what k6 refuses there.
 import { record, settled } from './lib/record.js';
 
 const file = await openFile('./lib/rows.csv');

@@ -223,7 +223,8 @@ impl Host for VuHost {
     }
 
     fn options(&self) -> String {
-        self.source.bundle.options.to_string()
+        let bundle = &self.source.bundle;
+        bundle.shown_options.as_ref().unwrap_or(&bundle.options).to_string()
     }
 
     fn abort(&self, why: &str) {

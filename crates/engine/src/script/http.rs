@@ -200,6 +200,11 @@ impl User {
         {
             headers.push(("User-Agent".to_owned(), agent.clone()));
         }
+        if settings.no_connection_reuse == Some(true)
+            && !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("connection"))
+        {
+            headers.push(("Connection".to_owned(), "close".to_owned()));
+        }
         let is_digest = more.auth.as_deref() == Some("digest");
         let mut body = std::mem::take(&mut request.body);
         let mut plain_body = None;
@@ -234,6 +239,19 @@ impl User {
                     true => FailureKind::Other,
                     false => FailureKind::InvalidUrl,
                 };
+                // k6 has no metrics for what it cannot even read as a URL.
+                if op.source.bundle.is_strict
+                    && kind == FailureKind::InvalidUrl
+                    && request.url.contains("://")
+                {
+                    origin.host.log(Level::Warn, &format!("a request was not sent: {why}"));
+                    request.method.clear();
+                    return Box::new(HttpAnswer {
+                        error: why,
+                        error_code: 1_020,
+                        ..HttpAnswer::default()
+                    });
+                }
                 let failure = Failure { kind, ..Failure::new(Outcome::Protocol, why) };
                 let hop = Hop { url: &request.url, method: &request.method, more };
                 return self.count_hop(hop, (Err(failure), Measured::default()), origin);
@@ -525,7 +543,9 @@ impl VuHost {
                 "proto" if answer.status > 0 => proto(&answer.head).into(),
                 "tls_version" => answer.tls?.0.replace("TLSv1_", "tls1.").into(),
                 "ip" => answer.remote?.ip().to_string().into(),
-                "expected_response" => if is_expected { "true" } else { "false" }.into(),
+                "expected_response" if counts_failures => {
+                    if is_expected { "true" } else { "false" }.into()
+                }
                 "name" | "url" => hop.more.name.as_deref().unwrap_or(hop.url).into(),
                 "method" => hop.method.into(),
                 "status" => answer.status.to_string().into(),

@@ -56,6 +56,7 @@ pub(super) struct Settings {
     pub(super) batch: Option<usize>,
     pub(super) batch_per_host: Option<usize>,
     pub(super) discard_response_bodies: Option<bool>,
+    pub(super) no_connection_reuse: Option<bool>,
     pub(super) throw: Option<bool>,
     /// Most requests per second of the whole test.
     pub(super) rps: Option<f64>,

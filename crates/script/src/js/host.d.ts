@@ -69,10 +69,8 @@ interface HostDom {
   attribute(doc: HostDoc, node: number, name: string): string | undefined;
   text(doc: HostDoc, nodes: number[]): string;
   inner(doc: HostDoc, node: number): string;
-  outer(doc: HostDoc, node: number): string;
   find(doc: HostDoc, nodes: number[], selector: string): number[];
   filter(doc: HostDoc, nodes: number[], selector: string): number[];
-  join(base: string, path: string): string | undefined;
 }
 
 /** The signs of a kind of CSV. An empty one never matches. */
@@ -92,6 +90,9 @@ interface CsvRecord {
 }
 
 declare const host: {
+  /** Whether arguments that k6 refuses are refused, although their meaning is plain. */
+  readonly isStrict: boolean;
+
   // Requests
   readonly userAgent: string;
   /** See `response.rs`. */

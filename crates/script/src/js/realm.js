@@ -49,7 +49,7 @@ function watch(names) {
   return require('./builtins.js').watch([globalThis, ...modules, ...iterators.map(Object.getPrototypeOf)]);
 }
 
-/** @param {unknown} result */
-const setupData = (result) => load('setup-data.js').asJson(result);
+/** @type {(name: 'setup' | 'handleSummary', result: unknown) => string | undefined} */
+const resultAsJson = (name, result) => load('results.js')[name](result);
 
-module.exports = { builtin, enter, call, pump, watch, setupData };
+module.exports = { builtin, enter, call, pump, watch, resultAsJson };

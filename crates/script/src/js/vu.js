@@ -33,6 +33,9 @@ function inRun(what) {
   if (!my().runs) throw new Error(`${what} is not available in the init context`);
 }
 
+/** @param {string} what What k6 refuses in the init context, where it does no harm. */
+const strictlyInRun = (what) => void (host.isStrict && inRun(what));
+
 /** @param {string} what */
 function inInit(what) {
   if (my().runs) throw new Error(`${what} is only available in the init context`);
@@ -43,4 +46,4 @@ let known;
 /** The options of the test that modules apply. They are known once the init code has run. */
 const settings = () => (known ??= JSON.parse(host.options()) ?? {});
 
-module.exports = { my, enter, inRun, inInit, settings };
+module.exports = { my, enter, inRun, strictlyInRun, inInit, settings };

@@ -16,7 +16,7 @@ use crate::flags::gate::GateArgs;
 use crate::flags::values;
 use crate::k6_log::{Format, K6Log};
 use crate::runner::Place;
-use crate::{gate, k6, output, process, runner, watching};
+use crate::{gate, k6, output, process, runner, samples, watching};
 
 /// Flags that k6 does not have.
 #[derive(Debug, clap::Args)]
@@ -57,6 +57,7 @@ pub(super) async fn run(matches: &ArgMatches, settings: Settings) -> Result<Exit
         if own.cores.is_some() {
             say("warning: --cores has no effect with --gate");
         }
+        samples::send_along(&outs, &mut compiled, samples::Workers::Stay)?;
         output::clear(&outs)?;
         let api = gate::api(&own.gate);
         let job = api.submit(compiled).await.map_err(|error| gate::not_submitted(&error))?;

@@ -1,5 +1,6 @@
 // The library `httpx`: sessions with a base URL and common parameters.
 'use strict';
+const { isBytes } = require('../values.js');
 const sharedHttp = require('../k6/http/index.js');
 const { my } = require('../vu.js');
 
@@ -29,10 +30,11 @@ class Request {
   /**
    * @param {string} method
    * @param {Url} url
-   * @param {Params | null} [params] Those of k6, and `body`.
+   * @param {any[]} given The parameters of k6 with `body` among them, or a body and the parameters.
    */
-  constructor(method, url, params) {
-    const { body, ...others } = params ?? {};
+  constructor(method, url, ...given) {
+    const isBodyFirst = given.length > 1 || typeof given[0] === 'string' || isBytes(given[0]);
+    const { body, ...others } = isBodyFirst ? { ...given[1], body: given[0] } : (given[0] ?? {});
     this.method = method;
     this.url = typeof url === 'string' ? url : url.url;
     this.body = body || null;
@@ -217,10 +219,10 @@ for (const name of NAMES) {
   library[name] = class extends Request {
     /**
      * @param {Url} url
-     * @param {Params} [params]
+     * @param {unknown[]} given
      */
-    constructor(url, params) {
-      super(method, url, params);
+    constructor(url, ...given) {
+      super(method, url, ...given);
     }
   };
   /** @type {[string, 'request' | 'asyncRequest'][]} */

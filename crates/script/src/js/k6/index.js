@@ -1,6 +1,6 @@
 // `k6`.
 'use strict';
-const { my } = require('../vu.js');
+const { my, strictlyInRun } = require('../vu.js');
 const { AsyncFunction, isAsync, text, warnOnce } = require('../values.js');
 
 const { check: count } = host;
@@ -44,6 +44,7 @@ function check(value, sets, tags) {
 function group(name, work) {
   if (typeof work !== 'function') throw new TypeError('group() needs a function');
   if (isAsync(work)) throw new TypeError('the function of a group must be synchronous: await outside of group()');
+  strictlyInRun('group()');
   const own = text(name);
   if (own.includes('::')) throw new Error(`invalid group name "${own}": "::" separates nested groups`);
   const vu = my();

@@ -102,10 +102,10 @@ function multipart(fields) {
 function bodyOf(body) {
   if (body === null || body === undefined) return {};
   if (typeof body === 'string' || isBytes(body)) return { content: body };
-  if (typeof body !== 'object' && typeof body !== 'function') return { content: String(body) };
+  if (typeof body !== 'object' && typeof body !== 'function' && !host.isStrict) return { content: String(body) };
   if (body instanceof FileData) return { mistake: 'http.file() is a field of a form; pass { name: file }, or file.data' };
   const kind = Object.prototype.toString.call(body).slice('[object '.length, -1);
-  if (['Array', 'Date', 'Function', 'Map', 'Set', 'Promise'].includes(kind)) {
+  if (typeof body !== 'object' || ['Array', 'Date', 'Map', 'Set', 'Promise'].includes(kind)) {
     return { mistake: `the body is of type ${kind}; pass a string, as from JSON.stringify(), bytes, or a form` };
   }
   if (Object.values(body).some((value) => value instanceof FileData)) return multipart(body);

@@ -8,6 +8,8 @@ const { CookieJar, cookieJar } = require('./jar.js');
 require('./response.js');
 
 const { fetch } = host;
+/** @type {import('./body.js').Body} */
+const INVALID_URL = { mistake: 'the URL is no string; if it comes from __ENV, set the variable with -e NAME=VALUE' };
 
 /** A URL with the name under which its requests are counted. */
 class NamedUrl {
@@ -42,8 +44,9 @@ function url(texts, ...values) {
 function prepared(method, target, body, params) {
   // What `setup()` returns is a copy without its class.
   const named = target !== null && typeof target === 'object' && 'url' in target ? target : undefined;
-  const { content, type, mistake } = bodyOf(body);
-  return [text(method) || 'GET', String(named ? named.url : target), content, params, { type, name: named?.name, mistake }];
+  const url = named ? named.url : target;
+  const { content, type, mistake } = host.isStrict && typeof url !== 'string' ? INVALID_URL : bodyOf(body);
+  return [text(method) || 'GET', String(url), content, params, { type, name: named?.name, mistake }];
 }
 
 /** @typedef {(url: unknown, body?: unknown, params?: unknown) => any} Verb */

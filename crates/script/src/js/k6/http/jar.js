@@ -1,5 +1,6 @@
 // Cookie jars.
 'use strict';
+const { strictlyInRun } = require('../../vu.js');
 const { text } = require('../../values.js');
 
 const OF_VU = Symbol('jar of the VU');
@@ -75,4 +76,9 @@ class CookieJar {
   }
 }
 
-module.exports = { CookieJar, cookieJar: () => new CookieJar(OF_VU) };
+function cookieJar() {
+  strictlyInRun('the cookie jar of a VU');
+  return new CookieJar(OF_VU);
+}
+
+module.exports = { CookieJar, cookieJar };

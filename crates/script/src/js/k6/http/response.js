@@ -64,12 +64,13 @@ const parsed = kept(parse);
 /** @type {Record<string, (this: any, argument?: unknown) => unknown>} */
 const methods = {
   json(path) {
+    if (host.isStrict && arguments.length > 0 && text(path) === '') return undefined;
     return path === undefined || path === null ? parsed.call(this) : parse(this, text(path));
   },
 };
 for (const name of ['clickLink', 'html', 'submitForm']) {
-  methods[name] = function (argument) {
-    return load('k6/html/response.js')[name](this, argument);
+  methods[name] = function (...given) {
+    return load('k6/html/response.js')[name](this, ...given);
   };
 }
 for (const name of Object.keys(methods).sort()) {

@@ -1,4 +1,4 @@
-// What `setup()` returns, as k6 writes it in JSON.
+// What `setup()` and `handleSummary()` return, as k6 reads it.
 'use strict';
 const { isBytes } = require('./values.js');
 
@@ -24,7 +24,21 @@ function replacer(key, value) {
   return { ...value, ...Object.fromEntries(Object.entries(COOKIE_FIELDS).map(([name, own]) => [name, value[own]])) };
 }
 
-/** @param {unknown} result */
-const asJson = (result) => (result === undefined ? undefined : JSON.stringify(result, replacer));
+/**
+ * A file of the summary: its text, or its bytes in base64 as a list of one.
+ * @param {unknown} content
+ */
+function file(content) {
+  if (isBytes(content)) return [host.b64encode(content, 'std')];
+  return typeof content === 'string' ? content : JSON.stringify(content);
+}
 
-module.exports = { asJson };
+module.exports = {
+  /** @param {unknown} result */
+  setup: (result) => (result === undefined ? undefined : JSON.stringify(result, replacer)),
+  /** @param {unknown} result */
+  handleSummary(result) {
+    if (result === null || typeof result !== 'object' || Array.isArray(result)) return JSON.stringify(result ?? undefined);
+    return JSON.stringify(Object.fromEntries(Object.entries(result).map(([name, content]) => [name, file(content)])));
+  },
+};
