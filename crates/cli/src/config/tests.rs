@@ -280,7 +280,9 @@ fn page() -> String {
         let own = |command: &Command| {
             command.get_arguments().find(|arg| arg.get_id() == setting.key).cloned()
         };
-        let readers = root.get_subcommands().filter_map(|command| Some((command, own(command)?)));
+        // `k6` has the settings of k6 instead.
+        let readers = root.get_subcommands().filter(|command| command.get_name() != "k6");
+        let readers = readers.filter_map(|command| Some((command, own(command)?)));
         let readers = readers.map(|(command, arg)| (command.get_name(), arg));
         let mut readers: Vec<(&str, Arg)> = readers.collect();
         readers.extend(own(&root).map(|arg| ("all", arg)));

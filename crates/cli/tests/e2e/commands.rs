@@ -10,7 +10,7 @@ use crate::system::{Process, WITHIN, World, free_addresses, http, until};
 
 /// The commands whose happy path some test of this binary takes: the ones below, and those of the
 /// other modules.
-const CALLED: [&str; 28] = [
+const CALLED: [&str; 29] = [
     "baseline",
     "run",
     "demo",
@@ -22,6 +22,7 @@ const CALLED: [&str; 28] = [
     "cert",
     "submit",
     "jobs",
+    "k6",
     "status",
     "watch",
     "cancel",

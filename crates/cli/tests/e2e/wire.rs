@@ -268,12 +268,12 @@ fn settings_of_k6_that_have_no_effect_are_named() {
     let mut command = world.command();
     command
         .env("K6_HOSTS", "a:b")
-        .args(["run", "-e", "K6_TAGS=a:b"])
+        .args(["run", "-e", "K6_THRESHOLDS=a:b"])
         .arg(world.write("script.js", script));
 
     let ended = Process::start(&mut command).end(WITHIN);
 
-    for setting in ["K6_HOSTS", "K6_TAGS", "`tls1.1`"] {
+    for setting in ["K6_HOSTS", "K6_THRESHOLDS", "`tls1.1`"] {
         assert!(ended.stderr.contains(&format!("{setting} has no effect")), "{ended}");
     }
 }
