@@ -38,9 +38,7 @@ pub(crate) fn show(
         Dialect::Own => {
             output::finish_beside(script.has_summary(), outs, result, viewing.is_colorless, again)?
         }
-        Dialect::K6 if outs.iter().all(Out::is_streaming) => output::exit_of(summary),
-        // The report of the dashboard is written together with our summary, on standard error.
-        Dialect::K6 => output::finish_beside(true, outs, result, viewing.is_colorless, again)?,
+        Dialect::K6 => output::write(outs, result).map(|()| output::exit_of(summary))?,
     };
     let is_marked = !k6::tell_errors(result).fails.is_empty();
     k6::show_summary(script, result, viewing.is_colorless)?;

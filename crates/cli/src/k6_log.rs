@@ -30,7 +30,10 @@ impl Level {
     pub(crate) fn of(line: &str) -> (Self, &str) {
         let rest =
             |level: Self| Some((level, line.strip_prefix(level.name())?.strip_prefix(": ")?));
-        rest(Self::Warning).or_else(|| rest(Self::Error)).unwrap_or((Self::Info, line))
+        [Self::Info, Self::Warning, Self::Error]
+            .into_iter()
+            .find_map(rest)
+            .unwrap_or((Self::Info, line))
     }
 }
 

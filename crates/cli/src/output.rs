@@ -217,7 +217,7 @@ fn parse_own(out: &str) -> Result<Out, Failure> {
     Ok(Out { kind, path })
 }
 
-fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
+pub(crate) fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
     for out in outs {
         let text = match out.kind {
             Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) => continue,

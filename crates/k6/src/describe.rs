@@ -36,7 +36,9 @@ pub(crate) fn for_script(given: &Values, dialect: Dialect) -> Value {
             shown.retain(|key, _| !["vus", "iterations", "duration", "stages"].contains(&&**key))
         }
         Dialect::Own => {
-            given.iter().for_each(|(key, value)| drop(shown.entry(key).or_insert(value.clone())))
+            for (key, value) in given {
+                shown.entry(key).or_insert_with(|| value.clone());
+            }
         }
     }
     shown.extend(["consoleOutput", "localIPs"].map(|key| (key.to_owned(), Value::Null)));

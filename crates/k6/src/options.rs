@@ -21,7 +21,7 @@ use hyperscale_testfile::{
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::bundle::{Fetch, bundle};
+use crate::bundle::{Computed, Fetch, bundle};
 use crate::describe;
 use crate::inspect::{Disk, inspect};
 use crate::load::{self, Scenario, time};
@@ -279,13 +279,13 @@ pub fn code(
     environment: &dyn Fn(&str) -> Option<String>,
     fetch: Fetch<'_>,
 ) -> Result<ScriptCode, String> {
-    let bundled = bundle(path, None, fetch)?;
+    let bundled = bundle(path, None, fetch, &Computed::new())?;
     let value = |name: &String| Some((name.clone(), environment(name)?));
     let variables: BTreeMap<String, String> = bundled.variables.iter().filter_map(value).collect();
     let mut made = bundled.bundle;
     let disk = Disk { folders: bundled.folders, root: None };
     let inspected =
-        inspect(&Rc::new(made.clone()), disk, &variables).map_err(|error| error.to_string())?;
+        inspect(&Rc::new(made.clone()), disk, &variables).0.map_err(|error| error.to_string())?;
     for (name, bytes) in &inspected.files {
         made.files.insert(name.clone(), BlobHash(Sha256::digest(bytes).into()).to_string());
     }

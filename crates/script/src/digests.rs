@@ -70,7 +70,9 @@ pub(crate) fn decode(text: &str, kind: &str) -> Result<Vec<u8>, String> {
         "url" | "rawurl" => &base64::alphabet::URL_SAFE,
         _ => &base64::alphabet::STANDARD,
     };
-    let config = GeneralPurposeConfig::new().with_decode_padding_mode(padding);
+    let config = GeneralPurposeConfig::new()
+        .with_decode_padding_mode(padding)
+        .with_decode_allow_trailing_bits(true);
     let text: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     GeneralPurpose::new(alphabet, config).decode(text).map_err(|error| error.to_string())
 }

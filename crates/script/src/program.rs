@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rquickjs::context::EvalOptions;
 use rquickjs::promise::PromiseState;
-use rquickjs::{CatchResultExt as _, CaughtError, Ctx, Exception, Function, Object, Value};
+use rquickjs::{CatchResultExt as _, CaughtError, Ctx, Exception, Function, Object, Type, Value};
 
 use crate::api;
 use crate::ask::{Ask, Reply};
@@ -265,6 +265,10 @@ fn settle<'js>(
     }
     let mut rejected = state.rejected.take();
     rejected.retain(|(promise, _)| *promise != realm::address(&value)); // That one is told below.
+    if !rejected.is_empty() && take_out_of_memory() {
+        state.was_full.set(true);
+        return Err(Exception::throw_internal(&ctx, "out of memory"));
+    }
     for (_, why) in rejected {
         state.host.log(Level::Error, &format!("unhandled promise rejection: {why}"));
     }
@@ -299,7 +303,9 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
                 message.push_str("out of memory"); // There was none left for the message.
             }
             // QuickJS has no class of its own for this error.
-            if name == "InternalError" && message.starts_with("out of memory") {
+            if name == "InternalError"
+                && (message.starts_with("out of memory") || message == "string too long")
+            {
                 cause = ThrownCause::Memory;
             }
             if let Some(import) = message.strip_suffix(" is not defined").and_then(import_of) {
@@ -311,7 +317,9 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
             (message, calls.map(str::to_owned).collect())
         }
         // Without memory there is none for an exception either.
-        CaughtError::Value(value) if value.is_null() && was_full => {
+        CaughtError::Value(value)
+            if was_full && (value.is_null() || value.type_of() == Type::Uninitialized) =>
+        {
             cause = ThrownCause::Memory;
             ("InternalError: out of memory".to_owned(), Vec::new())
         }
@@ -494,6 +502,7 @@ impl Vu {
             cause: ThrownCause::Exception,
         };
         let Some(job) = &mut self.job else { return Next::Over(Err(panicked())) };
+        take_out_of_memory(); // That of another VU.
         let result = match job.step(&mut self.user, reply) {
             Step::Asks(ask) => return Next::Asks(ask),
             Step::Over(result) => result.unwrap_or_else(|| Err(panicked())),

@@ -19,6 +19,12 @@ fn a_test_that_our_limits_cut_is_inconclusive() {
     let rows = [
         ("stretch: 0.2", "for (;;);", "without a pause"),
         ("memory: 8", "for (const all = [];;) all.push({})", "too much memory"),
+        ("memory: 2", "for (let a = {}, i = 0;; i++) a['k' + i] = i", "too much memory"),
+        (
+            "memory: 8",
+            "Promise.resolve([]).then((all) => { for (;;) all.push({}) })",
+            "too much memory",
+        ),
     ];
     for (limit, code, reason) in rows {
         let script = format!(

@@ -93,9 +93,13 @@ impl VuHost {
         self.count(&[(metric as usize, value)], tags, |_| None);
     }
 
+    fn is_k6_log(&self) -> bool {
+        self.source.bundle.is_strict && self.run.transcript.is_some()
+    }
+
     /// Shows each line of a text.
     fn say(&self, text: &str) {
-        if !text.contains('\n') {
+        if !text.contains('\n') || self.is_k6_log() {
             return self.run.log(text);
         }
         // A secret may have several lines, too.
@@ -197,6 +201,8 @@ impl Host for VuHost {
     fn log(&self, level: Level, text: &str) {
         match level {
             Level::Debug => {}
+            // The log of `hyperscale k6` takes the level from the first word.
+            Level::Info if self.is_k6_log() => self.say(&format!("info: {text}")),
             Level::Info => self.say(text),
             Level::Warn => self.say(&format!("warning: {text}")),
             Level::Error => self.say(&format!("error: {text}")),
