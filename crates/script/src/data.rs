@@ -14,10 +14,15 @@ const LISTS_DEEP_MAX: u32 = 4;
 /// The most random bytes at once.
 const RANDOM_BYTES_MAX: usize = 64 << 20;
 
-/// Text, in which invalid bytes are replaced. Valid text is checked many times as fast as by
-/// [`String::from_utf8_lossy`].
+/// Text, in which invalid bytes are replaced. [`String::from_utf8_lossy`] is slow for valid text.
 pub(crate) fn lossy(bytes: &[u8]) -> Cow<'_, str> {
-    str::from_utf8(bytes).map_or_else(|_invalid| String::from_utf8_lossy(bytes), Cow::Borrowed)
+    simdutf8::basic::from_utf8(bytes)
+        .map_or_else(|_invalid| String::from_utf8_lossy(bytes), Cow::Borrowed)
+}
+
+/// A string, in which halves of surrogate pairs are replaced.
+pub(crate) fn string(text: &rquickjs::String<'_>) -> Result<String> {
+    text.to_string().or_else(|_half| text.to_string_lossy())
 }
 
 /// Text, bytes, or a list of both. A list can contain itself, or the same large value many times.
@@ -27,7 +32,7 @@ fn add_bytes(value: &Value<'_>, depth: u32, out: &mut Vec<u8>) -> Result<()> {
         false => out.extend_from_slice(&bytes),
     };
     if let Some(text) = value.as_string() {
-        add(text.to_string_lossy()?.into_bytes());
+        add(string(text)?.into_bytes());
     } else if let Some(list) = value.as_array() {
         let (ctx, list) = (value.ctx(), list.as_object());
         if depth == LISTS_DEEP_MAX {

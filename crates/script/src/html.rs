@@ -3,6 +3,7 @@
 mod dialect;
 mod parse;
 mod select;
+mod tokens;
 mod tree;
 
 use std::cell::RefCell;

@@ -17,6 +17,7 @@ mod digits;
 mod events;
 mod html;
 mod jar;
+mod json_path;
 mod library;
 mod native;
 mod params;

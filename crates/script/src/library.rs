@@ -170,18 +170,6 @@ pub(crate) fn file_of(module: &str) -> Option<&'static str> {
 
 /// A CommonJS file, as a function of `module`, `require`, and `host`.
 pub(crate) fn compile<'js>(ctx: Ctx<'js>, path: String) -> rquickjs::Result<Function<'js>> {
-    // DEV{
-    if let Ok(dir) = std::env::var("HYPERSCALE_JS_DIR") {
-        let text = std::fs::read_to_string(format!("{dir}/{path}"))
-            .map_err(|e| Exception::throw_message(&ctx, &format!("{path}: {e}")))?;
-        let mut options = EvalOptions::default();
-        options.filename = Some(format!("k6-{path}"));
-        return ctx.eval_with_options(
-            format!("(function (module, require, host) {{{text}\n}})"),
-            options,
-        );
-    }
-    // }DEV
     let Some((_, text)) = FILES.iter().find(|(known, _)| *known == path) else {
         return Err(Exception::throw_message(&ctx, &format!("{path} is not built in")));
     };

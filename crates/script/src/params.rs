@@ -4,7 +4,7 @@ use rquickjs::{Array, Coerced, Ctx, Exception, Object, Result, Value};
 
 use crate::api::seconds;
 use crate::ask::{BodyAs, HttpOptions, HttpRequest};
-use crate::data::all_bytes;
+use crate::data::{all_bytes, string};
 use crate::jar;
 use crate::state::State;
 
@@ -99,7 +99,7 @@ fn options<'js>(
 /// A value as `String()` converts it.
 fn text(value: &Value<'_>) -> Result<String> {
     match value.as_string() {
-        Some(text) => text.to_string_lossy(),
+        Some(text) => string(text),
         None => Ok(value.get::<Coerced<String>>()?.0),
     }
 }

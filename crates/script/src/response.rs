@@ -1,7 +1,5 @@
 //! k6's response: its fields become values of the script only when the script reads them.
 
-use std::cell::OnceCell;
-
 use rquickjs::class::{JsClass, Readable};
 use rquickjs::function::Constructor;
 use rquickjs::prelude::Opt;
@@ -10,22 +8,18 @@ use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Val
 use crate::api::Maker;
 use crate::ask::{BodyAs, HttpAnswer, HttpRequest, Timings};
 use crate::data::lossy;
+use crate::json_path;
 use crate::native::{copy_model, parse_json};
 use crate::realm::{Host, state};
 use crate::state::Held;
 
 pub(crate) const USER_AGENT: &str = concat!("hyperscale/", env!("CARGO_PKG_VERSION"));
-/// Steps of a path for `json()`, which the library follows by recursion, and how often it may copy the body.
-const PATH_STEPS_MAX: usize = 64;
-const PATH_COPIES_MAX: usize = 256;
-
 /// What k6 shows as the expiry of a cookie that has none.
 const NO_EXPIRY: f64 = -6_795_364_578_871.0;
 
 /// A response with its request.
 struct Response {
     answer: Box<HttpAnswer>,
-    is_json: OnceCell<bool>,
     _held: Held,
 }
 
@@ -42,7 +36,7 @@ impl<'js> JsClass<'js> for Host<Response> {
 
 pub(crate) fn create<'js>(ctx: &Ctx<'js>, answer: Box<HttpAnswer>) -> Result<Value<'js>> {
     let (status, _held) = (answer.status, state(ctx)?.hold(ctx, answer.bytes())?);
-    let response = Response { answer, is_json: OnceCell::new(), _held };
+    let response = Response { answer, _held };
     let response = Class::instance(ctx.clone(), Host(response))?;
     copy_model(&response, status)?;
     Ok(response.into_value())
@@ -317,47 +311,9 @@ fn request<'js>(ctx: &Ctx<'js>, answer: &HttpAnswer) -> Result<Value<'js>> {
     Ok(object.into_value())
 }
 
-/// What a path finds in JSON, as JSON. The library knows all of k6's modifiers but two.
-fn look_up(text: &str, path: &str) -> Option<String> {
-    let modifier = |name: &'static str| {
-        let is_one = |(at, _): &(usize, &str)| {
-            let (before, after) = (&path[..*at], &path[at + name.len()..]);
-            let is_end = |text: &str| text.is_empty() || text.starts_with(['.', '|']);
-            (before.is_empty() || before.ends_with(['.', '|'])) && is_end(after)
-        };
-        path.match_indices(name).find(is_one)
-    };
-    let first = [modifier("@keys"), modifier("@values")].into_iter().flatten().min();
-    let Some((at, name)) = first else {
-        let found = gjson::get(text, path);
-        return found.exists().then(|| found.json().to_owned());
-    };
-    let inner = match &path[..at] {
-        "" => text.to_owned(),
-        before => look_up(text, &before[..before.len() - 1])?,
-    };
-    let mut parts = Vec::new();
-    gjson::parse(&inner).each(|key, value| {
-        let part = if name == "@keys" { key.json() } else { value.json() };
-        parts.push(if part.is_empty() { "null".to_owned() } else { part.to_owned() });
-        true
-    });
-    let all = format!("[{}]", parts.join(","));
-    match &path[at + name.len()..] {
-        "" => Some(all),
-        rest => look_up(&all, &rest[1..]),
-    }
-}
-
-fn is_simple(path: &str) -> bool {
-    let steps = path.matches(['.', '|', '[', '{', '(']).count();
-    let copies = path.split(['[', '{']).map(|list| list.matches(',').count() + 1);
-    steps <= PATH_STEPS_MAX && copies.fold(1, usize::saturating_mul) <= PATH_COPIES_MAX
-}
-
 /// The whole body as a value, or what a path finds in it.
 fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>> {
-    let Response { answer, is_json, .. } = &me.borrow().0;
+    let answer = &me.borrow().0.answer;
     if !has_body(answer) {
         let why = "the body is null so we can't transform it to JSON - this likely was because \
                    of a request error getting the response";
@@ -365,14 +321,11 @@ fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>
     }
     let text = lossy(whole_body(&ctx, answer)?);
     let Some(path) = path.0.filter(|path| !path.is_empty()) else { return parse_json(&ctx, &text) };
-    if !is_simple(&path) {
+    if !json_path::is_simple(&path) {
         let why = "the path is too complex; call json() without a path instead";
         return Err(Exception::throw_range(&ctx, why));
     }
-    // A part of a body that was cut off must not pass for a value.
-    let is_json =
-        || *is_json.get_or_init(|| serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok());
-    match look_up(&text, &path).filter(|_| is_json()) {
+    match json_path::find(&text, &path) {
         // A modifier can make text that is no JSON.
         Some(json) => parse_json(&ctx, &json).or_else(|_error| {
             drop(ctx.catch());

@@ -482,7 +482,7 @@ fn an_endless_loop_lets_others_run_and_is_stopped() {
         "const b = new ArrayBuffer(1e6); for (;;) require('k6/crypto').sha512(b)",
         "new (require('k6/websockets').Blob)([new Array(2 ** 32 - 1)])",
         "require('k6/html').parseHTML('<div>'.repeat(5e5))",
-        "require('k6/html').parseHTML('<i>x'.repeat(3e3)).find('i:not(:contains(y) p) '.repeat(9) + 'i')",
+        "require('k6/html').parseHTML('<i>'.repeat(200)).find(':is('.repeat(8) + 'p' + ' i)'.repeat(8))",
     ] {
         let code = format!("exports.default = () => {{ {endless} }}; exports.other = () => 7");
         let limits = Limits { stretch: Duration::from_millis(500), ..Limits::default() };
@@ -861,7 +861,7 @@ fn hostile_arguments_of_host_functions_are_exceptions() {
     let values = "const U = 'http://h/', cycle = []; cycle.push(cycle); \
                   const large = Array(2e4).fill('x'.repeat(1e6)), { sha256, randomBytes } = require('k6/crypto');";
     for (code, expected) in [
-        ("sha256(cycle)", "nested arrays"),
+        ("new (require('k6/websockets').Blob)(cycle)", "nested arrays"),
         ("http.post(U, { f: http.file(cycle) })", "nested arrays"),
         ("randomBytes(1e12)", "64 MiB"),
         ("http.get(U, { headers: { ...large } })", "limited to"),
@@ -880,7 +880,7 @@ fn hostile_arguments_of_host_functions_are_exceptions() {
 #[test]
 fn copies_of_one_large_value_count_against_the_memory_of_a_vu() {
     for code in [
-        "require('k6/crypto').sha256(large)",
+        "new (require('k6/websockets').Blob)(large)",
         "require('k6/http').batch(large.map((body) => ['POST', 'http://h/', body]))",
     ] {
         let code = format!(

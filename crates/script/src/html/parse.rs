@@ -7,6 +7,7 @@ use html5ever::interface::{ElemName, ElementFlags, NodeOrText, QuirksMode, TreeS
 use html5ever::tendril::{StrTendril, TendrilSink as _};
 use html5ever::{Attribute, LocalName, Namespace, ParseOpts, QualName, parse_document};
 
+use super::tokens;
 use super::tree::{Data, Link, Node, Tree};
 use crate::realm::may_continue;
 
@@ -16,8 +17,16 @@ const PIECE_BYTES: usize = 2 << 10;
 const NODE_BYTES: usize = 24;
 
 /// Parses a document, or as much of it as the VU has time for.
-pub(super) fn parse(mut text: &str) -> Tree {
-    let mut parser = parse_document(Builder::new(text.len()), ParseOpts::default());
+pub(super) fn parse(text: &str) -> Tree {
+    let mut options = ParseOpts::default();
+    options.tokenizer.discard_bom = false; // It would look for one in each piece.
+    let mut parser = parse_document(Builder::new(text.len()), options);
+    let mut whole = Cow::Borrowed(text.strip_prefix('\u{feff}').unwrap_or(text));
+    if whole.contains('\r') {
+        whole = whole.replace("\r\n", "\n").replace('\r', "\n").into();
+    }
+    let read = if whole.contains('\0') { 0 } else { tokens::read(&whole, &mut parser) };
+    let mut text = &whole[read..];
     while !text.is_empty() && may_continue() {
         let (piece, rest) = text.split_at(text.floor_char_boundary(PIECE_BYTES));
         parser.process(piece.into());

@@ -1,5 +1,6 @@
 //! Matches selectors against the elements of a [`Tree`].
 
+use std::cell::Cell;
 use std::iter::successors;
 
 use selectors::attr::{AttrSelectorOperation, CaseSensitivity, NamespaceConstraint};
@@ -14,8 +15,18 @@ use super::dialect::{K6, NoElement, Pseudo, Word};
 use super::tree::{Data, Link, Node, Tree};
 use crate::realm::may_continue;
 
-/// Elements that are looked at between two checks of the VU's time.
-const STEPS: usize = 256;
+/// Steps through a tree between two checks of the VU's time.
+const STEPS: u32 = 1_024;
+
+thread_local! {
+    static STEPS_LEFT: Cell<u32> = const { Cell::new(STEPS) };
+}
+
+/// False from the moment at which the VU must end. Nested selectors can take exponential time.
+fn may_step() -> bool {
+    let left = STEPS_LEFT.get().checked_sub(1).or_else(|| may_continue().then_some(STEPS));
+    left.inspect(|left| STEPS_LEFT.set(*left)).is_some()
+}
 
 /// Those of these nodes that a selector matches, as far as the VU has time for.
 pub(super) fn matching(
@@ -32,11 +43,10 @@ pub(super) fn matching(
         NeedsSelectorFlags::No,
         MatchingForInvalidation::No,
     );
-    let elements = nodes.filter(|node| tree.is_element(*node)).enumerate();
-    let in_time = elements.take_while(|(at, _)| at % STEPS > 0 || may_continue());
+    let in_time = nodes.filter(|node| tree.is_element(*node)).take_while(|_| may_step());
     let is_match =
         |node: &usize| matches_selector_list(selector, &Element(tree, *node), &mut context);
-    in_time.map(|(_, node)| node).filter(is_match).collect()
+    in_time.filter(is_match).collect()
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +67,8 @@ impl<'t> Element<'t> {
 
     /// The first element on a way through the tree.
     fn along(self, start: Link, step: fn(&Node) -> Link) -> Option<Self> {
-        let mut nodes = successors(start.get(), |node| step(self.0.node(*node)).get());
+        let mut nodes =
+            successors(start.get().filter(|_| may_step()), |node| step(self.0.node(*node)).get());
         nodes.find(|node| self.0.is_element(*node)).map(|node| Self(self.0, node))
     }
 

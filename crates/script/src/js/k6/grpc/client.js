@@ -8,7 +8,7 @@ const { Schemas, HEALTH } = require('./schemas.js');
 /** @typedef {{ metadata?: object, tags?: object, timeout?: unknown, discardResponseMessage?: boolean }} Params */
 
 const [DEADLINE_EXCEEDED, UNAVAILABLE] = [4, 14];
-const TIMEOUT_MS = 60_000;
+const [TIMEOUT_MS, CALL_TIMEOUT_MS, DEADLINE_MS_MAX] = [60_000, 120_000, 99_999_999];
 const SERVING_STATES = ['UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN'];
 const CONNECT_PARAMS = [
   'plaintext', 'reflect', 'reflectMetadata', 'timeout', 'maxReceiveSize', 'maxSendSize', 'tls', 'authority',
@@ -126,7 +126,9 @@ class Client {
    */
   #unary(method, message, params) {
     if (message === undefined || message === null) throw new Error('a gRPC call needs a message: pass {} for an empty one');
-    const { step, tags } = Client.step(this, method, params ?? {}, { message });
+    const timeout = milliseconds(params?.timeout ?? 0, 'timeout') || CALL_TIMEOUT_MS;
+    const deadline = `${Math.ceil(Math.min(Math.max(timeout, 1), DEADLINE_MS_MAX))}ms`;
+    const { step, tags } = Client.step(this, method, { ...params, timeout }, { message, deadline });
     const discards = params?.discardResponseMessage;
     /** @param {HostAnswer} answer */
     const respond = ({ error, status, body, isLate, isMistake, headers, trailers, took }) => {
