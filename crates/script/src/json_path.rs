@@ -214,9 +214,10 @@ mod tests {
 
     fn json(random: &mut fastrand::Rng, depth: usize) -> String {
         let (kind, count) = (random.usize(..if depth > 3 { 1 } else { 4 }), random.usize(..4));
+        let first = random.usize(..NAMES.len());
         let mut members = |is_named: bool| {
-            let member = |_| {
-                let name = format!("\"{}\": ", random.choice(NAMES).unwrap());
+            let member = |at: usize| {
+                let name = format!("\"{}\": ", NAMES[(first + at) % NAMES.len()]);
                 (if is_named { name } else { String::new() }) + &json(random, depth + 1)
             };
             (0..count).map(member).collect::<Vec<_>>().join(",")

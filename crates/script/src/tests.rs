@@ -862,7 +862,7 @@ fn hostile_arguments_of_host_functions_are_exceptions() {
                   const large = Array(2e4).fill('x'.repeat(1e6)), { sha256, randomBytes } = require('k6/crypto');";
     for (code, expected) in [
         ("new (require('k6/websockets').Blob)(cycle)", "nested arrays"),
-        ("http.post(U, { f: http.file(cycle) })", "nested arrays"),
+        ("http.post(U, { f: http.file(cycle) })", "found an array"),
         ("randomBytes(1e12)", "64 MiB"),
         ("http.get(U, { headers: { ...large } })", "limited to"),
         ("http.get(U, { cookies: { ...large } })", "limited to"),
