@@ -1,0 +1,100 @@
+"""Turns requests, values, and summaries into flat facts that can be compared one by one."""
+
+import gzip
+import json
+import re
+import zlib
+from typing import Any
+
+from .server import Request
+
+Facts = dict[str, str]
+
+# Metrics whose values depend on the clock, or on the spelling and order of headers.
+MEASURED = re.compile(
+    r"(http_req_(?!failed)\w+|(iteration|group|grpc_req|ws_session)_duration|ws_connecting|ws_ping|data_\w+)(\{|$)"
+)
+# k6 samples these once a second, so a short test may lack them.
+SAMPLED = ("vus", "vus_max")
+BOUNDARY = re.compile(r'boundary="?([^";]+)"?')
+
+
+def flatten(place: str, value: Any) -> Facts:
+    """A container is a fact too, so a different type shows before its different contents."""
+    if isinstance(value, dict):
+        facts, items = {place: "object"}, [(f".{key}", value[key]) for key in sorted(value)]
+    elif isinstance(value, list):
+        facts, items = {place: f"list of {len(value)}"}, [(f"[{at}]", item) for at, item in enumerate(value)]
+    else:
+        is_whole = isinstance(value, float) and value.is_integer()
+        return {place: json.dumps(int(value) if is_whole else value, ensure_ascii=False)}
+    for step, item in items:
+        facts |= flatten(place + step, item)
+    return facts
+
+
+def as_text(data: bytes) -> str:
+    return data.decode(errors="backslashreplace")
+
+
+def decompress(body: bytes, encodings: str) -> bytes:
+    for encoding in reversed(encodings.replace(" ", "").split(",")):
+        if encoding == "gzip" and body.startswith(b"\x1f\x8b"):
+            body = gzip.decompress(body)
+        elif encoding == "deflate" and body.startswith(b"\x78"):
+            body = zlib.decompress(body)
+        elif encoding == "zstd" and body.startswith(b"\x28\xb5\x2f\xfd"):
+            return b"(a Zstandard frame)"  # The standard library cannot read it.
+    return body
+
+
+def describe_request(request: Request) -> dict[str, Any]:
+    """Leaves out what HTTP gives no meaning: order and case of header names, boundaries, and compression levels."""
+    headers: dict[str, str] = {}
+    for name, value in request.headers:
+        name = name.lower()
+        headers[name] = f"{headers[name]}\n{value}" if name in headers else value
+    if "sec-websocket-key" in headers:
+        headers["sec-websocket-key"] = "(random)"
+    plain = decompress(request.body, headers.get("content-encoding", ""))
+    body: Any = as_text(plain)
+    boundary = BOUNDARY.search(headers.get("content-type", ""))
+    if boundary:
+        if f"--{boundary[1]}" in body:
+            body = sorted(body.split(f"--{boundary[1]}"))  # k6 sends the parts in random order.
+        headers["content-type"] = headers["content-type"].replace(boundary[1], "(boundary)")
+    if (plain != request.body or isinstance(body, list)) and "content-length" in headers:
+        headers["content-length"] = "(of the encoded body)"
+    described = {"line": f"{request.method} {request.target}", "headers": headers, "body": body}
+    if request.frames:
+        described["frames"] = [f"{kind} {as_text(data)}" for kind, data in request.frames]
+    return described
+
+
+def describe_metric(name: str, metric: dict[str, Any]) -> dict[str, Any]:
+    """Takes a metric from `handleSummary()` or from `--summary-export`."""
+    values = dict(metric.get("values", metric))
+    for key in values:
+        is_per_second = key == "rate" and "count" in values
+        if key != "thresholds" and (is_per_second or MEASURED.match(name)):
+            values[key] = "(measured)"
+    return {**metric, "values": values} if "values" in metric else values
+
+
+def describe_group(group: dict[str, Any]) -> dict[str, Any]:
+    """Lists of checks and groups become objects by name."""
+    described = dict(group)
+    for key in ("checks", "groups"):
+        if isinstance(group.get(key), list):
+            described[key] = {item["name"]: describe_group(item) for item in group[key]}
+    return described
+
+
+def describe_summary(summary: dict[str, Any]) -> dict[str, Any]:
+    described = dict(summary)
+    metrics = summary.get("metrics", {})
+    described["metrics"] = {name: describe_metric(name, metrics[name]) for name in metrics if name not in SAMPLED}
+    described["root_group"] = describe_group(summary.get("root_group", {}))
+    if "testRunDurationMs" in summary.get("state", {}):
+        described["state"] = {**summary["state"], "testRunDurationMs": "(measured)"}
+    return described
