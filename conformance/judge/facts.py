@@ -63,9 +63,13 @@ def describe_request(request: Request) -> dict[str, Any]:
         if f"--{boundary[1]}" in body:
             body = sorted(body.split(f"--{boundary[1]}"))  # k6 sends the parts in random order.
         headers["content-type"] = headers["content-type"].replace(boundary[1], "(boundary)")
-    if (plain != request.body or isinstance(body, list)) and "content-length" in headers:
-        headers["content-length"] = "(of the encoded body)"
     described = {"line": f"{request.method} {request.target}", "headers": headers, "body": body}
+    # The server reads as many bytes as these headers announce, so a wrong length shows in the body.
+    length, coding = headers.pop("content-length", None), headers.pop("transfer-encoding", None)
+    framing = [] if length is None else ["length" if request.body else f"length {length}"]
+    if coding is not None:
+        framing.append(coding if request.body else f"{coding}, without data")
+    described["framing"] = " and ".join(framing)
     if request.frames:
         described["frames"] = [f"{kind} {as_text(data)}" for kind, data in request.frames]
     return described

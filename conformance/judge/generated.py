@@ -38,8 +38,10 @@ def kind(difference: Difference) -> tuple[str, ...]:
     """Differences of one kind probably have one cause, so the report shows one of them."""
     place, *values = essence(difference)
     is_step = place.startswith("step")
-    called = re.findall(r"([\w.]+)\(", difference.code.rpartition("\n")[2])[:1] if is_step else []
-    return re.sub(r"^step \d+|\{.*\}", "", place), *called, *values
+    place = re.sub(r"^step \d+(\[\]|\.one|\.two)?|\{.*\}", "", place)
+    last_step = re.sub(r"'.*?'", "", difference.code.rpartition("\n")[2])
+    called = re.findall(r"(\w+)\(", last_step)[-1:] if is_step and not place else []
+    return place, *called, *values
 
 
 def examine(place: Bench, tools: Tools, table: Table, cases: Sequence[Case]) -> list[list[Difference] | None]:
