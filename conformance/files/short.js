@@ -2,9 +2,21 @@
 
 const LOAD = { executor: 'per-vu-iterations', vus: 1, iterations: 3, maxDuration: '8s', gracefulStop: '0s' };
 const SHORTCUTS = ['vus', 'vusMax', 'duration', 'iterations', 'stages', 'minIterationDuration', 'rps'];
-export const LONGEST_SLEEP = 0.005;
+const LONGEST_SLEEP = 0.005;
+const MOST_SLEEPS = 60;
 
 let state = 20250101;
+let sleeps = 0;
+
+/**
+ * Also ends loops that run until a time is over, after the same number of rounds in both tools.
+ * @param {number} seconds
+ */
+export function shortSleep(seconds) {
+  sleeps += 1;
+  if (sleeps > MOST_SLEEPS) throw new Error(`the comparison allows ${MOST_SLEEPS} sleeps for each VU`);
+  return Math.min(seconds, LONGEST_SLEEP);
+}
 
 /** Replaces `Math.random()` with the same sequence in both tools (Park and Miller). */
 export function random() {
@@ -18,7 +30,7 @@ export function shorten(options) {
   /** @type {[string, any][]} */
   const given = Object.entries(options?.scenarios ?? {});
   const scenarios = (given.length > 0 ? given : [['default', {}]]).map(([name, scenario]) => {
-    const { exec, env, tags, options } = scenario;
+    const { exec, env, tags, options } = scenario ?? {};
     return [name, { ...LOAD, ...JSON.parse(JSON.stringify({ exec, env, tags, options })) }];
   });
   const statistics = options?.summaryTrendStats ?? ['avg', 'min', 'med', 'max', 'p(90)', 'p(95)'];
@@ -31,9 +43,9 @@ export function shorten(options) {
 
 /**
  * Calls the `handleSummary()` of the script, but keeps only the names of its files, so that it writes nothing.
- * @param {any} script @param {any} data @param {any} options
+ * @param {any} script @param {any} data
  */
-export async function report(script, data, options) {
+export async function report(script, data) {
   const summary = JSON.parse(JSON.stringify({ metrics: data.metrics, root_group: data.root_group }));
   let outputs;
   try {
@@ -41,5 +53,5 @@ export async function report(script, data, options) {
   } catch {
     outputs = '(threw)';
   }
-  return JSON.stringify({ summary, outputs, scenarios: Object.keys(options.scenarios).length });
+  return JSON.stringify({ summary, outputs, scenarios: Object.keys(shorten(script.options).scenarios).length });
 }

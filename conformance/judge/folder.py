@@ -25,12 +25,36 @@ IMPORTS_K6 = re.compile(r"""['"]k6(/[\w/]+)?['"]""")
 MOST_K6_RUNS = 8
 
 
+@dataclass(frozen=True)
+class Plan:
+    folder: Path
+    listing: Path | None
+    imports: dict[str, Path]
+    variables: Sequence[str]
+    only: str
+    most_shown: int
+
+    def entries(self) -> list[Path]:
+        if self.listing:
+            names = self.listing.read_text(encoding="utf-8").splitlines()
+            paths = [self.folder / name for name in names if name]
+        else:
+            paths = entries_of(self.folder)
+        for path in paths:
+            if not path.is_file() or not path.resolve().is_relative_to(self.folder):
+                raise CannotJudge(f"{path} is not a file in {self.folder}")
+        return [path.resolve() for path in paths if re.search(self.only, str(path.relative_to(self.folder)))]
+
+
 @dataclass
 class Outcome:
     facts: Facts
     has_summary: bool
     request_count: int
     stderr: str
+
+    def request_at(self, place: str) -> str:
+        return self.facts.get(f"{place.partition('.')[0]}.line", "")
 
 
 def entries_of(folder: Path) -> list[Path]:
@@ -73,7 +97,8 @@ class Stage:
     def run(self, tool: Tool, prepared: Prepared) -> Outcome:
         prepared.report.unlink(missing_ok=True)
         words = [*RUN, *(word for each in self.variables for word in ("-e", each)), prepared.script.name]
-        env = {"SSL_CERT_FILE": str(self.certificate)}
+        # Without the second variable, k6 tries to download a binary for the extensions that a script imports.
+        env = {"SSL_CERT_FILE": str(self.certificate), "K6_AUTO_EXTENSION_RESOLUTION": "false"}
         ending = tool.call(words, prepared.script.parent, self.scratch, env, limit=90)
         requests = [request for request in self.server.take() if not self.hosts.imported_file(request)]
         report = json.loads(read(prepared.report)) if prepared.report.exists() else None
@@ -86,7 +111,7 @@ class Stage:
     def judge(self, tools: Tools, table: Table, prepared: Prepared, k6: Outcome) -> tuple[list[Difference], int, str]:
         """Returns the differences, the number of those that are due to chance, and what Hyperscale printed."""
         ours = self.run(tools.ours, prepared)
-        found = real = table.unexplained(differences(k6.facts, ours.facts, lambda _: ""))
+        found = real = table.unexplained(differences(k6.facts, ours.facts, k6.request_at))
         # These runs come after ours, so a time that differs in ours also differs between them and the first.
         runs = [k6.facts]
         while real and ours.has_summary and len(runs) < MOST_K6_RUNS:
@@ -99,10 +124,10 @@ def last_line(text: str) -> str:
     return re.sub(r'^time="\S+" level=\w+ msg=', "", text.strip().rpartition("\n")[2])[:200]
 
 
-def compare(stage: Stage, tools: Tools, folder: Path, entries: Sequence[Path]) -> bool:
+def compare(stage: Stage, tools: Tools, plan: Plan, entries: Sequence[Path]) -> bool:
     table, counts = Table("folder"), Counter[str]()
     for entry in entries:
-        name, prepared = entry.relative_to(folder), prepare(entry, folder, stage.scratch)
+        name, prepared = entry.relative_to(plan.folder), prepare(entry, plan.folder, stage.scratch)
         k6 = stage.run(tools.k6, prepared)
         if not k6.has_summary:
             print(f"skipped    {name}: exit code {k6.facts['exit code']} in k6: {last_line(k6.stderr)}", flush=True)
@@ -113,7 +138,9 @@ def compare(stage: Stage, tools: Tools, folder: Path, entries: Sequence[Path]) -
         ignored = f", {by_chance} of {len(k6.facts)} facts vary in k6" if by_chance else ""
         print(f"{'DIFFERENT' if real else 'equal':10} {name}: {k6.request_count} requests{ignored}", flush=True)
         if real:
-            print(f"{real[0]}\n  further differences: {len(real) - 1}", flush=True)
+            for difference in real[: plan.most_shown]:
+                print(f"{difference}" + (f"\n    in:   {difference.code[:200]}" if difference.code else ""))
+            print(f"  differences in all: {len(real)}", flush=True)
             if real[0].place in ("exit code", "summary"):
                 print(f"  Hyperscale printed: {' '.join(stderr.split())[:400]}", flush=True)
     if not counts["compared"]:
@@ -125,19 +152,13 @@ def compare(stage: Stage, tools: Tools, folder: Path, entries: Sequence[Path]) -
     return counts["equal"] == counts["compared"]
 
 
-def run(tools: Tools, folder: Path, listing: Path | None, imports: dict[str, Path], variables: Sequence[str]) -> bool:
-    folder = folder.resolve()
-    names = listing.read_text(encoding="utf-8").splitlines() if listing else None
-    entries = entries_of(folder) if names is None else [(folder / name).resolve() for name in names if name]
-    for entry in entries:
-        if not entry.is_file() or not entry.resolve().is_relative_to(folder):
-            raise CannotJudge(f"{entry} is not a file in {folder}")
+def run(tools: Tools, plan: Plan) -> bool:
+    entries = plan.entries()
     sandbox.enter()
-    with tempfile.TemporaryDirectory() as name, sandbox.disposable_view(folder, Path(name)):
-        scratch, hosts = Path(name), AnyHost(imports)
+    with tempfile.TemporaryDirectory() as name, sandbox.disposable_view(plan.folder, Path(name)):
+        scratch, hosts = Path(name), AnyHost(plan.imports)
         authority = Authority(scratch)
         sandbox.resolve_all_names(scratch)
         with serving(hosts, authority.context) as server:
             sandbox.redirect_all_ports(server.port)
-            stage = Stage(server, hosts, scratch, authority.certificate, variables)
-            return compare(stage, tools, folder, [entry.resolve() for entry in entries])
+            return compare(Stage(server, hosts, scratch, authority.certificate, plan.variables), tools, plan, entries)

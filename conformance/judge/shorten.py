@@ -13,9 +13,9 @@ ENDINGS = ("", ".js", ".ts", "/index.js", "/index.ts")
 HELPERS = json.dumps(str(HOME / "files/short.js"))
 SHORT_K6 = f"""\
 import * as k6 from 'k6';
-import {{ LONGEST_SLEEP }} from {HELPERS};
+import {{ shortSleep }} from {HELPERS};
 export const {{ check, fail, group, randomSeed }} = k6;
-export const sleep = (seconds) => k6.sleep(Math.min(seconds, LONGEST_SLEEP));
+export const sleep = (seconds) => k6.sleep(shortSleep(seconds));
 export default {{ check, fail, group, randomSeed, sleep }};
 """
 PRELUDE = f"import {{ random }} from {HELPERS};\nglobalThis.repeatableRandom = random;\n"
@@ -66,7 +66,7 @@ def prepare(entry: Path, folder: Path, scratch: Path) -> Prepared:
         "export default script.default;\n"
         "export const options = shorten(script.options);\n"
         "export async function handleSummary(data) {\n"
-        f"  return {{ {json.dumps(str(report))}: await report(script, data, options) }};\n"
+        f"  return {{ {json.dumps(str(report))}: await report(script, data) }};\n"
         "}\n"
     )
     return Prepared(script, report, overlaps_requests)
