@@ -70,13 +70,13 @@ def smallest(place: Bench, tools: Tools, examples: dict[Case, Difference]) -> li
     return [(case, seen[case]) for case in small]
 
 
-def run(tools: Tools, seeds: range, most_shrunk: int, only: str) -> bool:
+def run(tools: Tools, seeds: range, most_shrunk: int, only: str, *, with_samples: bool) -> bool:
     grammar, table = Grammar(), Table("generated")
     cases = [case for case in map(grammar.case, seeds) if re.search(only, str(case))]
     if not cases:
         raise CannotJudge("no case is selected")
     kinds: dict[tuple[str, ...], list[tuple[Case, Difference]]] = {}
-    with bench() as place:
+    with bench(with_samples=with_samples) as place:
         for start in range(0, len(cases), CHUNK):
             chunk = cases[start : start + CHUNK]
             for case, found in zip(chunk, examine(place, tools, table, chunk), strict=True):

@@ -9,7 +9,7 @@ import ssl
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 
 TLS_HANDSHAKE = b"\x16"
@@ -38,7 +38,7 @@ class Response:
     body: bytes = b""
 
 
-Answer = Callable[[Request], Response | None]  # None closes the connection.
+Answer = Callable[[Request], Response | None]  # None leaves the request unanswered.
 
 
 class Server(socketserver.ThreadingTCPServer):
@@ -108,14 +108,13 @@ class Connection(socketserver.BaseRequestHandler):
                 return
             response = self.server.answer(request)
             if response is None:
+                continue
+            is_last = request.header("connection").lower() == "close"
+            if is_last:
+                response = replace(response, headers=[*response.headers, ("Connection", "close")])
+            stream.sendall(encode(response, request.method))
+            if is_last:
                 return
-            if response.status:
-                stream.sendall(encode(response, request.method))
-            if request.header("connection").lower() == "close":
-                return
-
-
-SILENCE = Response(status=0)
 
 
 def read_exactly(reader: io.BufferedReader, count: int) -> bytes:

@@ -5,7 +5,7 @@ import threading
 import zlib
 from urllib.parse import parse_qsl
 
-from .server import SILENCE, Request, Response
+from .server import Request, Response
 from .tools import HOME
 
 JSON = (
@@ -28,7 +28,6 @@ FIXED = {
     "chunked": Response(200, [("Transfer-Encoding", "chunked")], b'3\r\n{"i\r\n5\r\nd":1}\r\n0\r\n\r\n'),
     "headers": Response(200, [("x-lower", "a"), ("X-TWICE", "1"), ("x-twice", "2"), ("ETag", '"e"'), ("X-None", "")]),
     "loop": Response(302, [("Location", "/loop")]),
-    "silent": SILENCE,
 }
 
 
@@ -41,6 +40,8 @@ class Site:
     def __call__(self, request: Request) -> Response | None:
         path, _, query = request.target.partition("?")
         route = path.lstrip("/").partition("/")[0]
+        if route == "silent":
+            return None
         if route == "begin":
             self.released.set()
             self.released = threading.Event()

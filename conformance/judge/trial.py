@@ -13,12 +13,14 @@ from typing import Any
 
 from .facts import BOUNDARY, Facts, describe_request, describe_summary, flatten
 from .grammar import Case
+from .samples import samples_by_case
 from .scripts import OWN, own_name, shared_script, whole_script
 from .server import Request, Server, serving
 from .site import Site
 from .tools import HOME, RUN, Ending, Tool
 
 CASES_PER_SCRIPT = 50
+SAMPLES = "samples.json"
 CONCURRENT = re.compile(r"batch\(|asyncRequest\(|vus: [2-9]|--vus|K6_VUS|second: ")
 COOKIE_HEADER = re.compile(r"\.headers\.(cookie|Cookie\[\d+\])$")
 
@@ -34,6 +36,7 @@ class Run:
 class Bench:
     server: Server
     closed_port: int
+    with_samples: bool
 
     def run(self, tool: Tool, script: str, flags: Sequence[str] = (), env: Mapping[str, str] | None = None) -> Run:
         addresses = {"SERVER": self.server.port, "CLOSED": self.closed_port}
@@ -44,7 +47,8 @@ class Bench:
                 shutil.copy(source, folder)
             (folder / "script.js").write_text(script, encoding="utf-8")
             ending = tool.call([*RUN, *variables, *flags, "script.js"], folder, folder, env or {}, limit=90)
-            files = {path.name: path.read_text("utf-8", "backslashreplace") for path in folder.glob("summary*")}
+            written = (*folder.glob("summary*"), *folder.glob(SAMPLES))
+            files = {path.name: path.read_text("utf-8", "backslashreplace") for path in written}
         return Run(ending, self.server.take(), files)
 
     def facts(self, tool: Tool, cases: Sequence[Case]) -> list[Facts]:
@@ -56,7 +60,7 @@ class Bench:
         return [found[case] for case in cases]
 
     def shared(self, tool: Tool, cases: Sequence[Case]) -> list[Facts]:
-        run = self.run(tool, shared_script(cases))
+        run = self.run(tool, shared_script(cases), ["--out", f"json={SAMPLES}"] if self.with_samples else [])
         begins = [at for at, request in enumerate(run.requests) if request.target == "/begin"]
         if run.ending.code != 0 or len(begins) != len(cases) + 1 or "summary.json" not in run.files:
             if len(cases) == 1:
@@ -64,6 +68,7 @@ class Bench:
             half = len(cases) // 2
             return self.shared(tool, cases[:half]) + self.shared(tool, cases[half:])
         summary = describe_summary(json.loads(run.files["summary.json"]))
+        samples = samples_by_case(run.files[SAMPLES]) if self.with_samples else {}
         found = []
         for slot, case in enumerate(cases):
             name, facts = own_name(slot), {"run": "completed"}
@@ -73,6 +78,7 @@ class Bench:
             for place, section in (("metrics", summary["metrics"]), *summary["root_group"].items()):
                 if isinstance(section, dict):
                     facts |= flatten(place, {key: without_ids(section[key]) for key in section if name in key})
+            facts |= flatten("samples", samples.get(name, {}))
             found.append(steady(case, {k.replace(name, OWN): v.replace(name, OWN) for k, v in facts.items()}))
         return found
 
@@ -88,11 +94,11 @@ class Bench:
 
 
 @contextmanager
-def bench() -> Iterator[Bench]:
+def bench(*, with_samples: bool = False) -> Iterator[Bench]:
     # A port that is bound but does not listen refuses connections, and no other program can take it.
     with serving(Site()) as server, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        yield Bench(server, closed.getsockname()[1])
+        yield Bench(server, closed.getsockname()[1], with_samples)
 
 
 def without_ids(value: Any) -> Any:
