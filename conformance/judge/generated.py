@@ -48,7 +48,7 @@ def examine(place: Bench, tools: Tools, table: Table, cases: Sequence[Case]) -> 
     """None stands for a case that k6 cannot run."""
     results = zip(cases, place.facts(tools.k6, cases), place.facts(tools.ours, cases), strict=True)
     return [
-        table.unexplained(compare(case, k6, ours)) if k6.get("run", "completed") == "completed" else None
+        table.unexplained(compare(case, k6, ours)) if k6["run"] == "completed" else None
         for case, k6, ours in results
     ]
 
@@ -76,13 +76,15 @@ def run(tools: Tools, seeds: range, most_shrunk: int, only: str, *, with_samples
     if not cases:
         raise CannotJudge("no case is selected")
     kinds: dict[tuple[str, ...], list[tuple[Case, Difference]]] = {}
+    unjudged = 0
     with bench(with_samples=with_samples) as place:
         for start in range(0, len(cases), CHUNK):
             chunk = cases[start : start + CHUNK]
             for case, found in zip(chunk, examine(place, tools, table, chunk), strict=True):
                 if found is None:
-                    raise CannotJudge(f"k6 cannot run case {case.seed}:\n{case}\n{place.facts(tools.k6, [case])[0]}")
-                if found:
+                    unjudged += 1
+                    print(f"k6 cannot run case {case.seed}:\n{case}\n{place.facts(tools.k6, [case])[0]['run']}\n")
+                elif found:
                     kinds.setdefault(kind(found[0]), []).append((case, found[0]))
         groups = sorted(kinds.values(), key=len, reverse=True)
         examples = [min(group, key=lambda pair: (pair[0].is_whole, len(str(pair[0])))) for group in groups]
@@ -97,5 +99,7 @@ def run(tools: Tools, seeds: range, most_shrunk: int, only: str, *, with_samples
                 print(f"  {step.number:2} | {step}")
         print(f"{difference}\n")
     table.report(with_unused=len(cases) >= LONG_RUN)
-    print(f"{len(cases) - sum(map(len, groups))} of {len(cases)} cases are equal")
+    print(f"{len(cases) - unjudged - sum(map(len, groups))} of {len(cases)} cases are equal")
+    if unjudged:
+        raise CannotJudge(f"k6 cannot run {unjudged} cases; remove their cause from the grammar")
     return not groups

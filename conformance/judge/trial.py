@@ -64,7 +64,7 @@ class Bench:
         begins = [at for at, request in enumerate(run.requests) if request.target == "/begin"]
         if run.ending.code != 0 or len(begins) != len(cases) + 1 or "summary.json" not in run.files:
             if len(cases) == 1:
-                return [{"run": f"broke off with exit code {run.ending.code}: {run.ending.stderr.strip()[:250]}"}]
+                return [broken_off(run.ending)]
             half = len(cases) // 2
             return self.shared(tool, cases[:half]) + self.shared(tool, cases[half:])
         summary = describe_summary(json.loads(run.files["summary.json"]))
@@ -86,7 +86,9 @@ class Bench:
         flags = [word for step in case.at("flag") for word in step.code.split(" ")]
         env = dict(step.code.split("=", 1) for step in case.at("env"))
         run = self.run(tool, whole_script(case), flags, env)
-        facts = {"exit code": str(run.ending.code)} | request_facts(case, run.requests)
+        if run.ending.code is None or "\ngoroutine " in run.ending.stderr:
+            return broken_off(run.ending)
+        facts = {"run": "completed", "exit code": str(run.ending.code)} | request_facts(case, run.requests)
         facts |= flatten("stdout", re.findall("^summary: .*", run.ending.stdout, re.MULTILINE))
         for name, text in sorted(run.files.items()):
             facts |= flatten(f"file {name}", describe_summary(json.loads(text)) if name.endswith(".json") else text)
@@ -99,6 +101,11 @@ def bench(*, with_samples: bool = False) -> Iterator[Bench]:
     with serving(Site()) as server, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         yield Bench(server, closed.getsockname()[1], with_samples)
+
+
+def broken_off(ending: Ending) -> Facts:
+    cause = "the time limit" if ending.code is None else f"exit code {ending.code}"
+    return {"run": f"broke off with {cause}: {ending.stderr.strip()[:250]}"}
 
 
 def without_ids(value: Any) -> Any:
