@@ -70,8 +70,8 @@ def describe_request(request: Request) -> dict[str, Any]:
     if coding is not None:
         framing.append(coding if request.body else f"{coding}, without data")
     described["framing"] = " and ".join(framing)
-    if request.frames:
-        described["frames"] = [f"{kind} {as_text(data)}" for kind, data in request.frames]
+    for at, (opcode, data) in enumerate(request.frames):
+        described[f"frame {at:03}"] = f"opcode {opcode}: {as_text(data)}"
     return described
 
 
