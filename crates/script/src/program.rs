@@ -265,8 +265,7 @@ fn settle<'js>(
     }
     let mut rejected = state.rejected.take();
     rejected.retain(|(promise, _)| *promise != realm::address(&value)); // That one is told below.
-    if !rejected.is_empty() && take_out_of_memory() {
-        state.was_full.set(true);
+    if !rejected.is_empty() && (take_out_of_memory() || state.was_full.get()) {
         return Err(Exception::throw_internal(&ctx, "out of memory"));
     }
     for (_, why) in rejected {
@@ -293,7 +292,7 @@ fn import_of(name: &str) -> Option<String> {
 
 /// What is known of an exception.
 fn thrown(error: CaughtError<'_>) -> Thrown {
-    let (mut cause, was_full) = (ThrownCause::Exception, take_out_of_memory());
+    let mut cause = ThrownCause::Exception;
     let (message, stack) = match &error {
         CaughtError::Exception(exception) => {
             // A script may give its error a name that is no text; the message still counts.
@@ -317,11 +316,8 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
             (message, calls.map(str::to_owned).collect())
         }
         // Without memory there is none for an exception either.
-        CaughtError::Value(value)
-            if was_full && (value.is_null() || value.type_of() == Type::Uninitialized) =>
-        {
-            cause = ThrownCause::Memory;
-            ("InternalError: out of memory".to_owned(), Vec::new())
+        CaughtError::Value(value) if value.type_of() == Type::Uninitialized => {
+            ("null".to_owned(), Vec::new())
         }
         CaughtError::Value(value) => {
             let text = value.get::<rquickjs::Coerced<String>>().map(|text| text.0);
@@ -502,8 +498,11 @@ impl Vu {
             cause: ThrownCause::Exception,
         };
         let Some(job) = &mut self.job else { return Next::Over(Err(panicked())) };
-        take_out_of_memory(); // That of another VU.
-        let result = match job.step(&mut self.user, reply) {
+        let step = job.step(&mut self.user, reply);
+        if take_out_of_memory() {
+            self.user.state().was_full.set(true);
+        }
+        let result = match step {
             Step::Asks(ask) => return Next::Asks(ask),
             Step::Over(result) => result.unwrap_or_else(|| Err(panicked())),
         };
@@ -522,6 +521,11 @@ impl Vu {
                 ..thrown
             },
             false if self.user.was_stopped() => Thrown { cause: ThrownCause::Stopped, ..thrown },
+            false if was_full && !thrown.message.contains("out of memory") => Thrown {
+                message: format!("out of memory, and then: {}", thrown.message),
+                cause: ThrownCause::Memory,
+                ..thrown
+            },
             false if was_full => Thrown { cause: ThrownCause::Memory, ..thrown },
             false => thrown,
         }))
