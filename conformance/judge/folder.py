@@ -14,10 +14,11 @@ from .anyhost import AnyHost
 from .certificates import Authority
 from .chance import is_chance
 from .differences import Difference, Table, differences
-from .facts import Facts, describe_request, describe_summary, flatten
+from .facts import Facts, describe_request, flatten
 from .server import Request, Server, serving
 from .shorten import Prepared, prepare, read
 from .tools import RUN, CannotJudge, Tool, Tools
+from .uploads import describe_body, without_times
 
 ENTRY = re.compile(r"export\s+(default\s+(async\s+)?(function|\()|(const|let|var)\s+options\b)")
 IMPORTS_K6 = re.compile(r"""['"]k6(/[\w/]+)?['"]""")
@@ -70,6 +71,8 @@ def route(request: Request) -> str:
 
 def request_facts(requests: Sequence[Request], *, is_ordered: bool) -> Facts:
     described = [{"route": route(request), **describe_request(request)} for request in requests]
+    for each in described:
+        each["body"] = describe_body(each["body"])
     if not is_ordered:
         described.sort(key=lambda each: (each["route"], json.dumps(each, sort_keys=True)))
     facts = {"number of requests": str(len(described))}
@@ -79,10 +82,7 @@ def request_facts(requests: Sequence[Request], *, is_ordered: bool) -> Facts:
 
 
 def summary_facts(summary: dict[str, Any]) -> Facts:
-    described = describe_summary(summary)
-    for name, metric in summary["metrics"].items():
-        if metric["type"] == "trend":  # Nearly all trends hold times.
-            described["metrics"][name]["values"] = {"count": metric["values"].get("count")}
+    described = without_times(summary)
     return flatten("metrics", described["metrics"]) | flatten("root_group", described["root_group"])
 
 
@@ -133,8 +133,8 @@ def compare(stage: Stage, tools: Tools, plan: Plan, entries: Sequence[Path]) -> 
             print(f"skipped    {name}: exit code {k6.facts['exit code']} in k6: {last_line(k6.stderr)}", flush=True)
             continue
         real, by_chance, stderr = stage.judge(tools, table, prepared, k6)
-        counts.update(compared=1, equal=not real, sending=k6.request_count > 0)
-        counts.update(equal_sending=not real and k6.request_count > 0)
+        counts.update(compared=1, equal=int(not real), sending=int(k6.request_count > 0))
+        counts.update(equal_sending=int(not real and k6.request_count > 0))
         ignored = f", {by_chance} of {len(k6.facts)} facts vary in k6" if by_chance else ""
         print(f"{'DIFFERENT' if real else 'equal':10} {name}: {k6.request_count} requests{ignored}", flush=True)
         if real:
