@@ -11,7 +11,15 @@ const { milliseconds } = require('./values.js');
 function response({ error = '', isMistake, status = 0, body, headers, took }) {
   if (isMistake) throw new Error(error);
   const json = () => JSON.parse(typeof body === 'string' ? body : host.text(body));
-  return { ok: error === '', error, status, body: body ?? null, headers: host.headers(headers), timings: { duration: took }, json };
+  return {
+    ok: error === '',
+    error,
+    status,
+    body: body ?? null,
+    headers: host.headers(headers),
+    timings: { duration: took },
+    json,
+  };
 }
 
 /**
@@ -26,7 +34,8 @@ function client(spec, fixed, files) {
     const all = { ...fixed, ...keys };
     for (const name of Object.keys(all)) {
       if (spec.files.includes(name)) throw new Error(`\`${name}\` names files: pass it to with() in the init context`);
-      if (!spec.keys.includes(name)) throw new Error(`${spec.name} has no key \`${name}\`: use ${spec.keys.join(', ')}`);
+      if (!spec.keys.includes(name))
+        throw new Error(`${spec.name} has no key \`${name}\`: use ${spec.keys.join(', ')}`);
     }
     const missing = spec.required.find((name) => all[name] === undefined && !(name in files));
     if (missing) throw new Error(`a call of ${spec.name} needs \`${missing}\``);

@@ -62,12 +62,19 @@ method('within', 2, (claim, from, to) => {
 method('length lengthOf', 1, (claim, wanted) => {
   const [amount, extent] = extentOf(claim);
   // Loosely, so that the text of a header can be the expected length.
-  claim.that(amount == wanted, `to have a ${extent} of #{exp} but got #{act}`, `to not have a ${extent} of #{act}`, wanted, amount);
+  claim.that(
+    amount == wanted,
+    `to have a ${extent} of #{exp} but got #{act}`,
+    `to not have a ${extent} of #{act}`,
+    wanted,
+    amount,
+  );
 }, { doLength: true });
 
 method('closeTo approximately', 2, (claim, center, delta) => {
   claim.requires(claim.subject).a('number');
-  if (typeof center !== 'number' || typeof delta !== 'number') throw claim.misuse('"closeTo" needs two numbers: a value and a tolerance');
+  if (typeof center !== 'number' || typeof delta !== 'number')
+    throw claim.misuse('"closeTo" needs two numbers: a value and a tolerance');
   const phrase = `to be close to ${center} +/- ${delta}`;
   claim.that(Math.abs(claim.subject - center) <= delta, phrase, `not ${phrase}`);
 });

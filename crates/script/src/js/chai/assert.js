@@ -91,16 +91,29 @@ for (const [names, path, count] of CHAINS) {
   });
 }
 
-for (const type of ['Array', 'Boolean', 'Function', 'Number', 'Object', 'String']) define(`is${type} | isNot${type}`, 0, (chain) => chain.a(type));
-for (const [names, value] of Object.entries({ '| isNotTrue': true, '| isNotFalse': false, 'isNull | isNotNull': null, 'isUndefined | isDefined': undefined })) {
+for (const type of ['Array', 'Boolean', 'Function', 'Number', 'Object', 'String'])
+  define(`is${type} | isNot${type}`, 0, (chain) => chain.a(type));
+for (const [names, value] of Object.entries({
+  '| isNotTrue': true,
+  '| isNotFalse': false,
+  'isNull | isNotNull': null,
+  'isUndefined | isDefined': undefined,
+})) {
   define(names, 0, (chain) => chain.equal(value));
 }
-define('equal', 1, (chain, value) => new Claim(chain).that(chain._obj == value, 'to equal #{exp}', 'to not equal #{act}', value, chain._obj, true));
-define('notEqual', 1, (chain, value) => new Claim(chain).that(chain._obj != value, 'to not equal #{exp}', 'to equal #{act}', value, chain._obj, true));
+define('equal', 1, (chain, value) =>
+  new Claim(chain).that(chain._obj == value, 'to equal #{exp}', 'to not equal #{act}', value, chain._obj, true),
+);
+define('notEqual', 1, (chain, value) =>
+  new Claim(chain).that(chain._obj != value, 'to not equal #{exp}', 'to equal #{act}', value, chain._obj, true),
+);
 define('| doesNotThrow', 2, (chain, kind, text) => chain.throw(kind, text));
 
 /** @type {(work: Function, kind?: any, text?: any, message?: string) => any} */
-assert.throws = assert.throw = assert.Throw = (work, kind, text, message) => flag(expect(work, message).throw(kind, text), 'object');
+assert.throws =
+  assert.throw =
+  assert.Throw =
+    (work, kind, text, message) => flag(expect(work, message).throw(kind, text), 'object');
 
 /** @type {Record<string, (a: any, b: any) => boolean>} */
 const OPERATORS = {

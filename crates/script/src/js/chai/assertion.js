@@ -20,7 +20,8 @@ const flagsOf = (chain) => (chain.__flags ??= Object.create(null));
  * Reads a flag, or sets it if there is a value.
  * @type {(chain: Chain, name: string, ...value: any[]) => any}
  */
-const flag = (chain, name, ...value) => (value.length === 0 ? flagsOf(chain)[name] : void (flagsOf(chain)[name] = value[0]));
+const flag = (chain, name, ...value) =>
+  value.length === 0 ? flagsOf(chain)[name] : void (flagsOf(chain)[name] = value[0]);
 
 /** @type {(from: Chain, to: Chain, withSubject?: boolean) => void} */
 function transferFlags(from, to, withSubject = true) {
@@ -40,8 +41,13 @@ function proxify(target, method) {
   if (!config.useProxy) return target;
   return new Proxy(target, {
     get(_, word) {
-      if (word in target || typeof word === 'symbol' || word === '__flags' || config.proxyExcludedKeys.includes(word)) return target[word];
-      throw new Error(method ? `"${method}" must be called before ".${word}" can follow` : `chai has no assertion or chain word "${word}"`);
+      if (word in target || typeof word === 'symbol' || word === '__flags' || config.proxyExcludedKeys.includes(word))
+        return target[word];
+      throw new Error(
+        method
+          ? `"${method}" must be called before ".${word}" can follow`
+          : `chai has no assertion or chain word "${word}"`,
+      );
     },
   });
 }
@@ -167,7 +173,14 @@ class Assertion {
   }
 }
 
-const extenders = { addProperty, addMethod, addChainableMethod, overwriteProperty, overwriteMethod, overwriteChainableMethod };
+const extenders = {
+  addProperty,
+  addMethod,
+  addChainableMethod,
+  overwriteProperty,
+  overwriteMethod,
+  overwriteChainableMethod,
+};
 for (const [name, extend] of Object.entries(extenders)) {
   /** @type {(...given: any[]) => void} */
   const bound = (...given) => Reflect.apply(extend, null, [Assertion.prototype, ...given]);

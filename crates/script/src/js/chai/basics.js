@@ -12,7 +12,9 @@ property('all', ({ flags }) => Object.assign(flags, { any: false, all: true }));
 
 property('ok', (claim) => claim.that(claim.subject, 'to be truthy', 'to be falsy'));
 for (const value of [true, false]) {
-  property(`${value}`, (claim) => claim.that(claim.subject === value, `to be ${value}`, `to be ${!value}`, value !== !!claim.flags.negate));
+  property(`${value}`, (claim) =>
+    claim.that(claim.subject === value, `to be ${value}`, `to be ${!value}`, value !== !!claim.flags.negate),
+  );
 }
 for (const value of [null, undefined, NaN]) {
   property(`${value}`, (claim) => claim.that(Object.is(claim.subject, value), `to be ${value}`, `not to be ${value}`));
@@ -33,7 +35,9 @@ property('empty', (claim) => {
   if (/^(function|weakmap|weakset)$/.test(kind) || (kind !== 'string' && !isObject(subject))) {
     throw claim.misuse(`"empty" needs a string or a collection that can be counted, found ${inspect(subject)}`);
   }
-  const count = /^(map|set)$/.test(kind) ? subject.size : (/^(array|string)$/.test(kind) ? subject : Object.keys(subject)).length;
+  const count = /^(map|set)$/.test(kind)
+    ? subject.size
+    : (/^(array|string)$/.test(kind) ? subject : Object.keys(subject)).length;
   claim.that(count === 0, 'to be empty', 'not to be empty');
 });
 
@@ -56,7 +60,9 @@ method('equal equals eq', 1, (claim, value) => {
   if (claim.flags.deep) claim.chain.eql(value);
   else claim.to(claim.subject === value, 'equal #{exp}', value, claim.subject, true);
 });
-method('eql eqls', 1, (claim, value) => claim.to(claim.flags.eql(value, claim.subject), 'deeply equal #{exp}', value, claim.subject, true));
+method('eql eqls', 1, (claim, value) =>
+  claim.to(claim.flags.eql(value, claim.subject), 'deeply equal #{exp}', value, claim.subject, true),
+);
 
 method('oneOf', 1, (claim, list) => {
   const { subject, flags } = claim;
@@ -65,10 +71,18 @@ method('oneOf', 1, (claim, list) => {
   const fits = (one) => (flags.contains ? subject.indexOf(one) >= 0 : claim.same(subject, one));
   const phrase = `${flags.contains ? 'contain' : flags.deep ? 'deeply equal' : 'be'} one of #{exp}`;
   // Check names have no "not" after `deep`.
-  claim.that(list.some(fits), `to ${phrase}`, `to ${flags.deep && !flags.contains ? '' : 'not '}${phrase}`, list, subject);
+  claim.that(
+    list.some(fits),
+    `to ${phrase}`,
+    `to ${flags.deep && !flags.contains ? '' : 'not '}${phrase}`,
+    list,
+    subject,
+  );
 });
 
-method('match matches', 1, (claim, pattern) => claim.that(pattern.exec(claim.subject), `to match ${pattern}`, `not to match ${pattern}`));
+method('match matches', 1, (claim, pattern) =>
+  claim.that(pattern.exec(claim.subject), `to match ${pattern}`, `not to match ${pattern}`),
+);
 
 method('string', 1, (claim, part) => {
   claim.requires(claim.subject).a('string');

@@ -15,16 +15,25 @@ function judgeProperty(claim, name, ...wanted) {
     throw claim.misuse(`${inspect(name)} cannot be the ${flags.nested ? 'path' : 'name'} of a property`);
   }
   if (flags.nested && flags.own) throw claim.misuse('use either "nested" or "own"');
-  if (subject === null || subject === undefined) throw claim.misuse(`expected an object with the property ${inspect(name)}, found ${subject}`);
+  if (subject === null || subject === undefined)
+    throw claim.misuse(`expected an object with the property ${inspect(name)}, found ${subject}`);
 
   const { value, exists } = flags.nested
     ? followPath(subject, name)
     : { value: subject[name], exists: flags.own ? Object.hasOwn(subject, name) : hasProperty(subject, name) };
-  const phrase = ['have', ...['deep', 'own', 'nested'].filter((word) => flags[word]), 'property', inspect(name)].join(' ');
+  const phrase = ['have', ...['deep', 'own', 'nested'].filter((word) => flags[word]), 'property', inspect(name)].join(
+    ' ',
+  );
   // `not.property(name, value)` also passes if the property has another value.
   if (wanted.length === 0 || !flags.negate) claim.to(exists, phrase);
   if (wanted.length > 0) {
-    claim.that(exists && claim.same(wanted[0], value), `to ${phrase} of #{exp}, but got #{act}`, `to not ${phrase} of #{act}`, wanted[0], value);
+    claim.that(
+      exists && claim.same(wanted[0], value),
+      `to ${phrase} of #{exp}, but got #{act}`,
+      `to not ${phrase} of #{act}`,
+      wanted[0],
+      value,
+    );
   }
   flags.object = value;
 }
@@ -41,7 +50,14 @@ method('ownPropertyDescriptor haveOwnPropertyDescriptor', 2, (claim, name, wante
   const what = `own property descriptor for ${inspect(name)}`;
   if (found && wanted && typeof wanted !== 'string') {
     const [start, match] = [`expected the ${what} on #{this} to`, `match ${inspect(wanted)}`];
-    claim.chain.assert(flags.eql(wanted, found), `${start} ${match}, got ${inspect(found)}`, `${start} not ${match}`, wanted, found, true);
+    claim.chain.assert(
+      flags.eql(wanted, found),
+      `${start} ${match}, got ${inspect(found)}`,
+      `${start} not ${match}`,
+      wanted,
+      found,
+      true,
+    );
   } else {
     claim.to(found, `have an ${what}`);
   }
@@ -54,7 +70,10 @@ method('ownPropertyDescriptor haveOwnPropertyDescriptor', 2, (claim, name, wante
  * @param {any} part
  */
 function includeProperties(claim, part) {
-  if (!isObject(part)) throw claim.misuse(`a value of type ${kindOf(claim.subject)} can only include the properties of an object, found ${inspect(part)}`);
+  if (!isObject(part))
+    throw claim.misuse(
+      `a value of type ${kindOf(claim.subject)} can only include the properties of an object, found ${inspect(part)}`,
+    );
   const names = Object.keys(part);
   const failures = [];
   for (const name of names) {
@@ -89,7 +108,8 @@ method('keys key', -1, (claim, ...given) => {
   const first = typeOf(given[0]);
   let wanted = first === 'Array' ? given[0] : given;
   if (!isKeyed) {
-    if (given.length > 1 && /^(Array|Object)$/.test(first)) throw claim.misuse('"keys" takes one array, one object, or several strings');
+    if (given.length > 1 && /^(Array|Object)$/.test(first))
+      throw claim.misuse('"keys" takes one array, one object, or several strings');
     if (first === 'Object') wanted = Object.keys(given[0]);
     wanted = wanted.map((/** @type {any} */ key) => (typeof key === 'symbol' ? key : String(key)));
   }
@@ -97,9 +117,14 @@ method('keys key', -1, (claim, ...given) => {
 
   /** @type {(key: any) => boolean} */
   const isFound = (key) => found.some((known) => claim.same(key, known));
-  const holds = flags.any ? wanted.some(isFound) : wanted.every(isFound) && (flags.contains || wanted.length === found.length);
+  const holds = flags.any
+    ? wanted.some(isFound)
+    : wanted.every(isFound) && (flags.contains || wanted.length === found.length);
   const names = wanted.map((/** @type {any} */ key) => inspect(key));
-  const list = names.length === 1 ? `key ${names[0]}` : `keys ${names.slice(0, -1).join(', ')}, ${flags.any ? 'or' : 'and'} ${names.at(-1)}`;
+  const list =
+    names.length === 1
+      ? `key ${names[0]}`
+      : `keys ${names.slice(0, -1).join(', ')}, ${flags.any ? 'or' : 'and'} ${names.at(-1)}`;
   const verb = `${isKeyed && flags.deep ? 'deeply ' : ''}${flags.contains ? 'contain' : 'have'}`;
   claim.to(holds, `${verb} ${list}`, [...wanted].sort(compareByInspect), found.sort(compareByInspect), true);
 });
@@ -118,6 +143,8 @@ method('members', 1, (claim, wanted) => {
     return match >= 0;
   };
   const holds = (flags.contains || wanted.length === subject.length) && wanted.every(isFound);
-  const phrase = flags.contains ? `be ${flags.ordered ? 'an ordered' : 'a'} superset of` : `have the same ${flags.ordered ? 'ordered ' : ''}members as`;
+  const phrase = flags.contains
+    ? `be ${flags.ordered ? 'an ordered' : 'a'} superset of`
+    : `have the same ${flags.ordered ? 'ordered ' : ''}members as`;
   claim.to(holds, `${phrase} #{exp}`, wanted, subject, true);
 });

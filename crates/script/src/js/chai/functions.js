@@ -22,12 +22,26 @@ function conditionsOn(thrown, kind, text) {
   /** @type {ReturnType<typeof conditionsOn>} */
   const all = {};
   const instead = 'throw #{exp} but #{act} was thrown';
-  if (kind instanceof Error) all.instance = [thrown === kind, `to ${instead}`, 'to not throw #{exp}', String(kind), String(thrown)];
-  if (kind) all.kind = [checkError.compatibleConstructor(thrown, kind), `to ${instead}`, `to not ${instead}`, described(kind), described(thrown)];
+  if (kind instanceof Error)
+    all.instance = [thrown === kind, `to ${instead}`, 'to not throw #{exp}', String(kind), String(thrown)];
+  if (kind)
+    all.kind = [
+      checkError.compatibleConstructor(thrown, kind),
+      `to ${instead}`,
+      `to not ${instead}`,
+      described(kind),
+      described(thrown),
+    ];
   if (text !== undefined && text !== null) {
     const relation = `${text instanceof RegExp ? 'matching' : 'including'} #{exp}`;
     const holds = checkError.compatibleMessage(thrown, text);
-    all.text = [holds, `to throw error ${relation} but got #{act}`, `to throw error not ${relation}`, text, checkError.getMessage(thrown)];
+    all.text = [
+      holds,
+      `to throw error ${relation} but got #{act}`,
+      `to throw error not ${relation}`,
+      text,
+      checkError.getMessage(thrown),
+    ];
   }
   return all;
 }
@@ -45,7 +59,13 @@ method('throw throws Throw', 2, (claim, first, second) => {
   // `not.throw(TypeError)` allows other errors.
   if (!flags.negate || (kind === undefined && text === undefined)) {
     const what = kind instanceof Error ? '#{exp}' : kind ? described(kind) : 'an error';
-    claim.that(thrown, `to throw ${what}`, 'to not throw an error but #{act} was thrown', kind && String(kind), described(thrown));
+    claim.that(
+      thrown,
+      `to throw ${what}`,
+      'to not throw an error but #{act} was thrown',
+      kind && String(kind),
+      described(thrown),
+    );
   }
   const conditions = thrown ? conditionsOn(thrown, kind, text) : {};
   // Only a condition that fails the assertion is a check. After `not`, a kind and a text fail it only together.
@@ -75,7 +95,13 @@ for (const [verb, sign] of Object.entries({ change: 0, increase: 1, decrease: -1
     const what = isGetter ? before : `.${name}`;
     const delta = sign === 0 ? after !== before : sign * (after - before);
     // For `by`, under the names that plug-ins know.
-    Object.assign(flags, { deltaMsgObj: what, initialDeltaValue: before, finalDeltaValue: after, deltaBehavior: verb, realDelta: delta });
+    Object.assign(flags, {
+      deltaMsgObj: what,
+      initialDeltaValue: before,
+      finalDeltaValue: after,
+      deltaBehavior: verb,
+      realDelta: delta,
+    });
     claim.chain.assert(Number(delta) > 0, `expected ${what} to ${verb}`, `expected ${what} to not ${verb}`);
   });
 }
@@ -83,5 +109,9 @@ for (const [verb, sign] of Object.entries({ change: 0, increase: 1, decrease: -1
 method('by', 1, ({ chain, flags }, amount) => {
   const { deltaMsgObj: what, deltaBehavior: verb } = flags;
   const delta = verb === 'change' ? Math.abs(flags.finalDeltaValue - flags.initialDeltaValue) : flags.realDelta;
-  chain.assert(delta === Math.abs(amount), `expected ${what} to ${verb} by ${amount}`, `expected ${what} to not ${verb} by ${amount}`);
+  chain.assert(
+    delta === Math.abs(amount),
+    `expected ${what} to ${verb} by ${amount}`,
+    `expected ${what} to not ${verb} by ${amount}`,
+  );
 });

@@ -7,7 +7,8 @@ const { typeOf, nameOf } = require('./values.js');
 /** @typedef {import('./layout.js').Item} Item */
 
 // Quotes, and control and format characters.
-const ESCAPED = /['\p{Cc}\u00ad\u0600-\u0604\u070f\u200c-\u200f\u2028-\u202f\u2060-\u206f\ufeff\ufff0-\uffff]|\u17b4|\u17b5/gu;
+const ESCAPED =
+  /['\p{Cc}\u00ad\u0600-\u0604\u070f\u200c-\u200f\u2028-\u202f\u2060-\u206f\ufeff\ufff0-\uffff]|\u17b4|\u17b5/gu;
 const SHORT_ESCAPES = new Map([["'", "'"], ['\b', 'b'], ['\f', 'f'], ['\n', 'n'], ['\r', 'r'], ['\t', 't']]);
 const ERROR_BASICS = /^(name|message|stack|description|number|fileName|(line|column)(Number)?)$/;
 const HOOKS = [Symbol.for('chai/inspect'), Symbol.for('nodejs.util.inspect.custom'), 'inspect'];
@@ -100,7 +101,8 @@ class Printer {
       return text || value.length || value.size ? `${open} ${text} ${close}` : open + close;
     };
     if (type === 'Set') return between('Set{', '}', (room) => fitList([...value], room, element));
-    if (type === 'Map') return between('Map{', '}', (room) => fitList([...value], room, (pair, room) => this.pair(pair, room)));
+    if (type === 'Map')
+      return between('Map{', '}', (room) => fitList([...value], room, (pair, room) => this.pair(pair, room)));
     if (type === 'Arguments' || ArrayBuffer.isView(value)) {
       return between(`${type}[`, ']', (room) => fitList(/** @type {any} */ (value), room, element));
     }

@@ -28,7 +28,8 @@ function fitList(values, room, render) {
   const first = render(values[0], room - SEPARATOR.length);
   let [shown, pending] = ['', first.text + SEPARATOR];
   /** @type {(at: number) => string} */
-  const following = (at) => render(values[at], room - shown.length - SEPARATOR.length - (at === 1 ? first.label : 0)).text;
+  const following = (at) =>
+    render(values[at], room - shown.length - SEPARATOR.length - (at === 1 ? first.label : 0)).text;
   /** @type {(...texts: string[]) => number} */
   const spare = (...texts) => room - shown.length - texts.join('').length;
 

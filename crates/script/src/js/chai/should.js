@@ -36,7 +36,11 @@ function should() {
       Object.defineProperty(this, 'should', { value, configurable: true, enumerable: true, writable: true });
     },
   });
-  return { ...functionsOf(expect), not: functionsOf((subject, message) => expect(subject, message).not), fail: failOf('should') };
+  return {
+    ...functionsOf(expect),
+    not: functionsOf((subject, message) => expect(subject, message).not),
+    fail: failOf('should'),
+  };
 }
 
 module.exports = { should };

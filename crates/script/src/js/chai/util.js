@@ -62,7 +62,9 @@ module.exports = {
     if (flag(chain, 'operator')) return flag(chain, 'operator');
     const template = templateOf(chain, given);
     if (!template || /\shave\s/.test(template)) return undefined;
-    const names = /^(Array|Object|function)$/.test(typeOf(given[3])) ? ['deepStrictEqual', 'notDeepStrictEqual'] : ['strictEqual', 'notStrictEqual'];
+    const names = /^(Array|Object|function)$/.test(typeOf(given[3]))
+      ? ['deepStrictEqual', 'notDeepStrictEqual']
+      : ['strictEqual', 'notStrictEqual'];
     return names[Number(/\snot\s/.test(template))];
   },
 
@@ -70,6 +72,7 @@ module.exports = {
   expectTypes(chain, types) {
     const claim = new Claim(chain);
     const [kinds, kind] = [types.map((type) => type.toLowerCase()), kindOf(claim.subject)];
-    if (!kinds.includes(kind)) throw claim.misuse(`expected ${kinds.map(withArticle).join(' or ')}, found ${withArticle(kind)}`);
+    if (!kinds.includes(kind))
+      throw claim.misuse(`expected ${kinds.map(withArticle).join(' or ')}, found ${withArticle(kind)}`);
   },
 };

@@ -25,7 +25,8 @@ const nameOf = (value) => (typeof value === 'function' ? value.name : null);
 const withArticle = (kind) => `${/^[aeiou]/.test(kind) ? 'an' : 'a'} ${kind}`;
 
 /** @type {(value: any) => symbol[]} */
-const symbolsOf = (value) => Object.getOwnPropertySymbols(value).filter((key) => Object.prototype.propertyIsEnumerable.call(value, key));
+const symbolsOf = (value) =>
+  Object.getOwnPropertySymbols(value).filter((key) => Object.prototype.propertyIsEnumerable.call(value, key));
 
 /** @type {(value: any) => (string | symbol)[]} */
 const keysOf = (value) => [...Object.keys(value), ...symbolsOf(value)];

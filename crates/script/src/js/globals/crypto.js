@@ -13,7 +13,8 @@ const crypto = {
   randomUUID() {
     const hex = host.random(16);
     const variant = '89ab'[parseInt(hex[16], 16) & 3];
-    return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20)}`;
+    const middle = `${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}`;
+    return `${hex.slice(0, 8)}-${middle}-${hex.slice(20)}`;
   },
   get subtle() {
     return load('webcrypto/subtle.js');

@@ -7,7 +7,8 @@ const refusing = (name) =>
     get(_, member) {
       if (typeof member === 'symbol' || member === 'then' || member === 'toJSON') return undefined;
       throw new Error(
-        `cannot use ${name}.${member} of k6/browser: browsers are driven by a plug-in (\`hyperscale reference plug-ins\`)`,
+        `cannot use ${name}.${member} of k6/browser: browsers are driven by a plug-in ` +
+          '(`hyperscale reference plug-ins`)',
       );
     },
   });

@@ -15,7 +15,8 @@ const digest = (algorithm, key, input, output) => host.hash(algorithm, key, inpu
  */
 function hasher(name, key) {
   const algorithm = text(name);
-  if (!ALGORITHMS.includes(algorithm)) throw new Error(`unknown algorithm "${algorithm}": use ${ALGORITHMS.join(', ')}`);
+  if (!ALGORITHMS.includes(algorithm))
+    throw new Error(`unknown algorithm "${algorithm}": use ${ALGORITHMS.join(', ')}`);
   /** @type {HostBytes[]} */
   const parts = [];
   return {
@@ -39,7 +40,8 @@ const crypto = {
   /** @type {(name: unknown, key: unknown) => object} */
   createHMAC: (name, key) => hasher(name, copy(data(key, 'the key of an HMAC'))),
   /** @type {(name: unknown, key: unknown, input: unknown, output: unknown) => string | ArrayBuffer} */
-  hmac: (name, key, input, output) => digest(text(name), data(key, 'the key of an HMAC'), data(input, 'hmac()'), output),
+  hmac: (name, key, input, output) =>
+    digest(text(name), data(key, 'the key of an HMAC'), data(input, 'hmac()'), output),
   /** @param {unknown} input */
   hexEncode: (input) => host.hexEncode(data(input, 'hexEncode()')),
   /** @param {unknown} size */

@@ -4,7 +4,13 @@ const { my, inRun, settings } = require('../vu.js');
 const { nextId } = require('../loop.js');
 const { isBytes } = require('../values.js');
 
-/** @typedef {{ headers?: Record<string, unknown>, tags?: object, compression?: string, jar?: { cookies?: HostJar } }} Params */
+/**
+ * @typedef {object} Params
+ * @property {Record<string, unknown>} [headers]
+ * @property {object} [tags]
+ * @property {string} [compression]
+ * @property {{ cookies?: HostJar }} [jar]
+ */
 
 /** @type {Record<string, number>} */
 const ids = {};
@@ -27,7 +33,9 @@ class Connection {
    */
   constructor(url, params, subprotocols) {
     inRun('connecting');
-    const headers = Object.fromEntries(Object.entries(params?.headers ?? {}).map(([name, value]) => [name, String(value)]));
+    const headers = Object.fromEntries(
+      Object.entries(params?.headers ?? {}).map(([name, value]) => [name, String(value)]),
+    );
     const userAgent = settings().userAgent ?? host.userAgent;
     if (userAgent && !Object.keys(headers).some((name) => name.toLowerCase() === 'user-agent')) {
       headers['User-Agent'] = userAgent;

@@ -14,7 +14,8 @@ const [SAMPLE_LENGTH, SAMPLE_ROWS] = [1 << 20, 10];
 const withoutMark = (text) => (text.startsWith(BYTE_ORDER_MARK) ? text.slice(1) : text);
 
 /** @type {(delimiter: any) => string} */
-const usableDelimiter = (delimiter) => (typeof delimiter === 'string' && !BAD_DELIMITERS.some((bad) => delimiter.includes(bad)) ? delimiter : ',');
+const usableDelimiter = (delimiter) =>
+  typeof delimiter === 'string' && !BAD_DELIMITERS.some((bad) => delimiter.includes(bad)) ? delimiter : ',';
 
 /**
  * @param {string[]} fields
@@ -22,7 +23,9 @@ const usableDelimiter = (delimiter) => (typeof delimiter === 'string' && !BAD_DE
  * @returns {boolean}
  */
 const isSkipped = (fields, skipEmptyLines) =>
-  skipEmptyLines === 'greedy' ? fields.every((field) => field.trim() === '') : !!skipEmptyLines && fields.length === 1 && fields[0] === '';
+  skipEmptyLines === 'greedy'
+    ? fields.every((field) => field.trim() === '')
+    : !!skipEmptyLines && fields.length === 1 && fields[0] === '';
 
 /**
  * @param {string} text
@@ -74,7 +77,12 @@ function guessDelimiter(text, dialect, { delimitersToGuess, skipEmptyLines }) {
   let best = { mean: 0, jumps: Infinity };
   for (const delimiter of delimitersToGuess ?? USUAL_DELIMITERS) {
     const sample = [];
-    for (const { fields } of records(text, { ...dialect, delimiter: usableDelimiter(delimiter), quote: '"', escape: '"' })) {
+    for (const { fields } of records(text, {
+      ...dialect,
+      delimiter: usableDelimiter(delimiter),
+      quote: '"',
+      escape: '"',
+    })) {
       if (sample.push(fields) === SAMPLE_ROWS) break;
     }
     const widths = sample.filter((fields) => !isSkipped(fields, skipEmptyLines)).map((fields) => fields.length);
@@ -86,4 +94,15 @@ function guessDelimiter(text, dialect, { delimitersToGuess, skipEmptyLines }) {
   return best.delimiter;
 }
 
-module.exports = { BYTE_ORDER_MARK, RECORD_SEP, UNIT_SEP, BAD_DELIMITERS, withoutMark, usableDelimiter, isSkipped, records, guessNewline, guessDelimiter };
+module.exports = {
+  BYTE_ORDER_MARK,
+  RECORD_SEP,
+  UNIT_SEP,
+  BAD_DELIMITERS,
+  withoutMark,
+  usableDelimiter,
+  isSkipped,
+  records,
+  guessNewline,
+  guessDelimiter,
+};

@@ -20,7 +20,15 @@ const papa = {
 };
 
 // Internals of the original that it does not document.
-for (const name of ['Parser', 'ParserHandle', 'DuplexStreamStreamer', 'FileStreamer', 'NetworkStreamer', 'ReadableStreamStreamer', 'StringStreamer']) {
+for (const name of [
+  'Parser',
+  'ParserHandle',
+  'DuplexStreamStreamer',
+  'FileStreamer',
+  'NetworkStreamer',
+  'ReadableStreamStreamer',
+  'StringStreamer',
+]) {
   papa[name] = function () {
     throw new Error(`Papa.${name} is not available: use Papa.parse() with a string`);
   };

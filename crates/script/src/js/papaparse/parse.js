@@ -30,7 +30,10 @@ const { Rows } = require('./rows.js');
  */
 
 /** @type {Record<string, string>} */
-const QUOTE_PROBLEMS = { InvalidQuotes: 'Trailing quote on quoted field is malformed', MissingQuotes: 'Quoted field unterminated' };
+const QUOTE_PROBLEMS = {
+  InvalidQuotes: 'Trailing quote on quoted field is malformed',
+  MissingQuotes: 'Quoted field unterminated',
+};
 
 /**
  * @param {string} text
@@ -51,8 +54,13 @@ function dialectOf(text, config) {
   const given = typeof config.delimiter === 'function' ? config.delimiter(text) : config.delimiter;
   const delimiter = given || guessDelimiter(text, dialect, config);
   dialect.delimiter = usableDelimiter(delimiter);
-  if (dialect.delimiter === dialect.comment) throw new Error(`"${dialect.comment}" cannot be both the delimiter and the start of comments`);
-  const undetected = { type: 'Delimiter', code: 'UndetectableDelimiter', message: "Unable to auto-detect delimiting character; defaulted to ','" };
+  if (dialect.delimiter === dialect.comment)
+    throw new Error(`"${dialect.comment}" cannot be both the delimiter and the start of comments`);
+  const undetected = {
+    type: 'Delimiter',
+    code: 'UndetectableDelimiter',
+    message: "Unable to auto-detect delimiting character; defaulted to ','",
+  };
   return { dialect, errors: delimiter ? [] : [undetected] };
 }
 
@@ -76,14 +84,26 @@ function* portions(text, config) {
   const take = () => {
     const { data, quotes, widths } = portion;
     portion = empty();
-    const meta = { delimiter: dialect.delimiter, linebreak: dialect.newline, aborted: false, truncated, cursor, renamedHeaders: rows.renamed };
-    return { data, errors: [...quotes, ...general.splice(0), ...widths], meta: header ? { ...meta, fields: rows.names ?? [] } : meta };
+    const meta = {
+      delimiter: dialect.delimiter,
+      linebreak: dialect.newline,
+      aborted: false,
+      truncated,
+      cursor,
+      renamedHeaders: rows.renamed,
+    };
+    return {
+      data,
+      errors: [...quotes, ...general.splice(0), ...widths],
+      meta: header ? { ...meta, fields: rows.names ?? [] } : meta,
+    };
   };
 
   for (const { fields, end, problems, isLast } of records(text, dialect)) {
     for (; end > chunkEnd; chunkEnd += Math.max(chunkSize, 1)) yield take();
     cursor = end;
-    for (const [code, index] of problems) portion.quotes.push({ type: 'Quotes', code, message: QUOTE_PROBLEMS[code], row: portion.records, index });
+    for (const [code, index] of problems)
+      portion.quotes.push({ type: 'Quotes', code, message: QUOTE_PROBLEMS[code], row: portion.records, index });
     const isKept = !isSkipped(fields, config.skipEmptyLines);
     if (isKept && header && !rows.names) rows.setHeader(fields);
     else if (isKept) portion.data.push(rows.make(fields, portion.widths));

@@ -39,7 +39,9 @@ class Rows {
   /** @param {string[]} fields */
   setHeader(fields) {
     const { transformHeader } = this.config;
-    const given = fields.map(withoutMark).map((name, at) => (typeof transformHeader === 'function' ? transformHeader(name, at) : name));
+    const given = fields
+      .map(withoutMark)
+      .map((name, at) => (typeof transformHeader === 'function' ? transformHeader(name, at) : name));
     const taken = new Set(given);
     /** @type {Map<string, number>} */
     const suffixes = new Map();
@@ -64,7 +66,8 @@ class Rows {
     const value = typeof transform === 'function' ? transform(text, column) : text;
     if (!dynamicTyping) return value;
     if (!this.typedColumns.has(column)) {
-      const wanted = typeof dynamicTyping === 'function' ? dynamicTyping(column) : dynamicTyping === true || dynamicTyping[column];
+      const wanted =
+        typeof dynamicTyping === 'function' ? dynamicTyping(column) : dynamicTyping === true || dynamicTyping[column];
       this.typedColumns.set(column, wanted === true);
     }
     return this.typedColumns.get(column) ? typed(value) : value;

@@ -38,7 +38,8 @@ function tableOf(input, columns) {
   const data = parsed(table.data);
   if (!Array.isArray(data)) return [parsed(table.fields) || [], []];
   const hasRows = typeof data[0] === 'object';
-  const names = table.fields || table.meta?.fields || columns || (hasRows && !Array.isArray(data[0]) ? Object.keys(data[0]) : []);
+  const names =
+    table.fields || table.meta?.fields || columns || (hasRows && !Array.isArray(data[0]) ? Object.keys(data[0]) : []);
   return [parsed(names), hasRows ? data : [data]];
 }
 
@@ -55,7 +56,8 @@ function cellOf(value, column, { quotes, escapeFormulae }) {
   const pattern = escapeFormulae instanceof RegExp ? escapeFormulae : escapeFormulae && FORMULA;
   if (pattern && typeof value === 'string' && pattern.test(value)) return [`'${value}`, true];
   const text = value.toString();
-  const isWanted = typeof quotes === 'function' ? quotes(value, column) : Array.isArray(quotes) ? quotes[column] : quotes === true;
+  const isWanted =
+    typeof quotes === 'function' ? quotes(value, column) : Array.isArray(quotes) ? quotes[column] : quotes === true;
   return [text, !!isWanted || /^ | $/.test(text) || BAD_DELIMITERS.some((sign) => text.includes(sign))];
 }
 
@@ -70,7 +72,13 @@ function unparse(input, options) {
   const [newline, quote] = [config.newline ?? '\r\n', config.quoteChar ?? '"'];
   const columns = Array.isArray(config.columns) ? config.columns : undefined;
   if (columns?.length === 0) throw new Error('"columns" needs at least one name');
-  const dialect = { delimiter: usableDelimiter(config.delimiter), newline: '', quote, escape: config.escapeChar ?? quote, comment: '' };
+  const dialect = {
+    delimiter: usableDelimiter(config.delimiter),
+    newline: '',
+    quote,
+    escape: config.escapeChar ?? quote,
+    comment: '',
+  };
   /** @type {(values: any[]) => string} */
   const lineOf = (values) => {
     const cells = values.map((value, column) => cellOf(value, column, config));
@@ -82,7 +90,10 @@ function unparse(input, options) {
   const isKeyed = !Array.isArray(rows[0]);
   rows.forEach((row, at) => {
     const values = names.length > 0 ? names.map((name, column) => row[isKeyed ? name : column]) : Array.from(row);
-    const isBlank = skipEmptyLines === 'greedy' ? values.join('').trim() === '' : names.length === 0 && values.length < 2 && String(values[0] ?? '') === '';
+    const isBlank =
+      skipEmptyLines === 'greedy'
+        ? values.join('').trim() === ''
+        : names.length === 0 && values.length < 2 && String(values[0] ?? '') === '';
     if (skipEmptyLines && isBlank) return;
     const hasValues = Object.keys(row).length > 0;
     if (hasValues) text += lineOf(values);

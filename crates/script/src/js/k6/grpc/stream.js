@@ -44,7 +44,8 @@ class Stream {
    */
   on(event, work) {
     if (typeof work !== 'function') throw new TypeError(`on("${event}") needs a function to call`);
-    if (!this.#listeners[event]?.push(work)) host.log(2, `a gRPC stream has no event "${event}": use data, error, or end`);
+    if (!this.#listeners[event]?.push(work))
+      host.log(2, `a gRPC stream has no event "${event}": use data, error, or end`);
   }
 
   /** @param {unknown} message */
@@ -101,7 +102,8 @@ class Stream {
     const { error, status } = this.#step({ close: this.#call, late: code === DEADLINE_EXCEEDED });
     host.record(host.metric('grpc_req_duration', 3, true), host.time() - this.#since, this.#tags);
     const failure = problem(code ?? status ?? (error ? UNAVAILABLE : 0), why ?? error);
-    if (failure && !this.#listeners.error?.length) host.log(2, `a gRPC stream without on("error") failed: ${failure.message}`);
+    if (failure && !this.#listeners.error?.length)
+      host.log(2, `a gRPC stream without on("error") failed: ${failure.message}`);
     if (failure) this.#emit('error', failure);
     this.#emit('end', {});
   }

@@ -12,7 +12,8 @@ const { text, warnOfOthers } = require('../../values.js');
  */
 function serverOfUrl(url) {
   const [scheme, user, password, hostname, port, path, query] = host.parseUrl(url, undefined) ?? [];
-  if (scheme !== 'redis:' && scheme !== 'rediss:') throw new Error('the URL of a Redis client begins with redis:// or rediss://');
+  if (scheme !== 'redis:' && scheme !== 'rediss:')
+    throw new Error('the URL of a Redis client begins with redis:// or rediss://');
   const settings = Object.fromEntries(query.slice(1).split('&').filter(Boolean).map((pair) => pair.split('=')));
   warnOfOthers(settings, ['db'], 'Redis option');
   const keys = {
@@ -31,7 +32,8 @@ function serverOfUrl(url) {
  */
 function serverOf(options) {
   if (typeof options === 'string') return serverOfUrl(options);
-  if (options?.cluster || options?.masterName) throw new Error('Redis Cluster and Sentinel are not supported: name one server');
+  if (options?.cluster || options?.masterName)
+    throw new Error('Redis Cluster and Sentinel are not supported: name one server');
   const { socket, username, password, database } = options ?? {};
   if (!socket) throw new Error('a Redis client needs a URL, or { socket: { host, port } }');
   warnOfOthers(options, ['socket', 'username', 'password', 'database'], 'Redis option');

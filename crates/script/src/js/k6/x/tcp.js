@@ -68,7 +68,8 @@ class Socket {
    * @param {Function} work
    */
   on(event, work) {
-    if (!['connect', 'data', 'close', 'error', 'timeout'].includes(event)) host.log(2, `a TCP socket has no event "${event}"`);
+    if (!['connect', 'data', 'close', 'error', 'timeout'].includes(event))
+      host.log(2, `a TCP socket has no event "${event}"`);
     this.#handlers[event] = work;
   }
 
@@ -79,7 +80,12 @@ class Socket {
   async connect(target, hostname) {
     inRun('connecting');
     if (this.ready_state !== 'disconnected') throw new Error(`cannot connect a TCP socket that is ${this.ready_state}`);
-    const { port, host: name = 'localhost', tls, tags } = typeof target === 'object' ? target : { port: target, host: hostname };
+    const {
+      port,
+      host: name = 'localhost',
+      tls,
+      tags,
+    } = typeof target === 'object' ? target : { port: target, host: hostname };
     const to = `${name.includes(':') ? `[${name}]` : name}:${port}`;
     this.#tags = { group: my().group, host: name, port, ...this.#tags, ...tags };
     [this.#id, this.#since, this.ready_state] = [nextId(), host.time(), 'opening'];
