@@ -17,7 +17,7 @@ use crate::Work;
 use crate::flight::Flight;
 use crate::program::Program;
 use crate::run::Run;
-use crate::script::{Known, Traffic, is_scenario, is_whole_script, sampled_test};
+use crate::script::{Known, SampledVus, is_scenario, is_whole_script, sampled_test};
 
 const LATENCY: SampleMetric<&str> = SampleMetric {
     name: "latency",
@@ -49,7 +49,7 @@ pub(crate) struct Sampler {
     vus: Cell<i64>,
     /// Starts of the running iterations of a test file, by VU.
     iterations: RefCell<BTreeMap<u64, Instant>>,
-    pub(crate) traffic: RefCell<Traffic>,
+    pub(crate) of_vus: RefCell<SampledVus>,
 }
 
 /// A time as samples have it.
@@ -85,7 +85,7 @@ impl Sampler {
             zero: (clock::now(), clock::wall_millis().saturating_mul(1_000_000)),
             vus: Cell::new(0),
             iterations: RefCell::default(),
-            traffic: RefCell::default(),
+            of_vus: RefCell::default(),
         };
         Some(Box::new(sampler))
     }

@@ -36,7 +36,7 @@ use http::{Origin, TagSource};
 pub(crate) use meters::{Known, Meters};
 use numbers::{Numbers, Vus};
 use operations::{Open, Operations, beside};
-pub(crate) use samples::{Traffic, sampled_test};
+pub(crate) use samples::{SampledVus, sampled_test};
 use source::Source;
 pub(crate) use source::Sources;
 
@@ -304,6 +304,9 @@ impl User {
         }
         let failed =
             |message: String| Thrown { message, stack: Vec::new(), cause: ThrownCause::Exception };
+        if let Some(why) = &op.source.bundle.init_failure {
+            return Err(failed(why.clone()));
+        }
         let (program, probe) = op.source.program_for(self.place.user).await.map_err(failed)?;
         let as_host: Rc<dyn Host> = Rc::<VuHost>::clone(&host);
         let vu = program.vu(as_host).map_err(|error| failed(error.to_string()))?;
@@ -366,7 +369,7 @@ impl User {
                     Reply::Done
                 }
                 Next::Asks(Ask::Cookies { jar, url, what }) => {
-                    self.cookies(jar.as_ref(), &url, what)
+                    self.cookies(jar.as_ref(), &url, what, op)
                 }
                 // These must not take memory while the VU waits for anything else.
                 Next::Asks(Ask::Http(requests)) => {

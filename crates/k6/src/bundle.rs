@@ -391,7 +391,9 @@ fn separate_imports<'a>(allocator: &'a Allocator, program: &mut Program<'a>) {
         };
         let mut second = import.clone_in(allocator);
         import.specifiers.iter_mut().for_each(|names| names.truncate(1));
-        second.specifiers.iter_mut().for_each(|names| drop(names.remove(0)));
+        if let Some(names) = &mut second.specifiers {
+            names.remove(0);
+        }
         program.body.insert(at + 1, Statement::ImportDeclaration(second));
     }
 }

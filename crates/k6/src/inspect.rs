@@ -1,8 +1,7 @@
 //! Reads a script once, to learn its options, its functions, its metrics and the files that it opens.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -61,8 +60,10 @@ pub trait Outside {
     fn log(&self, text: &str);
 }
 
-/// Stands in for a VU. Numbers are 0, as k6 has them here.
+/// Stands in for a VU. Other numbers than its own are 0, as k6 has them here.
+#[derive(Default)]
 struct Inspector {
+    vu: u64,
     /// The message of `exec.test.abort()`.
     aborted: RefCell<Option<String>>,
     outside: Option<Rc<dyn Outside>>,
@@ -75,9 +76,20 @@ struct Inspector {
     secrets: BTreeMap<String, String>,
 }
 
+impl Inspector {
+    fn new(bundle: &Bundle, variables: &BTreeMap<String, String>) -> Self {
+        Self { entry: bundle.entry.clone(), secrets: variables.clone(), ..Self::default() }
+    }
+
+    /// Why its init code has failed.
+    fn failure(&self, why: String) -> CompileError {
+        self.aborted.take().map_or(CompileError::Code(why), CompileError::Aborted)
+    }
+}
+
 impl Host for Inspector {
     fn place(&self) -> Place {
-        Place::default()
+        Place { vu: self.vu, ..Place::default() }
     }
 
     fn scenario(&self) -> ScenarioInfo {
@@ -89,16 +101,6 @@ impl Host for Inspector {
     }
 
     fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, String> {
-        let is_good = !name.is_empty()
-            && name.len() <= 128
-            && !name.starts_with(|c: char| c.is_ascii_digit())
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        if !is_good {
-            return Err(format!(
-                "invalid metric name: '{name}'. Names have 1 to 128 letters, digits and \
-                 underscores, and do not begin with a digit"
-            ));
-        }
         let mut metrics = self.metrics.borrow_mut();
         metrics.push((name.to_owned(), kind, is_time));
         Ok(metrics.len() - 1)
@@ -202,8 +204,9 @@ fn started(
     bundle: &Rc<Bundle>,
     inspector: Rc<Inspector>,
     variables: &BTreeMap<String, String>,
+    shared: Arc<SharedArrays>,
 ) -> Result<Vu, String> {
-    let program = Program::new(bundle, Limits::default(), Arc::<SharedArrays>::default());
+    let program = Program::new(bundle, Limits::default(), shared);
     let program = program.map_err(|error| error.to_string())?;
     let mut vu = program.vu(inspector).map_err(|error| error.to_string())?;
     let environment = serde_json::json!(variables).to_string();
@@ -218,22 +221,34 @@ pub(crate) fn inspect(
     disk: Disk,
     variables: &BTreeMap<String, String>,
 ) -> (Result<Inspected, CompileError>, Computed) {
-    let inspector = Rc::new(Inspector {
-        aborted: RefCell::default(),
-        outside: None,
-        disk,
-        paths: RefCell::default(),
-        lacking: RefCell::default(),
-        entry: bundle.entry.clone(),
-        metrics: RefCell::default(),
-        files: RefCell::default(),
-        secrets: variables.clone(),
-    });
-    let read = read(bundle, &inspector, variables).map_err(|why| match inspector.aborted.take() {
-        Some(message) => CompileError::Aborted(message),
-        None => CompileError::Code(why),
-    });
+    let inspector = Rc::new(Inspector { disk, ..Inspector::new(bundle, variables) });
+    let read = read(bundle, &inspector, variables).map_err(|why| inspector.failure(why));
     (read, inspector.lacking.take())
+}
+
+/// Runs the init code as that of the first and of the last VU, if it can tell them from VU 0. Returns its
+/// exception, if there is one.
+pub(crate) fn try_vus(
+    bundle: &Bundle,
+    files: &BTreeMap<String, Vec<u8>>,
+    variables: &BTreeMap<String, String>,
+    last: u64,
+) -> Result<Option<String>, CompileError> {
+    if last == 0 || !bundle.modules.values().any(|module| module.code.contains("__VU")) {
+        return Ok(None);
+    }
+    let (bundle, shared) = (Rc::new(bundle.clone()), Arc::<SharedArrays>::default());
+    for vu in BTreeSet::from([1, last]) {
+        let files = RefCell::new(files.clone());
+        let inspector = Rc::new(Inspector { vu, files, ..Inspector::new(&bundle, variables) });
+        if let Err(why) = started(&bundle, Rc::clone(&inspector), variables, Arc::clone(&shared)) {
+            return match inspector.failure(why) {
+                CompileError::Code(why) => Ok(Some(format!("VU {vu}: {why}"))),
+                aborted => Err(aborted),
+            };
+        }
+    }
+    Ok(None)
 }
 
 fn read(
@@ -241,7 +256,7 @@ fn read(
     inspector: &Rc<Inspector>,
     variables: &BTreeMap<String, String>,
 ) -> Result<Inspected, String> {
-    let mut vu = started(bundle, Rc::<Inspector>::clone(inspector), variables)?;
+    let mut vu = started(bundle, Rc::<Inspector>::clone(inspector), variables, Arc::default())?;
     vu.export("options").map_err(|error| error.to_string())?;
     let options = match finish(&mut vu, None).map_err(|thrown| thrown.to_string())? {
         Some(json) => serde_json::from_str(&json).map_err(|error| error.to_string())?,
@@ -267,16 +282,10 @@ pub(crate) fn call(
 ) -> Result<Option<String>, String> {
     let inspector = Rc::new(Inspector {
         outside: outside.clone(),
-        aborted: RefCell::default(),
-        disk: Disk::default(),
-        paths: RefCell::default(),
-        lacking: RefCell::default(),
-        entry: bundle.entry.clone(),
-        metrics: RefCell::default(),
         files: RefCell::new(files.clone()),
-        secrets: variables.clone(),
+        ..Inspector::new(bundle, variables)
     });
-    let mut vu = started(bundle, inspector, variables)?;
+    let mut vu = started(bundle, inspector, variables, Arc::default())?;
     let argument = Some(Arc::from(argument.to_string()));
     vu.call(function, argument, true).map_err(|error| error.to_string())?;
     finish(&mut vu, outside.as_deref()).map_err(|thrown| thrown.to_string())

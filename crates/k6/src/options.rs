@@ -23,14 +23,14 @@ use sha2::{Digest as _, Sha256};
 
 use crate::bundle::{Computed, Fetch, bundle};
 use crate::describe;
-use crate::inspect::{Disk, inspect};
+use crate::inspect::{Disk, inspect, try_vus};
 use crate::load::{self, Scenario, time};
 use crate::read::{CompileError, Loaded};
 use crate::secrets;
 use crate::segment::Segment;
 use crate::settings::Dialect;
 use crate::settings::{Notice, Settings};
-use crate::threshold::{thresholds, watched};
+use crate::threshold::{refusals, thresholds, watched};
 
 /// The name under which `setup()` publishes what it returns.
 const SETUP_DATA: &str = "data";
@@ -63,6 +63,8 @@ pub struct Script {
     pub(crate) variables: BTreeMap<String, String>,
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     pub(crate) has_summary: bool,
+    /// Its metrics that it has declared as times.
+    pub(crate) times: BTreeSet<String>,
     pub(crate) options: Map<String, Value>,
 }
 
@@ -71,6 +73,12 @@ impl Script {
     #[must_use]
     pub const fn has_summary(&self) -> bool {
         self.has_summary
+    }
+
+    /// Whether its summary may use a tag such as `group`.
+    pub(crate) fn has_system_tag(&self, name: &str) -> bool {
+        let tags = self.options.get("systemTags").and_then(Value::as_array);
+        !self.bundle.is_strict || tags.is_none_or(|tags| tags.iter().any(|tag| tag == name))
     }
 
     /// What is logged of each request.
@@ -115,6 +123,15 @@ pub fn compile(
     for Scenario { name, .. } in scenarios.iter().filter(|it| it.load.duration().is_zero()) {
         notices.push(Notice::Refusal(format!("scenario {name} sends no load: its duration is 0")));
     }
+    for (name, scenario) in
+        options.get("scenarios").and_then(Value::as_object).into_iter().flatten()
+    {
+        if !scenario["options"]["browser"].is_null() {
+            notices.push(Notice::Refusal(format!(
+                "scenario {name} needs `k6/browser`, which does not run here"
+            )));
+        }
+    }
     let mut derived = load::derived(&options);
     if segment.is_some() {
         warnings.extend(segment_warnings(&made, &scenarios));
@@ -149,6 +166,21 @@ pub fn compile(
         }
     }
     made.options = Value::Object(options.clone());
+    let has = |function: &str| inspected.functions.iter().any(|known| known == function);
+    let is_set = |name: &str| options.get(name) == Some(&Value::Bool(true));
+    let mut parts = Parts {
+        setup: has("setup") && !is_set("noSetup"),
+        teardown: has("teardown") && !is_set("noTeardown"),
+    };
+    // k6 initializes its VUs before setup(), so nothing is set up for a test that cannot start.
+    if made.is_strict && (parts.setup || parts.teardown) {
+        let first_vus = |it: &Scenario| it.preallocated.unwrap_or_else(|| it.load.vus_max());
+        let last = scenarios.iter().map(first_vus).max().map_or(0, u64::from);
+        made.init_failure = try_vus(&made, &inspected.files, &variables, last)?;
+    }
+    if made.init_failure.is_some() {
+        parts = Parts { setup: false, teardown: false };
+    }
     let code = serde_json::to_vec(&made).map_err(|error| error.to_string())?;
     let script = hyperscale_plan::Script { bundle: add(code), files: files.into_iter().collect() };
 
@@ -156,6 +188,7 @@ pub fn compile(
     plan.scripts = vec![script];
     let all = Value::Object(options.clone());
     let no_thresholds = settings.is_on("noThresholds");
+    notices.extend(refusals(&all, no_thresholds).into_iter().map(Notice::Refusal));
     if !no_thresholds {
         plan.thresholds = thresholds(&all, &inspected.metrics)?;
     }
@@ -165,12 +198,6 @@ pub fn compile(
         warnings
             .push(format!("only {METRICS_MAX} of the `thresholds` without conditions are shown"));
     }
-    let has = |function: &str| inspected.functions.iter().any(|known| known == function);
-    let is_set = |name: &str| options.get(name) == Some(&Value::Bool(true));
-    let parts = Parts {
-        setup: has("setup") && !is_set("noSetup"),
-        teardown: has("teardown") && !is_set("noTeardown"),
-    };
     add_workflows(&mut plan, &scenarios, parts, &options)?;
     connection_settings(&mut plan, &options, &mut warnings)?;
     for address in settings.list("localIPs") {
@@ -228,6 +255,7 @@ pub fn compile(
         variables,
         files: inspected.files,
         has_summary: has("handleSummary"),
+        times: inspected.metrics.into_iter().filter(|it| it.2).map(|it| it.0).collect(),
         options,
     };
     Ok((compiled, script))
@@ -246,7 +274,7 @@ fn unread_keys(options: &Map<String, Value>) -> Vec<String> {
     check("ext.hyperscale", &option("ext")["hyperscale"], &own);
     check("tlsVersion", option("tlsVersion"), &["min", "max"]);
     for (name, scenario) in option("scenarios").as_object().into_iter().flatten() {
-        check(&format!("scenarios.{name}.options"), &scenario["options"], &[]);
+        check(&format!("scenarios.{name}.options"), &scenario["options"], &["browser"]);
     }
     for (name, conditions) in option("thresholds").as_object().into_iter().flatten() {
         for condition in conditions.as_array().into_iter().flatten() {

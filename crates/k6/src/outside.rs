@@ -44,6 +44,7 @@ pub fn send(request: HttpRequest, is_insecure: bool) -> HttpAnswer {
     let timeout = more.timeout.unwrap_or(Duration::from_secs(60));
     let work = || {
         let plain = PlainRequest {
+            is_strict: false,
             method: &request.method,
             address: &Address::parse(&request.url)?,
             headers: more.headers.clone(),

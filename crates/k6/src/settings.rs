@@ -113,6 +113,13 @@ impl Settings {
             Some(Setting { form: Form::Structure, effect: Effect::Applied(_), key, .. }) => {
                 warning(&format!(" here; use the option `{key}`"))
             }
+            // Flags and other variables also take 1, 0, and capitals.
+            Some(Setting { form: Form::Switch, scope: Scope::Script, .. })
+                if self.dialect == Dialect::K6 && !["true", "false"].contains(&text) =>
+            {
+                let why = format!("{name}: expected true or false, not `{text}`");
+                return Err(SettingsError::Options(why));
+            }
             Some(setting) => match (value_of(setting, text), setting.scope, self.dialect) {
                 (Ok(value), ..) => {
                     let notice = notice(self.dialect, setting, &subject, &value);

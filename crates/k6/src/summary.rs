@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_metrics::{
     Aggregate, BuiltIn, Figures, Filter, Histogram, MetricKind, Scoped, Unit, Values, read,
 };
+use hyperscale_model::Abort;
 use hyperscale_report::JobResult;
 use hyperscale_script::{Bundle, Module, ModuleKind};
 use serde_json::{Map, Value, json};
@@ -38,7 +39,12 @@ pub struct Shown {
 }
 
 /// The argument of `handleSummary()`.
-pub(crate) fn data(result: &JobResult, options: &Map<String, Value>) -> Value {
+pub(crate) fn data(result: &JobResult, script: Option<&Script>) -> Value {
+    let none = Map::new();
+    let options = script.map_or(&none, |script| &script.options);
+    let is_on = |key: &str| script.is_some_and(|script| script.settings.is_on(key));
+    let is_strict = script.is_some_and(|script| script.bundle.is_strict);
+    let has_tag = |name: &str| script.is_none_or(|script| script.has_system_tag(name));
     let figures = merged(result);
     let over = Duration::from_millis(result.summary.duration_ms);
     let stats: Vec<String> = match options.get("summaryTrendStats").and_then(Value::as_array) {
@@ -80,10 +86,12 @@ pub(crate) fn data(result: &JobResult, options: &Map<String, Value>) -> Value {
             metrics.entry(name).or_insert_with(none);
         }
     };
-    for name in ["data_received", "data_sent"] {
-        show(&mut metrics, name, MetricKind::Counter, &Unit::BYTES);
+    if !(is_strict && result.summary.abort == Some(Abort::InitFailed)) {
+        for name in ["data_received", "data_sent"] {
+            show(&mut metrics, name, MetricKind::Counter, &Unit::BYTES);
+        }
     }
-    for watched in &plan.metrics {
+    for watched in plan.metrics.iter().filter(|_| !(is_strict && is_on("noThresholds"))) {
         show(&mut metrics, &watched.name, watched.kind, &watched.unit);
     }
     for (threshold, view) in plan.thresholds.iter().zip(&result.summary.thresholds) {
@@ -97,16 +105,34 @@ pub(crate) fn data(result: &JobResult, options: &Map<String, Value>) -> Value {
         show(&mut metrics, name, kind, &threshold.unit);
         metrics[name]["thresholds"][condition] = json!({ "ok": view.passed });
     }
+    for (name, metric) in &mut metrics {
+        let base = name.split('{').next().unwrap_or(name);
+        if script.is_some_and(|script| script.times.contains(base)) {
+            metric["contains"] = json!("time");
+        }
+    }
+    let renamed = |(name, metric): (String, Value)| (shown_name(&name, script), metric);
+    let metrics: Map<String, Value> = metrics.into_iter().map(renamed).collect();
     json!({
-        "root_group": root_group(&figures),
+        "root_group": root_group(&figures, has_tag("group"), has_tag("check")),
         "options": {
             "summaryTrendStats": stats,
             "summaryTimeUnit": options.get("summaryTimeUnit").cloned().unwrap_or(json!("")),
-            "noColor": false,
+            "noColor": is_on("noColor"),
         },
         "state": { "isStdOutTTY": false, "isStdErrTTY": false, "testRunDurationMs": result.summary.duration_ms },
         "metrics": metrics,
     })
+}
+
+/// k6 drops the spaces next to the braces of `metric{ tag:value }`.
+fn shown_name(name: &str, script: Option<&Script>) -> String {
+    match name.strip_suffix('}').and_then(|name| name.split_once('{')) {
+        Some((metric, tags)) if script.is_some_and(|script| script.bundle.is_strict) => {
+            format!("{metric}{{{}}}", tags.trim())
+        }
+        _ => name.to_owned(),
+    }
 }
 
 fn merged(result: &JobResult) -> Figures<Histogram> {
@@ -169,10 +195,12 @@ struct Group {
     checks: BTreeMap<String, (u64, u64)>,
 }
 
-fn root_group(figures: &Figures<Histogram>) -> Value {
+fn root_group(figures: &Figures<Histogram>, has_groups: bool, has_checks: bool) -> Value {
     let mut root = Group::default();
     let checks = BuiltIn::Checks.definition().name;
-    let is_of_group = |metric: &str| metric == checks || metric == "group_duration";
+    let is_of_group = |metric: &str| {
+        has_groups && ((has_checks && metric == checks) || metric == "group_duration")
+    };
     for (key, values) in figures.series.iter().filter(|(key, _)| is_of_group(&key.metric)) {
         let mut group = &mut root;
         for name in key.tags.get("group").unwrap_or_default().split("::").filter(|n| !n.is_empty())
@@ -233,14 +261,12 @@ pub fn text_summary(
     };
     let modules = [("summary".to_owned(), module)].into();
     let bundle = Bundle { entry: "summary".to_owned(), modules, ..Bundle::default() };
-    let none = Map::new();
-    let script_options = script.map_or(&none, |script| &script.options);
-    let mut data = data(result, script_options);
+    let mut data = data(result, script);
     for (threshold, view) in result.plan.thresholds.iter().zip(&result.summary.thresholds) {
         let Some((name, condition)) = threshold.expression.rsplit_once(": ") else { continue };
         let scale = if threshold.unit == Unit::SECONDS { 1e3 } else { 1.0 };
         let value = view.value.map(|value| value * scale);
-        data["metrics"][name]["thresholds"][condition]["value"] = json!(value);
+        data["metrics"][shown_name(name, script)]["thresholds"][condition]["value"] = json!(value);
     }
     let argument = json!({
         "data": data,
@@ -257,7 +283,7 @@ pub fn text_summary(
 ///
 /// If it cannot be written as JSON.
 pub fn export(result: &JobResult, script: &Script) -> Result<String, String> {
-    let mut data = data(result, &script.options);
+    let mut data = data(result, Some(script));
     let metrics = data["metrics"].as_object().into_iter().flatten().map(|(name, metric)| {
         let mut flat = metric["values"].as_object().cloned().unwrap_or_default();
         if metric["type"] == "rate" {
@@ -274,7 +300,12 @@ pub fn export(result: &JobResult, script: &Script) -> Result<String, String> {
         (name.clone(), Value::Object(flat))
     });
     let metrics: Map<String, Value> = metrics.collect();
-    let exported = json!({ "root_group": by_name(data["root_group"].take()), "metrics": metrics });
+    let mut exported =
+        json!({ "root_group": by_name(data["root_group"].take()), "metrics": metrics });
+    // It often has tokens, which `hyperscale run` writes nowhere.
+    if let Some(setup_data) = script.setup_data.as_ref().filter(|_| script.bundle.is_strict) {
+        exported["setup_data"] = setup_data.clone();
+    }
     serde_json::to_string_pretty(&exported).map_err(|error| error.to_string())
 }
 
@@ -299,6 +330,9 @@ fn by_name(mut group: Value) -> Value {
     group
 }
 
+/// A path, `stdout` or `stderr`, and the content for it.
+type SummaryFile = (String, Vec<u8>);
+
 /// What `handleSummary()` wants to have written, by file; `None` if the script has none, or it
 /// returns nothing.
 ///
@@ -309,12 +343,14 @@ pub fn handle_summary(
     script: &Script,
     result: &JobResult,
     outside: Rc<dyn Outside>,
-) -> Result<Option<Vec<(String, Vec<u8>)>>, String> {
+) -> Result<Option<Vec<SummaryFile>>, String> {
     if !script.has_summary {
         return Ok(None);
     }
-    let mut data = data(result, &script.options);
-    data["setup_data"] = script.setup_data.clone().unwrap_or_default();
+    let mut data = data(result, Some(script));
+    if let Some(setup_data) = &script.setup_data {
+        data["setup_data"] = setup_data.clone();
+    }
     let Script { bundle, files, variables, .. } = script;
     let text = call(bundle, files, variables, "handleSummary", &data, Some(outside))?;
     let Some(text) = text else { return Ok(None) };
@@ -455,7 +491,7 @@ mod tests {
              export default () => {}",
         );
 
-        let data = data(&result, &script.options);
+        let data = data(&result, Some(&script));
 
         let metrics = data["metrics"].as_object().unwrap();
         for name in ["own", "own{a:b}", "http_reqs{name:x}", "http_reqs", "data_sent", "vus"] {

@@ -73,6 +73,27 @@ pub(crate) fn thresholds(
     Ok(all)
 }
 
+/// Reasons for which k6 refuses thresholds whose meaning is plain.
+pub(crate) fn refusals(options: &Value, ignores_conditions: bool) -> Vec<String> {
+    let metrics = options.get("thresholds").and_then(Value::as_object).into_iter().flatten();
+    let refusal = |(metric, conditions): (&String, &Value)| {
+        let has_no_value = |tag: &str| tag.split_once(':').is_none_or(|it| it.1.is_empty());
+        if !conditions.is_array() && !conditions.is_null() {
+            Some(format!("threshold on {metric}: k6 needs a list; write [{conditions}]"))
+        } else if !ignores_conditions && tags_of(metric)?.split(',').any(has_no_value) {
+            Some(format!("threshold on {metric}: k6 needs a value for each tag"))
+        } else {
+            None
+        }
+    };
+    metrics.filter_map(refusal).collect()
+}
+
+/// The text between the braces of `metric{tag:value}`.
+fn tags_of(metric: &str) -> Option<&str> {
+    metric.split_once('{')?.1.strip_suffix('}')
+}
+
 /// Metrics and parts of them that the options name without a condition, only to see them; or all that
 /// they name, if no condition counts.
 pub(crate) fn watched(
@@ -102,6 +123,11 @@ pub(crate) fn watched(
 /// The kind of a metric, or of a part of it, and whether its values are times.
 fn kind_of(metric: &str, own: &[(String, Kind, bool)]) -> Result<(MetricKind, bool), String> {
     let base = metric.split('{').next().unwrap_or_default().trim();
+    // No value would ever match, and the threshold would pass.
+    let is_pair = |tag: &str| tag.contains(':') || tag.trim().is_empty();
+    if metric.contains('{') && !tags_of(metric).is_some_and(|tags| tags.split(',').all(is_pair)) {
+        return Err(format!("threshold on {metric}: invalid tags; write {base}{{name:value}}"));
+    }
     let known = KNOWN.iter().find(|(name, ..)| *name == base).map(|(_, kind, time)| (*kind, *time));
     let of_script = || {
         let (_, kind, is_time) = own.iter().find(|(name, ..)| name == base)?;
@@ -111,7 +137,8 @@ fn kind_of(metric: &str, own: &[(String, Kind, bool)]) -> Result<(MetricKind, bo
             Kind::Rate => MetricKind::Rate,
             Kind::Trend => MetricKind::Distribution,
         };
-        Some((kind, *is_time))
+        // The others count, whatever the script says.
+        Some((kind, *is_time && matches!(kind, MetricKind::Gauge | MetricKind::Distribution)))
     };
     known
         .or_else(of_script)

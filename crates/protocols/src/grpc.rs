@@ -87,8 +87,10 @@ static SECTION: Section = Section {
 pub(crate) enum Call {
     /// Makes sure that there is a connection, as `connect()` of a script does.
     Dial(Rc<Server>),
+    /// The same, but as in k6 it tries again until the server supports HTTP/2.
+    AwaitServer(Rc<Server>),
     /// A whole call, with all that is sent.
-    Whole(Method),
+    Whole(Box<Method>),
     /// What is done with a stream. VUs of scripts have several, with numbers; others have number 0.
     Part(u64, Part),
 }
@@ -239,6 +241,10 @@ service ServerReflection { rpc ServerReflectionInfo(stream Ask) returns (stream 
 }
 const REFLECTION: &str = reflection!("v1");
 const OLD_REFLECTION: &str = reflection!("v1alpha");
+/// The backoff that gRPC prescribes for connections.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+const RECONNECT_FACTOR: f64 = 1.6;
+const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(120);
 /// A server that describes itself with more than this is not read further.
 const DESCRIBED_FILES_MAX: usize = 1_000;
 
@@ -313,7 +319,12 @@ impl Protocol for Grpc {
     fn prepare(keys: &Value, files: &Files) -> Result<Call, String> {
         let named = Keys(keys);
         if named.is_set("dial") {
-            return Ok(Call::Dial(Server::read(&named)?.0));
+            let (server, _) = Server::read(&named)?;
+            return Ok(if named.is_set("waits") {
+                Call::AwaitServer(server)
+            } else {
+                Call::Dial(server)
+            });
         }
         if let Some(streams) = listened(keys) {
             return Ok(Call::Part(0, Part::Listen(streams)));
@@ -327,7 +338,7 @@ impl Protocol for Grpc {
                     let method = Method::new(keys, files)?;
                     Ok(match method.goes_on {
                         true => Call::Part(0, Part::Open(Box::new(method))),
-                        false => Call::Whole(method),
+                        false => Call::Whole(Box::new(method)),
                     })
                 }
                 (false, true, false) => Ok(Call::Part(0, Part::Talk(send, expect))),
@@ -383,6 +394,14 @@ impl Protocol for Grpc {
         match call {
             Call::Dial(server) => {
                 session.core.connection(server, answer).await.map(|_| Outcome::Ok)
+            }
+            Call::AwaitServer(server) => {
+                let mut pause = RECONNECT_PAUSE;
+                while !session.core.connection(server, answer).await?.is_greeted().await {
+                    clock::sleep_until(clock::now() + pause).await;
+                    pause = pause.mul_f64(RECONNECT_FACTOR).min(RECONNECT_PAUSE_MAX);
+                }
+                Ok(Outcome::Ok)
             }
             Call::Whole(method) => whole(&session.core, method, answer).await,
             Call::Part(stream, part) => session.part(*stream, part, answer).await,

@@ -257,6 +257,8 @@ struct State {
     taken: u32,
     /// Bytes of answers to settings and pings since the server last took all that was sent.
     answers: usize,
+    /// Tasks that wait for the server's first settings; `None` once those have arrived.
+    greeted: Option<Vec<Waker>>,
     over: Option<Why>,
     /// Whether writing has failed.
     is_mute: bool,
@@ -302,6 +304,7 @@ impl State {
             window: 65_535,
             taken: 0,
             answers: 0,
+            greeted: Some(Vec::new()),
             over: None,
             is_mute: false,
         }
@@ -471,6 +474,7 @@ impl State {
 
     /// Takes no other request, and ends all streams with an identifier above `last`.
     fn finish(&mut self, last: u32, why: &Why) {
+        self.greeted.iter_mut().flat_map(std::mem::take).for_each(Waker::wake);
         self.over.get_or_insert_with(|| why.clone());
         let ids: Vec<u32> = self.streams.keys().copied().filter(|id| *id > last).collect();
         ids.into_iter().for_each(|id| self.end(id, Err(why.clone())));
@@ -637,6 +641,7 @@ impl State {
         }
         put_frame(&mut self.out, SETTINGS, ACK, 0, 0);
         self.answers += 9;
+        self.greeted.take().into_iter().flatten().for_each(Waker::wake);
         self.push_all();
         self.waiting.wake_first();
         Ok(())
@@ -781,6 +786,24 @@ impl Connection {
     pub(crate) fn is_open(&self) -> bool {
         let state = self.state.borrow();
         state.over.is_none() && state.next_id < ID_MAX
+    }
+
+    /// Waits until the server has shown that it supports HTTP/2; false if the connection ends first.
+    pub(crate) async fn is_greeted(&self) -> bool {
+        poll_fn(|cx| {
+            let state = &mut *self.state.borrow_mut();
+            match &mut state.greeted {
+                None => Poll::Ready(true),
+                Some(_) if state.over.is_some() => Poll::Ready(false),
+                Some(waiting) => {
+                    if !waiting.iter().any(|known| known.will_wake(cx.waker())) {
+                        waiting.push(cx.waker().clone());
+                    }
+                    Poll::Pending
+                }
+            }
+        })
+        .await
     }
 
     /// Requests under way or waiting, and how many the server allows at once.

@@ -16,6 +16,8 @@ use crate::{calls, data, events, html, library, requests};
 
 /// The longest text that becomes a tag or a name.
 const NAME_BYTES_MAX: usize = 1 << 10;
+/// The longest name of a metric.
+const METRIC_BYTES_MAX: usize = 129;
 /// Longer times, such as `Infinity`, are shortened so that clocks can add them.
 const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// Memory for the tags of a VU.
@@ -68,6 +70,19 @@ pub(crate) fn seconds(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).map_or(TIME_MAX, |time| time.min(TIME_MAX))
 }
 
+fn check_metric_name(name: &str, is_strict: bool) -> std::result::Result<(), String> {
+    let shortest = if is_strict { 2 } else { 1 };
+    let is_good = (shortest..=METRIC_BYTES_MAX).contains(&name.len())
+        && !name.starts_with(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    is_good.then_some(()).ok_or_else(|| {
+        format!(
+            "invalid metric name: '{name}'. Names have {shortest} to {METRIC_BYTES_MAX} letters, \
+             digits and underscores, and do not begin with a digit"
+        )
+    })
+}
+
 fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     let check = |ctx: Ctx<'js>, name: String, passed: bool, tags: Value<'js>| {
         if name.as_bytes().windows(2).any(|pair| pair == b"::") {
@@ -93,9 +108,9 @@ fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
             2 => Kind::Rate,
             _ => Kind::Trend,
         };
-        // The others count, whatever the script says.
-        let is_time = is_time && matches!(kind, Kind::Gauge | Kind::Trend);
-        refused(&ctx, state(&ctx)?.host.metric(&name, kind, is_time))
+        let state = state(&ctx)?;
+        refused(&ctx, check_metric_name(&name, state.is_strict))?;
+        refused(&ctx, state.host.metric(&name, kind, is_time))
     };
     host.add("metric", metric)?;
     let record = |ctx: Ctx<'js>, metric: usize, value: f64, tags: Value<'js>| {
@@ -120,20 +135,21 @@ fn figures<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     })?;
     host.add("tag", |ctx: Ctx<'js>, name: String| {
         let state = state(&ctx)?;
-        let found = state.with_tags(&[], |tags| tags.get(&name).map(str::to_owned));
-        let has_it = name == "scenario" && state.is_in_scenario();
-        let scenario = || has_it.then(|| state.host.scenario().name);
-        Ok::<_, rquickjs::Error>(found.or_else(scenario))
+        let found = state.with_tags(&[], |tags| tags.given(&name).map(str::to_owned));
+        Ok::<_, rquickjs::Error>(found.or_else(|| state.system_tag(&name)))
     })?;
     host.add("tagNames", |ctx: Ctx<'js>| {
         let state = state(&ctx)?;
-        let scenario = state.is_in_scenario().then(|| "scenario".to_owned());
-        let mut names: Vec<String> = scenario.into_iter().chain(["group".to_owned()]).collect();
+        let system = ["scenario", "group"].into_iter().filter(|it| state.system_tag(it).is_some());
+        let mut names: Vec<String> = system.map(str::to_owned).collect();
         let tags = state.tags.borrow();
         let own = tags.iter().map(|(name, _)| name).filter(|name| !names.contains(name));
         let own: Vec<String> = own.cloned().collect();
         names.extend(own);
         Ok::<_, rquickjs::Error>(names)
+    })?;
+    host.add("setMetadata", |ctx: Ctx<'js>, name: String, value: Option<String>| {
+        refused(&ctx, state(&ctx)?.host.set_metadata(name, value))
     })?;
     host.add("setTag", |ctx: Ctx<'js>, mut name: String, value: Option<String>| {
         let state = state(&ctx)?;
@@ -275,6 +291,9 @@ pub(crate) fn open<'js>(
     mode: Opt<Option<String>>,
 ) -> Result<Value<'js>> {
     let state: Rc<State> = state(&ctx)?;
+    if state.is_strict && state.runs.get() {
+        return Err(Exception::throw_message(&ctx, "open() is only available in the init context"));
+    }
     let bytes = refused(&ctx, state.host.open(&module, &path))?;
     if mode.0.flatten().as_deref() == Some("b") {
         return Ok(ArrayBuffer::new(ctx, bytes)?.into_value());

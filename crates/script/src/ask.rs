@@ -137,6 +137,17 @@ pub struct ProtocolEvent {
     pub code: Option<u16>,
 }
 
+/// A cookie that a script sets.
+#[derive(Debug)]
+pub struct NewCookie {
+    /// Any text, even none.
+    pub name: String,
+    /// Any text: it is cleaned when it is sent.
+    pub value: String,
+    /// As in a `set-cookie` header, each after a semicolon.
+    pub attributes: String,
+}
+
 /// Room for the cookies of a `new http.CookieJar()`. They are freed when the script drops the jar.
 #[derive(Debug, Clone, Default)]
 pub struct JarSlot(Rc<OnceCell<Box<dyn Any>>>);
@@ -154,10 +165,10 @@ impl JarSlot {
 pub enum CookieAsk {
     /// Looks for the cookies of the URL.
     Get,
-    /// Adds one, as a `set-cookie` header says it.
-    Set(String),
-    /// Removes one of the URL's cookies, or all.
-    Remove(Option<String>),
+    /// Adds one.
+    Set(Box<NewCookie>),
+    /// Removes the URL's cookies of a name.
+    Remove(String),
 }
 
 /// The answer to an [`Ask`].

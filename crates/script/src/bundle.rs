@@ -26,6 +26,9 @@ pub struct Bundle {
     /// Whether arguments that k6 refuses are refused, although their meaning is plain.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_strict: bool,
+    /// The exception of a VU's init code, if it is known before the test. Then no VU is loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub init_failure: Option<String>,
     /// The options in the form of `exec.test.options`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown_options: Option<serde_json::Value>,

@@ -31,7 +31,8 @@ const SELECTORS_MAX: usize = 256;
 type Selector = SelectorList<dialect::K6>;
 
 thread_local! {
-    static SELECTORS: RefCell<HashMap<String, Option<Selector>>> = RefCell::default();
+    /// By their text, and whether they are strict.
+    static SELECTORS: RefCell<HashMap<(String, bool), Option<Selector>>> = RefCell::default();
 }
 
 /// A document that a script holds.
@@ -69,10 +70,13 @@ fn matching(
     text: String,
     nodes: impl Iterator<Item = usize>,
 ) -> Result<Vec<usize>> {
-    let selector = match SELECTORS.with_borrow(|known| known.get(&text).cloned()) {
+    let key = (text, state(ctx)?.is_strict);
+    let selector = match SELECTORS.with_borrow(|known| known.get(&key).cloned()) {
         Some(known) => known,
         None => {
-            let selector = dialect::parse(&text);
+            let (text, is_strict) = &key;
+            let selector =
+                dialect::parse(text).filter(|_| !is_strict || dialect::is_valid_in_k6(text));
             if selector.is_none() && !text.is_empty() {
                 let shown = &text[..text.floor_char_boundary(200)];
                 let warning = format!("the selector {shown:?} is invalid, and matches nothing");
@@ -82,9 +86,9 @@ fn matching(
                 if known.len() >= SELECTORS_MAX {
                     known.clear();
                 }
-                known.extend(
-                    (text.len() <= dialect::SELECTOR_BYTES_MAX).then(|| (text, selector.clone())),
-                );
+                if text.len() <= dialect::SELECTOR_BYTES_MAX {
+                    known.insert(key.clone(), selector.clone());
+                }
             });
             selector
         }

@@ -40,9 +40,9 @@ pub(crate) fn slot(jar: &JarArgument<'_>) -> Option<JarSlot> {
 }
 
 /// Counts a cookie against the memory of the VU.
-pub(crate) fn charge(ctx: &Ctx<'_>, jar: &JarArgument<'_>, cookie: &str) -> Result<()> {
+pub(crate) fn charge(ctx: &Ctx<'_>, jar: &JarArgument<'_>, cookie_bytes: usize) -> Result<()> {
     let Some(jar) = jar else { return Ok(()) };
-    let bytes = jar.borrow().0.held.bytes + cookie.len() + COOKIE_OVERHEAD;
+    let bytes = jar.borrow().0.held.bytes + cookie_bytes + COOKIE_OVERHEAD;
     let held = state(ctx)?.hold(ctx, bytes.min(BYTES_MAX))?;
     jar.borrow_mut().0.held = held;
     Ok(())

@@ -33,8 +33,8 @@ mod tests;
 mod ticker;
 
 pub use ask::{
-    Ask, BodyAs, CallAnswer, CookieAsk, HttpAnswer, HttpOptions, HttpRequest, JarSlot, Operation,
-    ProtocolAsk, ProtocolEvent, Reply, StreamAsk, StreamPart, Timings, Wait,
+    Ask, BodyAs, CallAnswer, CookieAsk, HttpAnswer, HttpOptions, HttpRequest, JarSlot, NewCookie,
+    Operation, ProtocolAsk, ProtocolEvent, Reply, StreamAsk, StreamPart, Timings, Wait,
 };
 pub use bundle::{Bundle, Module, ModuleKind};
 pub use library::is_built_in;

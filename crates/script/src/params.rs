@@ -4,7 +4,7 @@ use rquickjs::{Array, Coerced, Ctx, Exception, Object, Result, Value};
 
 use crate::api::seconds;
 use crate::ask::{BodyAs, HttpOptions, HttpRequest};
-use crate::data::{all_bytes, string};
+use crate::data::{all_bytes, lossy, string};
 use crate::jar;
 use crate::state::State;
 
@@ -14,12 +14,17 @@ const ENCODINGS: &[&str] = &["gzip", "deflate", "br", "zstd"];
 const MEMBERS_MAX: usize = 1_000;
 const MEMBERS_MIB_MAX: usize = 4;
 
+const NO_URL: &str =
+    "the URL is not a string; if it comes from __ENV, set the variable with -e NAME=VALUE";
+
 /// Why arguments could not be read.
 pub(crate) enum Unread {
     /// The script has thrown, or has reached a limit.
     Thrown(rquickjs::Error),
     /// A value is not what it must be.
     Mistake(String),
+    /// k6 cannot read the URL.
+    InvalidUrl(&'static str),
 }
 
 type Read<T> = std::result::Result<T, Unread>;
@@ -35,6 +40,7 @@ impl Unread {
         match self {
             Self::Thrown(error) => error,
             Self::Mistake(why) => Exception::throw_type(ctx, &why),
+            Self::InvalidUrl(why) => Exception::throw_type(ctx, why),
         }
     }
 }
@@ -53,12 +59,33 @@ pub(crate) fn request<'js>(
                    move it into setup() or the default function";
         return Err(Exception::throw_message(ctx, why).into());
     }
+    if state.is_strict {
+        check_url(&url).map_err(Unread::InvalidUrl)?;
+    }
     let has_body = !body.is_undefined();
     let body = if has_body { all_bytes(body)? } else { Vec::new() };
     let params = params.into_object(); // Anything else says nothing.
     let is_plain = params.is_none() && extras.is_none() && state.expected.borrow().is_none();
     let more = if is_plain { None } else { Some(options(state, params, extras, has_body)?) };
     Ok(HttpRequest { method, url, body, more })
+}
+
+/// Refuses what a browser would repair, and k6 does not.
+fn check_url(url: &str) -> std::result::Result<(), &'static str> {
+    if url.bytes().fold(false, |found, byte| found | byte.is_ascii_control()) {
+        return Err("invalid URL: it has a control character, such as a line break");
+    }
+    let starts_well = url.starts_with(|char: char| char.is_ascii_alphabetic());
+    if !starts_well && url.split('/').next().is_some_and(|first| first.contains(':')) {
+        return Err("invalid URL: it must start with http:// or https://");
+    }
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if url.contains('%')
+        && !url.split('?').take(1).all(|path| path.split('%').skip(1).all(is_escape))
+    {
+        return Err("invalid URL: its path has a % without two hexadecimal digits; write %25");
+    }
+    Ok(())
 }
 
 /// Most VUs never touch the memory that this needs on their stacks.
@@ -72,6 +99,9 @@ fn options<'js>(
     let mut options = Box::<HttpOptions>::default();
     let mut of_body = None;
     if let Some(extras) = extras {
+        if extras.get::<_, Option<bool>>("lacksUrl")? == Some(true) {
+            return Err(Unread::InvalidUrl(NO_URL));
+        }
         if let Some(mistake) = extras.get("mistake")? {
             return Err(Unread::Mistake(mistake));
         }
@@ -131,7 +161,7 @@ fn read(name: &str, value: &Value<'_>, is_strict: bool, options: &mut HttpOption
             options.name = name.map(|(_, name)| name).or(options.name.take());
         }
         "cookies" => each(value, |name, value| {
-            let Some((value, replaces)) = cookie(&value)? else { return Ok(0) };
+            let Some((value, replaces)) = cookie(&value, is_strict)? else { return Ok(0) };
             Ok(options.cookies.push_mut((name, value, replaces)).1.len())
         })?,
         "timeout" => {
@@ -203,7 +233,7 @@ fn read(name: &str, value: &Value<'_>, is_strict: bool, options: &mut HttpOption
 
 /// The value of a cookie among the parameters, and whether it replaces that of the jar. A list, as from
 /// `cookiesForURL()`, stands for its values.
-fn cookie(given: &Value<'_>) -> Result<Option<(String, bool)>> {
+fn cookie(given: &Value<'_>, is_strict: bool) -> Result<Option<(String, bool)>> {
     let (mut value, mut replaces) = (String::new(), false);
     match given.as_object().filter(|_| !given.is_array() && !given.is_function()) {
         _ if given.is_null() || given.is_undefined() => return Ok(None),
@@ -219,13 +249,18 @@ fn cookie(given: &Value<'_>) -> Result<Option<(String, bool)>> {
             }
         }
     }
-    // As Go writes them: nothing can end the cookie early.
-    value.retain(|char| !char.is_ascii_control() && !matches!(char, '"' | ';' | '\\'));
-    Ok(Some((if value.contains([' ', ',']) { format!("\"{value}\"") } else { value }, replaces)))
+    let mut written = Vec::new();
+    hyperscale_text::cookie::write(value.as_bytes(), is_strict, &mut written);
+    Ok(Some((lossy(&written).into_owned(), replaces)))
 }
 
 /// The tags in an object of a script. Those without a value are left out, unless it is strict.
 pub(crate) fn tags_of(tags: &Value<'_>, is_strict: bool) -> Read<Vec<(String, String)>> {
+    if is_strict && tags.is_string() {
+        // k6 takes the keys of any value.
+        let tag = |(at, char): (usize, char)| (at.to_string(), char.to_string());
+        return Ok(text(tags)?.chars().enumerate().take(MEMBERS_MAX).map(tag).collect());
+    }
     let mut pairs = Vec::new();
     each(tags, |name, value| match value {
         _ if (value.is_null() || value.is_undefined()) && !is_strict => Ok(0),

@@ -222,6 +222,7 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
     let (entry, pump) = (bundle.entry.as_str(), k6.get::<_, Function<'js>>("pump")?);
     let outside = Object::new(ctx.clone())?;
     outside.set("builtin", builtin)?;
+    outside.set("checkRequire", k6.get::<_, Function<'js>>("checkRequire")?)?;
     outside.set("open", open)?;
     outside.set("settle", settle)?;
     outside.set("pump", pump.clone())?;
@@ -269,6 +270,12 @@ fn settle<'js>(
         return Err(Exception::throw_internal(&ctx, "out of memory"));
     }
     for (_, why) in rejected {
+        if state.is_strict && state.runs.get() && !state.is_in_scenario() {
+            return Err(Exception::throw_message(
+                &ctx,
+                &format!("unhandled promise rejection: {why}"),
+            ));
+        }
         state.host.log(Level::Error, &format!("unhandled promise rejection: {why}"));
     }
     match value.as_promise().map(rquickjs::Promise::result::<Value<'js>>) {

@@ -3,7 +3,7 @@
 use rquickjs::{Array, Ctx, Exception, Object, Result, Value};
 
 use crate::api::Maker;
-use crate::ask::{Ask, BodyAs, CookieAsk, HttpAnswer, HttpRequest, Reply};
+use crate::ask::{Ask, BodyAs, CookieAsk, HttpAnswer, HttpRequest, NewCookie, Reply};
 use crate::data::check_size;
 use crate::jar::{self, JarArgument};
 use crate::params::{Unread, ranges, request};
@@ -23,9 +23,10 @@ pub(crate) fn listed<'js>(
 /// The response to a request that is not sent. As in k6, a mistake in its arguments is a warning, unless
 /// the test has the option `throw`.
 pub(crate) fn unsent<'js>(ctx: &Ctx<'js>, unread: Unread) -> Result<Value<'js>> {
-    let error = match unread {
+    let (error, error_code) = match unread {
         Unread::Thrown(error) => return Err(error),
-        Unread::Mistake(error) => error,
+        Unread::Mistake(error) => (error, 0),
+        Unread::InvalidUrl(why) => (why.to_owned(), 1_020),
     };
     let host = &state(ctx)?.host;
     let options = serde_json::from_str::<serde_json::Value>(&host.options());
@@ -33,7 +34,8 @@ pub(crate) fn unsent<'js>(ctx: &Ctx<'js>, unread: Unread) -> Result<Value<'js>> 
         return Err(Exception::throw_message(ctx, &error));
     }
     host.log(Level::Warn, &format!("a request was not sent: {error}"));
-    let answer = HttpAnswer { error, body_as: BodyAs::Nothing, ..HttpAnswer::default() };
+    let answer =
+        HttpAnswer { error, error_code, body_as: BodyAs::Nothing, ..HttpAnswer::default() };
     response::create(ctx, Box::new(answer))
 }
 
@@ -110,14 +112,20 @@ pub(crate) fn add<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     })?;
     host.add(
         "setCookie",
-        move |ctx: Ctx<'js>, jar: JarArgument<'js>, url: String, cookie: String| {
-            jar::charge(&ctx, &jar, &cookie)?;
+        move |ctx: Ctx<'js>,
+              jar: JarArgument<'js>,
+              url: String,
+              name: String,
+              value: String,
+              attributes: String| {
+            jar::charge(&ctx, &jar, name.len() + value.len() + attributes.len())?;
+            let cookie = Box::new(NewCookie { name, value, attributes });
             cookies(&ctx, jar, url, CookieAsk::Set(cookie)).map(|_| true)
         },
     )?;
     host.add(
-        "clearCookies",
-        move |ctx: Ctx<'js>, jar: JarArgument<'js>, url: String, name: Option<String>| {
+        "removeCookie",
+        move |ctx: Ctx<'js>, jar: JarArgument<'js>, url: String, name: String| {
             cookies(&ctx, jar, url, CookieAsk::Remove(name)).map(drop)
         },
     )

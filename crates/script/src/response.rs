@@ -1,5 +1,6 @@
 //! k6's response: its fields become values of the script only when the script reads them.
 
+use hyperscale_text::cookie;
 use rquickjs::class::{JsClass, Readable};
 use rquickjs::function::Constructor;
 use rquickjs::prelude::Opt;
@@ -53,6 +54,9 @@ pub(crate) fn add<'js>(host: &Maker<'_, 'js>) -> Result<()> {
     let response = host.within("response")?;
     response.set("prototype", Class::<Host<Response>>::prototype(host.ctx)?)?;
     response.add("json", json)?;
+    response.add("jsonOfText", |ctx: Ctx<'js>, text: String, path: Opt<String>| {
+        find(ctx, &text, path)
+    })?;
     response.add("timings", timings)?;
     let fields = response.within("fields")?;
     macro_rules! fields {
@@ -67,7 +71,7 @@ pub(crate) fn add<'js>(host: &Maker<'_, 'js>) -> Result<()> {
         "status_text" |_ctx, answer| status_text(answer);
         "url" |_ctx, answer| answer.url.clone();
         "proto" |_ctx, answer| proto(&answer.head);
-        "headers" |ctx, answer| joined(&ctx, lines(&answer.head).filter(is_shown));
+        "headers" |ctx, answer| headers(&ctx, &answer.head);
         "cookies" |ctx, answer| cookies(&ctx, &answer.head);
         "body" |ctx, answer| body(&ctx, answer);
         "error" |_ctx, answer| answer.error.clone();
@@ -153,6 +157,9 @@ fn lines(head: &[u8]) -> impl Iterator<Item = (String, String)> {
 
 /// A header's name as Go writes it, which is what scripts look for.
 fn canonical(name: &str) -> String {
+    if !cookie::is_token(name.as_bytes()) {
+        return name.to_owned();
+    }
     let mut at_start = true;
     let letter = |letter: char| {
         let upper = std::mem::replace(&mut at_start, letter == '-');
@@ -161,9 +168,15 @@ fn canonical(name: &str) -> String {
     name.chars().map(letter).collect()
 }
 
-/// Go takes the header for chunks away when it joins them.
-fn is_shown((name, _): &(String, String)) -> bool {
-    name != "Transfer-Encoding"
+/// Go takes away the headers that it has acted on.
+fn headers<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
+    let is_strict = state(ctx)?.is_strict;
+    let is_shown = |(name, value): &(String, String)| match name.as_str() {
+        "Transfer-Encoding" => false,
+        "Connection" => !(is_strict && value.eq_ignore_ascii_case("close")),
+        _ => true,
+    };
+    joined(ctx, lines(head).filter(is_shown))
 }
 
 /// Several values of one name are joined.
@@ -192,7 +205,7 @@ fn cookies<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
         let Some((name, value)) = parts.next().and_then(|pair| pair.split_once('=')) else {
             continue;
         };
-        let value = unquoted(value);
+        let Some(value) = cookie_value(ctx, name, value)? else { continue };
         let cookie = Object::new(ctx.clone())?;
         for (key, value) in [("name", name), ("value", value), ("domain", ""), ("path", "")] {
             cookie.set(key, value)?;
@@ -226,8 +239,13 @@ fn cookies<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
     Ok(all)
 }
 
-fn unquoted(value: &str) -> &str {
-    value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value)
+/// The value of a cookie in a header, unless the cookie is ignored.
+fn cookie_value<'a>(ctx: &Ctx<'_>, name: &str, value: &'a str) -> Result<Option<&'a str>> {
+    let value = match state(ctx)?.is_strict {
+        true => cookie::read(name.as_bytes(), value.as_bytes()),
+        false => Some(cookie::unquoted(value.as_bytes())),
+    };
+    Ok(value.map(std::str::from_utf8).transpose()?)
 }
 
 /// Adds a cookie to the list of its name.
@@ -287,6 +305,7 @@ fn request<'js>(ctx: &Ctx<'js>, answer: &HttpAnswer) -> Result<Value<'js>> {
     for (name, value) in more.iter().flat_map(|more| &more.headers) {
         headers.set(canonical(name), vec![value.clone()])?;
     }
+    headers.remove("Content-Length")?; // It follows from the body.
     if let Some(encodings) = more.as_ref().and_then(|more| more.compression.as_deref()) {
         headers.set("Content-Encoding", vec![encodings])?;
     }
@@ -297,9 +316,10 @@ fn request<'js>(ctx: &Ctx<'js>, answer: &HttpAnswer) -> Result<Value<'js>> {
         headers.set("Cookie", vec![sent.as_str()])?;
     }
     for (name, value) in sent.split(';').filter_map(|pair| pair.trim().split_once('=')) {
+        let Some(value) = cookie_value(ctx, name, value)? else { continue };
         let cookie = Object::new(ctx.clone())?;
         cookie.set("name", name)?;
-        cookie.set("value", unquoted(value))?;
+        cookie.set("value", value)?;
         cookie.set("replace", false)?;
         append(&cookies, name, cookie)?;
     }
@@ -314,18 +334,28 @@ fn request<'js>(ctx: &Ctx<'js>, answer: &HttpAnswer) -> Result<Value<'js>> {
 /// The whole body as a value, or what a path finds in it.
 fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>> {
     let answer = &me.borrow().0.answer;
+    if answer.request.method.is_empty() && path.0.is_some() && state(&ctx)?.is_strict {
+        return Ok(Value::new_undefined(ctx)); // Its body is empty, not null.
+    }
     if !has_body(answer) {
         let why = "the body is null so we can't transform it to JSON - this likely was because \
                    of a request error getting the response";
         return Err(Exception::throw_message(&ctx, why));
     }
     let text = lossy(whole_body(&ctx, answer)?);
-    let Some(path) = path.0.filter(|path| !path.is_empty()) else { return parse_json(&ctx, &text) };
+    find(ctx, &text, path)
+}
+
+fn find<'js>(ctx: Ctx<'js>, text: &str, path: Opt<String>) -> Result<Value<'js>> {
+    if path.0.as_deref() == Some("") && state(&ctx)?.is_strict {
+        return Ok(Value::new_undefined(ctx));
+    }
+    let Some(path) = path.0.filter(|path| !path.is_empty()) else { return parse_json(&ctx, text) };
     if !json_path::is_simple(&path) {
         let why = "the path is too complex; call json() without a path instead";
         return Err(Exception::throw_range(&ctx, why));
     }
-    match json_path::find(&text, &path) {
+    match json_path::find(text, &path) {
         // A modifier can make text that is no JSON.
         Some(json) => parse_json(&ctx, &json).or_else(|_error| {
             drop(ctx.catch());

@@ -20,6 +20,18 @@ pub trait Host {
     fn tags(&self) -> Vec<(String, String)> {
         Vec::new()
     }
+    /// Whether values have a tag such as `group` without being given it.
+    fn has_system_tag(&self, _name: &str) -> bool {
+        true
+    }
+    /// Sets or removes an entry of the metadata that the samples of the VU have.
+    ///
+    /// # Errors
+    ///
+    /// If they would be too large.
+    fn set_metadata(&self, _name: String, _value: Option<String>) -> Result<(), String> {
+        Ok(())
+    }
     /// The whole load, as far as it is known here.
     fn instance(&self) -> InstanceInfo;
     /// The number of a metric that the script creates.
@@ -134,9 +146,14 @@ impl Tags<'_> {
     /// The value of a tag.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
+        self.given(name).or_else(|| (name == "group").then_some(self.group))
+    }
+
+    /// The value of a tag that the script or its options have set.
+    #[must_use]
+    pub fn given(&self, name: &str) -> Option<&str> {
         let known = self.own.iter().chain(self.vu).find(|(known, _)| known == name);
-        let group = || (name == "group").then_some(self.group);
-        known.map(|(_, value)| value.as_str()).or_else(group)
+        known.map(|(_, value)| value.as_str())
     }
 }
 
@@ -288,6 +305,16 @@ impl State {
     /// False in `setup()` and `teardown()`.
     pub(crate) fn is_in_scenario(&self) -> bool {
         self.host.place().vu > 0
+    }
+
+    /// The value of `group` or `scenario`, if the VU has that tag.
+    pub(crate) fn system_tag(&self, name: &str) -> Option<String> {
+        match name {
+            _ if !self.host.has_system_tag(name) => None,
+            "group" => Some(self.group.borrow().clone()),
+            "scenario" => self.is_in_scenario().then(|| self.host.scenario().name),
+            _ => None,
+        }
     }
 
     /// Time that only goes forward.

@@ -256,7 +256,7 @@ fn cookies_of_scripts_have_dates_that_every_jar_reads() {
 
     let text = format!("{what:?}");
 
-    assert!(text.contains("a=b; Expires=Mon, 02 Jan 2006 ") && text.contains(" GMT; "), "{text}");
+    assert!(text.contains("; Expires=Mon, 02 Jan 2006 ") && text.contains(" GMT; "), "{text}");
     assert!(text.contains("Max-Age=-1"), "{text}");
     let (wrong, _) = run("http.cookieJar().set('http://h/', 'a', 'b', { expires: 'soon' })");
     assert!(wrong.unwrap_err().message.contains("invalid \"expires\""));

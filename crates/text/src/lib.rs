@@ -1,7 +1,9 @@
 //! The one reader of text files that people write: byte order marks, UTF-16 and UTF-32 as PowerShell
 //! and spreadsheets save them, and the line ends of all systems.
 //!
-//! It is not for files that Hyperscale writes for itself, nor for files that are sent as they are.
+//! [`cookie`] has the rules for cookies that scripts and cookie jars share.
+//!
+//! The reader is not for files that Hyperscale writes for itself, nor for files that are sent as they are.
 //!
 //! ```
 //! let saved = b"\xff\xfea\0\r\0\n\0";
@@ -9,6 +11,7 @@
 //! # Ok::<(), hyperscale_text::DecodeError>(())
 //! ```
 
+pub mod cookie;
 mod decode;
 mod file;
 

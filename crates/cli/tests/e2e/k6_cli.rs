@@ -87,6 +87,10 @@ fn what_is_not_applied_is_reported_or_refused() {
                  --traces-output --compatibility-mode K6_OTEL_HEADERS";
     warned.refuses(0, &named.split(' ').collect::<Vec<_>>());
     own(&world, "$K6 run --paused a.js").refuses(104, &["--paused"]);
+    let browser =
+        "{ ui: { executor: 'shared-iterations', options: { browser: { type: 'chromium' } } } }";
+    world.write("d.js", format!("export const options = {{ scenarios: {browser} }}; {EMPTY}"));
+    own(&world, "$K6 run d.js").refuses(104, &["scenario ui needs `k6/browser`"]);
     own(&world, "$K6 run --once a.js").refuses(104, &["--once"]);
     own(&world, "$K6 run b.js").refuses(104, &["`noCookiesReset` is invalid"]);
     own(&world, "$K6 cloud run a.js").refuses(255, &["k6 cloud", "--gate"]);
@@ -166,6 +170,43 @@ fn exit_codes_are_those_of_k6() {
         run.signal(rustix::process::Signal::INT);
         run.end(WITHIN).expect(105);
     }
+}
+
+#[needs("k6")]
+#[test]
+fn what_k6_does_not_start_runs_nothing() {
+    let world = world();
+    let rest = "export function setup() { console.log('was set up') } export default function () {}
+        export const handleSummary = () => ({ stdout: 'summary' })";
+    let options = |options: &str| format!("export const options = {{ {options} }};");
+    for (variable, start, exit) in [
+        ("", options("thresholds: { iterations: 'count>0' }"), 104),
+        ("", options("thresholds: { 'iterations{team}': ['count<9'] }"), 104),
+        ("", options("thresholds: { 'iterations{team:}': ['count<9'] }"), 104),
+        ("", options("thresholds: { 'iterations{team:a': ['count<9'] }"), 104),
+        ("K6_THROW=1", String::new(), 104),
+        ("", options("vus: 3, iterations: 3") + "if (__VU === 3) throw new Error('no user');", 107),
+    ] {
+        world.write("a.js", format!("{start} {rest}"));
+        let seen = same(&world, &format!("{variable} $K6 run -q a.js"), |it| {
+            (it.status.code(), it.stdout.contains("summary"), it.stderr.contains("was set up"))
+        });
+
+        assert_eq!(seen, (Some(exit), exit == 107, false), "{variable} {start}");
+    }
+}
+
+#[needs("k6")]
+#[test]
+fn a_grpc_client_is_not_connected_until_the_server_answers() {
+    let (world, silent) = (world(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let script = "import grpc from 'k6/net/grpc'; export default function () {}
+        export function setup() { new grpc.Client().connect(__ENV.AT, { plaintext: true, timeout: '200ms' }) }";
+    world.write("a.js", script);
+
+    let line = format!("$K6 run -e AT={} a.js", silent.local_addr().unwrap());
+
+    assert_eq!(same(&world, &line, |it| it.status.code()), Some(107));
 }
 
 #[needs("k6")]

@@ -107,7 +107,7 @@ export function teardown() { http.get('TARGET/'); }";
     let others = names.iter().filter(|name| !name.starts_with("vus")).count() - 1;
     let lost = lacking(&ended.stderr);
     let of_vus = (lost + others).checked_sub(800 + 4 + 11).unwrap();
-    assert!(of_vus % 2 == 0 && of_vus < 60, "{lost} lost, {others} written");
+    assert!(of_vus.is_multiple_of(2) && of_vus < 60, "{lost} lost, {others} written");
 }
 
 #[test]

@@ -41,9 +41,11 @@ pub(super) struct VuHost {
 impl VuHost {
     /// Whether a value has a tag, by what came with it, and the scenario.
     fn has_tag(&self, tags: &Tags<'_>, name: &str, wanted: &str) -> bool {
-        let found = tags.get(name);
+        let found = tags.given(name);
         match name {
             _ if found.is_some() => found == Some(wanted),
+            "group" | "scenario" if !self.has_system_tag(name) => false,
+            "group" => tags.group == wanted,
             "scenario" => self.run.workflow().name == wanted,
             _ => wanted.is_empty(),
         }
@@ -147,6 +149,15 @@ impl Host for VuHost {
         self.tags.clone()
     }
 
+    fn has_system_tag(&self, name: &str) -> bool {
+        !self.source.bundle.is_strict || self.source.settings.has_tag(name)
+    }
+
+    fn set_metadata(&self, name: String, value: Option<String>) -> Result<(), String> {
+        let Some(sampler) = &self.run.sampler else { return Ok(()) };
+        sampler.of_vus.borrow_mut().set_metadata(self.place.get().vu, name, value)
+    }
+
     fn instance(&self) -> InstanceInfo {
         let milliseconds = self.now().as_secs_f64() * 1e3;
         let (completed, interrupted, active) = self.run.so_far();
@@ -155,6 +166,8 @@ impl Host for VuHost {
     }
 
     fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, String> {
+        // The others count, whatever the script says.
+        let is_time = is_time && matches!(kind, Kind::Gauge | Kind::Trend);
         let kind = match kind {
             Kind::Counter => MetricKind::Counter,
             Kind::Gauge => MetricKind::Gauge,

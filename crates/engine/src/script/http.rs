@@ -27,6 +27,7 @@ use super::ScriptOp;
 use super::host::VuHost;
 use super::meters::Known;
 use super::source::Source;
+use super::urls::as_k6_shows;
 
 /// The largest body that scripts can read. If it is compressed, the limit is that of checks.
 const BODY_BYTES_MAX: usize = 64 << 20;
@@ -46,16 +47,25 @@ pub(super) enum TagSource<'a> {
 }
 
 impl User {
-    pub(super) fn cookies(&mut self, jar: Option<&JarSlot>, url: &str, what: CookieAsk) -> Reply {
+    pub(super) fn cookies(
+        &mut self,
+        jar: Option<&JarSlot>,
+        url: &str,
+        what: CookieAsk,
+        op: &ScriptOp,
+    ) -> Reply {
         let jar = jar.and_then(JarSlot::contents::<Jar>).unwrap_or(self.net.sessions.jar());
+        let is_strict = op.source.bundle.is_strict;
         match what {
             CookieAsk::Get => Reply::Cookies(jar.get(url)),
-            CookieAsk::Set(cookie) => match jar.set(url, &cookie) {
-                Ok(()) => Reply::Done,
-                Err(why) => Reply::Refused(format!("invalid cookie: {why}")),
-            },
+            CookieAsk::Set(new) => {
+                match jar.set(url, (&new.name, &new.value), &new.attributes, is_strict) {
+                    Ok(()) => Reply::Done,
+                    Err(why) => Reply::Refused(format!("invalid cookie: {why}")),
+                }
+            }
             CookieAsk::Remove(name) => {
-                jar.remove(url, name.as_deref());
+                jar.remove(url, &name);
                 Reply::Done
             }
         }
@@ -206,17 +216,15 @@ impl User {
             headers.push(("Connection".to_owned(), "close".to_owned()));
         }
         let is_digest = more.auth.as_deref() == Some("digest");
-        let mut body = std::mem::take(&mut request.body);
-        let mut plain_body = None;
+        let mut body = request.body.clone();
         if let Some(encodings) = &more.compression {
-            plain_body = Some(body.clone());
             match encode(encodings, &body) {
                 Some(encoded) => body = encoded,
                 None => origin.host.log(Level::Warn, &format!("cannot compress with {encodings}")),
             }
             headers.push(("Content-Encoding".to_owned(), encodings.clone()));
         }
-        let method = &request.method;
+        let (method, is_strict) = (&request.method, op.source.bundle.is_strict);
         let ready = op.source.address(&request.url).and_then(|address| {
             let (address, replaced_cookies) = (&address, replaced_cookies(more).cloned().collect());
             Ready::plain(PlainRequest {
@@ -226,6 +234,7 @@ impl User {
                 body,
                 is_digest,
                 replaced_cookies,
+                is_strict,
             })
         });
         let mut ready = match ready {
@@ -235,15 +244,14 @@ impl User {
                     why.push_str("; if it comes from __ENV, set the variable with -e NAME=VALUE");
                 }
                 Box::pin(self.count_unsent(op.step.step, why.clone())).await;
-                let kind = match Address::is_url(&request.url) {
+                // For k6, a URL without a scheme has an unknown protocol.
+                let is_relative = is_strict && !request.url.contains("://");
+                let kind = match is_relative || Address::is_url(&request.url) {
                     true => FailureKind::Other,
                     false => FailureKind::InvalidUrl,
                 };
                 // k6 has no metrics for what it cannot even read as a URL.
-                if op.source.bundle.is_strict
-                    && kind == FailureKind::InvalidUrl
-                    && request.url.contains("://")
-                {
+                if is_strict && kind == FailureKind::InvalidUrl {
                     origin.host.log(Level::Warn, &format!("a request was not sent: {why}"));
                     request.method.clear();
                     return Box::new(HttpAnswer {
@@ -257,7 +265,6 @@ impl User {
                 return self.count_hop(hop, (Err(failure), Measured::default()), origin);
             }
         };
-        request.body = plain_body.unwrap_or_else(|| ready.head_and_body(usize::MAX).1);
         let mut is_redirected = false;
         let mut timeout = more.timeout.unwrap_or(Duration::from_secs(60));
         let mut redirects = more.redirects.or(settings.max_redirects).unwrap_or(10);
@@ -274,7 +281,8 @@ impl User {
                 limits_first_byte: false,
                 keep: Keep::All(if is_read { BODY_BYTES_MAX } else { 0 }),
             };
-            let (result, measured) = self.exchange(&ready, &Fetch { terms, more, is_read }).await;
+            let (result, measured) =
+                self.exchange(&ready, &Fetch { terms, more, is_read, is_strict }).await;
             timeout = timeout.saturating_sub(measured.took);
             let next = match &result {
                 Ok((status, _)) if redirects > 0 => ready.redirected(*status, &self.net.kept),
@@ -282,6 +290,9 @@ impl User {
             };
             // Scripts and thresholds compare it with what they wrote, but it must not show a password.
             let is_as_written = !is_redirected && !request.url.contains('@');
+            if is_strict && is_as_written && url != request.url {
+                request.url = as_k6_shows(&request.url);
+            }
             let url = if is_as_written { &request.url } else { url };
             let mut answer = self.count_hop(Hop { url, method, more }, (result, measured), origin);
             match next {
@@ -356,6 +367,8 @@ struct Fetch<'a> {
     more: &'a HttpOptions,
     /// Whether the script can read the body.
     is_read: bool,
+    /// k6 reads every text as UTF-8, and keeps a byte order mark.
+    is_strict: bool,
 }
 
 /// The status with the body, or the failure.
@@ -432,7 +445,7 @@ impl Caller for Fetch<'_> {
         let (body, limit) = match self.is_read.then(|| whole_body(kept)) {
             None => (Body::Unwanted, None),
             Some(Ok(body)) => {
-                let is_text = self.more.body_as != Some(BodyAs::Binary);
+                let is_text = !self.is_strict && self.more.body_as != Some(BodyAs::Binary);
                 match (is_text.then(|| as_utf8(kept, &body)).flatten(), body) {
                     (Some(decoded), _) | (None, Cow::Owned(decoded)) => {
                         (Body::Decoded(decoded), None)
@@ -489,9 +502,8 @@ fn replaced_cookies(more: &HttpOptions) -> impl Iterator<Item = &String> {
 
 /// The cookies of the parameters and of the jar, as `res.request` shows them.
 fn sent_cookies(more: &HttpOptions, jar: &Jar, url: &str) -> String {
-    let is_kept = |(name, _): &(String, String)| replaced_cookies(more).all(|other| other != name);
     let mut pairs = own_cookies(more);
-    pairs.extend(jar.get(url).into_iter().filter(is_kept).map(|(name, value)| name + "=" + &value));
+    pairs.extend(jar.sent_to(url, &replaced_cookies(more).cloned().collect::<Vec<_>>()));
     pairs.join("; ")
 }
 

@@ -16,10 +16,40 @@ use crate::sampler::Sampler;
 use super::host::VuHost;
 use super::meters::Known;
 
-/// Bytes that VUs have sent and received in their running iteration, by the VU's number. k6 has one
-/// sample of each for an iteration, not for a request.
+/// Memory for the metadata of a VU.
+const METADATA_BYTES_MAX: usize = 1 << 20;
+
+/// What only samples need of VUs, by the VU's number.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic(BTreeMap<u64, [f64; 2]>);
+pub(crate) struct SampledVus {
+    /// Bytes sent and received in the running iteration. k6 has one sample of each for an iteration, not
+    /// for a request.
+    traffic: BTreeMap<u64, [f64; 2]>,
+    metadata: BTreeMap<u64, BTreeMap<String, String>>,
+}
+
+impl SampledVus {
+    pub(super) fn set_metadata(
+        &mut self,
+        vu: u64,
+        name: String,
+        value: Option<String>,
+    ) -> Result<(), String> {
+        let all = self.metadata.entry(vu).or_default();
+        all.remove(&name);
+        let Some(value) = value else { return Ok(()) };
+        let entries = all.iter().chain([(&name, &value)]);
+        if entries.map(|(name, value)| name.len() + value.len()).sum::<usize>() > METADATA_BYTES_MAX
+        {
+            return Err(format!(
+                "the metadata of a VU is limited to {} MiB",
+                METADATA_BYTES_MAX >> 20
+            ));
+        }
+        all.insert(name, value);
+        Ok(())
+    }
+}
 
 fn traffic_samples([sent, received]: [f64; 2]) -> [(SampleMetric<&'static str>, f64); 2] {
     [(Known::DataSent.sampled(), sent), (Known::DataReceived.sampled(), received)]
@@ -86,7 +116,7 @@ impl Sampler {
     /// Adds the traffic that no iteration has ended with: that of `setup()`, `teardown()`, and VUs that were cut.
     pub(crate) fn end_script(&self, run: &Run) {
         let Some(step) = whole_script(run) else { return };
-        let Traffic(mut left) = self.traffic.take();
+        let mut left = self.of_vus.take().traffic;
         if step.part != ScriptPart::Iteration {
             left.entry(0).or_default();
         }
@@ -120,6 +150,11 @@ impl VuHost {
                     _ => system(name).iter().for_each(|value| tags.tag(name, value)),
                 }
             }
+            for (name, value) in
+                sampler.of_vus.borrow().metadata.get(&place.vu).into_iter().flatten()
+            {
+                tags.metadata(name, value);
+            }
             sampler.place_tags(run, given.group, tags);
         };
         let mut is_iteration = false;
@@ -128,7 +163,7 @@ impl VuHost {
             let traffic = [Known::DataSent, Known::DataReceived];
             match traffic.iter().position(|known| *known as usize == metric) {
                 Some(at) if is_whole => {
-                    sampler.traffic.borrow_mut().0.entry(place.vu).or_default()[at] += value;
+                    sampler.of_vus.borrow_mut().traffic.entry(place.vu).or_default()[at] += value;
                     None
                 }
                 Some(_) | None => Some((meters.sampled(metric)?, value)),
@@ -136,7 +171,7 @@ impl VuHost {
         });
         sampler.record(values, write_tags);
         if is_iteration && is_whole {
-            let bytes = sampler.traffic.borrow_mut().0.remove(&place.vu).unwrap_or_default();
+            let bytes = sampler.of_vus.borrow_mut().traffic.remove(&place.vu).unwrap_or_default();
             sampler.record(traffic_samples(bytes), write_tags);
         }
     }

@@ -6,6 +6,14 @@ use std::borrow::Cow;
 const PLAIN: &[u8] = b"$&+,/:;=@-_.~";
 const TOLERATED: &[u8] = b"!'()*[]%";
 
+/// A URL as k6 has it in responses and in tags.
+pub(super) fn as_k6_shows(url: &str) -> String {
+    let mut shown = as_k6_sends(url).into_owned();
+    let scheme = shown.find("://").unwrap_or(0);
+    shown[..scheme].make_ascii_lowercase();
+    shown
+}
+
 /// k6 sends a path as it is written if all of it is valid. Otherwise it decodes the path, and encodes it anew.
 pub(super) fn as_k6_sends(url: &str) -> Cow<'_, str> {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || PLAIN.contains(byte);

@@ -9,6 +9,17 @@ const MONTHS: [&[u8]; 12] = [
     b"jan", b"feb", b"mar", b"apr", b"may", b"jun", b"jul", b"aug", b"sep", b"oct", b"nov", b"dec",
 ];
 
+/// The way in which a cookie is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Rules {
+    /// As it was received.
+    Browser,
+    /// A script has set it, so its value may be any text.
+    Script,
+    /// The same, but only in ASCII, and `Secure` always needs TLS.
+    K6,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Cookie {
     pub(super) name: Box<[u8]>,
@@ -20,6 +31,7 @@ pub(super) struct Cookie {
     pub(super) expires: Option<i64>,
     is_host_only: bool,
     is_secure: bool,
+    rules: Rules,
 }
 
 impl Cookie {
@@ -31,6 +43,8 @@ impl Cookie {
         }
         let mut parts = header.split(|&byte| byte == b';').map(name_and_value);
         let (name @ [_, ..], Some(value)) = parts.next()? else { return None };
+        let value =
+            if site.is_strict { hyperscale_text::cookie::read(name, value)? } else { value };
         let (mut expires, mut max_age, mut domain, mut path) = (None, None, None, None);
         let mut is_secure = false;
         for (attribute, value) in parts {
@@ -64,7 +78,36 @@ impl Cookie {
             expires: max_age.map(|age| now.saturating_add(age)).or(expires),
             is_host_only: domain.is_none(),
             is_secure,
+            rules: if site.is_strict { Rules::K6 } else { Rules::Browser },
         })
+    }
+
+    /// The same cookie with the name and the value that a script gives it.
+    pub(super) fn of_script(self, name: &str, value: &str) -> Self {
+        Self {
+            name: name.replace(|char: char| char.is_ascii_control(), "-").as_bytes().into(),
+            value: value.as_bytes().into(),
+            rules: if self.rules == Rules::K6 { Rules::K6 } else { Rules::Script },
+            ..self
+        }
+    }
+
+    /// The value as scripts read it.
+    pub(super) fn plain_value(&self) -> &[u8] {
+        match self.rules {
+            Rules::Browser => hyperscale_text::cookie::unquoted(&self.value),
+            Rules::Script | Rules::K6 => &self.value,
+        }
+    }
+
+    /// Appends `name=value` to a `cookie` header.
+    pub(super) fn write(&self, header: &mut Vec<u8>) {
+        header.extend_from_slice(&self.name);
+        header.push(b'=');
+        match self.rules {
+            Rules::Browser => header.extend_from_slice(&self.value),
+            rules => hyperscale_text::cookie::write(&self.value, rules == Rules::K6, header),
+        }
     }
 
     /// Whether a request carries it, unless it has expired.
@@ -74,7 +117,8 @@ impl Cookie {
         let is_path = site.path.as_bytes().strip_prefix(&*self.path).is_some_and(|rest| {
             rest.is_empty() || rest.starts_with(b"/") || self.path.ends_with(b"/")
         });
-        is_host && is_path && (!self.is_secure || site.is_secure())
+        let is_safe = || site.is_tls || (self.rules != Rules::K6 && site.is_loopback());
+        is_host && is_path && (!self.is_secure || is_safe())
     }
 
     /// Its memory, in bytes.
@@ -161,7 +205,8 @@ mod tests {
 
     use super::*;
 
-    const SITE: Site<'static> = Site { host: "www.shop.test", path: "/app/login", is_tls: false };
+    const SITE: Site<'static> =
+        Site { host: "www.shop.test", path: "/app/login", is_tls: false, is_strict: false };
 
     #[test]
     fn dates_are_read_in_every_spelling() {

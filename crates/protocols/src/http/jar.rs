@@ -21,6 +21,8 @@ pub(crate) struct Site<'a> {
     pub(super) host: &'a str,
     pub(super) path: &'a str,
     pub(super) is_tls: bool,
+    /// Cookies from it follow k6's rules.
+    pub(super) is_strict: bool,
 }
 
 impl<'a> Site<'a> {
@@ -33,13 +35,12 @@ impl<'a> Site<'a> {
             None => authority.split(':').next(),
         };
         let is_tls = matches!(url.scheme(), "https" | "wss");
-        Self { host: host.unwrap_or_default(), path: url.path(), is_tls }
+        Self { host: host.unwrap_or_default(), path: url.path(), is_tls, is_strict: false }
     }
 
     /// Browsers and curl also send `Secure` cookies to the machine itself.
-    pub(super) fn is_secure(self) -> bool {
-        self.is_tls
-            || self.host.eq_ignore_ascii_case("localhost")
+    pub(super) fn is_loopback(self) -> bool {
+        self.host.eq_ignore_ascii_case("localhost")
             || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 }
@@ -64,18 +65,28 @@ impl Jar {
     /// The `cookie` header of a request, without the cookies of some names.
     pub(crate) fn header(&self, site: Site<'_>, without: &[String]) -> Option<Vec<u8>> {
         let mut header = Vec::new();
-        self.each(site, |Cookie { name, value, .. }| {
-            if without.iter().all(|left_out| left_out.as_bytes() != &**name) {
-                let separator: &[u8] = if header.is_empty() { b"" } else { b"; " };
-                [separator, name, b"=", value]
-                    .iter()
-                    .for_each(|part| header.extend_from_slice(part));
+        self.each(site, |cookie| {
+            if without.iter().all(|left_out| left_out.as_bytes() != &*cookie.name) {
+                if !header.is_empty() {
+                    header.extend_from_slice(b"; ");
+                }
+                cookie.write(&mut header);
             }
         });
         Some(header).filter(|header| !header.is_empty())
     }
 
-    /// The names and values that a request to this URL would carry.
+    /// The `cookie` header of a request to this URL, without the cookies of some names.
+    #[must_use]
+    pub fn sent_to(&self, url: &str, without: &[String]) -> Option<String> {
+        if self.is_empty() {
+            return None;
+        }
+        let header = self.header(Site::new(&Url::parse(url).ok()?, &[]), without)?;
+        Some(String::from_utf8_lossy(&header).into_owned())
+    }
+
+    /// The names and values that a request to this URL would carry, as scripts read them.
     #[must_use]
     pub fn get(&self, url: &str) -> Vec<(String, String)> {
         let mut pairs = Vec::new();
@@ -83,7 +94,8 @@ impl Jar {
             && let Ok(url) = Url::parse(url)
         {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-            let add = |cookie: &Cookie| pairs.push((text(&cookie.name), text(&cookie.value)));
+            let add =
+                |cookie: &Cookie| pairs.push((text(&cookie.name), text(cookie.plain_value())));
             self.each(Site::new(&url, &[]), add);
         }
         pairs
@@ -97,14 +109,24 @@ impl Jar {
         self.0.borrow().iter().filter(is_sent).for_each(visit);
     }
 
-    /// Adds a cookie as a response from this URL would.
+    /// Adds a cookie of a script. `attributes` are those of a `set-cookie` header from this URL, each after
+    /// a semicolon. A strict cookie follows k6's rules.
     ///
     /// # Errors
     ///
     /// If the URL is invalid.
-    pub fn set(&self, url: &str, cookie: &str) -> Result<(), String> {
+    pub fn set(
+        &self,
+        url: &str,
+        (name, value): (&str, &str),
+        attributes: &str,
+        is_strict: bool,
+    ) -> Result<(), String> {
         let url = Url::parse(url).map_err(|error| error.to_string())?;
-        self.receive(Site::new(&url, &[]), cookie.as_bytes());
+        let (site, now) = (Site { is_strict, ..Site::new(&url, &[]) }, now());
+        let fits = name.len() + value.len() + attributes.len() <= COOKIE_BYTES_MAX;
+        let new = Cookie::parse(format!("name={attributes}").as_bytes(), site, now);
+        self.add(new.filter(|_| fits).map(|new| new.of_script(name, value)), now);
         Ok(())
     }
 
@@ -113,7 +135,11 @@ impl Jar {
     pub(crate) fn receive(&self, site: Site<'_>, header: &[u8]) {
         let now = now();
         let new = (header.len() <= COOKIE_BYTES_MAX).then(|| Cookie::parse(header, site, now));
-        let Some(new) = new.flatten() else { return tracing::debug!("cookie rejected") };
+        self.add(new.flatten(), now);
+    }
+
+    fn add(&self, new: Option<Cookie>, now: i64) {
+        let Some(new) = new else { return tracing::debug!("cookie rejected") };
         let mut cookies = self.0.borrow_mut();
         let is_same = |old: &&mut Cookie| {
             old.name == new.name && old.domain == new.domain && old.path == new.path
@@ -135,10 +161,10 @@ impl Jar {
         }
     }
 
-    /// Removes one cookie of this URL, or all of them.
-    pub fn remove(&self, url: &str, name: Option<&str>) {
+    /// Removes the cookies of a name that a request to this URL would carry.
+    pub fn remove(&self, url: &str, name: &str) {
         let Ok(url) = Url::parse(url) else { return };
-        let is_named = |cookie: &Cookie| name.is_none_or(|name| *cookie.name == *name.as_bytes());
+        let is_named = |cookie: &Cookie| *cookie.name == *name.as_bytes();
         let site = Site::new(&url, &[]);
         self.0.borrow_mut().retain(|cookie| !(is_named(cookie) && cookie.is_for(site)));
     }
@@ -155,11 +181,15 @@ mod tests {
 
     const URL: &str = "http://shop.test/";
 
+    fn receive(jar: &Jar, header: &str) {
+        jar.receive(Site::new(&Url::parse(URL).unwrap(), &[]), header.as_bytes());
+    }
+
     #[test]
     fn longer_paths_come_first_and_a_new_value_keeps_its_place() {
         let (jar, url) = (Jar::default(), Url::parse("http://shop.test/app/x").unwrap());
         for cookie in ["sid=root", "b=1", "a=1", "sid=app; Path=/app", "b=2"] {
-            jar.set(URL, cookie).unwrap();
+            receive(&jar, cookie);
         }
 
         let header = |without: &[String]| jar.header(Site::new(&url, &[]), without).unwrap();
@@ -172,7 +202,7 @@ mod tests {
     fn a_server_that_keeps_inventing_cookies_cannot_fill_the_memory() {
         let (jar, value) = (Jar::default(), "x".repeat(10_000));
 
-        (0..500).for_each(|number| jar.set(URL, &format!("c{number}={value}")).unwrap());
+        (0..500).for_each(|number| receive(&jar, &format!("c{number}={value}")));
 
         assert!((1..=BYTES_MAX / value.len()).contains(&jar.get(URL).len()));
     }
@@ -180,11 +210,11 @@ mod tests {
     #[test]
     fn expired_cookies_do_not_push_out_the_session() {
         let (jar, value) = (Jar::default(), "x".repeat(10_000));
-        jar.set(URL, "session=1").unwrap();
+        receive(&jar, "session=1");
 
         for number in 0..500 {
-            jar.set(URL, &format!("nonce{number}={value}")).unwrap();
-            jar.set(URL, &format!("nonce{number}=; Max-Age=0")).unwrap();
+            receive(&jar, &format!("nonce{number}={value}"));
+            receive(&jar, &format!("nonce{number}=; Max-Age=0"));
         }
 
         assert_eq!(jar.get(URL), [("session".to_owned(), "1".to_owned())]);

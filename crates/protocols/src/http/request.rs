@@ -41,6 +41,8 @@ pub struct PreparedRequest {
     pub(crate) events: Option<Rc<EventLimit>>,
     /// Names of cookies that a script sends instead of those of the jar.
     pub(super) replaced_cookies: Box<[String]>,
+    /// See [`PlainRequest::is_strict`].
+    is_strict: bool,
     /// Whether it has `connection: close`.
     pub(super) closes: bool,
     /// Whether a script sends it: then it has the headers and the redirects of k6.
@@ -94,6 +96,8 @@ pub struct PlainRequest<'a> {
     pub is_digest: bool,
     /// Names of cookies that the headers have instead of those of the jar.
     pub replaced_cookies: Vec<String>,
+    /// The cookies of its response follow k6's rules.
+    pub is_strict: bool,
 }
 
 /// Knows no variable, and notes whether chance was asked.
@@ -194,6 +198,7 @@ impl PreparedRequest {
             replaced_cookies: Box::default(),
             closes: false,
             is_of_script: false,
+            is_strict: false,
             is_constant: false,
             http2: OnceCell::new(),
             digest,
@@ -208,8 +213,15 @@ impl PreparedRequest {
     ///
     /// If it is no request of HTTP.
     pub(crate) fn plain(request: PlainRequest<'_>) -> Result<Self, String> {
-        let PlainRequest { method, address, mut headers, body, is_digest, replaced_cookies } =
-            request;
+        let PlainRequest {
+            method,
+            address,
+            mut headers,
+            body,
+            is_digest,
+            replaced_cookies,
+            is_strict,
+        } = request;
         let Address { mut url, origin } = address.clone();
         if !is_method(method) {
             return Err(format!("invalid method {method:?}"));
@@ -252,6 +264,7 @@ impl PreparedRequest {
             replaced_cookies: replaced_cookies.into(),
             closes,
             is_of_script: true,
+            is_strict,
             is_constant: false,
             http2: OnceCell::new(),
             digest,
@@ -308,7 +321,8 @@ impl PreparedRequest {
 
     /// What its cookies belong to. Those of scripts ignore a `host` header, as in k6.
     pub(super) fn site(&self) -> super::Site<'_> {
-        super::Site::new(&self.url, if self.is_of_script { &[] } else { &self.headers })
+        let site = super::Site::new(&self.url, if self.is_of_script { &[] } else { &self.headers });
+        super::Site { is_strict: self.is_strict, ..site }
     }
 
     pub(super) fn has_header(&self, wanted: &str) -> bool {

@@ -193,7 +193,7 @@ static SPECIAL: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
           | (?<sign>[~|^$*!]?=) \s*
             (?: (?<quoted>"(?:[^"\\]|\\.)*" | '(?:[^'\\]|\\.)*') | (?<bare>(?:[^\]\\]|\\.)*?) ) (?<flag>\s+i)? \s* \] )
         | (?<start>[\#.]) (?<digit>\d)
-        | :(?<word>haschild\( | first\b-? | last\b-?)
+        | :(?<word>haschild\( | is\( | where\( | first\b-? | last\b-?)
         | :contains\( \s* (?<text>[^"')][^)]*?) \s* \)"#,
     )
 });
@@ -264,6 +264,21 @@ fn is_small(css: &str) -> bool {
     let parts =
         |one: &str| one.split([' ', '\t', '\n', '>', '+', '~']).filter(|it| !it.is_empty()).count();
     depths.all(|depth| depth <= NESTING_MAX) && css.split(',').all(|one| parts(one) <= PARTS_MAX)
+}
+
+/// False for what only other tools read: `[data-id=7]` without quotes, `:first`, `:last`, `:is()`, `:where()`.
+pub(super) fn is_valid_in_k6(text: &str) -> bool {
+    let is_identifier = |value: &str| {
+        let value = value.trim_start_matches('-');
+        let is_letter = |char: char| char.is_ascii_alphabetic() || char == '_' || !char.is_ascii();
+        let is_inner = |char: char| is_letter(char) || char.is_ascii_digit() || char == '-';
+        value.contains('\\') || (value.starts_with(is_letter) && value.chars().all(is_inner))
+    };
+    SPECIAL.iter().flat_map(|special| special.captures_iter(text)).all(|found| {
+        let part = |name: &str| found.name(name).map(|part| part.as_str().to_ascii_lowercase());
+        part("bare").is_none_or(|value| is_identifier(&value))
+            && !matches!(part("word").as_deref(), Some("first" | "last" | "is(" | "where("))
+    })
 }
 
 /// `None` if the selector is invalid.

@@ -6,7 +6,7 @@ type HostTags = Record<string, unknown> | null | undefined;
 /** A cookie jar from `newJar()`; without one, that of the VU. */
 type HostJar = object | null | undefined;
 /** What the parameters of a request do not say: the type of its body, the name of its URL, or why it cannot be sent. */
-type HostExtras = { type?: string; name?: string; mistake?: string };
+type HostExtras = { type?: string; name?: string; mistake?: string; lacksUrl?: boolean };
 type HostRequest = [method: string, url: string, body: unknown, params: unknown, extras: HostExtras | undefined];
 type HostField = [name: string, value: string];
 /** A file that travels with the test: its name in a step, and the key from `carry()`. */
@@ -100,6 +100,7 @@ declare const host: {
     readonly prototype: object;
     readonly fields: Record<string, (response: object) => unknown>;
     json(response: object, path?: string): unknown;
+    jsonOfText(text: string, path?: string): unknown;
     timings(response: object, make: (...times: number[]) => unknown): unknown;
   };
   fetch(...request: HostRequest): object;
@@ -111,8 +112,8 @@ declare const host: {
   expect(statuses: unknown[] | null | undefined): void;
   newJar(): object;
   cookies(jar: HostJar, url: string): [name: string, value: string][];
-  setCookie(jar: HostJar, url: string, cookie: string): boolean;
-  clearCookies(jar: HostJar, url: string, name: string | undefined): void;
+  setCookie(jar: HostJar, url: string, name: string, value: string, attributes: string): boolean;
+  removeCookie(jar: HostJar, url: string, name: string): void;
   call(step: HostCall): HostAnswer;
 
   // The event loop
@@ -137,6 +138,7 @@ declare const host: {
   tag(name: string): string | undefined;
   tagNames(): string[];
   setTag(name: string, value: string | undefined): void;
+  setMetadata(name: string, value: string | undefined): void;
 
   // The VU and its test
   /** Milliseconds on a monotonic clock. */
@@ -175,7 +177,9 @@ declare const host: {
   b64encode(data: HostBytes, alphabet: string): string;
   b64decode(text: string, alphabet: string, asText: boolean): string | ArrayBuffer;
   hash(algorithm: string, hmacKey: HostBytes, data: HostBytes, encoding: string): string | ArrayBuffer;
-  subtle(operation: string, algorithm: string, hash: string, size: number, rounds: number, parts: HostBytes[]): ArrayBuffer;
+  subtle(
+    operation: string, algorithm: string, hash: string, size: number, rounds: number, parts: HostBytes[],
+  ): ArrayBuffer;
   /** Protocol, user, password, host name, port, path, query, and fragment. */
   parseUrl(text: string, base: string | undefined): string[] | undefined;
   readFile(path: string): ArrayBuffer;

@@ -1,7 +1,7 @@
 // Makes the modules of a script for one VU after the other. They are compiled once a realm.
 (function (modules, entry, outside) {
   'use strict';
-  const { builtin, open, settle, pump, missing, locate } = outside;
+  const { builtin, checkRequire, open, settle, pump, missing, locate } = outside;
   // What compiled TypeScript decorators call.
   globalThis.babelHelpers = {
     decorate(decorators, target, key, property) {
@@ -14,6 +14,7 @@
       return value;
     },
   };
+  globalThis.open = (path, mode) => open(entry, path, mode);
   // Both `import x` and `import { x }` find the members of a module that is one object.
   const spread = (value) => ({ ...value, default: value && value.__esModule ? value.default : value });
   const others = (exports) => (other) => {
@@ -35,6 +36,7 @@
       return load(imports[text] || text, loaded, cjs);
     };
     const require = (text) => {
+      checkRequire();
       const found = from(text);
       const name = imports[text] || text;
       if (name in cjs) return cjs[name].exports;

@@ -1,7 +1,7 @@
 // What Rust calls in a realm: see `program.rs`.
 'use strict';
 const { load } = require('./files.js');
-const { my, enter } = require('./vu.js');
+const { my, enter, inInit } = require('./vu.js');
 const { pump, reset } = require('./loop.js');
 require('./globals/index.js');
 
@@ -52,4 +52,6 @@ function watch(names) {
 /** @type {(name: 'setup' | 'handleSummary', result: unknown) => string | undefined} */
 const resultAsJson = (name, result) => load('results.js')[name](result);
 
-module.exports = { builtin, enter, call, pump, watch, resultAsJson };
+const checkRequire = () => void (host.isStrict && inInit('require()'));
+
+module.exports = { builtin, checkRequire, enter, call, pump, watch, resultAsJson };

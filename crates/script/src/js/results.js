@@ -2,12 +2,23 @@
 'use strict';
 const { isBytes } = require('./values.js');
 
-/** k6 writes the cookies of a response with the names of Go. */
+/** k6 writes the cookies of a response, and files, with the names of Go. */
 const COOKIE_FIELDS = {
   Name: 'name', Value: 'value', Domain: 'domain', Path: 'path',
   HTTPOnly: 'http_only', Secure: 'secure', MaxAge: 'max_age', Expires: 'expires',
 };
-const COOKIE_KEYS = Object.values(COOKIE_FIELDS).join();
+const FILE_FIELDS = { Data: 'data', Filename: 'filename', ContentType: 'content_type' };
+
+/**
+ * An object with the names of Go, if it has exactly these fields.
+ * @param {any} value
+ * @param {Record<string, string>} fields
+ */
+function renamed(value, fields) {
+  if (Object.keys(value).join() !== Object.values(fields).join()) return value;
+  const others = Object.fromEntries(Object.entries(fields).map(([name, own]) => [name, value[own]]));
+  return host.isStrict ? others : { ...value, ...others };
+}
 
 /**
  * @this {any}
@@ -16,12 +27,15 @@ const COOKIE_KEYS = Object.values(COOKIE_FIELDS).join();
  */
 function replacer(key, value) {
   if (value === undefined) return null;
+  if (host.isStrict && typeof value === 'number' && !Number.isFinite(value)) {
+    throw new TypeError(`its result contains ${value}, which JSON does not have`);
+  }
   if (typeof value === 'string' && this[key] instanceof Date) return value.replace(/\.?0*Z$/, 'Z');
   if (value === null || typeof value !== 'object') return value;
   if (value instanceof Uint8Array) return host.b64encode(value, 'std');
   if (value instanceof Map || value instanceof Set) return [...value];
-  if (isBytes(value) || !('http_only' in value) || Object.keys(value).join() !== COOKIE_KEYS) return value;
-  return { ...value, ...Object.fromEntries(Object.entries(COOKIE_FIELDS).map(([name, own]) => [name, value[own]])) };
+  if ('http_only' in value) return renamed(value, COOKIE_FIELDS);
+  return value.constructor?.name === 'FileData' ? renamed(value, FILE_FIELDS) : value;
 }
 
 /**
@@ -30,7 +44,9 @@ function replacer(key, value) {
  */
 function file(content) {
   if (isBytes(content)) return [host.b64encode(content, 'std')];
-  return typeof content === 'string' ? content : JSON.stringify(content);
+  if (typeof content === 'string') return content;
+  if (host.isStrict) throw new TypeError('the content of a file must be a string or an ArrayBuffer');
+  return JSON.stringify(content);
 }
 
 module.exports = {
@@ -38,7 +54,8 @@ module.exports = {
   setup: (result) => (result === undefined ? undefined : JSON.stringify(result, replacer)),
   /** @param {unknown} result */
   handleSummary(result) {
-    if (result === null || typeof result !== 'object' || Array.isArray(result)) return JSON.stringify(result ?? undefined);
+    if (result === null || result === undefined) return undefined;
+    if (typeof result !== 'object' || Array.isArray(result)) return JSON.stringify(result);
     return JSON.stringify(Object.fromEntries(Object.entries(result).map(([name, content]) => [name, file(content)])));
   },
 };

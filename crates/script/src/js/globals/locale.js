@@ -3,8 +3,8 @@
 
 /** @param {string} text */
 const plain = (text) => text.normalize('NFD').toLowerCase();
-/** @param {string} text */
-const letters = (text) => plain(text).replace(/\p{M}/gu, '');
+/** @param {string} text Signs come before digits and letters. */
+const letters = (text) => plain(text).replace(/\p{M}/gu, '').replace(/[^\p{L}\p{N}]/gu, '\0$&');
 /** @param {string} text */
 const swapped = (text) => text.replace(/\p{L}/gu, (c) => (c === c.toLowerCase() ? c.toUpperCase() : c.toLowerCase()));
 /** @type {(a: string, b: string) => number} */
@@ -13,7 +13,8 @@ const order = (a, b) => (a < b ? -1 : a > b ? 1 : 0);
 /** @param {number} number */
 const two = (number) => String(number).padStart(2, '0');
 /** @param {Date} date */
-const day = (date) => `${two(date.getMonth() + 1)}/${two(date.getDate())}/${String(date.getFullYear()).padStart(4, '0')}`;
+const day = (date) =>
+  `${two(date.getMonth() + 1)}/${two(date.getDate())}/${String(date.getFullYear()).padStart(4, '0')}`;
 /** @param {Date} date */
 const time = (date) => `${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
 
@@ -33,6 +34,14 @@ const formats = {
 for (const [name, format] of Object.entries(formats)) {
   replace(Date.prototype, name, /** @this {Date} */ function () {
     return Number.isNaN(this.getTime()) ? 'Invalid Date' : format(this);
+  });
+}
+
+// k6 adds the name of the time zone, which is only known here for UTC.
+for (const name of /** @type {const} */ (['toString', 'toTimeString'])) {
+  const original = Date.prototype[name];
+  replace(Date.prototype, name, /** @this {Date} */ function () {
+    return original.call(this).replace(/GMT\+0000$/, '$& (UTC)');
   });
 }
 

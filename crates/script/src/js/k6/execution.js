@@ -1,6 +1,6 @@
 // `k6/execution`.
 'use strict';
-const { my } = require('../vu.js');
+const { my, strictlyInRun } = require('../vu.js');
 
 /**
  * @param {string} name
@@ -25,17 +25,31 @@ const tags = new Proxy({}, {
 });
 
 /** @type {ProxyHandler<Record<string, string>>} */
-const AS_TEXT = { set: (target, name, value) => Reflect.set(target, name, tagValue(String(name), value)) };
+const METADATA = {
+  set(target, name, given) {
+    const value = tagValue(String(name), given);
+    host.setMetadata(String(name), value);
+    return Reflect.set(target, name, value);
+  },
+  deleteProperty: (target, name) => (host.setMetadata(String(name), undefined), Reflect.deleteProperty(target, name)),
+};
 
 /**
  * An object whose members are computed when they are read.
  * @template {Record<string, () => unknown>} T
  * @param {T} getters
+ * @param {() => void} [check] Throws where k6 does not have the object.
  * @returns {{ [K in keyof T]: ReturnType<T[K]> }}
  */
-function live(getters) {
-  const fields = Object.entries(getters).map(([name, get]) => [name, { enumerable: true, get }]);
+function live(getters, check) {
+  /** @param {() => unknown} get */
+  const checked = (get) => (check && host.isStrict ? () => (check(), get()) : get);
+  const fields = Object.entries(getters).map(([name, get]) => [name, { enumerable: true, get: checked(get) }]);
   return /** @type {any} */ (Object.defineProperties({}, Object.fromEntries(fields)));
+}
+
+function inScenario() {
+  if (!my().runs || host.place.vu() === 0) throw new Error('exec.scenario is only available in an iteration');
 }
 
 const scenario = live({
@@ -45,15 +59,15 @@ const scenario = live({
   progress: () => host.scenario().progress,
   iterationInInstance: () => host.place.iterationInTest(),
   iterationInTest: () => host.place.iterationInTest(),
-});
+}, inScenario);
 const instance = live({
   currentTestRunDuration: () => host.instance().milliseconds,
   iterationsCompleted: () => host.instance().completed,
   iterationsInterrupted: () => host.instance().interrupted,
   vusActive: () => host.instance().active,
   vusInitialized: () => host.instance().initialized,
-});
-const metrics = live({ tags: () => tags, metadata: () => (my().metadata ??= new Proxy({}, AS_TEXT)) });
+}, () => strictlyInRun('exec.instance'));
+const metrics = live({ tags: () => tags, metadata: () => (my().metadata ??= new Proxy({}, METADATA)) });
 const vu = live({
   idInInstance: () => host.place.vu(),
   idInTest: () => host.place.vu(),
@@ -61,7 +75,7 @@ const vu = live({
   iterationInScenario: () => host.place.iteration(),
   tags: () => tags,
   metrics: () => metrics,
-});
+}, () => strictlyInRun('exec.vu'));
 
 /** @type {(why?: unknown) => never} */
 const abort = (why) => host.abort(why === undefined ? 'test aborted' : `test aborted: ${why}`);

@@ -1,5 +1,6 @@
 // `k6/websockets`.
 'use strict';
+const { load } = require('../files.js');
 const { begin, forget, listen } = require('../loop.js');
 const { Connection, isExpected } = require('./socket.js');
 
@@ -12,7 +13,10 @@ class Blob {
    */
   constructor(parts = [], { type = '' } = {}) {
     this.type = type;
-    this.data = host.bytes(parts.map((part) => (part instanceof Blob ? part.data : part)));
+    /** @type {ArrayBuffer} */
+    this.data;
+    const value = host.bytes(parts.map((part) => (part instanceof Blob ? part.data : part)));
+    Object.defineProperty(this, 'data', { value });
     this.size = this.data.byteLength;
   }
 
@@ -36,6 +40,22 @@ class Blob {
   slice(start, end, type) {
     return new Blob([this.data.slice(start ?? 0, end)], { type });
   }
+
+  stream() {
+    const { ReadableStream } = load('k6/experimental/streams/index.js');
+    const bytes = new Uint8Array(this.data.slice(0));
+    return new ReadableStream({
+      /** @param {{ enqueue(chunk: unknown): void, close(): void }} controller */
+      start(controller) {
+        if (bytes.length > 0) controller.enqueue(bytes);
+        controller.close();
+      },
+    });
+  }
+
+  toString() {
+    return '[object Blob]';
+  }
 }
 
 /** @param {Error} error */
@@ -55,6 +75,12 @@ class WebSocket {
   /** @type {string[]} */
   extensions = [];
   bufferedAmount = 0;
+  onopen = null;
+  onmessage = null;
+  onping = null;
+  onpong = null;
+  onerror = null;
+  onclose = null;
   #connection;
   /** @type {Record<string, Function[]>} */
   #listeners = Object.create(null);
@@ -150,7 +176,7 @@ class WebSocket {
     this.#connection.heard(kind);
     if (kind === 'text' || kind === 'binary') {
       const isBlob = kind === 'binary' && this.binaryType === 'blob';
-      return this.#emit('message', { data: isBlob ? new Blob([body]) : body });
+      return this.#emit('message', { data: isBlob ? new Blob([body]) : body, origin: this.url });
     }
     if (kind !== 'end') return this.#emit(kind);
     forget(this.#connection.id);

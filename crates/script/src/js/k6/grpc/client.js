@@ -45,7 +45,8 @@ function limitOf(size = 0, name) {
 
 /** @param {any} tls */
 function tlsOf({ cert, key, password, cacerts }) {
-  if (password) throw new Error('an encrypted tls.key cannot be read; decrypt it with `openssl pkey -in KEY -out PLAIN`');
+  if (password)
+    throw new Error('an encrypted tls.key cannot be read; decrypt it with `openssl pkey -in KEY -out PLAIN`');
   return { cert, key, ca: cacerts ? [cacerts].flat().join('\n') : undefined };
 }
 
@@ -68,8 +69,7 @@ class Client {
    */
   load(folders, ...files) {
     inInit('load()');
-    for (const file of files) this.#schemas.addFile(folders?.length ? folders : ['.'], file);
-    return [];
+    return files.flatMap((file) => this.#schemas.addFile(folders?.length ? folders : ['.'], file));
   }
 
   /**
@@ -89,7 +89,7 @@ class Client {
       send_max: limitOf(params.maxSendSize, 'maxSendSize'),
     };
     const timeout = milliseconds(params.timeout ?? TIMEOUT_MS, 'timeout');
-    const { error } = host.call({ protocol: 'grpc', keys: { ...server, dial: true }, timeout });
+    const { error } = host.call({ protocol: 'grpc', keys: { ...server, dial: true, waits: host.isStrict }, timeout });
     if (error) throw new Error(`cannot connect to ${address}: ${error}`);
     this.#server = server;
     this.#reflects = !!params.reflect;
@@ -125,7 +125,8 @@ class Client {
    * @param {Params | null | undefined} params
    */
   #unary(method, message, params) {
-    if (message === undefined || message === null) throw new Error('a gRPC call needs a message: pass {} for an empty one');
+    if (message === undefined || message === null)
+      throw new Error('a gRPC call needs a message: pass {} for an empty one');
     const timeout = milliseconds(params?.timeout ?? 0, 'timeout') || CALL_TIMEOUT_MS;
     const deadline = `${Math.ceil(Math.min(Math.max(timeout, 1), DEADLINE_MS_MAX))}ms`;
     const { step, tags } = Client.step(this, method, { ...params, timeout }, { message, deadline });

@@ -2,6 +2,7 @@
 'use strict';
 
 const HEALTH = 'grpc.health.v1.Health';
+const DEFINITION = /\bservice\s+(\w+)\s*\{|\brpc\s+(\w+)\s*\(\s*(stream\s)?[^)]*\)\s*returns\s*\(\s*(stream\s)?/g;
 
 class Schemas {
   /** @type {HostFile[]} */
@@ -17,20 +18,31 @@ class Schemas {
   }
 
   /**
-   * Adds a file with all that it imports.
+   * Adds a file with all that it imports, and returns their methods.
    * @param {string[]} folders
    * @param {string} name
+   * @returns {{ package: string, service: string, full_method: string, name: string }[]}
    */
   addFile(folders, name) {
-    if (name.startsWith('google/protobuf/') || this.#files.some(([known]) => known === name)) return;
+    if (name.startsWith('google/protobuf/') || this.#files.some(([known]) => known === name)) return [];
     const { key, text } = host.carry(folders, name);
     /** @type {HostFile} */
     const file = [name, key];
     this.#files.push(file);
     const code = text.replace(/"[^"\n]*"|\/\/.*|\/\*[^]*?\*\//g, '');
     const scope = code.match(/package\s+([\w.]+)\s*;/)?.[1].concat('.') ?? '';
-    for (const [, service] of code.matchAll(/service\s+(\w+)\s*\{/g)) this.#services.set(scope + service, file);
-    for (const [, other] of text.matchAll(/^\s*import\s+(?:public\s+|weak\s+)?"([^"]+)"/gm)) this.addFile(folders, other);
+    const methods = [];
+    let service = '';
+    for (const [, next, method, input, output] of code.matchAll(DEFINITION)) {
+      if (next) {
+        this.#services.set(scope + (service = next), file);
+        continue;
+      }
+      const names = { package: scope.slice(0, -1), service, full_method: `/${scope}${service}/${method}` };
+      methods.push({ ...names, name: method, is_client_stream: !!input, is_server_stream: !!output });
+    }
+    const imports = [...text.matchAll(/^\s*import\s+(?:public\s+|weak\s+)?"([^"]+)"/gm)];
+    return [...methods, ...imports.flatMap(([, other]) => this.addFile(folders, other))];
   }
 
   /**

@@ -21,6 +21,10 @@ class FileData {
  * @param {unknown} [type]
  */
 function file(content, filename = Date.now() * 1e6, type = 'application/octet-stream') {
+  if (host.isStrict && ArrayBuffer.isView(content)) {
+    throw new TypeError('http.file() needs a string or an ArrayBuffer, found a view of one');
+  }
+  if (host.isStrict && arguments.length > 2) type = arguments[2];
   return new FileData(data(content, 'http.file()'), text(filename), text(type));
 }
 
@@ -32,7 +36,7 @@ function printedNumber(number) {
   if (Number.isNaN(number)) return 'NaN';
   if (!Number.isFinite(number)) return number > 0 ? '+Inf' : '-Inf';
   if (Object.is(number, -0)) return '-0';
-  if (Number.isSafeInteger(number)) return String(number);
+  if (Number.isInteger(number) && Math.abs(number) <= 2 ** 53) return String(number);
   const [digits, exponent] = number.toExponential().split('e');
   if (Number(exponent) >= -4 && Number(exponent) < 6) return String(number);
   return `${digits}e${exponent[0]}${exponent.slice(1).padStart(2, '0')}`;
@@ -103,7 +107,9 @@ function bodyOf(body) {
   if (body === null || body === undefined) return {};
   if (typeof body === 'string' || isBytes(body)) return { content: body };
   if (typeof body !== 'object' && typeof body !== 'function' && !host.isStrict) return { content: String(body) };
-  if (body instanceof FileData) return { mistake: 'http.file() is a field of a form; pass { name: file }, or file.data' };
+  if (body instanceof FileData) {
+    return { mistake: 'http.file() is a field of a form; pass { name: file }, or file.data' };
+  }
   const kind = Object.prototype.toString.call(body).slice('[object '.length, -1);
   if (typeof body !== 'object' || ['Array', 'Date', 'Map', 'Set', 'Promise'].includes(kind)) {
     return { mistake: `the body is of type ${kind}; pass a string, as from JSON.stringify(), bytes, or a form` };

@@ -8,8 +8,6 @@ const { CookieJar, cookieJar } = require('./jar.js');
 require('./response.js');
 
 const { fetch } = host;
-/** @type {import('./body.js').Body} */
-const INVALID_URL = { mistake: 'the URL is no string; if it comes from __ENV, set the variable with -e NAME=VALUE' };
 
 /** A URL with the name under which its requests are counted. */
 class NamedUrl {
@@ -20,7 +18,10 @@ class NamedUrl {
   constructor(name, url) {
     this.name = name;
     this.url = url;
-    this.clean_url = url.replace(/^([^/]*\/\/)[^/@]*@/, (all, scheme) => scheme + (/\/\/.*:/.test(all) ? '****:****@' : '****@'));
+    this.clean_url = url.replace(
+      /^([^/]*\/\/)[^/@]*@/,
+      (all, scheme) => scheme + (/\/\/.*:/.test(all) ? '****:****@' : '****@'),
+    );
   }
 }
 
@@ -45,8 +46,9 @@ function prepared(method, target, body, params) {
   // What `setup()` returns is a copy without its class.
   const named = target !== null && typeof target === 'object' && 'url' in target ? target : undefined;
   const url = named ? named.url : target;
-  const { content, type, mistake } = host.isStrict && typeof url !== 'string' ? INVALID_URL : bodyOf(body);
-  return [text(method) || 'GET', String(url), content, params, { type, name: named?.name, mistake }];
+  const lacksUrl = host.isStrict && typeof url !== 'string';
+  const { content, type, mistake } = bodyOf(body);
+  return [text(method) || 'GET', String(url), content, params, { type, name: named?.name, mistake, lacksUrl }];
 }
 
 /** @typedef {(url: unknown, body?: unknown, params?: unknown) => any} Verb */
@@ -85,10 +87,13 @@ function batched(one) {
  * @returns {any}
  */
 function batch(requests) {
-  if (requests === null || typeof requests !== 'object') throw new TypeError('http.batch() needs an array or an object');
+  if (requests === null || typeof requests !== 'object') {
+    throw new TypeError('http.batch() needs an array or an object');
+  }
   const keys = Object.keys(requests);
   const responses = host.batch(keys.map((key) => batched(requests[key])));
-  return Array.isArray(requests) ? responses : Object.fromEntries(keys.map((key, at) => [key, responses[at]]));
+  if (Array.isArray(requests)) return responses;
+  return Object.fromEntries(keys.map((key, at) => [key, responses[at]]).filter(([, response]) => response));
 }
 
 /** @param {any[]} statuses */
@@ -97,12 +102,12 @@ function expectedStatuses(...statuses) {
   if (ranges.length === 0 || !ranges.flat().every(Number.isInteger)) {
     throw new TypeError('expectedStatuses() needs whole numbers, or { min, max }');
   }
-  return { ranges };
+  return Object.defineProperty({}, 'ranges', { value: ranges, enumerable: !host.isStrict });
 }
 
 /** @param {any} [callback] */
-function setResponseCallback(callback = null) {
-  if (callback !== null && !Array.isArray(callback.ranges)) {
+function setResponseCallback(callback = host.isStrict ? undefined : null) {
+  if (callback !== null && !Array.isArray(callback?.ranges)) {
     throw new TypeError('setResponseCallback() needs what http.expectedStatuses() returns, or null');
   }
   host.expect(callback?.ranges ?? []);

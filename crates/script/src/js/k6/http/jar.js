@@ -4,25 +4,22 @@ const { strictlyInRun } = require('../../vu.js');
 const { text } = require('../../values.js');
 
 const OF_VU = Symbol('jar of the VU');
+const RFC_1123 = /^[a-z]{3}, \d\d [a-z]{3} \d{4} \d\d?:\d\d:\d\d (?:[a-z]{3,5}|GMT[+-]\d+)$/i;
 
 /**
- * @param {string} name
- * @param {string} value
+ * The attributes of a `Set-Cookie` header.
  * @param {unknown} options
  */
-function setCookieHeader(name, value, options) {
+function attributesOf(options) {
   const given = Object.entries(options ?? {}).map(([key, setting]) => [key.toLowerCase(), setting]);
   const { domain, path, expires, max_age, secure, http_only } = Object.fromEntries(given);
-  // As Go writes values: without what a header cannot have, and in quotes if they have a space or a comma.
-  // eslint-disable-next-line no-control-regex
-  const clean = value.replace(/[\x00-\x1f\x7f";\\]/g, '');
-  let cookie = /[ ,]/.test(clean) ? `${name}="${clean}"` : `${name}=${clean}`;
+  let cookie = '';
   if (domain) cookie += `; Domain=${domain}`;
   if (path) cookie += `; Path=${path}`;
   if (expires) {
     const date = new Date(expires);
-    if (Number.isNaN(date.getTime())) {
-      throw new Error(`invalid "expires" of a cookie: expected a date, found "${expires}"`);
+    if (Number.isNaN(date.getTime()) || (host.isStrict && !RFC_1123.test(expires))) {
+      throw new Error(`invalid "expires" of a cookie: expected a date as from toUTCString(), found "${expires}"`);
     }
     cookie += `; Expires=${date.toUTCString()}`;
   }
@@ -30,6 +27,17 @@ function setCookieHeader(name, value, options) {
   if (secure) cookie += '; Secure';
   if (http_only) cookie += '; HttpOnly';
   return cookie;
+}
+
+/**
+ * k6 only removes a cookie whose path is the folder of the URL.
+ * @param {HostJar} jar
+ * @param {string} url
+ * @param {string} name
+ */
+function remove(jar, url, name) {
+  if (host.isStrict) host.setCookie(jar, url, name, '', '; Max-Age=0');
+  else host.removeCookie(jar, url, name);
 }
 
 class CookieJar {
@@ -46,7 +54,7 @@ class CookieJar {
     /** @type {Map<string, string[]>} */
     const found = new Map();
     for (const [name, value] of host.cookies(this.cookies, text(url))) {
-      found.set(name, [...(found.get(name) ?? []), value.replace(/^"(.*)"$/, '$1')]);
+      found.set(name, [...(found.get(name) ?? []), value]);
     }
     return Object.fromEntries(found);
   }
@@ -58,12 +66,12 @@ class CookieJar {
    * @param {unknown} [options]
    */
   set(url, name, value, options) {
-    return host.setCookie(this.cookies, text(url), setCookieHeader(text(name), text(value), options));
+    return host.setCookie(this.cookies, text(url), text(name), text(value), attributesOf(options));
   }
 
   /** @param {unknown} url */
   clear(url) {
-    host.clearCookies(this.cookies, text(url), undefined);
+    for (const [name] of host.cookies(this.cookies, text(url))) remove(this.cookies, text(url), name);
   }
 
   /**
@@ -72,7 +80,7 @@ class CookieJar {
    */
   delete(url, name) {
     if (text(name) === '') throw new Error('delete() needs the name of a cookie');
-    host.clearCookies(this.cookies, text(url), text(name));
+    remove(this.cookies, text(url), text(name));
   }
 }
 

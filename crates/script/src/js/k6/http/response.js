@@ -3,7 +3,9 @@
 const { load } = require('../../files.js');
 const { text } = require('../../values.js');
 
-const { fields, json: parse, prototype } = host.response;
+const { fields, json, jsonOfText, prototype } = host.response;
+/** Marks a response whose body the script has replaced. */
+const REPLACED = Symbol('replaced');
 
 /** @type {(...times: number[]) => object} */
 const timings = (duration, blocked, connecting, tls_handshaking, sending, waiting, receiving) =>
@@ -25,6 +27,7 @@ function member(name, get) {
     get,
     set(value) {
       Object.defineProperty(this, name, { value, writable: true });
+      if (name === 'body') Object.defineProperty(this, REPLACED, { value: true });
     },
   });
 }
@@ -60,11 +63,14 @@ member('timings', function () {
 ['tls_version', 'tls_cipher_suite', 'ocsp', 'error', 'error_code'].forEach(field);
 member('request', kept(fields.request));
 
+/** @type {(response: any, ...path: string[]) => unknown} */
+const parse = (response, ...path) =>
+  response[REPLACED] ? jsonOfText(host.text(response.body), ...path) : json(response, ...path);
 const parsed = kept(parse);
 /** @type {Record<string, (this: any, argument?: unknown) => unknown>} */
 const methods = {
   json(path) {
-    if (host.isStrict && arguments.length > 0 && text(path) === '') return undefined;
+    if (host.isStrict && arguments.length > 0) return parse(this, text(path));
     return path === undefined || path === null ? parsed.call(this) : parse(this, text(path));
   },
 };
