@@ -17,6 +17,7 @@ MEASURED = re.compile(
 # k6 samples these once a second, so a short test may lack them.
 SAMPLED = ("vus", "vus_max")
 BOUNDARY = re.compile(r'boundary="?([^";]+)"?')
+GENERATED_BOUNDARY = re.compile(r"--([0-9a-f]{60})\r\n")
 
 
 def flatten(place: str, value: Any) -> Facts:
@@ -59,9 +60,11 @@ def describe_request(request: Request) -> dict[str, Any]:
     plain = decompress(request.body, headers.get("content-encoding", ""))
     body: Any = as_text(plain)
     boundary = BOUNDARY.search(headers.get("content-type", ""))
+    # A script can replace the header, and its boundary with it.
+    used = boundary or GENERATED_BOUNDARY.match(body)
+    if used and f"--{used[1]}" in body:
+        body = sorted(body.split(f"--{used[1]}"))  # k6 sends the parts in random order.
     if boundary:
-        if f"--{boundary[1]}" in body:
-            body = sorted(body.split(f"--{boundary[1]}"))  # k6 sends the parts in random order.
         headers["content-type"] = headers["content-type"].replace(boundary[1], "(boundary)")
     described = {"line": f"{request.method} {request.target}", "headers": headers, "body": body}
     # The server reads as many bytes as these headers announce, so a wrong length shows in the body.

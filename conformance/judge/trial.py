@@ -22,6 +22,7 @@ from .tools import HOME, RUN, Ending, Tool
 CASES_PER_SCRIPT = 50
 SAMPLES = "samples.json"
 CONCURRENT = re.compile(r"batch\(|asyncRequest\(|vus: [2-9]|--vus|K6_VUS|second: ")
+OWN_AGENT = re.compile(r"(Grafana k6|hyperscale)/[\d.]+")
 COOKIE_HEADER = re.compile(r"\.headers\.(cookie|Cookie\[\d+\])$")
 
 
@@ -124,9 +125,14 @@ def request_facts(case: Case, requests: Sequence[Request]) -> Facts:
             elif request.target.startswith("/connection"):
                 described[-1]["opens a connection"] = request.is_first
     if CONCURRENT.search(str(case)):
-        described.sort(key=lambda each: (each["line"], [*steady(case, flatten("", each)).values()]))
+        described.sort(key=lambda each: (each["line"], sort_key(steady(case, flatten("", each)))))
     facts = flatten("requests", described)
     return facts | {"requests": f"{len(described)}: {', '.join(each['line'] for each in described)}"}
+
+
+def sort_key(facts: Facts) -> list[tuple[str, str]]:
+    """The names of the tools must not decide the order."""
+    return [(place, OWN_AGENT.sub("", text)) for place, text in facts.items()]
 
 
 def steady(case: Case, facts: Facts) -> Facts:
