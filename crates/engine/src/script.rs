@@ -22,7 +22,7 @@ use hyperscale_model::Abort;
 use hyperscale_net::clock;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, JsonTemplate, LoadKind, ScriptPart, ScriptStep, Workflow};
-use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown, ThrownCause};
+use hyperscale_script::{Ask, Host, Level, Next, Place, Reply, Tags, Thrown, ThrownCause};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
@@ -42,6 +42,9 @@ pub(crate) use source::Sources;
 
 /// What a `setup()` publishes that returns `null`. One that returns nothing publishes `null` itself.
 const SETUP_NULL: &str = r#"{"hyperscale:setup":null}"#;
+
+const LEAK_WARNING: &str = "the script has changed a builtin that its VUs share, so they see each \
+    other's changes; set the option `ext: { hyperscale: { isolate: true } }`";
 
 /// A call of a script, ready to be made.
 pub(crate) struct ScriptOp {
@@ -188,6 +191,9 @@ impl User {
                 let least = Duration::try_from_secs_f64(least / 1e3).unwrap_or_default();
                 clock::sleep_until(begun + least).await;
             }
+        }
+        if run.workflow().load.vus_max() > 1 && op.source.has_leaked() {
+            script.host.log(Level::Warn, LEAK_WARNING);
         }
         let flow = match result {
             Ok(result) => {

@@ -270,7 +270,7 @@ fn unread_keys(options: &Map<String, Value>) -> Vec<String> {
         warnings.extend(unknown.map(|key| format!("`{place}`: `{key}` has no effect here")));
     };
     let option = |name: &str| options.get(name).unwrap_or(&Value::Null);
-    let own = ["run", "defaults", "labels", "memory", "stretch"];
+    let own = ["run", "defaults", "labels", "isolate", "memory", "stretch"];
     check("ext.hyperscale", &option("ext")["hyperscale"], &own);
     check("tlsVersion", option("tlsVersion"), &["min", "max"]);
     for (name, scenario) in option("scenarios").as_object().into_iter().flatten() {

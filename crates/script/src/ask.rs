@@ -120,6 +120,8 @@ pub struct CallAnswer {
     pub headers: Vec<(String, String)>,
     /// What it says afterwards.
     pub trailers: Vec<(String, String)>,
+    /// Bytes sent and received.
+    pub traffic: [u64; 2],
     /// What a listen has heard.
     pub event: Option<ProtocolEvent>,
     /// How long the step took.

@@ -7,7 +7,8 @@ use crate::api::{Maker, refused, seconds};
 use crate::ask::{Ask, CallAnswer, ProtocolAsk, Reply};
 use crate::data::lossy;
 use crate::jar;
-use crate::realm::ask;
+use crate::realm::{ask, state};
+use crate::state::Kind;
 
 const TIMEOUT_MS: f64 = 60_000.0;
 
@@ -47,6 +48,14 @@ pub(crate) fn answer<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'js>> {
         Reply::Refused(error) => CallAnswer { error, ..CallAnswer::default() },
         _ => CallAnswer::default(),
     };
+    let state = state(ctx)?;
+    for (name, bytes) in ["data_sent", "data_received"].into_iter().zip(answer.traffic) {
+        if bytes > 0 {
+            let metric = refused(ctx, state.host.metric(name, Kind::Counter, false))?;
+            #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
+            state.with_tags(&[], |tags| state.host.record(metric, bytes as f64, tags));
+        }
+    }
     let object = Object::new(ctx.clone())?;
     object.set("error", (!answer.error.is_empty()).then_some(answer.error))?;
     object.set("status", answer.status)?;

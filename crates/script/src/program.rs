@@ -16,7 +16,7 @@ use crate::digits::Digits;
 use crate::library::{self, is_built_in};
 use crate::native::{parse_json, take_out_of_memory};
 use crate::realm::{self, Job, Kept, Realm, RealmError, Step, User};
-use crate::state::{CallTags, Host, Level, SharedArrays, State, Tags};
+use crate::state::{CallTags, Host, SharedArrays, State, Tags};
 
 /// So long may a script compute while its modules are loaded, and before and after the load.
 const LOADING_MAX: Duration = Duration::from_secs(60);
@@ -63,7 +63,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Whether a VU has changed one of them. No VU may be within a call.
+    /// Whether a VU has changed one of them. No VU may be running; others may wait.
     #[must_use]
     pub fn has_changed(&self) -> bool {
         // If the comparison itself fails, they were changed.
@@ -256,27 +256,19 @@ fn settle<'js>(
             let thrown = job.into_value(&ctx)?;
             return Err(ctx.throw(thrown));
         }
-        // The exception of an async function ends its call at once, like that of any other.
+        // As in k6, a rejection that nothing handles ends the call at once, like an exception. That of the
+        // function itself is told below.
+        let mut rejected = state.rejected.take().into_iter();
+        if let Some((_, why)) = rejected.find(|(promise, _)| *promise != realm::address(&value)) {
+            let why = format!("unhandled promise rejection: {why}");
+            return Err(Exception::throw_message(&ctx, &why));
+        }
         let has_thrown =
             || value.as_promise().is_some_and(|it| it.state() == PromiseState::Rejected);
         // Most calls leave nothing: they need not ask.
         if !state.has_more.get() || has_thrown() || !pump.call::<_, bool>(())? {
             break;
         }
-    }
-    let mut rejected = state.rejected.take();
-    rejected.retain(|(promise, _)| *promise != realm::address(&value)); // That one is told below.
-    if !rejected.is_empty() && (take_out_of_memory() || state.was_full.get()) {
-        return Err(Exception::throw_internal(&ctx, "out of memory"));
-    }
-    for (_, why) in rejected {
-        if state.is_strict && state.runs.get() && !state.is_in_scenario() {
-            return Err(Exception::throw_message(
-                &ctx,
-                &format!("unhandled promise rejection: {why}"),
-            ));
-        }
-        state.host.log(Level::Error, &format!("unhandled promise rejection: {why}"));
     }
     match value.as_promise().map(rquickjs::Promise::result::<Value<'js>>) {
         Some(None) => Err(Exception::throw_message(&ctx, "a promise was never settled")),
@@ -469,6 +461,7 @@ impl Vu {
                 None => Value::new_undefined(ctx.clone()),
             };
             let is_new = state.has_more.replace(false);
+            state.rejected.borrow_mut().clear(); // Those of a call that has thrown.
             state.runs.set(true);
             let given = (called, argument, iteration, group, is_new);
             let result: Value<'_> = functions.call.get(ctx)?.call(given)?;

@@ -104,3 +104,31 @@ fn setup_and_teardown_are_not_iterations() {
 
     assert!(ended.stdout.contains("\n iterations 2 "), "{ended}");
 }
+
+#[test]
+fn a_change_of_builtins_that_reaches_other_vus_is_told_and_can_be_prevented() {
+    let world = World::new();
+    let script = |isolate: bool| {
+        format!(
+            "export const options = {{ ext: {{ hyperscale: {{ isolate: {isolate} }} }},
+               scenarios: {{ all: {{ executor: 'per-vu-iterations', vus: 2 }} }} }};
+             export default function () {{ console.log(`saw ${{Math.mine}}`); Reflect.set(Math, 'mine', 'another') }}"
+        )
+    };
+
+    let [shared, own] = [false, true].map(|it| run(&world, &script(it), &["--cores", "1"]).stderr);
+
+    assert!(shared.contains("saw another") && shared.contains("isolate: true"), "{shared}");
+    assert!(!own.contains("saw another") && !own.contains("isolate"), "{own}");
+}
+
+#[test]
+fn open_reads_windows_1252() {
+    let world = World::new();
+    std::fs::write(world.path("names.txt"), b"Jos\xe9").unwrap();
+
+    let ended =
+        run(&world, "const name = open('names.txt'); export default () => console.log(name)", &[]);
+
+    assert!(ended.stderr.contains("José"), "{ended}");
+}

@@ -6,7 +6,8 @@ export const options = { scenarios: { all: { executor: 'per-vu-iterations', vus:
 
 export default function () {
   const mine = __VU;
-  Date.now = () => mine;
+  const clock = Date;
+  clock['now'] = () => mine;
   sleep(0.1);
   http.get(`${__ENV.TARGET}/${__VU}/${Date.now()}`);
 }

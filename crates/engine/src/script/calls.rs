@@ -64,6 +64,7 @@ impl Caller for Talk {
             is_mistake,
             headers: fields(headers),
             trailers: fields(trailers),
+            traffic: [flight.trace.bytes_out.get(), flight.trace.bytes_in.get()],
             event: event.map(for_script),
             took: end.saturating_duration_since(flight.start),
         };

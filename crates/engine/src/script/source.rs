@@ -36,8 +36,11 @@ pub(crate) struct Source {
     addresses: RefCell<HashMap<String, Rc<Address>>>,
     /// One program for each so many VUs.
     programs: RefCell<BTreeMap<u64, Rc<Program>>>,
-    /// The builtins of the first program, until the init code of one VU has run there.
-    probe: Mutex<Option<Watch>>,
+    /// True until the init code of one VU has run in the first program.
+    is_untried: Mutex<bool>,
+    /// The builtins of that program, as long as VUs share them and have not changed them.
+    watch: RefCell<Option<Watch>>,
+    calls: Cell<u64>,
     /// Whether each VU needs builtins of its own.
     changes_builtins: Cell<bool>,
     /// When the next request may go, if the script limits them.
@@ -45,7 +48,7 @@ pub(crate) struct Source {
 }
 
 /// The right to run the first init code of a core.
-pub(super) struct Probe<'a>(Option<MutexGuard<'a, Option<Watch>>>);
+pub(super) struct Probe<'a>(Option<MutexGuard<'a, bool>>);
 
 /// What the options of a script say about requests.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -91,6 +94,8 @@ struct Extensions {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 struct Own {
+    /// Whether each VU has its own builtins in any case.
+    isolate: Option<bool>,
     /// MiB for the values of a VU.
     memory: Option<usize>,
     /// Seconds that a script may compute without a pause.
@@ -125,9 +130,12 @@ impl Sources {
         variables.extend(secrets.map(|(name, value)| (name.clone(), value.clone())));
         variables.extend(step.env.clone());
         let environment = serde_json::json!(variables).to_string();
-        let mut source = Source {
-            changes_builtins: Cell::new(bundle.changes_builtins),
-            probe: Mutex::default(),
+        let is_isolated = bundle.changes_builtins || settings.ext.hyperscale.isolate == Some(true);
+        let source = Source {
+            changes_builtins: Cell::new(is_isolated),
+            is_untried: Mutex::new(!is_isolated),
+            watch: RefCell::default(),
+            calls: Cell::new(0),
             bundle: Rc::new(bundle),
             settings,
             environment: environment.into(),
@@ -139,10 +147,10 @@ impl Sources {
         };
         // Whether its code can be read at all is known before the load begins.
         let first = source.program(0).map_err(EvalError)?;
-        if !source.bundle.changes_builtins {
+        if !is_isolated {
             let watch =
                 first.watch(&source.bundle).map_err(|error| EvalError(error.to_string()))?;
-            source.probe = Mutex::new(Some(watch));
+            source.watch.replace(Some(watch));
         }
         let source = Rc::new(source);
         self.0.insert(at, Rc::clone(&source));
@@ -173,18 +181,28 @@ impl Source {
     /// The program for a new VU. Other VUs wait until the first one has passed its [`Probe`] to
     /// [`Self::on_loaded`], or has dropped it.
     pub(super) async fn program_for(&self, vu: u64) -> Result<(Rc<Program>, Probe<'_>), String> {
-        let probe = self.probe.lock().await;
-        match probe.is_some() {
+        let probe = self.is_untried.lock().await;
+        match *probe {
             true => Ok((self.program(0)?, Probe(Some(probe)))),
             false => Ok((self.program(vu)?, Probe(None))),
         }
     }
 
     pub(super) fn on_loaded(&self, probe: Probe<'_>) {
-        if probe.0.and_then(|mut watch| watch.take()).is_some_and(|watch| watch.has_changed()) {
+        let Some(mut is_untried) = probe.0 else { return };
+        *is_untried = false;
+        if self.watch.borrow_mut().take_if(|watch| watch.has_changed()).is_some() {
             self.changes_builtins.set(true);
             self.programs.take();
         }
+    }
+
+    /// Counts a call that has ended. True, once, if VUs have changed builtins that they share. Looking takes
+    /// as long as many iterations, so it happens ever more rarely.
+    pub(super) fn has_leaked(&self) -> bool {
+        self.calls.set(self.calls.get() + 1);
+        self.calls.get().is_power_of_two()
+            && self.watch.borrow_mut().take_if(|watch| watch.has_changed()).is_some()
     }
 
     fn program(&self, vu: u64) -> Result<Rc<Program>, String> {
@@ -192,7 +210,7 @@ impl Source {
         if let Some(program) = self.programs.borrow().get(&number) {
             return Ok(Rc::clone(program));
         }
-        let Own { memory, stretch } = self.settings.ext.hyperscale;
+        let Own { memory, stretch, .. } = self.settings.ext.hyperscale;
         let usual = Limits::default();
         let limits = Limits {
             memory: memory.map_or(usual.memory, |mib| mib.min(MEMORY_MIB_MAX) << 20),

@@ -50,6 +50,8 @@ pub(super) struct Seen {
     /// Whether it surely changes a builtin, perhaps only in an iteration. What init code does in other ways,
     /// workers notice by themselves.
     pub(super) changes_builtins: bool,
+    /// Variables that were declared with a builtin as their value.
+    aliases: BTreeSet<String>,
     /// How often it has looked at a member of a builtin so far.
     looks: usize,
     /// Within the branches of a condition on a builtin, as polyfills have.
@@ -63,20 +65,24 @@ fn is_environment(expression: &Expression<'_>) -> bool {
     matches!(expression, Expression::Identifier(name) if name.name == "__ENV")
 }
 
-/// Whether this is a builtin or its prototype.
-fn is_builtin(expression: &Expression<'_>) -> bool {
-    match expression.get_inner_expression() {
-        Expression::Identifier(name) => BUILTINS.contains(&name.name.as_str()),
-        Expression::StaticMemberExpression(member) => {
-            member.property.name == "prototype" && is_builtin(&member.object)
+impl Seen {
+    /// Whether this is a builtin or its prototype.
+    fn is_builtin(&self, expression: &Expression<'_>) -> bool {
+        match expression.get_inner_expression() {
+            Expression::Identifier(name) => {
+                BUILTINS.contains(&name.name.as_str()) || self.aliases.contains(name.name.as_str())
+            }
+            Expression::StaticMemberExpression(member) => {
+                member.property.name == "prototype" && self.is_builtin(&member.object)
+            }
+            _ => false,
         }
-        _ => false,
     }
 }
 
 impl<'a> Visit<'a> for Seen {
     fn visit_member_expression(&mut self, member: &MemberExpression<'a>) {
-        self.looks += usize::from(is_builtin(member.object()));
+        self.looks += usize::from(self.is_builtin(member.object()));
         walk::walk_member_expression(self, member);
     }
 
@@ -94,7 +100,7 @@ impl<'a> Visit<'a> for Seen {
             && !matches!(assignment.right, Expression::LogicalExpression(_))
             && !self.is_guarded;
         let target = assignment.left.as_member_expression();
-        self.changes_builtins |= is_sure && target.is_some_and(|it| is_builtin(it.object()));
+        self.changes_builtins |= is_sure && target.is_some_and(|it| self.is_builtin(it.object()));
         walk::walk_assignment_expression(self, assignment);
     }
 
@@ -142,7 +148,8 @@ impl<'a> Visit<'a> for Seen {
         let defines = ["defineProperty", "defineProperties", "assign"];
         if defines.iter().any(|name| call.callee.is_specific_member_access("Object", name)) {
             let target = call.arguments.first().and_then(Argument::as_expression);
-            self.changes_builtins |= !self.is_guarded && target.is_some_and(is_builtin);
+            self.changes_builtins |=
+                !self.is_guarded && target.is_some_and(|it| self.is_builtin(it));
         }
         let mut arguments = call.arguments.iter().filter_map(Argument::as_expression);
         self.reads_any_variable |= arguments.any(is_environment);
@@ -174,6 +181,15 @@ impl<'a> Visit<'a> for Seen {
     }
 
     fn visit_variable_declarator(&mut self, declarator: &VariableDeclarator<'a>) {
+        if let (BindingPattern::BindingIdentifier(name), Some(value)) =
+            (&declarator.id, &declarator.init)
+        {
+            // Minified code uses the same name again for something else.
+            match self.is_builtin(value) {
+                true => self.aliases.insert(name.name.to_string()),
+                false => self.aliases.remove(name.name.as_str()),
+            };
+        }
         if declarator.init.as_ref().is_some_and(is_environment) {
             match &declarator.id {
                 BindingPattern::ObjectPattern(pattern) => {

@@ -1,15 +1,22 @@
 // The module `hyperscale/NAME` of each protocol of test files. A call takes the keys of a step.
 'use strict';
-const { inInit, inRun } = require('./vu.js');
+const { my, inInit, inRun } = require('./vu.js');
 const { promised } = require('./loop.js');
 const { milliseconds } = require('./values.js');
 
 /** @typedef {{ name: string, keys: string[], required: string[], files: string[] }} Spec */
-/** @typedef {{ timeout?: unknown }} Params */
+/** @typedef {Spec & { duration: number, failed: number }} Metered */
+/** @typedef {{ timeout?: unknown, tags?: HostTags }} Params */
 
-/** @param {HostAnswer} answer */
-function response({ error = '', isMistake, status = 0, body, headers, took }) {
+/**
+ * @param {Metered} spec
+ * @param {HostTags} tags
+ * @param {HostAnswer} answer
+ */
+function response(spec, tags, { error = '', isMistake, status = 0, body, headers, took }) {
   if (isMistake) throw new Error(error);
+  host.record(spec.duration, took, tags);
+  host.record(spec.failed, Number(error !== ''), tags);
   const json = () => JSON.parse(typeof body === 'string' ? body : host.text(body));
   return {
     ok: error === '',
@@ -23,7 +30,7 @@ function response({ error = '', isMistake, status = 0, body, headers, took }) {
 }
 
 /**
- * @param {Spec} spec
+ * @param {Metered} spec
  * @param {Record<string, unknown>} fixed
  * @param {Record<string, HostFile[]>} files
  */
@@ -44,9 +51,12 @@ function client(spec, fixed, files) {
   };
   return {
     /** @type {(keys?: object, params?: Params) => object} */
-    call: (keys, params) => response(host.call(step(keys, params))),
+    call: (keys, params) => response(spec, params?.tags, host.call(step(keys, params))),
     /** @type {(keys?: object, params?: Params) => Promise<object>} */
-    asyncCall: (keys, params) => promised((id) => host.start(id, step(keys, params))).then(response),
+    async asyncCall(keys, params) {
+      const tags = { group: my().group, ...params?.tags };
+      return response(spec, tags, await promised((id) => host.start(id, step(keys, params))));
+    },
     /**
      * A client whose calls all have these keys.
      * @param {Record<string, unknown>} keys
@@ -64,4 +74,10 @@ function client(spec, fixed, files) {
   };
 }
 
-module.exports = { of: (/** @type {Spec} */ spec) => client(spec, {}, {}) };
+/** @param {Spec} spec */
+function of(spec) {
+  const duration = host.metric(`${spec.name}_call_duration`, 3, true);
+  return client({ ...spec, duration, failed: host.metric(`${spec.name}_call_failed`, 2, false) }, {}, {});
+}
+
+module.exports = { of };

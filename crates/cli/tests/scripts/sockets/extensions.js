@@ -1,7 +1,7 @@
 // TCP, server-sent events, and the modules of protocols, against `hyperscale target`.
 import plugin from 'hyperscale/plugin';
 import udp from 'hyperscale/udp';
-import { check } from 'k6';
+import { check, group } from 'k6';
 import sse from 'k6/x/sse';
 import tcp, { Socket } from 'k6/x/tcp';
 
@@ -18,7 +18,8 @@ const thrown = (work) => {
 };
 
 export const options = {
-  thresholds: { checks: ['rate==1'], tcp_sockets: ['count==1'], tcp_writes: ['count==2'], sse_event: ['count>=4'], http_req_failed: ['rate==0'] },
+  thresholds: { checks: ['rate==1'], tcp_sockets: ['count==1'], tcp_writes: ['count==2'], sse_event: ['count>=4'], http_req_failed: ['rate==0'],
+    udp_call_failed: ['rate==0'], udp_call_duration: ['min>0'], 'data_sent{group:::udp}': ['count==4'] },
 };
 
 async function socket() {
@@ -53,7 +54,7 @@ function events() {
 
 async function protocols() {
   const step = { to: __ENV.TARGET, send: 'ping', reply: true };
-  same('udp', [udp.call(step).body, (await udp.asyncCall(step)).body], ['ping', 'ping']);
+  same('udp', [group('udp', () => udp.call(step).body), (await udp.asyncCall(step)).body], ['ping', 'ping']);
   same('unknown key', thrown(() => udp.call({ ...step, sned: 1 })).split(':')[0], 'udp has no key `sned`');
   same('plug-in', echo.call({ call: { to: __ENV.TARGET, say: 'hello' } }).json().heard, 'hello');
 }

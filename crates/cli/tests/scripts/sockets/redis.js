@@ -12,6 +12,7 @@ const COMMANDS = [
   ['hset', 'h', 'f', 2], ['hsetnx', 'h', 'f', '3'], ['hget', 'h', 'f'], ['hincrby', 'h', 'f', 4], ['hgetall', 'h'], ['hkeys', 'h'],
   ['hvals', 'h'], ['hlen', 'h'], ['hdel', 'h', 'f'], ['hgetall', 'h'], ['sadd', 's', 5], ['sismember', 's', 5], ['smembers', 's'],
   ['srandmember', 's'], ['srem', 's', 6], ['spop', 's'], ['spop', 's'], ['set', 'only', 2], ['sendCommand', 'ECHO', 7],
+  ['sendCommand', 'ECHO', -1.5e-7], ['sendCommand', 'ECHO', 1.25e22],
 ];
 
 export default async function () {

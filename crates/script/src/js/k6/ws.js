@@ -101,6 +101,8 @@ function connect(url, params, work) {
   if (typeof params === 'function') [params, work] = [undefined, params];
   if (typeof work !== 'function') throw new TypeError('the last argument of ws.connect() must be a function');
   const connection = new Connection(String(url), params, params?.subprotocols);
+  // Of the two modules, k6 gives this tag only to the other.
+  if (host.isStrict && params?.tags?.name === undefined) delete connection.tags.name;
   const answer = host.call(connection.opening);
   connection.opened(answer);
   connection.count('ws_sessions');

@@ -49,10 +49,19 @@ function serverOf(options) {
   return { keys, timeout: socket.readTimeout > 0 ? socket.readTimeout : undefined };
 }
 
+/** @param {number} number */
+function withoutExponent(number) {
+  const [, sign, first, rest = '', power] = /^(-?)(\d)(?:\.(\d+))?e(.+)$/.exec(String(number)) ?? [];
+  if (power === undefined) return String(number);
+  const zeros = Number(power);
+  return sign + (zeros > 0 ? first + rest.padEnd(zeros, '0') : `0.${'0'.repeat(-zeros - 1)}${first}${rest}`);
+}
+
 /** @param {unknown} given */
 function value(given) {
   if (typeof given === 'boolean') return given ? '1' : '0';
-  if (typeof given === 'string' || typeof given === 'number') return String(given);
+  if (typeof given === 'number') return withoutExponent(given);
+  if (typeof given === 'string') return given;
   throw new TypeError('a value for Redis must be a string, a number, or a boolean');
 }
 
