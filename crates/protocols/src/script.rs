@@ -118,3 +118,26 @@ impl ScriptCall {
         Ok(Self { ready: Ready::Other(call, keys.to_string()), counts })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::PluginRule;
+
+    #[test]
+    fn a_script_runs_only_plug_ins_that_the_worker_allows() {
+        let [program, other] = [1, 2].map(|byte| BlobHash([byte; 32]));
+        let blobs = [(program, bytes::Bytes::from("#!/bin/sh"))].into();
+        let call = |keys: Value, named: &[(&str, Vec<(&str, BlobHash)>)], allowed: BlobHash| {
+            let context =
+                Context { blobs: &blobs, compression: false, plugins: &[PluginRule::One(allowed)] };
+            ScriptCall::new(plugin::NAME, keys, named, context).map(drop)
+        };
+        let named = [("run", vec![("program", program)])];
+        let in_keys = json!({ "run": [["program", program.to_string()]] });
+
+        assert_eq!(call(json!({}), &named, program), Ok(()));
+        assert!(call(json!({}), &named, other).unwrap_err().contains("--allow-plugin"));
+        assert!(call(in_keys, &[], other).unwrap_err().contains("is missing"));
+    }
+}
