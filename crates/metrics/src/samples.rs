@@ -182,7 +182,7 @@ impl TagWriter<'_> {
 pub struct SampleBuffer {
     sink: Arc<dyn SampleSink>,
     batch: SampleBatch,
-    /// Indices of the batch's tags, by their keys.
+    /// Indices of the batch's tags, by their keys. It is never iterated, so its order shows nowhere.
     known: HashMap<Vec<u8>, usize>,
     key: Vec<u8>,
     text_bytes: usize,

@@ -300,7 +300,7 @@ fn thrown(error: CaughtError<'_>) -> Thrown {
             if name == "InternalError" && message.is_empty() {
                 message.push_str("out of memory"); // There was none left for the message.
             }
-            // QuickJS has no class of its own for this error.
+            // QuickJS has no class of its own for these, and sets no flag for a string or a regular expression.
             if name == "InternalError"
                 && (message.starts_with("out of memory") || message == "string too long")
             {
@@ -521,6 +521,7 @@ impl Vu {
                 ..thrown
             },
             false if self.user.was_stopped() => Thrown { cause: ThrownCause::Stopped, ..thrown },
+            // The flag decides the cause. The text only keeps the message from saying it twice.
             false if was_full && !thrown.message.contains("out of memory") => Thrown {
                 message: format!("out of memory, and then: {}", thrown.message),
                 cause: ThrownCause::Memory,

@@ -169,8 +169,9 @@ impl<'i> parser::Parser<'i> for Patterns {
     ) -> Result<Pseudo, Refusal> {
         let name = name.to_ascii_lowercase();
         if name == "pattern" {
-            let place = usize::try_from(arguments.expect_integer()?).ok();
-            return place.and_then(|place| self.0.get(place).cloned()).ok_or_else(unknown);
+            let place =
+                usize::try_from(arguments.expect_integer()?).map_err(|_negative| unknown())?;
+            return self.0.get(place).cloned().ok_or_else(unknown);
         }
         let text = arguments.expect_ident_or_string()?.to_lowercase();
         match name.as_str() {
