@@ -1,5 +1,7 @@
 //! JSON Schemas of all requests and responses. A test compares them with the serialized types.
 
+mod drafts;
+
 use hyperscale_report::{LoadCause, OwnLimit};
 use serde_json::{Map, Value, json};
 
@@ -55,13 +57,9 @@ pub(crate) fn schemas() -> Map<String, Value> {
         comparison(),
         change(),
         note(),
-        known_test(),
-        draft(),
-        checked(),
-        mistake(),
-        needed(),
     ]
     .into_iter()
+    .chain(drafts::schemas())
     .collect()
 }
 
@@ -1084,69 +1082,4 @@ fn note() -> Named {
         ("text", text("Note, at most 500 characters.")),
     ];
     strict(optional(named("Note", "Note about a run.", all), &["at_ms"]))
-}
-
-fn known_test() -> Named {
-    named(
-        "KnownTest",
-        "Test file to start from.",
-        [
-            ("name", text("Name.")),
-            ("about", or_null(text("What it shows; null for tests that ran before."))),
-            ("text", text("Test file.")),
-        ],
-    )
-}
-
-fn draft() -> Named {
-    let all = [
-        ("text", text("Test file.")),
-        ("variables", map(text("Value."), "Values of the variables that it declares.")),
-        ("key", text("Idempotency key, needed to submit it.")),
-    ];
-    strict(optional(named("Draft", "Test file as text.", all), &["variables", "key"]))
-}
-
-fn checked() -> Named {
-    named(
-        "Checked",
-        "What is known of a test file without running it.",
-        [
-            ("problems", list(reference("Mistake"), "Errors and warnings.")),
-            ("variables", list(text("Name."), "Variables that it declares.")),
-            ("plan", json!({ "anyOf": [reference("ChartPlan"), { "type": "null" }] })),
-            ("requests", count("Planned number of requests.")),
-            ("is_exact", flag("That number does not depend on the target.")),
-            ("datacenters", list(reference("Needed"), "Where it would run.")),
-        ],
-    )
-}
-
-fn mistake() -> Named {
-    named(
-        "Mistake",
-        "Mistake in a test file.",
-        [
-            ("text", text("What is wrong.")),
-            ("notes", list(text("Note."), "What to do.")),
-            ("is_error", flag("The test cannot run.")),
-            ("line", or_null(count("Line, starting at 1."))),
-            ("column", count("Column, starting at 1.")),
-            ("width", count("Number of characters.")),
-            ("fix", or_null(text("Probably meant instead."))),
-        ],
-    )
-}
-
-fn needed() -> Named {
-    named(
-        "Needed",
-        "What a test needs of a datacenter.",
-        [
-            ("name", text("Datacenter name.")),
-            ("share", number("Share of the load, from 0 to 1.")),
-            ("cores", count("Estimated number of cores.")),
-            ("free_cores", count("Number of free cores.")),
-        ],
-    )
 }
