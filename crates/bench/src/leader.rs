@@ -8,14 +8,14 @@ use anyhow::Context as _;
 use hyperscale_manager::{Input, Manager, ManagerConfig, Output};
 use hyperscale_metrics::{Delta, Figures, Histogram, Sample, StepFigures, WindowFigures};
 use hyperscale_model::{
-    AttemptId, DatacenterId, DeltaSeq, Fence, Incarnation, JobId, NodeId, Outcome, PartId,
-    PartIndex, Pressure, SplitMix, Time, Version, WallTime,
+    AttemptId, DatacenterId, DeltaSeq, Fence, Incarnation, JobId, NodeId, Outcome, OwnHealth,
+    PartId, PartIndex, Pressure, SplitMix, Time, Version, WallTime,
 };
 use hyperscale_plan::{Secrets, Slice, StepIndex};
 use hyperscale_testfile::{CompileOptions, compile};
 use hyperscale_wire::{
-    AttemptPhase, AttemptReport, GateToManager, ManagerToWorker, Message, PartOffer, WorkerReport,
-    WorkerToManager, decode_message, encode_frame,
+    AttemptPhase, AttemptReport, GateToManager, ManagerToWorker, Message, PartOffer, Tenant, Usage,
+    WorkerReport, WorkerToManager, decode_message, encode_frame,
 };
 
 use crate::{Effort, clock};
@@ -30,7 +30,7 @@ const HEAD: usize = 4;
 pub(crate) fn leader(effort: Effort) -> anyhow::Result<()> {
     let (sizes, seconds): (&[u64], u64) = match effort {
         Effort::Quick => (&[10, 100], 10),
-        Effort::Full => (&[10, 100, 300, 1_000], 30),
+        Effort::Full => (&[10, 100, 1_000, 10_000], 30),
     };
     println!("{:>8} {:>16} {:>16}", "workers", "of one core", "for each worker");
     for &workers in sizes {
@@ -115,6 +115,7 @@ impl Leader {
             is_shared: false,
             window: Duration::from_secs(1),
             secrets: Secrets::default(),
+            tenant: Tenant { gates_are_current: true, ..Tenant::default() },
         };
         self.input(Input::Blob { bytes: bytes.into() })?;
         self.hear(GATE, &Message::GateToManager(GateToManager::OfferPart(Box::new(offer))))?;
@@ -165,6 +166,7 @@ impl Leader {
                 rows_until: 0,
                 rows_wanted: 0,
                 job_time: None,
+                usage: Usage::default(),
             }
         });
         let report = WorkerReport {
@@ -174,6 +176,7 @@ impl Leader {
             software: String::new(),
             name: String::new(),
             attempts: attempts.into_iter().collect(),
+            health: OwnHealth::default(),
         };
         self.hear(
             worker,

@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{
-    BlobHash, DatacenterId, Electorate, ElectorateChange, NodeId, OverloadState, Time,
+    BlobHash, DatacenterId, Electorate, ElectorateChange, NodeId, OverloadState, OwnHealth, Time,
 };
-use hyperscale_wire::{BetweenPeers, Message, PeerStatus, ReachedLeader, SOFTWARE};
+use hyperscale_wire::{BetweenPeers, Message, PeerStatus, ReachedLeader, SOFTWARE, is_current};
 
 use crate::Blobs;
 
@@ -53,7 +53,7 @@ pub struct Peers {
     /// Since when the nodes that follow without a vote have no link.
     unlinked: BTreeMap<NodeId, Time>,
     next_review: Time,
-    overload: OverloadState,
+    health: OwnHealth,
     /// Datacenters that this node does not reach, if it is a gate.
     lost: Vec<DatacenterId>,
     /// Datacenters that it reaches.
@@ -79,7 +79,7 @@ impl Peers {
             removed: Vec::new(),
             unlinked: BTreeMap::new(),
             next_review: Time::ZERO,
-            overload: OverloadState::Healthy,
+            health: OwnHealth::default(),
             lost: Vec::new(),
             reached: Vec::new(),
             kept: BTreeMap::new(),
@@ -131,19 +131,20 @@ impl Peers {
             software: SOFTWARE.to_owned(),
             name: self.name.clone(),
             is_removed: self.removed.contains(&peer),
-            overload: self.overload,
+            overload: self.health.overload,
+            health: self.health,
         }))
     }
 
-    /// How overloaded this node is; peers are told with its next status.
-    pub const fn set_overload(&mut self, state: OverloadState) {
-        self.overload = state;
+    /// How this node is; peers are told with its next status.
+    pub const fn set_health(&mut self, health: OwnHealth) {
+        self.health = health;
     }
 
-    /// How overloaded this node is.
+    /// How this node is.
     #[must_use]
-    pub const fn overload(&self) -> OverloadState {
-        self.overload
+    pub const fn health(&self) -> OwnHealth {
+        self.health
     }
 
     /// How overloaded the peers are that are linked and have said so.
@@ -190,6 +191,14 @@ impl Peers {
     pub fn versions(&self) -> impl Iterator<Item = (NodeId, &str)> {
         let known = self.versions.iter().map(|(&node, version)| (node, version.as_str()));
         known.filter(|(node, _)| self.is_linked(*node) || self.electorate.voters.contains(node))
+    }
+
+    /// Whether all voters and spares are known to have release 0.2.0 or later. That includes a voter
+    /// that restarts, as one does during an upgrade.
+    #[must_use]
+    pub fn are_current(&self) -> bool {
+        let voters = self.versions().filter(|(node, _)| self.votes(*node)).count() + 1;
+        voters >= self.voters() && self.versions().all(|(_, version)| is_current(version))
     }
 
     /// The ledger has been started.

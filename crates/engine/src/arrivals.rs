@@ -34,7 +34,7 @@ impl Crew {
             }
         };
         let (mut handed_out, mut starts) = (None, 0u64);
-        let mut next = schedule.next();
+        let mut next = schedule.next(run.amount());
         let is_own = |schedule: &Schedule, due: &Due| {
             run.handover.get().is_none_or(|(at, _)| schedule.precedes(due, at))
         };
@@ -63,6 +63,10 @@ impl Crew {
                 handed_out = Some(clock::now());
                 continue;
             }
+            if due.is_withdrawn(run.amount()) {
+                next = schedule.next(run.amount());
+                continue;
+            }
             schedule.count(&due, &mut run.tally.borrow_mut().counts);
             let lag = now - intended;
             if !schedule.is_sent(&due, run.amount()) {
@@ -77,7 +81,7 @@ impl Crew {
             } else if let Err(cause) = self.start(&due, intended, now) {
                 run.drop_start(cause, lag);
             }
-            next = schedule.next();
+            next = schedule.next(run.amount());
             starts += 1;
             if starts.is_multiple_of(STARTS_AT_ONCE) {
                 tokio::task::yield_now().await;

@@ -244,7 +244,7 @@ impl Crew {
             skip(run.load_time(clock::now()), LoadCause::GeneratorLate);
         }
         // VUs that replace those of a lost worker cannot know how far these had come.
-        let lost = u64::from(self.run.work.attempt.number.0).saturating_sub(1);
+        let lost = u64::from(run.work.attempt.number.0 + run.work.forerunners).saturating_sub(1);
         self.run.iterations.skip_to(lost * ITERATIONS_PER_ATTEMPT);
         let (is_ramp, grace) = match &self.load {
             Load::RampingVus { graceful_ramp_down, .. } => (true, *graceful_ramp_down),

@@ -24,6 +24,7 @@ mod lease;
 mod life;
 mod prepare;
 mod program;
+mod progress;
 mod reporter;
 mod rows;
 mod run;
@@ -50,12 +51,14 @@ use hyperscale_plan::{Context, LoadSteering, Plan, RowLease, Secrets, Slice};
 use hyperscale_protocols::BodyBudget;
 use tokio::sync::mpsc;
 
+pub use hyperscale_net::clock::thread_busy;
 pub use hyperscale_net::{Addresses, Targets};
 pub use hyperscale_plan::TargetRule;
 pub use hyperscale_protocols::PluginRule;
 
 pub use crate::core::CoreError;
 pub use crate::cpu_quota::CpuQuota;
+pub use crate::progress::Progress;
 pub use crate::transcript::{RequestEntry, Transcript, TranscriptEntry};
 pub use crate::windows::AttemptNews;
 
@@ -82,6 +85,8 @@ pub struct Work {
     pub iterations_done: u64,
     /// The load's time up to which earlier attempts may have sent its starts.
     pub load_sent: Duration,
+    /// Attempts of the shards that its own was split from.
+    pub forerunners: u32,
     /// Which draws of unique rows it may make.
     pub rows: RowLease,
     /// Initial pauses and scaling of its load.
@@ -179,6 +184,7 @@ pub(crate) struct Shared {
     pub(crate) arrays: Arc<hyperscale_script::SharedArrays>,
     /// Its draws of unique rows, if it makes any.
     pub(crate) draws: Option<Arc<Draws>>,
+    pub(crate) progress: Arc<progress::Counters>,
 }
 
 /// Command to a core.
@@ -260,6 +266,7 @@ struct Running {
     draws: Option<Arc<Draws>>,
     /// Iterations in the windows so far, if their number is fixed.
     iterations: Option<u64>,
+    progress: Arc<progress::Counters>,
 }
 
 impl Engine {
@@ -299,7 +306,9 @@ impl Engine {
         let iterations = workflow.and_then(|workflow| workflow.load.iterations()).map(|_| 0);
         let work = Arc::new(work);
         let shared = Shared { draws: draws.clone(), ..Shared::default() };
-        self.attempts.insert(attempt, Running { cores: cores.clone(), draws, iterations });
+        let progress = Arc::clone(&shared.progress);
+        self.attempts
+            .insert(attempt, Running { cores: cores.clone(), draws, iterations, progress });
         self.windows.expect(attempt, &cores);
         (cores.iter().zip(slices)).all(|(core, slice)| {
             let (work, shared) = (Arc::clone(&work), shared.clone());
@@ -358,6 +367,11 @@ impl Engine {
     pub fn draws_made(&self, attempt: AttemptId) -> u64 {
         let iterations = || self.attempts.get(&attempt)?.iterations;
         self.draws(attempt).map(Draws::made).or_else(iterations).unwrap_or(0)
+    }
+
+    /// The progress of each attempt.
+    pub fn progress(&self) -> impl Iterator<Item = (AttemptId, Progress)> {
+        self.attempts.iter().map(|(&attempt, running)| (attempt, running.progress.read()))
     }
 
     /// Lets an arrival rate make the starts before `at` of the load's time, and then stop gracefully,

@@ -218,7 +218,7 @@ impl User {
             Quota::Shared => run.iterations.take(),
             Quota::Each(_) | Quota::Unlimited | Quota::Assigned => {
                 // Users take turns: each number belongs to one iteration of one user.
-                let users = u64::from(run.workflow().load.vus_max().max(1));
+                let users = u64::from(run.workflow().vus_at_ceiling().max(1));
                 Some(self.begun.saturating_mul(users).saturating_add(self.place.user))
             }
         }

@@ -18,6 +18,7 @@ const TURN: Duration = Duration::from_millis(1);
 /// Runs the init code of each VU that the load is known to need, then reports that the core can start.
 /// Init code that fails or aborts ends the attempt before it sends any load.
 pub(crate) async fn prepare(run: Rc<Run>) {
+    run.progress().step();
     let program = &run.program;
     let script = program.setup.iter().chain(&program.steps).find_map(|op| match &op.kind {
         OpKind::Script(script) => Some(script),
@@ -35,6 +36,7 @@ pub(crate) async fn prepare(run: Rc<Run>) {
             let vu = user.prepare_script(script).await;
             let Some(vu) = vu.filter(|_| run.stopping().is_none()) else { break };
             run.prepared.borrow_mut().insert(number, vu);
+            run.progress().step();
             if clock::now() - turn > TURN {
                 yield_now().await;
                 turn = clock::now();

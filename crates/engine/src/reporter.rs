@@ -79,6 +79,9 @@ impl Reporter {
             oldest,
             is_last,
         };
+        if figures.figures.requests() > 0 {
+            run.requested_at.set(Some(at));
+        }
         let window = self.number(at);
         run.tell(CoreNews::Window { window, figures: Box::new(figures), ended_vus }).await;
     }

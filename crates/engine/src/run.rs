@@ -82,6 +82,8 @@ pub(crate) struct Run {
     /// The most of them since the last window: short iterations are seldom running at its end.
     most_busy: Cell<u32>,
     has_reported_vus: Cell<bool>,
+    /// The end of the last window in which a request ended.
+    pub(crate) requested_at: Cell<Option<Instant>>,
     pub(crate) published: RefCell<BTreeMap<String, Value>>,
     /// Whether each iteration has a cookie jar of its own.
     pub(crate) renews_cookies: bool,
@@ -199,6 +201,7 @@ impl Run {
             ended: Cell::default(),
             most_busy: Cell::new(0),
             has_reported_vus: Cell::new(false),
+            requested_at: Cell::new(None),
             published: RefCell::default(),
             renews_cookies,
             log_budget: Cell::new((None, 0)),
@@ -218,6 +221,10 @@ impl Run {
 
     pub(crate) fn plan(&self) -> &Plan {
         &self.work.plan
+    }
+
+    pub(crate) fn progress(&self) -> &crate::progress::Counters {
+        &self.shared.progress
     }
 
     /// What requests are made with.

@@ -1,5 +1,6 @@
 //! The starts of an arrival rate on one core.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use hyperscale_metrics::LoadCounts;
@@ -23,6 +24,8 @@ pub(crate) struct Schedule {
     /// The starts of the slice that the plan has up to the last one that was counted as due.
     counted: u64,
     poisson: Option<Poisson>,
+    /// Starts of a raised load that follow the last planned one.
+    added: VecDeque<Due>,
 }
 
 struct Poisson {
@@ -40,6 +43,15 @@ pub(crate) struct Due {
     pub(crate) number: u64,
     /// Its number within the slice.
     local: u64,
+    /// Set if a raised load has it beyond the plan.
+    is_added: bool,
+}
+
+impl Due {
+    /// Whether it was added to a load that has since been scaled back.
+    pub(crate) fn is_withdrawn(&self, amount: Option<Amount>) -> bool {
+        self.is_added && amount.is_none_or(|amount| amount.share() <= 1.0)
+    }
 }
 
 impl Schedule {
@@ -59,35 +71,67 @@ impl Schedule {
             share: slice.share(),
             area: arrivals.area_at(begin),
         });
-        Self { arrivals, slice, local, counted: local, poisson }
+        Self { arrivals, slice, local, counted: local, poisson, added: VecDeque::new() }
     }
 
-    pub(crate) fn next(&mut self) -> Option<Due> {
+    pub(crate) fn next(&mut self, amount: Option<Amount>) -> Option<Due> {
+        if let Some(added) = self.added.pop_front() {
+            return Some(added);
+        }
+        let raised = amount.filter(|amount| amount.share() > 1.0);
         let number = self.slice.global(self.local)?;
         let after = match &mut self.poisson {
             None => self.arrivals.time_of(number)?,
             Some(poisson) => {
                 // Gaps of the area are exponential, whatever the rate is.
-                poisson.area += -(1.0 - poisson.random.unit()).ln() / poisson.share;
+                let share = poisson.share * raised.map_or(1.0, Amount::share);
+                poisson.area += -(1.0 - poisson.random.unit()).ln() / share;
                 self.arrivals.time_of_area(poisson.area)?
             }
         };
-        let local = self.local;
+        let planned = Due { after, number, local: self.local, is_added: false };
         self.local += 1;
-        Some(Due { after, number, local })
+        Some(match raised {
+            Some(amount) if self.poisson.is_none() => self.raise(planned, amount),
+            Some(_) | None => planned,
+        })
+    }
+
+    /// Spreads the starts that a raised load has in place of a planned one over the time until the next.
+    #[cold]
+    #[expect(clippy::cast_precision_loss, reason = "start numbers are far below 2^53")]
+    fn raise(&mut self, planned: Due, amount: Amount) -> Due {
+        let distance = self.slice.global(self.local).map_or(1, |next| next - planned.number);
+        let time = |place: f64| {
+            self.arrivals.time_of_area(planned.number as f64 + place * distance as f64)
+        };
+        let mut times = amount.places_after(&self.slice, planned.local).map_while(time);
+        let first = Due { after: times.next().unwrap_or(planned.after), ..planned };
+        // Their numbers lie behind those of the plan, and so are unique too.
+        let added = (1..).zip(times).map(|(copy, after)| Due {
+            after,
+            number: planned.number + copy * self.arrivals.total(),
+            is_added: true,
+            ..planned
+        });
+        self.added.extend(added);
+        first
     }
 
     /// Whether a start precedes a time of the load, so that an attempt which begins then leaves it out.
     pub(crate) fn precedes(&self, due: &Due, at: Duration) -> bool {
         match self.poisson {
             Some(_) => due.after < at,
-            None => due.number < self.arrivals.due_before(at),
+            // An added start belongs to the planned one before it.
+            None => due.is_added || due.number < self.arrivals.due_before(at),
         }
     }
 
     /// Counts a start as due.
     pub(crate) fn count(&mut self, due: &Due, counts: &mut LoadCounts) {
-        if self.poisson.is_none() {
+        if due.is_added {
+            counts.surplus += 1;
+        } else if self.poisson.is_none() {
             self.counted += 1;
             counts.due += 1;
         } else {
@@ -118,7 +162,7 @@ impl Schedule {
     /// Whether a start is among those that a scaled load sends: evenly, or at random where starts
     /// come at random, which leaves them independent.
     pub(crate) fn is_sent(&mut self, due: &Due, amount: Option<Amount>) -> bool {
-        let Some(amount) = amount else { return true };
+        let Some(amount) = amount.filter(|amount| amount.share() < 1.0) else { return true };
         match &mut self.poisson {
             Some(poisson) => poisson.left_out.chance(amount.share()),
             None => {

@@ -19,6 +19,7 @@ use std::time::Duration;
 use hyperscale_expr::{EvalError, Render as _, parse_json};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Abort;
+use hyperscale_model::extension_after;
 use hyperscale_net::clock;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, JsonTemplate, LoadKind, ScriptPart, ScriptStep, Workflow};
@@ -39,6 +40,9 @@ use operations::{Open, Operations, beside};
 pub(crate) use samples::{SampledVus, sampled_test};
 use source::Source;
 pub(crate) use source::Sources;
+
+/// A `setup()` makes progress if one of its requests has ended within this time.
+const SETUP_SILENCE: Duration = Duration::from_secs(10);
 
 /// What a `setup()` publishes that returns `null`. One that returns nothing publishes `null` itself.
 const SETUP_NULL: &str = r#"{"hyperscale:setup":null}"#;
@@ -341,15 +345,28 @@ impl User {
             _ => settings.teardown_timeout,
         };
         let limit = limit.and_then(|limit| Duration::try_from_secs_f64(limit / 1e3).ok());
-        let limit = limit.unwrap_or(Duration::from_secs(60));
-        match tokio::time::timeout(limit, self.follow(script, op)).await {
-            Ok(result) => result,
-            Err(_late) => {
-                script.vu.cut();
-                let message = format!("it timed out after {limit:?}");
-                Err(Thrown { message, stack: Vec::new(), cause: ThrownCause::TimedOut })
+        // A limit that the script states is kept, and so are all of k6's.
+        let may_extend =
+            op.step.part == ScriptPart::Setup && limit.is_none() && !op.source.bundle.is_strict;
+        let (run, mut limit) = (Rc::clone(&self.run), limit.unwrap_or(Duration::from_secs(60)));
+        {
+            let (began, mut following) = (clock::now(), pin!(self.follow(script, op)));
+            let mut extensions = (0..).map_while(extension_after).filter(|_| may_extend);
+            loop {
+                let until = (began + limit).into();
+                if let Ok(result) = tokio::time::timeout_at(until, following.as_mut()).await {
+                    return result;
+                }
+                let is_progressing =
+                    run.requested_at.get().is_some_and(|at| clock::now() < at + SETUP_SILENCE);
+                let Some(more) = extensions.next().filter(|_| is_progressing) else { break };
+                limit += more;
+                run.progress().extend_setup();
             }
         }
+        script.vu.cut();
+        let message = format!("it timed out after {limit:?}");
+        Err(Thrown { message, stack: Vec::new(), cause: ThrownCause::TimedOut })
     }
 
     /// Does what the script asks for until its call is over.

@@ -84,8 +84,8 @@ impl Tally {
             due = due.min(wanted).min(of_vus(vus));
             wanted = due;
         }
-        // Only such a load can be scaled beyond its plan.
-        if !matches!(load, Load::ExternallyControlled { .. }) {
+        let is_raised = amount.is_some_and(|amount| amount.share() > 1.0);
+        if !is_raised && !matches!(load, Load::ExternallyControlled { .. }) {
             wanted = wanted.min(due);
         }
         let counts = &mut self.counts;

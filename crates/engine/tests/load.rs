@@ -219,6 +219,7 @@ fn plan(load: Load, steps: Vec<Step>) -> Plan {
             vu_setup: Vec::new(),
             vu_teardown: Vec::new(),
             finally: Vec::new(),
+            ceiling: None,
         }],
         steps: (0..4)
             .map(|step| StepName {
@@ -254,6 +255,7 @@ fn work(plan: Plan, cores: u32) -> Work {
         secrets: Secrets::default(),
         window: Duration::from_millis(100),
         datacenter: DatacenterId::from("local"),
+        forerunners: 0,
     }
 }
 

@@ -193,6 +193,7 @@ impl Cluster {
             free_cores: cores,
             software: String::new(),
             name: String::new(),
+            load: Default::default(),
         };
         let spares = self.spares.iter().filter(|_| manager == EU);
         let spares = spares.map(|spare| node(*spare, Role::Manager, NodeState::Following, 0));
@@ -213,6 +214,8 @@ impl Cluster {
                     node(NodeId(manager.0 + 1), Role::Worker, NodeState::Ready, 4),
                 ])
                 .collect(),
+            demand: Default::default(),
+            pressure: Default::default(),
         }
     }
 
@@ -446,6 +449,7 @@ fn report(part: PartId, seq: u64, state: WorkflowState) -> PartReport {
         job_time: None,
         wait: None,
         inquire: Vec::new(),
+        share: Default::default(),
     }
 }
 

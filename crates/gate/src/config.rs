@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Incarnation, NodeId, WallTime};
 
-use crate::{FederationConfig, Quota};
+use crate::{Allowances, FederationConfig, Quota};
 
 /// Settings of a gate.
 #[derive(Debug, Clone)]
@@ -62,6 +62,8 @@ pub struct GateConfig {
     pub jobs_max: usize,
     /// What each client's jobs may cost.
     pub quota: Quota,
+    /// What each client may take of a datacenter.
+    pub allowances: Allowances,
     /// Bytes of plans, data and results that a gate holds at most.
     pub data_max: u64,
     /// How often a gate says something to the others.
@@ -112,6 +114,7 @@ impl GateConfig {
             reap_voters_after: None,
             jobs_max: 10_000,
             quota: Quota::DEFAULT,
+            allowances: Allowances::NONE,
             data_max: 20 << 30,
             beat: Duration::from_secs(1),
             session_grace: Duration::from_millis(1_500),

@@ -77,6 +77,8 @@ pub enum Input {
     BlobStored { hash: BlobHash, bytes: Bytes },
     /// A checkpoint that was stored before the node started.
     Checkpoint { job: JobId, kept: StoredMetrics },
+    /// The health of this gate changed.
+    Health(hyperscale_model::OwnHealth),
     /// The deadline that the role requested has passed.
     Tick,
 }

@@ -9,6 +9,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod allowance;
 mod audit;
 mod cancel;
 mod cluster;
@@ -56,6 +57,7 @@ use hyperscale_wire::{
 };
 use serde::{Deserialize, Serialize};
 
+pub use crate::allowance::{Allowances, PerClient};
 pub use crate::cluster::{ClusterView, GateView, LedDatacenterView, OwnerView, QuorumView};
 pub use crate::config::GateConfig;
 use crate::copies::HeldCopies;
@@ -203,6 +205,7 @@ impl Gate {
                 self.live.values_mut().for_each(OwnedJob::resend_all);
             }
             Input::GateConnected { gate } => self.on_gate_connected(now, gate),
+            Input::Health(health) => self.peers.set_health(health),
             Input::Founded => self.peers.note_founded(),
             Input::Leave => self.is_leaving = true,
             Input::MemberGone { node } => self.on_member_gone(now, node),

@@ -1,6 +1,7 @@
 //! Tasks of a job's owner: parts, metrics, thresholds, completion, and events.
 
 mod account;
+mod changes;
 mod decide;
 mod ending;
 mod news;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use hyperscale_model::{
     DatacenterCounts, DatacenterHealth, DatacenterId, Fence, JobId, NodeId, PartId, PartIndex,
-    Role, Time,
+    Pressure, Role, Time,
 };
 use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split};
-use hyperscale_wire::{DatacenterStatus, GateToManager, NodeState, ReachedLeader};
+use hyperscale_wire::{DatacenterStatus, GateToManager, NodeState, NodeStatus, ReachedLeader};
 
 use hyperscale_resilience::{BreakerConfig, Breakers};
 
@@ -257,7 +257,7 @@ impl Places {
                 Some(Candidate {
                     datacenter: datacenter.clone(),
                     standing: if has_detour { Standing::Recovering } else { watch.standing(now) },
-                    health: health_of(status).0,
+                    health: rank_of(status),
                     is_stale: now >= place.last_heard + self.stale_after,
                     managers: u32::try_from(managers).unwrap_or(u32::MAX),
                     breakers_open: u32::try_from(resting).unwrap_or(u32::MAX),
@@ -311,6 +311,9 @@ impl Places {
                     free_cores: status.free_cores,
                     health,
                     reason,
+                    rtt_ms: (self.federation.get(datacenter).and_then(|watch| watch.rtt()))
+                        .and_then(|rtt| u64::try_from(rtt.mean().as_millis()).ok()),
+                    demand: status.demand.clone(),
                 })
             })
             .collect()
@@ -682,7 +685,8 @@ fn await_workers(candidates: &mut [Candidate], requirements: &Requirements) {
 /// The cores that a plan asks for at its start; one for each workflow that does not say.
 fn cores_at_start(plan: &Plan) -> u32 {
     let first = plan.workflows.iter().filter(|workflow| workflow.after.is_nothing());
-    first.map(|workflow| workflow.cores.unwrap_or(1)).sum()
+    let of_workflows = first.map(|workflow| workflow.cores.unwrap_or(1)).sum();
+    plan.run.cores.or(plan.run.workers).unwrap_or(of_workflows)
 }
 
 fn requirements_of(run: &RunSettings) -> Requirements {
@@ -697,19 +701,65 @@ fn requirements_of(run: &RunSettings) -> Requirements {
 
 /// The health of a datacenter by its leader's word, which has a majority behind it.
 fn health_of(status: &DatacenterStatus) -> (DatacenterHealth, Option<String>) {
-    let count = |role: Role, is_well: fn(NodeState) -> bool| {
-        let nodes = status.nodes.iter().filter(|node| node.role == role && is_well(node.state));
+    DatacenterHealth::of(&counts_of(status))
+}
+
+/// The health that decides where jobs go. A lost worker is no reason to leave the others idle.
+fn rank_of(status: &DatacenterStatus) -> DatacenterHealth {
+    let (health, _) =
+        DatacenterHealth::of(&DatacenterCounts { workers_lost: 0, ..counts_of(status) });
+    if status.pressure >= Pressure::Batch { health.max(DatacenterHealth::Degraded) } else { health }
+}
+
+fn counts_of(status: &DatacenterStatus) -> DatacenterCounts {
+    let count = |role: Role, is_well: fn(&NodeStatus) -> bool| {
+        let nodes = status.nodes.iter().filter(|node| node.role == role && is_well(node));
         u32::try_from(nodes.count()).unwrap_or(u32::MAX)
     };
     let managers_alive = count(Role::Manager, |_| true);
-    let silent = count(Role::Worker, |state| state == NodeState::Silent);
-    DatacenterHealth::of(&DatacenterCounts {
+    let silent = count(Role::Worker, |node| node.state == NodeState::Silent && !node.load.lost);
+    DatacenterCounts {
         managers: status.managers.max(managers_alive),
         managers_alive: managers_alive.max(1),
         managers_healthy: status.managers_healthy.min(managers_alive.max(1)),
         workers: status.workers,
         workers_healthy: status.workers.saturating_sub(silent),
         free_cores: status.free_cores,
+        workers_lost: status.demand.workers_lost,
         has_quorum: status.leading.is_some(),
-    })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_wire::Demand;
+
+    use super::*;
+
+    #[test]
+    fn bpr_05_backpressure_lowers_the_rank_of_a_datacenter_and_a_lost_worker_only_its_health() {
+        let well = DatacenterStatus {
+            datacenter: DatacenterId::from("eu"),
+            leading: Some(Fence(1)),
+            version: Default::default(),
+            managers: 1,
+            managers_healthy: 1,
+            voters: BTreeSet::new(),
+            queue: 0,
+            workers: 3,
+            cores: 3,
+            free_cores: 3,
+            nodes: Vec::new(),
+            demand: Demand::default(),
+            pressure: Pressure::Throttle,
+        };
+        let pressed = DatacenterStatus { pressure: Pressure::Batch, ..well.clone() };
+        let demand = Demand { workers_lost: 1, ..Demand::default() };
+        let bereft = DatacenterStatus { demand, ..well.clone() };
+
+        let both = [well, pressed, bereft].map(|status| (rank_of(&status), health_of(&status).0));
+
+        use DatacenterHealth::{Degraded, Healthy};
+        assert_eq!(both, [(Healthy, Healthy), (Degraded, Healthy), (Healthy, Degraded)]);
+    }
 }

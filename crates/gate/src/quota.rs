@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use hyperscale_model::{ClientId, Time};
-use hyperscale_plan::{Load, Plan};
+use hyperscale_plan::Plan;
 
 /// How long submitted data counts. Nodes keep it that long, whatever becomes of its job.
 const DATA_COUNTS_FOR: Duration = Duration::from_secs(600);
@@ -34,7 +34,8 @@ impl Quota {
         let loads = || plan.workflows.iter().map(|workflow| &workflow.load).enumerate();
         let vus: f64 =
             loads().map(|(index, load)| f64::from(load.vus_max()) * share(index).max(0.0)).sum();
-        let rate: f64 = loads().map(|(index, load)| peak_rate(load) * share(index)).sum();
+        let rate: f64 =
+            loads().map(|(index, load)| load.peak_rate().unwrap_or(0.0) * share(index)).sum();
         let longest = plan.planned_duration();
         #[expect(clippy::cast_precision_loss, reason = "limits of VUs are small")]
         if let Some(max) = self.vus.filter(|max| vus > *max as f64) {
@@ -54,22 +55,6 @@ impl Quota {
             ));
         }
         Ok(())
-    }
-}
-
-/// The highest arrival rate of a load.
-fn peak_rate(load: &Load) -> f64 {
-    match load {
-        Load::ConstantArrivalRate { rate, .. } => *rate,
-        Load::RampingArrivalRate { start_rate, stages, .. } => {
-            stages.iter().map(|stage| stage.to).fold(*start_rate, f64::max)
-        }
-        Load::ConstantVus { .. }
-        | Load::RampingVus { .. }
-        | Load::PerVuIterations { .. }
-        | Load::SharedIterations { .. }
-        | Load::ExternallyControlled { .. }
-        | Load::Once { .. } => 0.0,
     }
 }
 
@@ -110,7 +95,7 @@ impl Submitted {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_plan::Stage;
+    use hyperscale_plan::{Load, Stage};
 
     use super::*;
     use crate::tests::{plan, workflow};

@@ -7,7 +7,7 @@ use hyperscale_model::{
     Verdict, WallTime,
 };
 use hyperscale_report::{EventRecord, JobResult, LiveView, stopped_by};
-use hyperscale_wire::{NodeState, SOFTWARE};
+use hyperscale_wire::{Demand, NodeLoad, NodeState, SOFTWARE};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterView;
@@ -147,6 +147,11 @@ pub struct DatacenterView {
     pub health: DatacenterHealth,
     /// Reason, if the datacenter is not healthy.
     pub reason: Option<String>,
+    /// Round-trip time from this gate.
+    #[serde(default)]
+    pub rtt_ms: Option<u64>,
+    #[serde(flatten)]
+    pub demand: Demand,
 }
 
 /// A node, as seen by a gate.
@@ -172,6 +177,8 @@ pub struct NodeView {
     /// Node name; empty if it has none.
     #[serde(default)]
     pub name: String,
+    #[serde(flatten)]
+    pub load: NodeLoad,
 }
 
 impl JobView {
@@ -220,6 +227,7 @@ impl Gate {
             free_cores: 0,
             software: SOFTWARE.to_owned(),
             name: self.config.name.clone(),
+            load: NodeLoad::of(self.peers.health().signals(true)),
         };
         let gates = self.peers.told().map(|(node, status)| NodeView {
             node,
@@ -234,6 +242,7 @@ impl Gate {
             free_cores: 0,
             software: status.software.clone(),
             name: status.name.clone(),
+            load: NodeLoad::of(status.health.signals(true)),
         });
         let others = self.places.statuses(now).flat_map(|(datacenter, is_fresh, status)| {
             status.nodes.iter().map(move |status| NodeView {
@@ -246,6 +255,7 @@ impl Gate {
                 free_cores: status.free_cores,
                 software: status.software.clone(),
                 name: status.name.clone(),
+                load: status.load.clone(),
             })
         });
         std::iter::once(own).chain(gates).chain(others).collect()

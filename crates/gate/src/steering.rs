@@ -86,8 +86,10 @@ impl Gate {
                 Err((kind, message)) => return self.reply_error(id, kind, &message),
             }
         }
+        let earlier = state.steering().amounts;
         let share = |index: usize| {
-            let amount = amounts.iter().find(|(workflow, _)| usize::from(workflow.0) == index);
+            let mut all = amounts.iter().copied().chain(earlier.clone());
+            let amount = all.find(|(workflow, _)| usize::from(workflow.0) == index);
             amount.map_or(1.0, |(_, amount)| amount.share())
         };
         if let Err(message) = self.config.quota.check(&plan, share) {
@@ -161,7 +163,7 @@ fn amount(
         let message = format!("unknown workflow `{name}`; the job has: {}", names.join(", "));
         return Err((RequestErrorKind::NotFound, message));
     };
-    match Amount::parse(text, &workflow.load) {
+    match Amount::parse(text, &workflow.load, workflow.ceiling) {
         Ok(amount) => Ok((WorkflowIndex(index), amount)),
         Err(error) => {
             let message = format!("cannot scale workflow `{name}`: {error}");

@@ -103,7 +103,8 @@ impl Gate {
             let message = format!("the data file with the hash {missing} was not submitted");
             return refuse(RequestErrorKind::BadPlan, message);
         }
-        if let Err(message) = self.config.quota.check(&read, |_| 1.0) {
+        let allowed = self.config.allowances.check(&key.client, &read);
+        if let Err(message) = allowed.and_then(|()| self.config.quota.check(&read, |_| 1.0)) {
             return refuse(RequestErrorKind::OverQuota, message);
         }
         let (parts, left_out) =

@@ -38,6 +38,7 @@ pub(crate) fn workflow(name: &str) -> Workflow {
         vu_setup: Vec::new(),
         vu_teardown: Vec::new(),
         finally: Vec::new(),
+        ceiling: None,
     }
 }
 
@@ -210,7 +211,10 @@ impl Desk {
                 free_cores: 2,
                 software: "1.2.3".to_owned(),
                 name: "eu-worker-7".to_owned(),
+                load: Default::default(),
             }],
+            demand: Default::default(),
+            pressure: Default::default(),
         };
         self.status = Some(status.clone());
         self.message(Message::ManagerToGate(ManagerToGate::DatacenterStatus(status)));
@@ -273,6 +277,7 @@ impl Desk {
             pauses: Default::default(),
             job_time: None,
             wait: None,
+            share: Default::default(),
         };
         self.message(Message::ManagerToGate(ManagerToGate::PartReport(Box::new(report.clone()))));
         report

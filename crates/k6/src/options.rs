@@ -398,7 +398,12 @@ fn add_workflows(
     let data = Expr::Var(Var::Published(WorkflowIndex(0), SETUP_DATA.into()));
     let argument = parts.setup.then_some(JsonTemplate::Placeholder(data));
     if parts.setup {
-        let load = Load::Once { max_duration: limit("setupTimeout")? + TIMEOUT_SLACK };
+        // The engine extends the default limit of a setup() that makes progress.
+        let extended = match options.get("setupTimeout") {
+            Some(_) => Duration::ZERO,
+            None => hyperscale_model::extensions_max(),
+        };
+        let load = Load::Once { max_duration: limit("setupTimeout")? + extended + TIMEOUT_SLACK };
         let mut setup = workflow(plan, &free("setup"), load, "setup", ScriptPart::Setup, None);
         setup.locals = vec![SETUP_DATA.to_owned()];
         let publish = Publish { name: SETUP_DATA.to_owned(), local: LocalIndex(0), collect: None };
@@ -490,6 +495,7 @@ fn workflow(
         vu_setup: Vec::new(),
         vu_teardown: Vec::new(),
         finally: Vec::new(),
+        ceiling: None,
     }
 }
 

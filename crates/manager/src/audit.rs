@@ -30,6 +30,14 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Option<Decision> {
             let detail = status.as_str().to_owned();
             Decision { job: Some(part.job), detail, ..new("part_ended") }
         }
+        Entry::ShardSplit { after, into, .. } => {
+            let detail = format!("after {after}, into {} shards", into.len());
+            Decision { job: Some(after.shard.job), detail, ..new("shard_split") }
+        }
+        Entry::DeadlineExtended { part, grant, .. } => {
+            let detail = format!("{:?} of workflow {}", grant.work, grant.workflow);
+            Decision { job: Some(part.job), detail, ..new("deadline_extended") }
+        }
         Entry::WorkflowPlaced { .. }
         | Entry::WorkflowStarted { .. }
         | Entry::AttemptStarted { .. }

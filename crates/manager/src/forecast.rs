@@ -23,6 +23,10 @@ pub(crate) struct Ahead<'a> {
     pub(crate) elapsed: Duration,
     /// Its workflows, in the plan's order.
     pub(crate) stages: Vec<Stage>,
+    /// The cores that each workflow takes; as its plan says if there is no number.
+    pub(crate) cores: Vec<Option<u32>>,
+    /// Its place among the waiting parts of its priority.
+    pub(crate) turn: usize,
     /// Whether it is asked how long it waits.
     pub(crate) is_asked: bool,
 }
@@ -55,7 +59,7 @@ pub(crate) fn waits(
     margin: Duration,
 ) -> BTreeMap<PartId, Duration> {
     // In the order in which cores are given away.
-    parts.sort_by_key(|part| (Reverse(part.plan.run.priority), part.part));
+    parts.sort_by_key(|part| (Reverse(part.plan.run.priority), part.turn, part.part));
     let mut free = candidates.to_vec();
     free.sort_by_key(|candidate| candidate.worker);
     let mut waits = BTreeMap::new();
@@ -127,7 +131,8 @@ fn placed(parts: &[Ahead<'_>], at: Duration, free: &[Candidate]) -> Vec<Given> {
     let requests: Vec<CoreRequest<'_>> = (ready.iter())
         .map(|&(part, workflow)| {
             let planned = &parts[part].plan.workflows[workflow];
-            CoreRequest { load: &planned.load, cores: planned.cores, slice: parts[part].slice }
+            let cores = parts[part].cores.get(workflow).copied().flatten().or(planned.cores);
+            CoreRequest { load: &planned.load, cores, slice: parts[part].slice }
         })
         .collect();
     (ready.into_iter().zip(place(&requests, free)))

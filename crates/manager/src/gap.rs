@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use hyperscale_model::{AttemptNumber, PartId, WorkflowIndex};
 use hyperscale_plan::{Amount, Load, LoadKind, Plan};
-use hyperscale_wire::{Gap, GapStretch};
+use hyperscale_wire::{Gap, GapStretch, LoadCause};
 
-use crate::state::{Part, Shard, shard_id};
+use crate::state::{Attempt, Part, Shard, shard_id};
 
 /// The gaps of a part up to `elapsed` of the job's time: one for each attempt that was closed early,
 /// even if no load is missing because of it.
@@ -20,41 +20,67 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
         let end = workflow.ended.as_ref().map_or(elapsed, |(_, at)| *at).min(load_end);
         let amount = part.steering.amounts.get(&WorkflowIndex(index)).copied();
         for (shard_index, shard) in workflow.shards() {
-            let mut begins_at = 0;
+            let id = shard_id(id, WorkflowIndex(index), shard_index);
+            let job_time = |at| pauses.job_time(started, at).unwrap_or(end).min(end);
+            let begins = shard.origin.map_or(Duration::ZERO, |origin| origin.at);
+            let mut begins_at = load.due_before(&shard.slice, begins);
+            let mut push =
+                |(from, to), (until, missing): (u64, u64), (number, cause), at: &Attempt| {
+                    let stretch = (pauses.load_time(started, from), pauses.load_time(started, to));
+                    let scale = scale(load, stretch, amount);
+                    let missing = missing as f64 * scale;
+                    let is_time = load.kind() == LoadKind::Looping;
+                    gaps.push(Gap {
+                        shard: id,
+                        from,
+                        to,
+                        starts: if is_time { 0 } else { whole(missing) },
+                        vu_seconds: if is_time { missing / 1e6 } else { 0.0 },
+                        cause,
+                        worker: at.worker,
+                        worker_name: at.worker_name.clone(),
+                        stretch: Some(GapStretch {
+                            attempt: AttemptNumber(number),
+                            begins_at,
+                            until,
+                            scale,
+                        }),
+                    });
+                    begins_at = until;
+                };
+            // The next attempt of the shard, or the shards that it was split into.
+            let resumed = |after: usize| {
+                let next = shard.attempts[after..].iter().find_map(|next| next.started);
+                match (next, shard.split_at) {
+                    (None, Some(at)) => {
+                        Some((job_time(at), at.min(pauses.load_time(started, end))))
+                    }
+                    (next, _) => next.map(|at| (at.min(end), pauses.load_time(started, at))),
+                }
+            };
+            let at_end = (end, pauses.load_time(started, end));
+            if let (Some(_), Some(first)) = (shard.origin, shard.attempts.first()) {
+                // Before its first attempt, as if it followed one with the number 0.
+                let (from, (to, resumes)) = (job_time(begins), resumed(0).unwrap_or(at_end));
+                let amounts = (
+                    load.due_before(&shard.slice, resumes.max(begins)),
+                    load.due_between(&shard.slice, begins, resumes),
+                );
+                push((from, to.max(from)), amounts, (0, LoadCause::Moved), first);
+            }
             for ((at, attempt), number) in shard.attempts.iter().enumerate().zip(1..) {
                 let Some(closed) = &attempt.closed else { continue };
                 let Some(cause) = closed.why.gap_cause() else { continue };
                 // Without having started, it only prolongs the gap before it, if there is one.
-                let Some(began) = attempt.started.or((at == 0).then_some(started)) else {
-                    continue;
-                };
-                let resumed = shard.attempts[at + 1..].iter().find_map(|next| next.started);
+                let is_first = at == 0 && shard.origin.is_none();
+                let Some(began) = attempt.started.or(is_first.then_some(started)) else { continue };
                 let from = closed.until.max(began).min(end);
-                let to = resumed.unwrap_or(end).min(end).max(from);
-                let resumes = pauses.load_time(started, resumed.unwrap_or(end));
-                let stretch = (pauses.load_time(started, from), resumes);
-                let is_final = resumed.is_none() && end == load_end;
-                let (until, missing) = missing(load, shard, at, stretch, is_final);
-                let scale = scale(load, stretch, amount);
-                let missing = missing as f64 * scale;
-                let is_time = load.kind() == LoadKind::Looping;
-                gaps.push(Gap {
-                    shard: shard_id(id, WorkflowIndex(index), shard_index),
-                    from,
-                    to,
-                    starts: if is_time { 0 } else { whole(missing) },
-                    vu_seconds: if is_time { missing / 1e6 } else { 0.0 },
-                    cause,
-                    worker: attempt.worker,
-                    worker_name: attempt.worker_name.clone(),
-                    stretch: Some(GapStretch {
-                        attempt: AttemptNumber(number),
-                        begins_at,
-                        until,
-                        scale,
-                    }),
-                });
-                begins_at = until;
+                let next = resumed(at + 1);
+                let (to, resumes) = next.unwrap_or(at_end);
+                let stretch = (pauses.load_time(started, from).max(begins), resumes.max(begins));
+                let is_final = next.is_none() && end == load_end;
+                let amounts = missing(load, shard, at, stretch, is_final);
+                push((from, to.max(from)), amounts, (number, cause), attempt);
             }
         }
     }

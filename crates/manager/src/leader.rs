@@ -6,6 +6,10 @@
 
 mod dispatch;
 mod handover;
+mod moves;
+mod progress;
+mod queue;
+mod successor;
 mod upward;
 mod workflows;
 
@@ -14,18 +18,22 @@ use std::time::Duration;
 
 use hyperscale_metrics::Watermark;
 use hyperscale_model::{
-    AttemptId, BlobHash, DeltaSeq, Fence, JobClock, JobId, NodeId, PartId, ProgressSeq, ProposalId,
-    SplitMix, Time, WorkflowIndex,
+    AttemptId, BlobHash, ClientId, DeltaSeq, Fence, JobClock, JobId, NodeId, PartId, ProgressSeq,
+    ProposalId, SplitMix, Time, WorkflowIndex,
 };
+use hyperscale_plan::Steering;
 use hyperscale_resilience::{Alarm, BreakerConfig, Breakers, ManagersTrouble};
 use hyperscale_wire::{
     AttemptPhase, AttemptReport, AttemptSummary, LoadCause, ManagerToGate, ManagerToWorker,
-    Message, RefuseAttempt, StopMode, StopReason, WorkerReport, WorkerToManager,
+    Message, Orders, RefuseAttempt, StopMode, StopReason, Usage, WorkerReport, WorkerToManager,
 };
 
-use self::dispatch::given_by;
+use self::dispatch::placed_by;
+use self::moves::Move;
+use self::queue::{Seating, Unserved};
 use self::workflows::Subject;
 use crate::relay::Relay;
+use crate::roster::Rota;
 use crate::state::{Applied, Attempt, CloseReason, Closed, Entry, State};
 use crate::{Event, Input, Leadership, Manager, Output};
 
@@ -38,11 +46,18 @@ const CALLS_MAX: u32 = 4;
 /// After how many tellings of a part's end that nobody acknowledged someone is told.
 const TELLINGS_MAX: u32 = 10;
 
+/// A review takes time for each worker and attempt. So much passes between two for each of them, once
+/// that is worth a timer: whatever happens meanwhile is reviewed together.
+const REVIEW_GAP_EACH: Duration = Duration::from_micros(10);
+const REVIEW_GAP_MIN: Duration = Duration::from_millis(2);
+/// Clients whose last turn is remembered.
+const SERVED_MAX: usize = 1_000;
+
 /// What a leader knows for as long as it leads.
 #[derive(Debug)]
 pub(crate) struct Leading {
     pub(crate) fence: Fence,
-    since: Time,
+    pub(crate) since: Time,
     /// Leases may be granted and attempts started before this.
     pub(crate) confirmed_until: Time,
     /// The ledger has refused a proposal: it would refuse every other before something happens.
@@ -50,8 +65,22 @@ pub(crate) struct Leading {
     pub(crate) live: BTreeMap<AttemptId, AttemptState>,
     /// The job's time of parts at an instant, from this leader's own start of them or from workers.
     pub(crate) job_times: BTreeMap<PartId, JobClock>,
-    /// Proposals on their way, by what they are about, with the cores that they give away.
+    /// Proposals on their way, by what they are about, with the cores that they give away: none for an
+    /// attempt beside others.
     proposed: BTreeMap<ProposalId, (ProposalSubject, Vec<(NodeId, u32)>)>,
+    /// Indices of them.
+    subjects: BTreeSet<ProposalSubject>,
+    reserved: BTreeMap<NodeId, u32>,
+    /// What wanted cores and got none, in the order in which it is served.
+    unserved: Vec<Unserved>,
+    /// How long waiting parts will wait, as last reported.
+    waits: BTreeMap<PartId, Duration>,
+    /// Orders clients by when they were last given cores.
+    served: BTreeMap<ClientId, u64>,
+    /// The steering of paused parts that go on once their load has cores.
+    pub(crate) resuming: BTreeMap<PartId, Steering>,
+    /// The earliest time that the last review found something to be due, or when it was put off to.
+    next_review: Time,
     report_seq: ProgressSeq,
     next_report: Time,
     /// The time of the last review. What was due then has been done, or waits for something else
@@ -77,7 +106,7 @@ pub(crate) struct Leading {
 pub(crate) struct AttemptState {
     pub(crate) is_accepted: bool,
     pub(crate) refusal: Option<RefuseAttempt>,
-    ended: Option<AttemptSummary>,
+    pub(crate) ended: Option<AttemptSummary>,
     is_running: bool,
     offered_at: Option<Time>,
     start_sent_at: Option<Time>,
@@ -90,10 +119,14 @@ pub(crate) struct AttemptState {
     /// was known.
     pub(crate) steered: (u64, Duration),
     pub(crate) relay: Relay,
+    usage: Usage,
+    /// Since when it is known to prepare or, after that, to run.
+    slow_since: Option<Time>,
+    moving: Option<Move>,
 }
 
 impl AttemptState {
-    const fn new(relay: Relay) -> Self {
+    fn new(relay: Relay) -> Self {
         Self {
             is_accepted: false,
             refusal: None,
@@ -106,12 +139,15 @@ impl AttemptState {
             hands_over_at: None,
             steered: (0, Duration::ZERO),
             relay,
+            usage: Usage::default(),
+            slow_since: None,
+            moving: None,
         }
     }
 }
 
 /// What an entry is about: two proposals about the same thing would race each other.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ProposalSubject {
     Leadership,
     Acceptance(PartId),
@@ -130,6 +166,8 @@ enum ProposalSubject {
     AttemptStart(AttemptId),
     AttemptClose(AttemptId),
     Rows(AttemptId),
+    Split(AttemptId),
+    Extension(PartId),
 }
 
 impl ProposalSubject {
@@ -154,6 +192,8 @@ impl ProposalSubject {
             Entry::AttemptStarted { attempt, .. } => Self::AttemptStart(*attempt),
             Entry::AttemptClosed { attempt, .. } => Self::AttemptClose(*attempt),
             Entry::RowsLeased { attempt, .. } => Self::Rows(*attempt),
+            Entry::ShardSplit { after, .. } => Self::Split(*after),
+            Entry::DeadlineExtended { part, .. } => Self::Extension(*part),
         }
     }
 }
@@ -170,6 +210,13 @@ impl Leading {
                 .collect(),
             job_times: BTreeMap::new(),
             proposed: BTreeMap::new(),
+            subjects: BTreeSet::new(),
+            reserved: BTreeMap::new(),
+            unserved: Vec::new(),
+            waits: BTreeMap::new(),
+            served: BTreeMap::new(),
+            resuming: BTreeMap::new(),
+            next_review: since,
             report_seq: ProgressSeq::NONE,
             next_report: since,
             reviewed: since,
@@ -186,33 +233,49 @@ impl Leading {
     /// Notes a proposal; false if one about the same thing is on its way.
     pub(crate) fn register(&mut self, proposal: ProposalId, entry: &Entry) -> bool {
         let about = ProposalSubject::new(entry);
-        let is_new = !self.proposed.values().any(|(known, _)| *known == about);
+        let is_new = self.subjects.insert(about);
         if is_new {
-            self.proposed.insert(proposal, (about, given_by(entry)));
+            let given = placed_by(entry).iter();
+            let given = given.map(|it| (it.worker, if it.beside.is_none() { it.cores } else { 0 }));
+            self.proposed.insert(proposal, (about, given.collect()));
+            self.reserve(proposal);
         }
         is_new
     }
 
+    fn reserve(&mut self, proposal: ProposalId) {
+        for (worker, cores) in self.proposed.get(&proposal).into_iter().flat_map(|(_, it)| it) {
+            *self.reserved.entry(*worker).or_default() += cores;
+        }
+    }
+
     /// Whether an entry that closes the attempt, and says what of it counts, is on its way.
     fn is_closing(&self, attempt: AttemptId) -> bool {
-        self.proposed.values().any(|(about, _)| *about == ProposalSubject::AttemptClose(attempt))
+        self.subjects.contains(&ProposalSubject::AttemptClose(attempt))
     }
 
     /// Whether an entry that places the workflow is on its way.
     fn is_placing(&self, part: PartId, workflow: WorkflowIndex) -> bool {
-        self.proposed
-            .values()
-            .any(|(about, _)| *about == ProposalSubject::Placement(part, workflow))
+        self.subjects.contains(&ProposalSubject::Placement(part, workflow))
     }
 
     /// Cores of a worker that proposals on their way give away.
-    fn reserved(&self, worker: NodeId) -> u32 {
-        let given = self.proposed.values().flat_map(|(_, given)| given);
-        given.filter(|(to, _)| *to == worker).map(|(_, cores)| cores).sum()
+    pub(crate) fn reserved(&self, worker: NodeId) -> u32 {
+        self.reserved.get(&worker).copied().unwrap_or(0)
     }
 
     pub(crate) fn settle(&mut self, proposal: ProposalId) {
-        self.proposed.remove(&proposal);
+        let Some((about, given)) = self.proposed.remove(&proposal) else { return };
+        self.subjects.remove(&about);
+        for (worker, cores) in given {
+            self.reserved.entry(worker).and_modify(|reserved| *reserved -= cores);
+        }
+    }
+
+    fn note_served(&mut self, client: ClientId) {
+        let turn = self.served.values().max().map_or(0, |last| last + 1);
+        self.served.insert(client, turn);
+        self.served.retain(|_, served| turn - *served < SERVED_MAX as u64);
     }
 
     /// Whether the gate has counted an attempt's deltas up to this one for good.
@@ -242,11 +305,9 @@ impl Manager {
             self.stop_part(now, part, StopReason::TimedOut, StopMode::Now);
         }
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        for (attempt, _) in self.state.open_attempts() {
-            if attempt.shard.part_id() == part {
-                let live = leading.live.entry(attempt);
-                live.or_insert_with(|| AttemptState::new(Relay::inherited())).relay.abandon();
-            }
+        for (attempt, _) in self.state.open_attempts_of(part) {
+            let live = leading.live.entry(attempt);
+            live.or_insert_with(|| AttemptState::new(Relay::inherited())).relay.abandon();
         }
     }
 
@@ -278,13 +339,18 @@ impl Manager {
         let is_newer = view.report.as_ref().is_none_or(|known| known.version < report.version);
         if is_newer {
             view.report = Some(report.clone());
+            let said = (view.incarnation, report.version);
+            self.on_health(worker, said, report.health);
+        }
+        if is_new {
+            self.replace_lost(&report.name);
         }
         let Leadership::Leading(leading) = &mut self.leadership else {
             self.send(worker, ManagerToWorker::NotLeader { leader });
             return;
         };
         if is_newer {
-            leading.note_report(now, worker, &report, &self.state);
+            leading.note_report(now, worker, &report, (&self.state, &self.rota));
             self.note_steered(now, &report);
         }
         let Leadership::Leading(leading) = &mut self.leadership else { return };
@@ -336,6 +402,15 @@ impl Manager {
             }
         }
         let hand_over = if report.is_draining { self.to_hand_over(now, &open) } else { Vec::new() };
+        let ids = || open.iter().map(|reported| reported.attempt);
+        let orders = Orders {
+            move_on: ids().filter(|id| self.move_of(*id).is_some()).collect(),
+            revoke: self.to_revoke(now, worker, &open),
+            pressure: self.pressure_on(now, ids()),
+        };
+        for &attempt in &orders.revoke {
+            self.event(Event::AttemptSuspected { attempt, worker });
+        }
         for reported in &open {
             self.on_rows_reported(reported);
         }
@@ -355,7 +430,16 @@ impl Manager {
         let lease = self.config.execution_lease;
         self.send(
             worker,
-            ManagerToWorker::LeaseGranted { sent_at, fence, lease, stop, forget, steer, hand_over },
+            ManagerToWorker::LeaseGranted {
+                sent_at,
+                fence,
+                lease,
+                stop,
+                forget,
+                steer,
+                hand_over,
+                orders,
+            },
         );
     }
 
@@ -429,6 +513,14 @@ impl Manager {
                 self.event(Event::AttemptOpened { attempt, worker });
                 self.track_opened(attempt.shard.part_id(), attempt.shard.workflow);
             }
+            Entry::ShardSplit { after, .. } if applied == Applied::Changed => {
+                self.track_opened(after.shard.part_id(), after.shard.workflow);
+            }
+            Entry::DeadlineExtended { part, earlier, .. } if applied == Applied::Changed => {
+                let by = hyperscale_model::extension_after(*earlier).unwrap_or_default();
+                self.event(Event::DeadlineExtended { part: *part, by });
+                self.report_soon(now);
+            }
             Entry::AttemptClosed { attempt, closed } if applied == Applied::Changed => {
                 let Some(known) = self.state.attempt(*attempt) else { return };
                 let (worker, at) = (known.worker, known.started);
@@ -484,6 +576,8 @@ impl Manager {
             }
             Entry::PartStarted { .. } | Entry::WorkflowStarted { .. } => self.report_soon(now),
             Entry::LeaderStarted { .. }
+            | Entry::ShardSplit { .. }
+            | Entry::DeadlineExtended { .. }
             | Entry::WorkflowPlaced { .. }
             | Entry::AttemptOpened { .. }
             | Entry::AttemptStarted { .. }
@@ -502,9 +596,8 @@ impl Manager {
 
     fn track_opened(&mut self, part: PartId, workflow: WorkflowIndex) {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        let of_workflow =
-            |id: &AttemptId| id.shard.part_id() == part && id.shard.workflow == workflow;
-        for (attempt, _) in self.state.open_attempts().filter(|(id, _)| of_workflow(id)) {
+        let open = self.state.open_attempts_of(part);
+        for (attempt, _) in open.filter(|(id, _)| id.shard.workflow == workflow) {
             leading.live.entry(attempt).or_insert_with(|| AttemptState::new(Relay::fresh()));
         }
     }
@@ -524,6 +617,7 @@ impl Manager {
             leading.live.retain(|attempt, _| attempt.shard.part_id() != part);
             leading.late.retain(|attempt, _| attempt.shard.part_id() != part);
             leading.told.remove(&part);
+            leading.resuming.remove(&part);
             leading.job_times.remove(&part);
         }
         self.drop_blobs(now);
@@ -549,8 +643,20 @@ impl Manager {
 
     pub(crate) fn next_of_leader(&self) -> Option<Time> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
+        let next = leading.next_review.min(leading.next_report);
+        Some(next.max(leading.reviewed + self.review_gap(leading)))
+    }
+
+    fn review_gap(&self, leading: &Leading) -> Duration {
+        let size = u32::try_from(self.workers.len() + leading.live.len()).unwrap_or(u32::MAX);
+        let gap = (REVIEW_GAP_EACH * size).min(self.config.report / 2);
+        if gap < REVIEW_GAP_MIN { Duration::ZERO } else { gap }
+    }
+
+    /// When time makes the next thing due. What routine inputs add until then is due after the next report.
+    fn next_due(&self, leading: &Leading) -> Time {
         let resend = self.config.resend;
-        let mut next = leading.next_report;
+        let mut next = leading.reviewed + self.config.report;
         let mut consider = |at: Option<Time>| {
             next = next.min(at.filter(|&at| at > leading.reviewed).unwrap_or(next));
         };
@@ -570,7 +676,7 @@ impl Manager {
         if self.unheard(leading).next().is_some() {
             consider(Some(leading.next_call));
         }
-        Some(next)
+        next
     }
 
     /// When an attempt has certainly stopped sending load unless its worker is heard of.
@@ -644,26 +750,48 @@ impl Manager {
                 && runs(&is.attempt)
         };
         is_well
-            && (known.cores, known.is_draining) == (report.cores, report.is_draining)
+            && (known.cores, known.is_draining, known.health)
+                == (report.cores, report.is_draining, report.health)
             && known.attempts.len() == report.attempts.len()
             && known.attempts.iter().zip(&report.attempts).all(goes_on)
     }
 
     /// Looks for what is missing, and proposes or sends it.
     pub(crate) fn lead(&mut self, now: Time) {
-        if self.leading().is_none() {
+        let Leadership::Leading(leading) = &self.leadership else { return };
+        let earliest = leading.reviewed + self.review_gap(leading);
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        if now < earliest {
+            leading.next_review = earliest;
             return;
         }
+        // Cores are given from a view that has all earlier placements.
+        let is_placing = leading.proposed.values().any(|(_, given)| !given.is_empty());
+        if !is_placing {
+            leading.reserved.clear();
+        }
+        let is_confirmed = now < leading.confirmed_until;
+        let mut seating = (!is_placing).then(Seating::default);
         self.call_workers(now);
         let parts: Vec<PartId> = self.state.parts.keys().copied().collect();
         for part in parts {
             self.close_attempts(now, part);
-            self.review_part(now, part);
+            self.review_part(now, part, seating.as_mut());
         }
-        self.place_ready(now);
+        if let Some(mut seating) = seating.filter(|_| is_confirmed) {
+            self.place_ready(now, &mut seating);
+            self.plan_moves(now, &mut seating);
+            if let Leadership::Leading(leading) = &mut self.leadership {
+                leading.unserved = seating.unserved;
+            }
+        }
         self.send_upward(now);
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        leading.reviewed = now;
+        let Leadership::Leading(leading) = &self.leadership else { return };
+        let next = self.next_due(leading);
         if let Leadership::Leading(leading) = &mut self.leadership {
-            leading.reviewed = now;
+            leading.next_review = next;
         }
     }
 
@@ -671,8 +799,7 @@ impl Manager {
     fn close_attempts(&mut self, now: Time, part: PartId) {
         let Leadership::Leading(leading) = &self.leadership else { return };
         let mut closing = Vec::new();
-        for (id, attempt) in self.state.open_attempts().filter(|(id, _)| id.shard.part_id() == part)
-        {
+        for (id, attempt) in self.state.open_attempts_of(part) {
             let Some(live) = leading.live.get(&id) else { continue };
             let lost = self.loss_of(now, leading, attempt, live);
             let why = match (&live.refusal, &live.ended, lost) {
@@ -726,7 +853,7 @@ impl Manager {
     /// time is.
     fn awaits_time(&self, part: PartId) -> bool {
         let Leadership::Leading(leading) = &self.leadership else { return false };
-        let open = self.state.open_attempts().filter(|(id, _)| id.shard.part_id() == part);
+        let open = self.state.open_attempts_of(part);
         let is_unheard = |attempt: &Attempt| {
             let view = self.workers.get(&attempt.worker);
             attempt.started.is_some() && view.is_none_or(|view| view.last_granted.is_none())
@@ -749,7 +876,13 @@ impl Manager {
 
 impl Leading {
     /// Takes from a worker's report what it says of its attempts.
-    fn note_report(&mut self, now: Time, worker: NodeId, report: &WorkerReport, state: &State) {
+    fn note_report(
+        &mut self,
+        now: Time,
+        worker: NodeId,
+        report: &WorkerReport,
+        (state, rota): (&State, &Rota),
+    ) {
         for reported in &report.attempts {
             let Some(live) = self.live.get_mut(&reported.attempt) else { continue };
             let runs_there = state
@@ -759,6 +892,11 @@ impl Leading {
                 continue;
             }
             (live.absent_since, live.hands_over_at) = (None, reported.hands_over_at);
+            let is_starting = reported.phase == AttemptPhase::Running && !live.is_running;
+            if is_starting || live.slow_since.is_none() {
+                live.slow_since = Some(now);
+            }
+            live.usage = reported.usage;
             if let Some(job) = reported.job_time {
                 let part = reported.attempt.shard.part_id();
                 self.job_times.entry(part).or_insert(JobClock::new(now, job)).hear(now, job);
@@ -772,7 +910,7 @@ impl Leading {
                 AttemptPhase::Ended => live.is_accepted = true,
             }
         }
-        for (attempt, known) in state.open_attempts().filter(|(_, known)| known.worker == worker) {
+        for (attempt, known) in rota.on(worker).filter_map(|id| Some((id, state.attempt(id)?))) {
             let is_reported = report.attempts.iter().any(|reported| reported.attempt == attempt);
             if let Some(live) = self.live.get_mut(&attempt)
                 && !is_reported

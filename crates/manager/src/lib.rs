@@ -18,9 +18,14 @@ mod gap;
 mod leader;
 mod peers;
 mod placement;
+mod pool;
 mod relay;
+mod roster;
 mod rows;
+mod shedding;
+mod sizing;
 pub mod state;
+mod status;
 mod steering;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,19 +35,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyperscale_blobs::{Blobs, Peers, TransferError};
 use hyperscale_model::{
-    AttemptId, BlobHash, DatacenterId, Decision, Electorate, ElectorateChange, EndStatus, Fence,
-    Incarnation, JobClock, JobId, NodeId, OverloadState, PartId, ProposalId, Role, Time,
-    Unreadable, Version, WallTime, WorkflowIndex,
+    AttemptId, BlobHash, Class, DatacenterId, Decision, Electorate, ElectorateChange, EndStatus,
+    Fence, Incarnation, JobClock, JobId, NodeId, OwnHealth, PartId, ProposalId, Time, Unreadable,
+    Version, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::{Plan, Secrets};
-use hyperscale_resilience::{Crossing, Managers, ManagersTrouble};
+use hyperscale_resilience::{Crossing, ManagersTrouble};
 use hyperscale_wire::{
-    BetweenPeers, BlobTransfer, DatacenterStatus, GateToManager, LoadCause, ManagerToGate, Message,
-    NODES_TOLD_MAX, NodeState, NodeStatus, PartOffer, RefuseAttempt, RefusePart, SOFTWARE,
-    StopMode, StopReason, Subject, WorkerReport, WorkerToManager, decode_value, encode_value,
+    BetweenPeers, BlobTransfer, GateToManager, LoadCause, ManagerToGate, Message, PartOffer,
+    RefuseAttempt, RefusePart, StopMode, StopReason, Subject, WorkerToManager, decode_value,
+    encode_value,
 };
 
 use crate::leader::Leading;
+use crate::roster::{Rota, WorkerView};
+pub use crate::sizing::Sizing;
 use crate::state::{Applied, Entry, State};
 
 /// Settings of a manager.
@@ -79,6 +86,10 @@ pub struct ManagerConfig {
     pub start_margin: Duration,
     /// How long an attempt may be missing in its worker's reports before it is lost.
     pub absent_after: Duration,
+    /// How long an attempt may make no progress before its worker is told to give it up.
+    pub job_silence: Duration,
+    /// How many cores a job gets that does not ask for a number.
+    pub sizing: Sizing,
     /// Maximum time from a stop to the end of all load of a job. Workers hold to it by themselves;
     /// the leader cuts what goes on beyond it, and ends the lease of a worker that ignores that.
     pub stop_limit: Duration,
@@ -110,6 +121,8 @@ impl ManagerConfig {
             report: Duration::from_secs(1),
             start_margin: Duration::from_millis(200),
             absent_after: Duration::from_secs(5),
+            job_silence: Duration::from_secs(10),
+            sizing: Sizing::Need,
             stop_limit: Duration::from_secs(30),
             leases_in_pieces: true,
             poison_after: 3,
@@ -124,6 +137,8 @@ impl ManagerConfig {
 pub enum Input {
     /// Gossip reports that a node has died or left. This can be wrong.
     MemberGone { node: NodeId },
+    /// Gossip reports what a worker has said of its health, after its report of this version.
+    MemberHealth { node: NodeId, said: (Incarnation, Version), health: OwnHealth },
     /// A link to a gate is up.
     GateConnected { gate: NodeId },
     /// A link to a worker is up.
@@ -154,8 +169,8 @@ pub enum Input {
     },
     /// A majority has confirmed this node's leadership until this time.
     Confirmed { until: Time },
-    /// Overload state of this process.
-    Overload(OverloadState),
+    /// The health of this manager changed.
+    Health(OwnHealth),
     /// The voters or spares of the ledger changed.
     Electorate(Electorate),
     /// The ledger needs a snapshot of the state.
@@ -252,6 +267,16 @@ pub enum Event {
     AttemptRefused { attempt: AttemptId, worker: NodeId, why: RefuseAttempt },
     /// A shard continues on another worker.
     AttemptOpened { attempt: AttemptId, worker: NodeId },
+    /// A worker responds, but makes no progress with an attempt, and is told to give that one up.
+    AttemptSuspected { attempt: AttemptId, worker: NodeId },
+    /// The cores of an attempt are near their limit, so its load moves to this many.
+    LoadSpreads { attempt: AttemptId, cores: u32 },
+    /// A paused attempt ends, because another job needs its cores.
+    CoresReleased { attempt: AttemptId },
+    /// Slow work that shows progress got more time.
+    DeadlineExtended { part: PartId, by: Duration },
+    /// Work of a class was refused or thinned out, because this manager is overloaded.
+    Shed { class: Class },
     /// A part ended.
     PartEnded {
         part: PartId,
@@ -280,19 +305,6 @@ pub enum Event {
     LateDelta { attempt: AttemptId, requests: u64 },
     /// A committed entry or a received message is invalid.
     Malformed { what: &'static str, error: String },
-}
-
-/// A worker as this manager sees it.
-#[derive(Debug, Clone)]
-pub(crate) struct WorkerView {
-    pub(crate) incarnation: Incarnation,
-    pub(crate) is_connected: bool,
-    pub(crate) report: Option<WorkerReport>,
-    pub(crate) last_heard: Time,
-    /// Whether gossip has said since then that it is dead.
-    pub(crate) is_gone: bool,
-    /// When this leader last granted it a lease.
-    pub(crate) last_granted: Option<Time>,
 }
 
 /// An offer that cannot be accepted yet.
@@ -329,6 +341,7 @@ pub struct Manager {
     /// Through which gate each job's owner spoke last, and when. It may not be the owner's own link.
     routes: BTreeMap<JobId, (NodeId, Time)>,
     workers: BTreeMap<NodeId, WorkerView>,
+    rota: Rota,
     peers: Peers,
     next_beat: Time,
     blobs: Blobs,
@@ -357,6 +370,7 @@ impl Manager {
             gates: BTreeMap::new(),
             routes: BTreeMap::new(),
             workers: BTreeMap::new(),
+            rota: Rota::default(),
             next_beat: Time::ZERO,
             blobs: Blobs::new(),
             plans: BTreeMap::new(),
@@ -383,6 +397,7 @@ impl Manager {
         match input {
             Input::GateConnected { gate } => self.on_gate_connected(now, gate),
             Input::MemberGone { node } => self.on_member_gone(now, node),
+            Input::MemberHealth { node, said, health } => self.on_health(node, said, health),
             Input::WorkerConnected { worker, incarnation } => {
                 self.on_worker_connected(now, worker, incarnation);
             }
@@ -392,7 +407,7 @@ impl Manager {
                 self.peers.disconnect(node);
                 self.gates.remove(&node);
                 if let Some(view) = self.workers.get_mut(&node) {
-                    view.is_connected = false;
+                    (view.is_connected, view.unlinked_at) = (false, now);
                 }
             }
             Input::Message { from, message } => self.on_message(now, from, message),
@@ -407,7 +422,7 @@ impl Manager {
                 Leadership::Leading(leading) => leading.confirmed_until = until,
                 Leadership::Follower { .. } => {}
             },
-            Input::Overload(state) => self.peers.set_overload(state),
+            Input::Health(health) => self.peers.set_health(health),
             Input::Electorate(electorate) => {
                 if electorate.voters != self.peers.electorate().voters {
                     self.event(Event::Electorate(electorate.clone()));
@@ -567,16 +582,6 @@ impl Manager {
         Some(plan)
     }
 
-    /// Gossip says that a node is gone: a worker gets nothing new until it is heard of again.
-    fn on_member_gone(&mut self, now: Time, node: NodeId) {
-        let is_near = self.config.report * 2;
-        if let Some(view) = self.workers.get_mut(&node)
-            && now >= view.last_heard + is_near
-        {
-            view.is_gone = true;
-        }
-    }
-
     /// A worker took what it was offered, or did not.
     fn note_answer(&mut self, now: Time, worker: NodeId, is_well: bool) {
         if let Leadership::Leading(leading) = &mut self.leadership {
@@ -588,28 +593,6 @@ impl Manager {
         self.gates.insert(gate, now);
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.on_gate_connected();
-        }
-    }
-
-    fn on_worker_connected(&mut self, now: Time, worker: NodeId, incarnation: Incarnation) {
-        let known = self.workers.get(&worker).map(|view| view.incarnation);
-        if known.is_some_and(|known| known > incarnation) {
-            return; // A link of an earlier life, overtaken by the next.
-        }
-        if known != Some(incarnation) {
-            // The whole record is new: nothing of an earlier life is true of this one.
-            let view = WorkerView {
-                incarnation,
-                is_connected: true,
-                report: None,
-                last_heard: now,
-                is_gone: false,
-                last_granted: None,
-            };
-            self.workers.insert(worker, view);
-            self.event(Event::WorkerJoined { worker, incarnation });
-        } else if let Some(view) = self.workers.get_mut(&worker) {
-            view.is_connected = true;
         }
     }
 
@@ -636,8 +619,8 @@ impl Manager {
             Message::Drain { node } => {
                 if node == self.config.node {
                     self.outputs.push(Output::Leave);
-                } else if self.peers.is_linked(node) || self.workers.contains_key(&node) {
-                    self.send(node, Message::Drain { node });
+                } else {
+                    self.pass_on_drain(from, node);
                 }
             }
             // A worker that knows a later leader: our own ledger will say so too.
@@ -823,6 +806,11 @@ impl Manager {
                 return;
             }
         }
+        let is_new = !self.state.parts.contains_key(&part) && !self.offers.contains_key(&part);
+        if is_new && self.sheds(Class::Dispatch) {
+            let why = RefusePart::NotReady { retry_after: shedding::OFFER_AGAIN_AFTER };
+            return self.send(from, ManagerToGate::PartRefused { part, fence, why });
+        }
         let asked_at = self.offers.get(&part).and_then(|known| known.asked_at);
         self.offers.insert(part, Offered { from, offer, asked_at });
         self.accept_what_is_fetched(now);
@@ -871,6 +859,7 @@ impl Manager {
                 rows: offer.rows,
                 is_shared: offer.is_shared,
                 window: offer.window,
+                tenant: offer.tenant,
             });
         }
     }
@@ -888,9 +877,6 @@ impl Manager {
 
     /// Proposes an entry, as a leader, unless one about the same thing is on its way.
     fn propose(&mut self, entry: Entry) {
-        if !self.has_room(&entry) {
-            return; // The next review sees who has.
-        }
         let proposal = self.next_proposal();
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         if leading.is_refused || !leading.register(proposal, &entry) {
@@ -916,6 +902,9 @@ impl Manager {
         let applied = self.state.apply(&entry);
         let noted = audit::decision(index, &entry).filter(|_| applied == Applied::Changed);
         self.outputs.extend(noted.map(Output::Decided));
+        if applied == Applied::Changed {
+            self.rota.follow(&self.state, &entry);
+        }
         self.peers.note_founded();
         if let Entry::PartForgotten { part } = &entry
             && applied == Applied::Changed
@@ -1005,6 +994,7 @@ impl Manager {
         match decode_value(snapshot) {
             Ok(state) => {
                 self.state = state;
+                self.rota = Rota::of(&self.state);
                 self.peers.note_founded();
                 self.fetch_what_is_needed(now);
             }
@@ -1015,111 +1005,6 @@ impl Manager {
     fn halt(&mut self, index: Option<u64>, error: &dyn std::error::Error) {
         self.is_halted = true;
         self.outputs.push(Output::Halt(Unreadable::new(index, error)));
-    }
-
-    fn datacenter_status(&mut self, now: Time) -> DatacenterStatus {
-        self.version = self.version.next();
-        let candidates = self.candidates(now);
-        let workers: Vec<&WorkerView> = self
-            .workers
-            .values()
-            .filter(|view| view.is_connected && view.report.is_some())
-            .collect();
-        DatacenterStatus {
-            datacenter: self.config.datacenter.clone(),
-            leading: self.leading_at(now),
-            version: self.version,
-            managers: u32::try_from(self.peers.voters()).unwrap_or(u32::MAX),
-            managers_healthy: self.managers().healthy(),
-            voters: self.peers.electorate().voters.clone(),
-            queue: self.waiting_parts(),
-            workers: u32::try_from(workers.len()).unwrap_or(u32::MAX),
-            cores: workers.iter().filter_map(|view| view.report.as_ref()).map(|r| r.cores).sum(),
-            free_cores: candidates.iter().map(|candidate| candidate.free).sum(),
-            nodes: self.node_statuses(now),
-        }
-    }
-
-    /// The managers of the datacenter, by how they are: those that are not linked are not well.
-    fn managers(&self) -> Managers {
-        let mut managers = Managers {
-            all: u32::try_from(self.peers.voters()).unwrap_or(u32::MAX),
-            overloaded: 0,
-            unhealthy: 0,
-            is_leader_overloaded: self.peers.overload() == OverloadState::Overloaded,
-        };
-        let mut there = 0;
-        let others = self.peers.overloads().filter(|(node, _)| self.peers.votes(*node));
-        for state in others.map(|(_, state)| state).chain([self.peers.overload()]) {
-            there += 1;
-            managers.overloaded += u32::from(state == OverloadState::Overloaded);
-            managers.unhealthy += u32::from(state >= OverloadState::Stressed);
-        }
-        managers.unhealthy += managers.all.saturating_sub(there);
-        managers
-    }
-
-    /// Parts that have started and of which nothing holds cores: they wait for some.
-    fn waiting_parts(&self) -> u32 {
-        let has_cores: BTreeSet<PartId> =
-            self.state.open_attempts().map(|(attempt, _)| attempt.shard.part_id()).collect();
-        let waits = |(id, part): &(&PartId, &state::Part)| {
-            part.started.is_some() && part.ended.is_none() && !has_cores.contains(id)
-        };
-        u32::try_from(self.state.parts.iter().filter(waits).count()).unwrap_or(u32::MAX)
-    }
-
-    /// This node, and the managers and workers that are linked.
-    fn node_statuses(&self, now: Time) -> Vec<NodeStatus> {
-        let state =
-            if self.leading().is_some() { NodeState::Leading } else { NodeState::Following };
-        let own = NodeStatus {
-            node: self.config.node,
-            role: Role::Manager,
-            state,
-            cores: 0,
-            free_cores: 0,
-            software: SOFTWARE.to_owned(),
-            name: self.config.name.clone(),
-        };
-        let workers = self.workers.iter().filter(|(_, view)| view.is_connected).filter_map(
-            |(&node, view)| {
-                let report = view.report.as_ref()?;
-                let state = if report.is_draining {
-                    NodeState::Draining
-                } else if !view.is_gone && now < view.last_heard + self.config.stale_after {
-                    NodeState::Ready
-                } else {
-                    NodeState::Silent
-                };
-                let free_cores = match state {
-                    NodeState::Ready => report.cores.saturating_sub(self.given_away(node)),
-                    NodeState::Leading
-                    | NodeState::Following
-                    | NodeState::Draining
-                    | NodeState::Silent => 0,
-                };
-                Some(NodeStatus {
-                    node,
-                    role: Role::Worker,
-                    state,
-                    cores: report.cores,
-                    free_cores,
-                    software: report.software.clone(),
-                    name: report.name.clone(),
-                })
-            },
-        );
-        let managers = self.peers.told().map(|(node, status)| NodeStatus {
-            node,
-            role: Role::Manager,
-            state: NodeState::Following,
-            cores: 0,
-            free_cores: 0,
-            software: status.software.clone(),
-            name: status.name.clone(),
-        });
-        std::iter::once(own).chain(managers).chain(workers).take(NODES_TOLD_MAX).collect()
     }
 }
 

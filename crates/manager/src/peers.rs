@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use hyperscale_model::{BlobHash, NodeId, PartId, Time};
 use hyperscale_wire::{BetweenPeers, ManagerToGate, ManagerToWorker};
 
-use crate::{Event, Leadership, Manager, Output, WorkerView};
+use crate::roster::WorkerView;
+use crate::{Event, Leadership, Manager, Output};
 
 impl Manager {
     pub(crate) fn on_manager_connected(&mut self, manager: NodeId) {

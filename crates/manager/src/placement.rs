@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use hyperscale_model::{AttemptId, Incarnation, NodeId};
+use hyperscale_model::{AttemptId, Fitness, Incarnation, NodeId};
 use hyperscale_plan::{Load, Slice};
 
 use crate::state::Placement;
@@ -14,6 +14,23 @@ pub(crate) struct Candidate {
     pub(crate) worker: NodeId,
     pub(crate) incarnation: Incarnation,
     pub(crate) free: u32,
+    pub(crate) fitness: Fitness,
+}
+
+impl Candidate {
+    /// All of its free cores, for a slice.
+    pub(crate) const fn placement(&self, slice: Slice) -> Placement {
+        Placement {
+            worker: self.worker,
+            worker_name: String::new(),
+            incarnation: self.incarnation,
+            cores: self.free,
+            beside: None,
+            portion: None,
+            slice,
+            rows: 0,
+        }
+    }
 }
 
 /// A workflow that wants cores.
@@ -27,7 +44,7 @@ pub(crate) struct CoreRequest<'a> {
 }
 
 impl CoreRequest<'_> {
-    fn useful_cores(&self) -> u32 {
+    pub(crate) fn useful_cores(&self) -> u32 {
         u32::try_from(self.load.cores_max(self.slice)).unwrap_or(u32::MAX)
     }
 }
@@ -71,37 +88,40 @@ pub(crate) fn place(
         .collect()
 }
 
-/// Takes `cores` from the workers, as evenly as their free cores allow, and cuts the slice by them.
+/// Takes `cores` from the workers, and cuts the slice by them.
 fn spread(cores: u32, slice: &Slice, free: &mut [Candidate]) -> Vec<Placement> {
-    let mut taken: BTreeMap<usize, u32> = BTreeMap::new();
-    // The most free first; of equals the one with the lowest number.
-    let mut by_free: BinaryHeap<(u32, Reverse<NodeId>, usize)> = (free.iter().enumerate())
-        .filter(|(_, candidate)| candidate.free > 0)
-        .map(|(index, candidate)| (candidate.free, Reverse(candidate.worker), index))
-        .collect();
-    for _ in 0..cores {
-        let Some((left, worker, index)) = by_free.pop() else { break };
-        free[index].free -= 1;
-        *taken.entry(index).or_default() += 1;
-        if left > 1 {
-            by_free.push((left - 1, worker, index));
-        }
-    }
-    let weights: Vec<u32> = taken.values().copied().collect();
-    (taken.iter().zip(slice.split(&weights)))
-        .map(|((&index, &cores), slice)| Placement {
-            worker_name: String::new(),
-            worker: free[index].worker,
-            incarnation: free[index].incarnation,
-            cores,
-            beside: None,
-            slice,
-            rows: 0,
-        })
-        .collect()
+    let taken = take(cores, free, 0);
+    let weights: Vec<u32> = taken.iter().map(|candidate| candidate.free).collect();
+    taken.iter().zip(slice.split(&weights)).map(|(from, slice)| from.placement(slice)).collect()
 }
 
-/// Cores that a part has on a worker.
+/// Takes up to `cores` from the fittest workers, as evenly as their free cores allow, after `each` from
+/// every one. Returns the workers with what was taken as their free cores.
+pub(crate) fn take(cores: u32, free: &mut [Candidate], each: u32) -> Vec<Candidate> {
+    let mut taken: BTreeMap<usize, u32> = BTreeMap::new();
+    // Of equals, the one with the lowest number.
+    let key = |index: usize, it: &Candidate, taken: u32| {
+        (it.free > 0).then_some((
+            taken < each,
+            Reverse(it.fitness),
+            it.free,
+            Reverse(it.worker),
+            index,
+        ))
+    };
+    let mut best: BinaryHeap<_> =
+        free.iter().enumerate().filter_map(|(index, it)| key(index, it, 0)).collect();
+    for _ in 0..cores {
+        let Some((.., index)) = best.pop() else { break };
+        free[index].free -= 1;
+        let taken = taken.entry(index).or_default();
+        *taken += 1;
+        best.extend(key(index, &free[index], *taken));
+    }
+    taken.into_iter().map(|(index, cores)| Candidate { free: cores, ..free[index] }).collect()
+}
+
+/// Cores of a worker that attempts have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Seat {
     pub(crate) id: AttemptId,
@@ -113,6 +133,13 @@ pub(crate) struct Seat {
 }
 
 impl Seat {
+    /// For a slice that runs beside its attempts.
+    pub(crate) fn placement(&self, slice: Slice) -> Placement {
+        let Self { worker, incarnation, cores: free, .. } = *self;
+        let own = Candidate { worker, incarnation, free, fitness: Fitness::default() };
+        Placement { beside: Some(self.id), ..own.placement(slice) }
+    }
+
     /// Attempts per core, in thousandths, so that more cores take more.
     pub(crate) fn crowd(&self) -> u32 {
         self.attempts.saturating_mul(1_000) / self.cores.max(1)
@@ -138,21 +165,15 @@ pub(crate) fn share(
         is_needed
     });
     let weights: Vec<u32> = seats.iter().map(|seat| seat.cores).collect();
-    (seats.iter().zip(request.slice.split(&weights)))
-        .map(|(seat, slice)| Placement {
-            worker_name: String::new(),
-            worker: seat.worker,
-            incarnation: seat.incarnation,
-            cores: seat.cores,
-            beside: Some(seat.id),
-            slice,
-            rows: 0,
-        })
+    seats
+        .iter()
+        .zip(request.slice.split(&weights))
+        .map(|(seat, slice)| seat.placement(slice))
         .collect()
 }
 
-/// The worker that goes on with a shard: the one with most free cores that has not failed it, or
-/// any if all have.
+/// The worker that goes on with a shard: the fittest with most free cores that has not failed it,
+/// or any if all have.
 pub(crate) fn choose(
     candidates: &[Candidate],
     wanted: u32,
@@ -161,7 +182,7 @@ pub(crate) fn choose(
     let best = |avoid: bool| {
         (candidates.iter())
             .filter(|candidate| candidate.free > 0 && !(avoid && has_failed(candidate.worker)))
-            .max_by(|a, b| a.free.cmp(&b.free).then(b.worker.cmp(&a.worker)))
+            .max_by_key(|it| (Reverse(it.fitness), it.free, Reverse(it.worker)))
     };
     let chosen = best(true).or_else(|| best(false))?;
     Some(Candidate { free: chosen.free.min(wanted.max(1)), ..*chosen })
@@ -178,7 +199,12 @@ mod tests {
     use crate::state::shard_id;
 
     fn candidate(worker: u64, free: u32) -> Candidate {
-        Candidate { worker: NodeId(worker), incarnation: Incarnation(1), free }
+        Candidate {
+            worker: NodeId(worker),
+            incarnation: Incarnation(1),
+            free,
+            fitness: Default::default(),
+        }
     }
 
     fn vus(vus: u32) -> Load {
@@ -244,6 +270,31 @@ mod tests {
         assert_eq!(workers(share(&request(Some(5)), 60, seats.clone())), [(3, 24), (2, 6)]);
         assert_eq!(workers(share(&request(Some(9)), 60, seats)), [(3, 20), (2, 5), (1, 5)]);
         assert!(share(&request(None), 60, Vec::new()).is_empty());
+    }
+
+    proptest! {
+        #[test]
+        fn dsp_10_the_fittest_workers_come_first_and_of_those_the_one_with_most_free_cores(
+            pool in proptest::collection::vec((0u32..5, 0usize..3, any::<bool>()), 1..8),
+            cores in 1u32..12,
+        ) {
+            let classes = [Fitness::Healthy, Fitness::Busy, Fitness::Degraded];
+            let all: Vec<Candidate> = (pool.iter().zip(0..))
+                .map(|(&(free, class, _), id)| Candidate { fitness: classes[class], ..candidate(id, free) })
+                .collect();
+            let has_failed = |worker: NodeId| pool[usize::try_from(worker.0).unwrap()].2;
+
+            let mut left = all.clone();
+            let taken = take(cores, &mut left, 0);
+            let chosen = choose(&all, u32::MAX, has_failed);
+
+            for (used, spared) in taken.iter().flat_map(|used| left.iter().map(move |it| (used, it))) {
+                prop_assert!(spared.free == 0 || spared.fitness >= used.fitness);
+            }
+            let rank = |it: &Candidate| (has_failed(it.worker), it.fitness, Reverse(it.free));
+            let best = all.iter().filter(|it| it.free > 0).map(rank).min();
+            prop_assert_eq!(chosen.as_ref().map(rank), best);
+        }
     }
 
     #[test]

@@ -8,12 +8,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::Delta;
-use hyperscale_model::{DeltaSeq, Time};
+use hyperscale_model::{DeltaSeq, Pressure, Time};
+use hyperscale_resilience::{PressureConfig, PressureGauge};
 
 /// Most deltas that are held above a missing one; the worker sends the rest again.
 const ABOVE_MAX: usize = 256;
 /// Most deltas that go up at once without an answer.
 const BURST: usize = 64;
+/// Deltas that wait for a gate and count as a full buffer.
+const WAITING_FULL: u64 = 300;
 
 #[derive(Debug)]
 pub(crate) struct Relay {
@@ -27,17 +30,20 @@ pub(crate) struct Relay {
     pub(crate) until: Duration,
     /// Iterations in that prefix.
     pub(crate) iterations: u64,
+    /// The planned load of the shard that the prefix has come to, if this leader has seen all of it.
+    pub(crate) reached: Option<u64>,
     /// The last delta that the gate has counted for good.
     pub(crate) acknowledged: DeltaSeq,
     above: BTreeMap<DeltaSeq, Delta>,
     /// Received and not yet acknowledged, with the time of their sending.
     waiting: BTreeMap<DeltaSeq, (Delta, Option<Time>)>,
+    gauge: PressureGauge,
 }
 
 impl Relay {
     /// For an attempt that was opened under this leader, whose deltas start at 1.
     pub(crate) fn fresh() -> Self {
-        Self { is_based: true, ..Self::inherited() }
+        Self { is_based: true, reached: Some(0), ..Self::inherited() }
     }
 
     /// For an attempt of an earlier leader: the gate knows what was counted.
@@ -48,9 +54,11 @@ impl Relay {
             through: DeltaSeq::NONE,
             until: Duration::ZERO,
             iterations: 0,
+            reached: None,
             acknowledged: DeltaSeq::NONE,
             above: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            gauge: PressureGauge::new(PressureConfig::DEFAULT),
         }
     }
 
@@ -92,6 +100,8 @@ impl Relay {
             let end = window.saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));
             self.until = self.until.max(end);
             self.iterations += delta.figures.figures.iterations;
+            let counts = self.reached.zip(delta.figures.load.as_ref());
+            self.reached = counts.map(|(reached, it)| reached.max(it.begins_at) + it.due);
             self.waiting.insert(delta.seq, (delta, None));
         }
     }
@@ -106,7 +116,7 @@ impl Relay {
     ) {
         if !self.is_based || through > self.through {
             // The gate knows more than this leader, which took over or restarted.
-            self.is_based = true;
+            (self.is_based, self.reached) = (true, None);
             (self.through, self.iterations, self.until) = (through, iterations, until);
             self.above = self.above.split_off(&through.next());
             self.extend(window);
@@ -126,6 +136,15 @@ impl Relay {
                 delta.clone()
             })
             .collect()
+    }
+
+    /// The backpressure by the deltas that wait for a gate.
+    pub(crate) fn pressure(&mut self, now: Time) -> Pressure {
+        self.gauge.read(now, self.waiting.len() as u64, WAITING_FULL)
+    }
+
+    pub(crate) const fn last_pressure(&self) -> Pressure {
+        self.gauge.level()
     }
 
     pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {

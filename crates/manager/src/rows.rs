@@ -184,6 +184,7 @@ mod tests {
                 draws_made: made,
                 published: BTreeMap::new(),
             }),
+            portion: None,
         }
     }
 

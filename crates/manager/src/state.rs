@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use hyperscale_model::{
     AttemptId, AttemptNumber, BlobHash, DeltaSeq, EndStatus, Fence, Incarnation, NodeId, PartId,
-    ShardId, ShardIndex, WallTime, WorkflowIndex,
+    ShardId, ShardIndex, SlowWork, WallTime, WorkflowIndex, extension_after,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Load, LoadKind, LoadSteering, Pauses, Slice, Steering};
-use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason};
+use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, Tenant};
 use serde::{Deserialize, Serialize};
 
 /// Forgotten parts that are remembered, so that a late offer does not bring one back.
@@ -40,6 +40,8 @@ pub enum Entry {
         is_shared: bool,
         /// Length of a metrics window.
         window: Duration,
+        #[serde(default)]
+        tenant: Tenant,
     },
     /// The timer of the part started.
     PartStarted { part: PartId, at: WallTime },
@@ -66,6 +68,21 @@ pub enum Entry {
         /// proposed if all managers know this field.
         #[serde(default)]
         relieves_at: Option<Duration>,
+    },
+    /// New shards divide the rest of a shard's load. Only proposed if all managers know this entry.
+    ShardSplit {
+        /// The shard's last attempt, which may still be open.
+        after: AttemptId,
+        /// Time in the load from which the new shards send it.
+        at: Duration,
+        into: Vec<Placement>,
+    },
+    /// The part's deadline was extended. Only proposed if all managers know this entry.
+    DeadlineExtended {
+        part: PartId,
+        /// Number of earlier extensions.
+        earlier: u32,
+        grant: Grant,
     },
     /// An attempt starts that is not the first one of its shard.
     AttemptStarted {
@@ -153,12 +170,34 @@ pub struct Placement {
     pub incarnation: Incarnation,
     /// Number of cores.
     pub cores: u32,
-    /// Attempt of the same part whose cores it shares, if no core was free.
+    /// The seat whose cores it shares, if it takes no free ones.
     pub beside: Option<AttemptId>,
+    /// Thousandths of its core that it needs, if other jobs may share that core.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub portion: Option<u32>,
     /// Share of the workflow's load.
     pub slice: Slice,
     /// Number of unique rows, or of a fixed number of iterations, that it may use before it needs another lease.
     pub rows: u64,
+}
+
+/// The work for which a deadline was extended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "most fields are explained by their names")]
+pub struct Grant {
+    pub workflow: WorkflowIndex,
+    pub work: SlowWork,
+    /// Start of the work, as time since the start of the job.
+    pub since: Duration,
+}
+
+/// Where a shard begins that was split from another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// Time in the load.
+    pub at: Duration,
+    /// Attempts of the shards that it descends from.
+    pub forerunners: u32,
 }
 
 /// End of an attempt, and which of its metrics count.
@@ -200,6 +239,8 @@ impl CloseReason {
             Self::Lost(cause) => Some(*cause),
             Self::Ended(AttemptEnd::CoreLost { .. }) => Some(LoadCause::CoreLost),
             Self::Ended(AttemptEnd::Drained) => Some(LoadCause::WorkerDrained),
+            Self::Ended(AttemptEnd::Moved) => Some(LoadCause::Moved),
+            Self::Ended(AttemptEnd::Stalled) => Some(LoadCause::NoProgress),
             Self::Ended(AttemptEnd::OutOfMemory) => Some(LoadCause::Memory),
             Self::Ended(
                 AttemptEnd::Finished | AttemptEnd::Stopped | AttemptEnd::Aborted { .. },
@@ -253,6 +294,11 @@ pub struct Part {
     pub context: Context,
     /// Final status.
     pub ended: Option<EndStatus>,
+    #[serde(default)]
+    pub tenant: Tenant,
+    /// Extensions of its deadline, in order.
+    #[serde(default)]
+    pub grants: Vec<Grant>,
 }
 
 /// Committed state of a workflow.
@@ -284,6 +330,12 @@ pub struct Shard {
     pub slice: Slice,
     /// Attempts, starting with number 1.
     pub attempts: Vec<Attempt>,
+    /// Set if it was split from another shard.
+    #[serde(default)]
+    pub origin: Option<Origin>,
+    /// Time in the load from which other shards send its share.
+    #[serde(default)]
+    pub split_at: Option<Duration>,
 }
 
 /// Committed state of an attempt.
@@ -296,8 +348,11 @@ pub struct Attempt {
     pub incarnation: Incarnation,
     /// Number of cores.
     pub cores: u32,
-    /// Attempt that the cores were first assigned to: itself, unless no core was free.
+    /// Attempt that the cores were first assigned to: itself, unless it shares them.
     pub seat: AttemptId,
+    /// As in its placement.
+    #[serde(default)]
+    pub portion: Option<u32>,
     /// Range of leased unique rows, as row numbers within the shard's share.
     pub rows: (u64, u64),
     /// Start, as time since the start of the job.
@@ -310,6 +365,15 @@ pub struct Attempt {
 }
 
 impl Part {
+    fn open_attempts(&self, id: PartId) -> impl Iterator<Item = (AttemptId, &Attempt)> + '_ {
+        self.workflows.iter().zip(0..).flat_map(move |(workflow, index)| {
+            workflow.shards().flat_map(move |(shard_index, shard)| {
+                let id = shard_id(id, WorkflowIndex(index), shard_index);
+                shard.unclosed().map(move |(number, it)| (AttemptId { shard: id, number }, it))
+            })
+        })
+    }
+
     /// How a workflow has ended for those that wait for it, and the job's time from which they need
     /// not wait any more.
     #[must_use]
@@ -330,6 +394,12 @@ impl Part {
 }
 
 impl Shard {
+    fn new(id: ShardId, placement: &Placement, rows_from: u64, origin: Option<Origin>) -> Self {
+        let seat = placement.beside.unwrap_or(AttemptId { shard: id, number: number_of(1) });
+        let attempts = vec![Attempt::new(placement, seat, rows_from)];
+        Self { slice: placement.slice.clone(), attempts, origin, split_at: None }
+    }
+
     /// The newest attempt with its number, if it is open.
     #[must_use]
     pub fn open(&self) -> Option<(AttemptNumber, &Attempt)> {
@@ -362,7 +432,7 @@ impl Shard {
     /// The load's time up to which earlier attempts may send starts, or may have sent them ahead of it.
     #[must_use]
     pub fn load_sent(&self) -> Duration {
-        Self::load_sent_by(&self.attempts)
+        Self::load_sent_by(&self.attempts).max(self.origin.map_or(Duration::ZERO, |it| it.at))
     }
 
     pub(crate) fn load_sent_by(attempts: &[Attempt]) -> Duration {
@@ -378,11 +448,17 @@ impl Shard {
         self.attempts.last().map_or(0, Attempt::rows_end)
     }
 
+    /// The same for a slice that is split from it.
+    #[must_use]
+    pub fn rows_end_of(&self, slice: &Slice) -> u64 {
+        self.slice.global(self.rows_end()).map_or(0, |end| slice.count(end))
+    }
+
     /// How many workers it took down.
     #[must_use]
     pub fn losses(&self) -> usize {
         let causes = self.closed().filter_map(|closed| closed.why.gap_cause());
-        causes.filter(|cause| *cause != LoadCause::WorkerDrained).count()
+        causes.filter(|cause| !matches!(cause, LoadCause::WorkerDrained | LoadCause::Moved)).count()
     }
 
     /// Why workers refused it.
@@ -441,6 +517,7 @@ impl State {
                 rows,
                 is_shared,
                 window,
+                tenant,
             } => {
                 if self.forgotten.contains(part) {
                     return None;
@@ -462,11 +539,13 @@ impl State {
                     workflows: vec![Workflow::default(); usize::from(*workflows)],
                     context: Context::default(),
                     ended: None,
+                    tenant: tenant.clone(),
+                    grants: Vec::new(),
                 });
                 if *fence < known.fence {
                     return None;
                 }
-                (known.fence, known.gate) = (*fence, *gate);
+                (known.fence, known.gate, known.tenant) = (*fence, *gate, tenant.clone());
             }
             Entry::PartStarted { part, at } => {
                 let part = self.live(*part)?;
@@ -480,19 +559,13 @@ impl State {
                 (!is_returned).then_some(())?;
                 let workflow = self.live_workflow(*part, index)?;
                 workflow.shards.is_empty().then_some(())?;
-                let has_seat = |placement: &Placement| {
-                    placement.beside.is_none_or(|seat| self.is_seat(seat, *part, placement))
-                };
-                shards.iter().all(has_seat).then_some(())?;
+                shards.iter().all(|placement| self.has_seat(*part, placement)).then_some(())?;
                 let workflow = self.live_workflow(*part, index)?;
                 workflow.context = context.clone();
                 workflow.shards = (shards.iter().zip(0..))
                     .map(|(placement, shard)| {
                         let shard = shard_id(*part, index, ShardIndex(shard));
-                        let first = AttemptId { shard, number: number_of(1) };
-                        let slice = placement.slice.clone();
-                        let seat = placement.beside.unwrap_or(first);
-                        Shard { slice, attempts: vec![Attempt::new(placement, seat, 0)] }
+                        Shard::new(shard, placement, 0, None)
                     })
                     .collect();
             }
@@ -510,10 +583,9 @@ impl State {
             Entry::AttemptOpened { attempt, placement, relieves_at } => {
                 let shard = self.live_shard(attempt.shard)?;
                 let is_next = number_of(shard.attempts.len() + 1) == attempt.number;
-                (is_next && (shard.open().is_none() || relieves_at.is_some())).then_some(())?;
-                if let Some(seat) = placement.beside {
-                    self.is_seat(seat, attempt.shard.part_id(), placement).then_some(())?;
-                }
+                let is_free = shard.open().is_none() || relieves_at.is_some();
+                (is_next && is_free && shard.split_at.is_none()).then_some(())?;
+                self.has_seat(attempt.shard.part_id(), placement).then_some(())?;
                 let seat = placement.beside.unwrap_or(*attempt);
                 let shard = self.live_shard(attempt.shard)?;
                 let rows_from = shard.rows_end();
@@ -521,6 +593,13 @@ impl State {
                     previous.relieved_at = *relieves_at;
                 }
                 shard.attempts.push(Attempt::new(placement, seat, rows_from));
+            }
+            Entry::ShardSplit { after, at, into } => self.split(*after, *at, into)?,
+            Entry::DeadlineExtended { part, earlier, grant } => {
+                let part = self.live(*part).filter(|part| part.stop.is_none())?;
+                extension_after(*earlier)?;
+                (u32::try_from(part.grants.len()) == Ok(*earlier)).then_some(())?;
+                part.grants.push(*grant);
             }
             Entry::AttemptStarted { attempt, at } => {
                 let attempt = self.open_attempt(*attempt)?;
@@ -617,6 +696,29 @@ impl State {
         Some(())
     }
 
+    fn split(&mut self, after: AttemptId, at: Duration, into: &[Placement]) -> Option<()> {
+        let (part, index) = (after.shard.part_id(), after.shard.workflow);
+        into.iter().all(|placement| self.has_seat(part, placement)).then_some(())?;
+        let known = self.live_workflow(part, index)?.shards.len();
+        let numbers = u16::try_from(known).ok()?..u16::try_from(known + into.len()).ok()?;
+        let shard = self.live_shard(after.shard)?;
+        (number_of(shard.attempts.len()) == after.number && shard.split_at.is_none())
+            .then_some(())?;
+        shard.split_at = Some(at);
+        if let Some(open) = shard.attempts.last_mut().filter(|last| last.closed.is_none()) {
+            open.relieved_at = Some(at);
+        }
+        let forerunners = shard.origin.map_or(0, |it| it.forerunners) + after.number.0;
+        let new = into.iter().zip(numbers).map(|(placement, number)| {
+            let (id, origin) =
+                (shard_id(part, index, ShardIndex(number)), Origin { at, forerunners });
+            Shard::new(id, placement, shard.rows_end_of(&placement.slice), Some(origin))
+        });
+        let new: Vec<Shard> = new.collect();
+        self.live_workflow(part, index)?.shards.extend(new);
+        Some(())
+    }
+
     /// Whether the part was here and is done with.
     #[must_use]
     pub fn is_forgotten(&self, part: PartId) -> bool {
@@ -640,36 +742,26 @@ impl State {
 
     /// All attempts that are open.
     pub fn open_attempts(&self) -> impl Iterator<Item = (AttemptId, &Attempt)> + '_ {
-        self.parts.iter().flat_map(|(&part, state)| {
-            state.workflows.iter().zip(0..).flat_map(move |(workflow, index)| {
-                workflow.shards().flat_map(move |(shard_index, shard)| {
-                    let id = shard_id(part, WorkflowIndex(index), shard_index);
-                    shard
-                        .unclosed()
-                        .map(move |(number, attempt)| (AttemptId { shard: id, number }, attempt))
-                })
-            })
-        })
+        self.parts.iter().flat_map(|(&id, part)| part.open_attempts(id))
     }
 
-    /// Cores of a worker that open attempts have; those that attempts share count once.
-    #[must_use]
-    pub fn cores_used(&self, worker: NodeId) -> u32 {
-        let here = self.open_attempts().filter(|(_, attempt)| attempt.worker == worker);
-        let seats: BTreeMap<AttemptId, u32> =
-            here.map(|(_, attempt)| (attempt.seat, attempt.cores)).collect();
-        seats.values().sum()
+    /// Those of one part.
+    pub fn open_attempts_of(&self, id: PartId) -> impl Iterator<Item = (AttemptId, &Attempt)> + '_ {
+        self.parts.get(&id).into_iter().flat_map(move |part| part.open_attempts(id))
     }
 
-    /// Whether some open attempt of the part has the seat's cores where the placement wants to share
-    /// them.
-    fn is_seat(&self, seat: AttemptId, part: PartId, placement: &Placement) -> bool {
-        seat.shard.part_id() == part
-            && self.open_attempts().any(|(_, open)| {
-                open.seat == seat
-                    && (open.worker, open.incarnation, open.cores)
-                        == (placement.worker, placement.incarnation, placement.cores)
-            })
+    /// Whether a placement takes free cores, or may share those that it names: with its own part, or
+    /// with other jobs if all of them allow that.
+    fn has_seat(&self, part: PartId, placement: &Placement) -> bool {
+        let Some(seat) = placement.beside else { return true };
+        let place = (seat, placement.worker, placement.incarnation, placement.cores);
+        let holders = || {
+            let all = self.open_attempts();
+            all.filter(move |(_, it)| (it.seat, it.worker, it.incarnation, it.cores) == place)
+        };
+        let is_shared =
+            placement.portion.is_some() && holders().all(|(_, it)| it.portion.is_some());
+        holders().any(|(id, _)| is_shared || id.shard.part_id() == part)
     }
 
     fn live(&mut self, part: PartId) -> Option<&mut Part> {
@@ -703,6 +795,7 @@ impl Attempt {
             incarnation: placement.incarnation,
             cores: placement.cores,
             seat,
+            portion: placement.portion,
             relieved_at: None,
             rows: (rows_from, rows_from.saturating_add(placement.rows)),
             started: None,
@@ -738,6 +831,7 @@ mod tests {
             beside: None,
             slice,
             rows: 8,
+            portion: None,
         };
         let published = BTreeMap::from([("token".to_owned(), Value::Int(7))]);
         let shard = shard_id(part, workflow, ShardIndex(0));
@@ -764,6 +858,7 @@ mod tests {
                 rows: Slice::whole(),
                 is_shared: false,
                 window: Duration::from_secs(1),
+                tenant: Default::default(),
             },
             Entry::WorkflowPlaced { part, workflow, shards, context },
             Entry::WorkflowStarted { part, workflow, at },

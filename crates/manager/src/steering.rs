@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, NodeId, PartId, Time};
-use hyperscale_plan::{LoadSteering, Steering};
-use hyperscale_wire::{ManagerToWorker, WorkerReport};
+use hyperscale_plan::{LoadSteering, Plan, Steering};
+use hyperscale_wire::{AttemptEnd, ManagerToWorker, WorkerReport};
 
 use crate::leader::AttemptState;
 use crate::state::Entry;
@@ -23,18 +23,39 @@ impl Manager {
         if part.stop.is_some() {
             return; // Nothing of it is steered any more.
         }
-        let elapsed = self.elapsed(now, id).unwrap_or_default();
-        // Loads go on together, and so a little later; they stop as soon as each hears of it.
         let goes_on = part.steering.is_paused && !steering.is_paused;
-        let at = if goes_on { elapsed + self.config.start_margin } else { elapsed };
-        self.propose(Entry::PartSteered { part: id, steering, at });
+        let at = self.elapsed(now, id).unwrap_or_default();
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        if leading.resuming.get(&id).is_some_and(|known| known.version > steering.version) {
+            return;
+        }
+        if goes_on {
+            leading.resuming.insert(id, steering);
+        } else {
+            // Loads stop as soon as each hears of it.
+            leading.resuming.remove(&id);
+            self.propose(Entry::PartSteered { part: id, steering, at });
+        }
+    }
+
+    /// Lets a paused part go on once all its load has cores: its time would run without it.
+    pub(crate) fn review_resumption(&mut self, now: Time, id: PartId, plan: &Plan) {
+        let Some(part) = self.state.parts.get(&id) else { return };
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        let Some(steering) = leading.resuming.get(&id).cloned() else { return };
+        if steering.version <= part.steering.version || part.stop.is_some() {
+            leading.resuming.remove(&id);
+        } else if !self.lacks_cores_to_resume(id, plan) {
+            // Loads go on together, and so a little later.
+            let at = self.elapsed(now, id).unwrap_or_default() + self.config.start_margin;
+            self.propose(Entry::PartSteered { part: id, steering, at });
+        }
     }
 
     /// Tells the workers of a part how it is steered.
     pub(crate) fn steer_attempts(&mut self, part: PartId) {
         let Some(fence) = self.leading() else { return };
-        let told: Vec<(AttemptId, NodeId)> = (self.state.open_attempts())
-            .filter(|(attempt, _)| attempt.shard.part_id() == part)
+        let told: Vec<(AttemptId, NodeId)> = (self.state.open_attempts_of(part))
             .filter(|(_, known)| {
                 let view = self.workers.get(&known.worker);
                 view.is_some_and(|v| v.is_connected && v.incarnation == known.incarnation)
@@ -77,6 +98,14 @@ impl Manager {
     /// ahead of the load: from the beginning of a pause until its worker has certainly heard of it.
     pub(crate) fn load_sent(&self, now: Time, attempt: AttemptId, live: &AttemptState) -> Duration {
         let id = attempt.shard;
+        // An arrival rate that was moved has reported each start that it came to.
+        let next_start = || {
+            live.ended.as_ref().filter(|ended| ended.end == AttemptEnd::Moved)?;
+            let plan = self.plans.get(&self.state.parts.get(&id.part_id())?.plan)?;
+            let load = &plan.workflow(id.workflow)?.load;
+            let number = self.state.shard(id)?.slice.global(live.relay.reached?)?;
+            Some(load.arrivals()?.time_of(number).unwrap_or(load.duration()))
+        };
         let ahead = || {
             let part = self.state.parts.get(&id.part_id())?;
             let started = part.workflows.get(usize::from(id.workflow.0))?.started?;
@@ -100,6 +129,7 @@ impl Manager {
             });
             concerned.map(ahead).max()
         };
-        ahead().unwrap_or_default()
+        let ahead = ahead().unwrap_or_default();
+        next_start().map_or(ahead, |next| next.min(ahead))
     }
 }

@@ -1,7 +1,7 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "tests look at a few messages of many")]
 
 use bytes::Bytes;
-use hyperscale_model::{DeltaSeq, JobId, PartIndex, Pressure};
+use hyperscale_model::{DeltaSeq, JobId, OverloadState, PartIndex, Pressure};
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{
     Action, After, DataIndex, DataSource, Load, LoadSteering, NetSettings, OnEnd, PLAN_FORMAT,
@@ -10,7 +10,7 @@ use hyperscale_plan::{
 use hyperscale_wire::{
     AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, BetweenPeers, GateToManager,
     ManagerToGate, ManagerToWorker, Message, PeerStatus, RefuseAttempt, StopMode, StopReason,
-    WorkerToManager,
+    WorkerReport, WorkerToManager,
 };
 
 use super::*;
@@ -18,6 +18,7 @@ use super::*;
 mod dependencies;
 mod handover;
 mod leadership;
+mod sharing;
 mod stops;
 mod workers;
 
@@ -45,6 +46,7 @@ pub(crate) fn workflow(name: &str, after: After) -> Workflow {
         vu_setup: Vec::new(),
         vu_teardown: Vec::new(),
         finally: Vec::new(),
+        ceiling: None,
     }
 }
 
@@ -85,7 +87,12 @@ fn running(attempt: AttemptId) -> AttemptReport {
         rows_until: 0,
         rows_wanted: 0,
         job_time: None,
+        usage: Default::default(),
     }
+}
+
+fn overload(overload: OverloadState) -> Input {
+    Input::Health(OwnHealth { overload, ..OwnHealth::default() })
 }
 
 /// A manager whose proposals are decided at once.
@@ -100,6 +107,8 @@ struct Desk {
     version: u64,
     /// Whether other datacenters have the rest of each load.
     is_shared: bool,
+    /// Of the next part that is offered.
+    tenant: hyperscale_wire::Tenant,
 }
 
 impl Desk {
@@ -115,6 +124,7 @@ impl Desk {
             blobs: Vec::new(),
             version: 0,
             is_shared: false,
+            tenant: Default::default(),
         };
         desk.input(Input::Leadership { leads: true, leader: Some(MANAGER) });
         desk.input(Input::Confirmed { until: Time::from_nanos(u64::MAX) });
@@ -187,6 +197,7 @@ impl Desk {
             software: String::new(),
             name: String::new(),
             attempts,
+            health: Default::default(),
         };
         self.message(
             worker,
@@ -213,6 +224,7 @@ impl Desk {
             is_shared: self.is_shared,
             window: Duration::from_secs(1),
             secrets: Secrets::default(),
+            tenant: self.tenant.clone(),
         };
         self.message(GATE, Message::GateToManager(GateToManager::OfferPart(Box::new(offer))));
     }
@@ -275,19 +287,18 @@ impl Desk {
         self.connect_gate();
     }
 
-    /// What the gate is told of the datacenter's free cores.
-    fn free_cores(&mut self) -> u32 {
-        self.message(
-            GATE,
-            Message::GateToManager(GateToManager::Probe { number: 1, removed: Vec::new() }),
-        );
-        let free = self.sent.iter().rev().find_map(|(_, message)| match message {
-            Message::ManagerToGate(ManagerToGate::ProbeAck { status, .. }) => {
-                Some(status.free_cores)
-            }
+    /// What the gate is told of the datacenter.
+    fn status(&mut self) -> hyperscale_wire::DatacenterStatus {
+        self.message(GATE, GateToManager::Probe { number: 1, removed: Vec::new() }.into());
+        let status = self.sent.iter().rev().find_map(|(_, message)| match message {
+            Message::ManagerToGate(ManagerToGate::ProbeAck { status, .. }) => Some(status.clone()),
             _ => None,
         });
-        free.unwrap()
+        status.unwrap()
+    }
+
+    fn free_cores(&mut self) -> u32 {
+        self.status().free_cores
     }
 
     fn accept(&mut self, worker: NodeId, attempt: AttemptId) {
@@ -646,7 +657,7 @@ fn orp_04_a_lost_shard_goes_on_beside_a_sibling_if_no_core_is_free() {
     let second = open(&desk);
     let taken = second.iter().find(|(attempt, ..)| *attempt != stays).copied().unwrap();
     assert_eq!((taken.0.number.0, taken.1, taken.2), (2, left, stays));
-    assert_eq!(desk.manager.state().cores_used(left), 2, "shared cores count once");
+    assert_eq!(desk.manager.given_away(left), 2, "shared cores count once");
 }
 
 #[test]
@@ -669,7 +680,7 @@ fn wrk_03_workflows_of_a_job_share_its_cores_and_another_job_waits() {
         open.map(|(id, _)| (id.shard.part_id(), id.shard.workflow.0)).collect()
     };
     assert_eq!(open(&desk), [0, 1, 2, 3].map(|workflow| (part(), workflow)));
-    assert_eq!(desk.manager.state().cores_used(WORKER), 2, "shared cores count once");
+    assert_eq!(desk.manager.given_away(WORKER), 2, "shared cores count once");
 
     desk.wait(Duration::from_secs(3));
 
@@ -899,8 +910,8 @@ fn obs_04_a_leader_that_is_overloaded_is_told_once_and_once_when_it_is_well() {
     for second in 0..60 {
         desk.now = Time::from_secs(second);
         let input = match second {
-            10 => Input::Overload(OverloadState::Overloaded),
-            30 => Input::Overload(OverloadState::Healthy),
+            10 => overload(OverloadState::Overloaded),
+            30 => overload(OverloadState::Healthy),
             _ => Input::Tick,
         };
         desk.manager.handle(desk.now, input);

@@ -223,7 +223,9 @@ impl Account {
         self.take_back(overlap.saturating_sub(open));
         // It may have begun without having reported so.
         let runs_again = evidence.counting == Counting::Once && next.is_some() && resumes_at == 0;
-        self.repeated += overlap.max(u64::from(runs_again));
+        // VUs that heard of a pause a moment late have repeated nothing.
+        let is_moved_time = gap.cause == LoadCause::Moved && evidence.counting == Counting::VuTime;
+        self.repeated += if is_moved_time { 0 } else { overlap.max(u64::from(runs_again)) };
         let scaled = ((skipped as f64 * gap.scale).round() as u64).min(skipped);
         let missing = scaled + open.saturating_sub(overlap);
         // A worker that reaches no leader for long gives its load back, as if it were drained.

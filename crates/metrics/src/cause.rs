@@ -22,6 +22,8 @@ pub enum LoadCause {
     WorkerLost,
     WorkerRestarted,
     WorkerDrained,
+    Moved,
+    NoProgress,
     NoLeader,
     LateStart,
     RowsLate,
@@ -62,7 +64,7 @@ pub struct Words {
 
 impl LoadCause {
     /// All causes, in the order in which they are documented.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 28] = [
         Self::NoFreeVu,
         Self::MaxDuration,
         Self::VuFailed,
@@ -78,6 +80,8 @@ impl LoadCause {
         Self::WorkerLost,
         Self::WorkerRestarted,
         Self::WorkerDrained,
+        Self::Moved,
+        Self::NoProgress,
         Self::NoLeader,
         Self::LateStart,
         Self::RowsLate,
@@ -128,6 +132,14 @@ impl LoadCause {
             Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
             Self::WorkerDrained => {
                 (Cluster, "a worker was drained", "keep a core free for the handover")
+            }
+            Self::Moved => (
+                Cluster,
+                "the load moved to other cores",
+                "give it enough cores from the start with `--cores`",
+            ),
+            Self::NoProgress => {
+                (Generator, "a worker made no progress with the load", "see the worker's log")
             }
             Self::NoLeader => (
                 Cluster,

@@ -16,7 +16,7 @@ pub struct LoadCounts {
     /// Planned load that became due.
     pub due: u64,
     /// Load beyond what was due, or less: a Poisson schedule draws its starts at random, and users
-    /// can add VUs to an `externally-controlled` load.
+    /// can scale a load beyond its plan.
     pub surplus: i64,
     /// Time in which looping VUs ran.
     pub vu_time: u64,

@@ -11,7 +11,7 @@ pub enum DatacenterHealth {
     Healthy,
     /// It is well and has no free core.
     Busy,
-    /// Most of its managers or workers are not well.
+    /// Most of its managers or workers are not well, or a worker is lost.
     Degraded,
     /// Nobody there can take work.
     Unhealthy,
@@ -30,6 +30,8 @@ pub struct DatacenterCounts {
     pub workers: u32,
     /// Those of them that are well.
     pub workers_healthy: u32,
+    /// Workers that went away without draining. They are not among `workers`.
+    pub workers_lost: u32,
     /// Cores that may be given away.
     pub free_cores: u32,
     /// Whether its managers can decide.
@@ -43,6 +45,8 @@ impl DatacenterHealth {
         let DatacenterCounts { managers, managers_healthy, workers, workers_healthy, .. } = *counts;
         let (health, reason) = if counts.managers_alive == 0 {
             (Self::Unhealthy, "no manager is alive".to_owned())
+        } else if workers == 0 && counts.workers_lost > 0 {
+            (Self::Unhealthy, "all workers are lost".to_owned())
         } else if workers == 0 {
             (Self::Unhealthy, "no worker is registered".to_owned())
         } else if !counts.has_quorum {
@@ -53,6 +57,10 @@ impl DatacenterHealth {
         } else if most_are_lost(workers, workers_healthy) {
             let lost = workers.saturating_sub(workers_healthy);
             (Self::Degraded, format!("{lost} of {workers} workers are silent"))
+        } else if counts.workers_lost > 0 {
+            let (lost, all) = (counts.workers_lost, workers + counts.workers_lost);
+            let verb = if lost == 1 { "is" } else { "are" };
+            (Self::Degraded, format!("{lost} of {all} workers {verb} lost"))
         } else if counts.free_cores == 0 {
             (Self::Busy, "no core is free".to_owned())
         } else {
@@ -112,6 +120,7 @@ mod tests {
                                 managers_healthy,
                                 workers,
                                 workers_healthy,
+                                workers_lost: 0,
                                 free_cores,
                                 has_quorum,
                             };
@@ -135,6 +144,7 @@ mod tests {
             managers_healthy: 2,
             workers: 4,
             workers_healthy: 2,
+            workers_lost: 0,
             free_cores: 8,
             has_quorum: true,
         };
@@ -143,6 +153,9 @@ mod tests {
         let one_less = DatacenterCounts { workers_healthy: 1, ..counts };
         let reason = Some("3 of 4 workers are silent".to_owned());
         assert_eq!(DatacenterHealth::of(&one_less), (DatacenterHealth::Degraded, reason));
+        let one_lost = DatacenterCounts { workers_lost: 1, ..counts };
+        let reason = Some("1 of 5 workers is lost".to_owned());
+        assert_eq!(DatacenterHealth::of(&one_lost), (DatacenterHealth::Degraded, reason));
         let one_of_three = DatacenterCounts { managers_healthy: 1, ..counts };
         assert_eq!(DatacenterHealth::of(&one_of_three).0, DatacenterHealth::Degraded);
     }

@@ -17,18 +17,21 @@ mod blob;
 pub mod calendar;
 mod decision;
 mod electorate;
+mod extension;
 mod format;
 mod health;
 mod id;
 mod load;
 mod order;
 mod random;
+mod signals;
 mod status;
 mod time;
 
 pub use blob::{BlobHash, ParseBlobHashError};
 pub use decision::Decision;
 pub use electorate::{Electorate, ElectorateChange};
+pub use extension::{SlowWork, extension_after, extensions_max};
 pub use format::{Format, NewerFormat, RELEASE, Unreadable, release_needed};
 pub use health::{DatacenterCounts, DatacenterHealth};
 pub use id::{
@@ -38,5 +41,6 @@ pub use id::{
 pub use load::{Class, OverloadState, Pressure};
 pub use order::{DeltaSeq, Fence, Incarnation, ProgressSeq, ProposalId, Version};
 pub use random::SplitMix;
+pub use signals::{Fitness, OwnHealth, Signals};
 pub use status::{Abort, EndStatus, FailureCause, JobState, Outcome, OutcomeCounts, Verdict};
 pub use time::{JobClock, Time, WallTime};

@@ -125,6 +125,8 @@ pub(crate) trait Host {
     /// Carries out what the role wants done.
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError>;
     fn report(&mut self, now: Time) -> Report;
+    /// Its report, or the overload of the process, has changed.
+    fn on_health(&mut self, now: Time, health: hyperscale_model::OwnHealth);
     /// What of jobs is not over here, each with its job.
     fn active(&self) -> Vec<(JobId, String)>;
 }
@@ -168,6 +170,7 @@ async fn go_on<H: Host>(
     mut asks: mpsc::Receiver<H::Ask>,
 ) -> Result<(), NodeError> {
     let clock = observer.clock();
+    let mut known = None;
     loop {
         if host.flush(clock.now())? == Progress::Left {
             return Ok(());
@@ -175,6 +178,11 @@ async fn go_on<H: Host>(
         let now = clock.now();
         let report = host.report(now);
         observer.reports().note(H::ROLE, report, Some(now));
+        let overload = observer.overload();
+        if known.replace((report, overload)) != Some((report, overload)) {
+            host.on_health(now, report.health(overload));
+            continue;
+        }
         // A deadline that has passed already must not starve links and timers.
         let (soon, latest) = (now + std::time::Duration::from_micros(500), now + REPORT_EVERY);
         let deadline = host.next_deadline().map_or(latest, |at| at.clamp(soon, latest));

@@ -493,6 +493,11 @@ impl Host for GateHost {
         self.links.report(now, &self.ledger, Duty { node: self.node, is_leaving, takes_part })
     }
 
+    fn on_health(&mut self, now: Time, health: hyperscale_model::OwnHealth) {
+        self.links.evidence.iter().for_each(|gossip| gossip.say(health, Default::default()));
+        self.gate.handle(now, Input::Health(health));
+    }
+
     fn active(&self) -> Vec<(JobId, String)> {
         self.gate.active().map(|job| (job, "job".to_owned())).collect()
     }

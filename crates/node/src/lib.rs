@@ -65,6 +65,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::LocalSet;
 use tracing::Instrument as _;
 
+pub use hyperscale_manager::Sizing;
+
 pub use crate::api_certificate::ApiCertificate;
 pub use crate::clock::Clock;
 pub use crate::drive::NodeError;
@@ -160,6 +162,10 @@ pub struct NodeConfig {
     pub otlp: Option<OtlpEndpoint>,
     /// What each client's jobs may cost, if it is a gate.
     pub quota: Quota,
+    /// What each client may take of a datacenter.
+    pub allowances: hyperscale_gate::Allowances,
+    /// How many cores a job gets that does not ask for a number.
+    pub sizing: Sizing,
     /// Receives what tests do on its worker, if somebody reads along.
     pub transcript: Option<Transcript>,
     /// Where the samples of its worker may go.
@@ -195,6 +201,9 @@ impl NodeConfig {
             start_margin: Duration::from_millis(2),
             otlp: None,
             quota: Quota::DEFAULT,
+            allowances: hyperscale_gate::Allowances::NONE,
+            // The cores were asked for this one test.
+            sizing: Sizing::All,
             transcript: None,
             sampling: Sampling::default(),
         }
@@ -518,6 +527,7 @@ impl Roles {
             settings.push = timers.window.min(settings.push);
             settings.retention = timers.retention;
             settings.quota = config.quota;
+            settings.allowances = config.allowances.clone();
             settings.reap_voters_after = timers.reap_voters_after;
             settings.start_margin = config.start_margin;
             let (storage, observer) = (storage.clone(), Arc::clone(&observer));
@@ -541,6 +551,8 @@ impl Roles {
             settings.leader_lease = timers.leader_lease;
             settings.managers = peers.voters();
             settings.stop_limit = timers.stop_limit;
+            settings.sizing = config.sizing;
+            settings.job_silence = timers.job_silence;
             // Without a listener, the only worker is in this process.
             settings.leases_in_pieces = listener.is_some();
             let (storage, observer) = (storage.clone(), Arc::clone(&observer));
@@ -675,33 +687,28 @@ impl Roles {
         if let Some(members) = &mut members {
             if let Some((host, identity)) = &mut gate {
                 let asks = to_gate_role.clone();
-                let tell = move |node| report_gone(&asks, gate::Ask::Gone { node });
+                let tell = move |rumor| {
+                    if let members::Rumor::Gone { node } = rumor {
+                        report_gone(&asks, gate::Ask::Gone { node });
+                    }
+                };
                 let role = (Role::Gate, *identity);
                 host.links.evidence = members.join(config, &storage, role, &observer, tell)?;
             }
             if let Some((host, identity)) = &mut manager {
                 let asks = manager_ask.clone();
-                let tell = move |node| report_gone(&asks, manager::Ask::Gone { node });
+                let tell = move |rumor| report_gone(&asks, manager::Ask::Heard(rumor));
                 let role = (Role::Manager, *identity);
                 host.links.evidence = members.join(config, &storage, role, &observer, tell)?;
             }
-            if let Some((_, identity, _)) = &worker {
+            if let Some((host, identity, _)) = &mut worker {
                 // A worker does nothing about the death of others.
                 let role = (Role::Worker, *identity);
-                members.join(config, &storage, role, &observer, |_| {})?;
+                host.gossip = members.join(config, &storage, role, &observer, |_| {})?;
             }
         }
-        let (to_manager_role, is_manager) = (manager_ask.clone(), manager.is_some());
-        let memory = Gauge::new(config.memory);
-        tokio::task::spawn_local(load::watch(
-            Arc::clone(&observer),
-            memory,
-            async move |overload| {
-                if is_manager {
-                    ask(&to_manager_role, manager::Ask::Overload(overload)).await;
-                }
-            },
-        ));
+        let (memory, decides) = (Gauge::new(config.memory), gate.is_some() || manager.is_some());
+        tokio::task::spawn_local(load::watch(Arc::clone(&observer), memory, decides));
         if let Some(members) = members {
             tokio::task::spawn_local(members.receive(Arc::clone(&observer)));
         }

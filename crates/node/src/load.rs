@@ -1,11 +1,13 @@
 //! Overload state of this process.
 //!
 //! All roles of a process share a thread, so the delay of that thread is the response time that all
-//! other nodes see. CPU usage does not count, because workers are meant to use it.
+//! other nodes see. For gates and managers, the CPU time of that thread counts too. That of load
+//! threads does not, because workers are meant to use it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyperscale_engine::{CpuQuota, thread_busy};
 use hyperscale_model::OverloadState;
 use hyperscale_resilience::{OverloadConfig, OverloadDetector, OverloadSample};
 
@@ -22,34 +24,36 @@ const BEATS: u32 = 10;
 const CONFIG: OverloadConfig =
     OverloadConfig { baseline_min: Duration::from_secs(1), ..OverloadConfig::DEFAULT };
 
-/// Watches the thread that it runs on, and tells whenever its state has changed.
-pub(crate) async fn watch(
-    observer: Arc<Observer>,
-    memory: Gauge,
-    tell: impl AsyncFn(OverloadState),
-) {
+/// The share of its CPU that a thread has used, with a quota of so many cores.
+fn cpu_share(busy: Duration, wall: Duration, quota: Option<f64>) -> f64 {
+    busy.as_secs_f64() / (wall.max(BEAT).as_secs_f64() * quota.map_or(1.0, |cores| cores.min(1.0)))
+}
+
+/// Watches the thread that it runs on, and tells the observer whenever its state has changed.
+pub(crate) async fn watch(observer: Arc<Observer>, memory: Gauge, counts_cpu: bool) {
+    let quota = CpuQuota::of_this_process().cores();
     let clock = observer.clock();
     let mut detector = OverloadDetector::new(CONFIG);
     loop {
-        let mut latest = Duration::ZERO;
+        let (mut latest, began, busy) = (Duration::ZERO, clock.now(), thread_busy());
         for _ in 0..BEATS {
             let due = clock.now() + BEAT;
             clock.sleep_until(Some(due)).await;
             latest = latest.max(clock.now().since(due));
         }
         let used = memory.read().map_or(0.0, |memory| memory.share());
-        // The processor is not read, see above.
-        let sample = OverloadSample { latency: Some(latest), cpu: 0.0, memory: used };
+        let cpu = cpu_share(thread_busy().saturating_sub(busy), clock.now().since(began), quota);
+        let cpu = if counts_cpu { cpu } else { 0.0 };
+        let sample = OverloadSample { latency: Some(latest), cpu, memory: used };
         if let Some(state) = detector.sample(clock.now(), sample) {
             observer.set_overload(state);
             if state > OverloadState::Healthy {
                 observer.count(Count::Overloaded);
                 let late = latest.as_millis();
-                tracing::warn!(?state, late_ms = late, "node overloaded");
+                tracing::warn!(?state, late_ms = late, cpu, memory = used, "node overloaded");
             } else {
                 tracing::info!("node no longer overloaded");
             }
-            tell(state).await;
         }
     }
 }
@@ -68,6 +72,18 @@ mod tests {
             .filter_map(|second| detector.sample(Time::from_secs(second), sample))
             .last()
             .unwrap_or_default()
+    }
+
+    #[test]
+    fn a_thread_that_is_punctual_but_uses_all_its_cpu_is_overloaded() {
+        let (second, mut detector) = (Duration::from_secs(1), OverloadDetector::new(CONFIG));
+        let cpu = cpu_share(second / 2, second, Some(0.5));
+        let sample = OverloadSample { latency: Some(Duration::ZERO), cpu, memory: 0.0 };
+
+        let states = (0..10).filter_map(|at| detector.sample(Time::from_secs(at), sample));
+
+        assert_eq!(states.last(), Some(OverloadState::Overloaded));
+        assert!(cpu_share(second / 2, second, Some(8.0)) < 0.7, "one thread has one core");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
 use hyperscale_manager::{Event, Input, Manager, ManagerConfig, Output};
-use hyperscale_model::{JobId, NodeId, OverloadState, Role, Time};
+use hyperscale_model::{Class, JobId, NodeId, OwnHealth, Role, Time, Version};
 use hyperscale_resilience::Crossing;
 
 use crate::audit::Audit;
@@ -13,6 +13,7 @@ use crate::drive::{Host, NodeError, Progress};
 use crate::gate::{log_dropped, log_voters, open_ledger, unreadable};
 use crate::link::LinkEvent;
 use crate::links::{Change, Duty, Links};
+use crate::members::Rumor;
 use crate::observe::{Count, Observer, Part};
 use crate::readiness::Report;
 use crate::storage::Storage;
@@ -26,12 +27,8 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 /// What comes from outside the cluster.
 #[derive(Debug)]
 pub(crate) enum Ask {
-    /// Gossip says that a node is dead, or has left.
-    Gone {
-        node: NodeId,
-    },
-    /// How overloaded this process is now.
-    Overload(OverloadState),
+    /// What gossip says of another node.
+    Heard(Rumor),
     Leave,
 }
 
@@ -206,6 +203,31 @@ fn log(observer: &Observer, event: &Event) {
             observer.count(Count::AttemptReopened);
             tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, %worker, "attempt opened");
         }
+        Event::AttemptSuspected { attempt, worker } => {
+            if let Some(held_back) = observer.trouble(Part::Manager, "no progress", attempt) {
+                observer.count(Count::AttemptSuspected);
+                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
+                tracing::warn!(%job, %trace_id, %attempt, %worker, held_back, "attempt makes no progress, revoked");
+            }
+        }
+        Event::LoadSpreads { attempt, cores } => {
+            observer.count(Count::LoadSpread);
+            tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, cores, "load spreads");
+        }
+        Event::CoresReleased { attempt } => {
+            observer.count(Count::CoresReleased);
+            tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, "paused load gives its cores back");
+        }
+        Event::DeadlineExtended { part, by } => {
+            observer.count(Count::DeadlineExtended);
+            tracing::info!(job = %part.job, trace_id = %TraceId::from(part.job), %part, ?by, "deadline extended");
+        }
+        Event::Shed { class } => match class {
+            Class::Dispatch => observer.count(Count::ShedDispatch),
+            Class::Progress => observer.count(Count::ShedProgress),
+            Class::Bulk => observer.count(Count::ShedBulk),
+            Class::Control => tracing::error!("control message shed; please report this as a bug"),
+        },
         Event::PartEnded { part, status, .. } => {
             observer.count(Count::PartEnded);
             tracing::info!(job = %part.job, trace_id = %TraceId::from(part.job), %part, ?status, "part ended");
@@ -287,8 +309,12 @@ impl Host for ManagerHost {
 
     fn on_ask(&mut self, now: Time, ask: Ask) {
         match ask {
-            Ask::Gone { node } => self.manager.handle(now, Input::MemberGone { node }),
-            Ask::Overload(state) => self.manager.handle(now, Input::Overload(state)),
+            Ask::Heard(Rumor::Gone { node }) => {
+                self.manager.handle(now, Input::MemberGone { node })
+            }
+            Ask::Heard(Rumor::Health { node, said, health }) => {
+                self.manager.handle(now, Input::MemberHealth { node, said, health });
+            }
             Ask::Leave => self.leave(now),
         }
     }
@@ -306,6 +332,11 @@ impl Host for ManagerHost {
     fn report(&mut self, now: Time) -> Report {
         let (is_leaving, takes_part) = (self.leaves_at.is_some(), !self.manager.is_taking_over());
         self.links.report(now, &self.ledger, Duty { node: self.node, is_leaving, takes_part })
+    }
+
+    fn on_health(&mut self, now: Time, health: OwnHealth) {
+        self.links.evidence.iter().for_each(|gossip| gossip.say(health, Version::NONE));
+        self.manager.handle(now, Input::Health(health));
     }
 
     fn active(&self) -> Vec<(JobId, String)> {

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyperscale_membership::{Config, DATAGRAM_BYTES_MAX, Input, Keys, MemberState, Metadata};
-use hyperscale_model::{Incarnation, NodeId, Role};
+use hyperscale_model::{Incarnation, NodeId, OwnHealth, Role, Version};
 use hyperscale_wire::{SOFTWARE, decode_value, encode_value};
 use serde::{Deserialize, Serialize};
 use tokio::net::UdpSocket;
@@ -42,37 +42,71 @@ pub(crate) struct Members {
 }
 
 /// What a member says of itself.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct MemberMetadata {
     role: Role,
     datacenter: String,
     software: String,
     /// Of a worker.
     cores: u32,
+    /// With the incarnation of its role and the version of its last report, which order it.
+    #[serde(default)]
+    health: Option<((Incarnation, Version), OwnHealth)>,
+}
+
+impl MemberMetadata {
+    fn encode(&self) -> Result<Metadata, NodeError> {
+        let said = |error: &dyn std::error::Error| NodeError::Config(crate::gate::chain(error));
+        Metadata::new(encode_value(self).map_err(|error| said(&error))?)
+            .map_err(|error| said(&error))
+    }
+}
+
+/// What gossip says of another node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Rumor {
+    /// It is dead, or has left.
+    Gone {
+        node: NodeId,
+    },
+    Health {
+        node: NodeId,
+        said: (Incarnation, Version),
+        health: OwnHealth,
+    },
 }
 
 /// Tells of a member that is new, or is something else than it was.
-fn log_metadata(node: NodeId, metadata: &[u8]) {
+fn read_metadata(node: NodeId, metadata: &[u8]) -> Option<Rumor> {
     match decode_value::<MemberMetadata>(metadata) {
-        Ok(MemberMetadata { role, datacenter, software, cores }) => {
-            tracing::info!(%node, %role, datacenter, software, cores, "member metadata received");
+        Ok(MemberMetadata { role, datacenter, software, cores, health }) => {
+            let own = health.map(|(_, health)| health).unwrap_or_default();
+            let (ready, progress) = (own.is_ready, own.is_progressing);
+            tracing::info!(%node, %role, datacenter, software, cores, ready, progress, "member metadata received");
             if software != SOFTWARE {
                 tracing::warn!(%node, theirs = software, ours = SOFTWARE, "member runs another \
                                                                            version");
             }
+            health.map(|(said, health)| Rumor::Health { node, said, health })
         }
         // Of another version, perhaps, that says it in another way.
         Err(error) => {
-            tracing::warn!(%node, %error, "unknown member metadata ignored")
+            tracing::warn!(%node, %error, "unknown member metadata ignored");
+            None
         }
     }
 }
 
 /// What a role's host holds of its membership.
 #[derive(Debug, Clone)]
-pub(crate) struct Evidence(mpsc::Sender<Input>);
+pub(crate) struct Evidence(mpsc::Sender<Input>, watch::Sender<(Version, OwnHealth)>);
 
 impl Evidence {
+    /// Has gossip spread the role's health. `version` is that of a worker's last report.
+    pub(crate) fn say(&self, health: OwnHealth, version: Version) {
+        self.1.send_if_modified(|known| std::mem::replace(known, (version, health)).1 != health);
+    }
+
     /// A link to a node is down: a reason to look at once.
     pub(crate) fn link_closed(&self, node: NodeId) {
         if self.0.try_send(Input::LinkClosed { node }).is_err() {
@@ -116,14 +150,14 @@ impl Members {
         Ok(Some(Self { socket: Arc::new(socket), address, keys, routes: Vec::new() }))
     }
 
-    /// Has a role take part. `tell` hears of nodes that are dead or have left.
+    /// Has a role take part. `tell` hears of the deaths and the health of others.
     pub(crate) fn join(
         &mut self,
         config: &NodeConfig,
         storage: &Storage,
         (role, identity): (Role, Identity),
         observer: &Arc<Observer>,
-        tell: impl Fn(NodeId) + 'static,
+        tell: impl Fn(Rumor) + 'static,
     ) -> Result<Option<Evidence>, NodeError> {
         let (cluster, seeds): (String, Vec<String>) = match role {
             Role::Gate => ("gates".to_owned(), config.gates.clone()),
@@ -166,14 +200,14 @@ impl Members {
             Arc::clone(observer),
         )?;
         let inputs = handle.inputs;
-        let said = |error: &dyn std::error::Error| NodeError::Config(crate::gate::chain(error));
         let cores = if role == Role::Worker { config.cores } else { 0 };
         let (datacenter, software) = (config.datacenter.to_string(), SOFTWARE.to_owned());
-        let member_metadata = MemberMetadata { role, datacenter, software, cores };
-        let metadata = encode_value(&member_metadata).map_err(|error| said(&error))?;
-        let metadata = Metadata::new(metadata).map_err(|error| said(&error))?;
+        let metadata = MemberMetadata { role, datacenter, software, cores, health: None };
+        metadata.encode()?;
+        let (health, changes) = watch::channel((Version::NONE, OwnHealth::default()));
+        tokio::task::spawn_local(describe(metadata, identity.incarnation, changes, inputs.clone()));
         tokio::task::spawn_local(tell_moves(own, inputs.clone()));
-        tokio::task::spawn_local(resolve(seeds, inputs.clone(), metadata));
+        tokio::task::spawn_local(resolve(seeds, inputs.clone()));
         tokio::task::spawn_local(async move {
             if let Err(error) = gossip.run().await {
                 tracing::error!(error = crate::gate::chain(&error), "gossip stopped");
@@ -186,7 +220,7 @@ impl Members {
                 let (node, state) = match notice {
                     Notice::Stands { node, state, .. } => (node, state),
                     Notice::Says { node, metadata } => {
-                        log_metadata(node, metadata.as_bytes());
+                        read_metadata(node, metadata.as_bytes()).into_iter().for_each(&tell);
                         continue;
                     }
                 };
@@ -200,16 +234,16 @@ impl Members {
                 match state {
                     MemberState::Dead => {
                         observer.count(Count::MemberDead);
-                        tell(node);
+                        tell(Rumor::Gone { node });
                     }
-                    MemberState::Left => tell(node),
+                    MemberState::Left => tell(Rumor::Gone { node }),
                     MemberState::Suspect => observer.count(Count::MemberSuspected),
                     MemberState::Alive => observer.count(Count::MemberAlive),
                     MemberState::Unconfirmed => {}
                 }
             }
         });
-        Ok(Some(Evidence(inputs)))
+        Ok(Some(Evidence(inputs, health)))
     }
 
     /// Gives each datagram to the role that it is for.
@@ -236,11 +270,28 @@ impl Members {
     }
 }
 
-/// Resolves the names of peers, again and again: they may move.
-async fn resolve(seeds: Vec<String>, inputs: mpsc::Sender<Input>, metadata: Metadata) {
-    if inputs.send(Input::SetMetadata(metadata)).await.is_err() {
-        return;
+/// Tells the membership what a role is, and again whenever its health has changed.
+async fn describe(
+    mut metadata: MemberMetadata,
+    incarnation: Incarnation,
+    mut changes: watch::Receiver<(Version, OwnHealth)>,
+    inputs: mpsc::Sender<Input>,
+) {
+    loop {
+        let (version, health) = *changes.borrow_and_update();
+        metadata.health = Some(((incarnation, version), health));
+        let input = match metadata.encode() {
+            Ok(encoded) => Input::SetMetadata(encoded),
+            Err(error) => return tracing::error!(%error, "gossip cannot describe this node"),
+        };
+        if inputs.send(input).await.is_err() || changes.changed().await.is_err() {
+            return; // The node has left.
+        }
     }
+}
+
+/// Resolves the names of peers, again and again: they may move.
+async fn resolve(seeds: Vec<String>, inputs: mpsc::Sender<Input>) {
     loop {
         let mut addresses = BTreeSet::new();
         let mut is_whole = true;

@@ -143,9 +143,25 @@ counts! {
         PartEnded = "ended",
     }
     "hyperscale_manager_attempts_total" counter "outcome"
-        "Lost attempts, and attempts that replaced them." {
+        "Lost attempts, attempts revoked for lack of progress, and attempts that replaced them." {
+        AttemptSuspected = "revoked",
         AttemptReopened = "reopened",
         AttemptLost = "lost",
+    }
+    "hyperscale_manager_moves_total" counter "reason"
+        "Attempts that were told to move: to more cores, or away from theirs while paused." {
+        LoadSpread = "spread",
+        CoresReleased = "paused",
+    }
+    "hyperscale_manager_extensions_total" counter "" "Extensions of deadlines." {
+        DeadlineExtended = "",
+    }
+    "hyperscale_manager_shed_total" counter "class"
+        "Work left out under overload: refused parts, delayed reports, and leases that ask for \
+         longer windows." {
+        ShedDispatch = "dispatch",
+        ShedProgress = "progress",
+        ShedBulk = "bulk",
     }
     "hyperscale_manager_workers_joined_total" counter "" "Workers that joined the datacenter." {
         WorkerJoined = "",

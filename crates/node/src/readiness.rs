@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_ledger::Standing;
-use hyperscale_model::{NodeId, Role, Time};
+use hyperscale_model::{NodeId, OverloadState, OwnHealth, Role, Time};
 
 /// Maximum time between two reports of an idle role.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(500);
@@ -45,6 +45,12 @@ pub enum Unready {
     Linking { nodes: usize },
     #[error("is not registered with a leading manager")]
     Unregistered,
+    #[error("has no memory or no working core left for new load")]
+    Exhausted,
+    #[error("is overloaded")]
+    Overloaded,
+    #[error("makes no progress with some of its load")]
+    NoProgress,
 }
 
 /// A role that fails a probe.
@@ -78,6 +84,8 @@ pub(crate) struct Report {
     pub(crate) readiness: Result<(), Unready>,
     /// It is linked to a majority of voters, and they have a leader. Never so for a worker.
     pub(crate) has_quorum: bool,
+    /// A voter keeps up with its ledger; all load of a worker goes on.
+    pub(crate) is_progressing: bool,
 }
 
 impl Voter {
@@ -101,7 +109,8 @@ impl Voter {
         } else {
             Ok(())
         };
-        Report { readiness, has_quorum: has_majority && standing != Standing::Leaderless }
+        let has_quorum = has_majority && standing != Standing::Leaderless;
+        Report { readiness, has_quorum, is_progressing: has_quorum && standing != Standing::Behind }
     }
 }
 
@@ -109,14 +118,30 @@ impl Report {
     pub(crate) const STARTING: Self = Self::unready(Unready::Starting);
 
     const fn unready(why: Unready) -> Self {
-        Self { readiness: Err(why), has_quorum: false }
+        Self { readiness: Err(why), has_quorum: false, is_progressing: true }
     }
 
-    pub(crate) const fn of_worker(is_draining: bool, is_registered: bool) -> Self {
-        match (is_draining, is_registered) {
-            (true, _) => Self::unready(Unready::Draining),
-            (false, false) => Self::unready(Unready::Unregistered),
-            (false, true) => Self { readiness: Ok(()), has_quorum: false },
+    pub(crate) const fn of_worker(
+        is_draining: bool,
+        is_registered: bool,
+        health: OwnHealth,
+    ) -> Self {
+        let readiness = match health {
+            _ if is_draining => Err(Unready::Draining),
+            _ if !is_registered => Err(Unready::Unregistered),
+            OwnHealth { is_ready: false, .. } => Err(Unready::Exhausted),
+            OwnHealth { overload: OverloadState::Overloaded, .. } => Err(Unready::Overloaded),
+            OwnHealth { is_progressing: false, .. } => Err(Unready::NoProgress),
+            OwnHealth { .. } => Ok(()),
+        };
+        Self { readiness, has_quorum: false, is_progressing: health.is_progressing }
+    }
+
+    pub(crate) const fn health(self, overload: OverloadState) -> OwnHealth {
+        OwnHealth {
+            is_ready: self.readiness.is_ok(),
+            is_progressing: self.is_progressing,
+            overload,
         }
     }
 }
@@ -225,7 +250,12 @@ mod tests {
             (Voter { awaited: 2, ..READY }, Unready::Linking { nodes: 2 }, true),
         ];
         for (voter, why, has_quorum) in rows {
-            assert_eq!(voter.report(), Report { readiness: Err(why), has_quorum }, "{voter:?}");
+            let is_progressing = has_quorum && voter.standing != Standing::Behind;
+            assert_eq!(
+                voter.report(),
+                Report { readiness: Err(why), has_quorum, is_progressing },
+                "{voter:?}"
+            );
         }
         assert_eq!(Voter { is_unlisted: true, ..READY }.report().readiness, Ok(()));
     }

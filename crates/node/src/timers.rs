@@ -10,6 +10,9 @@ const HEARTBEAT: Duration = Duration::from_millis(250);
 /// The shortest time after which a voter may be given up.
 const REAP_MIN: Duration = Duration::from_secs(10);
 
+/// Workers give up no attempt that has made progress within this time.
+const JOB_SILENCE_MIN: Duration = Duration::from_secs(5);
+
 const CORE_SILENCE_MIN: Duration = Duration::from_secs(3);
 
 /// Less would leave no time for the last figures of a stopped load.
@@ -37,6 +40,8 @@ pub struct Timers {
     pub stop_limit: Duration,
     /// Time without a sign of life after which a load thread counts as hung.
     pub core_silence: Duration,
+    /// Time without progress after which a worker loses an attempt.
+    pub job_silence: Duration,
     /// After how long a voter that is not there gives way to a spare; never, unless set.
     pub reap_voters_after: Option<Duration>,
 }
@@ -60,6 +65,7 @@ impl Timers {
         drain: Duration::from_secs(60),
         stop_limit: Duration::from_secs(30),
         core_silence: Duration::from_secs(10),
+        job_silence: Duration::from_secs(10),
         reap_voters_after: None,
     };
 
@@ -84,6 +90,7 @@ impl Timers {
             drain: _,
             stop_limit,
             core_silence,
+            job_silence,
         } = *self;
         let (shortest, longest) = (Duration::from_millis(50), Duration::from_secs(60));
         let rows = [
@@ -135,6 +142,10 @@ impl Timers {
                 ),
             ),
             (
+                job_silence >= JOB_SILENCE_MIN,
+                format!("job_silence must be at least {JOB_SILENCE_MIN:?}, but is {job_silence:?}"),
+            ),
+            (
                 reap_voters_after.is_none_or(|after| after >= REAP_MIN),
                 format!(
                     "reap_voters_after must be at least {REAP_MIN:?}, so that restarting nodes do \
@@ -184,6 +195,7 @@ mod tests {
             drain: worker.drain_limit,
             stop_limit: worker.stop_limit,
             core_silence: hyperscale_engine::EngineConfig::new(1).core_silence,
+            job_silence: manager.job_silence,
             reap_voters_after: gate.reap_voters_after,
         };
         assert_eq!(timers, theirs);

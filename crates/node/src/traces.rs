@@ -372,6 +372,11 @@ impl Recorder {
             | ManagerEvent::WorkerJoined { .. }
             | ManagerEvent::StaleFence { .. }
             | ManagerEvent::LateDelta { .. }
+            | ManagerEvent::AttemptSuspected { .. }
+            | ManagerEvent::LoadSpreads { .. }
+            | ManagerEvent::CoresReleased { .. }
+            | ManagerEvent::DeadlineExtended { .. }
+            | ManagerEvent::Shed { .. }
             | ManagerEvent::Malformed { .. } => {}
         }
     }
@@ -409,6 +414,7 @@ impl Recorder {
             | WorkerEvent::CoreLost { .. }
             | WorkerEvent::MemoryShort { .. }
             | WorkerEvent::StopIgnored { .. }
+            | WorkerEvent::Stalled { .. }
             | WorkerEvent::OutOfTurn { .. } => {}
         }
     }
@@ -493,6 +499,8 @@ fn ended_as(end: &AttemptEnd) -> (&'static str, Option<Failure>) {
         AttemptEnd::CoreLost { message } => ("core_lost", Some(failure("core_lost", message))),
         AttemptEnd::OutOfMemory => ("out_of_memory", Some(lost(LoadCause::Memory))),
         AttemptEnd::Drained => ("drained", Some(lost(LoadCause::WorkerDrained))),
+        AttemptEnd::Moved => ("moved", None),
+        AttemptEnd::Stalled => ("stalled", Some(lost(LoadCause::NoProgress))),
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_engine::{AttemptNews, CoreEvent, Engine, RunEnd, Stop, Work};
-use hyperscale_model::{AttemptId, JobId, Role, Time};
+use hyperscale_model::{AttemptId, JobId, OwnHealth, Role, Time};
 use hyperscale_wire::{AttemptEnd, StopMode};
 use hyperscale_worker::{
     EngineCommand, EngineEvent, Event, Input, Output, Preparation, Worker, WorkerConfig,
@@ -14,6 +14,7 @@ use crate::JOINED;
 use crate::drive::{Host, NodeError, Progress};
 use crate::link::LinkEvent;
 use crate::links::{Change, Links};
+use crate::members::Evidence;
 use crate::memory::{Gauge, Memory, release};
 use crate::observe::{Count, Observer, Part};
 use crate::readiness::Report;
@@ -41,6 +42,7 @@ pub(crate) struct WorkerHost {
     engine: Engine,
     writers: Writers,
     pub(crate) links: Links,
+    pub(crate) gossip: Option<Evidence>,
     shelf: Shelf,
     observer: Arc<Observer>,
     next_check: Time,
@@ -68,6 +70,7 @@ impl WorkerHost {
             engine,
             writers,
             links: Links::new(Arc::clone(&observer)),
+            gossip: None,
             shelf,
             observer,
             next_check: Time::ZERO,
@@ -192,6 +195,7 @@ fn work(preparation: Preparation) -> Work {
         cores,
         iterations_done: assignment.iterations_done,
         load_sent: assignment.load_sent,
+        forerunners: assignment.forerunners,
         rows: assignment.rows,
         steering: assignment.steering,
         context: assignment.context,
@@ -271,6 +275,12 @@ fn log(observer: &Observer, event: &Event) {
                                                                        attempt discarded");
             }
         }
+        Event::Stalled { attempt } => {
+            if let Some(held_back) = observer.trouble(Part::Worker, "stalled", attempt) {
+                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
+                tracing::error!(%job, %trace_id, %attempt, held_back, "attempt without progress given up");
+            }
+        }
         // A stop and what the engine says cross now and then.
         Event::OutOfTurn { attempt, what } => {
             tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, what, "unexpected message from the load engine");
@@ -318,6 +328,10 @@ impl Host for WorkerHost {
             for attempt in lost.attempts {
                 self.lost(now, attempt);
             }
+            for (attempt, progress) in self.engine.progress().collect::<Vec<_>>() {
+                let (steps, setup_extensions) = (progress.steps, progress.setup_extensions);
+                self.tell(now, EngineEvent::Progress { attempt, steps, setup_extensions });
+            }
         }
         if now >= self.next_memory_check {
             let attempts = self.worker.active().count();
@@ -341,7 +355,13 @@ impl Host for WorkerHost {
     }
 
     fn report(&mut self, now: Time) -> Report {
-        Report::of_worker(self.worker.is_draining(), self.worker.is_registered(now))
+        let worker = &self.worker;
+        Report::of_worker(worker.is_draining(), worker.is_registered(now), worker.health())
+    }
+
+    fn on_health(&mut self, now: Time, health: OwnHealth) {
+        self.worker.handle(now, Input::Overload(health.overload));
+        self.gossip.iter().for_each(|it| it.say(self.worker.health(), self.worker.version()));
     }
 
     fn active(&self) -> Vec<(JobId, String)> {

@@ -126,6 +126,7 @@ impl Plan {
             vu_setup: Vec::new(),
             vu_teardown: Vec::new(),
             finally: Vec::new(),
+            ceiling: None,
         };
         Self {
             format: PLAN_FORMAT,
@@ -241,7 +242,8 @@ impl Plan {
     }
 
     /// When the loads that follow a clock end, by when workflows have started and ended so far;
-    /// `None` if only fixed numbers of iterations are left, which take as long as they take.
+    /// `None` if only fixed numbers of iterations are left, which take as long as they take. The
+    /// deadline may end them earlier.
     #[must_use]
     pub fn expected_end(
         &self,
@@ -264,7 +266,7 @@ impl Plan {
                 }
             };
         }
-        is_known.then(|| ends.into_iter().max().unwrap_or_default().min(self.run.deadline))
+        is_known.then(|| ends.into_iter().max().unwrap_or_default())
     }
 
     /// Whether its iterations are those of a script, which then says alone what must hold.
@@ -401,9 +403,12 @@ pub struct Workflow {
     pub start_after: Duration,
     /// Time for running iterations to finish when the load ends.
     pub graceful_stop: Duration,
-    /// Maximum number of cores; unlimited if absent.
+    /// Number of cores; as many as the load needs if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cores: Option<u32>,
+    /// Percentage of the plan up to which its load may be scaled; 100 if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ceiling: Option<u32>,
     /// What to do after a failed request.
     #[serde(default)]
     pub on_error: OnError,
@@ -820,6 +825,12 @@ pub struct RunSettings {
     /// Share of the planned load that may be missing, from 0 to 1; [`MAX_MISSING_DEFAULT`] if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_missing: Option<f64>,
+    /// Cores in each datacenter, for all workflows together; as many as the load needs if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cores: Option<u32>,
+    /// Workers in each datacenter. The job waits until so many have a free core.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workers: Option<u32>,
 }
 
 /// Share of the planned load that may be missing before a job is inconclusive.
@@ -850,6 +861,8 @@ impl Default for RunSettings {
             priority: Priority::Normal,
             best_effort: None,
             max_missing: None,
+            cores: None,
+            workers: None,
             max_latency: None,
             seed: 0,
             start_at: None,
@@ -897,6 +910,22 @@ pub enum Priority {
     High,
     /// Before all others.
     Critical,
+}
+
+impl Priority {
+    /// All of them, from the lowest.
+    pub const ALL: [Self; 4] = [Self::Low, Self::Normal, Self::High, Self::Critical];
+
+    /// Its name in test files and flags.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Low => "low",
+            Self::Normal => "normal",
+            Self::High => "high",
+            Self::Critical => "critical",
+        }
+    }
 }
 
 /// Ends with the datacenters that have reported.

@@ -211,6 +211,18 @@ impl Load {
         }
     }
 
+    /// The highest arrival rate, if starts come by the clock.
+    #[must_use]
+    pub fn peak_rate(&self) -> Option<f64> {
+        match self {
+            Self::ConstantArrivalRate { rate, .. } => Some(*rate),
+            Self::RampingArrivalRate { start_rate, stages, .. } => {
+                Some(stages.iter().map(|stage| stage.to).fold(*start_rate, f64::max))
+            }
+            _ => None,
+        }
+    }
+
     /// The arrival schedule, if starts come by the clock.
     #[must_use]
     pub fn arrivals(&self) -> Option<Arrivals> {

@@ -1,8 +1,8 @@
-//! What is changed of a load while it runs: it stands still, or less of it is sent.
+//! What is changed of a load while it runs: it stands still, or less or more of it is sent.
 //!
 //! While a load stands still its time does too: a ramp goes on where it was, and a duration counts
-//! what is left of it. (k6 does the same: a paused test does not age.) Nothing here ever asks for
-//! more than the plan says.
+//! what is left of it. (k6 does the same: a paused test does not age.) A load exceeds its plan only
+//! up to the ceiling that its test states.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,10 +11,13 @@ use std::time::Duration;
 use hyperscale_model::WorkflowIndex;
 use serde::{Deserialize, Serialize};
 
-use crate::{Load, LoadKind, Slice, units};
+use crate::{Load, LoadKind, Slice, Workflow, units};
 
 /// A whole, in the parts in which shares are counted.
 const MILLION: u32 = 1_000_000;
+
+/// The highest ceiling, in percent of the plan.
+pub const CEILING_MAX: u32 = 10_000;
 
 /// How much of a workflow's load is sent, by command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,26 +70,35 @@ pub enum ScaleError {
 
 impl Amount {
     /// Reads an amount for a load: users such as `50`, a rate such as `200/s`, a share such as
-    /// `40%`.
+    /// `40%`. `ceiling` is that of its workflow.
     ///
     /// # Errors
     ///
     /// If it is malformed, does not fit the load, or is more than the plan allows.
-    pub fn parse(text: &str, load: &Load) -> Result<Self, ScaleError> {
+    pub fn parse(text: &str, load: &Load, ceiling: Option<u32>) -> Result<Self, ScaleError> {
         let text = text.trim();
         let (executor, shown) = (load.executor(), || units::shorten(text));
         let wrong = |expected| ScaleError::WrongKind { text: shown(), executor, expected };
-        let too_much = |most: String| ScaleError::TooMuch { text: shown(), most };
+        let ceiling = ceiling.unwrap_or(100).clamp(100, CEILING_MAX);
+        let factor = f64::from(ceiling) / 100.0;
+        let too_much = |planned: String| {
+            let most = match (load, ceiling) {
+                (Load::ExternallyControlled { .. }, _) => planned,
+                (_, 100) => format!("{planned}; `ceiling` in a test file allows more"),
+                _ if text.ends_with('%') => format!("its `ceiling` of {ceiling}%"),
+                _ => format!("{ceiling}% of {planned}, which is its `ceiling`"),
+            };
+            ScaleError::TooMuch { text: shown(), most }
+        };
         if load.kind() == LoadKind::Iterations {
             return Err(ScaleError::Fixed { executor });
         }
         if text.ends_with('%') {
-            let share = units::share(text).map_err(|error| match error {
-                units::UnitError::TooMuch { .. } => too_much("100%".to_owned()),
-                _ => ScaleError::Malformed { text: shown() },
-            })?;
+            let share =
+                units::multiple(text).map_err(|_error| ScaleError::Malformed { text: shown() })?;
             return match load {
                 Load::ExternallyControlled { .. } => Err(wrong("a number of users such as `50`")),
+                _ if share > factor => Err(too_much("100%".to_owned())),
                 _ => Ok(Self::share_of(share)),
             };
         }
@@ -94,7 +106,7 @@ impl Amount {
             let rate =
                 units::rate(text).map_err(|_error| ScaleError::Malformed { text: shown() })?;
             return match load {
-                Load::ConstantArrivalRate { rate: planned, .. } if rate <= *planned => {
+                Load::ConstantArrivalRate { rate: planned, .. } if rate <= planned * factor => {
                     Ok(Self::share_of(rate / planned))
                 }
                 Load::ConstantArrivalRate { rate: planned, .. } => {
@@ -107,6 +119,13 @@ impl Amount {
         let users: u32 = text.parse().map_err(|_error| ScaleError::Malformed { text: shown() })?;
         if load.kind() == LoadKind::Arrivals {
             return Err(wrong("a rate such as `200/s` or a share such as `40%`"));
+        }
+        let planned = u64::from(load.vus_max());
+        let can_exceed = !matches!(load, Load::ExternallyControlled { .. })
+            && u64::from(users) * 100 <= planned * u64::from(ceiling);
+        if u64::from(users) > planned && can_exceed {
+            let share = (u64::from(users) * u64::from(MILLION)).div_ceil(planned);
+            return Ok(Self::Share(u32::try_from(share).unwrap_or(MILLION)));
         }
         if users > load.vus_max() {
             let name = match load {
@@ -121,10 +140,11 @@ impl Amount {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "a share from 0 to 1 in millionths"
+        reason = "a share up to the highest ceiling, in millionths"
     )]
     fn share_of(share: f64) -> Self {
-        Self::Share((share.clamp(0.0, 1.0) * f64::from(MILLION)).floor() as u32)
+        // 1.15 is a little less than 115 %.
+        Self::Share((share.max(0.0) * f64::from(MILLION) + 1e-6).floor() as u32)
     }
 
     /// So many of planned users.
@@ -133,7 +153,7 @@ impl Amount {
         match self {
             Self::Users(users) => planned.min(users),
             Self::Share(share) => {
-                let part = u64::from(planned) * u64::from(share.min(MILLION)) / u64::from(MILLION);
+                let part = u64::from(planned) * u64::from(share) / u64::from(MILLION);
                 u32::try_from(part).unwrap_or(planned)
             }
         }
@@ -147,19 +167,34 @@ impl Amount {
         match self {
             Self::Users(_) => local,
             Self::Share(share) => {
-                let (share, whole) = (u128::from(share.min(MILLION)), u128::from(MILLION));
+                let (share, whole) = (u128::from(share), u128::from(MILLION));
                 let offset = u128::from(slice.global(0).unwrap_or(0)) * share % whole;
                 u64::try_from((u128::from(local) * share + offset) / whole).unwrap_or(local)
             }
         }
     }
 
-    /// From 0 to 1.
+    /// Where the starts lie that a raised load makes from a slice's start number `local` until its next
+    /// one, as shares of that distance. Over the whole slice, they are equally far apart.
+    #[expect(clippy::cast_precision_loss, reason = "a share needs few digits")]
+    pub fn places_after(self, slice: &Slice, local: u64) -> impl Iterator<Item = f64> + use<> {
+        let (share, whole) = match self {
+            Self::Share(share) => (u128::from(share).max(1), u128::from(MILLION)),
+            Self::Users(_) => (1, 1),
+        };
+        let offset = u128::from(slice.global(0).unwrap_or(0)) * share % whole;
+        let from = u128::from(local) * share + offset;
+        let first = from.div_ceil(whole) * whole - from;
+        let places = std::iter::successors(Some(first), move |place| Some(place + whole));
+        places.take_while(move |place| *place < share).map(move |place| place as f64 / share as f64)
+    }
+
+    /// As a factor of the plan.
     #[must_use]
     pub fn share(self) -> f64 {
         match self {
             Self::Users(_) => 1.0,
-            Self::Share(share) => f64::from(share.min(MILLION)) / f64::from(MILLION),
+            Self::Share(share) => f64::from(share) / f64::from(MILLION),
         }
     }
 }
@@ -169,7 +204,7 @@ impl fmt::Display for Amount {
         match self {
             Self::Users(1) => write!(f, "1 user"),
             Self::Users(users) => write!(f, "{users} users"),
-            Self::Share(_) => write!(f, "{} % of its plan", self.share() * 100.0),
+            Self::Share(_) => write!(f, "{} % of its plan", (self.share() * 1e6).round() / 1e4),
         }
     }
 }
@@ -283,6 +318,20 @@ pub struct LoadSteering {
     pub amount: Option<Amount>,
 }
 
+impl Workflow {
+    /// How many VUs loop at most, if the load is scaled up to its ceiling.
+    #[must_use]
+    pub fn vus_at_ceiling(&self) -> u32 {
+        match (self.load.kind(), self.ceiling) {
+            (LoadKind::Looping, Some(ceiling)) => {
+                let vus = u64::from(self.load.vus_max()) * u64::from(ceiling) / 100;
+                u32::try_from(vus).unwrap_or(u32::MAX)
+            }
+            _ => self.load.vus_max(),
+        }
+    }
+}
+
 impl Load {
     /// The executor's name in a test file.
     #[must_use]
@@ -335,10 +384,10 @@ mod tests {
         let ramp = Load::RampingVus { start_vus: 1, stages: line, graceful_ramp_down: secs(0) };
         let once = Load::Once { max_duration: secs(1) };
 
-        assert_eq!(Amount::parse("40", &external), Ok(Amount::Users(40)));
-        assert_eq!(Amount::parse("50%", &ramp), Ok(Amount::Share(500_000)));
-        assert_eq!(Amount::parse("200/s", &rate()), Ok(Amount::Share(400_000)));
-        assert_eq!(Amount::parse(" 6000/m", &rate()), Ok(Amount::Share(200_000)));
+        assert_eq!(Amount::parse("40", &external, None), Ok(Amount::Users(40)));
+        assert_eq!(Amount::parse("50%", &ramp, None), Ok(Amount::Share(500_000)));
+        assert_eq!(Amount::parse("200/s", &rate(), None), Ok(Amount::Share(400_000)));
+        assert_eq!(Amount::parse(" 6000/m", &rate(), None), Ok(Amount::Share(200_000)));
         for (text, load, part) in [
             ("41", &external, "at most its 40 `max_vus`"),
             ("50%", &external, "expected a number of users"),
@@ -351,7 +400,7 @@ mod tests {
             ("-1", &external, "is not an amount"),
             ("1", &once, "can be paused, not scaled"),
         ] {
-            let error = Amount::parse(text, load).unwrap_err().to_string();
+            let error = Amount::parse(text, load, None).unwrap_err().to_string();
             assert!(error.contains(part), "{text}: {error}");
         }
     }
@@ -419,9 +468,39 @@ mod tests {
         }
 
         #[test]
-        fn nothing_is_ever_more_than_planned(users in 0u32..1_000, share in 0u32..u32::MAX) {
+        fn a_load_that_is_not_raised_is_never_more_than_planned(users in 0u32..1_000, share in 0u32..=MILLION) {
             prop_assert!(Amount::Share(share).of_users(users) <= users);
             prop_assert!(Amount::Users(share).of_users(users) <= users);
         }
+    }
+
+    #[test]
+    fn a_ceiling_allows_more_than_the_plan_and_no_more_than_itself() {
+        let vus = Load::ConstantVus { vus: 7, duration: Duration::from_secs(1) };
+        let parse = |text, load| Amount::parse(text, load, Some(200));
+        let rate = rate();
+
+        assert_eq!(parse("115%", &rate), Ok(Amount::Share(1_150_000)));
+        assert_eq!(parse("1000/s", &rate), Ok(Amount::Share(2_000_000)));
+        for users in 8..=14 {
+            let amount = Amount::parse(&users.to_string(), &vus, Some(200)).ok();
+            assert_eq!(vus.scaled_vus_at(Duration::ZERO, amount), Some(users));
+        }
+        for (text, load) in [("201%", &rate), ("1001/s", &rate), ("15", &vus)] {
+            assert!(parse(text, load).unwrap_err().to_string().contains("`ceiling`"), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_starts_of_a_raised_load_are_equally_far_apart() {
+        let (amount, slice) = (Amount::Share(2_500_000), &Slice::whole().split_evenly(3)[1]);
+        let at = |local: u32| {
+            amount.places_after(slice, local.into()).map(move |place| f64::from(local) + place)
+        };
+
+        let starts: Vec<f64> = (0..100).flat_map(at).collect();
+
+        assert_eq!(starts.len(), 250);
+        assert!(starts.windows(2).all(|pair| (pair[1] - pair[0] - 0.4).abs() < 1e-9));
     }
 }

@@ -202,12 +202,23 @@ pub fn rate(text: &str) -> Result<f64, UnitError> {
 ///
 /// If it is malformed.
 pub fn share(text: &str) -> Result<f64, UnitError> {
+    match multiple(text)? {
+        share if share <= 1.0 => Ok(share),
+        _ => Err(UnitError::TooMuch { text: shown(text), limit: "100%" }),
+    }
+}
+
+/// A percentage that may exceed 100, as a factor.
+///
+/// # Errors
+///
+/// If it is no percentage.
+pub fn multiple(text: &str) -> Result<f64, UnitError> {
     let malformed =
         || UnitError::Malformed { text: shown(text), expected: "a percentage such as `1%`" };
     let (number, unit) = split_number(text.trim()).ok_or_else(malformed)?;
     match unit.trim() {
-        "%" if number <= 100.0 => Ok(number / 100.0),
-        "%" => Err(UnitError::TooMuch { text: shown(text), limit: "100%" }),
+        "%" => Ok(number / 100.0),
         "" if number == 0.0 => Ok(0.0),
         "" => Err(UnitError::BareNumber { number: shown(text), form: "a percentage such as `1%`" }),
         _ => Err(malformed()),

@@ -35,8 +35,18 @@ impl Plan {
         if !are_bounded(settings_of(self)) {
             return Err("a duration in its settings is longer than 365 days".to_owned());
         }
+        match (self.run.cores, self.run.workers) {
+            (Some(0), _) | (_, Some(0)) => return Err("it asks for no core or worker".to_owned()),
+            (Some(cores), Some(workers)) if cores < workers => {
+                return Err(format!("its {cores} cores are too few for {workers} workers"));
+            }
+            _ => {}
+        }
         let mut patterns = Patterns::default();
-        for workflow in &self.workflows {
+        for (workflow, index) in self.workflows.iter().zip(0..) {
+            if let Some(problem) = self.ceiling_problem(hyperscale_model::WorkflowIndex(index)) {
+                return Err(format!("workflow `{}`: {problem}", workflow.name));
+            }
             self.check_workflow(workflow, &mut patterns)
                 .map_err(|problem| format!("workflow `{}` {problem}", workflow.name))?;
         }
@@ -46,6 +56,29 @@ impl Plan {
             Some(_) => Ok(()),
             None => Err("its workflows depend on each other in a cycle".to_owned()),
         }
+    }
+
+    /// Why a workflow cannot have its ceiling, if it cannot.
+    #[must_use]
+    pub fn ceiling_problem(&self, index: hyperscale_model::WorkflowIndex) -> Option<&'static str> {
+        let workflow = self.workflow(index)?;
+        let ceiling = workflow.ceiling?;
+        Some(match (&workflow.load, workflow.load.kind()) {
+            _ if !(100..=crate::CEILING_MAX).contains(&ceiling) => {
+                "`ceiling` must be from 100% to 10000%"
+            }
+            (_, crate::LoadKind::Iterations) => {
+                "a fixed number of iterations cannot be scaled, so it takes no `ceiling`"
+            }
+            (crate::Load::ExternallyControlled { .. }, _) => {
+                "the ceiling of an `externally-controlled` load is its `max_vus`"
+            }
+            (_, crate::LoadKind::Looping) if self.vus_own_unique_rows(index) => {
+                "VUs beyond the plan would have no unique rows of their own; use an \
+                 `externally-controlled` load with `max_vus` instead of a `ceiling`"
+            }
+            _ => return None,
+        })
     }
 
     fn check_sizes(&self) -> Result<(), String> {

@@ -25,6 +25,8 @@ pub struct Shape {
     pub workers: u16,
     /// Of each worker.
     pub cores: u32,
+    /// Whether a job takes all free cores, instead of those that it needs.
+    pub takes_all_cores: bool,
 }
 
 /// A node that is to be.

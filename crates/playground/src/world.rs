@@ -217,7 +217,10 @@ impl World {
             })
             .collect();
         let (listen, post, cores) = (node.listen, self.posts[place], self.shape.cores);
-        let words = node.planned.words(&self.directory, listen, post, node.api, &called, cores);
+        let mut words = node.planned.words(&self.directory, listen, post, node.api, &called, cores);
+        if self.shape.takes_all_cores && node.planned.role == Role::Manager {
+            words.push("--sizing=all".into());
+        }
         let log = self.log(place);
         let open = || OpenOptions::new().create(true).append(true).open(&log);
         let (out, err) = (open(), open());

@@ -8,12 +8,11 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{JobId, Outcome, WallTime, WorkflowIndex};
 use hyperscale_plan::{
-    Action, Comparison, FlowMetric, Load, Pauses, Plan, ScriptPart, Split, Unit, Workflow,
+    Action, Comparison, FlowMetric, Load, Pass, Pauses, Plan, ScriptPart, Split, Unit, Workflow,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::live::threshold_scope;
-use crate::outline::Pass;
 use crate::summary::millis;
 
 /// Figures over time, as far as somebody has not seen them.

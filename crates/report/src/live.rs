@@ -126,11 +126,12 @@ impl ScaleView {
             (_, LoadKind::Looping) => (load.vus_max(), load.vus_max(), true),
             (_, LoadKind::Arrivals | LoadKind::Iterations) => (100, 100, false),
         };
-        let amount = match amount {
-            None => initial,
-            Some(amount) if is_users => amount.of_users(most),
-            // A share of a hundred, as of so many users.
-            Some(amount) => amount.of_users(100),
+        let amount = amount.map_or(initial, |amount| amount.of_users(most));
+        let most = match (load, workflow.ceiling) {
+            (Load::ExternallyControlled { .. }, _) | (_, None) => most,
+            (_, Some(ceiling)) => {
+                u32::try_from(u64::from(most) * u64::from(ceiling) / 100).unwrap_or(u32::MAX)
+            }
         };
         let is_fixed = load.kind() == LoadKind::Iterations;
         Self { workflow: name, amount: (!is_fixed).then_some(amount), most, is_users }

@@ -3,23 +3,17 @@
 //! What follows from the file alone is exact. What depends on the target (how long a request takes)
 //! or on machines (what a core sends) is an estimate, and its assumptions stand beside it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{Figures, StepIndex};
 use hyperscale_model::WorkflowIndex;
-use hyperscale_plan::expr::{Expr, Value};
-use hyperscale_plan::{Action, Datacenters, Load, OnEnd, Pause, Pick, Plan, Split, Step, Workflow};
+use hyperscale_plan::{
+    CORE_RATE, CORE_VUS, Datacenters, Load, OnEnd, Pass, Pick, Plan, Split, Workflow,
+};
 use serde::Serialize;
 
 use crate::summary::millis;
 use crate::{count, duration};
-
-/// Requests per second that a core is taken to send: what a small exchange over a kept connection
-/// leaves room for beside checks and captures.
-const CORE_RATE: f64 = 10_000.0;
-/// Users that a core is taken to hold.
-const CORE_USERS: f64 = 20_000.0;
 
 /// What a test would do.
 #[derive(Debug, Serialize)]
@@ -59,7 +53,7 @@ impl Assumptions {
         Self {
             latency_ms: millis(latency),
             requests_per_core_and_second: CORE_RATE,
-            users_per_core: CORE_USERS,
+            users_per_core: CORE_VUS,
             cores_per_worker,
         }
     }
@@ -245,7 +239,7 @@ fn of_workflow(
         count: whole(iterations.count as f64 * pass.requests()),
         exact: iterations.exact && pass.is_exact,
     };
-    let rate = peak_rate(load);
+    let rate = load.peak_rate();
     let busy = rate.map(|rate| rate * seconds);
     if let Some(busy) = busy.filter(|&busy| busy > f64::from(load.vus_max())) {
         notes.push(format!(
@@ -261,7 +255,7 @@ fn of_workflow(
         None if seconds > 0.0 => users * pass.requests() / seconds,
         None => 0.0,
     };
-    let wanted = (request_rate / CORE_RATE).max(users / CORE_USERS).ceil().max(1.0);
+    let wanted = (request_rate / CORE_RATE).max(users / CORE_VUS).ceil().max(1.0);
     let estimated = u32::try_from(whole(wanted)).unwrap_or(u32::MAX);
     WorkflowOutline {
         name: workflow.name.clone(),
@@ -302,108 +296,6 @@ pub fn workflows_without_requests<H>(
     with_requests.map(|(_, index)| WorkflowIndex(index)).filter(move |&index| !is_sent(index))
 }
 
-/// What one iteration does, on the average.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Pass {
-    /// Requests by the index of their step.
-    pub(crate) by_step: BTreeMap<usize, f64>,
-    /// Requests of scripts.
-    scripted: f64,
-    pause_s: f64,
-    /// Whether every iteration sends the same number of requests.
-    pub(crate) is_exact: bool,
-}
-
-impl Pass {
-    const NOTHING: Self =
-        Self { by_step: BTreeMap::new(), scripted: 0.0, pause_s: 0.0, is_exact: true };
-
-    pub(crate) fn of(steps: &[Step]) -> Self {
-        steps.iter().fold(Self::NOTHING, |sum, step| {
-            let one = Self::of_step(step);
-            let is_exact = sum.is_exact && one.is_exact;
-            Self { is_exact, ..sum.plus(&one, 1.0) }
-        })
-    }
-
-    /// How many requests it sends.
-    fn requests(&self) -> f64 {
-        self.by_step.values().sum::<f64>() + self.scripted
-    }
-
-    fn of_step(step: &Step) -> Self {
-        let mut pass = match &step.action {
-            Action::Request(request) => Self {
-                by_step: BTreeMap::from([(request.step.get(), 1.0)]),
-                is_exact: request.retry.is_none(),
-                ..Self::NOTHING
-            },
-            Action::Pause(pause) => Self { pause_s: mean_pause(*pause), ..Self::NOTHING },
-            Action::Group(steps) | Action::Parallel(steps) => Self::of(steps),
-            Action::Repeat { times, steps } => {
-                let one = Self::of(steps);
-                #[expect(clippy::cast_precision_loss, reason = "an estimate")]
-                match times {
-                    Expr::Literal(Value::Int(times)) => {
-                        let is_exact = one.is_exact;
-                        Self { is_exact, ..Self::NOTHING.plus(&one, (*times).max(0) as f64) }
-                    }
-                    _ => Self { is_exact: one.requests() <= 0.0, ..one },
-                }
-            }
-            Action::While { steps, .. } => {
-                let one = Self::of(steps);
-                Self { is_exact: one.requests() <= 0.0, ..one }
-            }
-            Action::If { then, otherwise, .. } => {
-                Self::mixed(&[(1.0, Self::of(then)), (1.0, Self::of(otherwise))])
-            }
-            Action::Choose(choices) => {
-                let ways: Vec<(f64, Self)> = (choices.iter())
-                    .map(|choice| (f64::from(choice.weight), Self::of(&choice.steps)))
-                    .collect();
-                Self::mixed(&ways)
-            }
-            // What a script sends follows from its code.
-            Action::Script(_) => Self { scripted: 1.0, is_exact: false, ..Self::NOTHING },
-            Action::Stop(_) | Action::Fail(_) => Self { is_exact: false, ..Self::NOTHING },
-            Action::Assert(_) | Action::Log(_) | Action::Set { .. } | Action::Record { .. } => {
-                Self::NOTHING
-            }
-        };
-        pass.is_exact &= step.when.is_none() || pass.requests() <= 0.0;
-        pass
-    }
-
-    /// This one, and so many times another.
-    fn plus(mut self, other: &Self, times: f64) -> Self {
-        for (&step, requests) in &other.by_step {
-            *self.by_step.entry(step).or_default() += requests * times;
-        }
-        self.scripted += other.scripted * times;
-        self.pause_s += other.pause_s * times;
-        self
-    }
-
-    fn mixed(ways: &[(f64, Self)]) -> Self {
-        let all: f64 = ways.iter().map(|(weight, _)| weight).sum();
-        let all = if all > 0.0 { all } else { 1.0 };
-        let mean =
-            ways.iter().fold(Self::NOTHING, |sum, (weight, way)| sum.plus(way, weight / all));
-        let requests = mean.requests();
-        let is_same = |way: &Self| (way.requests() - requests).abs() < 1e-9 && way.is_exact;
-        Self { is_exact: ways.iter().all(|(_, way)| is_same(way)), ..mean }
-    }
-}
-
-fn mean_pause(pause: Pause) -> f64 {
-    match pause {
-        Pause::Constant(time) => time.as_secs_f64(),
-        Pause::Uniform { min, max } => (min + max).as_secs_f64() / 2.0,
-        Pause::Normal { mean, .. } | Pause::Exponential { mean } => mean.as_secs_f64(),
-    }
-}
-
 /// The points between which the load is a line.
 fn line(load: &Load) -> Vec<Point> {
     let of_vus = |at: Duration, vus| Point { at_ms: millis(at), vus: Some(vus), rate: None };
@@ -434,21 +326,6 @@ fn line(load: &Load) -> Vec<Point> {
             vec![of_vus(at, *vus), of_vus(load.duration(), *vus)]
         }
         Load::Once { .. } => vec![of_vus(at, 1)],
-    }
-}
-
-fn peak_rate(load: &Load) -> Option<f64> {
-    match load {
-        Load::ConstantArrivalRate { rate, .. } => Some(*rate),
-        Load::RampingArrivalRate { start_rate, stages, .. } => {
-            Some(stages.iter().map(|stage| stage.to).fold(*start_rate, f64::max))
-        }
-        Load::ConstantVus { .. }
-        | Load::RampingVus { .. }
-        | Load::PerVuIterations { .. }
-        | Load::SharedIterations { .. }
-        | Load::ExternallyControlled { .. }
-        | Load::Once { .. } => None,
     }
 }
 

@@ -40,4 +40,4 @@ pub use patience::Patience;
 pub use pressure::{PressureConfig, PressureGauge};
 pub use retry::{ErrorClass, GiveUp, Retry, RetryDecision};
 pub use rtt::Rtt;
-pub use shed::{Shed, ShedReason, Shedder, ShedderConfig};
+pub use shed::{Shed, ShedReason, Shedder, ShedderConfig, is_shed};

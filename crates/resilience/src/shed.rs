@@ -117,8 +117,7 @@ impl Shedder {
     fn refusal(&self, state: OverloadState, class: Class) -> Option<ShedReason> {
         let max = self.config.max_of(class)?;
         let passing = if class == Class::Dispatch { 0 } else { self.config.shed_max };
-        let is_shed = shed_from(state).is_some_and(|shed| class >= shed);
-        if is_shed && self.in_flight(class) >= passing {
+        if is_shed(state, class) && self.in_flight(class) >= passing {
             return Some(ShedReason::Overload(state));
         }
         if self.in_flight(class) >= max {
@@ -141,6 +140,12 @@ impl Shedder {
             OverloadState::Overloaded => self.config.retry_after * 5,
         }
     }
+}
+
+/// Whether a node takes on less of a class in a state.
+#[must_use]
+pub fn is_shed(state: OverloadState, class: Class) -> bool {
+    shed_from(state).is_some_and(|shed| class >= shed)
 }
 
 /// The most important class of which a node takes on less in a state.

@@ -30,6 +30,12 @@ pub(crate) fn check_account(
         let is_time = load.kind() == LoadKind::Looping;
         let planned =
             load.due_in_all(&Slice::whole()) as f64 * times / if is_time { 1e6 } else { 1.0 };
+        // Whatever a raised load has beyond its plan counts as planned.
+        let planned = account.planned.clamp(
+            planned,
+            planned * crate::sharing::ceiling(workflow)
+                + if workflow.ceiling.is_some() { 200.0 } else { 0.0 },
+        );
         let causes: f64 = account.causes.iter().map(|missing| missing.amount).sum();
         let sums = [account.planned, account.done + account.cut + causes];
         if sums.iter().any(|sum| (sum - planned).abs() > 1e-3) {

@@ -58,7 +58,10 @@ pub(crate) struct Decided {
     stopped: BTreeMap<PartId, Time>,
     workflows: BTreeMap<(PartId, WorkflowIndex), EndStatus>,
     parts: BTreeMap<PartId, EndStatus>,
-    placed: BTreeMap<(PartId, WorkflowIndex), ()>,
+    /// With each number of shards that they have had.
+    placed: BTreeSet<(PartId, WorkflowIndex, usize)>,
+    /// Parts that were paused while others ran. They may have to wait for cores to resume.
+    lenders: BTreeSet<PartId>,
     /// Workflows that have ended, those with nothing to do among them.
     ended: BTreeSet<(PartId, WorkflowIndex)>,
     /// Since when stops are known: of a job, or of one workflow.
@@ -79,7 +82,7 @@ impl Decided {
         plans: impl Fn(JobId) -> Option<Plan>,
     ) -> Checked {
         let mut used: BTreeMap<NodeId, u32> = BTreeMap::new();
-        let mut seats: BTreeMap<AttemptId, (NodeId, u32)> = BTreeMap::new();
+        let mut seats = BTreeMap::new();
         for (id, attempt) in state.open_attempts() {
             let host = hosts.get(&attempt.worker);
             let cores = host.map_or(u32::MAX, |host| host.cores);
@@ -87,10 +90,12 @@ impl Decided {
             if host.is_some_and(|host| host.incarnation() != attempt.incarnation) {
                 continue;
             }
-            // Attempts of one part may share cores, which count once.
-            let place = (attempt.worker, attempt.cores);
-            if let Some(known) = seats.insert(attempt.seat, place) {
-                if known != place || attempt.seat.shard.part_id() != id.shard.part_id() {
+            // Attempts of one part, and portions of several, may share cores, which count once.
+            let (place, part) = ((attempt.worker, attempt.cores), id.shard.part_id());
+            if let Some((known, other, is_portion)) =
+                seats.insert(attempt.seat, (place, part, attempt.portion.is_some()))
+            {
+                if known != place || (other != part && !(is_portion && attempt.portion.is_some())) {
                     return Err(format!(
                         "INV-5: {id} shares the cores of {} wrongly",
                         attempt.seat
@@ -187,11 +192,12 @@ impl Decided {
         }
         let Some(plan) = plans(id.job) else { return Ok(()) };
         let Some(planned) = plan.workflow(index) else { return Ok(()) };
-        if self.placed.insert((id, index), ()).is_none() {
+        if self.placed.insert((id, index, workflow.shards.len())) {
             for units in
                 [u64::from(planned.load.vus_max()), planned.load.iterations().unwrap_or(97)]
             {
-                let sum: u64 = workflow.shards.iter().map(|s| s.slice.count(units)).sum();
+                let last = workflow.shards.iter().filter(|shard| shard.split_at.is_none());
+                let sum: u64 = last.map(|shard| shard.slice.count(units)).sum();
                 if sum != part.slice.count(units) {
                     return Err(format!(
                         "INV-15: the shards of {id}/{index} hold {sum} of {units}"
@@ -264,7 +270,11 @@ impl Decided {
             if let Some((&part_id, part)) = part {
                 let wanted = job.steering_version();
                 let (known, since) = self.unsteered.entry(part_id).or_insert((wanted, now));
-                if *known != wanted {
+                if part.steering.is_paused && state.parts.len() > 1 {
+                    self.lenders.insert(part_id);
+                }
+                if *known != wanted || (part.steering.is_paused && self.lenders.contains(&part_id))
+                {
                     (*known, *since) = (wanted, now);
                 }
                 let is_stopping = job.is_stopping();

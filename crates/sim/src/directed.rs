@@ -20,6 +20,7 @@ mod clocks;
 mod distance;
 mod leases;
 mod partial;
+mod sharing;
 mod spillover;
 mod splits;
 
@@ -47,6 +48,7 @@ fn test(number: usize, submit_at: u64, load: Load) -> Test {
         vu_setup: Vec::new(),
         vu_teardown: Vec::new(),
         finally: Vec::new(),
+        ceiling: None,
     };
     let plan = Plan {
         format: PLAN_FORMAT,
@@ -98,6 +100,7 @@ fn arrivals(rate: f64, duration: Duration) -> Load {
 /// A world without any fault of its own.
 fn scenario(gates: usize, datacenters: Vec<Datacenter>, tests: Vec<Test>) -> Scenario {
     let habits = Habits {
+        quirks: Default::default(),
         pace: 2.0,
         failures: 0.0,
         core_loss: 0.0,
@@ -112,6 +115,7 @@ fn scenario(gates: usize, datacenters: Vec<Datacenter>, tests: Vec<Test>) -> Sce
         datacenters,
         tests,
         habits,
+        sharing: crate::sharing::Sharing::NONE,
         // Faults come, if only from the test: nothing is expected to be as without any.
         faults: Faults { pause: 1, ..Faults::default() },
         // The tests say themselves when faults end, and look no further than the last job's end.

@@ -17,12 +17,17 @@ use hyperscale_plan::{
 use hyperscale_wire::{AttemptEnd, StopMode};
 use hyperscale_worker::{EngineCommand, EngineEvent, Preparation};
 
+use crate::sharing::{Quirk, Quirks};
+
+/// How long an attempt stands still that nobody stops.
+const STALL: Duration = Duration::from_secs(60);
 /// How often a running attempt is looked at.
 const STEP: Duration = Duration::from_millis(250);
 
 /// How targets and cores behave; drawn from the seed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Habits {
+    pub(crate) quirks: Quirks,
     /// Iterations of one user per second.
     pub(crate) pace: f64,
     /// Share of requests that fail.
@@ -106,6 +111,7 @@ struct Run {
     iterations: u64,
     has_published: bool,
     draws: Option<Draws>,
+    quirk: Option<Quirk>,
 }
 
 /// The draws of unique rows that an attempt makes.
@@ -131,6 +137,13 @@ impl Draws {
 }
 
 impl Run {
+    fn is_stalled(&self, now: Time) -> bool {
+        let (Some(Quirk::Stalls { after }), Phase::Running) = (self.quirk, &self.phase) else {
+            return false;
+        };
+        (self.started + after..self.started + after + STALL).contains(&now)
+    }
+
     fn draws_made(&self) -> u64 {
         let counted = self.left().map_or(0, |_| self.iterations);
         self.draws.as_ref().map_or(counted, |draws| draws.next - draws.lease.from)
@@ -212,8 +225,14 @@ impl Engine {
         self.runs.values().map(|run| &*run.preparation)
     }
 
+    /// The attempts that stand still.
+    pub(crate) fn stalled(&self, now: Time) -> impl Iterator<Item = AttemptId> {
+        self.runs.iter().filter(move |(_, run)| run.is_stalled(now)).map(|(id, _)| *id)
+    }
+
     pub(crate) fn next_deadline(&self) -> Option<Time> {
         let of = |run: &Run| match run.phase {
+            Phase::Preparing { until } if run.quirk.is_some() => Some(until.min(run.next_step)),
             Phase::Preparing { until } | Phase::Waiting { until } => Some(until),
             Phase::Prepared => None,
             Phase::Running => Some(run.next_step),
@@ -267,7 +286,7 @@ impl Engine {
             }
             EngineCommand::Stop { attempt, mode, within } => self.stop(now, attempt, mode, within),
             EngineCommand::HandOver { attempt, at, within: _ } => {
-                self.step(now, attempt);
+                self.wake(now, attempt);
                 if let Some(run) = self.runs.get_mut(&attempt) {
                     run.hands_over_at = Some(at);
                 }
@@ -296,11 +315,15 @@ impl Engine {
         let count = load.and_then(|load| load.iterations_of(&preparation.assignment.slice));
         let is_leased =
             count.is_some_and(|count| (1..count).contains(&preparation.assignment.rows.until));
+        let quirk = self.habits.quirks.of(attempt);
+        let slowness =
+            if let Some(Quirk::Slow { takes, .. }) = quirk { takes } else { Duration::ZERO };
         let run = Run {
+            quirk,
             steps: steps.map(|(_, index)| StepIndex(index)).collect(),
             arrivals: plan.workflow(attempt.shard.workflow).and_then(|w| w.load.arrivals()),
             phase: Phase::Preparing {
-                until: now + Duration::from_millis(1 + self.random.below(300)),
+                until: now + slowness + Duration::from_millis(1 + self.random.below(300)),
             },
             started: now,
             job_at_start: Duration::ZERO,
@@ -329,7 +352,7 @@ impl Engine {
     }
 
     fn stop(&mut self, now: Time, attempt: AttemptId, mode: StopMode, within: Duration) {
-        self.step(now, attempt);
+        self.wake(now, attempt);
         let spread = self.random.below(2_000);
         let ignores_limit = self.habits.ignores_stop_limit;
         let Some(run) = self.runs.get_mut(&attempt) else { return };
@@ -351,6 +374,14 @@ impl Engine {
         }
     }
 
+    /// Steps an attempt that stands still no more.
+    fn wake(&mut self, now: Time, attempt: AttemptId) {
+        if let Some(run) = self.runs.get_mut(&attempt) {
+            run.quirk.take_if(|quirk| matches!(quirk, Quirk::Stalls { .. }));
+        }
+        self.step(now, attempt);
+    }
+
     /// Lets everything happen that is due.
     pub(crate) fn tick(&mut self, now: Time) {
         let ids: Vec<AttemptId> = self.runs.keys().copied().collect();
@@ -360,6 +391,17 @@ impl Engine {
                 Phase::Preparing { until } if now >= until => {
                     run.phase = Phase::Prepared;
                     self.events.push(EngineEvent::Prepared { attempt: id });
+                }
+                Phase::Preparing { .. } if now >= run.next_step && run.quirk.is_some() => {
+                    run.next_step = now + STEP * 4;
+                    if let Some(Quirk::Slow { shows_progress: true, .. }) = run.quirk {
+                        let (steps, setup_extensions) = (now.as_nanos(), 0);
+                        self.events.push(EngineEvent::Progress {
+                            attempt: id,
+                            steps,
+                            setup_extensions,
+                        });
+                    }
                 }
                 Phase::Waiting { until } if now >= until => {
                     run.phase = Phase::Running;
@@ -377,6 +419,10 @@ impl Engine {
     /// Sends what is due since the last step, and tells windows and ends.
     fn step(&mut self, now: Time, id: AttemptId) {
         let Some(run) = self.runs.get_mut(&id) else { return };
+        if run.is_stalled(now) {
+            run.next_step = now + STEP * 4;
+            return;
+        }
         if now - run.last_step > STEP * 2 {
             run.last_step = now; // The node was frozen: nothing was sent.
         }
@@ -439,15 +485,21 @@ impl Engine {
         run.recorder.drop_starts(if run.arrivals.is_some() { count - iterations } else { 0 });
         match load.kind() {
             LoadKind::Arrivals => {
-                run.counts.miss(LoadCause::ScaledDown, due - count);
+                run.counts.miss(LoadCause::ScaledDown, due.saturating_sub(count));
+                run.counts.surplus += count.saturating_sub(due).cast_signed();
                 run.counts.miss(LoadCause::NoFreeVu, dropped);
                 run.counts.miss(LoadCause::RowsLate, count - dropped - iterations);
             }
             LoadKind::Looping => {
                 let micros = u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(0);
-                let time = if amount.is_some() { due.min(users * micros) } else { due };
+                let time = match amount {
+                    Some(amount) if amount.share() > 1.0 => users * micros,
+                    Some(_) => due.min(users * micros),
+                    None => due,
+                };
                 run.counts.vu_time += time;
-                run.counts.miss(LoadCause::ScaledDown, due - time);
+                run.counts.miss(LoadCause::ScaledDown, due.saturating_sub(time));
+                run.counts.surplus += time.saturating_sub(due).cast_signed();
             }
             LoadKind::Iterations => {}
         }
@@ -566,6 +618,7 @@ fn attempt_of(event: &EngineEvent) -> Option<AttemptId> {
         | EngineEvent::Unprepared { attempt, .. }
         | EngineEvent::Window { attempt, .. }
         | EngineEvent::RowsWanted { attempt }
+        | EngineEvent::Progress { attempt, .. }
         | EngineEvent::Ended { attempt, .. } => Some(*attempt),
         EngineEvent::CoreLost { .. } => None,
     }
@@ -585,7 +638,7 @@ fn figures(run: &mut Run, users: u64, is_last: bool) -> WindowFigures {
     WindowFigures {
         figures: run.recorder.take(),
         vus,
-        busiest_core: 100,
+        busiest_core: if run.quirk == Some(Quirk::Strained) { 1_000 } else { 100 },
         load: Some(std::mem::replace(&mut run.counts, next)),
         is_last,
         ..WindowFigures::default()

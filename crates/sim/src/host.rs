@@ -136,6 +136,7 @@ pub(crate) struct Settings {
     /// After how long nodes that are gone are forgotten.
     pub(crate) forget_after: Duration,
     pub(crate) snapshot_after: u64,
+    pub(crate) sharing: crate::sharing::Sharing,
     /// What the manager takes the execution lease for; the workers' is the default.
     pub(crate) manager_lease: Duration,
     pub(crate) gates: usize,
@@ -239,6 +240,7 @@ impl Host {
                 settings.window = self.settings.window;
                 settings.checkpoint = self.settings.checkpoint;
                 settings.retention = self.settings.retention;
+                settings.allowances.cores.all = self.settings.sharing.cores_max;
                 settings.part_wait = Duration::from_secs(100);
                 settings.forget_after = self.settings.forget_after;
                 if self.settings.mutation == Some(Mutation::AwaitSilent) {
@@ -269,6 +271,7 @@ impl Host {
                 let place = self.place.unwrap_or(0);
                 let datacenter = DatacenterId::from(datacenter_name(place).as_str());
                 let mut settings = ManagerConfig::new(self.id, datacenter, wall);
+                settings.sizing = self.settings.sharing.sizing;
                 settings.execution_lease = self.settings.manager_lease;
                 settings.forget_after = self.settings.forget_after;
                 settings.managers = self.settings.managers.get(place).copied().unwrap_or(1);
@@ -354,6 +357,13 @@ impl Host {
             }
             Some(Node::Manager { manager, ledger, talk }) => {
                 use hyperscale_manager::Input as I;
+                if is_tick && self.settings.sharing.overload.is_some() {
+                    let overload = self.settings.sharing.overload_at(world);
+                    manager.handle(
+                        now,
+                        I::Health(hyperscale_model::OwnHealth { overload, ..Default::default() }),
+                    );
+                }
                 match stimulus {
                     Stimulus::Opened { peer, role: Role::Gate, .. } => {
                         manager.handle(now, I::GateConnected { gate: peer });

@@ -25,6 +25,7 @@ mod mutation;
 mod network;
 mod oracle;
 mod scenario;
+mod sharing;
 mod world;
 
 use std::fmt;

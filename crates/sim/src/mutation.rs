@@ -111,6 +111,20 @@ mutations! {
     RepeatIterations = "repeat-iterations",
     /// An attempt that relieves another one does not wait for its time.
     RelieveEarly = "relieve-early",
+    /// The shards that another one is split into do not wait for their time.
+    SplitEarly = "split-early",
+    /// Managers do not know the limit on a client's cores.
+    IgnoreAllowance = "ignore-allowance",
+    /// Paused attempts are never told to give their cores back.
+    KeepCores = "keep-cores",
+    /// Workers do not say that an attempt stands still.
+    HideStalls = "hide-stalls",
+    /// Workers ask for time for work that shows no progress.
+    FakeProgress = "fake-progress",
+    /// An overloaded manager sheds requests for leases.
+    ShedLeases = "shed-leases",
+    /// A raised load sends twice what was decided.
+    RaiseTooFar = "raise-too-far",
 }
 
 impl Mutation {
@@ -142,6 +156,13 @@ impl Mutation {
             | Self::ForgetMissing
             | Self::RepeatIterations
             | Self::RelieveEarly
+            | Self::SplitEarly
+            | Self::IgnoreAllowance
+            | Self::KeepCores
+            | Self::HideStalls
+            | Self::FakeProgress
+            | Self::ShedLeases
+            | Self::RaiseTooFar
             | Self::ForgetLostRows => Kind::Local,
             Self::ServeUnconfirmed
             | Self::SkipBarrier
@@ -261,6 +282,50 @@ impl Tampering {
                 Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)),
             ) => {
                 assignment.load_sent = std::time::Duration::ZERO;
+            }
+            (
+                Mutation::SplitEarly,
+                Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)),
+            ) if assignment.forerunners > 0 => {
+                assignment.load_sent = std::time::Duration::ZERO;
+            }
+            (
+                Mutation::IgnoreAllowance,
+                Message::GateToManager(GateToManager::OfferPart(offer)),
+            ) => {
+                offer.tenant.cores_max = None;
+            }
+            (
+                Mutation::KeepCores,
+                Message::ManagerToWorker(ManagerToWorker::LeaseGranted { orders, .. }),
+            ) => {
+                orders.move_on.clear();
+            }
+            (
+                Mutation::HideStalls,
+                Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }),
+            ) => {
+                report.attempts.iter_mut().for_each(|attempt| attempt.usage.stalled_ms = 0);
+            }
+            (
+                Mutation::FakeProgress,
+                Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }),
+            ) => {
+                let preparing = report
+                    .attempts
+                    .iter_mut()
+                    .filter(|it| it.phase == hyperscale_wire::AttemptPhase::Preparing);
+                preparing.for_each(|it| it.usage.asks_time = Some(hyperscale_model::SlowWork::Vus));
+            }
+            (
+                Mutation::RaiseTooFar,
+                Message::ManagerToWorker(ManagerToWorker::SteerAttempt { steering, .. }),
+            ) => {
+                if let Some(hyperscale_plan::Amount::Share(share @ 1_000_001..)) =
+                    &mut steering.amount
+                {
+                    *share *= 2;
+                }
             }
             (
                 Mutation::DrawAgain,

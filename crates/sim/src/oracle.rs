@@ -25,6 +25,7 @@ use crate::gone::Gone;
 use crate::host::{Host, Node, is_barrier};
 use crate::mutation::fence_of;
 use crate::scenario::{Scenario, datacenter_name};
+use crate::sharing::{Quirks, Scene, Shared, Sharing};
 
 type Checked = Result<(), String>;
 /// Directions in which nothing passes.
@@ -131,6 +132,8 @@ pub(crate) struct Oracle {
     attempts: BTreeMap<AttemptId, Attempt>,
     /// By place of the datacenter.
     decided: Vec<Decided>,
+    shared: Vec<Shared>,
+    sharing: (Sharing, Quirks),
     /// The highest fence that each life of each worker has heard.
     fences: BTreeMap<(NodeId, u64), Fence>,
     /// The context that the first attempt of each workflow got.
@@ -158,6 +161,8 @@ impl Oracle {
             jobs: BTreeMap::new(),
             attempts: BTreeMap::new(),
             decided: scenario.datacenters.iter().map(|_| Decided::default()).collect(),
+            shared: scenario.datacenters.iter().map(|_| Shared::default()).collect(),
+            sharing: (scenario.sharing, scenario.habits.quirks),
             fences: BTreeMap::new(),
             contexts: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -386,6 +391,7 @@ impl Oracle {
         if sent.users == 0 {
             return Ok(());
         }
+        let slice = truth.slice.clone();
         truth.active = Some((between.1, sent.users));
         truth.load = Some(truth.load.map_or(sent.load, |(from, to)| (from, to.max(sent.load.1))));
         self.check_steering(trouble, between.0, sent, &load)?;
@@ -398,7 +404,12 @@ impl Oracle {
             let Some((until, active)) = other.active else { continue };
             let overlaps = until > between.0 + TOLERANCE;
             users += if overlaps { active } else { 0 };
-            if *id == sent.attempt || id.shard != shard {
+            // Of two slices, one that has the first number of the other contains it.
+            let contains =
+                |a: &Slice, b: &Slice| b.global(0).is_some_and(|at| a.count(at + 1) > a.count(at));
+            let is_kin = id.shard.part == shard.part
+                && (contains(&slice, &other.slice) || contains(&other.slice, &slice));
+            if *id == sent.attempt || (id.shard != shard && !is_kin) {
                 continue;
             }
             // An arrival rate is handed over at a time of the load, while both attempts run.
@@ -432,10 +443,17 @@ impl Oracle {
         let Preparation { assignment, cores, .. } = preparation;
         let attempt = assignment.attempt;
         if let Some(Node::Worker { engine, .. }) = &host.node {
-            // Attempts of one part share cores as a whole, if the leader says so.
+            // Attempts share cores as a whole, if the leader says so: those of one part, and of jobs
+            // that ask for none.
+            let asks_none = |it: &Preparation| {
+                let of_workflows = it.plan.workflows.iter().find_map(|workflow| workflow.cores);
+                it.plan.run.cores.or(it.plan.run.workers).or(of_workflows).is_none()
+                    && it.cores.len() == 1
+            };
             let may_share = |other: &Preparation| {
                 other.assignment.seat == assignment.seat
-                    && other.assignment.attempt.shard.part_id() == attempt.shard.part_id()
+                    && (other.assignment.attempt.shard.part_id() == attempt.shard.part_id()
+                        || asks_none(other) && asks_none(preparation))
                     && other.cores == *cores
             };
             for other in engine.prepared().filter(|other| other.assignment.attempt != attempt) {
@@ -645,6 +663,17 @@ impl Oracle {
             if let Some(manager) = managers.max_by_key(|manager| manager.leading()) {
                 let name = datacenter_name(place);
                 decided.on_time(now, trouble, &self.gates, &name, manager.state(), plans)?;
+                let is_worker =
+                    |host: &&Host| host.place == Some(place) && host.role == Role::Worker;
+                self.shared[place].check(&Scene {
+                    now,
+                    trouble: trouble.all,
+                    sharing: &self.sharing.0,
+                    quirks: &self.sharing.1,
+                    state: manager.state(),
+                    workers: awake().filter(is_worker).collect(),
+                    plans: &|job| jobs.get(&job)?.plan.as_ref(),
+                })?;
             }
         }
         Ok(())

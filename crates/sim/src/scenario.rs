@@ -15,6 +15,7 @@ use hyperscale_plan::{
 use hyperscale_wire::StopMode;
 
 use crate::engine::Habits;
+use crate::sharing::{Quirks, Sharing};
 use crate::{Kind, Options};
 
 /// A world as drawn from its seed.
@@ -24,6 +25,7 @@ pub(crate) struct Scenario {
     pub(crate) datacenters: Vec<Datacenter>,
     pub(crate) tests: Vec<Test>,
     pub(crate) habits: Habits,
+    pub(crate) sharing: Sharing,
     pub(crate) faults: Faults,
     /// When all faults end.
     pub(crate) calm: Time,
@@ -224,7 +226,8 @@ impl Scenario {
                 (3, vec![datacenter; 2])
             }
         };
-        let habits = Habits {
+        let mut habits = Habits {
+            quirks: Quirks::default(),
             pace: 0.5 + random.unit() * 3.0,
             failures: if random.chance(0.4) { 0.2 } else { 0.01 },
             core_loss: if with_faults && random.chance(0.2) { 0.002 } else { 0.0 },
@@ -248,11 +251,14 @@ impl Scenario {
         if kind == Kind::Cluster && places > 1 && crowd.chance(0.3) {
             tests.iter_mut().for_each(|test| test.crowd(&mut crowd));
         }
+        let sharing;
+        (sharing, habits.quirks) = Sharing::draw(seed, with_faults, &mut tests);
         Self {
             gates,
             datacenters,
             tests,
             habits,
+            sharing,
             faults,
             calm: Time::from_secs(if kind == Kind::Local { 180 } else { 420 }),
             life: Time::from_secs(if kind == Kind::Local { 300 } else { 600 }),
@@ -521,6 +527,7 @@ fn workflow(random: &mut SplitMix, index: usize, steps: &mut Vec<StepName>) -> W
         vu_setup: Vec::new(),
         vu_teardown: Vec::new(),
         finally: Vec::new(),
+        ceiling: None,
     }
 }
 

@@ -146,6 +146,7 @@ impl World {
             ),
             gates: scenario.gates,
             managers: scenario.datacenters.iter().map(|datacenter| datacenter.managers).collect(),
+            sharing: scenario.sharing,
             mutation: options.mutation,
         };
         let client = Client::new(scenario.tests.clone(), scenario.gates, random.fork());
@@ -591,6 +592,14 @@ impl World {
             self.stimulate(to, Stimulus::Tick);
         }
         let Some(host) = self.hosts.get(&to) else { return };
+        let is_overloaded = self.scenario.sharing.overload_at(self.now) > Default::default();
+        let is_renewal = matches!(
+            message,
+            Message::WorkerToManager(hyperscale_wire::WorkerToManager::RenewLease { .. })
+        );
+        if self.tampering.is(Mutation::ShedLeases) && is_overloaded && is_renewal {
+            return;
+        }
         let before = is_stale.then(|| authority(host, &message)).flatten();
         if self.tampering.mutation.is_some() {
             self.tampering.hear(from, &message);

@@ -12,13 +12,20 @@ fn is_found(mutation: Mutation, mut seeds: impl Iterator<Item = u64>) -> bool {
 }
 
 /// A seed that showed the mutation once, to begin with; 0 where nearly every seed does. None for
-/// those that take more than chance: `src/directed/partial.rs` shows them.
+/// those that take more than chance: `src/directed/partial.rs` and `sharing.rs` show them.
 const fn hint(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
         Mutation::LoseCancel
         | Mutation::AwaitSilent
         | Mutation::ForgetUnheard
-        | Mutation::KeepJobs => return None,
+        | Mutation::KeepJobs
+        | Mutation::SplitEarly
+        | Mutation::IgnoreAllowance
+        | Mutation::KeepCores
+        | Mutation::HideStalls
+        | Mutation::FakeProgress
+        | Mutation::ShedLeases
+        | Mutation::RaiseTooFar => return None,
         Mutation::ForgetBlobs | Mutation::EarlyCompletion => 0,
         Mutation::EarlyRedispatch
         | Mutation::CountDuplicates

@@ -464,6 +464,7 @@ impl<'n> Compiler<'n> {
         };
         plan.run = self.run(file, &plan);
         self.data_use(file, &plan);
+        self.ceilings(file, &plan);
         plan.thresholds = self.thresholds(file, &plan);
         self.judge_iterations(file, &mut plan);
         if !self.collector.has_errors() {

@@ -248,7 +248,13 @@ pub(crate) static WORKFLOW: Section = Section {
             "cores",
             OneOf(&[Choice(&["auto"]), Count]),
             "auto",
-            "Maximum number of cores, across all workers",
+            "Cores in each datacenter, as far as they are free. With `auto`, a cluster gives as many as the load needs",
+        ),
+        key(
+            "ceiling",
+            Share,
+            "100%",
+            "Share of the planned load up to which it may be scaled while it runs, such as `200%`",
         ),
         key(
             "on_error",

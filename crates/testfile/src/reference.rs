@@ -244,8 +244,8 @@ const STEERING: &str = "\
 `jobs scale JOB WORKFLOW=AMOUNT`, with keys in the terminal, or with the API. While a load is paused, running \
 iterations finish, no new ones start, and its timer stops, as in k6: the duration and ramps continue where they \
 stopped, and no iteration is lost. The `deadline` of the job continues. The amount is a number of VUs (`50`), a rate \
-(`200/s`, for `constant-arrival-rate`), or a percentage of the planned load (`40%`). It cannot exceed the planned load, \
-or `max_vus` for `externally-controlled`. Loads with a fixed number of iterations can be paused, but not scaled.
+(`200/s`, for `constant-arrival-rate`), or a percentage of the planned load (`40%`). It cannot exceed the planned load \
+unless the workflow has a `ceiling`, or `max_vus` for `externally-controlled`. Loads with a fixed number of iterations can be paused, but not scaled.
 
 ";
 

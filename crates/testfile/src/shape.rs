@@ -145,6 +145,19 @@ impl Consts {
         units::share(&text).map_err(|error| unit_error(node, &error))
     }
 
+    /// In percent.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is in range")]
+    pub(crate) fn ceiling(&self, node: &Node) -> Result<u32, Draft> {
+        const WANTED: &str = "a whole percentage from `100%` to `10000%`";
+        let text = self.scalar(node, WANTED)?;
+        let percent = units::multiple(&text).map_err(|error| unit_error(node, &error))? * 100.0;
+        let is_whole = (percent - percent.round()).abs() < 1e-6;
+        match is_whole && (100.0..=f64::from(hyperscale_plan::CEILING_MAX)).contains(&percent) {
+            true => Ok(percent.round() as u32),
+            false => Err(expected(node, WANTED)),
+        }
+    }
+
     /// Milliseconds since the epoch.
     pub(crate) fn instant(&self, node: &Node) -> Result<u64, Draft> {
         const WANTED: &str = "a time such as `2026-05-01T12:00:00Z`";

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::http::StatusCode;
-use hyperscale_gate::JobView;
+use hyperscale_gate::{DatacenterView, JobView};
 use hyperscale_model::{EndStatus, JobState};
 use hyperscale_node::{family_head, sample};
 
@@ -98,6 +98,31 @@ impl Counts {
             of_jobs(&mut text, jobs);
         }
         text
+    }
+}
+
+/// The cores and workers of the datacenters that the gate has current data about.
+pub(crate) fn of_datacenters(text: &mut String, views: &[DatacenterView]) {
+    type Gauge = (&'static str, &'static str, fn(&DatacenterView) -> u32);
+    let gauges: [Gauge; 5] = [
+        ("hyperscale_datacenter_cores", "Cores of the workers.", |it| it.cores),
+        ("hyperscale_datacenter_cores_free", "Cores that a job could get.", |it| it.free_cores),
+        (
+            "hyperscale_datacenter_cores_wanted",
+            "Cores that running and waiting jobs need together.",
+            |it| it.demand.cores_wanted,
+        ),
+        ("hyperscale_datacenter_workers", "Workers that are there.", |it| it.workers),
+        ("hyperscale_datacenter_workers_lost", "Workers that went away without draining.", |it| {
+            it.demand.workers_lost
+        }),
+    ];
+    for (name, help, value) in gauges {
+        family_head(text, name, help, true);
+        for view in views.iter().filter(|view| view.is_fresh) {
+            let label = view.datacenter.as_str().replace('\\', "\\\\").replace('"', "\\\"");
+            sample(text, name, &[("datacenter", &label.replace('\n', "\\n"))], value(view).into());
+        }
     }
 }
 

@@ -293,6 +293,13 @@ pub(crate) async fn metrics(State(api): State<Api>) -> Response {
             None
         }
     };
-    let text = api.front.observer.text() + &api.front.counts.text(jobs.as_deref());
+    let mut text = api.front.observer.text() + &api.front.counts.text(jobs.as_deref());
+    // A gate that does not respond has been reported above.
+    if jobs.is_some()
+        && let Ok(Reply::Datacenters(views)) =
+            api.ask(ClientId::from("metrics"), Ask::Datacenters).await
+    {
+        crate::counts::of_datacenters(&mut text, &views);
+    }
     as_metrics(text)
 }

@@ -1,6 +1,7 @@
 //! JSON Schemas of all requests and responses. A test compares them with the serialized types.
 
 mod drafts;
+mod sharing;
 
 use hyperscale_report::{LoadCause, OwnLimit};
 use serde_json::{Map, Value, json};
@@ -21,12 +22,12 @@ pub(crate) fn schemas() -> Map<String, Value> {
         job_state(),
         end_status(),
         failure_cause(),
-        datacenter_view(),
-        node_view(),
+        sharing::with_demand(datacenter_view()),
+        sharing::with_load(node_view()),
         cluster_view(),
         gate_view(),
         quorum_view(),
-        led_datacenter_view(),
+        sharing::with_demand(led_datacenter_view()),
         owner_view(),
         job_result(),
         summary(),
@@ -60,6 +61,7 @@ pub(crate) fn schemas() -> Map<String, Value> {
     ]
     .into_iter()
     .chain(drafts::schemas())
+    .chain(sharing::schemas())
     .collect()
 }
 

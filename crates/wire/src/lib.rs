@@ -23,6 +23,7 @@ mod handshake;
 mod ledger;
 mod message;
 mod read;
+mod sharing;
 
 pub use frame::{
     DecodeError, EncodeError, FRAME_BYTES_MAX, FrameDecoder, FrameError, decode_message,
@@ -37,6 +38,10 @@ pub use message::{
     GateToManager, ManagerToGate, ManagerToWorker, Message, NODES_TOLD_MAX, NodeState, NodeStatus,
     PartOffer, PartReport, PartResult, PeerStatus, ReachedLeader, RefuseAttempt, RefusePart,
     RowsUsed, SOFTWARE, StopMode, StopReason, Subject, WorkerReport, WorkerToManager,
-    WorkflowReport, WorkflowState, check_published, end_publishing,
+    WorkflowReport, WorkflowState, check_published, end_publishing, is_current,
 };
 pub use read::ReadError;
+pub use sharing::{
+    Demand, Extension, Lack, NodeLoad, Orders, PartShare, SeatLoad, Strained, Tenant, Usage,
+    WaitingJob,
+};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use hyperscale_metrics::{Delta, LoadCause};
 use hyperscale_model::{
     Abort, AttemptId, AttemptNumber, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus,
-    FailureCause, Fence, JobId, NodeId, OverloadState, PartId, Pressure, ProgressSeq, ProposalId,
-    Role, ShardId, Time, Version, WallTime, WorkflowIndex,
+    FailureCause, Fence, JobId, NodeId, OverloadState, OwnHealth, PartId, Pressure, ProgressSeq,
+    ProposalId, Role, ShardId, Time, Version, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
@@ -17,6 +17,8 @@ use hyperscale_plan::{
 };
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
+
+use crate::{Demand, NodeLoad, Orders, PartShare, Tenant, Usage};
 
 /// Most bytes of a blob in one message.
 pub const BLOB_CHUNK_BYTES: usize = 256 << 10;
@@ -232,6 +234,8 @@ pub enum ManagerToWorker {
         /// Attempts of a draining worker for which another worker has a free core.
         #[serde(default)]
         hand_over: Vec<AttemptId>,
+        #[serde(default)]
+        orders: Orders,
     },
     /// This manager leads: report yourself to it.
     Lead { fence: Fence },
@@ -598,6 +602,9 @@ pub struct PeerStatus {
     /// How overloaded it is.
     #[serde(default)]
     pub overload: OverloadState,
+    /// Whether it is ready and makes progress.
+    #[serde(default)]
+    pub health: OwnHealth,
 }
 
 /// A manager that leads its datacenter and answers a gate.
@@ -634,6 +641,9 @@ pub struct PartOffer {
     pub window: Duration,
     /// The values of the plan's secrets.
     pub secrets: Secrets,
+    /// Whose job it is.
+    #[serde(default)]
+    pub tenant: Tenant,
 }
 
 /// Why a part is stopped.
@@ -746,6 +756,12 @@ pub struct DatacenterStatus {
     /// Its nodes: the sender first, then workers, at most [`NODES_TOLD_MAX`].
     #[serde(default)]
     pub nodes: Vec<NodeStatus>,
+    /// What jobs ask of it.
+    #[serde(default)]
+    pub demand: Demand,
+    /// The highest backpressure that its leader puts on workers.
+    #[serde(default)]
+    pub pressure: Pressure,
 }
 
 /// How many nodes of a datacenter are told one by one: their rows fit in a frame.
@@ -753,6 +769,12 @@ pub const NODES_TOLD_MAX: usize = 1_000;
 
 /// The version of the software that this node runs.
 pub const SOFTWARE: &str = env!("CARGO_PKG_VERSION");
+
+/// Whether a node with this version of the software knows all that release 0.2.0 has added.
+#[must_use]
+pub fn is_current(software: &str) -> bool {
+    software != "0.1.0"
+}
 
 /// A node of a datacenter, as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -772,6 +794,9 @@ pub struct NodeStatus {
     /// Its name for people; empty if it does not say.
     #[serde(default)]
     pub name: String,
+    /// Its health and load.
+    #[serde(default)]
+    pub load: NodeLoad,
 }
 
 /// How a node is.
@@ -786,7 +811,7 @@ pub enum NodeState {
     Ready,
     /// A worker that finishes what runs, and takes nothing new.
     Draining,
-    /// A worker that is linked and has said nothing lately.
+    /// A worker that has said nothing lately, or is lost.
     Silent,
 }
 
@@ -872,6 +897,9 @@ pub struct PartReport {
     /// waits for any and somebody can know.
     #[serde(default)]
     pub wait: Option<Duration>,
+    /// What it was granted, and what it waits for.
+    #[serde(default)]
+    pub share: PartShare,
 }
 
 /// How a workflow is doing.
@@ -992,6 +1020,9 @@ pub struct WorkerReport {
     pub name: String,
     /// The attempts that it knows of.
     pub attempts: Vec<AttemptReport>,
+    /// Whether it is ready and makes progress.
+    #[serde(default)]
+    pub health: OwnHealth,
 }
 
 /// An attempt as its worker sees it.
@@ -1014,9 +1045,12 @@ pub struct AttemptReport {
     pub rows_until: u64,
     /// Up to which draw it would like to be leased rows; never less than it was.
     pub rows_wanted: u64,
-    /// The load's time from which it makes no start of its arrival rate, because its worker leaves.
+    /// The load's time from which it makes no start of its arrival rate, because it hands over.
     #[serde(default)]
     pub hands_over_at: Option<Duration>,
+    /// How it fares on its cores.
+    #[serde(default)]
+    pub usage: Usage,
 }
 
 /// What an attempt does.
@@ -1047,8 +1081,7 @@ pub struct Assignment {
     pub slice: Slice,
     /// How many cores it takes.
     pub cores: u32,
-    /// The attempt that these cores were given to first: this one, or one of the same part beside
-    /// which it runs.
+    /// The attempt that these cores were given to first: this one, or one beside which it runs.
     pub seat: AttemptId,
     /// Iterations of the slice that earlier attempts have begun, or may have.
     pub iterations_done: u64,
@@ -1056,6 +1089,9 @@ pub struct Assignment {
     /// of it: they heard of a pause late or never, or are still handing over.
     #[serde(default)]
     pub load_sent: Duration,
+    /// Attempts of the shards that its own was split from.
+    #[serde(default)]
+    pub forerunners: u32,
     /// Which draws of unique rows it may make.
     pub rows: RowLease,
     /// How its load is steered.
@@ -1136,6 +1172,10 @@ pub enum AttemptEnd {
     /// The worker handed the rest of the load back: it leaves, or it was without a lease for too
     /// long.
     Drained,
+    /// The worker handed the rest of the load back because its leader moves it to other cores.
+    Moved,
+    /// The worker gave it up because it made no progress, as its leader had ordered.
+    Stalled,
 }
 
 /// How far a gate's copy of a job's statistics is. Compared as (fence, position).

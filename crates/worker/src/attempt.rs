@@ -7,10 +7,11 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{NodeId, Pressure, Time};
+use hyperscale_model::{NodeId, Pressure, SlowWork, Time};
 use hyperscale_wire::{Assignment, AttemptEnd, AttemptSummary, StopMode};
 
 use crate::outbox::Outbox;
+use crate::pulse::Pulse;
 
 /// For how long, at the pace of the last window, an attempt wants to hold unique rows. If it dies,
 /// nobody knows which of them it sent; with fewer, its leader decides about rows more often, and a
@@ -29,7 +30,13 @@ pub(crate) struct Attempt {
     pub(crate) outbox: Outbox,
     /// How much the receivers of its deltas can take. Other attempts have receivers of their own.
     pub(crate) pressure: Pressure,
+    /// How much of them its leader can take.
+    pub(crate) leaders_pressure: Pressure,
+    pub(crate) pulse: Pulse,
     pub(crate) was_stopped_by_leader: bool,
+    /// Set once it hands over because its leader moves its load.
+    pub(crate) is_moving: bool,
+    pub(crate) runs_once: bool,
     /// The VUs that it may have, once the plan is known.
     pub(crate) vus: u64,
     /// Whether it was stopped because memory is nearly used up.
@@ -85,7 +92,11 @@ impl Attempt {
             phase,
             outbox,
             pressure: Pressure::None,
+            leaders_pressure: Pressure::None,
+            pulse: Pulse::default(),
             was_stopped_by_leader: false,
+            is_moving: false,
+            runs_once: false,
             vus: 0,
             is_too_large: false,
             start: None,
@@ -103,6 +114,16 @@ impl Attempt {
     pub(crate) fn job_time(&self, now: Time) -> Option<Duration> {
         let (at, job) = self.start.filter(|(at, _)| now >= *at)?;
         Some(job + now.since(at))
+    }
+
+    /// What it does now, if that may be given more time. Nothing may that was told to stop.
+    pub(crate) const fn slow_work(&self) -> Option<SlowWork> {
+        match self.phase {
+            Phase::Fetching => Some(SlowWork::Data),
+            Phase::Preparing => Some(SlowWork::Vus),
+            Phase::Running { stopping: None } if self.runs_once => Some(SlowWork::Once),
+            Phase::Prepared | Phase::Running { .. } | Phase::Ended { .. } => None,
+        }
     }
 
     /// Takes how many draws of unique rows it has made by the end of a window, and wants rows for

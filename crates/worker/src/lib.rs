@@ -22,8 +22,10 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 mod attempt;
+mod health;
 mod memory;
 mod outbox;
+mod pulse;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,9 +34,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyperscale_blobs::{Blobs, TransferError};
 use hyperscale_metrics::WindowFigures;
-use hyperscale_model::{AttemptId, BlobHash, DeltaSeq, Fence, NodeId, Pressure, Time, Version};
+use hyperscale_model::{
+    AttemptId, BlobHash, DeltaSeq, Fence, NodeId, OverloadState, Pressure, Time, Version,
+};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Context, LoadKind, LoadSteering, Plan, UniqueRows};
+use hyperscale_plan::{Context, Load, LoadKind, LoadSteering, Plan, UniqueRows};
 use hyperscale_wire::{
     Assignment, AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, BlobTransfer,
     ManagerToWorker, Message, RefuseAttempt, SOFTWARE, StopMode, Subject, WorkerReport,
@@ -51,6 +55,8 @@ const LAST_FIGURES: Duration = Duration::from_secs(3);
 const FREED_WITHIN: Duration = Duration::from_secs(5);
 /// For so long, an arrival rate goes on after its handover has begun: the next attempt must be ready.
 const HANDOVER_LEAD: Duration = Duration::from_secs(1);
+/// The same if its leader moves it: the next attempts may have to be prepared on its own busy cores.
+const MOVE_LEAD: Duration = Duration::from_secs(2);
 /// Hints at another leader that are followed between two renewals: two deposed leaders may name each
 /// other.
 const HINTS_MAX: u8 = 2;
@@ -118,6 +124,8 @@ pub enum Input {
         /// Limit of the container or machine, in bytes.
         limit: u64,
     },
+    /// Overload state of this process.
+    Overload(OverloadState),
     /// Drain: accept no new load, finish within the limit, then leave.
     Drain,
     /// The deadline that the role requested has passed.
@@ -225,6 +233,14 @@ pub enum EngineEvent {
         /// Number of unique rows used so far.
         draws_made: u64,
     },
+    /// What an attempt has done apart from its windows, about once a second.
+    Progress {
+        attempt: AttemptId,
+        /// Rises while it is prepared.
+        steps: u64,
+        /// How often the time limit of its `setup()` was extended.
+        setup_extensions: u32,
+    },
     /// VUs of the attempt are waiting for a lease of unique rows.
     RowsWanted { attempt: AttemptId },
     /// The attempt ended. No further windows follow.
@@ -292,6 +308,8 @@ pub enum Event {
     /// The engine did not end an attempt within the limit after a stop, so the worker discards the
     /// attempt.
     StopIgnored { attempt: AttemptId },
+    /// An attempt made no progress, so the worker discards it, as its leader has ordered.
+    Stalled { attempt: AttemptId },
     /// An event of the load engine did not match the state of its attempt and was ignored.
     OutOfTurn { attempt: AttemptId, what: &'static str },
 }
@@ -323,6 +341,7 @@ pub struct Worker {
     finished: BTreeSet<AttemptId>,
     blobs: Blobs,
     memory: Memory,
+    overload: OverloadState,
     /// No other attempt ends for want of memory before this.
     next_victim: Time,
     /// Cores whose threads are gone or hang.
@@ -359,6 +378,7 @@ impl Worker {
             finished: BTreeSet::new(),
             blobs: Blobs::new(),
             memory: Memory::UNKNOWN,
+            overload: OverloadState::Healthy,
             next_victim: Time::ZERO,
             lost_cores: BTreeSet::new(),
             version: Version::NONE,
@@ -369,6 +389,7 @@ impl Worker {
 
     /// Takes an input.
     pub fn handle(&mut self, now: Time, input: Input) {
+        self.look_for_progress(now);
         match input {
             Input::Connected { manager } => self.on_connected(now, manager),
             Input::Disconnected { manager } => {
@@ -382,6 +403,7 @@ impl Worker {
             }
             Input::Engine(event) => self.on_engine(now, event),
             Input::Memory { used, limit } => self.on_memory(now, Memory { used, limit }),
+            Input::Overload(state) => self.overload = state,
             Input::Drain => self.on_drain(now),
             Input::Tick => {}
         }
@@ -529,8 +551,10 @@ impl Worker {
                     rows_until: state.assignment.rows.until,
                     rows_wanted: state.rows_wanted,
                     hands_over_at: state.hands_over_at,
+                    usage: state.pulse.usage(now, state.slow_work()),
                 })
                 .collect(),
+            health: self.health(),
         };
         self.send(manager, WorkerToManager::RenewLease { sent_at: now, report });
     }
@@ -589,6 +613,7 @@ impl Worker {
                 forget,
                 steer,
                 hand_over,
+                orders,
             } => {
                 if self.accepts(from, fence) {
                     self.last_granted = now;
@@ -601,7 +626,10 @@ impl Worker {
                         .for_each(|(attempt, mode)| self.stop_for_leader(now, attempt, mode));
                     forget.into_iter().for_each(|attempt| self.forget(attempt));
                     steer.into_iter().for_each(|(attempt, steering)| self.steer(attempt, steering));
-                    hand_over.into_iter().for_each(|attempt| self.hand_over(now, attempt));
+                    if self.drain.is_some() {
+                        hand_over.into_iter().for_each(|attempt| self.hand_over(now, attempt));
+                    }
+                    self.follow(now, orders);
                 }
             }
             ManagerToWorker::NotLeader { leader } => {
@@ -663,6 +691,9 @@ impl Worker {
     fn on_blob_message(&mut self, now: Time, from: NodeId, message: BlobTransfer) {
         match message {
             BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
+                // Attempts that fetch other files wait for the same link.
+                let fetching = self.attempts.values_mut().filter(|it| it.phase == Phase::Fetching);
+                fetching.for_each(|attempt| attempt.pulse.on_progress());
                 match self.blobs.on_chunk(now, hash, offset, total, &bytes) {
                     Ok(Some(_)) => self.prepare_what_is_fetched(now),
                     Ok(None) => {}
@@ -695,11 +726,7 @@ impl Worker {
             return;
         }
         let free = self.free_cores();
-        let cores = if assignment.seat == attempt {
-            self.choose_cores(assignment.cores)
-        } else {
-            self.seat(&assignment)
-        };
+        let cores = self.seat(&assignment);
         let refusal = if self.drain.is_some() {
             Some(RefuseAttempt::Draining)
         } else if self.memory.is_short() {
@@ -737,13 +764,10 @@ impl Worker {
         if chosen.len() == count { chosen } else { Vec::new() }
     }
 
-    /// The cores of an attempt of the same part that the leader names; free ones if it has just ended.
+    /// The cores of the attempts that have the seat which the leader names; free ones if none has it.
     fn seat(&self, assignment: &Assignment) -> Vec<u32> {
-        let part = assignment.attempt.shard.part_id();
         let mut holders = self.attempts.values().filter(|other| {
-            other.assignment.seat == assignment.seat
-                && other.held_cores() == assignment.cores
-                && other.assignment.attempt.shard.part_id() == part
+            other.assignment.seat == assignment.seat && other.held_cores() == assignment.cores
         });
         match holders.next() {
             Some(holder) => holder.cores.clone(),
@@ -798,6 +822,8 @@ impl Worker {
             return self.give_up(id, RefuseAttempt::TooLarge { message });
         }
         attempt.phase = Phase::Preparing;
+        attempt.pulse.on_progress();
+        attempt.runs_once = matches!(workflow.load, Load::Once { .. });
         let draws = &attempt.assignment.rows.slice;
         let unique = UniqueRows::of(&plan, id.shard.workflow);
         let count = workflow.load.iterations_of(&attempt.assignment.slice);
@@ -975,18 +1001,20 @@ impl Worker {
 
     /// Ends an attempt so that another worker continues its load, and lets running iterations finish.
     fn hand_over(&mut self, now: Time, id: AttemptId) {
-        let (Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }), Some(attempt)) =
-            (self.drain, self.attempts.get_mut(&id))
-        else {
-            return;
+        let latest = now + self.config.stop_limit;
+        let (by, lead) = match self.drain {
+            Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }) => {
+                (leave_by.min(latest), HANDOVER_LEAD)
+            }
+            Some(Drain::Done) | None => (latest, MOVE_LEAD),
         };
+        let Some(attempt) = self.attempts.get_mut(&id) else { return };
         let (Some((start, job_time)), true) =
             (attempt.start, attempt.has_arrivals && attempt.is_going_on())
         else {
             return self.stop(now, id, StopMode::Graceful);
         };
-        let by = leave_by.min(now + self.config.stop_limit);
-        let from = job_time + (now + HANDOVER_LEAD.min(by.since(now) / 4)).since(start);
+        let from = job_time + (now + lead.min(by.since(now) / 4)).since(start);
         let at = attempt.assignment.steering.pauses.load_time(attempt.load_started, from);
         attempt.hands_over_at = Some(at);
         attempt.phase =
@@ -1061,12 +1089,18 @@ impl Worker {
                 let span = if bytes > limit {
                     u32::MAX
                 } else {
-                    windows_at(state.pressure, state.assignment.window)
+                    windows_at(state.pressure.max(state.leaders_pressure), state.assignment.window)
                 };
+                state.pulse.on_window(now, &figures, state.assignment.window);
                 state.outbox.push(attempt, window, *figures, span);
                 let is_urgent = state.on_drawn(draws_made);
                 self.send_deltas(now, attempt);
                 self.renew_soon(now, is_urgent);
+            }
+            EngineEvent::Progress { attempt, steps, setup_extensions } => {
+                if let Some(state) = self.attempts.get_mut(&attempt) {
+                    state.pulse.on_steps(steps, setup_extensions);
+                }
             }
             EngineEvent::RowsWanted { attempt } => {
                 let Some(state) = self.attempts.get_mut(&attempt) else { return };
@@ -1118,13 +1152,18 @@ impl Worker {
             AttemptEnd::Stopped | AttemptEnd::CoreLost { .. } if attempt.is_too_large => {
                 AttemptEnd::OutOfMemory
             }
-            AttemptEnd::Stopped if !attempt.was_stopped_by_leader => AttemptEnd::Drained,
+            AttemptEnd::Stopped if !attempt.was_stopped_by_leader => match attempt.is_moving {
+                true => AttemptEnd::Moved,
+                false => AttemptEnd::Drained,
+            },
             AttemptEnd::Stopped
             | AttemptEnd::CoreLost { .. }
             | AttemptEnd::Finished
             | AttemptEnd::Aborted { .. }
             | AttemptEnd::OutOfMemory
-            | AttemptEnd::Drained => end,
+            | AttemptEnd::Drained
+            | AttemptEnd::Moved
+            | AttemptEnd::Stalled => end,
         };
         let (end, published) = match check_published(&Context::default(), &published) {
             Ok(()) => (end, published),
@@ -1178,7 +1217,10 @@ impl Worker {
             let leave_by = now + self.config.drain_limit;
             let stop_at = now + self.config.drain_limit * 3 / 4;
             self.drain = Some(Drain::Waiting { stop_at, leave_by });
-            self.next_renewal = now; // The leader shall know at once.
+            // The leader shall know at once, and none that follows it shall take the worker for lost.
+            self.next_renewal = now + self.config.renewal;
+            let managers: Vec<NodeId> = self.managers.iter().copied().collect();
+            managers.into_iter().for_each(|manager| self.renew(now, manager));
         }
     }
 

@@ -48,6 +48,7 @@ fn plan() -> Plan {
             vu_setup: Vec::new(),
             vu_teardown: Vec::new(),
             finally: Vec::new(),
+            ceiling: None,
         }],
         steps: Vec::new(),
         checks: Vec::new(),
@@ -85,6 +86,7 @@ fn assignment(number: u32, cores: u32) -> Assignment {
         secrets: Secrets::default(),
         window: Duration::from_secs(1),
         datacenter: DatacenterId::from("eu"),
+        forerunners: 0,
     }
 }
 
@@ -123,6 +125,7 @@ impl Bench {
             stop: Vec::new(),
             forget: Vec::new(),
             steer: Vec::new(),
+            orders: Default::default(),
         }))
     }
 
@@ -240,6 +243,7 @@ fn a_late_answer_stretches_no_lease() {
         stop: Vec::new(),
         forget: Vec::new(),
         steer: Vec::new(),
+        orders: Default::default(),
     }));
 
     assert!(bench.worker.holds_lease(Time::from_millis(10_999)));
@@ -482,6 +486,7 @@ fn dat_02_a_worker_follows_the_newest_value_by_whichever_way_it_comes() {
             stop: Vec::new(),
             forget: Vec::new(),
             steer: vec![(attempt, steering(version))],
+            orders: Default::default(),
         })
     };
 

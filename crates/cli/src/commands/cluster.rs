@@ -263,12 +263,16 @@ fn datacenter_line(known: &LedDatacenterView, view_of: &ClusterView) -> String {
         Standing::Suspected => "  NOT RESPONDING",
         Standing::Unreachable => "  UNREACHABLE",
     };
+    let wanted = match view.demand.cores_wanted {
+        wanted if wanted > view.cores => format!(", {wanted} wanted"),
+        _ => String::new(),
+    };
     let health = match (view.health, &view.reason) {
         (DatacenterHealth::Healthy, _) | (_, None) => String::new(),
         (health, Some(reason)) => format!("  {}: {reason}", health.as_str()),
     };
     format!(
-        "{:<16} {leader}  {}, {}, {} of {} cores free  {heard}{standing}{stale}{health}",
+        "{:<16} {leader}  {}, {}, {} of {} cores free{wanted}  {heard}{standing}{stale}{health}",
         view.datacenter.as_str(),
         many(voters.len() as u64, "voting manager"),
         many(u64::from(view.workers), "worker"),

@@ -21,10 +21,20 @@ pub(crate) async fn nodes(args: ListArgs) -> Result<Exit, Failure> {
         let place = view.datacenter.as_ref().map_or("-", |datacenter| datacenter.as_str());
         let cores = match view.cores {
             0 => String::new(),
+            cores if view.load.lost => {
+                format!("{cores} cores, {} s ago", view.load.silent_ms / 1_000)
+            }
             cores => format!("{} of {cores} cores free", view.free_cores),
         };
-        let state = state_of(view.state);
-        let stale = if view.is_fresh { "" } else { " (stale)" };
+        let state = if view.load.lost { "lost" } else { state_of(view.state) };
+        let signals = view.load.signals;
+        let stale = match signals {
+            _ if !view.is_fresh => " (stale)",
+            _ if !signals.alive || view.state == NodeState::Draining => "",
+            _ if !signals.progress => " (no progress)",
+            _ if !signals.ready => " (not ready)",
+            _ => "",
+        };
         let NodeView { node, role, software, name, .. } = view;
         let line = format!(
             "{node}  {name:<20} {role:<8} {place:<16} {state:<10} {cores:<20} {software}{stale}",

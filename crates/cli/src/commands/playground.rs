@@ -50,6 +50,10 @@ pub(crate) struct PlaygroundArgs {
     #[arg(long = "cores", id = "core_count", value_name = "N", default_value_t = 1,
           value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(crate) cores: u32,
+    /// Cores that a manager gives to a job without --cores: as many as its load needs, or all that are free
+    #[arg(long, value_name = "HOW", default_value = "need", value_parser = ["need", "all"],
+          env = "HYPERSCALE_SIZING")]
+    pub(crate) sizing: String,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
     #[command(subcommand)]
@@ -162,6 +166,7 @@ pub(crate) async fn playground(args: PlaygroundArgs) -> Result<Exit, Failure> {
             managers: args.managers,
             workers: args.workers,
             cores: args.cores,
+            takes_all_cores: args.sizing == "all",
         };
         return run(shape, &args.place).await;
     };

@@ -1,6 +1,7 @@
 //! `hyperscale serve`, `gate`, `manager` and `worker`: nodes that run for others.
 
 mod flags;
+mod sharing;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -56,6 +57,10 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     // Before anything is made that would be left behind.
     timers.check().map_err(|error| failed(&error))?;
     let tokens = tokens(&args.tokens)?;
+    let allowances = match roles.contains(&Role::Gate) {
+        true => args.sharing.allowances(&tokens)?,
+        false => hyperscale_gate::Allowances::NONE,
+    };
     let outs = outputs(&args.out)?;
     // One configuration may serve all roles, of which only gates have these files.
     let api_certs = args.api_certs.as_deref().filter(|_| roles.contains(&Role::Gate));
@@ -98,6 +103,8 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
             .map(|key| transcript::to_stdout(&key))
             .transpose()?,
         sampling: Sampling { directory: args.samples_dir.clone(), ..Sampling::default() },
+        allowances,
+        sizing: args.sharing.sizing(),
         quota: Quota {
             vus: args.quota.max_vus,
             rate: args.quota.max_rate,
@@ -252,6 +259,7 @@ fn timers(args: &NodeArgs) -> Timers {
         drain: args.drain,
         stop_limit: args.stop_limit,
         core_silence: args.core_silence,
+        job_silence: args.job_silence,
         reap_voters_after: args.reap_voters_after,
     }
 }

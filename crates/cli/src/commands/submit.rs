@@ -24,6 +24,9 @@ pub(crate) struct SubmitArgs {
     pub(crate) load: LoadArgs,
     #[command(flatten)]
     pub(crate) gate: GateArgs,
+    /// Number of workers in each datacenter; the job waits until so many have a free core [default: any]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=60_000))]
+    pub(crate) workers: Option<u32>,
     /// Watch the job as it runs; Ctrl-C stops watching, not the job
     #[arg(long)]
     pub(crate) watch: bool,
@@ -33,6 +36,14 @@ pub(crate) struct SubmitArgs {
 
 pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     let Test { mut compiled, script } = source::of(&args.source, &args.load)?;
+    let run = &mut compiled.plan.run;
+    (run.cores, run.workers) = (args.load.cores.map(|cores| cores.max(1)), args.workers);
+    if let Some((cores, workers)) =
+        run.cores.zip(run.workers).filter(|(cores, workers)| cores < workers)
+    {
+        let message = format!("--cores {cores} is too few for --workers {workers}: each needs one");
+        return Err(Failure::new(Exit::Invalid, message));
+    }
     let outs = output::parse_with(&args.outputs.outs, &compiled.outputs, &args.source)?;
     if args.load.script.console_output.is_some() {
         let message =

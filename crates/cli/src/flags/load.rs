@@ -48,7 +48,7 @@ pub(crate) struct LoadArgs {
     /// Override a value in the test, such as workflows.browse.load.vus=50; repeatable
     #[arg(long = "set", value_name = "PATH=VALUE")]
     pub(crate) sets: Vec<String>,
-    /// Number of cores that send load [default: all]
+    /// Number of cores that send load [default: all of this machine; in a cluster, as many as the load needs]
     #[arg(long, alias = "threads", value_name = "N", env = "HYPERSCALE_CORES")]
     pub(crate) cores: Option<u32>,
     /// Share of a workflow's planned load that may be missing before the verdict is inconclusive

@@ -48,6 +48,7 @@ mod releases;
 mod samples;
 mod script_protocols;
 mod scripts;
+mod sharing;
 mod small_cluster;
 mod soak;
 mod system;

@@ -76,13 +76,14 @@ impl World {
 
     /// The command line, with nothing of the environment that could change what it does. Tests share
     /// a busy machine, on which a short load can lose any share of its starts: that changes no verdict.
+    /// Their loads are tiny, and are still meant to run on every worker.
     pub(crate) fn command(&self) -> Command {
         let mut command = self.strict_command();
-        command.env("HYPERSCALE_MAX_MISSING", "100%");
+        command.env("HYPERSCALE_MAX_MISSING", "100%").env("HYPERSCALE_SIZING", "all");
         command
     }
 
-    /// The same with the default of `max_missing`.
+    /// The same with the defaults of `max_missing` and `sizing`.
     pub(crate) fn strict_command(&self) -> Command {
         self.of(env!("CARGO_BIN_EXE_hyperscale"))
     }

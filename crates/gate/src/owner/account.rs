@@ -63,7 +63,8 @@ impl OwnedJob {
     /// A handover that lost nothing is no gap, nor is a loss after the load's end.
     fn shown(&self, gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> Option<GapView> {
         let has_load = gap.starts > 0 || gap.vu_seconds > 0.0;
-        let stood_still = gap.from < gap.to && gap.cause != LoadCause::WorkerDrained;
+        let stood_still =
+            gap.from < gap.to && !matches!(gap.cause, LoadCause::WorkerDrained | LoadCause::Moved);
         (has_load || stood_still).then(|| gap_view(&self.plan, gap, worker_of(gap, name_of)))
     }
 

@@ -129,7 +129,7 @@ impl Gate {
         let told = live.parts.iter().filter_map(|part| part.told_end.as_ref());
         let has_timed_out = told.into_iter().any(|(_, end, _)| end.status == EndStatus::TimedOut)
             || ends().flatten().any(|end| !end.is_missing && end.status == EndStatus::TimedOut);
-        let limit = live.plan.run.deadline + self.config.limit_grace;
+        let limit = live.deadline() + self.config.limit_grace;
         if has_timed_out || self.elapsed(now, job) >= limit {
             let fence = live.fence;
             let entry = Entry::LimitReached { job, fence };

@@ -131,7 +131,7 @@ impl Gate {
             name: state.name.clone(),
             state: self.job_state(job, state),
             elapsed_ms: millis(elapsed),
-            planned_ms: expected_end.map(millis),
+            planned_ms: expected_end.map(|end| millis(end.min(live.deadline()))),
             planned_iterations: (plan.workflows.iter())
                 .map(|workflow| workflow.load.iterations())
                 .try_fold(0u64, |sum, iterations| sum.checked_add(iterations?)),
@@ -178,6 +178,13 @@ impl Gate {
 }
 
 impl OwnedJob {
+    /// The job's deadline, with all that the datacenter with most extensions has granted.
+    pub(super) fn deadline(&self) -> Duration {
+        let reports = self.parts.iter().filter_map(|part| part.report.as_ref());
+        let granted = reports.map(|it| it.share.deadline_extensions.iter().map(|it| it.by).sum());
+        self.plan.run.deadline + granted.max().unwrap_or(Duration::ZERO)
+    }
+
     /// The job's datacenters with their shares of the load.
     fn shares(state: &Job) -> Vec<Share> {
         let parts = state.parts.iter().map(|(target, _)| Share {

@@ -9,13 +9,13 @@ use hyperscale_model::{
     AttemptId, BlobHash, DatacenterId, DeltaSeq, EndStatus, FailureCause, Fence, JobClock, JobId,
     NodeId, PartId, PartIndex, Pressure, Time, WorkflowIndex,
 };
-use hyperscale_plan::{DataIndex, Datacenters, Load, Plan, Slice, UniqueRows};
+use hyperscale_plan::{DataIndex, Datacenters, Plan, Slice, UniqueRows};
 use hyperscale_wire::{
-    Gap, GateToManager, LoadCause, Message, PartOffer, PartReport, PartResult, RefusePart,
-    RowsUsed, StopMode, StopReason, WorkflowState,
+    GateToManager, Message, PartOffer, PartReport, PartResult, RefusePart, RowsUsed, StopMode,
+    StopReason, Tenant,
 };
 
-use super::account::worker_of;
+use super::changes::changes;
 use super::decide::{Command, PartAction, PartFacts, decide};
 use super::{LivePart, OwnedJob, WORKFLOW_ENDED};
 use crate::copies::Change;
@@ -450,6 +450,11 @@ impl Gate {
                     is_shared: self.is_shared(part.job),
                     window: self.config.window,
                     secrets: live.secrets.clone(),
+                    tenant: Tenant {
+                        client: Some(state.key.client.clone()),
+                        cores_max: self.config.allowances.cores.of(&state.key.client),
+                        gates_are_current: self.peers.are_current(),
+                    },
                 }))),
                 Command::Stop(reason, mode) => {
                     messages.push(GateToManager::StopPart { part, fence, reason, mode });
@@ -536,70 +541,6 @@ fn rows_of_missing(plan: &Plan, draws: &Slice, reported: &[RowsUsed]) -> Vec<Row
         RowsUsed { source, sent, possibly_sent: rows.saturating_sub(sent) }
     };
     owned.into_iter().map(of_source).collect()
-}
-
-/// What a report says that the one before did not.
-fn changes(
-    plan: &Plan,
-    before: Option<&PartReport>,
-    report: &PartReport,
-    name_of: impl Fn(NodeId) -> String,
-) -> Vec<(&'static str, String)> {
-    let mut news = Vec::new();
-    for (index, workflow) in report.workflows.iter().enumerate() {
-        let known = before.and_then(|before| before.workflows.get(index)).map(|w| &w.state);
-        if known == Some(&workflow.state) {
-            continue;
-        }
-        let name = plan.workflows.get(index).map_or("", |workflow| workflow.name.as_str());
-        match &workflow.state {
-            WorkflowState::Waiting | WorkflowState::Placed => {}
-            WorkflowState::Ready => {
-                let seconds = report.wait.map_or(0, |wait| wait.as_secs());
-                let text = match seconds {
-                    // It only passes through this state.
-                    0 => format!("{name} is ready to start"),
-                    _ => format!("{name} is waiting for cores, for about {seconds} s"),
-                };
-                news.push(("workflow_queued", text));
-            }
-            // What is told of it is that it moves.
-            WorkflowState::Ended(status) if *status == StopReason::Returned.end_status() => {}
-            WorkflowState::Running => news.push(("workflow_started", format!("{name} started"))),
-            WorkflowState::Ended(status) => {
-                let cause = match status {
-                    EndStatus::Failed { cause } => format!(": {cause}"),
-                    EndStatus::Skipped { because } => format!(" because of {because}"),
-                    EndStatus::Completed | EndStatus::Cancelled { .. } | EndStatus::TimedOut => {
-                        String::new()
-                    }
-                };
-                news.push((WORKFLOW_ENDED, format!("{name} {}{cause}", status.as_str())));
-            }
-        }
-    }
-    // Their order is that of the shards, not that of their times.
-    let key = |gap: &Gap| (gap.shard, gap.worker, gap.stretch.map(|stretch| stretch.attempt));
-    let is_known =
-        |gap: &&Gap| before.is_some_and(|it| it.gaps.iter().any(|old| key(old) == key(gap)));
-    for gap in report.gaps.iter().filter(|gap| !is_known(gap)) {
-        let (worker, from) = (worker_of(gap, &name_of), gap.from.as_secs_f64());
-        let (name, load) = match plan.workflow(gap.shard.workflow) {
-            Some(workflow) => (workflow.name.as_str(), &workflow.load),
-            None => continue,
-        };
-        let why = format!("{} ({worker})", gap.cause.words().sentence);
-        news.push(match (load, gap.cause) {
-            (Load::Once { .. }, _) => {
-                ("repeat", format!("{why}; {name} runs again unless it had finished"))
-            }
-            (_, LoadCause::WorkerDrained) => {
-                ("handover", format!("{worker} handed its load of {name} back"))
-            }
-            _ => ("gap", format!("{why}; load of {name} is missing from +{from:.1} s")),
-        });
-    }
-    news
 }
 
 #[cfg(test)]

@@ -215,6 +215,9 @@ impl Pod {
             "--certs=/certs".to_owned(),
         ]);
         let ip = json!({ "name": "POD_IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } });
+        // All workers were started for one test. An image that does not know a variable ignores it.
+        let sizing = (self.component == CONTROL)
+            .then(|| json!({ "name": "HYPERSCALE_SIZING", "value": "all" }));
         let variable = self.variable.map(|variable| {
             json!({ "name": variable, "valueFrom": { "secretKeyRef": { "name": secret, "key": variable } } })
         });
@@ -240,7 +243,7 @@ impl Pod {
                     "name": self.component,
                     "image": image,
                     "args": self.arguments,
-                    "env": std::iter::once(ip).chain(variable).collect::<Vec<_>>(),
+                    "env": std::iter::once(ip).chain(variable).chain(sizing).collect::<Vec<_>>(),
                     "resources": self.resources,
                     "volumeMounts": [
                         { "name": "certs", "mountPath": "/certs", "readOnly": true },

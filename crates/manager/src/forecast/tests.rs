@@ -16,7 +16,12 @@ fn part(number: u64) -> PartId {
 }
 
 fn worker(number: u64, free: u32) -> Candidate {
-    Candidate { worker: NodeId(number), incarnation: Incarnation(1), free }
+    Candidate {
+        worker: NodeId(number),
+        incarnation: Incarnation(1),
+        free,
+        fitness: Default::default(),
+    }
 }
 
 /// A workflow that has one core for so long.
@@ -32,7 +37,16 @@ fn of(seconds: u64, after: &[u16]) -> Workflow {
 fn ahead(number: u64, plan: &Plan, stages: Vec<Stage>) -> Ahead<'_> {
     static WHOLE: std::sync::LazyLock<Slice> = std::sync::LazyLock::new(Slice::whole);
     let is_asked = stages.iter().all(|stage| *stage == Stage::Waits);
-    Ahead { part: part(number), plan, slice: &WHOLE, elapsed: secs(10), stages, is_asked }
+    Ahead {
+        part: part(number),
+        plan,
+        slice: &WHOLE,
+        elapsed: secs(10),
+        stages,
+        is_asked,
+        cores: Default::default(),
+        turn: 0,
+    }
 }
 
 fn holds(until: u64) -> Stage {

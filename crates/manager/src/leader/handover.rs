@@ -8,18 +8,25 @@ use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::{Load, Plan};
 use hyperscale_wire::{AttemptPhase, AttemptReport};
 
+use super::queue::claimant;
 use super::workflows::Subject;
 use crate::Manager;
 
-/// The version of the releases whose managers do not know relieved attempts.
-const WITHOUT_RELIEF: &str = "0.1.0";
-
 impl Manager {
-    /// Those of a draining worker's open attempts that shall end now, because a core is free elsewhere.
+    /// Those of a draining worker's open attempts that shall end now, because there is room elsewhere.
     pub(super) fn to_hand_over(&self, now: Time, open: &[AttemptReport]) -> Vec<AttemptId> {
-        if self.candidates(now).iter().all(|candidate| candidate.free == 0) {
+        if open.is_empty() {
             return Vec::new();
         }
+        let pool = self.pool(now);
+        let has_cores = |id: &AttemptId| {
+            let shared = || {
+                let part = self.state.parts.get(&id.shard.part_id())?;
+                let claimant = claimant(id.shard.part_id(), part, self.plans.get(&part.plan)?);
+                pool.shared_seat(claimant, self.state.attempt(*id)?.portion?)
+            };
+            pool.free() > 0 || shared().is_some()
+        };
         // A load that runs once could only be run again.
         let can_move = |id: &AttemptId| {
             let part = self.state.parts.get(&id.shard.part_id());
@@ -28,17 +35,12 @@ impl Manager {
             planned.is_some_and(|planned| !matches!(planned.load, Load::Once { .. }))
         };
         let running = open.iter().filter(|reported| reported.phase == AttemptPhase::Running);
-        running.map(|reported| reported.attempt).filter(can_move).collect()
+        running.map(|reported| reported.attempt).filter(can_move).filter(has_cores).collect()
     }
 
     /// Whether two attempts of one of the workflow's shards may be open at a time.
     pub(super) fn may_relieve(&self, subject: &Subject<'_>, plan: &Plan) -> bool {
-        // They include a voter that restarts, as one does while an upgrade replaces the workers.
-        let versions = || self.peers.versions();
-        let voters = versions().filter(|(node, _)| self.peers.votes(*node)).count() + 1;
         // The VUs of both attempts would have the same rows.
-        !plan.vus_own_unique_rows(subject.index)
-            && voters >= self.peers.voters()
-            && versions().all(|(_, version)| version != WITHOUT_RELIEF)
+        !plan.vus_own_unique_rows(subject.index) && self.peers.are_current()
     }
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Arrival, Delta};
 use hyperscale_model::{AttemptId, DeltaSeq, JobId, NodeId, PartId, Pressure, Time, WorkflowIndex};
-use hyperscale_plan::{Context, Plan};
+use hyperscale_plan::{Context, Load, Plan};
 use hyperscale_wire::{
-    ManagerToGate, Message, PartReport, PartResult, WorkflowReport, WorkflowState,
+    ManagerToGate, Message, PartReport, PartResult, PartShare, WorkflowReport, WorkflowState,
 };
 
 use super::workflows::{Subject, is_ready};
@@ -17,6 +17,7 @@ use crate::forecast::{Ahead, Stage, waits};
 use crate::gap::gaps;
 use crate::relay::Relay;
 use crate::rows::rows_used;
+use crate::sizing::{Sizing, cores_at_start};
 use crate::state::{Part, shard_id};
 use crate::{Event, Leadership, Manager, Output};
 
@@ -111,10 +112,12 @@ impl Manager {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         let attempts: Vec<AttemptId> = leading.live.keys().copied().collect();
         let is_report_due = now >= leading.next_report;
+        let waits = if is_report_due { self.waits(now) } else { BTreeMap::new() };
         if is_report_due {
-            leading.next_report = now + self.config.report;
-        }
-        if is_report_due {
+            let next = now + self.report_interval();
+            if let Leadership::Leading(leading) = &mut self.leadership {
+                (leading.next_report, leading.waits) = (next, waits.clone());
+            }
             self.forget_gone_workers(now);
             // First: a gate takes figures only from whom it knows to lead.
             self.tell_gates(now);
@@ -128,7 +131,6 @@ impl Manager {
                 self.relay(now, attempt, gate);
             }
         }
-        let waits = if is_report_due { self.waits(now) } else { BTreeMap::new() };
         for (part, owner, is_ended) in parts {
             let Some(gate) = self.gate_for(now, part.job, owner) else { continue };
             if is_ended {
@@ -181,6 +183,9 @@ impl Manager {
         if started().all(|(_, part)| has_begun(part)) {
             return BTreeMap::new();
         }
+        let Leadership::Leading(leading) = &self.leadership else { return BTreeMap::new() };
+        let turns: BTreeMap<PartId, usize> =
+            leading.unserved.iter().map(|it| it.part).zip(0..).collect();
         let ahead = started().filter_map(|(&id, part)| {
             let plan = self.plans.get(&part.plan)?;
             let elapsed = self.elapsed(now, id)?;
@@ -202,6 +207,14 @@ impl Manager {
                 plan,
                 slice: &part.slice,
                 elapsed,
+                cores: (plan.workflows.iter())
+                    .map(|workflow| match self.sizing(part) {
+                        Sizing::Need => Some(cores_at_start(workflow, &part.slice, 0).0),
+                        Sizing::All => None,
+                    })
+                    .map(|cores| plan.run.cores.or(cores))
+                    .collect(),
+                turn: turns.get(&id).copied().unwrap_or(0),
                 is_asked: !has_begun(part) && subjects.iter().any(is_ready),
                 stages: subjects.iter().map(|subject| self.stage(subject)).collect(),
             })
@@ -221,9 +234,13 @@ impl Manager {
         let open = workflow.shards.iter().filter_map(|shard| Some(shard.open()?.1));
         let seats: BTreeMap<AttemptId, (NodeId, u32)> =
             open.map(|attempt| (attempt.seat, (attempt.worker, attempt.cores))).collect();
+        let gives_back = self.stays_paused(subject.part_id, part)
+            && self.is_current(part)
+            && !matches!(planned.load, Load::Once { .. });
         let length = planned.load.duration();
         let until = match (subject.stop(), workflow.started) {
             (Some(_), _) => Some(elapsed),
+            (None, Some(_)) if gives_back => Some(elapsed),
             (None, Some(started)) => part.pauses.job_time(started, length),
             (None, None) => Some(elapsed + self.config.start_margin + length),
         };
@@ -257,8 +274,7 @@ impl Manager {
                 WorkflowReport { state, started: workflow.started, ended }
             })
             .collect();
-        let open =
-            || self.state.open_attempts().filter(|(attempt, _)| attempt.shard.part_id() == id);
+        let open = || self.state.open_attempts_of(id);
         let workers: BTreeSet<NodeId> = open().map(|(_, attempt)| attempt.worker).collect();
         let seats: BTreeMap<AttemptId, u32> =
             open().map(|(_, attempt)| (attempt.seat, attempt.cores)).collect();
@@ -267,6 +283,13 @@ impl Manager {
         let Leadership::Leading(leading) = &self.leadership else { return None };
         let rows = rows_used(leading, (id, part), &plan);
         let started = part.started;
+        let lacks = leading.unserved.iter().find(|it| it.part == id && !it.is_running);
+        let share = PartShare {
+            deadline_extensions: part.extensions().collect(),
+            setup_extensions: self.setup_extensions(id),
+            lacks: lacks.map(|it| it.lack),
+            is_resuming: leading.resuming.contains_key(&id) && lacks.is_some(),
+        };
         let indexed = || (0..).map(WorkflowIndex).zip(&part.workflows);
         let of_shared = indexed().filter(|(_, workflow)| !workflow.published.is_empty());
         let published =
@@ -300,6 +323,7 @@ impl Manager {
             pauses,
             job_time,
             wait,
+            share,
         })
     }
 }

@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_model::{
-    Abort, AttemptId, EndStatus, FailureCause, NodeId, PartId, ShardIndex, Time, WorkflowIndex,
-};
+use hyperscale_model::{Abort, AttemptId, EndStatus, FailureCause, PartId, Time, WorkflowIndex};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Action, Context, Plan, Step, UniqueRows};
+use hyperscale_plan::{Action, Context, Plan, Step};
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, end_publishing};
 
 use super::dispatch::Dispatch;
-use crate::placement::{Candidate, Seat, choose, has_work};
-use crate::rows::first_rows;
-use crate::state::{Attempt, CloseReason, Entry, Part, Placement, Shard, Workflow, shard_id};
+use super::moves::{Move, is_released};
+use super::queue::Seating;
+use crate::placement::has_work;
+use crate::state::{Attempt, CloseReason, Entry, Part, Shard, Workflow, shard_id};
 use crate::{Leadership, Manager};
 
 /// A workflow of a part with what the plan says of it.
@@ -61,8 +60,8 @@ impl Subject<'_> {
 
     /// Whether the shard has nothing left to do.
     fn is_shard_done(&self, shard: &Shard, has_failed: bool) -> bool {
-        if shard.open().is_some() {
-            return false;
+        if shard.open().is_some() || shard.split_at.is_some() {
+            return shard.open().is_none();
         }
         let Some(closed) = shard.attempts.last().and_then(|attempt| attempt.closed.as_ref()) else {
             return false;
@@ -72,7 +71,11 @@ impl Subject<'_> {
                 AttemptEnd::Finished | AttemptEnd::Stopped | AttemptEnd::Aborted { .. },
             ) => true,
             CloseReason::Ended(
-                AttemptEnd::CoreLost { .. } | AttemptEnd::OutOfMemory | AttemptEnd::Drained,
+                AttemptEnd::CoreLost { .. }
+                | AttemptEnd::OutOfMemory
+                | AttemptEnd::Drained
+                | AttemptEnd::Moved
+                | AttemptEnd::Stalled,
             )
             | CloseReason::Refused(_)
             | CloseReason::Lost(_) => {
@@ -96,12 +99,19 @@ impl Subject<'_> {
         })
     }
 
-    /// Whether a core hung while it ran a script. Another attempt would only cost another core.
+    /// Whether a core hung while it ran a script. Another attempt would only cost another core. On a
+    /// core that it may have shared, the first time can be another job's fault.
     fn has_stuck_script(&self) -> bool {
-        let attempts = self.workflow.shards.iter().flat_map(|shard| &shard.attempts);
-        let mut causes = attempts.filter_map(|attempt| attempt.closed.as_ref()?.why.gap_cause());
+        let hung = |attempt: &&Attempt| {
+            let cause = attempt.closed.as_ref().and_then(|closed| closed.why.gap_cause());
+            matches!(cause, Some(LoadCause::CoreLost | LoadCause::NoProgress))
+        };
+        let is_stuck = |shard: &Shard| {
+            let mut hangs = shard.attempts.iter().filter(hung);
+            hangs.next().is_some_and(|first| first.portion.is_none() || hangs.next().is_some())
+        };
         let is_script = |step: &Step| matches!(step.action, Action::Script(_));
-        self.planned.steps.iter().any(is_script) && causes.any(|cause| cause == LoadCause::CoreLost)
+        self.planned.steps.iter().any(is_script) && self.workflow.shards.iter().any(is_stuck)
     }
 
     /// Why the workflow cannot go on, if it cannot.
@@ -160,7 +170,13 @@ impl Manager {
         }
     }
 
-    pub(super) fn review_part(&mut self, now: Time, part_id: PartId) {
+    /// Without `seating`, nothing is given cores in this review.
+    pub(super) fn review_part(
+        &mut self,
+        now: Time,
+        part_id: PartId,
+        mut seating: Option<&mut Seating>,
+    ) {
         let Some(part) = self.state.parts.get(&part_id).filter(|part| part.ended.is_none()) else {
             return;
         };
@@ -172,8 +188,11 @@ impl Manager {
         };
         self.settle_time(now, part_id);
         let elapsed = self.elapsed(now, part_id);
-        let is_over = elapsed.is_some_and(|elapsed| elapsed >= plan.run.deadline);
-        if stop.is_none() && is_over && !self.awaits_time(part_id) {
+        let is_over = (elapsed.zip(self.state.parts.get(&part_id)))
+            .is_some_and(|(elapsed, part)| elapsed >= part.deadline(&plan, elapsed));
+        if let Some(extension) = self.extension(now, part_id, &plan) {
+            self.propose(extension);
+        } else if stop.is_none() && is_over && !self.awaits_time(part_id) {
             let (reason, mode) = (StopReason::TimedOut, StopMode::Graceful);
             self.stop_part(now, part_id, reason, mode);
         }
@@ -181,6 +200,7 @@ impl Manager {
             let at = elapsed.unwrap_or_default();
             self.propose(Entry::PartResumed { part: part_id, at });
         }
+        self.review_resumption(now, part_id, &plan);
         let Some(part) = self.state.parts.get(&part_id) else { return };
         let mut entries = Vec::new();
         let mut dispatches = Vec::new();
@@ -191,7 +211,13 @@ impl Manager {
                 let index = WorkflowIndex(index);
                 let subject = Subject { part_id, part, index, workflow, planned, elapsed };
                 if workflow.ended.is_none() {
-                    self.review_workflow(now, &subject, &plan, &mut entries, &mut dispatches);
+                    self.review_workflow(
+                        (now, seating.as_deref_mut()),
+                        &subject,
+                        &plan,
+                        &mut entries,
+                        &mut dispatches,
+                    );
                 }
             }
         }
@@ -209,7 +235,7 @@ impl Manager {
 
     fn review_workflow(
         &self,
-        now: Time,
+        (now, mut seating): (Time, Option<&mut Seating>),
         subject: &Subject<'_>,
         plan: &Plan,
         entries: &mut Vec<Entry>,
@@ -245,7 +271,8 @@ impl Manager {
             shard.unclosed().next().is_none() && subject.is_shard_done(shard, failure.is_some())
         };
         if shards().all(|(_, shard)| is_over(shard)) {
-            let closes = || shards().filter_map(|(_, s)| s.attempts.last()?.closed.as_ref());
+            let last = || shards().filter(|(_, shard)| shard.split_at.is_none());
+            let closes = || last().filter_map(|(_, shard)| shard.attempts.last()?.closed.as_ref());
             let was_stopped = closes()
                 .any(|closed| !matches!(closed.why, CloseReason::Ended(AttemptEnd::Finished)));
             let status = match (failure, stop, aborted) {
@@ -273,11 +300,17 @@ impl Manager {
         }
         let Leadership::Leading(leading) = &self.leadership else { return };
         let mut all_accepted = true;
+        let stays_paused = self.stays_paused(part, subject.part);
         for (shard_index, shard) in shards() {
+            let mut reopen = |relieves_at| {
+                let seating = seating.as_deref_mut()?;
+                self.reopen((now, seating), subject, plan, (shard_index, shard), relieves_at)
+            };
             let Some((number, attempt)) = shard.open() else {
                 all_accepted = false;
-                if !subject.is_shard_done(shard, failure.is_some()) {
-                    entries.extend(self.reopen(now, subject, plan, (shard_index, shard), None));
+                let rests = stays_paused && is_released(shard);
+                if !rests && !subject.is_shard_done(shard, failure.is_some()) {
+                    entries.extend(reopen(None));
                 }
                 continue;
             };
@@ -290,7 +323,9 @@ impl Manager {
                 | AttemptEnd::Stopped
                 | AttemptEnd::CoreLost { .. }
                 | AttemptEnd::OutOfMemory
-                | AttemptEnd::Drained => None,
+                | AttemptEnd::Drained
+                | AttemptEnd::Moved
+                | AttemptEnd::Stalled => None,
             });
             if let Some(aborted) = aborted.filter(|_| subject.part.stop.is_none()) {
                 entries.push(stop_all(aborted));
@@ -314,14 +349,9 @@ impl Manager {
             if live.ended.is_some() {
                 continue;
             }
-            if live.hands_over_at.is_some() && self.may_relieve(subject, plan) {
-                entries.extend(self.reopen(
-                    now,
-                    subject,
-                    plan,
-                    (shard_index, shard),
-                    live.hands_over_at,
-                ));
+            let is_continued = shard.split_at.is_some() || live.moving == Some(Move::Release);
+            if live.hands_over_at.is_some() && !is_continued && self.may_relieve(subject, plan) {
+                entries.extend(reopen(live.hands_over_at));
             }
             if !live.is_accepted {
                 if live.refusal.is_none() && is_due(live.offered_at) {
@@ -366,102 +396,19 @@ impl Manager {
         })
     }
 
-    /// The next attempt of a shard, if a worker can take it.
-    fn reopen(
-        &self,
-        now: Time,
-        subject: &Subject<'_>,
-        plan: &Plan,
-        (shard_index, shard): (ShardIndex, &Shard),
-        relieves_at: Option<Duration>,
-    ) -> Option<Entry> {
-        let last = shard.attempts.last()?;
-        let has_failed = |worker| shard.attempts.iter().any(|attempt| attempt.worker == worker);
-        let candidates = self.candidates(now);
-        let slice = shard.slice.clone();
-        let rows = {
-            let unique = UniqueRows::of(plan, subject.index);
-            let draws = slice.within(&subject.part.rows);
-            let started = subject.workflow.started.unwrap_or(subject.elapsed);
-            let load_time = subject.part.pauses.load_time(started, subject.elapsed);
-            let load = &subject.planned.load;
-            first_rows(
-                &unique,
-                load,
-                (&slice, &draws),
-                shard.rows_end(),
-                (load_time, self.config.leases_in_pieces),
-            )
+    /// Whether some load of a paused part has given its cores back, or is about to, and has no others yet.
+    pub(crate) fn lacks_cores_to_resume(&self, id: PartId, plan: &Plan) -> bool {
+        let Some(part) = self.state.parts.get(&id) else { return false };
+        let live = part.workflows.iter().zip(&plan.workflows).filter(|(it, _)| it.ended.is_none());
+        let has_load = |shard: &Shard, load: &hyperscale_plan::Load| {
+            load.iterations_of(&shard.slice).is_none_or(|all| shard.iterations_used(load) < all)
         };
-        let placement = match choose(&candidates, last.cores, has_failed) {
-            Some(chosen) => Placement {
-                worker: chosen.worker,
-                worker_name: self.name_of(chosen.worker),
-                incarnation: chosen.incarnation,
-                cores: chosen.free,
-                beside: None,
-                slice,
-                rows,
-            },
-            // No core is free, and none may be until the load ends: it goes on beside what else runs
-            // of this job.
-            None => {
-                let sibling = self.sibling(subject, &candidates, has_failed)?;
-                Placement {
-                    worker: sibling.worker,
-                    worker_name: self.name_of(sibling.worker),
-                    incarnation: sibling.incarnation,
-                    cores: sibling.cores,
-                    beside: Some(sibling.id),
-                    slice,
-                    rows,
-                }
-            }
-        };
-        let shard_id = shard_id(subject.part_id, subject.index, shard_index);
-        let number = u32::try_from(shard.attempts.len() + 1).ok()?;
-        let attempt =
-            AttemptId { shard: shard_id, number: hyperscale_model::AttemptNumber(number) };
-        Some(Entry::AttemptOpened { attempt, placement, relieves_at })
+        let mut shards =
+            live.flat_map(|(it, planned)| it.shards.iter().map(|it| (it, &planned.load)));
+        let is_leaving = |(attempt, _)| self.move_of(attempt) == Some(Move::Release);
+        shards.any(|(shard, load)| is_released(shard) && has_load(shard, load))
+            || self.state.open_attempts_of(id).any(is_leaving)
     }
-
-    /// The cores beside whose attempts a lost shard costs least: where its own workflow runs if it
-    /// does, on a worker that has not failed the shard if there is one, and least crowded.
-    fn sibling(
-        &self,
-        subject: &Subject<'_>,
-        candidates: &[Candidate],
-        has_failed: impl Fn(NodeId) -> bool,
-    ) -> Option<Seat> {
-        let runs = |seat: &Seat| {
-            let mut open = subject.workflow.shards.iter().filter_map(|shard| Some(shard.open()?.1));
-            open.any(|attempt| attempt.seat == seat.id)
-        };
-        let seats = seats(subject.part, candidates, |attempt| attempt.started.is_some());
-        seats
-            .into_iter()
-            .min_by_key(|seat| (!runs(seat), has_failed(seat.worker), seat.crowd(), seat.id))
-    }
-}
-
-/// The cores of a part on these workers, by its open attempts that count.
-pub(super) fn seats(
-    part: &Part,
-    candidates: &[Candidate],
-    counts: impl Fn(&Attempt) -> bool,
-) -> Vec<Seat> {
-    let shards = part.workflows.iter().flat_map(|workflow| &workflow.shards);
-    let open = shards.filter_map(|shard| Some(shard.open()?.1)).filter(|attempt| counts(attempt));
-    let mut seats: BTreeMap<AttemptId, Seat> = BTreeMap::new();
-    for &Attempt { worker, incarnation, cores, seat: id, .. } in open {
-        let is_there =
-            |known: &Candidate| (known.worker, known.incarnation) == (worker, incarnation);
-        if candidates.iter().any(is_there) {
-            let first = Seat { id, worker, incarnation, cores, attempts: 0 };
-            seats.entry(id).or_insert(first).attempts += 1;
-        }
-    }
-    seats.into_values().collect()
 }
 
 /// How a workflow that has no shards yet ends without them, if it does.

@@ -32,6 +32,7 @@ impl Desk {
             software: String::new(),
             name: String::new(),
             attempts: vec![attempt],
+            health: Default::default(),
         };
         let renewal = WorkerToManager::RenewLease { sent_at: Time::ZERO, report };
         self.message(WORKER, Message::WorkerToManager(renewal));

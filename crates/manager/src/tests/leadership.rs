@@ -154,6 +154,7 @@ fn ldr_10_three_gates_that_offer_one_part_make_one_of_it() {
             is_shared: false,
             window: Duration::from_secs(1),
             secrets: Secrets::default(),
+            tenant: Default::default(),
         };
         desk.input(Input::GateConnected { gate: NodeId(gate) });
         desk.message(

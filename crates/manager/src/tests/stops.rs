@@ -294,6 +294,7 @@ fn tmo_03_a_decision_counts_once_and_one_of_a_deposed_gate_not_at_all() {
         is_shared: false,
         window: Duration::from_secs(1),
         secrets: Secrets::default(),
+        tenant: Default::default(),
     };
     desk.message(next_gate, Message::GateToManager(GateToManager::OfferPart(Box::new(offer))));
     let decision = |fence, mode| {

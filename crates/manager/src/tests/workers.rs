@@ -125,6 +125,7 @@ fn reg_02_a_worker_that_comes_back_is_a_new_one_in_every_way() {
         software: String::new(),
         name: String::new(),
         attempts: Vec::new(),
+        health: Default::default(),
     };
     desk.message(
         WORKER,
@@ -133,7 +134,7 @@ fn reg_02_a_worker_that_comes_back_is_a_new_one_in_every_way() {
     let cores: u32 = desk.open().iter().map(|_| 1).sum();
     assert_eq!(cores, 1, "what its first life ran goes on, on the core that it has now");
     assert!(desk.open().iter().all(|(known, _)| *known != attempt));
-    assert_eq!(desk.manager.state().cores_used(WORKER), 1);
+    assert_eq!(desk.manager.given_away(WORKER), 1);
 }
 
 #[test]
@@ -193,10 +194,10 @@ fn wrk_02_a_lost_core_and_a_lost_worker_give_back_what_they_held() {
 
     let again = desk.open();
     assert_eq!(again.len(), 1, "the rest of its load goes on");
-    assert_eq!(desk.manager.state().cores_used(WORKER), 2, "on the same cores, counted once");
+    assert_eq!(desk.manager.given_away(WORKER), 2, "on the same cores, counted once");
     desk.input(Input::Disconnected { node: WORKER });
     desk.wait(Duration::from_secs(15));
-    assert_eq!(desk.manager.state().cores_used(WORKER), 0);
+    assert_eq!(desk.manager.given_away(WORKER), 0);
 }
 
 #[test]

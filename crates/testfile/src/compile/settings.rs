@@ -218,6 +218,8 @@ impl<'n> Compiler<'n> {
             max_latency: self.read(fields.get("max_latency"), Consts::positive),
             seed: self.read(fields.get("seed"), Consts::count).unwrap_or(0),
             start_at: self.read(fields.get("start_at"), Consts::instant),
+            cores: None,
+            workers: None,
         };
         let unlimited = Plan { run: settings.clone(), ..plan.clone() };
         let planned = unlimited.planned_duration();

@@ -131,6 +131,7 @@ impl<'n> Compiler<'n> {
                 .unwrap_or_default(),
             graceful_stop: self.graceful_stop(fields),
             cores: self.cores(fields),
+            ceiling: self.read(fields.get("ceiling"), Consts::ceiling),
             on_error: match self.word(fields.get("on_error")).as_deref() {
                 Some("end-iteration") => OnError::EndIteration,
                 Some("end-vu") => OnError::EndVu,
@@ -154,6 +155,22 @@ impl<'n> Compiler<'n> {
             self.collector.push(draft.link("workflows"));
         }
         asked.min(GRACEFUL_STOP_MAX)
+    }
+
+    /// Refuses ceilings that their loads cannot have.
+    pub(super) fn ceilings(&mut self, file: Fields<'n>, plan: &hyperscale_plan::Plan) {
+        // A load with an error of its own is only a stand-in.
+        let workflows = plan.workflows.iter().enumerate();
+        for (at, workflow) in
+            workflows.take(if self.collector.has_errors() { 0 } else { usize::MAX })
+        {
+            if let Some(problem) = plan.ceiling_problem(index(at))
+                && let Some((key, _)) =
+                    file.below("workflows").below(&workflow.name).entry("ceiling")
+            {
+                self.collector.push(Draft::error(key.span, problem).link("workflows"));
+            }
+        }
     }
 
     fn cores(&mut self, fields: Fields<'n>) -> Option<u32> {

@@ -18,6 +18,7 @@ impl Bench {
             stop,
             forget,
             steer,
+            orders: Default::default(),
         });
         self.input(Input::Message { from, message })
     }

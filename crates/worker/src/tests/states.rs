@@ -162,6 +162,7 @@ impl Bench {
                     stop: Vec::new(),
                     forget: vec![attempt],
                     steer: Vec::new(),
+                    orders: Default::default(),
                 }))
             }
         }

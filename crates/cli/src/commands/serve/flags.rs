@@ -136,6 +136,8 @@ pub(crate) struct NodeArgs {
     pub(crate) limits: LimitArgs,
     #[command(flatten)]
     pub(crate) quota: QuotaArgs,
+    #[command(flatten)]
+    pub(crate) sharing: super::sharing::SharingArgs,
 }
 
 /// Timeouts and intervals of a node, which are checked together at start.
@@ -179,6 +181,10 @@ pub(crate) struct TimerArgs {
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = values::duration,
           env = "HYPERSCALE_CORE_SILENCE")]
     pub(crate) core_silence: Duration,
+    /// Time without progress after which a worker that responds loses that load to another one
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = values::duration,
+          env = "HYPERSCALE_JOB_SILENCE")]
+    pub(crate) job_silence: Duration,
     /// Time after which a missing gate or manager loses its vote to a spare [default: never for gates]
     #[arg(long, value_name = "DURATION", value_parser = values::duration, env = "HYPERSCALE_REAP_VOTERS_AFTER")]
     pub(crate) reap_voters_after: Option<Duration>,

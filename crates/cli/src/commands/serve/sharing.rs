@@ -1,0 +1,90 @@
+//! Flags for how the jobs of several clients share a datacenter.
+
+use hyperscale_gate::{Allowances, PerClient};
+use hyperscale_model::ClientId;
+use hyperscale_node::Sizing;
+use hyperscale_plan::Priority;
+use hyperscale_web::Tokens;
+
+use crate::exit::{Exit, Failure};
+
+type Limit<T> = (Option<ClientId>, T);
+
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Sharing")]
+pub(crate) struct SharingArgs {
+    /// Maximum number of cores that the jobs of a client hold together in a datacenter: for all
+    /// clients, or for the named one; repeatable [default: no limit]
+    #[arg(long, value_name = "[CLIENT=]N", value_parser = cores, value_delimiter = ',',
+          env = "HYPERSCALE_MAX_CORES")]
+    max_cores: Vec<Limit<u32>>,
+    /// Highest priority of a client's jobs: for all clients, or for the named one; repeatable
+    /// [default: critical]
+    #[arg(long, value_name = "[CLIENT=]PRIORITY", value_parser = priority, value_delimiter = ',',
+          env = "HYPERSCALE_MAX_PRIORITY")]
+    max_priority: Vec<Limit<Priority>>,
+    /// Cores that a manager gives to a job without --cores: as many as its load needs, or all that are free
+    #[arg(long, value_name = "HOW", default_value = "need", value_parser = ["need", "all"],
+          env = "HYPERSCALE_SIZING")]
+    sizing: String,
+}
+
+impl SharingArgs {
+    pub(crate) fn sizing(&self) -> Sizing {
+        if self.sizing == "all" { Sizing::All } else { Sizing::Need }
+    }
+
+    /// A limit for a name that no token has would leave the client that was meant without one.
+    pub(crate) fn allowances(&self, tokens: &Tokens) -> Result<Allowances, Failure> {
+        Ok(Allowances {
+            cores: per_client("--max-cores", &self.max_cores, tokens)?,
+            priority: per_client("--max-priority", &self.max_priority, tokens)?,
+        })
+    }
+}
+
+fn per_client<T: Copy>(
+    flag: &str,
+    limits: &[Limit<T>],
+    tokens: &Tokens,
+) -> Result<PerClient<T>, Failure> {
+    let mut per = PerClient { all: None, own: Default::default() };
+    for (client, limit) in limits {
+        let before = match client {
+            None => per.all.replace(*limit),
+            Some(client) if tokens.0.iter().any(|token| token.client == *client) => {
+                per.own.insert(client.clone(), *limit)
+            }
+            Some(client) => {
+                let message = format!("{flag} names `{}`, but no --token does", client.as_str());
+                return Err(Failure::new(Exit::Invalid, message));
+            }
+        };
+        if before.is_some() {
+            let whom = client.as_ref().map_or("all clients", ClientId::as_str);
+            return Err(Failure::new(Exit::Invalid, format!("{flag} is given twice for {whom}")));
+        }
+    }
+    Ok(per)
+}
+
+fn split(text: &str) -> (Option<ClientId>, &str) {
+    match text.rsplit_once('=') {
+        Some((client, value)) => (Some(ClientId::from(client.trim())), value.trim()),
+        None => (None, text.trim()),
+    }
+}
+
+fn cores(text: &str) -> Result<Limit<u32>, String> {
+    match split(text) {
+        (client, value) if let Ok(cores @ 1..) = value.parse() => Ok((client, cores)),
+        _ => Err("expected a number of cores from 1, such as `8` or `ci=32`".to_owned()),
+    }
+}
+
+fn priority(text: &str) -> Result<Limit<Priority>, String> {
+    let (client, value) = split(text);
+    let known = Priority::ALL.into_iter().find(|priority| priority.as_str() == value);
+    let expected = "expected low, normal, high or critical, such as `normal` or `ci=high`";
+    Ok((client, known.ok_or(expected)?))
+}

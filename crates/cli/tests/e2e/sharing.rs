@@ -1,0 +1,279 @@
+//! Jobs of several clients in one datacenter, which get cores by need.
+
+use std::path::PathBuf;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::account::missing;
+use crate::system::{
+    Control, Ended, Process, Target, WITHIN, World, http, is_long, now, read_json, until,
+};
+
+const CLIENTS: [&str; 3] = ["ann", "bob", "cy"];
+
+/// A gate with its manager, a token for each client, and a target.
+struct Shared<'a> {
+    world: &'a World,
+    control: Control,
+    target: Target,
+    workers: Vec<Process>,
+}
+
+fn token(client: &str) -> String {
+    format!("{client}-0123456789")
+}
+
+impl<'a> Shared<'a> {
+    fn start(world: &'a World, more: &[&str]) -> Self {
+        let tokens = CLIENTS.map(|client| format!("--token={client}:admin:{}", token(client)));
+        let mut words = vec!["--sizing=need"];
+        words.extend(tokens.iter().map(String::as_str).chain(more.iter().copied()));
+        let control = world.control_with("127.0.0.1:0", "127.0.0.1:0", &words);
+        Self { world, control, target: world.target(), workers: Vec::new() }
+    }
+
+    fn add_worker(&mut self, more: &[&str]) {
+        let name = format!("--name=w{}", self.workers.len());
+        self.workers
+            .push(self.world.worker_with(&self.control, &[&[name.as_str()], more].concat()));
+        let workers = self.workers.len();
+        until("the worker", WITHIN, || (self.datacenter()["workers"] == workers).then_some(()));
+    }
+
+    fn text(&self, path: &str) -> String {
+        let bearer = format!("Bearer {}", token("ann"));
+        let (status, body) =
+            http(&self.control.api, "GET", path, &[("authorization", &bearer)], "");
+        assert_eq!(status, 200, "{path}: {body}");
+        body
+    }
+
+    fn get(&self, path: &str) -> Value {
+        serde_json::from_str(&self.text(&format!("/api/v1{path}"))).unwrap()
+    }
+
+    fn datacenter(&self) -> Value {
+        self.get("/datacenters")[0].clone()
+    }
+
+    fn run(&self, client: &str, words: &[&str]) -> Ended {
+        let mut command = self.world.command();
+        command
+            .env("HYPERSCALE_TOKEN", token(client))
+            .args(words)
+            .args(["--gate", &self.control.api]);
+        Process::start(&mut command).end(2 * WITHIN)
+    }
+
+    #[track_caller]
+    fn submit(&self, client: &str, test: &std::path::Path, more: &[&str]) -> String {
+        let ended = self.run(client, &[&["submit", test.to_str().unwrap()], more].concat());
+        ended.expect(0);
+        ended.stdout.trim().to_owned()
+    }
+
+    /// A test of one request, with further keys of its workflow.
+    fn test(&self, name: &str, keys: &str) -> PathBuf {
+        let url = self.target.url("/");
+        self.world.write(
+            &format!("{name}.yaml"),
+            format!("workflows:\n  w: {{ {keys}, steps: [ {{ get: '{url}' }} ] }}\n"),
+        )
+    }
+
+    fn until_state(&self, job: &str, state: &str) {
+        until(&format!("{job} to be {state}"), 2 * WITHIN, || {
+            (self.get(&format!("/jobs/{job}"))["state"]["state"] == state).then_some(())
+        });
+    }
+
+    /// The summary of a job, and its events, once it has ended.
+    fn result(&self, job: &str) -> (Value, String) {
+        self.until_state(job, "ended");
+        let out = format!("json={job}.json");
+        self.run("ann", &["results", job, "--out", &out]).expect_no_panic();
+        let events = self.get(&format!("/jobs/{job}/results"))["events"].to_string();
+        (read_json(&self.world.path(&format!("{job}.json"))), events)
+    }
+}
+
+fn requests(summary: &Value) -> u64 {
+    summary["totals"]["requests"].as_u64().unwrap()
+}
+
+#[test]
+fn three_clients_run_ten_small_jobs_each_at_once_on_four_cores() {
+    let world = World::new();
+    let mut shared = Shared::start(&world, &[]);
+    let test = shared.test("small", "load: { rate: 5/s, duration: 10m }");
+    let submit = |client| (0..10).map(move |_| client);
+    let jobs: Vec<String> =
+        CLIENTS.into_iter().flat_map(submit).map(|it| shared.submit(it, &test, &[])).collect();
+    let wanted = "hyperscale_datacenter_cores_wanted{datacenter=\"local\"} 2\n";
+    until("the need of cores", WITHIN, || shared.text("/metrics").contains(wanted).then_some(()));
+
+    (0..2).for_each(|_| shared.add_worker(&["--cores=2"]));
+
+    until("load of all jobs at once", WITHIN, || {
+        let nodes = shared.get("/nodes");
+        let seats =
+            nodes.as_array().unwrap().iter().map(|it| it["seats"].as_array().unwrap().len());
+        (seats.sum::<usize>() == 30).then_some(())
+    });
+    shared.target.until_counted(shared.target.counted().requests + 450);
+    jobs.iter().for_each(|job| shared.run("ann", &["cancel", job]).expect(0));
+    let sent: Vec<u64> = jobs.iter().map(|job| requests(&shared.result(job).0)).collect();
+    assert!(sent.iter().all(|requests| *requests > 0), "{sent:?}");
+    assert_eq!(sent.iter().sum::<u64>(), shared.target.counted().requests);
+}
+
+#[test]
+fn a_job_at_the_limit_of_its_generator_spreads_to_a_worker_that_joins() {
+    let world = World::new();
+    let mut shared = Shared::start(&world, &[]);
+    shared.add_worker(&["--cores=1"]);
+    // A thread makes 50 of these iterations a second.
+    let script = format!(
+        "import http from 'k6/http';
+         export const options = {{ scenarios: {{ s: {{ executor: 'constant-arrival-rate', rate: 60, \
+           duration: '18s', preAllocatedVUs: 12, maxVUs: 12 }} }} }};
+         export default function () {{
+           for (const end = Date.now() + 20; Date.now() < end;);
+           http.get('{}');
+         }}",
+        shared.target.url("/")
+    );
+    let job = shared.submit("ann", &world.write("heavy.js", script), &[]);
+    until("the wish for more cores", WITHIN, || {
+        (shared.datacenter()["cores_wanted"].as_u64() > Some(1)).then_some(())
+    });
+
+    shared.add_worker(&["--cores=2"]);
+
+    let (summary, events) = shared.result(&job);
+    assert!(events.contains("was near the limit of its cores on w0"), "{events}");
+    assert_eq!(summary["datacenters"][0]["workers"], 2, "{summary:#}");
+    assert_eq!(summary["account"][0]["planned"], 1_080.0);
+    assert_eq!(requests(&summary), shared.target.counted().requests);
+}
+
+#[test]
+fn a_paused_job_lends_its_cores_and_then_sends_all_its_load() {
+    let world = World::new();
+    let mut shared = Shared::start(&world, &["--max-cores=bob=1", "--max-priority=normal"]);
+    (0..2).for_each(|_| shared.add_worker(&["--cores=1"]));
+    let first = shared.submit(
+        "ann",
+        &shared.test("first", "load: { rate: 4/s, duration: 6s }"),
+        &["--workers=2"],
+    );
+    shared.target.until_counted(4);
+    shared.run("ann", &["jobs", "pause", &first]).expect(0);
+    let test = shared.test("second", "load: { vus: 2, total: 10 }");
+    let path = test.to_str().unwrap();
+    shared.run("bob", &["submit", path, "--cores=2"]).refuses(112, &["`bob` may use at most 1"]);
+    shared
+        .run("cy", &["submit", path, "--set=run.priority=high"])
+        .refuses(112, &["--max-priority"]);
+
+    let (second, _) = shared.result(&shared.submit("cy", &test, &["--cores=2"]));
+    shared.run("ann", &["jobs", "resume", &first]).expect(0);
+
+    assert_eq!((&second["datacenters"][0]["cores"], requests(&second)), (&json!(2), 10));
+    let (summary, events) = shared.result(&first);
+    assert!(events.contains("gave its cores on w0 to another job"), "{events}");
+    assert_eq!(missing(&summary["account"][0], "moved"), 0.0, "{summary:#}");
+    assert_eq!(requests(&summary) + 10, shared.target.counted().requests);
+}
+
+#[test]
+fn loads_are_raised_up_to_their_ceilings() {
+    let world = World::new();
+    let mut shared = Shared::start(&world, &[]);
+    shared.add_worker(&["--cores=1"]);
+    let url = shared.target.url("/");
+    let test = format!(
+        "workflows:
+  rate: {{ load: {{ rate: 4/s, duration: 8s }}, ceiling: 500%, steps: [ {{ get: '{url}' }} ] }}
+  vus: {{ load: {{ vus: 2, duration: 8s }}, ceiling: 300%, steps: [ {{ get: '{url}' }}, {{ pause: 200ms }} ] }}\n"
+    );
+    let job = shared.submit("ann", &world.write("raised.yaml", test), &[]);
+
+    shared.run("ann", &["jobs", "scale", &job, "rate=20/s", "vus=6"]).expect(0);
+
+    assert!(shared.run("ann", &["jobs", "scale", &job, "vus=7"]).stderr.contains("`ceiling`"));
+    let (summary, _) = shared.result(&job);
+    let planned = |index: usize| summary["account"][index]["planned"].as_f64().unwrap();
+    assert!(
+        (64.0..=160.0).contains(&planned(0)) && (24.0..=48.0).contains(&planned(1)),
+        "{summary:#}"
+    );
+    assert_eq!(requests(&summary), shared.target.counted().requests);
+}
+
+#[test]
+fn a_killed_worker_stays_listed_as_lost_and_a_drained_one_does_not() {
+    let world = World::new();
+    let mut shared = Shared::start(&world, &[]);
+    (0..3).for_each(|_| shared.add_worker(&["--cores=1"]));
+
+    shared.workers[0].kill();
+    shared.workers[1].signal(Signal::TERM);
+
+    until("one worker", WITHIN, || {
+        (shared.datacenter()["reason"] == "1 of 2 workers is lost").then_some(())
+    });
+    assert_eq!(shared.datacenter()["health"], "degraded");
+    let listed = shared.run("ann", &["nodes"]).stdout;
+    let lost: Vec<&str> = listed.lines().filter(|line| line.contains(" lost ")).collect();
+    assert!(lost.len() == 1 && lost[0].contains(" w0 ") && !listed.contains(" w1 "), "{listed}");
+    shared.run("ann", &["cluster", "drain", lost[0].split(' ').next().unwrap()]).expect(0);
+    assert_eq!(shared.datacenter()["health"], "healthy");
+}
+
+#[test]
+fn tmo_06_a_slow_setup_that_sends_requests_extends_the_deadline() {
+    let world = World::new();
+    let target = world.target();
+    let url = target.url("/");
+    let test = format!(
+        "run: {{ deadline: 9s }}
+workflows:
+  fill: {{ load: once, steps: [ {{ repeat: {{ times: 16, steps: [ {{ get: '{url}' }}, {{ pause: 500ms }} ] }} }} ] }}
+  w: {{ after: fill, load: {{ rate: 2/s, duration: 3s }}, steps: [ {{ get: '{url}' }} ] }}\n"
+    );
+
+    let (ended, summary) = world.run_test(&world.write("slow.yaml", test), &[]);
+
+    ended.expect(0);
+    assert_eq!(summary["status"], "completed", "{ended}");
+    assert!(ended.stderr.contains("deadline is extended by up to 30s"), "{ended}");
+}
+
+#[test]
+fn the_default_limit_of_setup_is_extended_while_it_sends_requests() {
+    let world = World::new();
+    let target = world.target();
+    // Only a long run waits for the default; a limit that the script states is kept.
+    let (options, code) = if is_long() { ("{}", 0) } else { ("{ setupTimeout: '2s' }", 100) };
+    let script = format!(
+        "import http from 'k6/http'; import {{ sleep }} from 'k6';
+         export const options = {options};
+         export function setup() {{ for (let i = 0; i < 64; i++) {{ http.get('{}'); sleep(1); }} }}
+         export default function () {{}}",
+        target.url("/")
+    );
+    let began = now();
+
+    let ended =
+        world.start(["run", world.write("setup.js", script).to_str().unwrap()]).end(2 * WITHIN);
+
+    ended.expect(code);
+    assert_eq!(
+        ended.stderr.contains("its time limit is extended"),
+        is_long(),
+        "{ended} {:?}",
+        began.elapsed()
+    );
+}

@@ -1,0 +1,352 @@
+//! Gives cores to workflows that could start: by priority, then fairly among clients, then by age.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use hyperscale_model::{
+    AttemptId, AttemptNumber, ClientId, PartId, ShardIndex, Time, WorkflowIndex,
+};
+use hyperscale_plan::{Need, Plan, Slice, UniqueRows, Workflow};
+use hyperscale_wire::{Demand, Lack, WaitingJob, is_current};
+
+use super::workflows::{Subject, is_ready};
+use crate::placement::{CoreRequest, Seat, has_work, place, share};
+use crate::pool::{Claimant, Holder, Pool, SHARED_MAX, Taken};
+use crate::rows::first_rows;
+use crate::sizing::{Sizing, cores_at_start, is_small, portion};
+use crate::state::{Entry, Part, Placement, shard_id};
+use crate::{Leadership, Manager};
+
+/// Waiting jobs that gates are told of.
+const WAITING_TOLD_MAX: usize = 100;
+
+/// Load that wants cores and has none, as the last review found it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Unserved {
+    pub(crate) part: PartId,
+    pub(crate) cores: u32,
+    /// Set if it would share a core.
+    pub(crate) portion: Option<u32>,
+    pub(crate) lack: Lack,
+    /// Set if it runs, and only wants more cores.
+    pub(crate) is_running: bool,
+}
+
+/// What one review gives away, and what it cannot.
+#[derive(Debug, Default)]
+pub(super) struct Seating {
+    /// Built on first use.
+    pool: Option<Pool>,
+    pub(super) unserved: Vec<Unserved>,
+}
+
+impl Seating {
+    pub(super) fn pool(&mut self, manager: &Manager, now: Time) -> &mut Pool {
+        self.pool.get_or_insert_with(|| manager.pool(now))
+    }
+}
+
+/// A part with its workflows that need nothing but cores.
+struct Ready<'a> {
+    id: PartId,
+    part: &'a Part,
+    plan: &'a Plan,
+    workflows: Vec<(WorkflowIndex, &'a Workflow)>,
+}
+
+/// The shards of each ready workflow; none if it is not placed in this review.
+type Placed = Vec<Vec<Placement>>;
+
+pub(super) fn claimant<'a>(id: PartId, part: &'a Part, plan: &Plan) -> Claimant<'a> {
+    Claimant {
+        part: id,
+        client: part.tenant.client.as_ref(),
+        cores_max: plan.run.cores,
+        workers_max: plan.run.workers,
+        allowance: part.tenant.cores_max,
+    }
+}
+
+/// A core for a small load. One whose need is known fills a shared core, so that whole ones stay free.
+/// Any other could disturb its neighbors, and shares only if no core is free.
+pub(super) fn seat_small(
+    pool: &Pool,
+    claimant: Claimant<'_>,
+    workflow: &Workflow,
+    slice: &Slice,
+) -> Option<Placement> {
+    let portion = portion(workflow, slice);
+    let shared = || pool.shared_seat(claimant, portion).map(|seat| seat.placement(slice.clone()));
+    let own = || {
+        let offered = pool.offer(claimant, pool.room(claimant).min(1));
+        offered.first().map(|free| free.placement(slice.clone()))
+    };
+    let has_seat = pool.seats_of(claimant.part).next().is_some();
+    let placement = match has_seat || Need::of(workflow, slice).is_known {
+        true => shared().or_else(own),
+        false => own().or_else(shared),
+    };
+    Some(Placement { portion: Some(portion), ..placement? })
+}
+
+impl Manager {
+    /// Whether all gates and managers know shared cores, moves, and extensions.
+    pub(super) fn is_current(&self, part: &Part) -> bool {
+        part.tenant.gates_are_current && self.peers.are_current()
+    }
+
+    /// A load that could not grow later takes all cores at once.
+    pub(super) fn sizing(&self, part: &Part) -> Sizing {
+        if self.is_current(part) { self.config.sizing } else { Sizing::All }
+    }
+
+    pub(crate) fn pool(&self, now: Time) -> Pool {
+        let mut pool = Pool { candidates: self.candidates(now), ..Pool::default() };
+        for (id, attempt) in self.state.open_attempts() {
+            let Some(part) = self.state.parts.get(&id.shard.part_id()) else { continue };
+            let report = self.workers.get(&attempt.worker).and_then(|view| view.report.as_ref());
+            let is_current = report.is_some_and(|report| is_current(&report.software));
+            let holder = Holder {
+                attempt: id,
+                client: part.tenant.client.clone(),
+                portion: attempt.portion,
+                is_idle: is_current && self.is_idle(id, part),
+            };
+            let (worker, incarnation) = (attempt.worker, attempt.incarnation);
+            let seat =
+                Seat { id: attempt.seat, worker, incarnation, cores: attempt.cores, attempts: 0 };
+            let usage = self.usage_of(id);
+            let is_calm = u32::from(usage.busy) < SHARED_MAX && usage.stalled_ms < 3_000;
+            pool.hold(seat, holder, is_current && is_calm);
+        }
+        pool
+    }
+
+    fn ready_parts(&self, now: Time) -> Vec<Ready<'_>> {
+        let live = self.state.parts.iter().filter(|(_, part)| part.ended.is_none());
+        let ready = live.filter_map(|(&id, part)| {
+            let (plan, elapsed) = (self.plans.get(&part.plan)?, self.elapsed(now, id)?);
+            let all = part.workflows.iter().zip(&plan.workflows).zip((0..).map(WorkflowIndex));
+            let ready = all.filter_map(|((workflow, planned), index)| {
+                let subject = Subject { part_id: id, part, index, workflow, planned, elapsed };
+                let is_waiting = workflow.shards.is_empty() && workflow.ended.is_none();
+                let is_ready = is_waiting && subject.stop().is_none() && is_ready(&subject);
+                (is_ready && has_work(&planned.load, &part.slice)).then_some((index, planned))
+            });
+            let workflows: Vec<_> = ready.collect();
+            (!workflows.is_empty()).then_some(Ready { id, part, plan, workflows })
+        });
+        ready.collect()
+    }
+
+    /// Places what is ready. Of equally urgent jobs, the next is of the client that holds least, and then
+    /// of the one that was served longest ago.
+    pub(super) fn place_ready(&mut self, now: Time, seating: &mut Seating) {
+        let Leadership::Leading(leading) = &self.leadership else { return };
+        let mut ready = self.ready_parts(now);
+        if ready.is_empty() {
+            return;
+        }
+        let urgency = |it: &Ready<'_>| (it.part.steering.is_paused, Reverse(it.plan.run.priority));
+        ready.sort_by_key(|it| (urgency(it), it.id));
+        let mut rivals = u32::try_from(ready.len()).unwrap_or(u32::MAX);
+        let mut queues: BTreeMap<Option<ClientId>, (u64, VecDeque<Ready<'_>>)> = BTreeMap::new();
+        for it in ready {
+            queues.entry(it.part.tenant.client.clone()).or_default().1.push_back(it);
+        }
+        for taken in seating.pool(self, now).seats.values() {
+            for holder in taken.holders.iter().filter(|holder| !holder.is_idle) {
+                if let Some((held, _)) = queues.get_mut(&holder.client) {
+                    *held += u64::from(holder.portion.unwrap_or(taken.seat.cores * 1_000));
+                }
+            }
+        }
+        let (mut entries, mut served) = (Vec::new(), Vec::new());
+        loop {
+            let heads = queues.iter_mut().filter_map(|(client, (held, queue))| {
+                let (head, turn) =
+                    (queue.front()?, client.as_ref().and_then(|it| leading.served.get(it)));
+                Some(((urgency(head), *held, turn, head.id), held, queue))
+            });
+            let Some((_, held, queue)) = heads.min_by_key(|(rank, ..)| *rank) else { break };
+            let Some(next) = queue.pop_front() else { break };
+            let mut wish = self.wish(&next);
+            *held += u64::from(wish.portion.unwrap_or(wish.cores.saturating_mul(1_000)));
+            rivals -= 1;
+            match self.seat(seating.pool(self, now), &next, &wish, rivals) {
+                Ok(placed) => {
+                    entries.extend(self.placements(&next, placed));
+                    served.extend(next.part.tenant.client.clone());
+                }
+                Err(_) if next.part.steering.is_paused => {}
+                Err(lack) => {
+                    wish.lack = lack;
+                    seating.unserved.push(wish);
+                }
+            }
+        }
+        if let Leadership::Leading(leading) = &mut self.leadership {
+            served.into_iter().for_each(|client| leading.note_served(client));
+        }
+        entries.into_iter().for_each(|entry| self.propose(entry));
+    }
+
+    /// What a part needs to start its ready workflows.
+    fn wish(&self, ready: &Ready<'_>) -> Unserved {
+        let Ready { id, part, plan, workflows } = ready;
+        let all = || workflows.iter().map(|(_, workflow)| *workflow);
+        let is_small = self.sizing(part) == Sizing::Need && is_small(plan, &part.slice);
+        let useful = all().map(|it| it.load.cores_max(&part.slice)).sum::<u64>();
+        let needed =
+            all().map(|it| cores_at_start(it, &part.slice, 0).0).fold(0, u32::saturating_add);
+        let asked = plan.run.cores.unwrap_or(needed.max(plan.run.workers.unwrap_or(0)));
+        Unserved {
+            part: *id,
+            cores: if is_small { 1 } else { asked.min(u32::try_from(useful).unwrap_or(u32::MAX)) },
+            portion: is_small.then(|| all().map(|it| portion(it, &part.slice)).sum()),
+            lack: Lack::Cores,
+            is_running: false,
+        }
+    }
+
+    /// Takes cores from the pool for the ready workflows of a part. If there are none for one of them,
+    /// it shares those that its part has. `rivals` are the parts that wait behind it.
+    fn seat(
+        &self,
+        pool: &mut Pool,
+        ready: &Ready<'_>,
+        wish: &Unserved,
+        rivals: u32,
+    ) -> Result<Placed, Lack> {
+        let Ready { id, part, plan, workflows } = ready;
+        let claimant = claimant(*id, part, plan);
+        let lack = if pool.allowance(claimant) == 0 { Lack::Allowance } else { Lack::Cores };
+        let mut placed: Placed = match wish.portion {
+            Some(_) => vec![Vec::new(); workflows.len()],
+            None => self.seat_on_own_cores(pool, ready, wish.cores, rivals)?,
+        };
+        let give = |pool: &mut Pool, index: WorkflowIndex, shards: &[Placement]| {
+            for (placement, number) in shards.iter().zip(0..) {
+                let shard = shard_id(*id, index, ShardIndex(number));
+                pool.give(claimant, AttemptId { shard, number: AttemptNumber(1) }, placement);
+            }
+        };
+        workflows.iter().zip(&placed).for_each(|((index, _), shards)| give(pool, *index, shards));
+        // Those that have their cores come first in the ledger too: the others sit beside them.
+        for ((index, workflow), shards) in workflows.iter().zip(&mut placed) {
+            if !shards.is_empty() {
+                continue;
+            }
+            if wish.portion.is_some() {
+                shards.extend(seat_small(pool, claimant, workflow, &part.slice));
+            }
+            if shards.is_empty() {
+                let request =
+                    CoreRequest { load: &workflow.load, cores: workflow.cores, slice: &part.slice };
+                let users = plan.workflows.iter().map(|it| u64::from(it.load.vus_max())).sum();
+                let beside = share(&request, users, pool.seats_of(*id).map(|it| it.seat).collect());
+                let portion = wish.portion.map(|_| portion(workflow, &part.slice));
+                shards.extend(
+                    beside.into_iter().map(|it| pool.counted(*id, Placement { portion, ..it })),
+                );
+            }
+            give(pool, *index, shards);
+        }
+        if placed.iter().all(Vec::is_empty) { Err(lack) } else { Ok(placed) }
+    }
+
+    fn seat_on_own_cores(
+        &self,
+        pool: &Pool,
+        ready: &Ready<'_>,
+        needed: u32,
+        rivals: u32,
+    ) -> Result<Placed, Lack> {
+        let Ready { id, part, plan, workflows } = ready;
+        let claimant = claimant(*id, part, plan);
+        let (room, free) = (pool.room(claimant), pool.free());
+        let is_lent = |taken: &Taken| taken.is_idle() && pool.is_candidate(&taken.seat);
+        if free < needed.min(room) && !part.steering.is_paused && pool.cores_where(is_lent) > 0 {
+            return Err(Lack::Cores); // Paused jobs give theirs back first.
+        }
+        let mut requests: Vec<CoreRequest<'_>> = (workflows.iter())
+            .map(|(_, it)| CoreRequest { load: &it.load, cores: it.cores, slice: &part.slice })
+            .collect();
+        let most = |it: &CoreRequest<'_>| it.cores.unwrap_or(u32::MAX).min(it.useful_cores());
+        let useful = requests.iter().map(most).fold(0, u32::saturating_add);
+        let wishes = workflows.iter().map(|(_, it)| cores_at_start(it, &part.slice, free).1);
+        let wishes: Vec<u32> = wishes.collect();
+        let wished = wishes.iter().copied().fold(0, u32::saturating_add);
+        let cores = match (plan.run.cores, self.sizing(part)) {
+            (Some(_), _) => useful,
+            (None, Sizing::All) => useful.min(needed.max(free / (rivals + 1))),
+            (None, Sizing::Need) => wished.max(plan.run.workers.unwrap_or(0)).min(useful),
+        };
+        let offered = pool.offer(claimant, cores.min(room));
+        let mut workers = pool.workers_of(*id);
+        let held = u32::try_from(workers.len()).unwrap_or(u32::MAX);
+        workers.extend(offered.iter().map(|it| it.worker));
+        let asked = plan.run.workers.map_or(0, |it| it.min(useful));
+        if u32::try_from(workers.len()).is_ok_and(|workers| workers < asked) {
+            let is_allowed = pool.allowance(claimant) >= asked.saturating_sub(held);
+            return Err(if is_allowed { Lack::Workers } else { Lack::Allowance });
+        }
+        // With other than the cores that they wish, workflows divide them by their VUs.
+        if offered.iter().map(|it| it.free).sum::<u32>() == wished && cores == wished {
+            requests.iter_mut().zip(wishes).for_each(|(it, cores)| it.cores = Some(cores));
+        }
+        Ok(place(&requests, &offered).into_iter().map(Option::unwrap_or_default).collect())
+    }
+
+    /// The entries for what was placed: first those with cores of their own.
+    fn placements(&self, ready: &Ready<'_>, placed: Placed) -> Vec<Entry> {
+        let Ready { id, part, plan, workflows } = ready;
+        let mut placed: Vec<_> =
+            workflows.iter().zip(placed).filter(|(_, it)| !it.is_empty()).collect();
+        placed.sort_by_key(|(_, shards)| shards.iter().any(|shard| shard.beside.is_some()));
+        let entries = placed.into_iter().map(|(&(workflow, planned), mut shards)| {
+            let unique = UniqueRows::of(plan, workflow);
+            for shard in &mut shards {
+                let slices = (&shard.slice, &shard.slice.within(&part.rows));
+                let when = (Duration::ZERO, self.config.leases_in_pieces);
+                shard.rows = first_rows(&unique, &planned.load, slices, 0, when);
+                shard.worker_name = self.name_of(shard.worker);
+            }
+            // Whatever else has ended by now may have ended later elsewhere.
+            let context = part.context.of(&plan.before(workflow));
+            Entry::WorkflowPlaced { part: *id, workflow, shards, context }
+        });
+        entries.collect()
+    }
+
+    /// What jobs ask of the datacenter. More cores would not help those that wait for their client.
+    pub(crate) fn demand(&self, pool: &Pool) -> Demand {
+        let Leadership::Leading(leading) = &self.leadership else { return Demand::default() };
+        let mut cores_wanted = pool.cores_where(|taken| !taken.is_idle());
+        let mut room: BTreeMap<Option<&ClientId>, u32> = BTreeMap::new();
+        let mut portions = 0;
+        for it in leading.unserved.iter().filter(|it| it.lack != Lack::Allowance) {
+            let Some(part) = self.state.parts.get(&it.part) else { continue };
+            let Some(plan) = self.plans.get(&part.plan) else { continue };
+            let claimant = claimant(it.part, part, plan);
+            let room = room.entry(claimant.client).or_insert_with(|| pool.allowance(claimant));
+            portions += it.portion.unwrap_or(0);
+            let cores = if it.portion.is_some() { 0 } else { it.cores.min(*room) };
+            (*room, cores_wanted) = (*room - cores, cores_wanted.saturating_add(cores));
+        }
+        let live = self.state.parts.values().filter(|part| part.ended.is_none());
+        let asked = live.filter_map(|part| self.plans.get(&part.plan)?.run.workers);
+        let waiting = leading.unserved.iter().filter(|it| !it.is_running).map(|it| WaitingJob {
+            job: it.part.job,
+            cores: it.cores,
+            wait_ms: leading.waits.get(&it.part).and_then(|it| u64::try_from(it.as_millis()).ok()),
+        });
+        Demand {
+            cores_wanted: cores_wanted.saturating_add(portions.div_ceil(SHARED_MAX)),
+            workers_wanted: asked.max().unwrap_or(0),
+            workers_lost: 0,
+            waiting: waiting.take(WAITING_TOLD_MAX).collect(),
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! The workers as this manager sees them: their health, their cores, and what gates are told of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hyperscale_model::{AttemptId, Incarnation, JobId, NodeId, OwnHealth, Role, Time, Version};
+use hyperscale_wire::{Message, NodeLoad, NodeState, NodeStatus, SeatLoad, WorkerReport};
+
+use crate::placement::Candidate;
+use crate::pool::Pool;
+use crate::state::{Entry, State};
+use crate::{Event, Leadership, Manager};
+
+/// A link that is down for less than this may only be renewed.
+const RELINKED_WITHIN: Duration = Duration::from_secs(1);
+
+/// A worker as this manager sees it.
+#[derive(Debug, Clone)]
+pub(crate) struct WorkerView {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) is_connected: bool,
+    pub(crate) report: Option<WorkerReport>,
+    /// What it said last of its health on any path, with the version of its report at that time.
+    pub(crate) health: (Version, OwnHealth),
+    pub(crate) last_heard: Time,
+    /// When its link last went down.
+    pub(crate) unlinked_at: Time,
+    /// Whether gossip has said since then that it is dead.
+    pub(crate) is_gone: bool,
+    /// Set if it is lost, and has been replaced or dismissed.
+    pub(crate) is_dismissed: bool,
+    /// When this leader last granted it a lease.
+    pub(crate) last_granted: Option<Time>,
+}
+
+/// The open attempts of each worker: an index of the state.
+#[derive(Debug, Default)]
+pub(crate) struct Rota(BTreeMap<NodeId, BTreeSet<AttemptId>>);
+
+impl Rota {
+    pub(crate) fn of(state: &State) -> Self {
+        let mut rota = Self::default();
+        for (id, attempt) in state.open_attempts() {
+            rota.0.entry(attempt.worker).or_default().insert(id);
+        }
+        rota
+    }
+
+    /// Follows an entry that has changed the state.
+    pub(crate) fn follow(&mut self, state: &State, entry: &Entry) {
+        if let Entry::WorkflowPlaced { .. } | Entry::ShardSplit { .. } = entry {
+            *self = Self::of(state);
+        } else if let Entry::AttemptOpened { attempt, placement, .. } = entry {
+            self.0.entry(placement.worker).or_default().insert(*attempt);
+        } else if let Entry::AttemptClosed { attempt, .. } = entry
+            && let Some(worker) = state.attempt(*attempt).map(|known| known.worker)
+            && let Some(open) = self.0.get_mut(&worker)
+            && open.remove(attempt)
+            && open.is_empty()
+        {
+            self.0.remove(&worker);
+        }
+    }
+
+    pub(crate) fn on(&self, worker: NodeId) -> impl Iterator<Item = AttemptId> + Clone {
+        self.0.get(&worker).into_iter().flatten().copied()
+    }
+}
+
+impl Manager {
+    pub(crate) fn on_worker_connected(
+        &mut self,
+        now: Time,
+        worker: NodeId,
+        incarnation: Incarnation,
+    ) {
+        let known = self.workers.get(&worker).map(|view| view.incarnation);
+        if known.is_some_and(|known| known > incarnation) {
+            return; // A link of an earlier life, overtaken by the next.
+        }
+        if known != Some(incarnation) {
+            // The whole record is new: nothing of an earlier life is true of this one.
+            let view = WorkerView {
+                incarnation,
+                is_connected: true,
+                report: None,
+                health: (Version::NONE, OwnHealth::default()),
+                last_heard: now,
+                unlinked_at: now,
+                is_gone: false,
+                is_dismissed: false,
+                last_granted: None,
+            };
+            self.workers.insert(worker, view);
+            self.event(Event::WorkerJoined { worker, incarnation });
+        } else if let Some(view) = self.workers.get_mut(&worker) {
+            (view.is_connected, view.is_dismissed) = (true, false);
+        }
+    }
+
+    /// Gossip says that a node is gone: a worker gets nothing new until it is heard of again.
+    pub(crate) fn on_member_gone(&mut self, now: Time, node: NodeId) {
+        let is_near = self.config.report * 2;
+        if let Some(view) = self.workers.get_mut(&node)
+            && now >= view.last_heard + is_near
+        {
+            view.is_gone = true;
+        }
+    }
+
+    /// Takes what a worker says of its health, by gossip or in a report. The newest word counts.
+    pub(crate) fn on_health(
+        &mut self,
+        worker: NodeId,
+        said: (Incarnation, Version),
+        health: OwnHealth,
+    ) {
+        if let Some(view) = self.workers.get_mut(&worker)
+            && said.0 == view.incarnation
+            && said.1 >= view.health.0
+        {
+            view.health = (said.1, health);
+        }
+    }
+
+    /// A worker without a disk returns under a new ID, and takes the place of a lost one of its name.
+    pub(crate) fn replace_lost(&mut self, name: &str) {
+        let is_namesake = |view: &&mut WorkerView| {
+            let report = view.report.as_ref().filter(|report| !report.is_draining);
+            !view.is_connected && !view.is_dismissed && report.is_some_and(|it| it.name == name)
+        };
+        if let Some(view) = self.workers.values_mut().find(is_namesake).filter(|_| !name.is_empty())
+        {
+            view.is_dismissed = true;
+        }
+    }
+
+    /// Passes on the request that a node shall leave. A worker that is lost leaves the lists instead.
+    pub(crate) fn pass_on_drain(&mut self, from: NodeId, node: NodeId) {
+        match self.workers.get_mut(&node) {
+            Some(view) if !view.is_connected => {
+                view.is_dismissed = true;
+                let peers: Vec<NodeId> = self.peers.linked().collect();
+                if self.gates.contains_key(&from) {
+                    peers.into_iter().for_each(|peer| self.send(peer, Message::Drain { node }));
+                }
+            }
+            // Another manager only tells of a lost worker.
+            Some(_) if !self.gates.contains_key(&from) => {}
+            Some(_) => self.send(node, Message::Drain { node }),
+            None if self.peers.is_linked(node) => self.send(node, Message::Drain { node }),
+            None => {}
+        }
+    }
+
+    /// Cores of a worker that are given away, or are about to be. Those that attempts share count once.
+    pub(crate) fn given_away(&self, worker: NodeId) -> u32 {
+        let open = self.rota.on(worker).filter_map(|id| self.state.attempt(id));
+        let seats: BTreeMap<AttemptId, u32> = open.map(|it| (it.seat, it.cores)).collect();
+        let used: u32 = seats.values().sum();
+        match &self.leadership {
+            Leadership::Leading(leading) => used + leading.reserved(worker),
+            Leadership::Follower { .. } | Leadership::Barrier { .. } => used,
+        }
+    }
+
+    /// A worker's name for people; empty if it has not said it.
+    pub(crate) fn name_of(&self, worker: NodeId) -> String {
+        let report = self.workers.get(&worker).and_then(|view| view.report.as_ref());
+        report.map(|report| report.name.clone()).unwrap_or_default()
+    }
+
+    fn is_alive(&self, now: Time, view: &WorkerView) -> bool {
+        view.is_connected && !view.is_gone && now < view.last_heard + self.config.stale_after
+    }
+
+    /// Workers that are alive and ready, with their free cores.
+    pub(crate) fn candidates(&self, now: Time) -> Vec<Candidate> {
+        let rests = |worker: &NodeId| match &self.leadership {
+            Leadership::Leading(leading) => leading.breakers.rests(now, worker),
+            Leadership::Follower { .. } | Leadership::Barrier { .. } => false,
+        };
+        (self.workers.iter())
+            .filter(|(worker, view)| {
+                view.last_granted.is_some() && self.is_alive(now, view) && !rests(worker)
+            })
+            .filter_map(|(&worker, view)| {
+                let report = view.report.as_ref().filter(|report| !report.is_draining)?;
+                let fitness = view.health.1.fitness()?;
+                let free = report.cores.saturating_sub(self.given_away(worker));
+                Some(Candidate { worker, incarnation: view.incarnation, free, fitness })
+            })
+            .collect()
+    }
+
+    /// Whether a worker has no link, or has been silent for longer than its lease.
+    fn is_away(&self, now: Time, view: &WorkerView) -> bool {
+        let is_expired = match &self.leadership {
+            Leadership::Leading(leading) => {
+                now >= view.last_heard.max(leading.since) + self.config.execution_lease
+            }
+            // Workers report to the leader alone.
+            Leadership::Follower { .. } | Leadership::Barrier { .. } => false,
+        };
+        !view.is_connected || is_expired
+    }
+
+    /// The workers that are there or lost, each with its report and whether it is lost. One that has
+    /// drained is neither.
+    pub(crate) fn roster(
+        &self,
+        now: Time,
+    ) -> impl Iterator<Item = (NodeId, &WorkerView, &WorkerReport, bool)> {
+        self.workers.iter().filter_map(move |(&node, view)| {
+            let (report, is_away) = (view.report.as_ref()?, self.is_away(now, view));
+            let is_lost = is_away
+                && !report.is_draining
+                && !view.is_dismissed
+                && (view.is_connected || now >= view.unlinked_at + RELINKED_WITHIN);
+            (is_lost || !is_away).then_some((node, view, report, is_lost))
+        })
+    }
+
+    /// The workers for gates: the lost ones first, because the list may be cut.
+    pub(crate) fn worker_statuses(&self, now: Time, pool: &Pool, most: usize) -> Vec<NodeStatus> {
+        let lost = self.roster(now).filter(|(.., is_lost)| *is_lost).take(most / 2);
+        let all = lost.chain(self.roster(now).filter(|(.., is_lost)| !is_lost)).take(most);
+        let status = |(node, view, report, lost): (NodeId, &WorkerView, &WorkerReport, bool)| {
+            let is_alive = self.is_alive(now, view);
+            let state = match (report.is_draining, is_alive) {
+                (true, _) => NodeState::Draining,
+                (false, true) => NodeState::Ready,
+                (false, false) => NodeState::Silent,
+            };
+            let mut load = NodeLoad {
+                lost,
+                silent_ms: u64::try_from(now.since(view.last_heard).as_millis())
+                    .unwrap_or(u64::MAX),
+                ..NodeLoad::of(view.health.1.signals(is_alive))
+            };
+            let idle = if lost { 0 } else { self.add_load(&mut load, node, pool) };
+            let free_cores = match state == NodeState::Ready {
+                true => (report.cores + idle).saturating_sub(self.given_away(node)),
+                false => 0,
+            };
+            let (software, name) = (report.software.clone(), report.name.clone());
+            let (role, cores) = (Role::Worker, report.cores);
+            NodeStatus { node, role, state, cores, free_cores, software, name, load }
+        };
+        all.map(status).collect()
+    }
+
+    /// Adds what runs on a worker. Returns the cores that paused jobs would give back.
+    fn add_load(&self, load: &mut NodeLoad, worker: NodeId, pool: &Pool) -> u32 {
+        let seats = self.rota.on(worker).filter_map(|id| Some(self.state.attempt(id)?.seat));
+        let seats: BTreeSet<AttemptId> = seats.collect();
+        let mut idle = 0;
+        for (taken, seat) in seats.iter().filter_map(|id| pool.seats.get(id)).zip(0..) {
+            if taken.is_idle() {
+                idle += taken.seat.cores;
+                continue;
+            }
+            let mut busy: BTreeMap<JobId, u16> = BTreeMap::new();
+            for holder in &taken.holders {
+                let usage = self.usage_of(holder.attempt);
+                let most = busy.entry(holder.attempt.shard.job).or_default();
+                *most = usage.busy.max(*most);
+                (load.vus, load.lag_us) = (load.vus + usage.vus, load.lag_us.max(usage.lag_us));
+            }
+            load.seats.extend(busy.into_iter().map(|(job, busy)| {
+                let busy = u8::try_from(busy / 10).unwrap_or(u8::MAX);
+                SeatLoad { seat, job, cores: taken.seat.cores, busy }
+            }));
+        }
+        idle
+    }
+}

@@ -1,0 +1,69 @@
+//! What an overloaded manager leaves out, by the priority classes of messages.
+//!
+//! | state | class | effect |
+//! |---|---|---|
+//! | busy | bulk | workers send their metrics in longer windows; no count is lost |
+//! | stressed | progress | gates get reports less often, unless something has changed |
+//! | overloaded | dispatch | new parts are refused, with a time to try again |
+//!
+//! Leases, stops, ends, and acknowledgments are control messages, and are never shed.
+
+use std::time::Duration;
+
+use hyperscale_model::{AttemptId, Class, OverloadState, Pressure, Time};
+use hyperscale_resilience::is_shed;
+
+use crate::{Event, Leadership, Manager};
+
+/// When an overloaded manager wants to be offered a part again.
+pub(crate) const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// While progress is shed, so many intervals pass between reports. Gates take more for silence.
+const REPORTS_APART: u32 = 3;
+
+impl Manager {
+    /// Whether work of a class is shed now. Counts it if so.
+    pub(crate) fn sheds(&mut self, class: Class) -> bool {
+        let sheds = is_shed(self.peers.health().overload, class);
+        if sheds {
+            self.event(Event::Shed { class });
+        }
+        sheds
+    }
+
+    /// The time until the next periodic report.
+    pub(crate) fn report_interval(&mut self) -> Duration {
+        self.config.report * if self.sheds(Class::Progress) { REPORTS_APART } else { 1 }
+    }
+
+    /// The backpressure on those of a worker's attempts that have any. Thresholds need their metrics
+    /// in time, so only a full buffer holds these back until the end.
+    pub(crate) fn pressure_on(
+        &mut self,
+        now: Time,
+        attempts: impl Iterator<Item = AttemptId>,
+    ) -> Vec<(AttemptId, Pressure)> {
+        let own = self.own_pressure();
+        let Leadership::Leading(leading) = &mut self.leadership else { return Vec::new() };
+        let of = |id| Some((id, leading.live.get_mut(&id)?.relay.pressure(now).max(own)));
+        let pressed: Vec<_> =
+            attempts.filter_map(of).filter(|(_, it)| *it > Pressure::None).collect();
+        if !pressed.is_empty() {
+            self.event(Event::Shed { class: Class::Bulk });
+        }
+        pressed
+    }
+
+    pub(crate) fn highest_pressure(&self) -> Pressure {
+        let Leadership::Leading(leading) = &self.leadership else { return Pressure::None };
+        let open = self.state.open_attempts().filter_map(|(id, _)| leading.live.get(&id));
+        open.map(|live| live.relay.last_pressure()).fold(self.own_pressure(), Pressure::max)
+    }
+
+    const fn own_pressure(&self) -> Pressure {
+        match self.peers.health().overload {
+            OverloadState::Healthy => Pressure::None,
+            OverloadState::Busy => Pressure::Throttle,
+            OverloadState::Stressed | OverloadState::Overloaded => Pressure::Batch,
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Jobs of several clients in one datacenter, and the health of its workers.
+
+use hyperscale_model::{ClientId, Role};
+use hyperscale_plan::{Distribution, Priority};
+use hyperscale_wire::{Orders, Tenant};
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn job(number: u64) -> PartId {
+    PartId { job: JobId::from_parts(number, 1), part: PartIndex(0) }
+}
+
+fn rate(rate: f64) -> Plan {
+    let (duration, distribution) = (600 * SECOND, Distribution::Even);
+    let load = Load::ConstantArrivalRate { rate, duration, max_vus: 100, distribution };
+    plan(vec![Workflow { load, ..workflow("a", After::default()) }])
+}
+
+fn asking(cores: Option<u32>, workers: Option<u32>) -> Plan {
+    Plan { run: RunSettings { cores, workers, ..RunSettings::default() }, ..rate(5.0) }
+}
+
+impl Desk {
+    /// With so many workers of two cores.
+    fn with_workers(workers: u64) -> Self {
+        let mut desk = Self::new();
+        desk.connect_gate();
+        (0..workers).for_each(|number| desk.connect_worker(NodeId(WORKER.0 + number)));
+        desk
+    }
+
+    fn submit(&mut self, number: u64, (client, cores_max): (&str, Option<u32>), plan: &Plan) {
+        self.tenant =
+            Tenant { client: Some(ClientId::from(client)), cores_max, gates_are_current: true };
+        self.offer_part(job(number), plan);
+        self.start_part(job(number));
+    }
+
+    /// The cores of each attempt of a job.
+    fn cores_of(&self, number: u64) -> Vec<u32> {
+        self.manager.state().open_attempts_of(job(number)).map(|(_, it)| it.cores).collect()
+    }
+
+    fn orders(&mut self) -> Orders {
+        let granted = self.take().into_iter().rev().find_map(|(_, message)| match message {
+            Message::ManagerToWorker(ManagerToWorker::LeaseGranted { orders, .. }) => Some(orders),
+            _ => None,
+        });
+        granted.unwrap()
+    }
+}
+
+const ANN: (&str, Option<u32>) = ("ann", None);
+
+#[test]
+fn a_job_gets_the_cores_that_it_needs_or_asks_for() {
+    let unpaced = |vus| {
+        let load = Load::ConstantVus { vus, duration: SECOND };
+        plan(vec![Workflow { load, ..workflow("a", After::default()) }])
+    };
+    let cases = [
+        (rate(5.0), vec![1]),
+        (rate(14_000.0), vec![1, 1, 1]),
+        (rate(1e6), vec![2; 4]),
+        (unpaced(100), vec![1; 4]),
+        (asking(Some(5), None), vec![2, 1, 1, 1]),
+        (asking(None, Some(2)), vec![1, 1]),
+        (asking(Some(4), Some(2)), vec![2, 2]),
+        (asking(Some(20), None), vec![2; 4]),
+    ];
+    for (plan, cores) in cases {
+        let mut desk = Desk::with_workers(4);
+
+        desk.submit(1, ANN, &plan);
+
+        assert_eq!(desk.cores_of(1), cores, "{:?} with {:?}", plan.workflows[0].load, plan.run);
+    }
+}
+
+#[test]
+fn a_job_waits_for_its_workers_and_the_datacenter_says_what_it_wants() {
+    let mut desk = Desk::with_workers(0);
+    desk.submit(1, ANN, &asking(None, Some(3)));
+    (2..30).for_each(|number| desk.submit(number, ANN, &rate(5.0)));
+
+    let demand = desk.status().demand;
+    assert_eq!((demand.cores_wanted, demand.workers_wanted, demand.waiting.len()), (3 + 2, 3, 29));
+    (0..2).for_each(|number| desk.connect_worker(NodeId(WORKER.0 + number)));
+    assert_eq!((desk.cores_of(1), desk.status().demand.waiting.len()), (vec![], 1));
+    (2..4).for_each(|number| desk.connect_worker(NodeId(WORKER.0 + number)));
+
+    assert_eq!(desk.cores_of(1), [1, 1, 1]);
+    assert_eq!(desk.status().demand.cores_wanted, 5);
+}
+
+#[test]
+fn waiting_jobs_are_served_by_priority_and_then_in_turns_among_clients() {
+    let mut desk = Desk::with_workers(1);
+    let (usual, mut urgent) = (asking(Some(2), None), asking(Some(2), None));
+    urgent.run.priority = Priority::High;
+    let clients = ["ann", "ann", "ann", "ann", "bob", "bob", "cy"];
+    (1..).zip(clients).for_each(|(number, client)| desk.submit(number, (client, None), &usual));
+    desk.submit(8, ANN, &urgent);
+
+    let mut order = Vec::new();
+    while let [(attempt, worker)] = desk.open()[..] {
+        order.extend((1..=8).find(|number| job(*number).job == attempt.shard.job));
+        desk.attempt_ended(worker, attempt, AttemptEnd::Finished);
+    }
+
+    assert_eq!(order, [1, 8, 5, 7, 2, 6, 3, 4]);
+}
+
+#[test]
+fn the_jobs_of_a_client_hold_no_more_cores_than_it_may() {
+    let mut desk = Desk::with_workers(4);
+
+    desk.submit(1, ("ann", Some(3)), &rate(1e6));
+    desk.submit(2, ("ann", Some(3)), &rate(5.0));
+    desk.submit(3, ("bob", Some(3)), &rate(5.0));
+
+    assert_eq!([1, 2, 3].map(|number| desk.cores_of(number)), [vec![1; 3], vec![], vec![1]]);
+    assert_eq!(desk.status().demand.cores_wanted, 4, "more workers would not help ann");
+}
+
+#[test]
+fn mem_09_a_lost_worker_stays_listed_until_it_is_dismissed() {
+    let mut desk = Desk::with_workers(2);
+    let workers = |desk: &mut Desk| {
+        let status = desk.status();
+        let listed = status.nodes.iter().filter(|node| node.role == Role::Worker);
+        let listed: Vec<_> = listed.map(|node| (node.load.lost, node.load.signals.alive)).collect();
+        (status.workers, status.demand.workers_lost, listed)
+    };
+
+    desk.input(Input::Disconnected { node: WORKER });
+    desk.wait(2 * SECOND);
+
+    assert_eq!(workers(&mut desk), (1, 1, vec![(true, false), (false, true)]));
+    desk.message(GATE, Message::Drain { node: WORKER });
+    assert_eq!(workers(&mut desk), (1, 0, vec![(false, true)]));
+}
+
+#[test]
+fn dsp_10_a_worker_that_gossip_calls_unready_gets_no_load_unless_its_report_is_newer() {
+    let unready = OwnHealth { is_ready: false, ..OwnHealth::default() };
+    for (version, placed) in [(1, 0), (0, 1)] {
+        let mut desk = Desk::with_workers(1);
+        let said = (Incarnation(1), Version(version));
+
+        desk.input(Input::MemberHealth { node: WORKER, said, health: unready });
+        desk.submit(1, ANN, &rate(5.0));
+
+        assert_eq!(desk.open().len(), placed);
+    }
+}
+
+#[test]
+fn bpr_05_a_full_buffer_slows_the_metrics_of_its_attempt_and_lowers_the_rank_of_the_datacenter() {
+    let mut desk = Desk::with_workers(1);
+    desk.submit(1, ANN, &rate(5.0));
+    let attempt = desk.open()[0].0;
+    let mut sent = 0;
+
+    let levels = [209, 210, 255, 285].map(|waiting| {
+        (sent + 1..=waiting).for_each(|seq| desk.delta(attempt, seq));
+        sent = waiting;
+        desk.renew(WORKER, vec![running(attempt)]);
+        (desk.orders().pressure.first().map(|(_, level)| *level), desk.status().pressure)
+    });
+
+    use Pressure::{Batch, Reject, Throttle};
+    let expected = [Throttle, Batch, Reject].map(|level| (Some(level), level));
+    assert_eq!((levels[0], &levels[1..]), ((None, Pressure::None), &expected[..]));
+    desk.acknowledge(attempt, sent);
+    for _ in 0..13 {
+        desk.wait(SECOND);
+        desk.renew(WORKER, vec![running(attempt)]);
+    }
+    assert_eq!((desk.orders().pressure, desk.status().pressure), (vec![], Pressure::None));
+}
+
+#[test]
+fn mem_07_a_worker_loses_only_the_attempt_that_stands_still() {
+    let mut desk = Desk::with_workers(1);
+    (1..=2).for_each(|number| desk.submit(number, ANN, &asking(Some(1), None)));
+    let [(stalled, _), (well, _)] = desk.open()[..] else { panic!("{:?}", desk.open()) };
+    let mut report = vec![running(stalled), running(well)];
+    report[0].usage.stalled_ms = 11_000;
+
+    desk.renew(WORKER, report.clone());
+    assert_eq!(desk.orders().revoke, [], "it has nowhere to go");
+    desk.connect_worker(NodeId(11));
+    desk.renew(WORKER, report);
+
+    assert_eq!(desk.orders().revoke, [stalled]);
+    desk.attempt_ended(WORKER, stalled, AttemptEnd::Stalled);
+    assert_eq!(
+        desk.open().iter().map(|(_, worker)| *worker).collect::<Vec<_>>(),
+        [NodeId(11), WORKER]
+    );
+}

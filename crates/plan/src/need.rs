@@ -1,0 +1,55 @@
+//! How many cores a load needs, estimated from the plan.
+//!
+//! The plan decides it only for a test file whose pace it states. What a script does, and how fast a
+//! target answers VUs that never pause, shows only when the load runs: their need is a range.
+
+use crate::{Pass, Slice, Workflow};
+
+/// Requests per second that a core is taken to send: what a small exchange over a kept connection
+/// leaves room for beside checks and captures.
+pub const CORE_RATE: f64 = 10_000.0;
+/// VUs that a core is taken to hold.
+pub const CORE_VUS: f64 = 20_000.0;
+
+/// The cost of a call of a script, in requests of a test file: at least, and at most.
+const SCRIPT_COST: (f64, f64) = (2.0, 20.0);
+/// The time of a request in seconds, with a slow and with a fast target.
+const LATENCY: (f64, f64) = (0.02, 0.001);
+/// A core is planned half full, so that bursts do not queue.
+const HEADROOM: f64 = 2.0;
+
+/// The cores that a share of a load needs, in thousandths of a core.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Need {
+    /// What it needs in any case.
+    pub least: u32,
+    /// What it may turn out to need, with headroom.
+    pub most: u32,
+    /// Set if the plan states the pace and all that is sent.
+    pub is_known: bool,
+}
+
+impl Need {
+    /// Of a slice of a workflow's load, at its peak.
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
+    pub fn of(workflow: &Workflow, slice: &Slice) -> Self {
+        let (load, pass) = (&workflow.load, Pass::of(&workflow.steps));
+        let vus = f64::from(load.vus_max());
+        let cores = |latency: f64, script_cost: f64| {
+            let seconds = (pass.pause_s + pass.requests() * latency).max(latency);
+            let iterations = load.peak_rate().unwrap_or(vus / seconds);
+            let cost = (pass.requests() + pass.scripted * (script_cost - 1.0)).max(1.0);
+            // An arrival rate has only the VUs that it needs.
+            let held = vus.min(iterations * seconds);
+            (iterations * cost / CORE_RATE).max(held / CORE_VUS)
+        };
+        let thousandths = |cores: f64| (cores * slice.share() * 1e3).ceil() as u32;
+        let is_paced = load.peak_rate().is_some() || pass.pause_s > 0.0;
+        Self {
+            least: thousandths(cores(LATENCY.0, SCRIPT_COST.0)),
+            most: thousandths(cores(LATENCY.1, SCRIPT_COST.1) * HEADROOM),
+            is_known: is_paced && pass.scripted <= 0.0,
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Jobs that share a datacenter. Each test also shows that its invariant sees a broken rule.
+
+use hyperscale_manager::Sizing;
+use hyperscale_model::OverloadState;
+use hyperscale_wire::ManagerToGate;
+
+use super::*;
+use crate::scenario::SteerWish;
+use crate::sharing::{Quirks, Sharing};
+
+/// Later than the faults of a world's own start are remembered.
+const CALM: u64 = 30;
+
+fn by_need(workers: &[u32], tests: Vec<Test>, quirks: Quirks) -> Scenario {
+    let mut scenario = scenario(1, vec![datacenter(1, workers)], tests);
+    (scenario.sharing.sizing, scenario.habits.quirks) = (Sizing::Need, quirks);
+    scenario
+}
+
+/// Runs a world as it is, after a mutation has broken an invariant in it.
+#[track_caller]
+fn despite(
+    scenario: Scenario,
+    mutation: Mutation,
+    invariant: &str,
+) -> (World, BTreeMap<String, Came>) {
+    let mut broken = world(scenario.clone(), 1, Some(mutation));
+    broken.live_until(at(CALM + 100));
+    assert!(broken.broken().is_some_and(|it| it.starts_with(invariant)), "{:?}", broken.broken());
+    let mut world = world(scenario, 1, None);
+    world.live_until(at(CALM + 20));
+    let came = world.finish();
+    (world, came)
+}
+
+fn steer(after: u64, pause: Option<bool>, scale: Option<&str>) -> SteerWish {
+    let scale = scale.map(|amount| ("w".to_owned(), amount.to_owned())).into_iter().collect();
+    SteerWish { after: seconds(after), pause, scale }
+}
+
+impl World {
+    /// The most cores that a job was reported to hold.
+    fn most_cores(&self) -> u32 {
+        let reports = self.heard.iter().filter_map(|(.., message)| match message {
+            Message::ManagerToGate(ManagerToGate::PartReport(report)) => Some(report.cores),
+            _ => None,
+        });
+        reports.max().unwrap()
+    }
+}
+
+#[test]
+fn thirty_small_jobs_run_at_once_on_four_cores() {
+    let tests = (0..30).map(|number| test(number, 3, arrivals(5.0, seconds(20)))).collect();
+    let mut world = world(by_need(&[2, 2], tests, Quirks::default()), 1, None);
+
+    world.live_until(at(27));
+
+    assert!(world.oracle.is_over(), "{}", world.oracle.open());
+    let came = world.finish();
+    assert_eq!(came.values().filter(|it| (it.requests, it.partial) == (100, false)).count(), 30);
+}
+
+#[test]
+fn a_rate_near_the_limit_of_its_core_spreads_and_makes_each_start_once() {
+    let strained = Quirks { strained: 1.0, ..Quirks::default() };
+    let scenario = by_need(&[1, 1, 2], vec![test(0, CALM, arrivals(36.0, seconds(30)))], strained);
+
+    let (world, came) = despite(scenario, Mutation::SplitEarly, "INV-15");
+
+    assert_eq!(world.most_cores(), 4);
+    assert_eq!((came["test-0"].requests, came["test-0"].partial), (1_080, false));
+}
+
+#[test]
+fn a_job_grows_no_further_than_its_client_may() {
+    let strained = Quirks { strained: 1.0, ..Quirks::default() };
+    let mut job = test(0, CALM, users(8, seconds(80)));
+    job.plan.workflows[0].graceful_stop = seconds(10);
+    let mut scenario = by_need(&[4, 4], vec![job], strained);
+    scenario.sharing.cores_max = Some(3);
+
+    let (world, came) = despite(scenario, Mutation::IgnoreAllowance, "SHR-2");
+
+    assert_eq!((world.most_cores(), came["test-0"].status.as_str()), (3, "completed"));
+}
+
+#[test]
+fn a_paused_job_lends_its_cores_and_resumes_when_it_has_them_back() {
+    let mut tests = vec![
+        test(0, CALM, arrivals(9.0, seconds(10))),
+        test(1, CALM + 8, arrivals(9.0, seconds(60))),
+    ];
+    tests.iter_mut().for_each(|test| test.plan.run.cores = Some(2));
+    tests[0].steers = vec![steer(4, Some(true), None), steer(60, Some(false), None)];
+
+    let (_, came) =
+        despite(by_need(&[1, 1], tests, Quirks::default()), Mutation::KeepCores, "SHR-3");
+
+    assert_eq!((came["test-0"].requests, came["test-0"].partial), (90, false));
+    assert_eq!((came["test-1"].requests, came["test-1"].partial), (540, false));
+}
+
+#[test]
+fn mem_07_an_attempt_without_progress_is_given_to_another_worker() {
+    let stalls = Quirks { stalls: 1.0, ..Quirks::default() };
+    let scenario = by_need(&[1, 1], vec![test(0, CALM, arrivals(9.0, seconds(90)))], stalls);
+
+    let (_, came) = despite(scenario, Mutation::HideStalls, "SHR-4");
+
+    assert_eq!(came["test-0"].status, "failed", "it stands still wherever it runs");
+}
+
+#[test]
+fn tmo_06_a_slow_preparation_gets_more_time_only_if_it_shows_progress() {
+    let mut job = test(0, CALM, arrivals(9.0, seconds(20)));
+    job.plan.run.deadline = seconds(23);
+    let with = |quirks| by_need(&[1], vec![job.clone()], quirks);
+    let mut slow = world(with(Quirks { slow: 1.0, ..Quirks::default() }), 1, None);
+    slow.live_until(at(CALM + 5));
+
+    let silent = with(Quirks { silent: 1.0, ..Quirks::default() });
+    let (_, came) = despite(silent, Mutation::FakeProgress, "SHR-5");
+
+    assert_eq!(came["test-0"].status, "timed_out");
+    let came = &slow.finish()["test-0"];
+    assert_eq!((came.status.as_str(), came.requests), ("completed", 180));
+}
+
+#[test]
+fn bpr_05_an_overloaded_leader_gets_longer_windows_refuses_new_parts_and_loses_nothing() {
+    let tests =
+        vec![test(0, 3, arrivals(9.0, seconds(70))), test(1, CALM + 5, arrivals(9.0, seconds(5)))];
+    let overload = Some((at(CALM), at(CALM + 30), OverloadState::Overloaded));
+    let scenario = by_need(&[1], tests, Quirks::default());
+    let scenario = Scenario { sharing: Sharing { overload, ..scenario.sharing }, ..scenario };
+
+    let (world, came) = despite(scenario, Mutation::ShedLeases, "SHR-6");
+
+    let during = |from: u64, to: u64| {
+        let heard = world.heard.iter().filter(move |(when, ..)| (at(from)..at(to)).contains(when));
+        heard.map(|(.., message)| message)
+    };
+    let spans = |from, to| -> BTreeSet<u32> {
+        let deltas = during(from, to)
+            .filter_map(|it| if let Message::Delta(it) = it { Some(it.span) } else { None });
+        deltas.collect()
+    };
+    assert_eq!(
+        [spans(5, CALM), spans(CALM + 5, CALM + 30), spans(CALM + 34, CALM + 40)],
+        [[1], [5], [1]].map(BTreeSet::from)
+    );
+    let count = |name| during(CALM + 4, CALM + 30).filter(|it| it.name() == name).count();
+    assert_eq!(count("part_accepted"), 0);
+    assert!(count("part_refused") > 0 && count("part_report") < 12, "{}", count("part_report"));
+    assert_eq!((came["test-0"].requests, came["test-0"].partial), (630, false));
+    assert_eq!((came["test-1"].requests, came["test-1"].partial), (45, false));
+}
+
+#[test]
+fn a_load_is_raised_up_to_its_ceiling() {
+    let mut job = test(0, CALM, arrivals(4.0, seconds(40)));
+    job.plan.workflows[0].ceiling = Some(300);
+    job.steers = vec![steer(10, None, Some("300%")), steer(20, None, Some("301%"))];
+
+    let (_, came) =
+        despite(by_need(&[1], vec![job], Quirks::default()), Mutation::RaiseTooFar, "INV-15");
+
+    assert!((390..=415).contains(&came["test-0"].requests), "{came:?}");
+}

@@ -1,0 +1,74 @@
+//! A worker's own health, the progress of its attempts, and what its leader orders because of them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyperscale_model::{AttemptId, OwnHealth, Pressure, Time, Version};
+use hyperscale_wire::{AttemptEnd, Orders};
+
+use crate::attempt::Phase;
+use crate::{EngineCommand, Event, Output, Worker};
+
+/// An attempt stands still if it has made no progress for this long beyond a window.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+
+impl Worker {
+    /// Whether it takes new load, and whether the load that it has goes on.
+    #[must_use]
+    pub fn health(&self) -> OwnHealth {
+        let stalls = |attempt: &crate::Attempt| {
+            attempt.pulse.stalled() >= STALLED_AFTER + attempt.assignment.window
+        };
+        OwnHealth {
+            is_ready: self.drain.is_none() && !self.memory.is_short() && self.offered_cores() > 0,
+            is_progressing: !self.attempts.values().any(stalls),
+            overload: self.overload,
+        }
+    }
+
+    /// The version of its last report. It orders what the worker says of itself on other paths too.
+    #[must_use]
+    pub const fn version(&self) -> Version {
+        self.version
+    }
+
+    pub(crate) fn look_for_progress(&mut self, now: Time) {
+        for attempt in self.attempts.values_mut() {
+            let expects_progress = match attempt.phase {
+                Phase::Fetching | Phase::Preparing => true,
+                Phase::Running { .. } => attempt.job_time(now).is_some(),
+                Phase::Prepared | Phase::Ended { .. } => false,
+            };
+            attempt.pulse.look(now, expects_progress);
+        }
+    }
+
+    pub(crate) fn follow(&mut self, now: Time, orders: Orders) {
+        let pressure: BTreeMap<AttemptId, Pressure> = orders.pressure.into_iter().collect();
+        for (id, attempt) in &mut self.attempts {
+            attempt.leaders_pressure = pressure.get(id).copied().unwrap_or_default();
+        }
+        orders.move_on.into_iter().for_each(|id| self.move_on(now, id));
+        orders.revoke.into_iter().for_each(|id| self.give_up_stalled(id));
+    }
+
+    fn move_on(&mut self, now: Time, id: AttemptId) {
+        if let Some(attempt) = self.attempts.get_mut(&id).filter(|it| it.is_going_on()) {
+            attempt.is_moving = true;
+            self.hand_over(now, id);
+        }
+    }
+
+    fn give_up_stalled(&mut self, id: AttemptId) {
+        // It may have gone on since the report that the leader has judged.
+        let Some(attempt) = self.attempts.get(&id) else { return };
+        if attempt.pulse.stalled() < STALLED_AFTER {
+            return;
+        }
+        if attempt.phase != Phase::Fetching {
+            self.outputs.push(Output::Engine(EngineCommand::Discard { attempt: id }));
+        }
+        self.outputs.push(Output::Event(Event::Stalled { attempt: id }));
+        self.end(id, AttemptEnd::Stalled, BTreeMap::new(), None);
+    }
+}
