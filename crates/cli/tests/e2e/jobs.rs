@@ -1,5 +1,7 @@
 //! The life of a job, by commands and by the API: submitted, watched, cancelled, kept, stopped.
 
+mod refusals;
+
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -470,7 +472,7 @@ fn shd_04_a_second_signal_ends_a_worker_at_once_and_its_port_is_free_again() {
 }
 
 #[test]
-fn wrk_05_a_job_without_workers_says_so_and_waits_for_them() {
+fn a_job_without_workers_says_so_and_waits_for_them() {
     let world = World::new();
     let target = world.target();
     let control = world.control();

@@ -501,6 +501,37 @@ fn dsp_08_named_datacenters_and_bounds_are_never_left() {
 }
 
 #[test]
+fn dsp_08_those_that_qualify_are_used_alone_although_others_are_better() {
+    let candidates = [candidate("a", 5), candidate("b", 50), candidate("c", 51)];
+    let chosen = |named: Option<&[&str]>, max_ms: Option<u64>| {
+        let requirements = Requirements {
+            named: named.map(|names| names.iter().copied().map(dc).collect()),
+            distance_max: max_ms.map(Duration::from_millis),
+        };
+        names(&Router::default().route(NOW, &candidates, &requirements)).join(" ")
+    };
+
+    assert_eq!(chosen(Some(&["c"]), None), "c");
+    assert_eq!(chosen(None, Some(50)), "a b");
+    assert_eq!(chosen(Some(&["b", "c"]), Some(50)), "b");
+    assert_eq!(chosen(None, Some(4)), "");
+}
+
+#[test]
+fn dsp_08_a_near_one_that_accepts_slowly_is_demoted_unless_that_is_rare_or_long_ago() {
+    let first = |samples, age| {
+        let (latency, age) = (Duration::from_millis(100), Duration::from_secs(age));
+        let observed = Some(Observed { latency, samples, age });
+        let candidates = [Candidate { observed, ..candidate("near", 5) }, candidate("far", 40)];
+        names(&rank(NOW, &candidates, &Requirements::default()))[0].to_owned()
+    };
+
+    assert_eq!(first(10, 0), "far");
+    assert_eq!(first(1, 0), "near");
+    assert_eq!(first(10, 300), "near");
+}
+
+#[test]
 fn dsp_08_a_named_one_that_is_missing_is_told_with_the_reason() {
     let names = ["a", "b", "gone"].map(dc);
     let requirements =
