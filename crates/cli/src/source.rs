@@ -1,5 +1,6 @@
 //! From what stands on the command line to a compiled test.
 
+use std::ffi::OsString;
 use std::io::Read as _;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -7,6 +8,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_loader::{LoadError, Test};
 use hyperscale_plan::{Load, Plan};
 use hyperscale_testfile::{Compiled, Diagnostic, Diagnostics, is_k6_script, url_without_scheme};
+use hyperscale_web::Draft;
 use serde_json::{Value, json};
 use url::Url;
 
@@ -317,6 +319,13 @@ pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     let run = &mut test.compiled.plan.run;
     run.max_missing = args.max_missing.or(run.max_missing);
     Ok(test)
+}
+
+/// Compiles the draft on standard input, if a gate has started this process for that.
+pub(crate) fn compile_for_gate(line: &[OsString]) -> Option<Result<(), Failure>> {
+    let failed = |error| Failure::caused(Exit::Io, "cannot compile the draft", &error);
+    matches!(line, [_, only] if only == Draft::COMMAND)
+        .then(|| Draft::compile_piped().map_err(failed))
 }
 
 /// What a gate checks when a plan comes over HTTP.

@@ -1,10 +1,15 @@
-//! Compiles tests with the files and variables of this machine. It knows no flags, so any front end can use it.
+//! Compiles tests with the files and variables of this machine, or with those of an [`Upload`]. It knows no
+//! flags, so any front end can use it.
+
+mod upload;
 
 use std::io::Read as _;
 use std::path::Path;
 
-use hyperscale_k6::Script;
+use hyperscale_k6::{Files, Script};
 use hyperscale_testfile::{CompileOptions, Compiled, Diagnostics, compile};
+
+pub use upload::Upload;
 
 /// A compiled test, with what is left of its script.
 pub struct Test {
@@ -71,10 +76,15 @@ pub fn test_file(
         environment,
         read_file: &read_file,
         read_script: &|path| {
-            hyperscale_k6::code(&directory.join(path), environment, &hyperscale_k6::fetch)
+            let files = Files::default();
+            hyperscale_k6::code(&directory.join(path), &files, environment, &hyperscale_k6::fetch)
         },
     };
-    let compiled = compile(text, &options).map_err(LoadError::Invalid)?;
+    compile_file(text, &options)
+}
+
+fn compile_file(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, LoadError> {
+    let compiled = compile(text, options).map_err(LoadError::Invalid)?;
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
         .map_err(LoadError::Certificate)?;
     Ok(compiled)

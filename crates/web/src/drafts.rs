@@ -1,7 +1,8 @@
-//! Handlers for test files as text: what is wrong with one, what it would need, and its start.
+//! Handlers for tests as text: what is wrong with one, what it would need, and its start.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+mod compiler;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::Json;
@@ -12,14 +13,13 @@ use hyperscale_gate::{DatacenterView, Reply, Request as Ask};
 use hyperscale_model::JobId;
 use hyperscale_plan::{Datacenters, Plan, Split};
 use hyperscale_report::{Assumptions, ChartPlan, Share, outline};
-use hyperscale_testfile::{
-    CompileOptions, Compiled, Diagnostic, Diagnostics, Severity, TEMPLATES, compile, no_scripts,
-};
+use hyperscale_testfile::{Diagnostic, Severity, TEMPLATES};
 use serde::{Deserialize, Serialize};
 
 use crate::handlers::unexpected;
 use crate::problem::Problem;
-use crate::{Accepted, Api, Caller, body};
+use crate::{Accepted, Api, Blob, Caller, body};
+use compiler::{Outcome, Test, compile};
 
 /// What a request is taken to last, for the number of cores.
 const LATENCY: Duration = Duration::from_millis(100);
@@ -28,12 +28,18 @@ const RECENT_MAX: usize = 20;
 
 type Answer = Result<Response, Problem>;
 
-/// A test file as text.
+/// A test file or a k6 script as text, with the files that it reads.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Draft {
     /// The file.
     pub text: String,
+    /// Its path, whose ending tells scripts from test files; without it, the text does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Data files and modules, by paths from the same folder as `name`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, Blob>,
     /// Values of the environment variables that it declares.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
@@ -71,7 +77,7 @@ pub struct Checked {
 }
 
 /// Something that is wrong or doubtful in a test file.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Mistake {
     /// What is wrong.
     pub text: String,
@@ -117,28 +123,6 @@ impl From<&Diagnostic> for Mistake {
     }
 }
 
-/// Compiles a draft, and gives the names of the variables that it declares. Nothing of the gate's machine gets
-/// into a test: no variable and no file.
-fn compiled(draft: &Draft) -> (Result<Compiled, Diagnostics>, Vec<String>) {
-    let asked = RefCell::<BTreeSet<String>>::default();
-    let options = CompileOptions {
-        name: "test.yaml",
-        sets: &[],
-        environment: &|name| {
-            asked.borrow_mut().insert(name.to_owned());
-            draft.variables.get(name).filter(|value| !value.is_empty()).cloned()
-        },
-        read_file: &|_, _| {
-            let why =
-                "files of a test stay on your machine; send them with it: `hyperscale submit FILE`";
-            Err(why.to_owned())
-        },
-        read_script: &no_scripts,
-    };
-    let compiled = compile(draft.text.as_bytes(), &options);
-    (compiled, asked.into_inner().into_iter().collect())
-}
-
 /// Where a test would run, with its shares of the load.
 fn needed(plan: &Plan, cores: u32, known: &[DatacenterView]) -> Vec<Needed> {
     let mut places: Vec<&DatacenterView> = known.iter().filter(|place| place.is_fresh).collect();
@@ -176,31 +160,25 @@ fn needed(plan: &Plan, cores: u32, known: &[DatacenterView]) -> Vec<Needed> {
     places.iter().map(of).collect()
 }
 
-fn checked(draft: &Draft, known: &[DatacenterView]) -> Checked {
-    let (compiled, variables) = compiled(draft);
+fn checked(Outcome { test, problems, variables }: Outcome, known: &[DatacenterView]) -> Checked {
     let mut checked = Checked {
-        problems: Vec::new(),
+        problems,
         variables,
         plan: None,
         requests: 0,
         is_exact: false,
         datacenters: Vec::new(),
     };
-    match compiled {
-        Err(errors) => checked.problems.extend(errors.items.iter().map(Mistake::from)),
-        Ok(Compiled { plan, warnings, .. }) => {
-            checked.problems.extend(warnings.iter().map(Mistake::from));
-            let outline = outline(&plan, Assumptions::new(LATENCY, 1));
-            (checked.requests, checked.is_exact) = (outline.requests.count, outline.requests.exact);
-            checked.datacenters = needed(&plan, outline.cores, known);
-            let places = checked.datacenters.iter();
-            let shares = places
-                .map(|place| Share { name: place.name.clone(), share: place.share })
-                .collect();
-            // The text is known to whoever asks.
-            let plan = ChartPlan::of(JobId::from_u128(0), &plan, None, shares);
-            checked.plan = Some(ChartPlan { file: None, ..plan });
-        }
+    if let Ok(Test { plan, .. }) = test {
+        let outline = outline(&plan, Assumptions::new(LATENCY, 1));
+        (checked.requests, checked.is_exact) = (outline.requests.count, outline.requests.exact);
+        checked.datacenters = needed(&plan, outline.cores, known);
+        let places = checked.datacenters.iter();
+        let shares =
+            places.map(|place| Share { name: place.name.clone(), share: place.share }).collect();
+        // The text is known to whoever asks.
+        let plan = ChartPlan::of(JobId::from_u128(0), &plan, None, shares);
+        checked.plan = Some(ChartPlan { file: None, ..plan });
     }
     checked
 }
@@ -214,11 +192,13 @@ async fn read(request: Request, api: &Api) -> Result<(Draft, body::Held), Proble
 
 /// Does what takes a while on a thread of its own.
 async fn apart<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| {
-        tracing::error!(%error, "failed to compile a test");
-        let message = "the gate failed to compile the test; please report it";
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
-    })
+    tokio::task::spawn_blocking(work).await.map_err(|error| internal(&error))
+}
+
+fn internal(error: &dyn std::error::Error) -> Problem {
+    tracing::error!(%error, "failed to compile a test");
+    let message = "the gate failed to compile the test; see its log";
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
 }
 
 pub(crate) async fn list(State(api): State<Api>) -> Answer {
@@ -238,10 +218,11 @@ pub(crate) async fn check(
     request: Request,
 ) -> Answer {
     let (draft, _held) = read(request, &api).await?;
+    let outcome = compile(draft).await?;
     let Reply::Datacenters(known) = api.ask(client, Ask::Datacenters).await? else {
         return Err(unexpected());
     };
-    Ok(Json(apart(move || checked(&draft, &known)).await?).into_response())
+    Ok(Json(apart(move || checked(outcome, &known)).await?).into_response())
 }
 
 pub(crate) async fn submit(
@@ -255,11 +236,10 @@ pub(crate) async fn submit(
         let message = "set `key` to something that no other submission has";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message));
     }
-    let compiled = apart(move || compiled(&draft).0).await?;
-    let Compiled { plan, blobs, secrets, .. } = compiled.map_err(|errors| {
-        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-plan", errors.to_string().trim())
+    let Test { plan, blobs, secrets } = compile(draft).await?.test.map_err(|errors| {
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-plan", errors.trim())
     })?;
-    let blobs = blobs.into_iter().map(|(_, bytes)| bytes.into()).collect();
+    let blobs = blobs.into_iter().map(|blob| blob.0.into()).collect();
     match api.ask(client, Ask::Submit { key, plan: plan.to_bytes(), blobs, secrets }).await? {
         Reply::Accepted { job } => {
             Ok((StatusCode::CREATED, Json(Accepted { job })).into_response())

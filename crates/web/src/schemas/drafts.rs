@@ -1,5 +1,7 @@
 //! JSON Schemas of the tests that the web page edits, checks, and submits.
 
+use serde_json::json;
+
 use super::{
     Named, count, flag, list, map, named, number, optional, or_null, reference, strict, text,
 };
@@ -21,12 +23,19 @@ fn known_test() -> Named {
 }
 
 fn draft() -> Named {
+    let name = "Path of the test, such as `shop.yaml` or `tests/load.js`. Its ending tells k6 \
+                scripts from test files; without it, the text does.";
+    let files = "Data files and modules, by paths from the same folder as `name`. The test can \
+                 read no others.";
     let all = [
-        ("text", text("Test file.")),
+        ("text", text("Test file or k6 script.")),
+        ("name", text(name)),
+        ("files", map(text("Content in Base64."), files)),
         ("variables", map(text("Value."), "Values of the variables that it declares.")),
         ("key", text("Idempotency key, needed to submit it.")),
     ];
-    strict(optional(named("Draft", "Test file as text.", all), &["variables", "key"]))
+    let draft = named("Draft", "Test file or k6 script as text, with its files.", all);
+    strict(optional(draft, &["name", "files", "variables", "key"]))
 }
 
 fn checked() -> Named {

@@ -1,0 +1,72 @@
+//! Tests that are sent to a gate as text: their code runs there, and must not harm it.
+
+use serde_json::{Value, json};
+
+use crate::system::{Control, World, http};
+
+fn post(control: &Control, path: &str, draft: &Value) -> (u16, Value) {
+    let path = format!("/api/v1/tests/{path}");
+    let (status, body) = http(&control.api, "POST", &path, &[], &draft.to_string());
+    (status, serde_json::from_str(&body).unwrap())
+}
+
+#[track_caller]
+fn refusal(control: &Control, text: &str) -> String {
+    let (status, problem) =
+        post(control, "run", &json!({ "name": "a.js", "text": text, "key": "k" }));
+    assert_eq!((status, &problem["type"]), (422, &json!("bad-plan")), "{problem}");
+    problem["detail"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn init_code_that_never_ends_is_refused_while_the_gate_goes_on() {
+    let world = World::new();
+    let control = world.control();
+
+    std::thread::scope(|scope| {
+        // Each turn of a timer is short, so no limit of the script engine ends this.
+        let endless = scope
+            .spawn(|| refusal(&control, "setInterval(() => {}, 0); await new Promise(() => {})"));
+        let (status, checked) =
+            post(&control, "check", &json!({ "text": "export default () => {}" }));
+
+        assert_eq!((status, &checked["problems"]), (200, &json!([])), "{checked}");
+        assert!(!endless.is_finished(), "the check has waited for the other draft");
+        let said = endless.join().unwrap();
+        assert!(said.contains("takes too long to load"), "{said}");
+    });
+}
+
+#[test]
+fn code_that_takes_all_memory_or_stack_is_refused_and_the_gate_lives() {
+    let world = World::new();
+    let mut control = world.control();
+    let values = "const all = []; for (;;) all.push(new Uint8Array(1 << 24))";
+    // The script engine does not count these.
+    let names = "import { SharedArray } from 'k6/data';\n\
+                 const text = 'x'.repeat(1 << 24);\n\
+                 for (let i = 0; i < 200; i++) new SharedArray(text + i, () => []);\n\
+                 export default () => {}";
+    let nested = "[".repeat(500_000);
+
+    for text in [values, names, &nested] {
+        let said = refusal(&control, text);
+        assert!(said.contains("memory"), "{said}");
+    }
+
+    assert!(control.process.is_running());
+}
+
+#[test]
+fn a_draft_has_neither_the_files_nor_the_variables_of_the_gate() {
+    let world = World::new();
+    let control = world.control();
+    let file = world.write("private.json", "{}");
+
+    for line in ["open('private.json')".to_owned(), format!("require({file:?})")] {
+        let said = refusal(&control, &format!("{line}; export default () => {{}}"));
+        assert!(said.contains("private.json"), "{said}");
+    }
+    let said = refusal(&control, "throw new Error(`<${__ENV.XDG_STATE_HOME}>`)");
+    assert!(said.contains("<undefined>"), "{said}");
+}

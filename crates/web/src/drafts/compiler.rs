@@ -1,0 +1,222 @@
+//! Compiles drafts. Those with code or files get a process of their own.
+//!
+//! Init code can loop, a workbook can unpack to gigabytes, and nested code can overflow the stack of
+//! its parser. A thread can neither be ended nor survive the other two.
+
+use std::io::{self, BufWriter, Read as _, Write};
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::PathBuf;
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use hyperscale_loader::Upload;
+use hyperscale_plan::{Plan, Secrets};
+use hyperscale_testfile::Compiled;
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+
+use super::{Draft, Mistake, apart, internal};
+use crate::Blob;
+use crate::problem::Problem;
+
+/// Processes at once.
+static PROCESSES: Semaphore = Semaphore::const_new(2);
+/// Maximum wait for one of them.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// CPU time of a process, and one more second for every 4 MiB of the draft.
+const CPU_SECONDS: u64 = 10;
+/// Time of a process on a busy machine.
+const TIME_MAX: Duration = Duration::from_secs(45);
+/// Memory of a process, and 8 times the size of the draft. A script's own values may take half of it.
+const MEMORY_BYTES: u64 = 512 << 20;
+
+/// A compiled draft.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Outcome {
+    /// The test, or all its errors as text.
+    pub(super) test: Result<Test, String>,
+    pub(super) problems: Vec<Mistake>,
+    /// Names of the variables that it reads.
+    pub(super) variables: Vec<String>,
+}
+
+/// What is submitted of a draft.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Test {
+    pub(super) plan: Plan,
+    pub(super) blobs: Vec<Blob>,
+    pub(super) secrets: Secrets,
+}
+
+impl Outcome {
+    fn of(upload: Upload) -> Self {
+        let (compiled, variables) = upload.compile();
+        let variables = variables.into_iter().collect();
+        match compiled {
+            Err(errors) => {
+                let problems = errors.items.iter().map(Mistake::from).collect();
+                Self { test: Err(errors.to_string()), problems, variables }
+            }
+            Ok(Compiled { plan, blobs, secrets, warnings, .. }) => {
+                if let Err(why) = hyperscale_protocols::check(&plan) {
+                    let text = format!("the plan is invalid: {why}");
+                    return Self { variables, ..Self::refused(&text, &[]) };
+                }
+                let blobs = blobs.into_iter().map(|(_, bytes)| Blob(bytes)).collect();
+                let problems = warnings.iter().map(Mistake::from).collect();
+                Self { test: Ok(Test { plan, blobs, secrets }), problems, variables }
+            }
+        }
+    }
+
+    fn refused(text: &str, notes: &[&str]) -> Self {
+        let mistake = Mistake {
+            text: text.to_owned(),
+            notes: notes.iter().map(|&note| note.to_owned()).collect(),
+            is_error: true,
+            line: None,
+            column: 1,
+            width: 0,
+            fix: None,
+        };
+        let test = Err([&[text], notes].concat().join("; "));
+        Self { test, problems: vec![mistake], variables: Vec::new() }
+    }
+
+    fn too_slow() -> Self {
+        let note = "look for an endless loop or timer in its init code, or use `hyperscale submit`";
+        Self::refused("the test takes too long to load on a gate", &[note])
+    }
+
+    fn too_large() -> Self {
+        let note = "look for huge or deeply nested values, or use `hyperscale submit`";
+        Self::refused("the test needs too much memory to load on a gate", &[note])
+    }
+}
+
+impl From<Draft> for Upload {
+    fn from(Draft { name, text, variables, files, key: _ }: Draft) -> Self {
+        let files = files.into_iter().map(|(path, blob)| (path, blob.0)).collect();
+        Self { name, text, variables, files }
+    }
+}
+
+impl Draft {
+    /// The only argument with which a gate starts its own program to compile a draft. The program
+    /// must then call [`Self::compile_piped`].
+    pub const COMMAND: &str = "--compile-draft";
+
+    /// Limits this process, reads a draft from standard input, and writes the outcome.
+    ///
+    /// # Errors
+    ///
+    /// If a limit cannot be set, or the gate is gone.
+    pub fn compile_piped() -> io::Result<()> {
+        let mut input = Vec::new();
+        io::stdin().read_to_end(&mut input)?;
+        let size = input.len() as u64;
+        lower(Resource::Core, 0)?;
+        lower(Resource::Cpu, CPU_SECONDS + (size >> 22))?;
+        lower(Resource::Data, MEMORY_BYTES + 8 * size)?;
+        let draft: Self = serde_json::from_slice(&input)?;
+        drop(input);
+        write(io::stdout().lock(), &Outcome::of(draft.into()))
+    }
+}
+
+fn lower(resource: Resource, to: u64) -> io::Result<()> {
+    let limit = getrlimit(resource);
+    let current = Some(limit.current.map_or(to, |current| current.min(to)));
+    Ok(setrlimit(resource, Rlimit { current, ..limit })?)
+}
+
+fn write(pipe: impl Write, value: &impl Serialize) -> io::Result<()> {
+    let mut pipe = BufWriter::new(pipe);
+    serde_json::to_writer(&mut pipe, value)?;
+    pipe.flush()
+}
+
+/// Ends the wait for a process when it is dropped.
+struct Wake(SyncSender<()>);
+
+impl Drop for Wake {
+    fn drop(&mut self) {
+        // If this fails, the wait has ended already.
+        let (Ok(()) | Err(_)) = self.0.try_send(());
+    }
+}
+
+/// Compiles a draft off the threads that serve requests. Its process ends if the future is dropped.
+pub(super) async fn compile(draft: Draft) -> Result<Outcome, Problem> {
+    if draft.files.is_empty() {
+        let upload = Upload::from(draft.clone());
+        if upload.is_plain() {
+            return apart(move || Outcome::of(upload)).await;
+        }
+    }
+    let Ok(Ok(permit)) = tokio::time::timeout(WAIT_MAX, PROCESSES.acquire()).await else {
+        let message = "the gate is loading too many tests at once; try again";
+        let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", message);
+        return Err(problem.retry_after(5));
+    };
+    let (wake, woken) = sync_channel(1);
+    let _when_abandoned = Wake(wake.clone());
+    let outcome = apart(move || {
+        let _permit = permit;
+        in_process(&draft, Wake(wake), &woken)
+    });
+    outcome.await?.map_err(|error| internal(&error))
+}
+
+fn in_process(draft: &Draft, when_answered: Wake, woken: &Receiver<()>) -> io::Result<Outcome> {
+    let mut child = Command::new(own_program()?)
+        .arg(Draft::COMMAND)
+        .env_clear()
+        .current_dir("/")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let pipes = child.stdin.take().zip(child.stdout.take());
+    let (is_late, killed, answer) = std::thread::scope(|scope| {
+        let exchange = scope.spawn(move || {
+            let _when_answered = when_answered;
+            exchange(draft, pipes.ok_or(io::ErrorKind::BrokenPipe)?)
+        });
+        let is_late = woken.recv_timeout(TIME_MAX).is_err();
+        (is_late, child.kill(), exchange.join())
+    });
+    let ended = child.wait_with_output()?;
+    killed?;
+    let is = |signal: Signal| ended.status.signal() == Some(signal.as_raw());
+    match answer.map_err(|_panic| io::Error::other("the exchange panicked"))? {
+        Ok(outcome) => Ok(outcome),
+        Err(_) if is_late || is(Signal::XCPU) => Ok(Outcome::too_slow()),
+        // A failed allocation aborts, a full stack faults, and the kernel kills for lack of memory.
+        Err(error)
+            if error.kind() != io::ErrorKind::InvalidData
+                && [Signal::ABORT, Signal::SEGV, Signal::KILL].into_iter().any(is) =>
+        {
+            Ok(Outcome::too_large())
+        }
+        Err(error) => {
+            let said = String::from_utf8_lossy(&ended.stderr);
+            Err(io::Error::other(format!("{error}; {}: {}", ended.status, said.trim())))
+        }
+    }
+}
+
+fn exchange(draft: &Draft, (input, mut output): (ChildStdin, ChildStdout)) -> io::Result<Outcome> {
+    write(input, draft)?;
+    let mut answer = Vec::new();
+    output.read_to_end(&mut answer)?;
+    Ok(serde_json::from_slice(&answer)?)
+}
+
+fn own_program() -> io::Result<PathBuf> {
+    // This is the running program even after an upgrade has replaced its file.
+    if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
+}
