@@ -18,25 +18,25 @@ export class ChartRows {
   constructor(host, rows, { span, peak, load, ...cursor }) {
     const isPhone = matchMedia("(max-width: 760px)").matches, // One column at a time: each needs its own labels.
       cell = name => host.appendChild(Object.assign(document.createElement("div"), { className: name }));
-    const chart = ({ height, isLog, range, ticks, label, under, draw }, isLast, isTime) =>
+    const chart = ({ height, isLog, range, ticks, label, under, draw }, hasAxis, isTime) =>
       new Chart(cell(isTime ? "plot" : "plot load"), {
         height, isLog, range,
         span: isTime ? span : () => [0, peak],
-        foot: isLast ? 22 : 0,
+        foot: hasAxis ? 22 : 0,
         gutter: isTime || isPhone ? GUTTER : 0,
         draw(c) {
           c.inside(() => under(c, isTime));
           c.grid(ticks(), label);
           c.inside(() => draw(c, isTime));
-          if (isLast && isTime) c.axis(timeTicks(span(), c.width / 70), moment);
-          else if (isLast) c.axis(wholeTicks(peak), load, "right");
+          if (hasAxis && isTime) c.axis(timeTicks(span(), c.width / 70), moment);
+          else if (hasAxis) c.axis(wholeTicks(peak), load, "right");
         },
       });
     rows.forEach((row, i) => {
-      const isLast = i === rows.length - 1;
+      const hasAxis = i === 0 || i === rows.length - 1; // The last row is below the edge of most windows.
       this.margins.push(cell("read"));
-      this.time.push(chart(row, isLast, true));
-      this.load.push(chart(row, isLast, false));
+      this.time.push(chart(row, hasAxis, true));
+      this.load.push(chart(row, hasAxis, false));
     });
     this.cursor = new Cursor(this.time, { field: host, ...cursor });
     this.loadCursor = new Cursor(this.load);

@@ -5,10 +5,10 @@ import { ChartRows } from "./chart-rows.js";
 import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
 import { clock, count, day, duration, moment, share } from "./format.js";
-import { failed, query } from "./frame.js";
+import { copy, failed, query } from "./frame.js";
 import { drawLanes } from "./lanes.js";
 import { changeOf, comparison, isSteady, knee, peakRate, saidLoad, shownLoad } from "./model.js";
-import { keys, latency, line, rowHead, rules, table, unseen } from "./parts.js";
+import { coded, keys, latency, line, rowHead, rules, table, unseen } from "./parts.js";
 import { clamp, logRange, logTicks, roundTime, roundUp } from "./scale.js";
 import { ALL, Windows, byLoad } from "./windows.js";
 
@@ -21,10 +21,7 @@ export function page(source) {
   async function start() {
     try {
       const found = await source.compare(query.get("before"), query.get("after"));
-      if (!found) {
-        show("verdict", "Nothing to compare with");
-        return show("because", "No earlier run of this test has completed. To compare any two runs, select them on the Runs page.");
-      }
+      if (!found) return await drawAlone(source, query.get("after"));
       const runs = await Promise.all([found.before, found.after].map(id => load(source, id))),
         others = await source.history({ test: runs[1].plan.name, limit: 50 });
       draw(found, runs, others.runs);
@@ -34,6 +31,22 @@ export function page(source) {
   }
   start();
 }
+
+/** Without a completed run before it, the gate chooses none; any other run of the test can be chosen here. */
+async function drawAlone(source, after) {
+  const { plan } = await load(source, after),
+    others = (await source.history({ test: plan.name, limit: 50 })).runs.filter(({ id }) => id !== after);
+  show("pair", h("span.what", plan.name));
+  show("verdict", others.length ? "Choose a run to compare with" : "Nothing to compare with");
+  show("because", others.length ? "No earlier run of this test has completed." : "This is the only run of its test.",
+    " To compare with another test, select both runs on the ", h("a", { href: "index.html" }, "Runs"), " page.");
+  show("others", others.map(run =>
+    h("li", h("a", { href: `compare.html?before=${run.id}&after=${after}` }, runSays(run)), h("span.quiet", " " + run.verdict))));
+}
+
+const VERDICT_SIGNS = { passed: "✓", failed: "✗", finished: "–", stopped: "■", inconclusive: "!" },
+  runSays = run => [VERDICT_SIGNS[run.verdict], day(run.ended, Date.now()), clock(run.ended), ...Object.values(run.labels),
+    run.isBaseline && "baseline"].filter(Boolean).join(" ");
 
 /** A whole run: its `view` comes behind all that happened. */
 async function load(source, id) {
@@ -67,13 +80,15 @@ function draw({ headline, conditions, changes, tolerance }, runs, others) {
     step = worst && named(worst.name) >= 0 ? named(worst.name) : busiest,
     both = second.plan.steps[step] && runs.every(run => run.bySteps[indexIn(run, runs, step)]?.requests);
   document.title = `Compare ${second.plan.name} · Hyperscale`;
+  for (const part of document.querySelectorAll("section")) part.hidden = false;
+  $("changes").closest(".part").hidden = !changes.length;
   drawPair(first.plan, second.plan, others);
-  show("verdict", h("span", { class: tone }, word), ": " + text);
+  show("verdict", h("span", { class: tone }, word), coded(": " + text));
   const said = run => (run.climbsAt ? `at ${saidLoad(run.plan, run.climbsAt)}` : "nowhere"),
     [before, now] = runs.map(said);
   show("because", before !== now && `Latency climbs ${now} in the second run, ${before} in the first.`);
   show("conditions-say", conditions.length ? "These differences may explain the changes." : "No known differences.");
-  show("conditions", conditions.map(text => h("li", text)));
+  show("conditions", conditions.map(text => h("li", coded(text))));
   drawChanges(changes, !changes.some(({ isReal }) => isReal), tolerance);
   for (const part of [$("charts"), $("spread").closest(".part")]) part.hidden = !both;
   if (!both) return;
@@ -82,12 +97,9 @@ function draw({ headline, conditions, changes, tolerance }, runs, others) {
 }
 
 function drawPair(before, after, others) {
-  const go = (before, after) => (location.search = new URLSearchParams({ before, after })),
-    sign = { passed: "✓", failed: "✗", finished: "–", stopped: "■", inconclusive: "!" },
-    text = run => [sign[run.verdict], day(run.ended, Date.now()), clock(run.ended), ...Object.values(run.labels),
-      run.isBaseline && "baseline"].filter(Boolean).join(" ");
+  const go = (before, after) => (location.search = new URLSearchParams({ before, after }));
   const known = id => others.some(run => run.id === id),
-    options = id => [!known(id) && h("option", { value: id }, id), others.map(run => h("option", { value: run.id }, text(run)))];
+    options = id => [!known(id) && h("option", { value: id }, id), others.map(run => h("option", { value: run.id }, runSays(run)))];
   const choice = (name, value, choose) => {
     const onchange = event => choose(event.target.value);
     return h("label", h("span.quiet", name + " "), h("select", { value, onchange }, options(value)));
@@ -105,7 +117,7 @@ function copyMarkdown() {
   const text = row => `| ${[...row.cells].slice(0, 4).map(cell => cell.textContent).join(" | ")} |`,
     [head, ...rows] = [...$("changes").rows].map(text);
   const lines = [`**${$("verdict").textContent}**`, "", head, "| --- | ---: | ---: | ---: |", ...rows];
-  navigator.clipboard.writeText(lines.join("\n"));
+  return copy(lines.join("\n"));
 }
 
 // ---- What changed: the distance from the first run. The grey band is the spread of equal runs. ----

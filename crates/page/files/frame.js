@@ -2,7 +2,7 @@
 
 import { $, h, show } from "./dom.js";
 import { many } from "./format.js";
-import { facts } from "./parts.js";
+import { coded, facts } from "./parts.js";
 
 // ---- The address: it holds what a page shows, so a link shows what its sender saw ----
 
@@ -18,44 +18,102 @@ export function remember(changes) {
 
 // ---- Questions and errors ----
 
-/** Asks once. Buttons are [text, what to do]; the first is the main one. */
+const said = error => [h("span.ours", "! "), coded(error?.message ?? String(error))];
+
+/**
+ * Asks once. Buttons are [text, what to do]; the first is the main one. The dialog stays until that is done, and
+ * shows why if it fails.
+ */
 export function ask(title, body, ...buttons) {
-  const dialog = $("ask") ?? document.body.appendChild(Object.assign(document.createElement("dialog"), { id: "ask" })),
-    button = ([text, onclick], i) => h(i ? "button" : "button.main", { onclick }, text);
-  show(dialog, h("form", { method: "dialog", key: title },
+  const dialog = document.body.appendChild(document.createElement("dialog"));
+  async function choose(event, does) {
+    event.preventDefault();
+    draw({ isBusy: true });
+    try {
+      await does();
+      dialog.close();
+    } catch (error) {
+      if (dialog.open) draw({ error });
+      else report(error);
+    }
+  }
+  const draw = ({ isBusy, error }) => show(dialog, h("form", { method: "dialog" },
     h("h2", title),
     typeof body === "string" ? h("p", body) : body,
-    h("div.bar", buttons.map(button), h("button", buttons.length ? "Cancel" : "Close"))));
+    h("p.refusal", { role: "alert" }, error && said(error)),
+    h("div.bar",
+      buttons.map(([text, does], i) =>
+        h(i ? "button" : "button.main", { onclick: event => choose(event, does), disabled: isBusy }, text)),
+      h("button", buttons.length ? "Cancel" : "Close"))));
+  dialog.addEventListener("close", () => dialog.remove());
+  draw({});
   dialog.showModal();
+  return dialog;
 }
 
-/** Puts what went wrong in the place of what is missing, and offers to try again. */
+/** Shows what went wrong at the top of the window, until it is closed. `again` is [text, what to do]. */
+export function report(error, again) {
+  const notice = $("notice") ?? document.body.appendChild(Object.assign(document.createElement("div"), { id: "notice", role: "alert" }));
+  const button = ([text, does]) => {
+    const onclick = () => {
+      notice.remove();
+      return does?.();
+    };
+    return h("button", { onclick }, text);
+  };
+  show(notice, h("p", said(error)), again && button(again), button(["Close"]));
+}
+
+/** Whatever fails and has no place of its own is reported, so no action needs to think of it. */
+export function reportFailures() {
+  addEventListener("unhandledrejection", event => {
+    report(event.reason);
+    // A mistake of the page itself also belongs in the console.
+    if (event.reason?.constructor === Error || event.reason instanceof DOMException) event.preventDefault();
+  });
+}
+
+/** Puts what went wrong in the place of what is missing, or reports it if that is out of sight; offers to try again. */
 export const failed = (host, again) => error => {
-  console.error(error);
-  show(host, h("span.ours", "! "), error.message, " ", h("button.plain.data", { onclick: () => again() }, "Try again"));
+  if (error.constructor !== Error) console.error(error);
+  show(host, said(error), " ", h("button.plain.data", { onclick: () => again() }, "Try again"));
+  const { top, bottom } = $(host).getBoundingClientRect();
+  if (bottom <= 0 || top >= innerHeight) report(error, ["Try again", again]);
 };
 
 /** Draws what `load` brings, now and each second while the page can be seen; less often while that fails. */
-export async function live(load, draw) {
-  let pause = 1000;
+export async function live(load, draw, hasFailed = false) {
   try {
-    if (!document.hidden) draw(await load());
+    if (!document.hidden) {
+      draw(await load());
+      if (hasFailed) $("notice")?.remove();
+      hasFailed = false;
+    }
   } catch (error) {
     failed("verdict", () => location.reload())(error);
-    pause = 5000;
+    hasFailed = true;
   }
-  setTimeout(live, pause, load, draw);
+  setTimeout(live, hasFailed ? 5000 : 1000, load, draw, hasFailed);
 }
 
-/** Asks for a token until the gate takes it. */
-export const signIn = source => () => new Promise(resolve => {
-  let token = "";
-  const again = text => {
-    const input = h("input", { type: "password", "aria-label": "Token", autocomplete: "off", oninput: event => (token = event.target.value) });
-    const enter = () => source.act("login", { token }).then(resolve, error => again(error.message));
-    ask("Sign in", [h("p", text), input], ["Sign in", enter]);
-  };
-  again("This gate needs an API token.");
+export async function copy(text) {
+  if (!navigator.clipboard) throw new Error("The browser only lets pages copy text if they use HTTPS.");
+  await navigator.clipboard.writeText(text);
+}
+
+/** Asks for a token until the gate takes it. `refusal` is the gate's answer to a request without one. */
+export const signIn = source => refusal => new Promise(resolve => {
+  let token = "",
+    isIn = false;
+  const input = h("input", { type: "password", "aria-label": "Token", autocomplete: "off", oninput: event => (token = event.target.value) });
+  async function enter() {
+    await source.act("login", { token });
+    isIn = true;
+    resolve();
+  }
+  const open = () => ask("Sign in", [h("p", "This gate needs an API token."), input], ["Sign in", enter])
+    .addEventListener("close", () => isIn || report(refusal, ["Sign in", open]));
+  open();
 });
 
 // ---- Keys ----
@@ -92,13 +150,20 @@ function otherTheme() {
   tellTheme();
 }
 
+function drawEnd(gate) {
+  const title = "Switch between light and dark";
+  show("end", h("span.quiet.small", { id: "gate" }, gate), h("button.plain.quiet", { "aria-label": title, title, onclick: otherTheme }, "◐"));
+}
+
+/** Free cores, and trouble beside the link to the cluster. */
+export function drawHealth({ trouble, free }) {
+  drawEnd(many(free, "core") + " free");
+  show(document.querySelector(".top a[href='cluster.html']"), "Cluster", trouble && h("span.ours", " ! ", h("span.word", trouble)));
+}
+
 export function frame(source) {
-  const title = "Switch between light and dark",
-    theme = h("button.plain.quiet", { "aria-label": title, title, onclick: otherTheme }, "◐"),
-    end = gate => show("end", h("span.quiet.small", { id: "gate" }, gate), theme);
-  end("");
+  drawEnd("");
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", tellTheme);
   onKeys({ "?": () => ask("Keys", h("dl.facts", facts(KEYS.map(([name, text]) => [h("kbd", name), text])))) });
-  const answered = ({ trouble, free }) => end([trouble && h("span.ours", `! ${trouble}, `), many(free, "core") + " free"]);
-  source.health?.().then(answered, () => end("no response from the gate"));
+  source.health?.().then(drawHealth, error => drawEnd(said(error)));
 }

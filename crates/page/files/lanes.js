@@ -54,10 +54,10 @@ function placed(events, x, room) {
 
 /** A label that doesn't fit keeps its sign. */
 function drawLabel(run, { event, line, row, isLeft, isShort }, room) {
-  const { id, at, fault, text, more, short } = event,
+  const { id, at, fault, text, isNote, more, short } = event,
     side = isLeft ? `right:${room - line - 1}px` : `left:${line}px`,
     style = `${side};height:${20 + row * 20}px${isShort ? ";padding-left:2px" : ""}`,
-    title = `${moment(at)} ${text}: ${more}`;
+    title = `${moment(at)} ${isNote ? text : text.replaceAll("`", "")}${more && ": " + more}`;
   return h(`button.mark.${fault}${isLeft ? ".left" : ""}`, { key: id, style, title, onclick: () => run.around(at) },
     isShort ? SIGNS[fault].trim() : SIGNS[fault] + short);
 }

@@ -1,12 +1,13 @@
 // The entry of every page.
-import { frame, query, signIn } from "./frame.js";
+import { frame, query, report, reportFailures, signIn } from "./frame.js";
 import * as source from "./source.js";
 
+reportFailures();
 source.onSignIn(signIn(source));
 // `hyperscale run --open` gives the token behind the address, where no server and no log sees it.
 const [, token] = location.hash.match(/^#token=(.+)/) ?? [];
 if (token) {
-  await source.act("login", { token });
+  await source.act("login", { token }).catch(report);
   history.replaceState(null, "", location.pathname + location.search);
 }
 const { page: name } = document.body.dataset,

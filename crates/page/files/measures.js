@@ -50,7 +50,7 @@ export function measuresOf({ plan, view, step, datacenter }) {
       marks: [
         { name: "max", value: m => m.percentile(1), ...black(1), dash: [1, 3] },
         { name: "p99.9", value: m => m.percentile(0.999) },
-        { name: "p99", value: m => m.percentile(0.99), ...black(1.25) },
+        { name: "p99", value: m => m.percentile(0.99), ...black(1.25), dash: [6, 2] },
         { name: "p95", value: m => m.percentile(0.95), ...black(1.25) },
         { name: "p50", value: m => m.percentile(0.5), ...black(1.75) },
       ],

@@ -197,7 +197,8 @@ function data({ plan, view, link, windows }) {
   return [ours(`${all - 1} of ${all} datacenters: `), text];
 }
 function baselineOf({ view: { baseline } }) {
-  if (!baseline) return "there is no earlier run of this test";
+  if (!baseline) return "none: no earlier run of this test has completed";
+  if (baseline.refusal) return ours("not known", ": " + baseline.refusal);
   const { before, after, headline } = baseline,
     worst = baseline.changes.find(({ isReal, isWorse }) => isReal && isWorse),
     says = worst ? ["! Worse: ", headline.replace(/^.*?: /, "")]

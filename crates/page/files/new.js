@@ -4,38 +4,65 @@ import { $, h, show } from "./dom.js";
 import { about, count, many, moment, span } from "./format.js";
 import { failed, query } from "./frame.js";
 import { isCounted, loadAt, peakRate, saidLoad, shownLoad, unitOf } from "./model.js";
-import { line, rowHead, table } from "./parts.js";
+import { coded, line, rowHead, table } from "./parts.js";
+import { base64, canBeTest, dropped, isScript, mentions, readChosen, size, testAmong, textOf } from "./uploads.js";
 
 const CHECK_AFTER = 250; // Milliseconds without a key.
+
+const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-"); // `randomUUID` needs HTTPS.
 
 export function page(source) {
   const input = $("text"),
     values = {}; // What was typed for the variables of the file.
-  let found = null, // What the last check said.
-    latest = 0,
-    pause = null;
+  let name = null, // The path of the test, if it came from a file.
+    files = [], // The others: { path, bytes, base64 }.
+    found = null, // What the last check said.
+    names = [], // The variables that are shown.
+    checking = null,
+    pause = null,
+    key = null; // The same draft starts only once, even if the gate's answer was lost.
+  const draft = () => ({
+    text: input.value,
+    ...(name && { name }),
+    variables: Object.fromEntries(names.filter(name => name in values).map(name => [name, values[name]])),
+    files: Object.fromEntries(files.map(file => [file.path, (file.base64 ??= base64(file.bytes))])),
+  });
+  const isCode = () => (name ? isScript(name) : /^(import|export) /m.test(input.value)),
+    ink = () => drawText(input.value, found, isCode());
+
   async function check() {
-    const mine = ++latest;
+    const { signal } = (checking = new AbortController()),
+      slow = setTimeout(() => signal.aborted || drawUnknown("Checking…"), 1000);
     try {
-      const answer = await source.check(input.value, values);
-      if (mine !== latest) return; // Someone has typed on.
+      const answer = await source.check(draft(), signal);
+      if (signal.aborted) return; // Someone has typed on.
+      const returned = answer.variables.some(name => values[name] && !names.includes(name));
+      // A text that cannot be read names no variables; what was typed for them stays.
+      if (answer.plan || answer.variables.length) names = answer.variables;
+      if (returned) return changed();
       found = answer;
-      drawText(input.value, found);
-      drawAnswer(found, mend);
-      drawVariables(found.variables, values, soon);
+      ink();
+      drawAnswer(found, isCode(), mend);
+      drawVariables(names, values, () => changed(CHECK_AFTER));
     } catch (error) {
+      if (signal.aborted) return;
+      drawUnknown("Not checked");
       failed("because", check)(error);
+    } finally {
+      clearTimeout(slow);
     }
   }
-  function soon() {
-    drawText(input.value, found);
+  function changed(wait = 0) {
+    key = newKey();
+    checking?.abort();
     clearTimeout(pause);
-    pause = setTimeout(check, CHECK_AFTER);
+    pause = setTimeout(check, wait);
+    ink();
+    drawFiles(name, files, { rename, remove, edit });
   }
-  function write(text) {
-    input.value = text;
-    drawText(text, found);
-    check();
+  function write(text, path = name) {
+    [input.value, name] = [text, path];
+    changed();
   }
   /** Puts in what was suggested. */
   function mend({ line, at, width, fix }) {
@@ -43,13 +70,49 @@ export function page(source) {
     lines[line] = lines[line].slice(0, at) + fix + lines[line].slice(at + width);
     write(lines.join("\n"));
   }
+
+  /** Makes a file the test. One that came from a file before stays among the others, with its changes. */
+  async function edit(file) {
+    const text = textOf(file),
+      before = name && name !== file.path ? [{ path: name, bytes: new TextEncoder().encode(input.value) }] : [];
+    files = [...files.filter(other => other !== file), ...before];
+    found = null;
+    $("from").value = "";
+    write(text, file.path);
+  }
+  /** Takes files; `choose` says which of them is the test, if any. */
+  async function take(chosen, choose) {
+    const added = await readChosen(chosen, files),
+      test = added.find(({ path }) => path === name) ?? choose(added);
+    if (test) textOf(test); // Nothing changes if it cannot be read.
+    files = [...files.filter(file => !added.some(({ path }) => path === file.path)), ...added];
+    return test ? edit(test) : changed();
+  }
+  async function rename(file, field) {
+    const path = field.value.trim(),
+      before = file ? file.path : name;
+    if (path !== before && (!path || path === name || files.some(other => other.path === path))) {
+      field.value = before;
+      throw new Error(path ? `another file has the path ${path}` : "a file needs a path");
+    }
+    if (file) file.path = path;
+    else name = path;
+    changed();
+  }
+  function remove(file) {
+    files = files.filter(other => other !== file);
+    changed();
+  }
+
   async function start() {
     $("start").disabled = true;
+    checking?.abort(); // Its answer would replace a refusal.
+    clearTimeout(pause);
     try {
-      const { job } = await source.submit(input.value, values);
+      const { job } = await source.submit(draft(), key);
       location.href = "run.html?run=" + job;
     } catch (error) {
-      $("start").disabled = false;
+      drawUnknown("Not started");
       failed("because", start)(error);
     }
   }
@@ -57,23 +120,53 @@ export function page(source) {
   const begin = tests => {
     const wanted = Math.max(0, tests.findIndex(({ name }) => name === query.get("from"))),
       text = ({ name, about }) => (about ? `${name}: ${about}` : `${name}: last run`);
-    show("from", tests.map((test, i) => h("option", { value: i }, text(test))));
-    $("from").value = wanted;
-    $("from").onchange = () => write(tests[$("from").value].text);
-    write(tests[wanted].text);
+    show("from", h("option", { value: "", disabled: true }, "your files"), tests.map((test, i) => h("option", { value: i }, text(test))));
+    $("from").onchange = () => write(tests[$("from").value].text, null);
+    $("from").value = input.value ? "" : wanted;
+    if (!input.value) write(tests[wanted].text, null);
+    else changed();
   };
   source.tests().then(begin, failed("because", () => location.reload()));
-  $("file").onchange = async () => write(await $("file").files[0].text());
+  for (const [id, choose] of [["file", testAmong], ["folder", testAmong], ["add", () => null]]) {
+    $(id).onchange = ({ target }) => {
+      const chosen = [...target.files].map(file => ({ path: file.webkitRelativePath || file.name, file }));
+      target.value = ""; // The same file can be chosen again.
+      return take(chosen, choose);
+    };
+  }
+  const hasFiles = event => event.dataTransfer.types.includes("Files");
+  addEventListener("dragover", event => hasFiles(event) && event.preventDefault());
+  addEventListener("drop", async event => {
+    if (!hasFiles(event)) return;
+    event.preventDefault();
+    await take(await dropped(event.dataTransfer), added => testAmong(added.filter(({ path }) => !name || !mentions(input.value, path))));
+  });
   $("start").onclick = start;
-  input.oninput = soon;
+  input.oninput = () => changed(CHECK_AFTER);
   addEventListener("resize", () => found?.plan && drawLoad(found.plan));
+}
+
+// ---- The files ----
+
+function drawFiles(name, files, { rename, remove, edit }) {
+  const field = (path, file) =>
+    h("input", { type: "text", value: path, "aria-label": `Path of ${path}`, spellcheck: "false", onchange: ({ target }) => rename(file, target) });
+  show("files-say", files.length ? "with the paths that the test uses" : "drop data files and modules here");
+  show("files",
+    name && h("li", { key: name }, field(name), h("span.quiet", "the test")),
+    files.toSorted((a, b) => a.path.localeCompare(b.path)).map(file => h("li", { key: file.path },
+      field(file.path, file),
+      h("span.quiet", size(file.bytes.length)),
+      canBeTest(file.path) && h("button.plain.data", { onclick: () => edit(file), "aria-label": `Use as test: ${file.path}` }, "Use as test"),
+      h("button.plain.data", { onclick: () => remove(file), "aria-label": `Remove ${file.path}` }, "Remove"))));
 }
 
 // ---- The text ----
 
 const plain = text => text.replaceAll("`", "");
 
-function drawText(text, found) {
+function drawText(text, found, isCode) {
+  const colored = isCode ? coloredCode : coloredKeys;
   show("ink", text.split("\n").map((line, i) => {
     // What was found may be older than the text: its place may hold other words by now.
     const problems = (found?.problems ?? []).filter(p => p.line === i && p.at + p.width <= line.length),
@@ -91,10 +184,17 @@ function drawText(text, found) {
 }
 
 /** Keys in blue, comments grey. */
-function colored(text) {
+function coloredKeys(text) {
   const [code, ...comment] = text.split(/(?=(?:^| )#)/),
     parts = code.split(/([\w-]+:(?= |$))/);
   return [parts.map((part, i) => (i % 2 ? h("b", part) : part)), comment.length > 0 && h("i", comment)];
+}
+
+/** Keywords in blue, comments grey. */
+function coloredCode(text) {
+  const [code, ...comment] = text.split(/(?=(?:^| )\/\/)/),
+    parts = code.split(/("[^"]*"|'[^']*'|`[^`]*`|\b(?:import|from|export|default|function|const|let|return|async|await|new|if|else|for)\b)/);
+  return [parts.map((part, i) => (i % 2 && /^\w/.test(part) ? h("b", part) : part)), comment.length > 0 && h("i", comment)];
 }
 
 function select({ line, at, width }) {
@@ -107,7 +207,14 @@ function select({ line, at, width }) {
 
 // ---- What the gate says of it ----
 
-function drawAnswer(found, mend) {
+/** Replaces a verdict that no longer holds. Starting checks the test too. */
+function drawUnknown(verdict) {
+  show("verdict", verdict);
+  show("because");
+  Object.assign($("start"), { disabled: false, title: "" });
+}
+
+function drawAnswer(found, isCode, mend) {
   const { problems, plan, requests, isExact, datacenters } = found,
     errors = problems.filter(problem => problem.isError),
     warnings = problems.length - errors.length,
@@ -118,15 +225,18 @@ function drawAnswer(found, mend) {
   $("start").title = errors.length ? "Fix the errors first" : "";
   if (plan) {
     const length = plan.seconds ? ` in ${span(plan.seconds)}` : "",
-      total = `${isExact ? "" : "about "}${about(requests)} requests${length}`,
+      total = `${isExact ? "" : "about "}${about(requests)} request${requests === 1 ? "" : "s"}${length}`,
       [flows, places] = [many(plan.workflows.length, "workflow"), many(datacenters.length, "datacenter")];
-    show("verdict", "✓ Ready: " + total);
-    show("because", `${flows}, at most ${saidLoad(plan, peakRate(plan))}, from ${places}.`);
+    // Only its code knows how many requests a script sends, and a fixed number of iterations has no rate.
+    const hasLine = plan.workflows.some(({ load }) => load.length),
+      peak = hasLine ? saidLoad(plan, peakRate(plan)) : many(plan.users, "VU");
+    show("verdict", "✓ Ready: " + (isCode ? `a script with up to ${peak}${length.replace(" in ", " for ")}` : total));
+    show("because", `${flows}, at most ${peak}, from ${places}.`);
     show("load-say", unitOf(plan));
     drawLoad(plan);
   } else {
-    show("verdict", h("span.bad", "✗ "), many(errors.length, "error"), ": ", plain(first.text), place);
-    show("because", first.notes.map(plain).join(". "));
+    show("verdict", h("span.bad", "✗ "), many(errors.length, "error"), errors.length > 1 && place && ", the first", place, ": ", coded(first.text));
+    show("because", coded(first.notes.join(". ")));
     show("load-say", "available once the errors are fixed");
     show("load");
   }
@@ -135,7 +245,7 @@ function drawAnswer(found, mend) {
   show("problems", problems.map(problem => {
     const { line, text, notes, fix, isError } = problem,
       sign = h(isError ? "span.sign.bad" : "span.sign.ours", isError ? "✗" : "!"),
-      words = [text, ...notes.filter(() => !fix)].join(". ").split("`").map((part, i) => (i % 2 ? h("code", part) : part)),
+      words = coded([text, ...notes.filter(() => !fix)].join(". ")),
       where = line != null && `Line ${line + 1}: `;
     return h("li", h("button.plain", { onclick: () => line != null && select(problem) }, sign, where, words),
       fix && h("button", { onclick: () => mend(problem) }, "Change to ", h("code", fix)));
@@ -152,15 +262,15 @@ function drawAnswer(found, mend) {
 }
 
 function drawVariables(names, values, changed) {
-  show("variables-say", names.length ? "empty ones have the value of the file" : "none");
+  show("variables-say", names.length ? "empty ones are not set" : "none");
   show("variables", names.map(name => {
     const isSecret = /secret|token|password|key/i.test(name),
       oninput = ({ target }) => {
         values[name] = target.value;
         changed();
       };
-    return h("div.slide", { key: name }, h("label", { for: "v-" + name }, h("code", name)),
-      h("input", { type: isSecret ? "password" : "text", id: "v-" + name, autocomplete: "off", oninput }));
+    return h("div.variable", { key: name }, h("label", { for: "v-" + name }, h("code", name)),
+      h("input", { type: isSecret ? "password" : "text", id: "v-" + name, value: values[name], autocomplete: "off", oninput }));
   }));
 }
 
@@ -189,7 +299,7 @@ function drawLoad(plan) {
       style = { fill: i ? "var(--ink)" : "var(--ground)", "font-weight": 600 };
     return high - low > peak * 0.1 && text(x(named), y((low + high) / 2) + 4, name, style);
   };
-  const ruler = value => [line(0, y(value), width, y(value), "rule"), text(0, y(value) - 4, count(value))],
+  const ruler = value => [line(0, y(value), width, y(value), "rule"), Math.max(...totals.slice(0, 12)) <= value && text(0, y(value) - 4, count(value))],
     ticks = ["start", "middle", "middle", "middle", "middle", "end"].map((anchor, i) =>
       text((i / 5) * width, height + 16, moment((i / 5) * seconds), { "text-anchor": anchor }));
   const size = { width, height: height + 32, viewBox: `0 -12 ${width} ${height + 32}` };

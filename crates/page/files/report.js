@@ -1,6 +1,6 @@
 // The begin of a report: the page has a source like any other, but all of it is there.
 import { $ } from "./dom.js";
-import { frame } from "./frame.js";
+import { frame, reportFailures } from "./frame.js";
 import { page } from "./run.js";
 import { Shaper } from "./shaper.js";
 
@@ -10,5 +10,6 @@ const told = {
     for (const [name, value] of JSON.parse($("messages").textContent)) yield* shaper[name]?.(value) ?? [];
   },
 };
+reportFailures();
 frame(told);
 page(told);

@@ -1,8 +1,8 @@
 // What one can do to a run. What changes it asks once, and comes back as an event of the run's own stream.
 
 import { h, show } from "./dom.js";
-import { amount, moment } from "./format.js";
-import { ask } from "./frame.js";
+import { amount, many, moment } from "./format.js";
+import { ask, copy } from "./frame.js";
 import { isOver } from "./model.js";
 
 const act = (run, source, what, body = {}) => source.act(`jobs/${run.plan.id}/${what}`, body);
@@ -13,7 +13,7 @@ export function drawActions(run, source) {
   if (view.state === "waiting") return button("Cancel…", cancel);
   const whileItRuns = [
     button(view.state === "paused" ? "Resume" : "Pause", pause),
-    button("Scale…", scaleLoad),
+    view.scales?.some(({ amount }) => amount != null) && button("Scale…", scaleLoad),
     button("Stop…", stop),
   ];
   const again = plan.file && h("a.button", { href: "new.html?from=" + encodeURIComponent(plan.name) }, "Run again"),
@@ -38,22 +38,23 @@ export function note(run, source, at) {
   ask("Add a note at " + moment(at), input, ["Add", mark]);
 }
 
+/** A slider for each workflow, from nothing to the most that the gate takes. Only what was moved is sent. */
 function scaleLoad(run, source) {
-  const percents = {};
-  const slider = ({ name, load }) => {
-    const most = Math.max(...load.map(([, rate]) => rate)),
-      unit = run.plan.counts === "users" ? "VUs" : "iterations per second",
-      says = () => `${percents[name]} %, at most ${amount((most * percents[name]) / 100)} ${unit}`;
-    percents[name] = Math.round(run.view.scale[name] * 100);
+  const { plan, view } = run,
+    scale = {};
+  const slider = ({ workflow, amount: now, most, isUsers }) => {
+    if (now == null) return h("p.slide", h("b", workflow), h("span.quiet", "A fixed number of iterations cannot be scaled."));
+    const { load } = plan.workflows.find(({ name }) => name === workflow),
+      peak = plan.counts === "users" ? 0 : Math.max(0, ...load.map(([, rate]) => rate));
+    const says = value => (isUsers ? `${many(value, "VU")} at most`
+      : `${value} % of the plan${peak ? `, at most ${amount((peak * value) / 100)} iterations per second` : ""}`);
     const oninput = ({ target }) => {
-      percents[name] = +target.value;
-      show(target.nextSibling, says());
+      scale[workflow] = target.value + (isUsers ? "" : "%");
+      show(target.nextSibling, says(+target.value));
     };
-    const input = h("input", { type: "range", min: 0, max: 200, step: 5, value: percents[name], oninput });
-    return h("label.slide", h("b", name), input, h("output", says()));
+    return h("label.slide", h("b", workflow), h("input", { type: "range", min: 0, max: most, value: now, oninput }), h("output", says(now)));
   };
-  const scale = () => Object.fromEntries(Object.entries(percents).map(([name, percent]) => [name, percent + "%"]));
-  ask("Scale the load", run.plan.workflows.map(slider), ["Scale", () => act(run, source, "steer", { scale: scale() })]);
+  ask("Scale the load", view.scales.map(slider), ["Scale", () => Object.keys(scale).length && act(run, source, "steer", { scale })]);
 }
 
 function keep(run, source) {
@@ -62,7 +63,7 @@ function keep(run, source) {
     button = (name, onclick, says) => choice(h("button.plain", { onclick }, h("b", name)), says),
     file = (name, kind, download, says) => choice(h("a", { href: source.file(id, kind), download }, h("b", name)), says);
   ask("Share or save", h("ul.choices",
-    button("Copy the link", () => navigator.clipboard.writeText(location.href), "with the current range and filters"),
+    button("Copy the link", () => copy(location.href), "with the current range and filters"),
     isOver(view) && file("HTML file", "report", id + ".html", "this page as a file, without a server"),
     isOver(view) && file("JSON", "results", id + ".json", "all results"),
     isOver(view) && button("Set as baseline", () => act(run, source, "baseline"), "compare later runs of this test with this one"),

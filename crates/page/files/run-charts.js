@@ -124,21 +124,20 @@ export class RunCharts {
     c.text("limit of " + limit.figure.split(".")[1], 4, c.y(limit.limit) - 8, { tone: "bad" });
   }
 
-  /** Names at the lines' ends, or on them where there is no room. */
+  /** Names behind the lines' ends, if there is room. The margin has them in any case. */
   #drawNames(c, marks) {
-    const points = this.points.filter(point => point.requests && point.x < this.run.shown[1]),
-      hasRoom = points.length && c.x(points.at(-1).x) + 40 < c.width,
-      point = points.at(hasRoom ? -1 : Math.floor(points.length * 0.8)),
+    const point = this.points.findLast(point => point.requests && point.x < this.run.shown[1]),
       names = [];
-    if (points.length < 20) return;
+    if (!point) return;
     for (const { name, value } of marks.filter(mark => mark.tone)) {
       const y = c.y(value(point)),
         last = names.at(-1);
       if (last && y - last.y < 13) last.name += ", " + name;
       else names.push({ name, y });
     }
-    const [x, up] = [c.x(point.x) + 6, hasRoom ? 0 : 9];
-    for (const { name, y } of names) c.text(name, x, y - up, { tone: "ink", weight: 600 });
+    const x = c.x(point.to) + 6;
+    if (names.some(({ name }) => x + c.widthOf(name, 600) > c.width)) return;
+    for (const { name, y } of names) c.text(name, x, y, { tone: "ink", weight: 600 });
   }
 
   /** The margin: values under the cursor, of the last second, or of all that is shown. */

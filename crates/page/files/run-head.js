@@ -3,7 +3,7 @@
 import { $, h, show } from "./dom.js";
 import { clock, day, moment, span } from "./format.js";
 import { because, distance, isBroken, isOver, isSentence, isSilent, shown, thresholdsSay, trust, used, verdict } from "./model.js";
-import { facts, line, rowHead, svg, table, unseen } from "./parts.js";
+import { coded, facts, line, rowHead, svg, table, unseen } from "./parts.js";
 import { ALL } from "./windows.js";
 
 const STATES = {
@@ -22,8 +22,8 @@ export function drawHead(run) {
     state = h("span", { class: view.state === "running" && "data" }, STATES[view.state]);
   show("state", link ? h("span.ours", "○ not connected") : state);
   show("progress", progress(run, at));
-  show("verdict", h("span", { class: tone }, word), text && ": " + text);
-  show("because", link && h("span.ours", `As of ${at(windows.end)} UTC. `), because(plan, view, run.climbsAt));
+  show("verdict", h("span", { class: tone }, coded(word)), text && coded(": " + text));
+  show("because", link && h("span.ours", `As of ${at(windows.end)} UTC. `), coded(because(plan, view, run.climbsAt)));
 }
 
 function progress({ plan, view, windows: { end } }, at) {
@@ -66,7 +66,7 @@ export function drawTrust(run) {
   const { rows, says, isBad } = trust(run);
   show("trust-say", h("span", { class: isBad && "ours" }, says));
   show("trust", facts(rows));
-  show("notes", run.view.notes?.map(text => h("li.ours", "! ", text)));
+  show("notes", run.view.notes?.map(text => h("li.ours", "! ", coded(text))));
 }
 
 export function drawScope(run) {

@@ -5,7 +5,7 @@ import { $, h, show } from "./dom.js";
 import { about, count, many, moment, rate, share } from "./format.js";
 import { SIGNS } from "./lanes.js";
 import { isBroken, isCounted } from "./model.js";
-import { latency, line, longCell, longHead, rowHead, rules, spark, table } from "./parts.js";
+import { coded, latency, line, longCell, longHead, rowHead, rules, spark, table } from "./parts.js";
 import { clamp, roundTime } from "./scale.js";
 
 const failedShare = m => m.failures / m.sent,
@@ -192,9 +192,9 @@ export function drawWords({ view: { metrics = [] } }) {
 
 export function drawEvents(run) {
   const latestFirst = run.events.toReversed().sort((a, b) => b.at - a.at);
-  show("events", latestFirst.map(({ id, at, fault, text, more }) =>
+  show("events", latestFirst.map(({ id, at, fault, text, isNote, more }) =>
     h("li", { key: id },
       h("button.plain", { onclick: () => run.around(at) }, moment(at)),
-      h("span", { class: fault }, h("span.sign", SIGNS[fault]), text),
+      h("span", { class: fault }, h("span.sign", SIGNS[fault]), isNote ? text : coded(text)),
       h("span.quiet", more))));
 }

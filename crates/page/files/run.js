@@ -1,8 +1,8 @@
 // The page of a run. It takes the run's stream, and has drawn again what can be seen.
 
-import { painter } from "./chart.js";
+import { paintUnseen, painter } from "./chart.js";
 import { $, h, show } from "./dom.js";
-import { failed, onKeys, query, remember } from "./frame.js";
+import { failed, onKeys, query, remember, report } from "./frame.js";
 import { drawLanes } from "./lanes.js";
 import { isOver, isSteady, knee, peakRate } from "./model.js";
 import { facts } from "./parts.js";
@@ -11,8 +11,11 @@ import { RunCharts } from "./run-charts.js";
 import { drawHead, drawScope, drawThresholds, drawTrust } from "./run-head.js";
 import { drawChecks, drawDatacenters, drawEvents, drawFailures, drawSteps, drawWords } from "./run-tables.js";
 import { roundTime } from "./scale.js";
+import { short } from "./shaper.js";
 import { strip } from "./strip.js";
 import { ALL, Windows, byLoad } from "./windows.js";
+
+const PARTS = ".judge, .scope, .charts, .part";
 
 /** What the page knows of a run, and what it shows of it: a range, a step, a datacenter. */
 class Run {
@@ -32,6 +35,7 @@ class Run {
     if (kind === "window") this.windows.add(data);
     if (kind === "view") {
       this.view = data;
+      if (isOver(data)) paintUnseen();
       if (data.whole) this.windows.whole = data.whole;
     }
     if (kind === "link") this.lost = data;
@@ -40,7 +44,7 @@ class Run {
   }
   /** A note on a run that has ended: no event will tell of it. */
   note(at, text) {
-    if (isOver(this.view)) this.take("event", { id: `note ${at} ${text}`, at, fault: "did", text, more: "", short: text.slice(0, 28) });
+    if (isOver(this.view)) this.take("event", { id: `note ${at} ${text}`, at, fault: "did", text, isNote: true, more: "", short: short(text, "note") });
   }
   changed() {
     this.#known = {};
@@ -125,7 +129,11 @@ export function page(source) {
       }
     } catch (error) {
       clearTimeout(patience);
-      failed("because", follow)(error);
+      // The head is drawn again and again, and would replace the message.
+      if (phase) return report(error, ["Try again", follow]);
+      for (const part of document.querySelectorAll(PARTS)) part.hidden = true;
+      show("verdict", "Cannot show this run");
+      failed("because", () => location.reload())(error);
     }
   }
   follow();
@@ -141,7 +149,7 @@ function partsOf(run, source) {
   const lines = (file ?? "This run was started without a test file.").trimEnd().split("\n");
   show("file", lines.map((line, i) => h("span", { id: "line-" + (i + 1) }, line + "\n")));
   show("tested", facts(rows));
-  for (const part of document.querySelectorAll(".judge, .scope, .charts, .part"))
+  for (const part of document.querySelectorAll(PARTS))
     part.hidden = part.hidden || (isWaiting && !part.contains($("file")));
   const head = painter($("head"), () => {
     drawHead(run);

@@ -3,7 +3,7 @@
 import { $, h, show } from "./dom.js";
 import { about, capital, clock, day, many, share, span } from "./format.js";
 import { ask, failed, live, onKeys, query, remember } from "./frame.js";
-import { latency, line, rowHead, svg, table, unseen } from "./parts.js";
+import { coded, latency, line, rowHead, svg, table, unseen } from "./parts.js";
 import { clamp } from "./scale.js";
 
 const STATES = {
@@ -111,7 +111,7 @@ function drawPast({ runs, hasMore, counts }, { chosen, choose, older, draw }) {
     return h("span", { class: tone }, h("span.sign", sign), h("span.word", verdict));
   };
   const remarks = ({ isBaseline, why, trouble }) =>
-    isBaseline ? h("span.quiet", "baseline") : why ? h("span.quiet", why) : trouble && h("span.ours", "! " + trouble);
+    isBaseline ? h("span.quiet", "baseline") : why ? h("span.quiet", coded(why)) : trouble && h("span.ours", "! " + trouble);
   const percent = run => `${run.change > 0 ? "+" : "−"}${Math.round(Math.abs(run.change) * 100)} %`,
     hasBaseline = runs.some(run => run.change != null);
   const columns = [

@@ -95,14 +95,14 @@ export class Shaper {
   event({ id, at_ms: at, kind, text }) {
     const isBroken = kind.startsWith("threshold") && text.endsWith("failed"),
       fault = isBroken ? "bad" : ["paused", "resumed", "scaled", "stopping", "note"].includes(kind) ? "did" : null;
-    return [["event", { id, at: seconds(at), to: null, fault, text, short: short(text), more: "", gap: null }]];
+    return [["event", { id, at: seconds(at), to: null, fault, text, short: short(text, kind), isNote: kind === "note", more: "", gap: null }]];
   }
   #gaps(gaps) {
     return gaps.map(({ from_ms: from, to_ms: to, workflow, worker, datacenter, cause, text: sentence }, i) => {
       const words = sentence || cause.replaceAll("_", " ");
       const text = `Load of ${workflow} was interrupted: ${words}${worker && ` (${worker})`}`;
       const gap = { datacenter, cause: words };
-      return ["event", { id: "gap " + i, at: seconds(from), to: seconds(to), fault: "ours", text, short: short(words), more: "", gap }];
+      return ["event", { id: "gap " + i, at: seconds(from), to: seconds(to), fault: "ours", text, short: short(words, "gap"), more: "", gap }];
     });
   }
 
@@ -110,7 +110,8 @@ export class Shaper {
     const { state } = d.state,
       isWaiting = state === "accepted" || state === "queued";
     if (!isWaiting) this.known.started ??= Date.now() - d.elapsed_ms;
-    const scale = d.scales.map(({ workflow, amount, most }) => [workflow, amount == null ? 1 : amount / most]);
+    const scales = d.scales.map(({ workflow, amount, most, is_users: isUsers }) => ({ workflow, amount, most, isUsers })),
+      scale = scales.map(one => [one.workflow, this.#factor(one)]);
     return [...this.#gaps(d.gaps), ["view", {
       state: isWaiting ? "waiting" : d.paused ? "paused" : "running",
       hasEnded: state === "ended", // Its summary follows.
@@ -125,9 +126,17 @@ export class Shaper {
       dropped: d.dropped,
       inFlight: d.no_data ? null : { requests: d.in_flight, oldest: d.oldest_request_ms },
       datacenters: this.#datacenters(d.datacenters, d.elapsed_ms),
+      scales,
       scale: Object.fromEntries(scale),
       examples: d.examples.map(({ step, outcome, at_ms, error }) => this.#example(step, outcome, at_ms, { error })),
     }]];
+  }
+  /** How much of its planned load a workflow sends. `most` can be above the plan. */
+  #factor({ workflow, amount, isUsers }) {
+    if (amount == null) return 1;
+    const { load = [] } = this.known.workflows.find(({ name }) => name === workflow) ?? {},
+      planned = isUsers ? Math.max(0, ...load.map(([, users]) => users)) : 100;
+    return planned ? amount / planned : 1;
   }
   #datacenters(figures, elapsed) {
     const of = name => figures.find(place => place.name === name);
@@ -207,4 +216,9 @@ const exact = latency =>
         .map(([share, name]) => [share, latency[name] / 1000]))
     : null;
 
-const short = text => (text.length > 28 ? text.slice(0, 26) + "…" : text);
+/** A label in the charts is never cut: it is the text, its first clause, or else the kind of the event. */
+export function short(text, kind) {
+  const whole = kind === "note" ? text : text.replace(/^threshold (?=`)/, "").replaceAll("`", ""),
+    [clause] = whole.split(/[:;,] /);
+  return [whole, clause].find(label => label.length <= 48 && (label === whole || kind !== "note")) ?? kind.replaceAll(/[_-]/g, " ");
+}

@@ -12,19 +12,19 @@ async function reach(path, options) {
   const answer = await fetch(`/api/v1/${path}`, options).catch(() => null);
   if (answer?.ok) return answer;
   if (!answer) throw new Error("No response from the gate.");
-  const { detail } = await answer.json().catch(() => ({}));
-  if (answer.status !== 401 || path === "login") {
-    throw Object.assign(new Error(detail ?? `${answer.status} ${answer.statusText}`), { isAnswer: true });
-  }
-  await (signing ??= signIn().finally(() => (signing = null)));
+  const { detail } = await answer.json().catch(() => ({})),
+    isPassing = [429, 502, 503, 504].includes(answer.status),
+    refusal = Object.assign(new Error(detail ?? `${answer.status} ${answer.statusText}`), { isAnswer: true, isPassing });
+  if (answer.status !== 401 || path === "login") throw refusal;
+  await (signing ??= signIn(refusal).finally(() => (signing = null)));
   return reach(path, options);
 }
 const get = async path => (await reach(path)).json();
 
 /** Does something, and resolves once that is decided: `jobs/ID/steer`, `jobs/ID/cancel`, `login`. */
-export async function act(path, body) {
+export async function act(path, body, signal) {
   const headers = { "content-type": "application/json" },
-    answer = await reach(path, { method: "POST", headers, body: JSON.stringify(body) });
+    answer = await reach(path, { method: "POST", headers, body: JSON.stringify(body), signal });
   return answer.status === 204 ? null : answer.json();
 }
 
@@ -93,9 +93,12 @@ export async function compare(before, after) {
 /** Tests to start from: [{ name, about, text }]. */
 export const tests = () => get("tests");
 
-/** What is wrong with a test file, and what it would need. Lines and columns count from 0. */
-export async function check(text, variables) {
-  const found = await act("tests/check", { text, variables }),
+/**
+ * What is wrong with a test, and what it would need. A draft is { name, text, variables, files }, with files in Base64
+ * by their paths. Lines and columns count from 0.
+ */
+export async function check(draft, signal) {
+  const found = await act("tests/check", draft, signal),
     shaper = new Shaper();
   const problem = ({ text, notes, is_error: isError, line, column, width, fix }) =>
     ({ text, notes, isError, line: line == null ? null : line - 1, at: column - 1, width, fix });
@@ -111,39 +114,78 @@ export async function check(text, variables) {
   };
 }
 
-/** Starts a test file; the same one twice if it is asked twice. */
-export const submit = (text, variables) => act("tests/run", { text, variables, key: crypto.randomUUID() });
+/** Starts a draft. With the same key, it starts only once. */
+export const submit = (draft, key) => act("tests/run", { ...draft, key });
 
 // ---- The cluster ----
 
 const WELL = ["healthy", "busy"]; // Busy has no free core, which is no trouble.
 
-/** How the cluster is, in a word if that is not well, and how many cores are free. */
-export async function health() {
-  const places = await get("datacenters"),
-    ill = places.filter(({ health }) => !WELL.includes(health)),
-    trouble = ill.length ? `${ill.length} of ${places.length} datacenters ${ill[0].health}` : null;
+function healthOf(places) {
+  const ill = places.filter(({ health }) => !WELL.includes(health)),
+    lost = places.reduce((sum, place) => sum + (place.workers_lost ?? 0), 0),
+    worst = ill.find(({ health }) => health !== "degraded"),
+    trouble = worst?.health ?? (lost ? `${lost} lost` : ill[0]?.health);
   return { trouble, free: places.reduce((sum, place) => sum + place.free_cores, 0) };
 }
 
-/** Gates, datacenters with their workers, and runs that wait for cores. */
+/** How the cluster is, in a word if that is not well, and how many cores are free. */
+export const health = async () => healthOf(await get("datacenters"));
+
+/** Gates, datacenters with their workers, live runs, and those that wait for cores. What a gate does not say is null. */
 export async function cluster() {
-  const [view, nodes, live] = await Promise.all([get("cluster"), get("nodes"), list()]),
+  const [view, nodes, runs] = await Promise.all([get("cluster"), get("nodes"), list()]),
     named = id => nodes.find(({ node }) => node === id)?.name || id;
-  const worker = ({ node: id, state, cores, free_cores: free, software: version, name }) =>
-    ({ id, name: name || id, state, cores, free, version });
-  const datacenter = ({ datacenter: name, health, reason, leader, voters, free_cores: free }) => {
-    const workers = nodes.filter(node => node.role === "worker" && node.datacenter === name).map(worker);
+  const worker = node => ({
+    id: node.node,
+    name: node.name || node.node,
+    state: node.state,
+    cores: node.cores,
+    free: node.free_cores,
+    version: node.software,
+    isLost: node.lost ?? false,
+    silent: node.silent_ms ?? null,
+    signals: node.signals ?? null,
+    seats: node.seats ?? null,
+    users: node.vus ?? null,
+    lag: node.lag_us == null ? null : node.lag_us / 1000,
+  });
+  const datacenter = place => {
+    const { datacenter: name, health, reason } = place,
+      workers = nodes.filter(node => node.role === "worker" && node.datacenter === name).map(worker);
     workers.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
-    return { name, health, reason, isWell: WELL.includes(health), leader: named(leader), managers: voters.length, free, workers };
+    return {
+      name, health, reason, workers,
+      isWell: WELL.includes(health),
+      leader: named(place.leader),
+      managers: place.voters.length,
+      free: place.free_cores,
+      lost: Math.max(place.workers_lost ?? 0, workers.filter(({ isLost }) => isLost).length),
+      wanted: place.cores_wanted ?? null,
+      distance: place.rtt_ms ?? null,
+    };
   };
-  const owns = id => view.owners.find(({ gate }) => gate === id)?.live.length ?? 0;
+  const gate = gate => ({
+    name: gate.name || gate.node,
+    isHere: gate.node === view.gate,
+    isReached: gate.is_reached,
+    leads: gate.leads,
+    votes: gate.votes,
+    version: gate.software,
+    owns: view.owners.find(owner => owner.gate === gate.node)?.live ?? [],
+    heard: gate.heard_ms_ago ?? null,
+    certificate: gate.certificate_ends ?? null,
+  });
+  const placed = view.datacenters.flatMap(({ datacenter, waiting = [] }) =>
+    waiting.map(({ job, cores, wait_ms: wait }) => ({ job, datacenter, cores, wait })));
+  const others = runs.filter(({ id, state }) => state === "queued" && !placed.some(({ job }) => job === id));
   return {
+    health: healthOf(view.datacenters),
     quorum: view.quorum,
-    gates: view.gates.map(({ node, name, is_reached: isReached, leads, votes, software: version }) =>
-      ({ name: name || node, isReached, leads, votes, version, owns: owns(node) })),
+    gates: view.gates.map(gate),
     datacenters: view.datacenters.map(datacenter),
-    waiting: live.filter(({ state }) => state === "queued"),
+    runs,
+    waiting: [...placed, ...others.toReversed().map(({ id }) => ({ job: id, datacenter: null, cores: null, wait: null }))],
   };
 }
 
@@ -160,6 +202,7 @@ export async function* run(id) {
     since = null,
     pause = 250;
   for (;;) {
+    let text = "no response from the gate";
     try {
       const { body } = await reach(`jobs/${id}/events?charts`, { headers: last ? { "last-event-id": last } : {} });
       since = null;
@@ -169,16 +212,17 @@ export async function* run(id) {
         pause = 250;
         yield* shaper[message.event]?.(JSON.parse(message.data)) ?? [];
         if (message.event === "summary") {
-          const baseline = await compare(null, id).catch(() => undefined);
+          const baseline = await compare(null, id).catch(({ message }) => ({ refusal: message }));
           yield ["view", { ...shaper.last, baseline }];
         }
         if (message.event === "end") return;
       }
     } catch (error) {
-      if (error.isAnswer) throw error;
+      if (!shaper.known || (error.isAnswer && !error.isPassing)) throw error;
+      if (error.isAnswer) text = error.message;
     }
     since ??= Date.now();
-    yield ["link", { since, text: "no response from the gate" }];
+    yield ["link", { since, text }];
     await new Promise(resolve => setTimeout(resolve, pause));
     pause = Math.min(2 * pause, 8000);
   }

@@ -97,3 +97,17 @@ test("constant load has nothing to show by load", () => {
   assert(!isSteady({ ...plan, workflows: [{ name: "a", load: ramp }] }));
   assert(isSteady({ ...plan, workflows: [{ name: "a", load: [] }] }));
 });
+
+test("labels of events have no backticks and are never cut", () => {
+  const label = (kind, text) => ended({}).shaper.event({ id: 1, at_ms: 0, kind, text })[0][1].short;
+  assert.equal(label("threshold", "threshold `latency.p95 < 200ms` failed"), "latency.p95 < 200ms failed");
+  assert.equal(label("stopping", "the job is stopping: " + "because ".repeat(9)), "the job is stopping");
+  assert.equal(label("note", "ran `make`"), "ran `make`");
+  assert.equal(label("note", "one, " + "more ".repeat(20)), "note");
+});
+
+test("the share of the plan does not depend on how far a load may be raised", () => {
+  const scales = [{ workflow: "a", amount: 150, most: 300, is_users: false }],
+    live = { state: { state: "running" }, scales, gaps: [], thresholds: [], datacenters: [], examples: [] };
+  assert.deepEqual(ended({}).shaper.view(live).at(-1)[1].scale, { a: 1.5 });
+});

@@ -36,3 +36,11 @@ test("time has round steps, also within a range", () => {
   assert.deepEqual(timeTicks([0, 600], 10), [0, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600]);
   assert.deepEqual(timeTicks([152, 331], 7), [180, 210, 240, 270, 300, 330]);
 });
+
+test("a log scale has at least two ticks, however close its values are", () => {
+  for (let low = 0.05; low < 5000; low *= 1.07)
+    for (const factor of [1.01, 1.3, 2, 5, 40, 300]) {
+      const range = logRange(low, low * factor);
+      assert(logTicks(range).length >= 2, `${range}: ${logTicks(range)}`);
+    }
+});

@@ -50,9 +50,9 @@ workflows:
   let isCut = false;
   page.setDefaultTimeout(20_000);
   page.on("pageerror", error => errors.push(String(error)));
-  page.on("console", message => message.type() === "error" && !isCut && errors.push(message.text()));
+  page.on("console", message => message.type() === "error" && !isCut && !message.location().url.endsWith("/steer") && errors.push(message.text()));
 
-  /** Waits for a text. Pages only draw what can be seen. */
+  /** Waits for a text. Pages draw later what cannot be seen. */
   const says = async (selector, text) => {
       await page.locator(selector).first().scrollIntoViewIfNeeded();
       await page.locator(selector, { hasText: text }).first().waitFor();
@@ -65,6 +65,20 @@ workflows:
     await page.evaluate(axe.source);
     const { violations } = await page.evaluate(() => window.axe.run());
     assert.deepEqual(violations.map(({ id, nodes }) => [id, nodes[0].html]), [], `a screen reader on ${what}`);
+  };
+
+  /** The gate refuses to steer while this runs. */
+  const refusing = async does => {
+    await page.route("**/steer", route => route.fulfill({ status: 409, json: { detail: "not now" } }));
+    await does();
+    await page.unroute("**/steer");
+  };
+  const firstView = async job => {
+    let text = "";
+    for await (const part of (await fetch(`http://${gate}/api/v1/jobs/${job}/events`)).body.pipeThrough(new TextDecoderStream())) {
+      const [, view] = (text += part).match(/^data: ?(.*"scales".*)\n/m) ?? [];
+      if (view) return JSON.parse(view);
+    }
   };
 
   // A test with a mistake is mended and started.
@@ -100,9 +114,20 @@ workflows:
   await press("p");
   await page.getByRole("button", { name: "Pause", exact: true }).waitFor();
   await click("Scale…");
+  const { scales: [{ most }] } = await firstView(first);
+  assert.equal(await page.locator("dialog input[type=range]").getAttribute("max"), String(most));
   await page.locator("dialog input[type=range]").fill("50");
+  await refusing(async () => {
+    await click("Scale");
+    await says("dialog [role=alert]", "not now");
+  });
   await click("Scale");
   await says("#events", "50");
+  await refusing(async () => {
+    await click("Pause");
+    await says("#notice", "not now");
+  });
+  await click("Close");
 
   // The gate goes, and comes back.
   isCut = true;
@@ -117,6 +142,17 @@ workflows:
   await click("Stop");
   await page.locator("#actions a", { hasText: "Compare" }).waitFor();
   await audit("a test that has ended");
+  await says("#trust", "no earlier run of this test has completed");
+
+  // What is below the window has the final figures too.
+  const { summary } = await (await fetch(`http://${gate}/api/v1/jobs/${first}/results`)).json(),
+    requests = summary.steps.find(({ name }) => name === "main/home").totals.requests;
+  await page.goto(`${base}run.html?run=${first}`);
+  await page.locator("#steps td", { hasText: new RegExp(`^${requests.toLocaleString("en-US")}$`) }).first().waitFor();
+  assert.equal(await page.evaluate(() => scrollY), 0);
+  await page.locator("#actions a", { hasText: "Compare" }).click();
+  await says("#verdict", "Nothing to compare with");
+  assert.equal(await page.locator("section:visible").count(), 0);
 
   // Someone else follows the link.
   await page.goto(link);

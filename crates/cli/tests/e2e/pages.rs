@@ -132,3 +132,19 @@ fn the_main_ways_through_the_pages_work() {
 
     Process::start(&mut command).end(3 * WITHIN).expect(0);
 }
+
+#[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
+#[test]
+fn a_phone_starts_scripts_and_tests_with_files_and_shows_a_lost_worker() {
+    let world = World::new();
+    let target = world.target();
+    let control = world.control_with("127.0.0.1:0", "127.0.0.1:0", &["--max-vus", "50"]);
+    let _worker = world.worker(&control);
+    control.until_free(1);
+    let mut command = node(&world);
+    command.arg(script("uploads.cjs")).args([&control.api, &target.url("")]).arg(chromium());
+
+    Process::start(&mut command).end(3 * WITHIN).expect(0);
+
+    assert_eq!(target.counted().requests, 3 + 2);
+}
