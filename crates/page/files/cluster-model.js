@@ -96,10 +96,10 @@ export function coresOf({ cores, free, seats }) {
 }
 
 /**
- * Cores with a run. Not all others are free: a draining worker offers none.
+ * Cores that runs need. A draining worker offers none of its others, and those of a paused run count as free.
  * @param {Worker} worker
  */
-export const inUse = worker => coresOf(worker).filter(runs => runs.length).length;
+export const inUse = worker => Math.min(worker.cores - worker.free, coresOf(worker).filter(runs => runs.length).length);
 
 /**
  * @param {number} ends

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { certificateSays, coresOf, troubles, workerSays } from "../files/cluster-model.js";
+import { certificateSays, coresOf, inUse, troubles, workerSays } from "../files/cluster-model.js";
 
 const WORKER = { state: "ready", cores: 4, free: 4, isLost: false, silent: null, signals: null, seats: null, users: null, lag: null },
   EU = { name: "eu", health: "healthy", reason: null, isWell: true, lost: 0 },
@@ -33,6 +33,7 @@ test("runs that share a core are in one bar", () => {
     jobs = changes => coresOf({ ...WORKER, ...changes }).map(core => core.map(({ job }) => job));
   assert.deepEqual(jobs({ seats, free: 1 }), [["a"], ["a"], ["b", "c"], []]);
   assert.deepEqual(jobs({ free: 3 }), [[null], [], [], []]);
+  assert.deepEqual([0, 1, 3].map(free => inUse({ ...WORKER, seats, free })), [3, 3, 1]);
 });
 
 test("a certificate that ends soon needs attention", () => {
