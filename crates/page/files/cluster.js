@@ -135,8 +135,8 @@ function drawGates({ gates, quorum: { voters, needed, reached } }, run) {
     ["gate", "", gate => rowHead(gate.name)],
     ["state", "", state],
     ["runs it owns", "w2", gate => (gate.owns.length ? owned(gate) : "–")],
-    ...ifKnown("heard", ["last heard", "", heard]),
-    ["version", "", gate => gate.version || "–"],
+    ...ifKnown("heard", ["last heard", "w2", heard]),
+    ["version", "w2", gate => gate.version || "–"],
     ...ifKnown("certificate", ["certificate", "", certificate]),
   ], gates));
 }

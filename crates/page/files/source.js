@@ -191,6 +191,8 @@ export async function cluster() {
 
 // ---- A run ----
 
+const PAUSE_MAX = 8000; // Milliseconds between two tries to connect.
+
 /**
  * A run as it goes: ["plan", …] first, then ["window", …], ["event", …] and ["view", …] each second, and ["end"].
  * Windows and events may come again, and replace the first. ["link", { since, text }] tells that the
@@ -218,13 +220,14 @@ export async function* run(id) {
         if (message.event === "end") return;
       }
     } catch (error) {
-      if (!shaper.known || (error.isAnswer && !error.isPassing)) throw error;
+      // A run that has just started may have no owner yet. With nothing to show, the page waits only so long.
+      if ((error.isAnswer && !error.isPassing) || (!shaper.known && pause === PAUSE_MAX)) throw error;
       if (error.isAnswer) text = error.message;
     }
     since ??= Date.now();
     yield ["link", { since, text }];
     await new Promise(resolve => setTimeout(resolve, pause));
-    pause = Math.min(2 * pause, 8000);
+    pause = Math.min(2 * pause, PAUSE_MAX);
   }
 }
 

@@ -61,6 +61,8 @@ const file = (name, content, encoding) => ({ name, mimeType: "application/octet-
   await audit("New run");
   await page.getByLabel("VUS", { exact: true }).fill("");
   await says("#verdict", "up to 1 VU");
+  // As among several gates, where a new job has no owner for a moment.
+  await page.route("**/events?charts", route => route.fulfill({ status: 503, json: { detail: "try again" } }), { times: 1 });
   await click("Start run");
   await says("#verdict", "✓ Passed");
   await says("#checks", "all bytes");
