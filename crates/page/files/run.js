@@ -121,7 +121,8 @@ export function page(source) {
       for await (const [kind, data] of source.run(query.get("run"))) {
         if (kind === "plan") run ??= new Run(data, redraw);
         else run?.take(kind, data);
-        if (run && run.phase !== phase) {
+        // Between the end of a wait and the first figures, the plan stays.
+        if (run?.phase && run.phase !== phase) {
           phase = run.phase;
           parts = partsOf(run, source);
           redraw();
@@ -150,7 +151,7 @@ function partsOf(run, source) {
   show("file", lines.map((line, i) => h("span", { id: "line-" + (i + 1) }, line + "\n")));
   show("tested", facts(rows));
   for (const part of document.querySelectorAll(PARTS))
-    part.hidden = part.hidden || (isWaiting && !part.contains($("file")));
+    part.hidden = part.matches("#checks-part, #words-part") || (isWaiting && !part.contains($("file")));
   const head = painter($("head"), () => {
     drawHead(run);
     show("actions", source.act && drawActions(run, source));

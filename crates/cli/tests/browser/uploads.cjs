@@ -91,6 +91,17 @@ const file = (name, content, encoding) => ({ name, mimeType: "application/octet-
   await click("Start run");
   await says("#verdict", "✓ Passed");
 
+  // The same run, as if the page had seen it wait and start.
+  await page.route("**/events?charts", async route => {
+    const nothing = { elapsed_ms: 0, scales: [], gaps: [], thresholds: [], datacenters: [], examples: [] },
+      views = ["queued", "running"].map(state => `event: view\ndata: ${JSON.stringify({ state: { state }, ...nothing })}\n\n`);
+    const text = await (await route.fetch()).text();
+    await route.fulfill({ body: text.replace(/event: ?plan\n.*?\n\n/s, plan => plan + views.join("")) });
+  });
+  await page.reload();
+  await says("#verdict", "✓ Passed");
+  await says("#steps", "main/");
+
   // A cluster that has everything to show.
   for (const [path, json] of Object.entries(answers(Date.now()))) await page.route(`**/api/v1/${path}`, route => route.fulfill({ json }));
   await page.goto(`http://${gate}/cluster.html`);
