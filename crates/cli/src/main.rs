@@ -43,6 +43,9 @@ use crate::console::print;
 
 fn main() -> ExitCode {
     let line: Vec<_> = std::env::args_os().collect();
+    if let Some(ended) = source::compile_for_gate(&line) {
+        return ended.map_or_else(|failure| exit::report(&failure), |()| ExitCode::SUCCESS);
+    }
     if let Some(ended) = commands::run_as_k6(&line) {
         return ended.map_or_else(|failure| exit::report(&failure), ExitCode::from);
     }

@@ -20,11 +20,14 @@ use oxc::semantic::SemanticBuilder;
 use oxc::span::SourceType;
 use oxc::transformer::{HelperLoaderMode, TransformOptions, Transformer};
 use oxc::transformer_plugins::ModuleRunnerTransform;
-use oxc_resolver::{ResolveOptions, Resolver, TsconfigDiscovery};
+use oxc_resolver::{ResolveOptions, ResolverGeneric, TsconfigDiscovery};
 use serde_json::json;
 use url::Url;
 
+use crate::files::Files;
 use seen::Seen;
+
+type Resolver = ResolverGeneric<Files>;
 
 /// The names that the transform gives to what a module gets from outside.
 const OUTSIDE: &str = "__vite_ssr_import__, __vite_ssr_exports__, __vite_ssr_exportAll__, \
@@ -81,10 +84,11 @@ enum Place {
 pub(crate) fn bundle(
     entry: &Path,
     source: Option<&str>,
+    files: &Files,
     fetch: Fetch<'_>,
     computed: &Computed,
 ) -> Result<Bundled, String> {
-    let resolver = Resolver::new(ResolveOptions {
+    let options = ResolveOptions {
         extensions: [".ts", ".js", ".mjs", ".cjs", ".json"].map(str::to_owned).to_vec(),
         extension_alias: vec![(".js".into(), vec![".js".into(), ".ts".into()])],
         condition_names: ["import", "module", "browser", "default", "require"]
@@ -93,12 +97,13 @@ pub(crate) fn bundle(
         tsconfig: Some(TsconfigDiscovery::Auto),
         main_fields: ["module", "main"].map(str::to_owned).to_vec(),
         ..ResolveOptions::default()
-    });
+    };
+    let resolver = Resolver::new_with_file_system(files.clone(), options);
     let shown = entry.display().to_string();
     let entry = match source {
         // Standard input is a file of the current folder.
         Some(_) => std::env::current_dir().unwrap_or_default().join(entry),
-        None => std::fs::canonicalize(entry).map_err(|error| format!("{shown}: {error}"))?,
+        None => files.canonical(entry).map_err(|error| format!("{shown}: {error}"))?,
     };
     let root = entry.parent().unwrap_or(Path::new("/")).to_owned();
     let name_of = |place: &Place| match place {
@@ -126,7 +131,7 @@ pub(crate) fn bundle(
                 let is_entry = name == all.bundle.entry;
                 let text = match source.filter(|_| is_entry) {
                     Some(source) => Ok(source.to_owned()),
-                    None => std::fs::read(path).map(|bytes| code(&bytes)),
+                    None => files.read(path).map(|bytes| code(&bytes)),
                 };
                 all.folders.insert(name.clone(), path.parent().unwrap_or(&root).to_owned());
                 (path.clone(), text.map_err(|error| format!("{name}: {error}"))?)

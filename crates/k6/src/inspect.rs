@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::CompileError;
 use crate::archive::within;
 use crate::bundle::Computed;
+use crate::files::Files;
 
 /// Most bytes of all files that a script opens.
 const FILES_BYTES_MAX: usize = 256 << 20;
@@ -40,6 +41,7 @@ pub(crate) struct Disk {
     pub(crate) folders: BTreeMap<String, PathBuf>,
     /// The folder that stands for `/`, if the script is in an archive.
     pub(crate) root: Option<PathBuf>,
+    pub(crate) files: Files,
 }
 
 impl Disk {
@@ -131,7 +133,7 @@ impl Host for Inspector {
         let mut tried: Vec<PathBuf> =
             folders.map(|folder| self.disk.place(folder, relative)).collect();
         tried.dedup();
-        let found = tried.iter().find_map(|path| Some((path, std::fs::read(path).ok()?)));
+        let found = tried.iter().find_map(|path| Some((path, self.disk.files.read(path).ok()?)));
         let (found, bytes) = found.ok_or_else(|| {
             let tried: Vec<_> = tried.iter().map(|path| path.display().to_string()).collect();
             format!("open(): cannot read {path:?}: there is no {}", tried.join(", nor "))

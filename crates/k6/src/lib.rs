@@ -7,6 +7,7 @@
 mod archive;
 mod bundle;
 mod describe;
+mod files;
 mod form;
 mod inspect;
 mod load;
@@ -22,10 +23,11 @@ mod table;
 mod threshold;
 
 pub use archive::K6_VERSION;
+pub use files::Files;
 pub use form::{Form, stages};
 pub use hyperscale_script::{HttpAnswer, HttpOptions, HttpRequest};
 pub use inspect::Outside;
-pub use options::{HttpDebug, Script, code, compile};
+pub use options::{HttpDebug, Script, code, compile, variables};
 pub use outside::{fetch, send};
 pub use read::{CompileError, Loaded};
 pub use settings::{Dialect, Notice, Settings, SettingsError, Values};

@@ -23,6 +23,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::bundle::{Computed, Fetch, bundle};
 use crate::describe;
+use crate::files::Files;
 use crate::inspect::{Disk, inspect, try_vus};
 use crate::load::{self, Scenario, time};
 use crate::read::{CompileError, Loaded};
@@ -184,7 +185,7 @@ pub fn compile(
     let code = serde_json::to_vec(&made).map_err(|error| error.to_string())?;
     let script = hyperscale_plan::Script { bundle: add(code), files: files.into_iter().collect() };
 
-    let (mut plan, mut secrets) = base_plan(&name, &options, sets)?;
+    let (mut plan, mut secrets) = base_plan(&name, &options, sets, &settings.files)?;
     plan.scripts = vec![script];
     let all = Value::Object(options.clone());
     let no_thresholds = settings.is_on("noThresholds");
@@ -297,6 +298,14 @@ fn segment_warnings(bundle: &Bundle, scenarios: &[Scenario]) -> Vec<String> {
     repeated.chain(idle).collect()
 }
 
+/// Names of the variables that a script reads, without running it. A script that cannot be read has
+/// none; loading it gives the reason.
+#[must_use]
+pub fn variables(path: &Path, files: &Files, fetch: Fetch<'_>) -> BTreeSet<String> {
+    let bundled = bundle(path, None, files, fetch, &Computed::new());
+    bundled.map_or_else(|_unreadable| BTreeSet::new(), |bundled| bundled.variables)
+}
+
 /// Compiles a script whose functions are steps of a test file.
 ///
 /// # Errors
@@ -304,14 +313,15 @@ fn segment_warnings(bundle: &Bundle, scenarios: &[Scenario]) -> Vec<String> {
 /// What is wrong with it, in words.
 pub fn code(
     path: &Path,
+    files: &Files,
     environment: &dyn Fn(&str) -> Option<String>,
     fetch: Fetch<'_>,
 ) -> Result<ScriptCode, String> {
-    let bundled = bundle(path, None, fetch, &Computed::new())?;
+    let bundled = bundle(path, None, files, fetch, &Computed::new())?;
     let value = |name: &String| Some((name.clone(), environment(name)?));
     let variables: BTreeMap<String, String> = bundled.variables.iter().filter_map(value).collect();
     let mut made = bundled.bundle;
-    let disk = Disk { folders: bundled.folders, root: None };
+    let disk = Disk { folders: bundled.folders, root: None, files: files.clone() };
     let inspected =
         inspect(&Rc::new(made.clone()), disk, &variables).0.map_err(|error| error.to_string())?;
     for (name, bytes) in &inspected.files {
@@ -330,6 +340,7 @@ fn base_plan(
     name: &str,
     options: &Map<String, Value>,
     sets: &[(String, String)],
+    files: &Files,
 ) -> Result<(Plan, Secrets), String> {
     let own = options.get("ext").and_then(|ext| ext.get("hyperscale")).and_then(Value::as_object);
     let mut test = json!({
@@ -353,7 +364,7 @@ fn base_plan(
         name: "ext.hyperscale",
         sets,
         environment: &|name| std::env::var(name).ok(),
-        read_file: &|path, _| std::fs::read(path).map_err(|error| error.to_string()),
+        read_file: &|path, _| files.read(Path::new(path)).map_err(|error| error.to_string()),
         read_script: &no_scripts,
     };
     let compiled = compile_test(test.to_string().as_bytes(), &options);

@@ -85,13 +85,13 @@ impl Loaded {
             CompileError::Unreadable(format!("{}: {what}{error}", path.display()))
         };
         let is_piped = piped.is_some();
-        let bytes =
-            piped.map_or_else(|| std::fs::read(path), Ok).map_err(|it| unreadable("", it))?;
+        let files = &settings.files;
+        let bytes = piped.map_or_else(|| files.read(path), Ok).map_err(|it| unreadable("", it))?;
         let is_packed = settings.text("type").map_or(is_archive(&bytes), |it| it == "archive");
         let archive = is_packed.then(|| Unpacked::new(&bytes)).transpose();
         let archive = archive.map_err(|error| unreadable("invalid archive: ", error))?;
         // A pipe that has a path, such as /dev/stdin, cannot be read again.
-        let text = (!is_packed && (is_piped || !path.is_file()))
+        let text = (!is_packed && (is_piped || !files.is_file(path)))
             .then(|| String::from_utf8_lossy(&bytes).into_owned());
         let entry = archive.as_ref().map_or(path, |archive| &archive.entry);
 
@@ -104,7 +104,7 @@ impl Loaded {
         // Only running the init code shows which modules it requires by computed names.
         let mut computed = Computed::new();
         let (bundled, variables, mut inspected) = loop {
-            let bundled = bundle(entry, text.as_deref(), &recording, &computed)
+            let bundled = bundle(entry, text.as_deref(), files, &recording, &computed)
                 .map_err(CompileError::Unreadable)?;
             let mut variables = archive.as_ref().map(|it| it.env.clone()).unwrap_or_default();
             let named =
@@ -112,7 +112,7 @@ impl Loaded {
             variables
                 .extend(named.chain(&settings.env).map(|(name, it)| (name.clone(), it.clone())));
             let root = archive.as_ref().map(|archive| archive.root.clone());
-            let disk = Disk { folders: bundled.folders.clone(), root };
+            let disk = Disk { folders: bundled.folders.clone(), root, files: files.clone() };
             let (inspected, lacking) = inspect(&Rc::new(bundled.bundle.clone()), disk, &variables);
             if lacking.is_subset(&computed) {
                 break (bundled, variables, inspected?);

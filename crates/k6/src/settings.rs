@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
+use crate::files::Files;
 use crate::form::Form;
 use crate::load::{SHORTCUTS, recase};
 use crate::table::{Effect, SETTINGS, Scope, Setting};
@@ -50,6 +51,8 @@ pub enum SettingsError {
 pub struct Settings {
     /// The command line.
     pub dialect: Dialect,
+    /// The files that the script can import and open.
+    pub files: Files,
     flags: Values,
     variables: Values,
     file: Values,

@@ -298,7 +298,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         needs: Some(Access::Run),
         is_limited: true,
         class: Class::Progress,
-        summary: "Check a test file: mistakes with their places, the planned load, and the cores that it needs.",
+        summary: "Check a test file or a k6 script: mistakes with their places, the planned load, and the cores that it needs.",
         query: &[],
         body: Some("Draft"),
         answer: Answer {
@@ -315,7 +315,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         needs: Some(Access::Run),
         is_limited: true,
         class: Class::Dispatch,
-        summary: "Submit a test file as text. It cannot use other files; for these, compile it with `hyperscale submit`.",
+        summary: "Submit a test file or a k6 script as text, with the files that it reads.",
         query: &[],
         body: Some("Draft"),
         answer: Answer {

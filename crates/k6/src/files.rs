@@ -1,0 +1,116 @@
+//! Source of a script's files: the disk, or files that were sent with it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+use oxc_resolver::{FileMetadata, FileSystem, FileSystemOs, ResolveError};
+
+/// The folder in which sent files appear to be. It is not `/`, so that `../a.js` is not `a.js`.
+const FOLDER: &str = "/upload";
+
+/// The files that a script can import and open. By default, they are those of this machine.
+#[derive(Debug, Clone, Default)]
+pub struct Files {
+    /// If set, no other file exists.
+    sent: Option<Arc<BTreeMap<PathBuf, Vec<u8>>>>,
+}
+
+impl Files {
+    /// Only these files, by their paths. No path leads to the disk.
+    ///
+    /// # Errors
+    ///
+    /// A path that names the same file as an earlier one.
+    pub fn only(files: impl IntoIterator<Item = (String, Vec<u8>)>) -> Result<Self, String> {
+        let mut sent = BTreeMap::new();
+        for (path, bytes) in files {
+            if sent.insert(absolute(Path::new(&path)), bytes).is_some() {
+                return Err(path);
+            }
+        }
+        Ok(Self { sent: Some(Arc::new(sent)) })
+    }
+
+    /// The content of a file.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such file, or it cannot be read.
+    pub fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        match &self.sent {
+            None => std::fs::read(path),
+            Some(sent) => sent.get(&absolute(path)).cloned().ok_or_else(not_sent),
+        }
+    }
+
+    pub(crate) fn is_file(&self, path: &Path) -> bool {
+        self.metadata(path).is_ok_and(FileMetadata::is_file)
+    }
+
+    /// The path of a file without `..` and links.
+    pub(crate) fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
+        match &self.sent {
+            None => std::fs::canonicalize(path),
+            Some(_) => self.metadata(path).map(|_| absolute(path)),
+        }
+    }
+}
+
+impl FileSystem for Files {
+    fn new() -> Self {
+        Self::default()
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        Self::read(self, path)
+    }
+
+    fn read_to_string(&self, path: &Path) -> io::Result<String> {
+        FileSystemOs::validate_string(Self::read(self, path)?)
+    }
+
+    fn metadata(&self, path: &Path) -> io::Result<FileMetadata> {
+        let Some(sent) = &self.sent else { return FileSystemOs::metadata(path) };
+        let path = absolute(path);
+        // What a folder contains is sorted directly after it.
+        let first = sent.range(path.clone()..).next().filter(|(it, _)| it.starts_with(&path));
+        let is_file = *first.ok_or_else(not_sent)?.0 == path;
+        Ok(FileMetadata::new(is_file, !is_file, false))
+    }
+
+    fn symlink_metadata(&self, path: &Path) -> io::Result<FileMetadata> {
+        match self.sent {
+            None => FileSystemOs::symlink_metadata(path),
+            Some(_) => self.metadata(path),
+        }
+    }
+
+    fn read_link(&self, path: &Path) -> Result<PathBuf, ResolveError> {
+        match self.sent {
+            None => FileSystemOs::read_link(path),
+            Some(_) => Err(not_sent().into()),
+        }
+    }
+
+    fn canonicalize(&self, path: &Path) -> io::Result<PathBuf> {
+        self.canonical(path)
+    }
+}
+
+fn not_sent() -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, "it was not sent with the test")
+}
+
+fn absolute(path: &Path) -> PathBuf {
+    let mut whole = PathBuf::from(FOLDER);
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(whole.pop()),
+            Component::CurDir => {}
+            Component::Prefix(_) | Component::RootDir | Component::Normal(_) => whole.push(part),
+        }
+    }
+    whole
+}
