@@ -229,6 +229,7 @@ impl Leader {
                     Output::Found { .. }
                     | Output::ChangeElectorate(_)
                     | Output::Removed
+                    | Output::Outdated
                     | Output::Leave
                     | Output::StoreBlob { .. }
                     | Output::DropBlobs { .. }

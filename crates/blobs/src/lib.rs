@@ -24,6 +24,7 @@
 //! ```
 
 mod peers;
+mod voters;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

@@ -3,8 +3,11 @@
 //! A ledger is founded once: by the node with the lowest id, as soon as it is linked to each of the
 //! others and none of them knows of a ledger. A node that knows of one never founds another, and one
 //! that has lost its disk hears of it from the others: it is a new node, which the leader has follow,
-//! and which votes once one of the voters has been removed. So there are never more voters than
-//! founders.
+//! and which votes once a place is free (`voters.rs`). The number of founders matters only until
+//! the ledger exists.
+//!
+//! A node remembers how far each peer has applied the log. A peer whose log ends before that was
+//! started from an old copy of its disk: it has forgotten votes and entries, and must stop.
 //!
 //! An entry that names blobs is proposed only when a majority has stored them, so that whoever
 //! leads next has them or has a peer that does.
@@ -13,11 +16,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{
-    BlobHash, DatacenterId, Electorate, ElectorateChange, NodeId, OverloadState, Time,
+    BlobHash, DatacenterId, Electorate, ElectorateChange, NodeId, OverloadState, Time, VOTERS_MAX,
+    WallTime, WantedVoters,
 };
-use hyperscale_wire::{BetweenPeers, Message, PeerStatus, ReachedLeader, SOFTWARE};
+use hyperscale_wire::{BetweenPeers, Message, PeerProgress, PeerStatus, ReachedLeader, SOFTWARE};
 
 use crate::Blobs;
+use crate::voters::{Facts, next_voters};
 
 /// How long a blob is kept that another node counts on, from when it asked last: much longer than
 /// from its question to the entry that names the blob.
@@ -26,8 +31,12 @@ const KEEP: Duration = Duration::from_secs(600);
 /// How often a leader looks at who votes, and how long it waits for what it has changed.
 const REVIEW: Duration = Duration::from_secs(1);
 
-/// Nodes that follow without a vote: a spare for each of two voters that may be lost.
-const LEARNERS_MAX: usize = 2;
+/// Nodes that follow without a vote: enough to grow from one voter to the most.
+const LEARNERS_MAX: usize = VOTERS_MAX - 1;
+
+/// For so long a gate that has fallen behind cannot replace the wanted voters with earlier ones. Not
+/// for ever: gates with a new ledger count their versions from the start.
+const WANTED_KEPT: Duration = Duration::from_secs(60);
 
 /// How long a node that follows without a vote may be without a link before another takes its place.
 const LEARNER_GRACE: Duration = Duration::from_secs(60);
@@ -38,7 +47,7 @@ pub struct Peers {
     node: NodeId,
     /// This node's name for people.
     name: String,
-    /// How many nodes found the ledger, this one included.
+    /// How many nodes found the ledger, this one included; 0 if this one only joins.
     founders: usize,
     /// Those that are linked, with what each has said of itself.
     linked: BTreeMap<NodeId, Option<PeerStatus>>,
@@ -50,6 +59,15 @@ pub struct Peers {
     electorate: Electorate,
     /// Nodes that take no part any more, the one that was removed last at the end.
     removed: Vec<NodeId>,
+    /// The voters that the ledger shall have, and when that was last told.
+    wanted: Option<(WantedVoters, Time)>,
+    /// What this node reports of itself.
+    progress: PeerProgress,
+    /// The end of this node's log when it started, if its driver has told it.
+    resumed_at: Option<u64>,
+    /// The highest index that each peer has reported as applied.
+    witnessed: BTreeMap<NodeId, u64>,
+    certificate_ends: Option<WallTime>,
     /// Since when the nodes that follow without a vote have no link.
     unlinked: BTreeMap<NodeId, Time>,
     next_review: Time,
@@ -77,6 +95,11 @@ impl Peers {
             is_founded: false,
             electorate: Electorate::default(),
             removed: Vec::new(),
+            wanted: None,
+            progress: PeerProgress::default(),
+            resumed_at: None,
+            witnessed: BTreeMap::new(),
+            certificate_ends: None,
             unlinked: BTreeMap::new(),
             next_review: Time::ZERO,
             overload: OverloadState::Healthy,
@@ -103,6 +126,8 @@ impl Peers {
         self.linked.remove(&peer);
         let voters = &self.electorate.voters;
         self.versions.retain(|node, _| voters.contains(node) || self.linked.contains_key(node));
+        let learners = &self.electorate.learners;
+        self.witnessed.retain(|node, _| voters.contains(node) || learners.contains_key(node));
     }
 
     /// Whether there is a link to a peer.
@@ -130,9 +155,62 @@ impl Peers {
             reached: self.reached.clone(),
             software: SOFTWARE.to_owned(),
             name: self.name.clone(),
-            is_removed: self.removed.contains(&peer),
+            is_removed: self.is_out(peer),
             overload: self.overload,
+            progress: Some(PeerProgress {
+                witnessed: self.witnessed.get(&peer).copied().unwrap_or(0),
+                ..self.progress
+            }),
+            certificate_ends: self.certificate_ends,
         }))
+    }
+
+    /// Whether a node was removed and may stop. Until it has lost its vote, the others may need it
+    /// for just that change.
+    #[must_use]
+    pub fn is_out(&self, node: NodeId) -> bool {
+        self.removed.contains(&node) && !self.electorate.voters.contains(&node)
+    }
+
+    /// This node has started with a log that ends at this index.
+    pub const fn resume_at(&mut self, last_index: u64) {
+        self.resumed_at = Some(last_index);
+    }
+
+    /// This node has applied the entries up to this one.
+    pub const fn note_applied(&mut self, index: u64) {
+        self.progress.applied = index;
+    }
+
+    /// Whether this node holds all that it should, and a majority of the current voters holds its
+    /// own data; and up to which entry its history lacks nothing. Peers are told with its next status.
+    pub fn set_holdings(&mut self, is_settled: bool, history: u64) {
+        self.progress.settled = is_settled.then_some(self.electorate.version);
+        self.progress.history = history;
+    }
+
+    /// Whether a peer's status shows that this node has lost entries which it had applied.
+    #[must_use]
+    pub fn is_outdated_by(&self, status: &PeerStatus) -> bool {
+        let known = self.resumed_at.map(|resumed| resumed.max(self.progress.applied));
+        status.progress.zip(known).is_some_and(|(peer, known)| peer.witnessed > known)
+    }
+
+    /// What a linked peer has reported of its progress.
+    #[must_use]
+    pub fn progress_of(&self, peer: NodeId) -> Option<PeerProgress> {
+        self.linked.get(&peer)?.as_ref()?.progress
+    }
+
+    /// The end of the validity of this node's certificate, if it is known.
+    #[must_use]
+    pub const fn certificate_ends(&self) -> Option<WallTime> {
+        self.certificate_ends
+    }
+
+    /// Peers are told with the next status.
+    pub const fn set_certificate_ends(&mut self, ends: WallTime) {
+        self.certificate_ends = Some(ends);
     }
 
     /// How overloaded this node is; peers are told with its next status.
@@ -156,6 +234,10 @@ impl Peers {
     pub fn on_status(&mut self, from: NodeId, status: PeerStatus) {
         if let Some(known) = self.linked.get_mut(&from) {
             self.versions.insert(from, status.software.clone());
+            // That peer may be gone when enough others without a ledger have gathered here.
+            self.is_founded |= status.is_founded;
+            let witnessed = self.witnessed.entry(from).or_default();
+            *witnessed = status.progress.map_or(0, |progress| progress.applied).max(*witnessed);
             *known = Some(status);
         }
     }
@@ -172,11 +254,11 @@ impl Peers {
         told.filter_map(|(&node, status)| Some((node, status.as_ref()?.reached.as_slice())))
     }
 
-    /// How many peers do not reach a datacenter, by their own word.
+    /// How many other voters do not reach a datacenter, by their own word.
     #[must_use]
     pub fn lost_by(&self, datacenter: &DatacenterId) -> usize {
-        let told = self.linked.values().flatten();
-        told.filter(|status| status.lost.contains(datacenter)).count()
+        let told = self.told().filter(|(peer, _)| self.votes(*peer));
+        told.filter(|(_, status)| status.lost.contains(datacenter)).count()
     }
 
     /// Peers that have sent their status, with the last one.
@@ -226,6 +308,34 @@ impl Peers {
         self.removed = removed;
     }
 
+    /// The voters that the ledger shall have, as a gate knows them.
+    pub fn set_wanted(&mut self, now: Time, wanted: WantedVoters) {
+        let is_older = |(known, at): &(WantedVoters, Time)| {
+            wanted.version < known.version && now < *at + WANTED_KEPT
+        };
+        if !self.wanted.as_ref().is_some_and(is_older) {
+            self.wanted = Some((wanted, now));
+        }
+    }
+
+    /// Whether this node decides by itself.
+    #[must_use]
+    pub fn is_only_voter(&self) -> bool {
+        self.voters() == 1 && self.votes(self.node)
+    }
+
+    /// Whether it has no spare to talk to either.
+    #[must_use]
+    pub fn is_alone(&self) -> bool {
+        self.is_only_voter() && self.linked.is_empty()
+    }
+
+    /// How many other voters make a majority with this node, which counts only if it votes.
+    #[must_use]
+    pub fn others_needed(&self) -> usize {
+        self.majority() - usize::from(self.votes(self.node))
+    }
+
     /// How many nodes vote, or will once the ledger is founded.
     #[must_use]
     pub fn voters(&self) -> usize {
@@ -238,7 +348,8 @@ impl Peers {
     /// Whether a node votes, as far as that is known.
     #[must_use]
     pub fn votes(&self, node: NodeId) -> bool {
-        self.electorate.voters.is_empty() || self.electorate.voters.contains(&node)
+        let voters = &self.electorate.voters;
+        (voters.is_empty() && self.founders > 0) || voters.contains(&node)
     }
 
     /// How many voters are a majority of them.
@@ -254,38 +365,48 @@ impl Peers {
         all.filter(|node| self.votes(*node)).count()
     }
 
-    /// When a leader is to look again at who votes, while somebody follows or is to vote no more.
+    /// When a leader is to look again at who votes, while a node follows or is to vote no more.
     #[must_use]
     pub fn next_review(&self) -> Option<Time> {
-        let Electorate { learners, is_changing, .. } = &self.electorate;
+        let Electorate { voters, learners, is_changing, .. } = &self.electorate;
         let is_settled = learners.is_empty() && !is_changing && self.stranger().is_none();
-        let has_left = |node: &NodeId| self.electorate.voters.contains(node);
-        (!is_settled || self.removed.iter().any(has_left)).then_some(self.next_review)
+        let has_too_many = self.wanted.as_ref().is_some_and(|(it, _)| voters.len() > it.count);
+        let has_left = self.removed.iter().any(|node| voters.contains(node));
+        let is_due = !voters.is_empty() && (!is_settled || has_too_many || has_left);
+        is_due.then_some(self.next_review)
     }
 
     /// What the leader of the ledger is to change about who takes part.
     ///
-    /// Who was removed votes no more, and who has caught up votes in its place, if a majority of the
-    /// voters to be is there. Whoever else comes follows without a vote, as a spare.
-    pub fn review_electorate(&mut self, now: Time) -> Option<ElectorateChange> {
-        let Electorate { voters, learners, is_changing } = &self.electorate;
+    /// The voters change by the rule of `voters.rs`; `owners` are the nodes that give data of their
+    /// own to them. Any other node that comes follows without a vote, as a spare.
+    pub fn review_electorate(
+        &mut self,
+        now: Time,
+        owners: impl Iterator<Item = NodeId>,
+    ) -> Option<ElectorateChange> {
+        let Electorate { voters, learners, version, .. } = &self.electorate;
         if voters.is_empty() || now < self.next_review {
             return None;
         }
         self.next_review = now + REVIEW;
         let is_here = |node: &NodeId| *node == self.node || self.linked.contains_key(node);
         let is_out = |node: &NodeId| self.removed.contains(node);
-        let mut wanted: BTreeSet<NodeId> =
-            voters.iter().filter(|voter| !is_out(voter)).copied().collect();
-        let ready = |(node, has_caught_up): (&NodeId, &bool)| {
-            (*has_caught_up && is_here(node) && !is_out(node)).then_some(*node)
-        };
-        let vacant = self.founders.saturating_sub(wanted.len());
-        wanted.extend(learners.iter().filter_map(ready).take(vacant));
-        let here = wanted.iter().filter(|voter| is_here(voter)).count();
-        // A leader that was lost amid a change leaves it to the next to complete it.
-        if (wanted != *voters || *is_changing) && here > wanted.len() / 2 {
-            return Some(ElectorateChange::Vote(wanted));
+        // Releases that do not report it only replace voters, and never waited for it.
+        let progress = self.told().map(|(node, status)| (node, status.progress));
+        let settled = (progress.chain([(self.node, Some(self.progress))]))
+            .filter(|(_, progress)| progress.is_none_or(|it| it.settled == Some(*version)));
+        let next = next_voters(&Facts {
+            leader: self.node,
+            electorate: &self.electorate,
+            wanted: self.wanted.as_ref().map(|(wanted, _)| wanted),
+            removed: &self.removed,
+            here: self.linked().chain([self.node]).collect(),
+            settled: settled.map(|(node, _)| node).collect(),
+            owners: &owners.collect(),
+        });
+        if let Some(next) = next {
+            return Some(ElectorateChange::Vote(next));
         }
         self.unlinked
             .retain(|node, _| learners.contains_key(node) && !self.linked.contains_key(node));
@@ -376,6 +497,8 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
+    use std::iter::empty;
+
     use super::*;
 
     const fn second(n: u64) -> Time {
@@ -390,7 +513,7 @@ mod tests {
         }
         let voters = [1, 2, 3].map(NodeId).into();
         let learners = learners.iter().map(|&(node, ready)| (NodeId(node), ready)).collect();
-        peers.set_electorate(Electorate { voters, learners, is_changing: false });
+        peers.set_electorate(Electorate { voters, learners, ..Electorate::default() });
         peers
     }
 
@@ -416,13 +539,20 @@ mod tests {
     #[test]
     fn a_stranger_follows_and_votes_only_where_a_voter_was_removed() {
         let mut peers = leader(&[2, 4], &[]);
-        assert_eq!(peers.review_electorate(second(1)), Some(ElectorateChange::Learn(NodeId(4))));
+        assert_eq!(
+            peers.review_electorate(second(1), empty()),
+            Some(ElectorateChange::Learn(NodeId(4)))
+        );
 
         let mut peers = leader(&[2, 4], &[(4, true)]);
-        assert_eq!(peers.review_electorate(second(1)), None, "three vote already, dead or not");
+        assert_eq!(
+            peers.review_electorate(second(1), empty()),
+            None,
+            "three vote already, dead or not"
+        );
 
         peers.set_removed(vec![NodeId(3)]);
-        assert_eq!(peers.review_electorate(second(2)), vote(&[1, 2, 4]));
+        assert_eq!(peers.review_electorate(second(2), empty()), vote(&[1, 2, 4]));
     }
 
     #[test]
@@ -430,7 +560,7 @@ mod tests {
         let mut peers = leader(&[2, 4], &[(4, false)]);
         peers.set_removed(vec![NodeId(3)]);
 
-        assert_eq!(peers.review_electorate(second(1)), vote(&[1, 2]));
+        assert_eq!(peers.review_electorate(second(1), empty()), vote(&[1, 2]));
     }
 
     #[test]
@@ -441,7 +571,7 @@ mod tests {
         peers.set_electorate(Electorate { voters, is_changing: true, ..Electorate::default() });
 
         assert!(peers.next_review().is_some());
-        assert_eq!(peers.review_electorate(second(1)), vote(&[1, 2, 3]));
+        assert_eq!(peers.review_electorate(second(1), empty()), vote(&[1, 2, 3]));
     }
 
     #[test]
@@ -449,22 +579,30 @@ mod tests {
         let mut peers = leader(&[], &[]);
         peers.set_removed(vec![NodeId(3)]);
 
-        assert_eq!(peers.review_electorate(second(1)), None, "1 of 1 and 2 is no majority");
+        assert_eq!(
+            peers.review_electorate(second(1), empty()),
+            None,
+            "1 of 1 and 2 is no majority"
+        );
     }
 
     #[test]
     fn who_was_removed_neither_follows_nor_votes_again() {
-        let mut peers = leader(&[2, 3, 4], &[(4, true)]);
+        let mut peers = leader(&[2, 4], &[(4, true)]);
         peers.set_removed(vec![NodeId(3), NodeId(4)]);
-        assert_eq!(peers.review_electorate(second(1)), vote(&[1, 2]));
+        assert!(!peers.is_out(NodeId(3)), "it must not stop while it votes");
+        assert_eq!(peers.review_electorate(second(1), empty()), vote(&[1, 2]));
         let voters = [1, 2].map(NodeId).into();
         let learners = BTreeMap::from([(NodeId(4), true)]);
-        peers.set_electorate(Electorate { voters, learners, is_changing: false });
+        peers.set_electorate(Electorate { voters, learners, ..Electorate::default() });
 
-        assert_eq!(peers.review_electorate(second(2)), Some(ElectorateChange::Forget(NodeId(4))));
+        assert_eq!(
+            peers.review_electorate(second(2), empty()),
+            Some(ElectorateChange::Forget(NodeId(4)))
+        );
         let voters = [1, 2].map(NodeId).into();
         peers.set_electorate(Electorate { voters, ..Electorate::default() });
-        assert_eq!(peers.review_electorate(second(3)), None);
+        assert_eq!(peers.review_electorate(second(3), empty()), None);
         let Message::BetweenPeers(BetweenPeers::PeerStatus(status)) = peers.status(NodeId(3))
         else {
             panic!()
@@ -474,11 +612,51 @@ mod tests {
 
     #[test]
     fn a_spare_that_is_gone_makes_room_after_a_while() {
-        let mut peers = leader(&[2, 3, 6], &[(4, true), (5, true)]);
-        assert_eq!(peers.review_electorate(second(1)), None, "two spares are enough");
-        assert_eq!(peers.review_electorate(second(60)), None, "they may come back");
+        let mut peers = leader(&[2, 3, 10], &[4, 5, 6, 7, 8, 9].map(|node| (node, true)));
+        assert_eq!(peers.review_electorate(second(1), empty()), None, "six spares are enough");
+        assert_eq!(peers.review_electorate(second(60), empty()), None, "they may come back");
 
-        assert_eq!(peers.review_electorate(second(61)), Some(ElectorateChange::Forget(NodeId(4))));
+        assert_eq!(
+            peers.review_electorate(second(61), empty()),
+            Some(ElectorateChange::Forget(NodeId(4)))
+        );
+    }
+
+    fn status_of(peers: &Peers, to: u64) -> PeerStatus {
+        match peers.status(NodeId(to)) {
+            Message::BetweenPeers(BetweenPeers::PeerStatus(status)) => status,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_node_whose_log_ends_before_what_it_has_reported_is_outdated() {
+        let (mut witness, mut first) = (leader(&[2], &[]), Peers::new(NodeId(2), 3));
+        first.note_applied(40);
+        witness.on_status(NodeId(2), status_of(&first, 1));
+        witness.disconnect(NodeId(2));
+
+        for (last_index, is_outdated) in [(39, true), (40, false)] {
+            let mut next = Peers::new(NodeId(2), 3);
+            next.resume_at(last_index);
+            witness.connect(NodeId(2));
+            witness.on_status(NodeId(2), status_of(&next, 1));
+
+            assert_eq!(next.is_outdated_by(&status_of(&witness, 2)), is_outdated);
+        }
+    }
+
+    #[test]
+    fn a_node_that_has_heard_of_a_ledger_or_only_joins_founds_none() {
+        let mut peers = Peers::new(NodeId(1), 3);
+        for (peer, is_founded) in [(9, true), (2, false), (3, false)] {
+            peers.connect(NodeId(peer));
+            peers.on_status(NodeId(peer), PeerStatus { is_founded, ..PeerStatus::default() });
+        }
+        peers.disconnect(NodeId(9));
+
+        assert_eq!(peers.found(), None);
+        assert_eq!(Peers::new(NodeId(1), 0).found(), None);
     }
 
     #[test]

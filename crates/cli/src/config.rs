@@ -53,6 +53,8 @@ const SETTINGS: &[Setting] = &[
     setting("join", Kind::List),
     setting("gates", Kind::List),
     setting("peers", Kind::List),
+    setting("start_as", Kind::Text),
+    setting("voters", Kind::Text),
     setting("api", Kind::Text),
     setting("api_certs", Kind::Text),
     setting("health", Kind::Text),

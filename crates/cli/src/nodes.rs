@@ -24,6 +24,8 @@ const fn exit_of(error: &NodeError) -> Exit {
         | NodeError::LedgerLost { .. }
         | NodeError::Ledger(_)
         | NodeError::LedgerFailed(_)
+        | NodeError::History(_)
+        | NodeError::Outdated { .. }
         | NodeError::Newer { .. }
         | NodeError::Unreadable { .. }
         | NodeError::Io { .. } => Exit::Io,

@@ -74,5 +74,15 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
         Entry::NodeRemoved { node, by, .. } => {
             Decision { node: Some(*node), by: Some(by.clone()), ..new("node_removed") }
         }
+        Entry::Resized { datacenter, count, by, .. } => {
+            let detail = match datacenter {
+                Some(datacenter) => format!("{count} of the managers of {datacenter}"),
+                None => format!("{count} of the gates"),
+            };
+            Decision { by: Some(by.clone()), detail, ..new("voters_set") }
+        }
+        Entry::HistoryImported { gate, by } => {
+            Decision { node: Some(*gate), by: Some(by.clone()), ..new("history_restored") }
+        }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_model::{Fence, JobId, NodeId, Time};
+use hyperscale_model::{Fence, JobId, NodeId, Time, WallTime};
 use hyperscale_wire::{PeerStatus, SOFTWARE};
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +51,15 @@ pub struct GateView {
     /// Node name; empty if it has none.
     #[serde(default)]
     pub name: String,
+    /// Time since the last message from this gate; absent if none has arrived.
+    #[serde(default)]
+    pub heard_ms_ago: Option<u64>,
+    /// End of the validity of its certificate, if known.
+    #[serde(default)]
+    pub certificate_ends: Option<WallTime>,
+    /// Its history is complete; if not, it is fetching the rest. Absent if unknown.
+    #[serde(default)]
+    pub has_history: Option<bool>,
 }
 
 /// Quorum of the gates' ledger.
@@ -58,6 +67,9 @@ pub struct GateView {
 pub struct QuorumView {
     /// Number of voting gates.
     pub voters: usize,
+    /// Number of gates that shall vote; absent if unknown.
+    #[serde(default)]
+    pub wanted: Option<usize>,
     /// Number of voting gates needed for a decision.
     pub needed: usize,
     /// Number of voting gates that the responding gate can reach, including itself.
@@ -84,6 +96,12 @@ pub struct LedDatacenterView {
     pub heard_ms_ago: u64,
     /// Managers that vote in the datacenter's ledger, as last reported by the leader.
     pub voters: BTreeSet<NodeId>,
+    /// Number of managers that shall vote; absent if unknown.
+    #[serde(default)]
+    pub wanted: Option<usize>,
+    /// Voters and spares that are linked to the leader, and the leader itself.
+    #[serde(default)]
+    pub reached: BTreeSet<NodeId>,
 }
 
 /// A gate with the jobs that it owns.
@@ -101,7 +119,7 @@ impl Gate {
     pub(crate) fn cluster_view(&self, now: Time) -> ClusterView {
         ClusterView {
             gate: self.config.node,
-            gates: self.gate_views(),
+            gates: self.gate_views(now),
             quorum: self.quorum_view(),
             datacenters: (self.places.datacenter_views(now).into_iter())
                 .map(|view| {
@@ -109,7 +127,10 @@ impl Gate {
                     let ago = now.since(heard).as_millis();
                     let status = self.places.status_of(&view.datacenter);
                     let voters = status.map(|status| status.voters.clone()).unwrap_or_default();
+                    let members = self.members_of(now, Some(&view.datacenter)).unwrap_or_default();
                     LedDatacenterView {
+                        wanted: self.wanted_count(Some(&view.datacenter)),
+                        reached: members.into_keys().collect(),
                         standing: self.places.standing(now, &view.datacenter),
                         view,
                         voters,
@@ -129,7 +150,7 @@ impl Gate {
     }
 
     /// This gate, then all gates with a session, a link, or a recent message.
-    fn gate_views(&self) -> Vec<GateView> {
+    fn gate_views(&self, now: Time) -> Vec<GateView> {
         let own = self.config.node;
         let told: BTreeMap<NodeId, &PeerStatus> = self.peers.told().collect();
         let mut others: BTreeSet<NodeId> = self.state.sessions.keys().copied().collect();
@@ -156,6 +177,13 @@ impl Gate {
                 true => self.config.name.clone(),
                 false => told.get(&node).map_or_else(String::new, |told| told.name.clone()),
             },
+            heard_ms_ago: (if node == own { Some(now) } else { self.sessions.last_message(node) })
+                .map(|at| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX)),
+            certificate_ends: match node == own {
+                true => self.peers.certificate_ends(),
+                false => told.get(&node).and_then(|told| told.certificate_ends),
+            },
+            has_history: self.has_history(node),
         };
         std::iter::once(own).chain(others).map(view).collect()
     }
@@ -183,13 +211,14 @@ impl Gate {
         };
         let views = self.places.datacenter_views(now);
         let hears_of_it = views.iter().any(|view| view.is_fresh && is_in(view));
-        self.config.gates > 1 && !hears_of_it && !self.has_quorum(now)
+        !self.peers.is_only_voter() && !hears_of_it && !self.has_quorum(now)
     }
 
     fn quorum_view(&self) -> QuorumView {
         let (voters, needed) = (self.peers.voters(), self.peers.majority());
         let reached = self.peers.reached();
-        let why = match needed.checked_sub(reached).filter(|missing| *missing > 0) {
+        let why = match needed.checked_sub(reached).filter(|missing| (1..=voters).contains(missing))
+        {
             Some(missing) => Some(format!(
                 "{} of {voters} gates are unreachable; the gates cannot decide anything until \
                  {missing} of them can be reached again: restart {} with its data directory, or \
@@ -199,7 +228,8 @@ impl Gate {
             )),
             None => self.why_not_ready(),
         };
-        QuorumView { voters, needed, reached, can_decide: why.is_none(), why }
+        let wanted = self.wanted_count(None);
+        QuorumView { voters, wanted, needed, reached, can_decide: why.is_none(), why }
     }
 
     fn owner_views(&self) -> Vec<OwnerView> {

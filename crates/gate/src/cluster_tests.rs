@@ -277,7 +277,7 @@ impl Cluster {
             self.handed.push((from, entry.clone()));
         }
         match message {
-            Message::GateToManager(GateToManager::Probe { number, removed }) => {
+            Message::GateToManager(GateToManager::Probe { number, removed, .. }) => {
                 self.removed.extend(removed);
                 if self.answering.contains(&to) {
                     let message = Message::ManagerToGate(ManagerToGate::ProbeAck {
@@ -965,7 +965,7 @@ impl Cluster {
         let electorate = Electorate {
             voters: voters.iter().copied().collect(),
             learners: learners.iter().map(|learner| (*learner, true)).collect(),
-            is_changing: false,
+            ..Electorate::default()
         };
         self.electorate = electorate.clone();
         let gates: Vec<NodeId> = self.gates.keys().copied().collect();

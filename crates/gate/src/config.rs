@@ -15,12 +15,16 @@ pub struct GateConfig {
     pub name: String,
     /// Which of its lives this is.
     pub incarnation: Incarnation,
-    /// How many gates found the gates' ledger, this one included.
+    /// How many gates found the gates' ledger, this one included; 0 if this one only joins.
     pub gates: usize,
+    /// Refuse to change the number of voters of any ledger.
+    pub has_fixed_voters: bool,
     /// The wall clock when the node's time was zero.
     pub wall_at_zero: WallTime,
     /// Seals the secrets of jobs in the ledger; the same on all gates of a cluster.
     pub secret_key: [u8; 32],
+    /// The gate's own key, with which releases before 0.2.0 sealed them while it was the only gate.
+    pub own_key: Option<[u8; 32]>,
     /// The length of a window of statistics.
     pub window: Duration,
     /// How long an unanswered message waits before it is sent again.
@@ -91,8 +95,10 @@ impl GateConfig {
             name: String::new(),
             incarnation,
             gates: 1,
+            has_fixed_voters: false,
             wall_at_zero,
             secret_key,
+            own_key: None,
             window: Duration::from_secs(1),
             resend: Duration::from_secs(1),
             stale_after: Duration::from_secs(5),

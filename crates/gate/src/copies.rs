@@ -128,6 +128,8 @@ pub(crate) type Acknowledgement = (AttemptId, DeltaSeq, u64, Duration);
 #[derive(Debug)]
 pub(crate) struct Copies {
     position: u64,
+    /// Up to here, this owner or an earlier one may have acknowledged the changes.
+    promised: u64,
     /// The newest changes, with the position that each leads to.
     kept: VecDeque<(u64, Vec<u8>)>,
     gates: BTreeMap<NodeId, Copy>,
@@ -163,6 +165,7 @@ impl Copies {
     pub(crate) fn new(is_empty: bool) -> Self {
         Self {
             position: u64::from(!is_empty),
+            promised: u64::from(!is_empty),
             kept: VecDeque::new(),
             gates: BTreeMap::new(),
             acknowledgements: VecDeque::new(),
@@ -211,14 +214,26 @@ impl Copies {
         }
     }
 
-    /// What a majority of gates, this one and `others` more, has by now.
-    pub(crate) fn take_acknowledgements(&mut self, others: usize) -> Vec<Acknowledgement> {
-        let mut held: Vec<u64> = self.gates.values().map(|copy| copy.held).collect();
+    /// The position up to which so many other voters have a copy.
+    fn held_by(&self, others: usize, votes: impl Fn(NodeId) -> bool) -> u64 {
+        let copies = self.gates.iter().filter(|(gate, _)| votes(**gate));
+        let mut held: Vec<u64> = copies.map(|(_, copy)| copy.held).collect();
         held.sort_unstable_by(|a, b| b.cmp(a));
-        let safe = match others {
+        match others {
             0 => self.position,
             others => held.get(others - 1).copied().unwrap_or(0),
-        };
+        }
+    }
+
+    /// Whether so many other voters have all that was acknowledged, perhaps under earlier voters.
+    pub(crate) fn is_with_majority(&self, others: usize, votes: impl Fn(NodeId) -> bool) -> bool {
+        self.held_by(others, votes) >= self.promised
+    }
+
+    /// What a majority of gates, this one and `others` more, has by now.
+    pub(crate) fn take_acknowledgements(&mut self, others: usize) -> Vec<Acknowledgement> {
+        let safe = self.held_by(others, |_| true);
+        self.promised = self.promised.max(safe);
         let mut taken = Vec::new();
         while self.acknowledgements.front().is_some_and(|(position, _)| *position <= safe) {
             taken.extend(self.acknowledgements.pop_front().map(|(_, a)| a).unwrap_or_default());
@@ -334,7 +349,7 @@ impl Gate {
     /// Goes on towards owning what this gate is about to own.
     pub(crate) fn recover(&mut self, now: Time) {
         let peers: BTreeSet<NodeId> = self.peers.linked_voters().collect();
-        let (resend, others) = (self.config.resend, self.peers.majority() - 1);
+        let (resend, others) = (self.config.resend, self.peers.others_needed());
         let node = self.config.node;
         let mut ready = Vec::new();
         let mut messages = Vec::new();
@@ -443,7 +458,7 @@ impl Gate {
 
     /// Tells managers what a majority holds, and other gates what they have not got yet.
     pub(crate) fn review_copies(&mut self, now: Time, job: JobId) {
-        let others = self.peers.majority() - 1;
+        let others = self.peers.others_needed();
         let (resend, linked): (_, Vec<NodeId>) =
             (self.config.resend, self.peers.linked_voters().collect());
         let Some(live) = self.live.get_mut(&job) else { return };
@@ -728,7 +743,7 @@ impl Gate {
 
     /// Copies of jobs whose end this gate has missed are needed no more.
     pub(crate) fn drop_copies(&mut self) {
-        if !self.takes_part() {
+        if !self.is_current() {
             return; // The job may be accepted later in the log.
         }
         let is_over = |job: &JobId| self.state.jobs.get(job).is_none_or(|job| job.ended.is_some());

@@ -29,6 +29,12 @@ pub enum Input {
     GateConnected { gate: NodeId },
     /// The gates' ledger already existed when the node started.
     Founded,
+    /// The node has started with a log that ends at this index.
+    Resumed { last_index: u64 },
+    /// The node's certificate is valid until then.
+    Certificate { ends: WallTime },
+    /// The driver has carried out [`Output::FetchHistory`], or has failed to.
+    HistoryFetched { is_done: bool },
     /// Gossip reports that a gate has died or left. This can be wrong.
     MemberGone { node: NodeId },
     /// Shut down after other gates have taken over the jobs.
@@ -91,6 +97,11 @@ pub enum Output {
     ChangeElectorate(ElectorateChange),
     /// Stop permanently, because this gate was removed from the cluster.
     Removed,
+    /// Stop, because this gate was started from an old copy of its data directory.
+    Outdated,
+    /// Add to the history whatever that of another gate has and it lacks. Answered by
+    /// [`Input::HistoryFetched`].
+    FetchHistory { from: NodeId },
     /// Stop, because a committed entry or a snapshot cannot be read. The gate ignores all further input.
     Halt(hyperscale_model::Unreadable),
     /// Drain this gate, as requested through another one.
@@ -152,6 +163,8 @@ pub enum Event {
         /// The gate announced it, so it is not a failure.
         has_left: bool,
     },
+    /// Another gate has stopped applying the entries of the ledger, so it must not own jobs.
+    GateStuck { gate: NodeId },
     /// A node was permanently removed.
     NodeRemoved {
         node: NodeId,

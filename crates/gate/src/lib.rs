@@ -16,6 +16,7 @@ mod config;
 mod copies;
 mod detours;
 mod federation;
+mod history;
 mod io;
 mod marks;
 mod owner;
@@ -27,6 +28,7 @@ mod reap;
 mod removal;
 mod reply;
 mod request;
+mod resize;
 mod ring;
 mod router;
 mod seal;
@@ -46,8 +48,8 @@ use std::time::Duration;
 
 use hyperscale_blobs::{Blobs, Peers};
 use hyperscale_model::{
-    BlobHash, EndStatus, Fence, Incarnation, JobId, NodeId, PartId, ProposalId, SplitMix, Time,
-    Unreadable, WallTime,
+    BlobHash, DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartId, ProposalId,
+    SplitMix, Time, Unreadable, WallTime,
 };
 use hyperscale_report::{JobResult, stopped_by};
 use hyperscale_wire::{
@@ -60,6 +62,7 @@ pub use crate::cluster::{ClusterView, GateView, LedDatacenterView, OwnerView, Qu
 pub use crate::config::GateConfig;
 use crate::copies::HeldCopies;
 pub use crate::federation::{Change as DatacenterChange, FederationConfig, Standing};
+use crate::history::Repair;
 pub use crate::io::{Event, Input, Output, StoredMetrics};
 use crate::owner::OwnedJob;
 use crate::places::Places;
@@ -71,6 +74,7 @@ pub use crate::reply::{
     DatacenterView, JobView, NodeView, Reply, RequestError, RequestErrorKind, RequestId,
 };
 pub use crate::request::Request;
+pub use crate::resize::Resize;
 use crate::sessions::Sessions;
 use crate::state::{Applied, Entry, IdempotencyKey, State};
 use crate::submission::Pending;
@@ -101,6 +105,9 @@ enum ProposalSubject {
     /// The session of a gate.
     Session(NodeId),
     Removal(NodeId),
+    /// The voters of the gates, or of a datacenter.
+    Resize(Option<DatacenterId>),
+    HistoryImport,
     Sought(JobId),
     Job(JobChange, JobId, u64),
 }
@@ -145,6 +152,7 @@ pub struct Gate {
     results: BTreeMap<JobId, Arc<JobResult>>,
     /// Ended jobs whose results lie where the driver keeps them.
     stored: BTreeSet<JobId>,
+    repair: Repair,
     /// Submissions that are not decided yet.
     pending: BTreeMap<IdempotencyKey, Pending>,
     submitted: Submitted,
@@ -180,6 +188,7 @@ impl Gate {
             sought: BTreeMap::new(),
             results: BTreeMap::new(),
             stored: BTreeSet::new(),
+            repair: Repair::default(),
             pending: BTreeMap::new(),
             submitted: Submitted::default(),
             waiting: WaitingRoom::default(),
@@ -204,6 +213,9 @@ impl Gate {
             }
             Input::GateConnected { gate } => self.on_gate_connected(now, gate),
             Input::Founded => self.peers.note_founded(),
+            Input::Resumed { last_index } => self.peers.resume_at(last_index),
+            Input::Certificate { ends } => self.peers.set_certificate_ends(ends),
+            Input::HistoryFetched { is_done } => self.on_history_fetched(now, is_done),
             Input::Leave => self.is_leaving = true,
             Input::MemberGone { node } => self.on_member_gone(now, node),
             Input::Disconnected { node } => self.on_disconnected(now, node),
@@ -229,6 +241,9 @@ impl Gate {
                 Ok(state) => {
                     self.state = state;
                     self.peers.note_founded();
+                    self.peers.note_applied(self.state.applied);
+                    self.open_history_gap();
+                    self.note_resized(now);
                     self.forget_steers();
                     self.note_removed();
                     self.take_up_marks();
@@ -253,7 +268,7 @@ impl Gate {
     /// When [`Input::Tick`] is due.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Time> {
-        let beat = (self.config.gates > 1).then_some(self.sessions.next_beat());
+        let beat = (!self.peers.is_alone()).then_some(self.sessions.next_beat());
         let review = self.has_work().then_some(self.next_review);
         let electorate = self.peers.next_review().filter(|_| self.leads());
         let blobs = self.blobs.next_deadline();
@@ -280,7 +295,7 @@ impl Gate {
     /// Whether this gate was told to leave and others have its jobs, if there are others.
     #[must_use]
     pub fn has_left(&self) -> bool {
-        let is_alone = self.config.gates == 1;
+        let is_alone = self.peers.is_only_voter();
         self.is_leaving && (is_alone || (!self.takes_part() && self.live.is_empty()))
     }
 
@@ -342,7 +357,7 @@ impl Gate {
     }
 
     fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
-        self.hear(now, from);
+        self.note_message(now, from);
         let Some(message) = self.pass_up(from, message) else { return };
         match message {
             Message::ManagerToGate(message) => self.on_manager_message(now, from, message),
@@ -402,6 +417,8 @@ impl Gate {
             GateToGate::Ask { number, question } => self.on_ask(now, from, number, &question),
             GateToGate::AskDropped { number } => self.on_ask_dropped(from, number),
             GateToGate::Answer { number, answer } => self.on_answer(from, number, &answer),
+            // The driver keeps the history.
+            GateToGate::History(_) => {}
         }
     }
 
@@ -413,13 +430,7 @@ impl Gate {
                 }
             }
             BetweenPeers::BlobKept { hash } => self.on_blob_kept(now, from, hash),
-            BetweenPeers::PeerStatus(status) => {
-                let is_removed = status.is_removed;
-                self.peers.on_status(from, status);
-                if is_removed {
-                    self.outputs.push(Output::Removed);
-                }
-            }
+            BetweenPeers::PeerStatus(status) => self.on_peer_status(now, from, status),
             // The driver takes these itself.
             BetweenPeers::Ledger { .. } | BetweenPeers::Links { .. } => {}
         }
@@ -457,11 +468,13 @@ impl Gate {
             Err(error) => return self.halt(Some(index), &error),
         };
         let applied = self.state.apply(index, &entry);
+        self.peers.note_applied(index);
         if applied == Applied::Changed {
             self.outputs.push(Output::Decided(audit::decision(index, &entry)));
         }
         if by == (self.config.node, self.config.incarnation) {
             self.proposals.note_own_decided(proposal);
+            self.on_own_decided(proposal, &entry);
             if let Entry::JobSought { job } = &*entry {
                 self.on_sought(*job);
             }
@@ -537,7 +550,9 @@ impl Gate {
                 self.results.remove(job);
                 self.live.remove(job);
                 self.copies.forget(*job);
-                self.stored.remove(job);
+                if !self.stored.remove(job) && applied == Applied::Changed {
+                    self.open_history_gap();
+                }
                 self.has_forgotten = true;
             }
             Entry::NodeRemoved { node, by, .. } => {
@@ -549,6 +564,13 @@ impl Gate {
                     self.take_up_jobs(now);
                 }
                 self.note_removed();
+                self.note_resized(now);
+            }
+            Entry::Resized { .. } => self.note_resized(now),
+            Entry::HistoryImported { gate, .. } => {
+                if *gate != self.config.node {
+                    self.open_history_gap();
+                }
             }
             Entry::SessionOpened { .. }
             | Entry::SessionEnded { .. }

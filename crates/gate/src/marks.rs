@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{ClientId, JobId, Time};
+use hyperscale_model::{ClientId, JobId, Time, WallTime};
 use hyperscale_report::{Mark, Remark};
 
 use crate::reply::{Reply, RequestErrorKind, RequestId};
@@ -27,7 +27,14 @@ impl Gate {
         if let Some(message) = self.why_not_ready() {
             return self.reply_error(id, RequestErrorKind::NotReady, &message);
         }
-        let mark = Mark { job, by, at: self.wall(now), what };
+        // The latest baseline counts, also if the clock of the gate before was ahead.
+        let earlier = self
+            .state
+            .marks
+            .iter()
+            .filter(|mark| matches!(what, Remark::Baseline { .. }) && mark.what == what);
+        let at = earlier.map(|mark| WallTime(mark.at.0 + 1)).fold(self.wall(now), Ord::max);
+        let mark = Mark { job, by, at, what };
         self.waiting.add(now, id, Awaited::Mark(mark));
         self.review_waiting(now);
     }

@@ -290,11 +290,14 @@ impl Gate {
             Ok(plan) => (Arc::new(plan), None),
             Err(why) => (Arc::new(Plan::lost(&state.name, 0)), Some(why)),
         };
-        let secrets = open(&self.config.secret_key, job, &state.sealed).unwrap_or_else(|_opaque| {
-            let error = "they were encrypted with another cluster key".to_owned();
-            self.outputs.push(Output::Event(Event::Malformed { what: "sealed secrets", error }));
-            Secrets::default()
-        });
+        let mut keys = std::iter::once(&self.config.secret_key).chain(&self.config.own_key);
+        let secrets =
+            keys.find_map(|key| open(key, job, &state.sealed).ok()).unwrap_or_else(|| {
+                let error = "they were encrypted with another cluster key".to_owned();
+                self.outputs
+                    .push(Output::Event(Event::Malformed { what: "sealed secrets", error }));
+                Secrets::default()
+            });
         let known = self.copies.take(job);
         let is_new = known.is_none();
         let Checkpoint { statistics, events, last_event, steers, reports, .. } =
@@ -465,6 +468,7 @@ impl Gate {
         self.review_waiting(now);
         self.review_unknown(now);
         self.keep_results();
+        self.review_history(now);
         self.drop_ended_jobs(now);
         self.forget_old_jobs(now);
         let has_forgotten = self.next_review <= now && std::mem::take(&mut self.has_forgotten);

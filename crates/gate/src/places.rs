@@ -471,7 +471,9 @@ impl Gate {
         for manager in asked {
             let ProbeSeq(number) = self.places.federation.probe(now, datacenter);
             let removed = self.removed_of(datacenter);
-            self.send(manager, GateToManager::Probe { number, removed });
+            // A gate that is still reading its log may know only an earlier number.
+            let wanted = self.state.wanted(Some(datacenter)).filter(|_| self.takes_part()).cloned();
+            self.send(manager, GateToManager::Probe { number, removed, wanted });
         }
     }
 

@@ -42,6 +42,11 @@ impl Proposals {
         self.leader
     }
 
+    /// The number of the latest proposal.
+    pub(crate) const fn last(&self) -> ProposalId {
+        self.last
+    }
+
     fn next(&mut self) -> ProposalId {
         self.last = self.last.next();
         self.last
@@ -117,14 +122,19 @@ impl Gate {
     /// Passes another gate's proposal to the ledger that this one leads.
     pub(crate) fn on_propose(&mut self, from: NodeId, proposal: ProposalId, entry: Vec<u8>) {
         let read: Result<Proposed<'_>, _> = decode_value(&entry);
-        let is_its_own = match &read {
-            Ok(read) => read.by.0 == from && read.proposal == proposal,
+        let is_allowed = match &read {
+            Ok(read) => {
+                let opens_session = matches!(*read.entry, Entry::SessionOpened { .. });
+                read.by.0 == from
+                    && read.proposal == proposal
+                    && (!opens_session || self.may_be_active(from))
+            }
             Err(error) => {
                 self.malformed("proposal", error);
                 false
             }
         };
-        if !self.proposals.leads || !is_its_own || self.proposals.relayed.len() >= RELAYED_MAX {
+        if !self.proposals.leads || !is_allowed || self.proposals.relayed.len() >= RELAYED_MAX {
             self.send(from, GateToGate::ProposalRefused { proposal });
             return;
         }
@@ -161,6 +171,8 @@ impl Gate {
                 ProposalSubject::Job(..)
                 | ProposalSubject::Session(_)
                 | ProposalSubject::Removal(_)
+                | ProposalSubject::Resize(_)
+                | ProposalSubject::HistoryImport
                 | ProposalSubject::Sought(_),
                 _,
             ))

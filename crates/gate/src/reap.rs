@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{DatacenterId, NodeId, Role, Time};
 
-use crate::state::Entry;
 use crate::{Gate, ProposalSubject};
 
 /// Since when voters have been missed, by their cluster: the gates', or a datacenter's.
@@ -42,7 +41,7 @@ impl Gate {
             if let (Some((&node, &since)), true, false) = (over, has_spare, is_changing) {
                 let by =
                     format!("reap_voters_after: unreachable for {} s", now.since(since).as_secs());
-                let entry = Entry::NodeRemoved { node, datacenter: cluster, by };
+                let entry = self.removal(node, cluster, by);
                 self.propose(now, ProposalSubject::Removal(node), &entry);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! The ledger entry is the only memory of a removal. The leader of the gates' ledger removes the
 //! gate from the voters. Datacenters learn about removed managers from each probe. A spare that has
-//! caught up then votes instead. If a removed node returns, it is informed and stops.
+//! caught up then votes instead. A removed node stops once it has lost its vote, or when it returns.
 
 use hyperscale_model::{DatacenterId, NodeId, Role, Time};
 use hyperscale_wire::Message;
@@ -19,12 +19,23 @@ impl Gate {
         }
         match self.may_remove(now, node) {
             Ok(datacenter) => {
-                let entry = Entry::NodeRemoved { node, datacenter, by: by.to_owned() };
+                let entry = self.removal(node, datacenter, by.to_owned());
                 self.waiting.add(now, id, Awaited::Removal { node, entry });
                 self.review_waiting(now);
             }
             Err(RequestError { kind, message }) => self.reply_error(id, kind, &message),
         }
+    }
+
+    /// The entry that removes a node, and keeps its place free for a spare.
+    pub(crate) fn removal(
+        &self,
+        node: NodeId,
+        datacenter: Option<DatacenterId>,
+        by: String,
+    ) -> Entry {
+        let voters = self.wanted_count(datacenter.as_ref());
+        Entry::NodeRemoved { node, datacenter, by, voters }
     }
 
     /// The datacenter of a node that may be removed; none if it is a gate.
@@ -37,11 +48,7 @@ impl Gate {
             let message = format!("{node} is a worker and does not vote; stop it to remove it");
             return refuse(RequestErrorKind::CannotRemove, message);
         }
-        let voters = match &datacenter {
-            None => Some(&self.peers.electorate().voters),
-            Some(datacenter) => self.places.status_of(datacenter).map(|status| &status.voters),
-        };
-        if voters.is_some_and(|voters| voters.len() == 1 && voters.contains(&node)) {
+        if self.voters_of(datacenter.as_ref()).is_some_and(|voters| voters == [node].into()) {
             let message = format!("{node} is the only voter and cannot be removed");
             return refuse(RequestErrorKind::CannotRemove, message);
         }
@@ -120,7 +127,9 @@ impl Gate {
 
     /// The leader of the gates' ledger has who is there vote instead of who is out.
     pub(crate) fn review_electorate(&mut self, now: Time) {
-        let change = if self.leads() { self.peers.review_electorate(now) } else { None };
+        let running = self.state.jobs.values().filter(|job| job.ended.is_none());
+        let owners = running.map(|job| job.gate);
+        let change = if self.leads() { self.peers.review_electorate(now, owners) } else { None };
         self.outputs.extend(change.map(Output::ChangeElectorate));
     }
 

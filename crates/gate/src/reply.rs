@@ -54,10 +54,14 @@ pub enum Reply {
     Nodes(Vec<NodeView>),
     /// The cluster.
     Cluster(Box<ClusterView>),
-    /// What was said of the run is stored.
+    /// What was said of the run, or was restored, is committed.
     Marked,
     /// The node was removed.
     Removed { node: NodeId },
+    /// The wanted voters are committed.
+    Resized,
+    /// The history of this other gate is to answer; without one, that of this gate.
+    HistoryAt(Option<NodeId>),
     /// The node received the request to drain.
     Draining { node: NodeId },
     /// The request failed.
@@ -100,6 +104,8 @@ pub enum RequestErrorKind {
     CannotSteer,
     /// The node cannot be removed.
     CannotRemove,
+    /// The voters cannot be changed in this way.
+    CannotResize,
 }
 
 /// Status of a job.

@@ -9,6 +9,7 @@ use hyperscale_report::Remark;
 use hyperscale_wire::{GateToGate, StopMode};
 
 use crate::reply::{Reply, RequestError, RequestErrorKind, RequestId};
+use crate::resize::Resize;
 use crate::state::IdempotencyKey;
 use crate::waiting::{Awaited, Waiting};
 use crate::watching::{Asker, ChartsSeen, Question};
@@ -70,6 +71,12 @@ pub enum Request {
     Remove { node: NodeId },
     /// Drain a node.
     Drain { node: NodeId },
+    /// Change the number of voters.
+    Resize(Resize),
+    /// Find a gate whose history is complete and current.
+    History,
+    /// Have all gates fetch the runs that the driver has added to this one's history.
+    HistoryImported,
 }
 
 impl Request {
@@ -88,6 +95,9 @@ impl Request {
             | Self::Nodes
             | Self::Cluster
             | Self::Remove { .. }
+            | Self::Resize(_)
+            | Self::History
+            | Self::HistoryImported
             | Self::Drain { .. } => None,
         }
     }
@@ -103,7 +113,7 @@ impl Gate {
     ) {
         if let Some(job) = request.job()
             && !self.state.jobs.contains_key(&job)
-            && self.config.gates > 1
+            && !self.peers.is_only_voter()
         {
             // Perhaps it was accepted at another gate a moment ago, and the news is on its way. One
             // that has just been elected may not have caught up either.
@@ -209,6 +219,9 @@ impl Gate {
             }
             Request::Remove { node } => self.remove_node(now, id, client.as_str(), node),
             Request::Drain { node } => self.drain_node(now, id, node),
+            Request::Resize(asked) => self.resize(now, id, client.as_str(), asked),
+            Request::History => self.read_history(now, id),
+            Request::HistoryImported => self.announce_import(now, id, client.as_str()),
         }
     }
 
@@ -216,6 +229,11 @@ impl Gate {
     pub(crate) fn why_not_ready(&self) -> Option<String> {
         let (voters, reached) = (self.peers.voters(), self.peers.reached());
         let majority = self.peers.majority();
+        if voters == 0 {
+            return Some(
+                "this gate has not joined the other gates yet; use another gate".to_owned(),
+            );
+        }
         if reached < majority {
             return Some(format!(
                 "this gate reaches {reached} of {voters} gates, including itself, but needs \
@@ -224,8 +242,8 @@ impl Gate {
         }
         if !self.peers.votes(self.config.node) {
             return Some(format!(
-                "this gate is a spare that replaces one of the {voters} voting gates once that is \
-                 removed; use another gate"
+                "this gate is a spare that votes once it is added, or once one of the {voters} \
+                 voting gates is removed; use another gate"
             ));
         }
         if !self.takes_part() {

@@ -29,6 +29,10 @@ impl Gate {
         }
     }
 
+    pub(crate) fn holds_all_blobs(&mut self) -> bool {
+        self.named_by_jobs().into_iter().all(|(hash, _)| self.blobs.get(hash).is_some())
+    }
+
     pub(crate) fn on_blob(&mut self, now: Time, from: NodeId, hash: BlobHash, bytes: Bytes) {
         if self.take_whole_copy(hash, &bytes) {
             return;
@@ -55,7 +59,7 @@ impl Gate {
     /// Asks others to keep blobs that an entry is about to name. True once a majority holds them.
     pub(crate) fn is_spread(&mut self, now: Time, spread: &mut Spread) -> bool {
         spread.hashes.iter().for_each(|&hash| self.peers.keep(now, hash));
-        let wanted = self.peers.majority() - 1;
+        let wanted = self.peers.others_needed();
         let has_enough = |hash: &BlobHash| {
             let holders = spread.holders.iter().filter(|(_, known)| known == hash);
             holders.filter(|(gate, _)| self.peers.votes(*gate)).count() >= wanted
@@ -78,7 +82,7 @@ impl Gate {
     }
 
     pub(crate) fn drop_blobs(&mut self, now: Time) {
-        if !self.takes_part() {
+        if !self.is_current() {
             return; // What is named later in the log is not known yet.
         }
         let mut needed: BTreeSet<BlobHash> =

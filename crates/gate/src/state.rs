@@ -2,11 +2,11 @@
 //!
 //! `apply` is total and deterministic, and contains all rules for conflicting entries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{
     AttemptId, BlobHash, ClientId, DatacenterId, DeltaSeq, EndStatus, Fence, Incarnation, JobId,
-    NodeId, PartIndex, Verdict, WallTime, WorkflowIndex,
+    NodeId, PartIndex, Verdict, WallTime, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::{Slice, Steering};
 use hyperscale_report::Mark;
@@ -141,7 +141,23 @@ pub enum Entry {
         datacenter: Option<DatacenterId>,
         /// Client that requested the removal.
         by: String,
+        /// The number of voters that its ledger has had, and shall have again.
+        #[serde(default)]
+        voters: Option<usize>,
     },
+    /// The gates, or the managers of a datacenter, shall have other voters. The entry only applies
+    /// to the version that it is based on. Gates before 0.2.0 cannot read it.
+    Resized {
+        datacenter: Option<DatacenterId>,
+        base: u64,
+        count: usize,
+        /// As in [`WantedVoters`].
+        nodes: BTreeSet<NodeId>,
+        by: String,
+    },
+    /// A gate has added runs of a backup to its history, which all others must fetch. Gates before
+    /// 0.2.0 cannot read it.
+    HistoryImported { gate: NodeId, by: String },
 }
 
 /// Nodes that are remembered as removed.
@@ -223,6 +239,12 @@ pub struct State {
     /// What clients said of runs, most recent last.
     #[serde(default)]
     pub marks: Vec<Mark>,
+    /// The voters that the gates and each datacenter shall have, once they were changed.
+    #[serde(default)]
+    wanted: Vec<(Option<DatacenterId>, WantedVoters)>,
+    /// Index of the last entry; 0 after a snapshot of a release before 0.2.0.
+    #[serde(default)]
+    pub applied: u64,
     /// Jobs by idempotency key.
     keys: Vec<(IdempotencyKey, JobId)>,
 }
@@ -369,6 +391,18 @@ impl State {
         self.removed.iter().any(|(known, _)| *known == node)
     }
 
+    /// The voters that the gates, or the managers of a datacenter, shall have.
+    #[must_use]
+    pub fn wanted(&self, datacenter: Option<&DatacenterId>) -> Option<&WantedVoters> {
+        let found = self.wanted.iter().find(|(of, _)| of.as_ref() == datacenter);
+        found.map(|(_, wanted)| wanted)
+    }
+
+    /// Whether a gate has ever been active.
+    pub(crate) fn has_taken_part(&self, gate: NodeId) -> bool {
+        self.first_sessions.contains_key(&gate)
+    }
+
     /// Whether a gate took part before a job was accepted, so that it may have been counted among
     /// those that hold the job's statistics ever since.
     pub(crate) fn is_older(&self, gate: NodeId, job: JobId) -> bool {
@@ -380,6 +414,7 @@ impl State {
 
     /// Applies a committed entry.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
+        self.applied = index;
         match self.try_apply(Fence(index), entry) {
             Some(()) => Applied::Changed,
             None => Applied::Ignored,
@@ -546,8 +581,20 @@ impl State {
                 self.marks.push(mark.clone());
             }
             Entry::JobSought { .. } => return None,
-            Entry::NodeRemoved { node, datacenter, .. } => {
+            Entry::HistoryImported { .. } => {}
+            Entry::Resized { datacenter, base, count, nodes, .. } => {
+                let version = self.wanted(datacenter.as_ref()).map_or(0, |known| known.version);
+                (version == *base).then_some(())?;
+                let wanted = WantedVoters { version: fence.0, count: *count, nodes: nodes.clone() };
+                self.wanted.retain(|(of, _)| of != datacenter);
+                self.wanted.push((datacenter.clone(), wanted));
+            }
+            Entry::NodeRemoved { node, datacenter, voters, .. } => {
                 (!self.is_removed(*node)).then_some(())?;
+                if let (Some(count), None) = (*voters, self.wanted(datacenter.as_ref())) {
+                    let wanted = WantedVoters { version: fence.0, count, nodes: BTreeSet::new() };
+                    self.wanted.push((datacenter.clone(), wanted));
+                }
                 if self.removed.len() >= REMOVED_MAX {
                     self.removed.remove(0);
                 }

@@ -4,10 +4,11 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{ClientId, JobId, NodeId, Time, WallTime, WorkflowIndex};
+use hyperscale_model::{ClientId, JobId, NodeId, ProposalId, Time, WallTime, WorkflowIndex};
 use hyperscale_report::Mark;
 use hyperscale_wire::StopMode;
 
+use crate::history::NO_JOB;
 use crate::reply::{RequestErrorKind, RequestId};
 use crate::request::Request;
 use crate::state::{Entry, IdempotencyKey, State, Steer};
@@ -34,6 +35,12 @@ pub(crate) enum Awaited {
     Mark(Mark),
     /// The removal of a node is decided.
     Removal { node: NodeId, entry: Entry },
+    /// The wanted voters are decided.
+    Resize(Entry),
+    /// A history can be read. Before that, a later proposal than `after` must be committed.
+    History { after: Option<ProposalId> },
+    /// This entry, in a later proposal than `after`, tells the other gates of restored runs.
+    Import { after: ProposalId, entry: Entry },
     /// This gate hears of the job, or knows that there is none: then the request is served.
     Job { job: JobId, client: ClientId, request: Request },
     /// The job's owner answers the question with this number.
@@ -65,6 +72,16 @@ impl Awaited {
                 Some((about, Entry::Marked(mark.clone())))
             }
             Self::Removal { node, entry } => Some((ProposalSubject::Removal(*node), entry.clone())),
+            Self::Resize(entry) => {
+                let Entry::Resized { datacenter, base, .. } = &*entry else { return None };
+                let version = state.wanted(datacenter.as_ref()).map_or(0, |known| known.version);
+                (version == *base)
+                    .then(|| (ProposalSubject::Resize(datacenter.clone()), entry.clone()))
+            }
+            Self::History { after } => {
+                after.map(|_| (ProposalSubject::Sought(NO_JOB), Entry::JobSought { job: NO_JOB }))
+            }
+            Self::Import { entry, .. } => Some((ProposalSubject::HistoryImport, entry.clone())),
             // These are proposed where their plans are replicated, or not at all.
             Self::Submission(_) | Self::Job { .. } | Self::Answer { .. } => None,
         }
@@ -73,7 +90,12 @@ impl Awaited {
     /// The longest that a client waits for this, and what it is told then.
     const fn patience(&self, config: &GateConfig) -> Option<(Duration, &'static str)> {
         match self {
-            Self::Stop { .. } | Self::Steer { .. } | Self::Mark(_) | Self::Removal { .. } => {
+            Self::Stop { .. }
+            | Self::Steer { .. }
+            | Self::Mark(_)
+            | Self::Removal { .. }
+            | Self::Resize(_)
+            | Self::Import { .. } => {
                 Some((config.decision_wait, "the gates did not decide in time; try again"))
             }
             Self::Answer { .. } => {
@@ -81,7 +103,7 @@ impl Awaited {
                 Some((config.answer_wait, why))
             }
             // Their reviews know how long these may take.
-            Self::Submission(_) | Self::Job { .. } => None,
+            Self::Submission(_) | Self::Job { .. } | Self::History { .. } => None,
         }
     }
 }
@@ -117,6 +139,10 @@ impl WaitingRoom {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Waiting> {
         self.waiting.iter()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Waiting> {
+        self.waiting.iter_mut()
     }
 }
 

@@ -6,9 +6,11 @@
 //!
 //! `schema.sql` and `schema-2.sql` explain its tables. Several processes may use the file at once.
 
+mod archive;
 mod baseline;
 mod format;
 mod list;
+mod question;
 
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -25,13 +27,18 @@ use rusqlite::{
     params,
 };
 
+pub use crate::archive::{Archive, BACKUP_FORMAT, Catalog, Merged};
 pub use crate::format::{HISTORY_FORMAT, NotImported};
 pub use crate::list::{Counts, Page, Query, Run, TestRuns};
+pub use crate::question::Question;
 
 /// How long another process may keep the file to itself.
 const BUSY_MAX: Duration = Duration::from_secs(10);
 /// Tables with rows of a run.
 const TABLES: [&str; 7] = ["runs", "labels", "steps", "thresholds", "series", "results", "notes"];
+
+/// The query whose rows `note_of` reads.
+const NOTES: &str = "SELECT at, text, client, written, job FROM notes";
 
 /// Why the history cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -171,6 +178,11 @@ impl History {
     ///
     /// If it is damaged.
     pub fn result(&self, job: JobId) -> Result<Option<JobResult>> {
+        self.json(job)?.map(|json| read(job, &json)).transpose()
+    }
+
+    /// The result of a run as it is stored.
+    fn json(&self, job: JobId) -> Result<Option<String>> {
         let query = "SELECT sha256, json FROM results WHERE job = ?1";
         let found = self.db().query_row(query, [job.to_string()], |row| {
             Ok((row.get::<_, String>(0)?, row.get::<_, String>(1)?))
@@ -179,11 +191,7 @@ impl History {
         if hash_of(json.as_bytes()).to_string() != sha256 {
             return Err(HistoryError::Damaged(job));
         }
-        match hyperscale_migrate::result_from_json(json.as_bytes()) {
-            Ok(result) => Ok(Some(result)),
-            Err(ReadError::Newer(newer)) => Err(newer.into()),
-            Err(_) => Err(HistoryError::Damaged(job)),
-        }
+        Ok(Some(json))
     }
 
     /// The files of the tests that ran last, by the names of these tests.
@@ -241,13 +249,8 @@ impl History {
     pub fn notes(&self, job: JobId) -> Result<Vec<Mark>> {
         let db = self.db();
         let mut query =
-            db.prepare("SELECT at, text, client, written FROM notes WHERE job = ?1 ORDER BY at")?;
-        let notes = query.query_map([job.to_string()], |row| {
-            let at_ms = as_count(row.get(0)?);
-            let by = row.get::<_, String>(2)?.as_str().into();
-            let what = Remark::Note { at_ms, text: row.get(1)? };
-            Ok(Mark { job, by, at: WallTime(as_count(row.get(3)?)), what })
-        })?;
+            db.prepare(&format!("{NOTES} WHERE job = ?1 ORDER BY at, written, text"))?;
+        let notes = query.query_map([job.to_string()], note_of)?;
         Ok(notes.collect::<std::result::Result<_, _>>()?)
     }
 
@@ -259,30 +262,12 @@ impl History {
     ///
     /// If the history cannot be written.
     pub fn forget(&self, now: WallTime, retention: Retention) -> Result<usize> {
-        let oldest = now
-            .as_millis()
-            .saturating_sub(u64::try_from(retention.age.as_millis()).unwrap_or(u64::MAX));
         let mut db = self.db();
         // A transaction that reads first would fail at once if another process wrote in between.
         let change = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        let gone: Vec<String> = {
-            let mut query = change.prepare(
-                "SELECT job, ended, sum(bytes) OVER (ORDER BY job DESC), job IN imported FROM runs \
-                 WHERE job NOT IN (SELECT job FROM baselines) ORDER BY job",
-            )?;
-            let mut rows = query.query([])?;
-            let mut gone = Vec::new();
-            while let Some(row) = rows.next()? {
-                let (ended, bytes) = (as_count(row.get(1)?), as_count(row.get(2)?));
-                let is_imported: bool = row.get(3)?;
-                if (ended < oldest && !is_imported) || bytes > retention.bytes {
-                    gone.push(row.get(0)?);
-                }
-            }
-            gone
-        };
+        let gone = Catalog::read(&change)?.expired(now, retention);
         for job in &gone {
-            remove(&change, job)?;
+            remove(&change, &job.to_string())?;
         }
         change.execute("DELETE FROM tests WHERE test NOT IN (SELECT test FROM runs)", [])?;
         change.commit()?;
@@ -290,6 +275,14 @@ impl History {
             db.execute_batch("PRAGMA incremental_vacuum")?;
         }
         Ok(gone.len())
+    }
+}
+
+fn read(job: JobId, json: &str) -> Result<JobResult> {
+    match hyperscale_migrate::result_from_json(json.as_bytes()) {
+        Ok(result) => Ok(result),
+        Err(ReadError::Newer(newer)) => Err(newer.into()),
+        Err(_) => Err(HistoryError::Damaged(job)),
     }
 }
 
@@ -307,6 +300,11 @@ fn remove(change: &Transaction<'_>, job: &str) -> Result<()> {
     Ok(())
 }
 
+fn end_of(result: &JobResult) -> WallTime {
+    let started = result.started.unwrap_or(result.summary.job.created());
+    WallTime(started.as_millis().saturating_add(result.summary.duration_ms))
+}
+
 fn insert(change: &Transaction<'_>, result: &JobResult, test: &str, json: &str) -> Result<()> {
     let Summary { name, labels, cause, thresholds, steps, totals, latency_us, .. } =
         &result.summary;
@@ -317,7 +315,7 @@ fn insert(change: &Transaction<'_>, result: &JobResult, test: &str, json: &str) 
     }
     let client = result.client.as_ref().map_or("", |client| client.as_str());
     let duration = result.summary.duration_ms;
-    let ended = result.started.unwrap_or(id.created()).as_millis() + duration;
+    let ended = end_of(result).as_millis();
     let datacenters = result.summary.datacenters.iter().map(|place| place.name.as_str());
     let words: Vec<&str> = [name, client, &job]
         .into_iter()
@@ -397,6 +395,12 @@ fn merged(point: &SeriesPoint) -> (u64, u64, Histogram) {
         all.2.merge(&step.latency);
     }
     all
+}
+
+fn note_of(row: &rusqlite::Row<'_>) -> rusqlite::Result<Mark> {
+    let what = Remark::Note { at_ms: as_count(row.get(0)?), text: row.get(1)? };
+    let by = row.get::<_, String>(2)?.as_str().into();
+    Ok(Mark { job: job_at(row, 4)?, by, at: WallTime(as_count(row.get(3)?)), what })
 }
 
 fn job_at(row: &rusqlite::Row<'_>, column: usize) -> rusqlite::Result<JobId> {

@@ -296,6 +296,9 @@ impl Ledger {
             install_snapshot_timeout: millis(SNAPSHOT),
             // So that a batch of the largest entries can be said.
             max_payload_entries: 48,
+            // A follower that was started from an old copy of its disk, and that no peer has
+            // stopped, gets its entries again. Otherwise it would never catch up.
+            allow_log_reversion: Some(true),
             ..Config::default()
         };
         let settings = settings.validate().map_err(|error| OpenError::Config(error.to_string()))?;
@@ -441,6 +444,12 @@ impl Ledger {
         self.node.has_log()
     }
 
+    /// The index of the last entry that this node has stored, also if a snapshot has replaced it.
+    #[must_use]
+    pub fn last_index(&self) -> u64 {
+        self.node.last_index()
+    }
+
     /// Entries that the log holds.
     #[must_use]
     pub fn log_len(&self) -> usize {
@@ -499,7 +508,7 @@ impl Ledger {
             self.confirmed = Time::ZERO;
         }
         if leads {
-            let until = if voters.len() == 1 {
+            let until = if voters == [self.config.node.0] {
                 FOREVER // Nobody else can be elected.
             } else {
                 let acknowledged = metrics.last_quorum_acked.map(|at| at.into_inner().0);
@@ -530,14 +539,24 @@ fn electorate(metrics: &openraft::RaftMetrics<Types>) -> Electorate {
         let replicated = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
         replicated.is_some_and(|log| log.index + CAUGHT_UP_WITHIN >= last)
     };
+    // A voter counts until the entry that takes its vote is committed.
+    let voters = members.voter_ids().chain(metrics.committed_membership_config.voter_ids());
+    let voters: BTreeSet<NodeId> = voters.map(NodeId).collect();
+    let configs = members.membership().get_joint_config();
+    let is_leaving = |voter: &&NodeId| configs.last().is_some_and(|next| !next.contains(&voter.0));
+    let leaving: BTreeSet<NodeId> = voters.iter().filter(is_leaving).copied().collect();
+    let applied = metrics.last_applied.map_or(0, |last| last.index);
+    let version = members.log_id().as_ref().map(|id| id.index).filter(|index| *index <= applied);
     Electorate {
-        voters: members.voter_ids().map(NodeId).collect(),
         learners: members
             .membership()
             .learner_ids()
             .map(|id| (NodeId(id), has_caught_up(id)))
             .collect(),
-        is_changing: members.membership().get_joint_config().len() > 1,
+        is_changing: configs.len() > 1 || !leaving.is_empty(),
+        version: version.unwrap_or(0),
+        voters,
+        leaving,
     }
 }
 

@@ -182,6 +182,12 @@ impl Node {
         self.log.borrow().len()
     }
 
+    pub(crate) fn last_index(&self) -> u64 {
+        let in_snapshot = self.snapshot.borrow().as_ref().and_then(|(meta, _)| meta.last_log_id);
+        let replaced = in_snapshot.max(*self.purged.borrow()).map(|last| last.index);
+        self.log.borrow().keys().next_back().copied().max(replaced).unwrap_or(0)
+    }
+
     /// Whether anything was ever decided or proposed to this node.
     pub(crate) fn has_log(&self) -> bool {
         !self.log.borrow().is_empty()

@@ -54,8 +54,7 @@ pub struct ManagerConfig {
     pub name: String,
     /// Its datacenter.
     pub datacenter: DatacenterId,
-    /// How many managers the datacenter has, this one included. Its ledger starts once each of them
-    /// has been heard of.
+    /// How many managers found the datacenter's ledger, this one included; 0 if this one only joins.
     pub managers: usize,
     /// The wall clock when the node's time was zero: for times that must survive a restart.
     pub wall_at_zero: WallTime,
@@ -132,6 +131,8 @@ pub enum Input {
     ManagerConnected { manager: NodeId },
     /// The datacenter's ledger exists.
     Founded,
+    /// The node has started with a log that ends at this index.
+    Resumed { last_index: u64 },
     /// The link to a node is down.
     Disconnected { node: NodeId },
     /// A message from another node arrived.
@@ -185,6 +186,8 @@ pub enum Output {
     ChangeElectorate(ElectorateChange),
     /// Stop permanently, because this manager was removed from the cluster.
     Removed,
+    /// Stop, because this manager was started from an old copy of its data directory.
+    Outdated,
     /// Stop, because a committed entry or a snapshot cannot be read. The manager ignores all further
     /// input.
     Halt(Unreadable),
@@ -388,6 +391,7 @@ impl Manager {
             }
             Input::ManagerConnected { manager } => self.on_manager_connected(manager),
             Input::Founded => self.peers.note_founded(),
+            Input::Resumed { last_index } => self.peers.resume_at(last_index),
             Input::Disconnected { node } => {
                 self.peers.disconnect(node);
                 self.gates.remove(&node);
@@ -682,11 +686,8 @@ impl Manager {
                 }
             }
             GateToManager::PartEndedAck { part } => self.propose(Entry::PartForgotten { part }),
-            GateToManager::Probe { number, removed } => {
-                if removed.contains(&self.config.node) {
-                    self.outputs.push(Output::Removed);
-                }
-                self.peers.set_removed(removed);
+            GateToManager::Probe { number, removed, wanted } => {
+                self.on_voters_told(now, removed, wanted);
                 let status = self.datacenter_status(now);
                 self.send(from, ManagerToGate::ProbeAck { number, status });
             }
@@ -725,13 +726,7 @@ impl Manager {
 
     fn on_peer_message(&mut self, now: Time, from: NodeId, message: BetweenPeers) {
         match message {
-            BetweenPeers::PeerStatus(status) => {
-                let is_removed = status.is_removed;
-                self.peers.on_status(from, status);
-                if is_removed {
-                    self.outputs.push(Output::Removed);
-                }
-            }
+            BetweenPeers::PeerStatus(status) => self.on_peer_status(from, status),
             BetweenPeers::KeepBlob { hash } => self.on_keep_blob(now, from, hash),
             BetweenPeers::BlobKept { hash } => self.on_blob_kept(now, from, hash),
             // The driver takes these itself.
@@ -914,6 +909,7 @@ impl Manager {
             Err(error) => return self.halt(Some(index), &error),
         };
         let applied = self.state.apply(&entry);
+        self.peers.note_applied(index);
         let noted = audit::decision(index, &entry).filter(|_| applied == Applied::Changed);
         self.outputs.extend(noted.map(Output::Decided));
         self.peers.note_founded();

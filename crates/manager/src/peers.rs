@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use hyperscale_model::{BlobHash, NodeId, PartId, Time};
-use hyperscale_wire::{BetweenPeers, ManagerToGate, ManagerToWorker};
+use hyperscale_model::{BlobHash, NodeId, PartId, Time, WantedVoters};
+use hyperscale_wire::{BetweenPeers, ManagerToGate, ManagerToWorker, PeerStatus};
 
 use crate::{Event, Leadership, Manager, Output, WorkerView};
 
@@ -11,6 +11,40 @@ impl Manager {
     pub(crate) fn on_manager_connected(&mut self, manager: NodeId) {
         let status = self.peers.connect(manager);
         self.send(manager, status);
+    }
+
+    pub(crate) fn on_peer_status(&mut self, from: NodeId, status: PeerStatus) {
+        if status.is_removed {
+            self.outputs.push(Output::Removed);
+        } else if self.peers.is_outdated_by(&status) {
+            self.outputs.push(Output::Outdated);
+        }
+        self.peers.on_status(from, status);
+    }
+
+    /// Takes what the gates have committed about the managers of this datacenter.
+    pub(crate) fn on_voters_told(
+        &mut self,
+        now: Time,
+        removed: Vec<NodeId>,
+        wanted: Option<WantedVoters>,
+    ) {
+        self.peers.set_removed(removed);
+        if let Some(wanted) = wanted {
+            self.peers.set_wanted(now, wanted);
+        }
+        if self.peers.is_out(self.config.node) {
+            self.outputs.push(Output::Removed);
+        }
+    }
+
+    /// Whether this manager holds the plans and data of all parts.
+    fn holds_all(&mut self) -> bool {
+        let plans: Vec<BlobHash> = self.state.parts.values().map(|part| part.plan).collect();
+        plans.into_iter().all(|plan| {
+            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
+            named.into_iter().chain([plan]).all(|hash| self.blobs.get(hash).is_some())
+        })
     }
 
     /// Founds the datacenter's ledger if that is this manager's to do.
@@ -22,14 +56,16 @@ impl Manager {
 
     /// When this manager says something to everybody, so that its links are heard of.
     pub(crate) fn next_beat(&self) -> Option<Time> {
-        (self.config.managers > 1).then_some(self.next_beat)
+        (!self.peers.is_alone()).then_some(self.next_beat)
     }
 
     pub(crate) fn beat(&mut self, now: Time) {
-        if self.config.managers == 1 || now < self.next_beat {
+        if self.peers.is_alone() || now < self.next_beat {
             return;
         }
         self.next_beat = now + self.config.report;
+        let holds_all = self.holds_all();
+        self.peers.set_holdings(holds_all, 0);
         let peers: Vec<NodeId> = self.peers.linked().collect();
         for peer in peers {
             let status = self.peers.status(peer);
@@ -85,7 +121,7 @@ impl Manager {
         if self.leading().is_none() {
             return;
         }
-        if let Some(change) = self.peers.review_electorate(now) {
+        if let Some(change) = self.peers.review_electorate(now, std::iter::empty()) {
             self.outputs.push(Output::ChangeElectorate(change));
         }
     }
@@ -125,12 +161,12 @@ impl Manager {
         let Leadership::Leading(leading) = &self.leadership else { return false };
         // What it names must not be dropped while its entry is on its way.
         hashes.iter().for_each(|&hash| self.peers.keep(now, hash));
-        let majority = self.peers.majority();
+        let needed = self.peers.others_needed();
         let holders = |hash| {
             let others = leading.kept.get(hash).into_iter().flatten();
-            1 + others.filter(|manager| self.peers.votes(**manager)).count()
+            others.filter(|manager| self.peers.votes(**manager)).count()
         };
-        if hashes.iter().all(|hash| holders(hash) >= majority) {
+        if hashes.iter().all(|hash| holders(hash) >= needed) {
             return true;
         }
         let Some(offered) = self.offers.get_mut(&part) else { return false };

@@ -279,7 +279,11 @@ impl Desk {
     fn free_cores(&mut self) -> u32 {
         self.message(
             GATE,
-            Message::GateToManager(GateToManager::Probe { number: 1, removed: Vec::new() }),
+            Message::GateToManager(GateToManager::Probe {
+                number: 1,
+                removed: Vec::new(),
+                wanted: None,
+            }),
         );
         let free = self.sent.iter().rev().find_map(|(_, message)| match message {
             Message::ManagerToGate(ManagerToGate::ProbeAck { status, .. }) => {

@@ -28,7 +28,7 @@ mod time;
 
 pub use blob::{BlobHash, ParseBlobHashError};
 pub use decision::Decision;
-pub use electorate::{Electorate, ElectorateChange};
+pub use electorate::{Electorate, ElectorateChange, VOTERS_MAX, WantedVoters};
 pub use format::{Format, NewerFormat, RELEASE, Unreadable, release_needed};
 pub use health::{DatacenterCounts, DatacenterHealth};
 pub use id::{

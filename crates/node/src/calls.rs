@@ -77,6 +77,9 @@ impl Caller {
         if !given.is_empty() {
             let (role, clock) = (caller.hello.role, caller.net.observer.clock());
             spawn_local(named::warn_without_leader(named.watch(), role, given.clone(), clock));
+        }
+        // The manager of this process may get company.
+        if !given.is_empty() || caller.net.own.is_some() {
             caller.follow(named, &given);
         }
     }
@@ -88,7 +91,8 @@ impl Caller {
         for address in &given {
             spawn_local(Rc::clone(&caller).call(address.clone()));
         }
-        if !given.is_empty() {
+        // A single voter is found by those that join it, and may have to call them back.
+        if caller.net.own.is_some() {
             caller.follow(named, &given);
         }
     }
@@ -159,7 +163,7 @@ impl Caller {
         if role != to {
             return;
         }
-        if VoterList::of(&self.net.config, role).contains_this_node() {
+        if VoterList::of(&self.net.config, role).may_contain_this_node() {
             crate::drive::ask(&self.events, LinkEvent::Itself).await;
         } else if let Some(held_back) = self.net.observer.trouble(Part::Link, "itself", address) {
             tracing::warn!(

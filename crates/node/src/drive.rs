@@ -108,6 +108,16 @@ pub enum NodeError {
          with an empty data directory"
     )]
     Removed,
+    /// A peer knows that this node has had entries which its log lacks.
+    #[error(
+        "the data directory is an old copy: it lacks entries that this node has confirmed to others, \
+         so it could vote twice; start the node with an empty data directory, and run `hyperscale \
+         cluster remove {node}`"
+    )]
+    Outdated {
+        /// This node.
+        node: NodeId,
+    },
     /// Settings contradict each other.
     #[error("{0}")]
     Config(String),

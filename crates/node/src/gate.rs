@@ -9,16 +9,18 @@ use hyperscale_gate::{
     DatacenterChange, Event, Gate, GateConfig, Input, Output, Reply, Request, RequestError,
     RequestErrorKind, RequestId,
 };
-use hyperscale_history::{History, HistoryError};
+use hyperscale_history::{History, HistoryError, Retention};
 use hyperscale_ledger::{Input as LedgerInput, Ledger, LedgerConfig, Output as LedgerOutput};
 use hyperscale_model::{
     ClientId, Electorate, EndStatus, JobId, NodeId, Role, Time, Unreadable, release_needed,
 };
+use hyperscale_wire::{GateToGate, HistoryTransfer, Message};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::audit::Audit;
 use crate::checkpoints::Checkpoints;
 use crate::drive::{Host, NodeError, Progress};
+use crate::histories::{PieceReply, Transfers};
 use crate::link::LinkEvent;
 use crate::links::{Change, Duty, Links};
 use crate::observe::{Count, Observer, Part};
@@ -26,6 +28,7 @@ use crate::readiness::Report;
 use crate::storage::{Storage, random};
 use crate::talk::Talk;
 use crate::timers::LedgerTimers;
+use crate::tls::Certificates;
 use crate::traces::{TraceId, Traces};
 
 /// How long a gate that leaves waits for the others to know.
@@ -47,6 +50,15 @@ pub(crate) enum Ask {
     Gone {
         node: NodeId,
     },
+    /// Send this to another gate. `reply` receives the response to the question with that number.
+    History {
+        to: NodeId,
+        transfer: HistoryTransfer,
+        reply: Option<(u64, PieceReply)>,
+    },
+    HistoryFetched {
+        is_done: bool,
+    },
     Leave,
 }
 
@@ -57,6 +69,7 @@ pub struct GateHandle {
     pub(crate) last: Arc<AtomicU64>,
     pub(crate) observer: Arc<Observer>,
     pub(crate) history: History,
+    pub(crate) retention: Retention,
 }
 
 /// Tells the gate when nobody waits for a reply any more.
@@ -109,7 +122,9 @@ pub(crate) struct GateHost {
     node: NodeId,
     ledger: Ledger,
     storage: Storage,
-    pub(crate) history: History,
+    pub(crate) handle: GateHandle,
+    transfers: Transfers,
+    pub(crate) certificates: Option<Certificates>,
     checkpoints: Checkpoints,
     pub(crate) links: Links,
     talk: Talk,
@@ -128,7 +143,7 @@ impl GateHost {
         config: GateConfig,
         timers: LedgerTimers,
         storage: Storage,
-        history: impl FnOnce() -> Result<History, NodeError>,
+        handle: impl FnOnce() -> Result<GateHandle, NodeError>,
         observer: Arc<Observer>,
     ) -> Result<Self, NodeError> {
         let now = observer.clock().now();
@@ -143,15 +158,18 @@ impl GateHost {
         }
         let audit = Audit::new(storage.trail("gate")?, Part::Gate, Arc::clone(&observer));
         let ledger = open_ledger(&storage, "gate", node, timers, now)?;
+        gate.handle(now, Input::Resumed { last_index: ledger.last_index() });
         gate.handle(now, if ledger.is_founded() { Input::Founded } else { Input::Tick });
         let (links, waiting) = (Links::new(Arc::clone(&observer)), BTreeMap::new());
-        let talk = Talk::default();
+        let (talk, handle) = (Talk::default(), handle()?);
         Ok(Self {
             gate,
             node,
             ledger,
             storage,
-            history: history()?,
+            transfers: Transfers::new(handle.clone()),
+            handle,
+            certificates: None,
             checkpoints,
             links,
             talk,
@@ -218,6 +236,8 @@ impl GateHost {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
             Output::Removed => return Err(NodeError::Removed),
+            Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
+            Output::FetchHistory { from } => self.transfers.fetch(from),
             Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
             Output::Leave => self.leave(now),
             Output::Send { to, message } => self.links.send(to, &message),
@@ -226,7 +246,7 @@ impl GateHost {
             }
             Output::Reply { id, reply } => {
                 let reply = match reply {
-                    Reply::Stored { job, otherwise } => match self.history.result(job) {
+                    Reply::Stored { job, otherwise } => match self.handle.history.result(job) {
                         Ok(Some(result)) => Reply::Results(Arc::new(result)),
                         Ok(None) => Reply::Error(otherwise),
                         Err(error) => {
@@ -276,8 +296,10 @@ impl GateHost {
                 self.checkpoints.add(job, mark, &change)?;
             }
             Output::DropCheckpoint { job } => self.checkpoints.forget(job)?,
-            Output::StoreResult { result } => self.keep("results", self.history.put(&result))?,
-            Output::StoreMark { mark } => self.keep("note", self.history.mark(&mark))?,
+            Output::StoreResult { result } => {
+                self.keep("results", self.handle.history.put(&result))?
+            }
+            Output::StoreMark { mark } => self.keep("note", self.handle.history.mark(&mark))?,
             Output::Snapshot { snapshot, .. } => {
                 self.ledger.handle(now, LedgerInput::Snapshot { snapshot });
             }
@@ -328,7 +350,8 @@ fn no(kind: RequestErrorKind, message: &str) -> Reply {
 /// Says who decides from now on.
 pub(crate) fn log_voters(electorate: &Electorate) {
     let voters: Vec<String> = electorate.voters.iter().map(NodeId::to_string).collect();
-    tracing::info!(voters = voters.join(" "), "ledger voters changed");
+    let needed = hyperscale_ledger::quorum(voters.len());
+    tracing::info!(voters = voters.join(" "), needed, "ledger voters changed");
 }
 
 /// An error with its causes, for a log.
@@ -359,6 +382,7 @@ fn log(observer: &Observer, event: &Event) {
             observer.count(Count::GateLost);
             tracing::warn!(%gate, "gate lost, jobs moved to other gates");
         }
+        Event::GateStuck { gate } => tracing::warn!(%gate, "gate stopped applying the ledger"),
         Event::NodeRemoved { node, by } => tracing::warn!(%node, by, "node removed"),
         Event::Electorate(electorate) => log_voters(electorate),
         Event::Datacenter { datacenter, change } => match change {
@@ -448,16 +472,23 @@ impl Host for GateHost {
         let input = match self.links.on(event) {
             Change::Up(peer) if peer.role == Role::Gate => {
                 self.talk.connect(peer.node);
+                self.transfers.disconnect(peer.node);
                 Input::GateConnected { gate: peer.node }
             }
             Change::Up(peer) => Input::ManagerConnected { manager: peer.node },
             Change::Message(from, message) => {
                 match self.talk.hear(now, &mut self.ledger, from, *message) {
+                    Some(Message::GateToGate(GateToGate::History(transfer))) => {
+                        return self.transfers.hear(&self.links, from, transfer);
+                    }
                     Some(message) => Input::Message { from, message },
                     None => return,
                 }
             }
-            Change::Down(node) => Input::Disconnected { node },
+            Change::Down(node) => {
+                self.transfers.disconnect(node);
+                Input::Disconnected { node }
+            }
             Change::Nothing => return,
         };
         self.gate.handle(now, input);
@@ -474,13 +505,21 @@ impl Host for GateHost {
                 self.gate.handle(now, Input::RequestAbandoned { id });
             }
             Ask::Gone { node } => self.gate.handle(now, Input::MemberGone { node }),
+            Ask::History { to, transfer, reply } => {
+                self.transfers.send(&self.links, to, transfer, reply);
+            }
+            Ask::HistoryFetched { is_done } => {
+                self.gate.handle(now, Input::HistoryFetched { is_done });
+            }
             Ask::Leave => self.leave(now),
         }
     }
 
     fn tick(&mut self, now: Time) {
         self.ledger.handle(now, LedgerInput::Tick);
-        self.gate.handle(now, Input::Tick);
+        // Any input does what a tick does. The certificate may have been renewed.
+        let ends = self.certificates.as_ref().and_then(Certificates::ends);
+        self.gate.handle(now, ends.map_or(Input::Tick, |ends| Input::Certificate { ends }));
     }
 
     fn next_deadline(&self) -> Option<Time> {
@@ -490,7 +529,11 @@ impl Host for GateHost {
 
     fn report(&mut self, now: Time) -> Report {
         let (is_leaving, takes_part) = (self.leaves_at.is_some(), self.gate.takes_part());
-        self.links.report(now, &self.ledger, Duty { node: self.node, is_leaving, takes_part })
+        self.links.report(
+            now,
+            &self.ledger,
+            Duty { role: Self::ROLE, node: self.node, is_leaving, takes_part },
+        )
     }
 
     fn active(&self) -> Vec<(JobId, String)> {
@@ -521,7 +564,7 @@ impl Host for GateHost {
             self.ledger.handle(now, LedgerInput::HandOver);
             return self.flush(now);
         }
-        let is_needed = self.gate.leads() && self.ledger.status().voters.len() > 1;
+        let is_needed = self.gate.leads() && self.ledger.status().voters != [self.node].into();
         if now >= leaves_at || (self.gate.has_left() && !is_needed) {
             self.links.close();
             return Ok(Progress::Left);

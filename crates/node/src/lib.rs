@@ -14,6 +14,7 @@ mod drive;
 mod exports;
 mod gate;
 pub mod gossip;
+mod histories;
 mod keys;
 mod lines;
 mod link;
@@ -57,7 +58,7 @@ use hyperscale_engine::{Engine, EngineConfig};
 use hyperscale_gate::GateConfig;
 pub use hyperscale_gate::Quota;
 use hyperscale_manager::ManagerConfig;
-use hyperscale_model::{DatacenterId, NodeId, Role};
+use hyperscale_model::{DatacenterId, Incarnation, NodeId, Role};
 use hyperscale_wire::{Hello, PROTOCOL_MAX, PROTOCOL_MIN};
 use hyperscale_worker::WorkerConfig;
 use tokio::net::TcpListener;
@@ -70,6 +71,7 @@ pub use crate::clock::Clock;
 pub use crate::drive::NodeError;
 pub use crate::exports::export_all_jobs;
 pub use crate::gate::GateHandle;
+pub use crate::histories::ConsultError;
 pub use crate::keys::{GossipKeys, KeyStep, change_keys};
 pub use crate::observe::{Count, Observer, Part, family_head, sample};
 pub use crate::otlp::{OtlpEndpoint, ParseOtlpEndpointError};
@@ -130,6 +132,10 @@ pub struct NodeConfig {
     /// The addresses of all managers of its manager's datacenter, or of the other ones; its gate and
     /// its worker call them too.
     pub peers: Vec<String>,
+    /// Its gate and its manager only join a ledger, and never create one.
+    pub is_spare: bool,
+    /// Its gate refuses to change the number of voters.
+    pub has_fixed_voters: bool,
     /// Who it is for nodes of other processes.
     pub certificates: Option<Certificates>,
     /// The cluster's name: nodes of different clusters refuse each other.
@@ -178,6 +184,8 @@ impl NodeConfig {
             join: Vec::new(),
             peers: Vec::new(),
             gates: Vec::new(),
+            is_spare: false,
+            has_fixed_voters: false,
             certificates: None,
             cluster: "local".to_owned(),
             environment: "local".to_owned(),
@@ -275,7 +283,7 @@ impl Node {
     pub fn start(config: NodeConfig) -> Result<Self, NodeError> {
         let (asks, receiver) = mpsc::channel(QUEUE);
         let observer = Observer::start();
-        let (ours, to_gate_role) = (Arc::clone(&observer), asks.clone());
+        let ours = Arc::clone(&observer);
         let (control, leave) = mpsc::channel(8);
         let (started, has_started) = std::sync::mpsc::sync_channel(1);
         let (has_left, left) = watch::channel(false);
@@ -287,8 +295,8 @@ impl Node {
             .name("node".to_owned())
             .spawn(move || {
                 let all = async move {
-                    let opened = match Roles::open(config, observer).await {
-                        Ok(roles) => Ok(((roles.listening(), roles.history.clone()), roles)),
+                    let opened = match Roles::open(config, observer, asks.clone()).await {
+                        Ok(roles) => Ok(((roles.listening(), roles.gate_handle()), roles)),
                         Err(error) => Err(error),
                     };
                     let (answer, roles) = match opened {
@@ -298,7 +306,7 @@ impl Node {
                     let told = started.send(answer);
                     debug_assert!(told.is_ok(), "the starting thread waits for this message");
                     match roles {
-                        Some(roles) => roles.run(receiver, to_gate_role, leave).await,
+                        Some(roles) => roles.run(receiver, asks, leave).await,
                         None => Ok(()),
                     }
                 };
@@ -308,15 +316,8 @@ impl Node {
             })
             .map_err(io("cannot start the node's thread"))?;
         match has_started.recv() {
-            Ok(Ok((listening, history))) => {
+            Ok(Ok((listening, gate))) => {
                 let (observer, thread) = (ours, Some(thread));
-                // Only gates have a history.
-                let gate = history.map(|history| GateHandle {
-                    asks,
-                    last: Arc::new(AtomicU64::new(1)),
-                    observer: Arc::clone(&observer),
-                    history,
-                });
                 Ok(Self { gate, observer, control, listening, thread, left })
             }
             Ok(Err(error)) => Err(error),
@@ -456,12 +457,15 @@ struct Roles {
     own: Option<watch::Receiver<SocketAddr>>,
     members: Option<Members>,
     storage: Storage,
-    history: Option<History>,
     spans: Option<Arc<SpanQueue>>,
 }
 
 impl Roles {
-    async fn open(config: NodeConfig, observer: Arc<Observer>) -> Result<Self, NodeError> {
+    async fn open(
+        config: NodeConfig,
+        observer: Arc<Observer>,
+        asks: mpsc::Sender<gate::Ask>,
+    ) -> Result<Self, NodeError> {
         let (clock, timers) = (observer.clock(), config.timers);
         timers.check()?;
         let storage = config.storage()?;
@@ -502,29 +506,42 @@ impl Roles {
             }
             None => Traces::default(),
         };
-        let mut opened = None;
         let gate = if has(Role::Gate) {
-            let identity = storage.identity("gate", &config.home(Role::Gate))?;
+            // A gate knows its session and its proposals by its incarnation. Counted on the disk
+            // alone, that would repeat after a start from a copy of the disk.
+            let lowest = Incarnation(clock.wall().as_millis());
+            let identity = storage.identity_from("gate", &config.home(Role::Gate), lowest)?;
+            // Also for a single gate: others may join it while its jobs run.
             let shared = config.certificates.as_ref().and_then(Certificates::cluster_key);
-            let key = match shared.filter(|_| !config.gates.is_empty()) {
-                Some(key) => key,
-                None => storage.secret_key()?,
-            };
+            let own_key = storage.secret_key()?;
+            let key = shared.unwrap_or(own_key);
             let mut settings =
                 GateConfig::new(identity.node, identity.incarnation, clock.wall_at_zero(), key);
             settings.name.clone_from(&config.name);
             settings.gates = gates.voters();
+            (settings.own_key, settings.has_fixed_voters) =
+                (Some(own_key), config.has_fixed_voters);
             settings.window = timers.window;
             settings.push = timers.window.min(settings.push);
             settings.retention = timers.retention;
             settings.quota = config.quota;
             settings.reap_voters_after = timers.reap_voters_after;
             settings.start_margin = config.start_margin;
-            let (storage, observer) = (storage.clone(), Arc::clone(&observer));
+            let storage = storage.clone();
             // The ledger first: it says best what is wrong with a disk.
-            let history = || open_history(&config);
-            let mut host = GateHost::open(settings, timers.ledger(), storage, history, observer)?;
-            opened = Some(host.history.clone());
+            let is_kept = config.history.is_some() || config.data_dir.is_some();
+            let handle = || {
+                Ok(GateHandle {
+                    asks,
+                    last: Arc::new(AtomicU64::new(1)),
+                    observer: Arc::clone(&observer),
+                    history: open_history(&config)?,
+                    retention: if is_kept { config.retention } else { Retention::IN_MEMORY },
+                })
+            };
+            let mut host =
+                GateHost::open(settings, timers.ledger(), storage, handle, Arc::clone(&observer))?;
+            host.certificates.clone_from(&config.certificates);
             host.traces = traces(Role::Gate, identity);
             host.links.founding = gates.founding();
             Some((host, identity))
@@ -587,20 +604,11 @@ impl Roles {
             None
         };
         let members = Members::open(&config, own.as_ref(), &observer).await?;
-        let history = opened;
-        Ok(Self {
-            config,
-            observer,
-            gate,
-            manager,
-            worker,
-            listener,
-            own,
-            members,
-            storage,
-            history,
-            spans,
-        })
+        Ok(Self { config, observer, gate, manager, worker, listener, own, members, storage, spans })
+    }
+
+    fn gate_handle(&self) -> Option<GateHandle> {
+        self.gate.as_ref().map(|(host, _)| host.handle.clone())
     }
 
     fn listening(&self) -> Option<SocketAddr> {
@@ -623,7 +631,6 @@ impl Roles {
             own,
             mut members,
             storage,
-            history,
             spans,
         } = self;
         let export = config.otlp.clone().zip(spans).map(|(to, spans)| Export::start(to, spans));
@@ -709,13 +716,9 @@ impl Roles {
         let mut roles = tokio::task::JoinSet::new();
         // Every line of a role says whose it is, whatever is logged.
         let named = |role: Role, identity: Identity| tracing::error_span!("role", role = role.as_str(), node = %identity.node);
-        if let Some(history) = history {
-            let is_kept = config.history.is_some() || config.data_dir.is_some();
-            let retention = if is_kept { config.retention } else { Retention::IN_MEMORY };
-            let forgetting = forget_runs(history, retention, Arc::clone(&observer));
-            tokio::task::spawn_local(forgetting);
-        }
         if let Some((mut host, identity)) = gate {
+            let GateHandle { history, retention, .. } = host.handle.clone();
+            tokio::task::spawn_local(forget_runs(history, retention, Arc::clone(&observer)));
             let observer = Arc::clone(&observer);
             let run = async move { drive(&mut host, &observer, gate_links, gate_asks).await };
             roles.spawn_local(run.instrument(named(Role::Gate, identity)));

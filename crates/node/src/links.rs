@@ -39,6 +39,8 @@ pub(crate) struct Links {
     pub(crate) peers: Named,
     pub(crate) founding: Founding,
     awaited: Awaited,
+    /// The voters, and those of them with a link, as they were logged last.
+    voters: (usize, usize),
     /// Where the cluster listens.
     pub(crate) cluster: Addresses,
 }
@@ -60,6 +62,7 @@ struct Up {
 /// What only its driver knows of the readiness of a gate or manager.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Duty {
+    pub(crate) role: Role,
     pub(crate) node: NodeId,
     pub(crate) is_leaving: bool,
     pub(crate) takes_part: bool,
@@ -88,6 +91,7 @@ impl Links {
             peers: Named::new(now),
             founding: Founding::Allowed { voters: None },
             awaited: Awaited::default(),
+            voters: (0, 0),
             cluster,
         }
     }
@@ -234,15 +238,26 @@ impl Links {
         &mut self,
         now: Time,
         ledger: &Ledger,
-        Duty { node, is_leaving, takes_part }: Duty,
+        Duty { role, node, is_leaving, takes_part }: Duty,
     ) -> Report {
         let voters = &ledger.electorate().voters;
         let is_reached = |voter: &&NodeId| **voter == node || self.up.contains_key(voter);
+        let reached = voters.iter().filter(is_reached).count();
+        let spares = ledger.electorate().learners.len();
+        for (count, value) in
+            Count::members_of(role).into_iter().zip([voters.len(), reached, spares])
+        {
+            self.observer.set(count, value as u64);
+        }
+        if std::mem::replace(&mut self.voters, (voters.len(), reached)) != (voters.len(), reached) {
+            let (known, needed) = (voters.len(), hyperscale_ledger::quorum(voters.len()));
+            tracing::info!(known, active = reached, needed, "active voters changed");
+        }
         let report = Voter {
             is_leaving,
             is_unlisted: matches!(self.founding, Founding::Unlisted { .. }),
             voters: voters.len(),
-            reached: voters.iter().filter(is_reached).count(),
+            reached,
             votes: voters.contains(&node),
             standing: ledger.standing(now),
             takes_part,
@@ -253,6 +268,10 @@ impl Links {
             self.awaited.end();
         }
         report
+    }
+
+    pub(crate) fn is_up(&self, node: NodeId) -> bool {
+        self.up.contains_key(&node)
     }
 
     /// Sends, if there is a link: roles send again what is not acknowledged.
@@ -347,8 +366,11 @@ mod tests {
     }
 
     fn said(outbox: &Outbox, number: u64) -> LinkEvent {
-        let message =
-            Box::new(Message::GateToManager(GateToManager::Probe { number, removed: Vec::new() }));
+        let message = Box::new(Message::GateToManager(GateToManager::Probe {
+            number,
+            removed: Vec::new(),
+            wanted: None,
+        }));
         LinkEvent::Message { from: NodeId(7), outbox: outbox.clone(), message }
     }
 
@@ -425,7 +447,11 @@ mod tests {
         assert_eq!(outbox.waiting(), (0, 0));
         links.send(
             NodeId(7),
-            &Message::GateToManager(GateToManager::Probe { number: 1, removed: Vec::new() }),
+            &Message::GateToManager(GateToManager::Probe {
+                number: 1,
+                removed: Vec::new(),
+                wanted: None,
+            }),
         );
 
         assert_eq!(outbox.waiting(), (1, 0), "the next one waits for the link");
@@ -450,7 +476,11 @@ mod tests {
             );
             links.send(
                 NodeId(7),
-                &Message::GateToManager(GateToManager::Probe { number, removed: Vec::new() }),
+                &Message::GateToManager(GateToManager::Probe {
+                    number,
+                    removed: Vec::new(),
+                    wanted: None,
+                }),
             );
         }
 

@@ -64,6 +64,7 @@ impl ManagerHost {
         }
         let audit = Audit::new(storage.trail("manager")?, Part::Manager, Arc::clone(&observer));
         let ledger = open_ledger(&storage, "manager", node, timers, now)?;
+        manager.handle(now, Input::Resumed { last_index: ledger.last_index() });
         manager.handle(now, if ledger.is_founded() { Input::Founded } else { Input::Tick });
         let links = Links::new(Arc::clone(&observer));
         let talk = Talk::default();
@@ -124,6 +125,7 @@ impl ManagerHost {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
             Output::Removed => return Err(NodeError::Removed),
+            Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
             Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
             Output::Leave => self.leave(now),
             Output::Send { to, message } => match self.storage.shelf.answer(&message) {
@@ -305,7 +307,11 @@ impl Host for ManagerHost {
 
     fn report(&mut self, now: Time) -> Report {
         let (is_leaving, takes_part) = (self.leaves_at.is_some(), !self.manager.is_taking_over());
-        self.links.report(now, &self.ledger, Duty { node: self.node, is_leaving, takes_part })
+        self.links.report(
+            now,
+            &self.ledger,
+            Duty { role: Self::ROLE, node: self.node, is_leaving, takes_part },
+        )
     }
 
     fn active(&self) -> Vec<(JobId, String)> {

@@ -132,10 +132,11 @@ impl Members {
                 (format!("datacenter/{}", config.datacenter), seeds)
             }
         };
-        // A manager waits to be called, a lone gate has nobody to hear of, and a worker beside its
-        // manager lives and dies with it.
+        // A manager, and a gate that listens, wait to be called. A worker beside its manager lives
+        // and dies with it.
         let is_covered = role == Role::Worker && config.roles.contains(&Role::Manager);
-        if is_covered || (seeds.is_empty() && role != Role::Manager) {
+        let is_called = role == Role::Manager || (role == Role::Gate && config.listen.is_some());
+        if is_covered || (seeds.is_empty() && !is_called) {
             return Ok(None);
         }
         let cluster = format!("{}/{}/{cluster}", config.cluster, config.environment);

@@ -97,6 +97,24 @@ counts! {
         "Jobs that this gate took over from another gate, or resumed after a restart." {
         JobTakenOver = "",
     }
+    "hyperscale_gate_runs_fetched_total" counter ""
+        "Finished runs that this gate lacked and fetched from other gates." {
+        RunsFetched = "",
+    }
+    "hyperscale_gate_ledger_members" gauge "kind"
+        "Members of the gates' ledger: all voters, the voters that this gate reaches (including \
+         itself), and spares. The quorum is a majority of all voters." {
+        GateVoters = "voter",
+        GateVotersActive = "active_voter",
+        GateSpares = "spare",
+    }
+    "hyperscale_manager_ledger_members" gauge "kind"
+        "Members of the datacenter's ledger: all voters, the voters that this manager reaches \
+         (including itself), and spares. The quorum is a majority of all voters." {
+        ManagerVoters = "voter",
+        ManagerVotersActive = "active_voter",
+        ManagerSpares = "spare",
+    }
     "hyperscale_gate_datacenters_total" counter "change" "Datacenters that stopped responding." {
         DatacenterSuspected = "suspected",
         DatacenterLost = "lost",
@@ -210,6 +228,16 @@ impl Count {
             Role::Gate => Self::LinkedGates,
             Role::Manager => Self::LinkedManagers,
             Role::Worker => Self::LinkedWorkers,
+        }
+    }
+
+    /// The voters, active voters, and spares in the ledger of a gate or manager.
+    pub(crate) const fn members_of(role: Role) -> [Self; 3] {
+        match role {
+            Role::Gate => [Self::GateVoters, Self::GateVotersActive, Self::GateSpares],
+            Role::Manager | Role::Worker => {
+                [Self::ManagerVoters, Self::ManagerVotersActive, Self::ManagerSpares]
+            }
         }
     }
 

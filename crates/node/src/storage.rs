@@ -103,9 +103,19 @@ impl Storage {
     /// Who this node is in this life. Its incarnation is on the disk before anyone hears it. `home`
     /// is the cluster whose ledger the directory is for: in another, what it holds would be a lie.
     pub(crate) fn identity(&self, name: &str, home: &str) -> Result<Identity, NodeError> {
+        self.identity_from(name, home, Incarnation(1))
+    }
+
+    /// The same, with at least this incarnation.
+    pub(crate) fn identity_from(
+        &self,
+        name: &str,
+        home: &str,
+        lowest: Incarnation,
+    ) -> Result<Identity, NodeError> {
         let fresh = || -> Result<Identity, NodeError> {
             // Zero stands for nobody.
-            Ok(Identity { node: NodeId(random()?.max(1)), incarnation: Incarnation(1) })
+            Ok(Identity { node: NodeId(random()?.max(1)), incarnation: lowest })
         };
         let Some(root) = &self.root else { return fresh() };
         let path = root.join(format!("{name}.json"));
@@ -131,7 +141,7 @@ impl Storage {
                     tracing::info!(role = name, from, to, "data directory migrated");
                     known.version = Version::current();
                 }
-                known.identity.incarnation = known.identity.incarnation.next();
+                known.identity.incarnation = known.identity.incarnation.next().max(lowest);
                 known
             }
             None => Stored {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use hyperscale_model::Role;
+use hyperscale_model::{Role, WallTime};
 use hyperscale_wire::{Hello, HelloError};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -69,6 +69,8 @@ pub struct Certificates {
 struct Tls {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    /// End of the certificate's validity.
+    ends: Option<WallTime>,
 }
 
 impl std::fmt::Debug for Certificates {
@@ -264,7 +266,11 @@ impl Tls {
             .with_root_certificates(roots)
             .with_client_auth_cert(certificate.chain()?, key.key()?)
             .map_err(unusable)?;
-        Ok(Self { server: Arc::new(server), client: Arc::new(client) })
+        let ends = certificate.chain()?.first().and_then(|own| {
+            let seconds = X509Certificate::from_der(own).ok()?.1.validity().not_after.timestamp();
+            Some(WallTime(u64::try_from(seconds).ok()?.saturating_mul(1_000)))
+        });
+        Ok(Self { server: Arc::new(server), client: Arc::new(client), ends })
     }
 
     /// Shakes hands with itself, in memory: what fails here would fail with every other node.
@@ -327,6 +333,11 @@ impl Certificates {
     /// where to look for what has become of it.
     pub(crate) fn gossip(&self) -> Option<(&Path, &GossipKeys)> {
         Some((self.directory.as_path(), self.gossip.as_ref()?))
+    }
+
+    /// The end of the validity of the current certificate.
+    pub(crate) fn ends(&self) -> Option<WallTime> {
+        self.tls.current().ends
     }
 
     /// What the gates of the cluster seal secrets with, if it lies beside the certificate.

@@ -296,6 +296,7 @@ impl Recorder {
             | GateEvent::SessionOpened { .. }
             | GateEvent::SessionEnded { .. }
             | GateEvent::NodeRemoved { .. }
+            | GateEvent::GateStuck { .. }
             | GateEvent::PlanMissing { .. }
             | GateEvent::JobUnrecovered { .. }
             | GateEvent::Electorate(_)

@@ -3,7 +3,7 @@
 //! The number of voters is odd. So an even list names the other voters, and an odd list names all of
 //! them. That needs no name server, which may not know the names yet. A node with an odd list creates
 //! a ledger only after it has found itself in the list: two nodes that each list the other one would
-//! otherwise create two.
+//! otherwise create two. A node that starts as a spare creates none, so any list serves it.
 
 use std::net::SocketAddr;
 
@@ -45,12 +45,19 @@ impl<'a> VoterList<'a> {
         Self { config, role, entries }
     }
 
-    pub(crate) const fn contains_this_node(self) -> bool {
+    const fn contains_this_node(self) -> bool {
         !self.entries.len().is_multiple_of(2)
     }
 
-    /// Number of voters, this node included.
+    pub(crate) const fn may_contain_this_node(self) -> bool {
+        self.config.is_spare || self.contains_this_node()
+    }
+
+    /// Number of voters that create the ledger, this node included; 0 for a spare.
     pub(crate) fn voters(self) -> usize {
+        if self.config.is_spare {
+            return 0;
+        }
         self.entries.len() + usize::from(!self.contains_this_node())
     }
 
@@ -84,13 +91,17 @@ impl<'a> VoterList<'a> {
         let ledger = config.data_dir.as_ref().map(|root| root.join(format!("{role}.redb")));
         let may_have_moved = count > 1 && ledger.is_some_and(|ledger| ledger.exists());
         let even = match (self.contains_this_node(), self.own()) {
-            _ if may_have_moved => None,
+            _ if may_have_moved || config.is_spare => None,
             (true, Own::No) => Some(format!("{count} besides this one")),
             (false, Own::ByAddress) => Some(format!("{count}, including this one")),
             _ => None,
         };
         let lacks_key = config.certificates.as_ref().is_some_and(|it| it.cluster_key().is_none());
-        let message = if entries.is_empty() {
+        let message = if entries.is_empty() && config.is_spare && config.roles.contains(&role) {
+            format!(
+                "a {role} with `--start-as spare` needs {flag}, with the address of another {role}"
+            )
+        } else if entries.is_empty() {
             return Ok(());
         } else if !config.roles.contains(&role) {
             format!(
@@ -107,7 +118,7 @@ impl<'a> VoterList<'a> {
         } else if let Some(listed) = even {
             format!(
                 "a {whole} needs an odd number of {role}s, but {flag} lists {listed}; list all 1, \
-                 3, or 5 of them"
+                 3, or 5 of them, or join a running {whole} with `--start-as spare`"
             )
         } else if role == Role::Gate && lacks_key {
             "several gates need a shared key for secrets: `cluster.key` is missing from the \
@@ -120,7 +131,7 @@ impl<'a> VoterList<'a> {
     }
 
     pub(crate) fn founding(self) -> Founding {
-        if self.contains_this_node() && self.own() <= Own::Perhaps {
+        if !self.config.is_spare && self.contains_this_node() && self.own() <= Own::Perhaps {
             Founding::Unlisted { voters: None }
         } else {
             Founding::Allowed { voters: None }

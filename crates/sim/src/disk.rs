@@ -12,6 +12,13 @@ use hyperscale_ledger::{MemoryStore, Recovered, Store, Write};
 use hyperscale_model::{BlobHash, JobId};
 use hyperscale_report::JobResult;
 
+/// The history of a gate.
+pub(crate) type Results = BTreeMap<JobId, Arc<JobResult>>;
+
+/// The ledger and the history of a disk at an earlier time.
+#[derive(Debug)]
+pub(crate) struct OldCopy(MemoryStore, Results);
+
 /// What lies on a disk.
 #[derive(Debug, Default)]
 pub(crate) struct Content {
@@ -26,7 +33,7 @@ pub(crate) struct Content {
     /// miss a result that was decided and forgotten in between, after a long outage.
     pub(crate) dropped: BTreeMap<BlobHash, Bytes>,
     pub(crate) checkpoints: BTreeMap<JobId, StoredMetrics>,
-    pub(crate) results: BTreeMap<JobId, Arc<JobResult>>,
+    pub(crate) results: Results,
     pub(crate) incarnation: u64,
     /// Batches of the ledger that a mutation forgets at the next crash.
     pub(crate) forgets_batches: bool,
@@ -39,6 +46,14 @@ impl Content {
         let (kept, dropped): (BTreeMap<_, _>, _) = all.partition(|(hash, _)| needed.contains(hash));
         self.blobs = kept;
         self.dropped.extend::<BTreeMap<_, _>>(dropped);
+    }
+
+    pub(crate) fn copy(&self) -> OldCopy {
+        OldCopy(self.astray.as_ref().unwrap_or(&self.ledger).clone(), self.results.clone())
+    }
+
+    pub(crate) fn put_back(&mut self, OldCopy(ledger, results): OldCopy) {
+        (self.ledger, self.astray, self.results) = (ledger, None, results);
     }
 
     /// The node finds everything but its ledger when it starts next.

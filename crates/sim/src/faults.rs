@@ -312,7 +312,7 @@ impl World {
     }
 
     /// Some links are cut, whichever they are, each one way or both, for up to two minutes.
-    fn cut_some(&mut self) {
+    pub(crate) fn cut_some(&mut self) {
         let share = [0.1, 0.3, 0.6][usize::try_from(self.random.below(3)).unwrap_or(0)];
         let links: Vec<(NodeId, NodeId)> = self.network.links.keys().copied().collect();
         let mut ways = Vec::new();
@@ -421,7 +421,9 @@ impl World {
                 self.hosts.get(&node).map_or((1, None), |host| (host.cores, host.place));
             self.retire(node);
             self.recruit(pause, cores, place);
-        } else if self.may_be_replaced(node) && self.random.chance(0.5) {
+        } else if self.changes.has_refused(node)
+            || (self.may_be_replaced(node) && self.random.chance(0.5))
+        {
             self.replace(node, pause);
         } else {
             if self.scenario.faults.lose_ledger
@@ -459,11 +461,12 @@ impl World {
             && !self.is_calm
             && all.len() >= 3
             && !self.lost.contains_key(&host.place)
+            && !self.changes.is_busy_at(host.place)
             && all.iter().all(is_well)
     }
 
     /// Whether a node is well and knows these, and nobody else, as voters of its ledger.
-    fn votes_among(&self, node: NodeId, all: &[NodeId]) -> bool {
+    pub(crate) fn votes_among(&self, node: NodeId, all: &[NodeId]) -> bool {
         let Some(host) = self.hosts.get(&node).filter(|host| !host.is_frozen) else { return false };
         match &host.node {
             Some(Node::Gate { ledger, .. } | Node::Manager { ledger, .. }) => {
@@ -480,26 +483,43 @@ impl World {
         let Some(host) = self.hosts.get(&node) else { return };
         let (role, place) = (host.role, host.place);
         self.retire(node);
-        let peers = self.peers_at(role, place);
-        let highest = self.hosts.keys().next_back().map_or(0, |id| id.0);
-        let fresh = NodeId(highest + 1);
+        let fresh = self.join(role, place, self.peers_at(role, place).len() + 1);
         self.note(|| format!("{node} is lost with its disk, {fresh} comes in its place"));
+        self.gates.iter_mut().filter(|gate| **gate == node).for_each(|gate| *gate = fresh);
+        let ask_at = self.now + self.stretch();
+        self.lost.insert(place, Lost { node, ask_at });
+        self.schedule(pause, Event::Start { node: fresh });
+    }
+
+    /// Adds a gate or manager with its links; it is not started yet.
+    pub(crate) fn join(&mut self, role: Role, place: Option<usize>, founders: usize) -> NodeId {
+        let (peers, gates) = (self.peers_at(role, place), self.peers_at(Role::Gate, None));
+        let fresh = NodeId(self.hosts.keys().next_back().map_or(0, |id| id.0) + 1);
         self.add(fresh, role, place, 0);
+        if let Some(host) = self.hosts.get_mut(&fresh) {
+            host.set_founders(founders);
+        }
         peers.iter().for_each(|&peer| self.link(fresh, peer));
         if role == Role::Gate {
-            self.gates.iter_mut().filter(|gate| **gate == node).for_each(|gate| *gate = fresh);
             let managers: Vec<NodeId> = (0..self.scenario.datacenters.len())
                 .flat_map(|place| self.managers_at(Some(place)))
                 .collect();
             managers.into_iter().for_each(|manager| self.link(manager, fresh));
         } else {
-            self.gates.clone().into_iter().for_each(|gate| self.link(fresh, gate));
+            gates.into_iter().for_each(|gate| self.link(fresh, gate));
             let workers = self.peers_at(Role::Worker, place);
             workers.into_iter().for_each(|worker| self.link(worker, fresh));
         }
-        let ask_at = self.now + self.stretch();
-        self.lost.insert(place, Lost { node, ask_at });
-        self.schedule(pause, Event::Start { node: fresh });
+        fresh
+    }
+
+    /// The voters at a place are not all there, which is in everybody's way.
+    pub(crate) fn trouble_at(&mut self, place: Option<usize>) {
+        self.trouble(Duration::ZERO);
+        self.head_trouble_until = self.trouble_until;
+        if place.is_none() {
+            self.trouble_of_gates(Duration::ZERO);
+        }
     }
 
     /// Somebody has lost nodes removed, at any gate, until others vote in their place.
@@ -514,12 +534,7 @@ impl World {
                 self.lost.remove(&place);
                 continue;
             }
-            // What is missing is in everybody's way.
-            self.trouble(Duration::ZERO);
-            self.head_trouble_until = self.trouble_until;
-            if place.is_none() {
-                self.trouble_of_gates(Duration::ZERO);
-            }
+            self.trouble_at(place);
             if self.now < ask_at {
                 continue;
             }

@@ -52,6 +52,9 @@ pub(crate) enum Stimulus {
     Gone {
         node: NodeId,
     },
+    HistoryFetched {
+        is_done: bool,
+    },
     Drain,
     Tick,
 }
@@ -87,6 +90,12 @@ pub(crate) enum Effect {
     },
     /// The worker has nothing left to do and leaves.
     Drained,
+    /// The gate wants what another one has in its history.
+    FetchHistory {
+        from: NodeId,
+    },
+    /// The node stops, because it takes its disk for an old copy.
+    Outdated,
     /// Something that must never happen.
     Broken(String),
 }
@@ -173,6 +182,8 @@ pub(crate) struct Host {
     pub(crate) is_leaving: bool,
     /// As it was when it stopped amid what it wanted done: others may have heard of what it decided.
     pub(crate) remains: Option<Node>,
+    /// The version of the last electorate that its ledger has told of.
+    pub(crate) electorate_version: u64,
     settings: Settings,
     spins: u32,
 }
@@ -203,6 +214,7 @@ impl Host {
             confirmed_until: Time::ZERO,
             is_leaving: false,
             remains: None,
+            electorate_version: 0,
             settings,
             spins: 0,
         }
@@ -214,6 +226,24 @@ impl Host {
 
     pub(crate) const fn is_up(&self) -> bool {
         self.node.is_some()
+    }
+
+    pub(crate) fn is_about_to_crash(&self) -> bool {
+        self.crash_after.is_some() || self.disk.0.borrow().writes_left.is_some()
+    }
+
+    /// The ledger of a gate or manager that runs.
+    pub(crate) const fn ledger(&self) -> Option<&Ledger> {
+        match &self.node {
+            Some(Node::Gate { ledger, .. } | Node::Manager { ledger, .. }) => Some(ledger),
+            Some(Node::Worker { .. }) | None => None,
+        }
+    }
+
+    /// Sets the number of nodes with which it would found its ledger; 0 if it only joins.
+    pub(crate) fn set_founders(&mut self, founders: usize) {
+        self.settings.gates = founders;
+        self.settings.managers.fill(founders);
     }
 
     /// Starts the next life.
@@ -258,6 +288,7 @@ impl Host {
                     Ok(ledger) => {
                         use hyperscale_gate::Input as I;
                         let input = if ledger.is_founded() { I::Founded } else { I::Tick };
+                        gate.handle(Time::ZERO, I::Resumed { last_index: ledger.last_index() });
                         gate.handle(Time::ZERO, input);
                         let (gate, talk) = (Box::new(gate), Talk::default());
                         self.node = Some(Node::Gate { gate, ledger, talk });
@@ -281,6 +312,7 @@ impl Host {
                     Ok(ledger) => {
                         use hyperscale_manager::Input as I;
                         let input = if ledger.is_founded() { I::Founded } else { I::Tick };
+                        manager.handle(Time::ZERO, I::Resumed { last_index: ledger.last_index() });
                         manager.handle(Time::ZERO, input);
                         let (manager, talk) = (Box::new(manager), Talk::default());
                         self.node = Some(Node::Manager { manager, ledger, talk });
@@ -345,6 +377,9 @@ impl Host {
                         gate.handle(now, I::RequestAbandoned { id });
                     }
                     Stimulus::Gone { node } => gate.handle(now, I::MemberGone { node }),
+                    Stimulus::HistoryFetched { is_done } => {
+                        gate.handle(now, I::HistoryFetched { is_done });
+                    }
                     Stimulus::Drain => {}
                     Stimulus::Tick => {
                         ledger.handle(now, hyperscale_ledger::Input::Tick);
@@ -377,7 +412,10 @@ impl Host {
                         manager.handle(now, I::Message { from, message });
                     }
                     Stimulus::Gone { node } => manager.handle(now, I::MemberGone { node }),
-                    Stimulus::Request { .. } | Stimulus::Abandoned { .. } | Stimulus::Drain => {}
+                    Stimulus::Request { .. }
+                    | Stimulus::HistoryFetched { .. }
+                    | Stimulus::Abandoned { .. }
+                    | Stimulus::Drain => {}
                     Stimulus::Tick => {
                         ledger.handle(now, hyperscale_ledger::Input::Tick);
                         manager.handle(now, I::Tick);
@@ -398,6 +436,7 @@ impl Host {
                     }
                     Stimulus::Request { .. }
                     | Stimulus::Abandoned { .. }
+                    | Stimulus::HistoryFetched { .. }
                     | Stimulus::Gone { .. } => {}
                     Stimulus::Drain => worker.handle(now, I::Drain),
                     Stimulus::Tick => {
@@ -452,7 +491,7 @@ impl Host {
         }
     }
 
-    fn has(&self, mutation: Mutation) -> bool {
+    pub(crate) fn has(&self, mutation: Mutation) -> bool {
         self.settings.mutation == Some(mutation)
     }
 
@@ -515,7 +554,10 @@ impl Host {
                 L::Leadership { leads, leader } => {
                     gate.handle(now, I::Leadership { leads, leader });
                 }
-                L::Electorate(electorate) => gate.handle(now, I::Electorate(electorate)),
+                L::Electorate(electorate) => {
+                    self.electorate_version = electorate.version;
+                    gate.handle(now, I::Electorate(electorate));
+                }
                 L::TakeSnapshot { index } => gate.handle(now, I::TakeSnapshot { index }),
                 L::Restored { snapshot } => gate.handle(now, I::Restored { snapshot }),
                 L::Failed { .. } => return Pumped::Stopped,
@@ -583,6 +625,11 @@ impl Host {
                 O::Event(Event::Malformed { what, error }) => {
                     effects.push(Effect::Broken(format!("gate: {what}: {error}")));
                 }
+                O::Outdated => {
+                    effects.push(Effect::Outdated);
+                    return Pumped::Stopped;
+                }
+                O::FetchHistory { from } => effects.push(Effect::FetchHistory { from }),
                 O::StoreMark { .. } | O::Decided(_) | O::Event(_) => {}
             }
         }
@@ -628,7 +675,10 @@ impl Host {
                     let until = if is_endless { Time::from_nanos(u64::MAX) } else { until };
                     manager.handle(now, I::Confirmed { until });
                 }
-                L::Electorate(electorate) => manager.handle(now, I::Electorate(electorate)),
+                L::Electorate(electorate) => {
+                    self.electorate_version = electorate.version;
+                    manager.handle(now, I::Electorate(electorate));
+                }
                 L::TakeSnapshot { index } => manager.handle(now, I::TakeSnapshot { index }),
                 L::Restored { snapshot } => manager.handle(now, I::Restored { snapshot }),
                 L::Failed { .. } => return Pumped::Stopped,
@@ -672,6 +722,10 @@ impl Host {
                 }
                 O::Snapshot { snapshot, .. } => {
                     ledger.handle(now, hyperscale_ledger::Input::Snapshot { snapshot });
+                }
+                O::Outdated => {
+                    effects.push(Effect::Outdated);
+                    return Pumped::Stopped;
                 }
                 // The sender may have been given up while its answer was under way.
                 O::Event(Event::Malformed { what: "blob", .. }) => {}

@@ -11,6 +11,7 @@
 //! ```
 
 mod account;
+mod changes;
 mod client;
 mod clock;
 mod decided;
@@ -20,6 +21,7 @@ mod disk;
 mod engine;
 mod faults;
 mod gone;
+mod histories;
 mod host;
 mod mutation;
 mod network;

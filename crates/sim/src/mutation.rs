@@ -111,6 +111,12 @@ mutations! {
     RepeatIterations = "repeat-iterations",
     /// An attempt that relieves another one does not wait for its time.
     RelieveEarly = "relieve-early",
+    /// Voters change although the next ones do not hold the data yet.
+    ChangeUnsettled = "change-unsettled",
+    /// A gate takes its history for complete after a fetch that has copied nothing.
+    FetchNothing = "fetch-nothing",
+    /// Nodes do not tell their peers how far these had come, so that an old copy goes on.
+    ForgetWitness = "forget-witness",
 }
 
 impl Mutation {
@@ -153,6 +159,9 @@ impl Mutation {
             | Self::ForgetCopies
             | Self::ForgetBlobs
             | Self::KeepJobs
+            | Self::ChangeUnsettled
+            | Self::FetchNothing
+            | Self::ForgetWitness
             | Self::WaitAlone => Kind::Cluster,
         }
     }

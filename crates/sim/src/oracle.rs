@@ -145,6 +145,7 @@ pub(crate) struct Oracle {
     /// What the gates' log comes to, and its last entry.
     gates: GateState,
     last_entry: u64,
+    /// How many gates hold what a majority had to, under these voters or those one change before.
     majority: usize,
     /// Which manager leads each datacenter under each fence, in which of its lives, and since when.
     leaders: BTreeMap<(Option<usize>, Fence), (NodeId, u64, Time)>,
@@ -525,6 +526,9 @@ impl Oracle {
         self.last_entry = index;
         let entry = read_entry(&entry).map_err(|error| format!("entry {index}: {error}"))?;
         self.gates.apply(index, &entry);
+        if let Some(Node::Gate { ledger, .. }) = host.node.as_ref().or(host.remains.as_ref()) {
+            self.majority = ledger.status().voters.len().div_ceil(2);
+        }
         let gates = std::mem::take(&mut self.gates);
         let checked = gates
             .jobs

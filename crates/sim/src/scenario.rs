@@ -114,13 +114,17 @@ pub(crate) struct Faults {
     pub(crate) lose_ledger: bool,
     /// Any set of links is cut, each one way or both.
     pub(crate) cut_some: bool,
+    /// Ledgers get one, three, or five voters; the nodes that are dropped never come back.
+    pub(crate) resize: bool,
+    /// Gates and managers start from old copies of their disks.
+    pub(crate) restore: bool,
     /// The mean time from one fault to the next, in milliseconds.
     pub(crate) pause: u64,
 }
 
 impl Faults {
     /// Each kind, in a fixed order.
-    pub(crate) const NAMES: [&str; 21] = [
+    pub(crate) const NAMES: [&str; 23] = [
         "crash-gate",
         "crash-manager",
         "crash-worker",
@@ -142,9 +146,11 @@ impl Faults {
         "cut-gate",
         "lose-ledger",
         "cut-some",
+        "resize",
+        "restore",
     ];
 
-    fn all(&mut self) -> [&mut bool; 21] {
+    fn all(&mut self) -> [&mut bool; 23] {
         [
             &mut self.crash_gate,
             &mut self.crash_manager,
@@ -167,6 +173,8 @@ impl Faults {
             &mut self.cut_gate,
             &mut self.lose_ledger,
             &mut self.cut_some,
+            &mut self.resize,
+            &mut self.restore,
         ]
     }
 
@@ -193,6 +201,8 @@ impl Faults {
             replace: false,
             lose_ledger: false,
             cut_some: false,
+            resize: false,
+            restore: false,
             cut_gate: false,
             pause: 0,
         };
@@ -240,6 +250,11 @@ impl Scenario {
         faults.cut_gate = with_faults && SplitMix::new(seed.rotate_left(24)).chance(0.3);
         faults.lose_ledger = with_faults && SplitMix::new(seed.rotate_left(40)).chance(0.2);
         faults.cut_some = with_faults && SplitMix::new(seed.rotate_left(48)).chance(0.25);
+        let mut operator = SplitMix::new(seed.rotate_left(56));
+        faults.resize = with_faults && kind == Kind::Cluster && operator.chance(0.3);
+        faults.restore = with_faults && kind == Kind::Cluster && operator.chance(0.25);
+        // It counts on other gates, of which there may be none left.
+        faults.cut_gate &= !faults.resize;
         let tests = between(&mut random, 1, if kind == Kind::Local { 4 } else { 7 });
         let places = datacenters.len();
         let mut tests: Vec<Test> =

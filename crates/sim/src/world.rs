@@ -12,11 +12,14 @@ use hyperscale_wire::{
 };
 
 use crate::Options;
+use crate::changes::Changes;
 use crate::client::{Asked, Client, Learned};
 use crate::clock::Clock;
 use crate::decided::Trouble;
+use crate::disk::Results;
 use crate::engine::Engine;
 use crate::gone::FORGOTTEN_AFTER;
+use crate::histories::Histories;
 use crate::host::{Effect, Host, Node, Settings, Stimulus};
 use crate::mutation::{Mutation, Tampering, fence_of};
 use crate::network::{Frame, Network};
@@ -47,6 +50,7 @@ pub(crate) enum Event {
     ClientStep,
     AtGate { gate: NodeId, life: u64, stimulus: Stimulus },
     AtClient { id: RequestId, reply: Box<Reply> },
+    Fetched { gate: NodeId, life: u64, from: NodeId, results: Results },
     Fault,
     Fall,
     Resume { node: NodeId },
@@ -90,6 +94,8 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) client: Client,
     pub(crate) oracle: Oracle,
+    pub(crate) changes: Changes,
+    pub(crate) histories: Histories,
     pub(crate) is_calm: bool,
     queue: BTreeMap<(Time, u64), Event>,
     order: u64,
@@ -155,6 +161,8 @@ impl World {
             hosts: BTreeMap::new(),
             network: Network::default(),
             client,
+            changes: Changes::new(seed),
+            histories: Histories::default(),
             is_calm: false,
             queue: BTreeMap::new(),
             order: 0,
@@ -372,6 +380,9 @@ impl World {
                 }
             }
             Event::AtClient { id, reply } => self.tell_client(id, &reply),
+            Event::Fetched { gate, life, from, results } => {
+                self.end_fetch((gate, life), from, results)
+            }
             Event::Fault => self.fault(),
             Event::Fall => self.fall(),
             Event::Resume { node } => self.resume(node),
@@ -423,7 +434,7 @@ impl World {
         match event {
             Event::Opened { node, .. } | Event::Closed { node, .. } => Some(*node),
             Event::Arrive(frame) => Some(frame.to),
-            Event::AtGate { gate, .. } => Some(*gate),
+            Event::AtGate { gate, .. } | Event::Fetched { gate, .. } => Some(*gate),
             _ => None,
         }
     }
@@ -555,7 +566,7 @@ impl World {
             Ok(Some(body)) => decode_message(&body),
             other => return self.fail(format!("a frame is cut wrongly: {other:?}")),
         };
-        let message = match message {
+        let mut message = match message {
             Ok(message) => message,
             Err(error) => return self.fail(format!("a message cannot be read: {error}")),
         };
@@ -577,7 +588,14 @@ impl World {
         }
         #[cfg(test)]
         self.heard.push((self.now, from, to, message.clone()));
+        let must_stop =
+            !frame.is_straggler && self.on_peer_status((from, frame.sender_life), to, &mut message);
         self.deliver(from, to, message);
+        if must_stop && self.hosts.get(&to).is_some_and(Host::is_up) {
+            self.fail(format!(
+                "INV-19: {to} goes on without entries that it has reported to {from}"
+            ));
+        }
     }
 
     /// Gives a message to its receiver, and sees that no deposed sender is obeyed.
@@ -716,7 +734,10 @@ impl World {
                         self.fail(what);
                     }
                 }
+                Effect::FetchHistory { from } => self.begin_fetch(node, from),
+                Effect::Outdated => self.on_outdated(node),
                 Effect::Stored(result) => {
+                    self.histories.stored.insert(result.summary.job);
                     if let Err(what) = self.oracle.on_stored(&result) {
                         self.fail(what);
                     }
@@ -793,6 +814,7 @@ impl World {
             self.fail("INV-8: more and more messages are on their way".to_owned());
         }
         self.replace_lost();
+        self.operate();
         let (requests, abandoned) = self.client.tick(self.now);
         for Asked { gate, id, request } in requests {
             self.ask_gate(gate, Stimulus::Request { id, request });
@@ -814,6 +836,7 @@ impl World {
     }
 
     fn reply(&mut self, gate: NodeId, id: RequestId, reply: Reply) {
+        self.check_read(gate, id, &reply);
         let Some(host) = self.hosts.get(&gate) else { return };
         if let Err(what) = self.oracle.on_reply(host, &reply) {
             self.fail(what);
@@ -835,7 +858,8 @@ impl World {
 
     /// What must be true once nothing is left to do.
     fn check_rest(&mut self) {
-        let checked = self.oracle.check_rest(&self.hosts);
+        let checked = self.check_changes_over().and_then(|()| self.oracle.check_rest(&self.hosts));
+        let checked = checked.and_then(|()| self.check_histories_equal());
         // Whoever leads next finds all workers alive, and what they run goes on.
         let are_many = self.scenario.datacenters.iter().all(|at| at.managers > 1);
         let has_successor = are_many && self.scenario.faults.pause == 0;

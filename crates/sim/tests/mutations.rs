@@ -29,6 +29,7 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::ForgetMissing
         | Mutation::ForgetCopies
         | Mutation::ProgressByFence => 1,
+        Mutation::ChangeUnsettled | Mutation::FetchNothing | Mutation::ForgetWitness => 0,
         Mutation::ForgetGaps => 2,
         Mutation::OldSteering
         | Mutation::IgnoreLeadershipLoss

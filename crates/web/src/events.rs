@@ -9,11 +9,12 @@ use axum::extract::{Extension, State};
 use axum::http::{HeaderMap, Uri};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::{Stream, StreamExt, stream};
-use hyperscale_gate::{ChartsSeen, Reply, Request};
+use hyperscale_gate::ChartsSeen;
+use hyperscale_history::Question;
 use hyperscale_model::ClientId;
-use hyperscale_report::{messages, messages_with, notes_as_events};
+use hyperscale_report::{Mark, messages, messages_with, notes_as_events};
 
-use crate::handlers::{NamedJob, unexpected};
+use crate::handlers::{NamedJob, result_of};
 use crate::news::{Known, News};
 use crate::problem::Problem;
 use crate::{Api, Caller};
@@ -52,9 +53,7 @@ pub(crate) fn is_set(query: &str, name: &str) -> bool {
 /// The events of a job that ended so long ago that only the history knows it.
 async fn ended(api: &Api, client: &ClientId, known: Known) -> Result<Arc<News>, Problem> {
     let Known { job, after, charts } = known;
-    let Reply::Results(result) = api.ask(client.clone(), Request::Results { job }).await? else {
-        return Err(unexpected());
-    };
+    let result = result_of(api, client.clone(), job).await?;
     let events = result.events.iter().filter(|event| event.id > after);
     let events = events.map(|event| api.named(job, "event", event).id(event.id.to_string()));
     Ok(Arc::new(News { events: events.collect(), charts, is_over: true, ..News::default() }))
@@ -127,9 +126,8 @@ impl Following {
     /// What charts show of a job that has ended. Its summary takes the place of a view.
     async fn tell_result(&self, seen: ChartsSeen, told: &mut Vec<Event>) {
         let (api, job) = (&self.api, self.known.job);
-        let result = match api.ask(self.client.clone(), Request::Results { job }).await {
-            Ok(Reply::Results(result)) => result,
-            Ok(_) => return,
+        let result = match result_of(api, self.client.clone(), job).await {
+            Ok(result) => result,
             Err(problem) => return told.push(api.named(job, "problem", &problem)),
         };
         // The windows, too: late figures have completed some.
@@ -141,7 +139,7 @@ impl Following {
         } else {
             told.extend(messages(&result).filter(is_unseen).map(named));
         }
-        match api.recall(move |history| history.notes(job)).await {
+        match api.consult::<Vec<Mark>>(Question::Notes(job)).await {
             Ok(notes) => {
                 let notes = notes_as_events(&notes, &result.events);
                 told.extend(notes.map(|event| api.named(job, "event", &event)));

@@ -7,10 +7,11 @@ use axum::extract::{Extension, FromRequestParts, Path, Request, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use hyperscale_gate::{Reply, Request as Ask};
+use hyperscale_gate::{Reply, Request as Ask, RequestErrorKind, Resize};
+use hyperscale_history::Question;
 use hyperscale_model::{ClientId, JobId, NodeId};
 use hyperscale_node::Part;
-use hyperscale_report::{JobResult, notes_as_events};
+use hyperscale_report::{JobResult, Mark, notes_as_events};
 use hyperscale_wire::StopMode;
 
 use crate::events::is_set;
@@ -158,17 +159,28 @@ pub(crate) async fn results(
     Ok(Json(&*result).into_response())
 }
 
-async fn result_of(api: &Api, client: ClientId, job: JobId) -> Result<Arc<JobResult>, Problem> {
-    match api.ask(client, Ask::Results { job }).await? {
-        Reply::Results(result) => Ok(result),
-        _ => Err(unexpected()),
+pub(crate) async fn result_of(
+    api: &Api,
+    client: ClientId,
+    job: JobId,
+) -> Result<Arc<JobResult>, Problem> {
+    let problem = match api.ask(client, Ask::Results { job }).await {
+        Ok(Reply::Results(result)) => return Ok(result),
+        Ok(_) => return Err(unexpected()),
+        Err(problem) => problem,
+    };
+    if !problem.is(RequestErrorKind::NotFound) && !problem.is(RequestErrorKind::NotReady) {
+        return Err(problem);
     }
+    // Another gate may have what this one has missed.
+    let found = api.gate.consult_result(job).await.map_err(|error| api.problem_of(error))?;
+    found.map(Arc::new).ok_or(problem)
 }
 
 /// The results of a job, with the notes that came after its end among the events.
 async fn with_notes(api: &Api, client: ClientId, job: JobId) -> Result<Arc<JobResult>, Problem> {
     let mut result = result_of(api, client, job).await?;
-    let notes = api.recall(move |history| history.notes(job)).await?;
+    let notes: Vec<Mark> = api.consult(Question::Notes(job)).await?;
     let notes: Vec<_> = notes_as_events(&notes, &result.events).collect();
     if !notes.is_empty() {
         Arc::make_mut(&mut result).events.extend(notes);
@@ -230,6 +242,21 @@ pub(crate) async fn remove_node(
     let node = named_node(request, &api).await?;
     match api.ask(client, Ask::Remove { node }).await? {
         Reply::Removed { node } => Ok(Json(NodeRef { node }).into_response()),
+        _ => Err(unexpected()),
+    }
+}
+
+pub(crate) async fn resize(
+    State(api): State<Api>,
+    Extension(Caller { client, .. }): Extension<Caller>,
+    request: Request,
+) -> Answer {
+    let asked = body::read::<Resize>(request, &api.front.limits).await?.ok_or_else(|| {
+        let message = "no number specified; set `voters`";
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message)
+    })?;
+    match api.ask(client, Ask::Resize(asked.clone())).await? {
+        Reply::Resized => Ok((StatusCode::ACCEPTED, Json(asked)).into_response()),
         _ => Err(unexpected()),
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! Errors are `application/problem+json` (RFC 9457) with a stable `type`.
 
+mod backups;
 mod blob;
 mod body;
 mod connections;

@@ -5,7 +5,7 @@ use axum::routing::{MethodRouter, get, post};
 use hyperscale_model::Class;
 
 use crate::tokens::Access;
-use crate::{Api, drafts, events, handlers, probes, runs};
+use crate::{Api, backups, drafts, events, handlers, probes, runs};
 
 /// Something that the API can do.
 pub(crate) struct Operation {
@@ -251,7 +251,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         needs: Some(Access::Run),
         is_limited: true,
         class: Class::Control,
-        summary: "Compare later runs of this test with this one.",
+        summary: "Compare later runs of this test with this one. Without an `admin` token, the run and \
+                  the test's current baseline must both be the client's own.",
         query: &[],
         body: None,
         answer: Answer {
@@ -378,7 +379,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         needs: Some(Access::Admin),
         is_limited: true,
         class: Class::Control,
-        summary: "Permanently remove a lost gate or manager, so that a spare can vote in its \
+        summary: "Permanently remove a gate or manager, so that a spare can vote in its \
                   place. The removed node cannot return; with an empty data directory, it joins as \
                   a new node.",
         query: &[],
@@ -389,6 +390,59 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             text: "The node, after its removal has been committed.",
         },
         handler: || post(handlers::remove_node),
+    },
+    Operation {
+        id: "resize_cluster",
+        method: "post",
+        path: "/api/v1/cluster/resize",
+        needs: Some(Access::Admin),
+        is_limited: true,
+        class: Class::Control,
+        summary: "Set the number of voting gates, or of voting managers of a datacenter. Spares get \
+                  a vote once they have caught up; nodes that lose theirs become spares.",
+        query: &[],
+        body: Some("Resize"),
+        answer: Answer {
+            status: 202,
+            content: Content::Json("Resize"),
+            text: "The request, after it has been committed. The cluster's status shows the progress.",
+        },
+        handler: || post(handlers::resize),
+    },
+    Operation {
+        id: "backup_history",
+        method: "get",
+        path: "/api/v1/cluster/backup",
+        needs: Some(Access::Admin),
+        is_limited: true,
+        class: Class::Progress,
+        summary: "Download finished runs with their notes and baselines, the oldest first.",
+        query: &[("after", "Only runs after this job ID: `next` of the part before.")],
+        body: None,
+        answer: Answer {
+            status: 200,
+            content: Content::Json("Archive"),
+            text: "A part of the backup, of about 4 MiB.",
+        },
+        handler: || get(backups::backup),
+    },
+    Operation {
+        id: "restore_history",
+        method: "post",
+        path: "/api/v1/cluster/restore",
+        needs: Some(Access::Admin),
+        is_limited: true,
+        class: Class::Dispatch,
+        summary: "Add a part of a backup to the history of all gates. Nothing is removed, and a \
+                  baseline replaces only an earlier one.",
+        query: &[],
+        body: Some("Archive"),
+        answer: Answer {
+            status: 200,
+            content: Content::Json("Restored"),
+            text: "Numbers of runs, after the gates have committed that all of them fetch these.",
+        },
+        handler: || post(backups::restore),
     },
     Operation {
         id: "drain_node",

@@ -19,7 +19,7 @@ pub(crate) const KINDS: &[(&str, u16, &str)] = &[
     (
         "not-yours",
         403,
-        "the job belongs to another client; changing or cancelling it needs an `admin` token",
+        "the job or baseline belongs to another client; changing or cancelling it needs an `admin` token",
     ),
     (
         "foreign-origin",
@@ -44,6 +44,11 @@ pub(crate) const KINDS: &[(&str, u16, &str)] = &[
         "the change is not possible: the job is ending, or the type of its load does not support it",
     ),
     ("cannot-remove", 409, "the node is a worker or the only voter"),
+    (
+        "cannot-resize",
+        409,
+        "the voters cannot be changed in this way; the error includes the reason",
+    ),
     ("too-large", 413, "the body exceeds the size limit"),
     (
         "bad-content-type",
@@ -61,7 +66,11 @@ pub(crate) const KINDS: &[(&str, u16, &str)] = &[
     ),
     ("internal", 500, "internal error; please report it"),
     ("no-datacenter", 503, "no datacenter can run the test"),
-    ("not-ready", 503, "the gates cannot decide at the moment"),
+    (
+        "not-ready",
+        503,
+        "the gates cannot decide at the moment, or cannot tell if their history is complete",
+    ),
     ("overloaded", 503, "the gate is overloaded"),
     ("stopped", 503, "the gate is shutting down"),
     ("too-many-connections", 503, "too many connections are open"),
@@ -95,6 +104,11 @@ impl Problem {
         }
     }
 
+    /// Whether it is this refusal of a gate.
+    pub(crate) fn is(&self, kind: RequestErrorKind) -> bool {
+        self.kind == Self::from(RequestError { kind, message: String::new() }).kind
+    }
+
     /// The same, with the time after which a client should try again.
     #[must_use]
     pub fn retry_after(mut self, seconds: u64) -> Self {
@@ -122,6 +136,7 @@ impl From<RequestError> for Problem {
             RequestErrorKind::NotFound => (StatusCode::NOT_FOUND, "not-found", None),
             RequestErrorKind::CannotSteer => (StatusCode::CONFLICT, "cannot-steer", None),
             RequestErrorKind::CannotRemove => (StatusCode::CONFLICT, "cannot-remove", None),
+            RequestErrorKind::CannotResize => (StatusCode::CONFLICT, "cannot-resize", None),
             RequestErrorKind::NotEnded => (StatusCode::CONFLICT, "not-ended", None),
         };
         Self { retry_after_seconds, ..Self::new(status, kind, &error.message) }

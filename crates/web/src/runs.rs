@@ -5,15 +5,16 @@ use axum::extract::{Extension, Query as UrlQuery, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use hyperscale_gate::{Reply, Request as Ask};
+use hyperscale_history::{Page, Question, Run};
 use hyperscale_model::{ClientId, JobId};
-use hyperscale_node::{History, HistoryError, Part};
-use hyperscale_report::{Remark, Tolerance};
+use hyperscale_node::{ConsultError, History, HistoryError, Part};
+use hyperscale_report::{Comparison, Remark, Tolerance};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::handlers::{NamedJob, unexpected};
 use crate::problem::Problem;
-use crate::{Api, Caller, body};
+use crate::{Access, Api, Caller, body};
 
 /// The longest note.
 const NOTE_CHARS_MAX: usize = 500;
@@ -40,7 +41,7 @@ struct With {
 }
 
 /// What stands behind the question mark of a URL.
-fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
+pub(crate) fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
     UrlQuery::try_from_uri(uri).map(|UrlQuery(query)| query).map_err(|error| {
         let message = format!("invalid query: {}", error.body_text());
         Problem::new(StatusCode::BAD_REQUEST, "bad-query", &message)
@@ -52,7 +53,7 @@ fn not_found(what: &str) -> Problem {
 }
 
 impl Api {
-    /// Asks the history, on a thread that may wait for the disk.
+    /// Asks the history of this gate, complete or not, on a thread that may wait for the disk.
     pub(crate) async fn recall<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&History) -> Result<T, HistoryError> + Send + 'static,
@@ -66,11 +67,43 @@ impl Api {
             },
             Err(error) => error.to_string(),
         };
+        Err(self.unreadable(&error))
+    }
+
+    /// Asks the history of the cluster: every gate gives the same answer, or none.
+    pub(crate) async fn consult<T: DeserializeOwned>(
+        &self,
+        question: Question,
+    ) -> Result<T, Problem> {
+        self.gate.consult(question).await.map_err(|error| self.problem_of(error))
+    }
+
+    pub(crate) fn problem_of(&self, error: ConsultError) -> Problem {
+        let unavailable =
+            |kind| Problem::new(StatusCode::SERVICE_UNAVAILABLE, kind, &error.to_string());
+        match &error {
+            ConsultError::Refused(refusal) => Problem::from(refusal.clone()),
+            ConsultError::Unanswered { .. } => unavailable("not-ready").retry_after(1),
+            ConsultError::Stopped => unavailable("stopped"),
+            ConsultError::History(_) | ConsultError::Unreadable(_) => {
+                let cause = std::error::Error::source(&error);
+                self.unreadable(
+                    &cause.map_or(error.to_string(), |cause| format!("{error}: {cause}")),
+                )
+            }
+        }
+    }
+
+    fn unreadable(&self, error: &str) -> Problem {
         if let Some(held_back) = self.front.observer.trouble(Part::Web, "history", "") {
             tracing::error!(error, held_back, "cannot read the history");
         }
         let message = "the gate cannot read its history; see its log";
-        Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message))
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
+    }
+
+    async fn run(&self, job: JobId) -> Result<Option<Run>, Problem> {
+        self.consult(Question::Run(job)).await
     }
 
     async fn mark(&self, client: ClientId, job: JobId, what: Remark) -> Result<(), Problem> {
@@ -83,31 +116,41 @@ impl Api {
 
 pub(crate) async fn list(State(api): State<Api>, uri: Uri) -> Answer {
     let query = query(&uri)?;
-    let page = api.recall(move |history| history.list(&query)).await?;
+    let page: Page = api.consult(Question::List(query)).await?;
     Ok(Json(page).into_response())
 }
 
 pub(crate) async fn compare(State(api): State<Api>, NamedJob(job): NamedJob, uri: Uri) -> Answer {
     let With { with, tolerance } = query(&uri)?;
-    let found = api.recall(move |history| {
-        let comparison = history.compare(with, job, tolerance)?;
-        // The first run of a test has nothing to be compared with.
-        let is_first = comparison.is_none() && with.is_none() && history.run(job)?.is_some();
-        Ok((comparison, is_first))
-    });
-    match found.await? {
-        (None, false) => Err(not_found("this gate does not know both runs")),
-        (comparison, _) => Ok(Json(comparison).into_response()),
+    let question = Question::Compare { before: with, after: job, tolerance };
+    let comparison: Option<Comparison> = api.consult(question).await?;
+    // The first run of a test has nothing to be compared with.
+    if comparison.is_none() && (with.is_some() || api.run(job).await?.is_none()) {
+        return Err(not_found("this gate does not know both runs"));
     }
+    Ok(Json(comparison).into_response())
 }
 
 pub(crate) async fn set_baseline(
     State(api): State<Api>,
-    Extension(Caller { client, .. }): Extension<Caller>,
+    Extension(Caller { client, access }): Extension<Caller>,
     NamedJob(job): NamedJob,
 ) -> Answer {
-    let run = api.recall(move |history| history.run(job)).await?;
+    let run = api.run(job).await?;
     let mut run = run.ok_or_else(|| not_found("this gate knows no finished run with this ID"))?;
+    if access != Access::Admin {
+        let owner: Option<ClientId> =
+            api.consult(Question::BaselineOwner(run.name.clone())).await?;
+        let owners = [("run", Some(&run.client)), ("baseline of this test", owner.as_ref())];
+        for (what, owner) in owners {
+            if let Some(owner) = owner.filter(|owner| **owner != client) {
+                let message = format!(
+                    "the {what} belongs to `{owner}`; use an `admin` token to set the baseline"
+                );
+                return Err(Problem::new(StatusCode::FORBIDDEN, "not-yours", &message));
+            }
+        }
+    }
     api.mark(client, job, Remark::Baseline { name: run.name.clone() }).await?;
     run.is_baseline = true;
     Ok(Json(run).into_response())
@@ -125,7 +168,7 @@ pub(crate) async fn add_note(
         let message = format!("set `text` to a note of at most {NOTE_CHARS_MAX} characters");
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", &message)
     })?;
-    if api.recall(move |history| history.run(job)).await?.is_none() {
+    if api.run(job).await?.is_none() {
         // It may still run.
         api.ask(client.clone(), Ask::Get { job }).await?;
     }

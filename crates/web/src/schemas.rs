@@ -1,5 +1,6 @@
 //! JSON Schemas of all requests and responses. A test compares them with the serialized types.
 
+mod changes;
 mod drafts;
 
 use hyperscale_report::{LoadCause, OwnLimit};
@@ -59,6 +60,7 @@ pub(crate) fn schemas() -> Map<String, Value> {
         note(),
     ]
     .into_iter()
+    .chain(changes::schemas())
     .chain(drafts::schemas())
     .collect()
 }
@@ -342,6 +344,24 @@ fn gate_view() -> Named {
             ("is_reached", flag("The responding gate has a link to this gate.")),
             ("software", text("Software version; empty if unknown.")),
             ("name", text("Node name; empty if it has none.")),
+            (
+                "heard_ms_ago",
+                or_null(count(
+                    "Milliseconds since the last message from this gate; null if none arrived.",
+                )),
+            ),
+            (
+                "certificate_ends",
+                or_null(count(
+                    "End of its certificate's validity, in milliseconds since 1970; null if unknown.",
+                )),
+            ),
+            (
+                "has_history",
+                or_null(flag(
+                    "Its history is complete; if not, it is fetching the rest. Null if unknown.",
+                )),
+            ),
         ],
     )
 }
@@ -352,6 +372,7 @@ fn quorum_view() -> Named {
         "Quorum of the gates' ledger.",
         [
             ("voters", count("Number of voting gates.")),
+            ("wanted", or_null(count("Number of gates that shall vote; null if unknown."))),
             ("needed", count("Number of voting gates needed for a decision.")),
             (
                 "reached",
@@ -389,6 +410,11 @@ fn led_datacenter_view() -> Named {
             ),
             ("heard_ms_ago", count("Milliseconds since the last message from the leader.")),
             ("voters", list(node_id("Node ID"), "Managers that vote in the datacenter's ledger.")),
+            ("wanted", or_null(count("Number of managers that shall vote; null if unknown."))),
+            (
+                "reached",
+                list(node_id("Node ID"), "The leader, and the managers that are linked to it."),
+            ),
         ],
     )
 }

@@ -438,6 +438,7 @@ fn api_06_the_page_of_the_api_is_current_and_knows_every_problem() {
         NotEnded,
         CannotSteer,
         CannotRemove,
+        CannotResize,
     ];
     for kind in of_gates {
         let problem = Problem::from(RequestError { kind, message: String::new() });
@@ -657,6 +658,9 @@ async fn sec_02_each_operation_wants_the_role_of_its_row() {
         ("list_nodes", [false, true, true, true]),
         ("get_cluster", [false, true, true, true]),
         ("remove_node", [false, false, false, true]),
+        ("resize_cluster", [false, false, false, true]),
+        ("backup_history", [false, false, false, true]),
+        ("restore_history", [false, false, false, true]),
         ("drain_node", [false, false, false, true]),
         ("login", [true, true, true, true]),
         ("health", [true, true, true, true]),

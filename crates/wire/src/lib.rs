@@ -22,6 +22,7 @@ mod frame;
 mod handshake;
 mod ledger;
 mod message;
+mod peers;
 mod read;
 
 pub use frame::{
@@ -39,4 +40,5 @@ pub use message::{
     RowsUsed, SOFTWARE, StopMode, StopReason, Subject, WorkerReport, WorkerToManager,
     WorkflowReport, WorkflowState, check_published, end_publishing,
 };
+pub use peers::{HistoryTransfer, PeerProgress};
 pub use read::ReadError;

@@ -8,7 +8,7 @@ use hyperscale_metrics::{Delta, LoadCause};
 use hyperscale_model::{
     Abort, AttemptId, AttemptNumber, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus,
     FailureCause, Fence, JobId, NodeId, OverloadState, PartId, Pressure, ProgressSeq, ProposalId,
-    Role, ShardId, Time, Version, WallTime, WorkflowIndex,
+    Role, ShardId, Time, Version, WallTime, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
@@ -17,6 +17,8 @@ use hyperscale_plan::{
 };
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
+
+use crate::{HistoryTransfer, PeerProgress};
 
 /// Most bytes of a blob in one message.
 pub const BLOB_CHUNK_BYTES: usize = 256 << 10;
@@ -118,6 +120,9 @@ pub enum GateToManager {
         /// Nodes that were removed from the datacenter.
         #[serde(default)]
         removed: Vec<NodeId>,
+        /// The voters that the datacenter shall have, if the gates have committed any.
+        #[serde(default)]
+        wanted: Option<WantedVoters>,
     },
     /// This part's job is over, or forgotten: the part ends, and nothing more of it counts.
     OrphanPart { part: PartId },
@@ -389,6 +394,8 @@ pub enum GateToGate {
         #[serde(with = "serde_bytes")]
         answer: Vec<u8>,
     },
+    /// What the drivers of two gates exchange about their histories.
+    History(HistoryTransfer),
 }
 
 impl From<GateToGate> for Message {
@@ -485,7 +492,8 @@ impl Message {
                 | GateToGate::Answer { .. } => Class::Progress,
                 GateToGate::Copy { .. }
                 | GateToGate::WholeCopy { .. }
-                | GateToGate::CopyWanted { .. } => Class::Bulk,
+                | GateToGate::CopyWanted { .. }
+                | GateToGate::History(_) => Class::Bulk,
             },
             Self::Drain { .. }
             | Self::Managers { .. }
@@ -598,6 +606,12 @@ pub struct PeerStatus {
     /// How overloaded it is.
     #[serde(default)]
     pub overload: OverloadState,
+    /// Absent from nodes before 0.2.0.
+    #[serde(default)]
+    pub progress: Option<PeerProgress>,
+    /// End of the validity of its certificate, if it is a gate.
+    #[serde(default)]
+    pub certificate_ends: Option<WallTime>,
 }
 
 /// A manager that leads its datacenter and answers a gate.

@@ -1,6 +1,11 @@
-//! `hyperscale cluster`: how it is, and what is done about nodes that are lost.
+//! `hyperscale cluster`: its status, and changes of its nodes and its history.
 
+mod add;
+mod backup;
 mod keys;
+mod resize;
+mod restore;
+mod voters;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,15 +38,44 @@ const ASK_EVERY: Duration = Duration::from_secs(5);
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show the gates and datacenters, and whether they have a quorum
-    Status(ListArgs),
-    /// Remove a permanently lost gate or manager from the voters, so that a spare replaces it
-    Remove(RemoveArgs),
-    /// Drain a node: it hands over its work and leaves; waits until it is gone
-    Drain(DrainArgs),
+    #[command(flatten)]
+    Remote(RemoteCommand),
     /// Rotate the gossip key in certificate directories, while nodes run
     #[command(subcommand)]
     Keys(keys::KeysCommand),
+}
+
+/// Subcommands of `cluster` that talk to a gate.
+#[derive(Debug, Subcommand)]
+pub(crate) enum RemoteCommand {
+    /// Show the gates and datacenters, and whether they have a quorum
+    Status(ListArgs),
+    /// Give running spare gates or managers a vote
+    Add(add::AddArgs),
+    /// Permanently remove a gate or manager; a spare replaces it, if there is one
+    Remove(RemoveArgs),
+    /// Set the number of voting gates, or of voting managers of a datacenter
+    Resize(resize::ResizeArgs),
+    /// Drain a node: it hands over its work and leaves; waits until it is gone
+    Drain(DrainArgs),
+    /// Write the results, notes, and baselines of a running cluster to a file
+    Backup(backup::BackupArgs),
+    /// Add the results, notes, and baselines of a backup to a running cluster
+    Restore(restore::RestoreArgs),
+}
+
+impl RemoteCommand {
+    pub(crate) async fn run(self) -> Result<Exit, Failure> {
+        match self {
+            Self::Status(args) => status(args).await,
+            Self::Add(args) => add::add(args).await,
+            Self::Remove(args) => remove(args).await,
+            Self::Resize(args) => resize::resize(args).await,
+            Self::Drain(args) => drain(args).await,
+            Self::Backup(args) => backup::backup(args).await,
+            Self::Restore(args) => restore::restore(args).await,
+        }
+    }
 }
 
 /// Flags of `cluster drain`.
@@ -65,17 +99,17 @@ pub(crate) struct DrainArgs {
 #[command(after_help = "\
 EXAMPLES:
   hyperscale cluster remove node_51f0c2a9be8d7763
-  hyperscale cluster remove node_51f0c2a9be8d7763 --gate 10.0.0.5:7780")]
+  hyperscale cluster remove gate-4 --gate 10.0.0.5:7780")]
 pub(crate) struct RemoveArgs {
-    /// Node ID, as `hyperscale nodes` shows it
-    pub(crate) node: NodeId,
+    /// Node ID, as `hyperscale nodes` shows it, or the name of a running gate or manager
+    pub(crate) node: String,
     #[command(flatten)]
     pub(crate) list: ListArgs,
 }
 
 pub(crate) use keys::keys;
 
-pub(crate) async fn status(args: ListArgs) -> Result<Exit, Failure> {
+async fn status(args: ListArgs) -> Result<Exit, Failure> {
     let view: ClusterView =
         gate::api(&args.gate).get("/cluster").await.map_err(|error| refused(&error))?;
     if args.output == "json" {
@@ -87,14 +121,18 @@ pub(crate) async fn status(args: ListArgs) -> Result<Exit, Failure> {
 }
 
 /// Removes a node, and waits until it votes no more.
-pub(crate) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
+async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
     let RemoveArgs { node, list } = args;
     let api = gate::api(&list.gate);
+    let node = match node.parse() {
+        Ok(node) => node,
+        Err(_name) => voters::find(&voters::Ledger::all(&voters::view(&api).await?), &node)?.1,
+    };
     let asked: Result<NodeRef, _> = api.post("/cluster/remove", &NodeRef { node }).await;
     asked.map_err(|error| refused(&error))?;
     let until = tokio::time::Instant::now() + REMOVAL_WITHIN;
     loop {
-        let view: ClusterView = api.get("/cluster").await.map_err(|error| refused(&error))?;
+        let view = voters::view(&api).await?;
         let is_out = !voters(&view).any(|(_, voter)| voter == node);
         if is_out || tokio::time::Instant::now() >= until {
             if list.output == "json" {
@@ -107,8 +145,8 @@ pub(crate) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
                     .collect();
                 if !of_two.is_empty() {
                     print(&format!(
-                        "two voters are left, and both are needed ({}): start a replacement, and \
-                         stop no other node before `hyperscale cluster status` shows three voters",
+                        "two voters are left, and both are needed ({}): start a replacement or \
+                         remove another one, and stop no other node until then",
                         of_two.join(", ")
                     ))?;
                 }
@@ -125,7 +163,7 @@ pub(crate) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
 }
 
 /// Asks a node to leave, and waits until nobody sees it any more.
-pub(crate) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
+async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
     let DrainArgs { node, within, list } = args;
     let api = gate::api(&list.gate);
     let until = tokio::time::Instant::now() + within;
@@ -190,8 +228,11 @@ fn text(view: &ClusterView) -> String {
     let quorum = &view.quorum;
     let mut lines = vec![match &quorum.why {
         None => format!(
-            "quorum: {} of {} gates reachable, {} needed",
-            quorum.reached, quorum.voters, quorum.needed
+            "quorum: {} of {} gates reachable, {} needed{}",
+            quorum.reached,
+            quorum.voters,
+            quorum.needed,
+            if_other(quorum.wanted, quorum.voters)
         ),
         Some(why) => format!("NO QUORUM at {}: {why}", named(view, view.gate)),
     }];
@@ -219,6 +260,12 @@ fn text(view: &ClusterView) -> String {
     lines.iter().map(|line| plain(line)).collect::<Vec<_>>().join("\n")
 }
 
+/// The wanted number of voters, if it differs from the current one.
+fn if_other(wanted: Option<usize>, voters: usize) -> String {
+    let other = wanted.filter(|wanted| *wanted != voters);
+    other.map_or_else(String::new, |wanted| format!(" ({wanted} shall vote)"))
+}
+
 /// A node's ID with its name, if it has one: commands take the ID.
 fn named(view: &ClusterView, node: NodeId) -> String {
     match view.names.get(&node) {
@@ -240,11 +287,25 @@ fn gate_line(gate: &GateView, view: &ClusterView) -> String {
         (false, _, false) => "spare",
     };
     let GateView { node, name, software, .. } = gate;
-    format!("{node}  {name:<12} gate  {reached:<13} {part:<18} {software}").trim_end().to_owned()
+    let history = if gate.has_history == Some(false) { "  fetching the history" } else { "" };
+    format!("{node}  {name:<12} gate  {reached:<13} {part:<18} {software}{history}")
+        .trim_end()
+        .to_owned()
 }
 
 fn datacenter_line(known: &LedDatacenterView, view_of: &ClusterView) -> String {
-    let LedDatacenterView { view, leader, fence, standing, heard_ms_ago, voters } = known;
+    let LedDatacenterView { view, leader, fence, standing, heard_ms_ago, voters, wanted, reached } =
+        known;
+    let mut managers =
+        many(voters.len() as u64, "voting manager") + &if_other(*wanted, voters.len());
+    let (missing, spares) =
+        (voters.difference(reached).count(), reached.difference(voters).count());
+    if missing > 0 && !reached.is_empty() {
+        managers += &format!(", {missing} of them unreachable");
+    }
+    if spares > 0 {
+        managers += &format!(", {}", many(spares as u64, "spare"));
+    }
     let leader = match (leader, fence) {
         (Some(leader), Some(Fence(fence))) => {
             format!("led by {}, fence {fence}", named(view_of, *leader))
@@ -268,9 +329,8 @@ fn datacenter_line(known: &LedDatacenterView, view_of: &ClusterView) -> String {
         (health, Some(reason)) => format!("  {}: {reason}", health.as_str()),
     };
     format!(
-        "{:<16} {leader}  {}, {}, {} of {} cores free  {heard}{standing}{stale}{health}",
+        "{:<16} {leader}  {managers}, {}, {} of {} cores free  {heard}{standing}{stale}{health}",
         view.datacenter.as_str(),
-        many(voters.len() as u64, "voting manager"),
         many(u64::from(view.workers), "worker"),
         view.free_cores,
         view.cores,
@@ -295,12 +355,16 @@ mod tests {
             is_reached,
             software: "0.1.0".to_owned(),
             name: format!("gate-{}", node - 1),
+            heard_ms_ago: None,
+            certificate_ends: None,
+            has_history: Some(true),
         };
         ClusterView {
             gate: NodeId(1),
             gates: vec![gate(1, true), gate(2, why.is_none())],
             quorum: QuorumView {
                 voters: 3,
+                wanted: Some(3),
                 needed: 2,
                 reached: if why.is_none() { 2 } else { 1 },
                 can_decide: why.is_none(),
@@ -321,6 +385,8 @@ mod tests {
                 standing: Standing::Suspected,
                 heard_ms_ago: 12_345,
                 voters: BTreeSet::from([NodeId(9)]),
+                wanted: Some(1),
+                reached: BTreeSet::from([NodeId(9)]),
             }],
             owners: vec![OwnerView {
                 gate: NodeId(2),

@@ -74,6 +74,8 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         join: args.join.clone(),
         peers: args.peers.clone(),
         gates: args.gates.clone(),
+        is_spare: args.start_as == "spare",
+        has_fixed_voters: args.voters == "fixed",
         certificates,
         cluster: args.cluster.clone(),
         environment: args.environment.clone(),

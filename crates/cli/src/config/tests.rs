@@ -12,6 +12,8 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("join", r#"["a:1", "b:2"]"#, "a:1,b:2"),
     ("gates", r#"["e:1", "f:2"]"#, "e:1,f:2"),
     ("peers", r#"["c:1", "d:2"]"#, "c:1,d:2"),
+    ("start_as", r#""spare""#, "spare"),
+    ("voters", r#""fixed""#, "fixed"),
     ("api", r#""127.0.0.1:7781""#, "127.0.0.1:7781"),
     ("api_certs", r#""api-certs""#, "api-certs"),
     ("health", r#""127.0.0.1:7790""#, "127.0.0.1:7790"),

@@ -54,4 +54,5 @@ mod system;
 mod together;
 mod traces;
 mod verdicts;
+mod voters;
 mod wire;

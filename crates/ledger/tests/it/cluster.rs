@@ -483,7 +483,7 @@ fn review(world: &mut World, out: &BTreeSet<NodeId>) {
     let alive = world.members.iter().filter(|(_, member)| member.ledger.is_some());
     let alive: Vec<u64> = alive.map(|(&id, _)| id).collect();
     let Some(&leader) = alive.iter().find(leads) else { return };
-    let Some(Electorate { voters, learners, is_changing }) =
+    let Some(Electorate { voters, learners, is_changing, .. }) =
         world.electorates.get(&leader).cloned()
     else {
         return;

@@ -49,6 +49,15 @@ pub(crate) struct NodeArgs {
     /// All managers of the datacenter (1, 3, or 5), or only the other ones (2 or 4); repeatable
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_PEERS", value_delimiter = ',')]
     pub(crate) peers: Vec<String>,
+    /// Start of a gate or manager without a ledger: a `founder` creates one with the nodes of --gates or
+    /// --peers unless they have one; a `spare` only joins, and needs only one of their addresses
+    #[arg(long, value_name = "KIND", default_value = "founder", value_parser = ["founder", "spare"],
+          env = "HYPERSCALE_START_AS")]
+    pub(crate) start_as: String,
+    /// Number of voting gates and managers: if `fixed`, this gate refuses `cluster add` and `cluster resize`
+    #[arg(long, value_name = "KIND", default_value = "changeable", value_parser = ["changeable", "fixed"],
+          env = "HYPERSCALE_VOTERS")]
+    pub(crate) voters: String,
     /// Address for the HTTP API [default: 127.0.0.1:7780 for a gate]
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_API")]
     pub(crate) api: Option<SocketAddr>,

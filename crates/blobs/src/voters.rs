@@ -1,0 +1,171 @@
+//! The rule by which the leader of a ledger changes its voters.
+//!
+//! Beside the log, voters hold data of which only a majority has a copy: plans, metrics, and
+//! results. So a planned change adds or drops one voter at a time, because any two majorities of
+//! such neighboring electorates share a node. Before each step, that data must be with a majority of
+//! the voters before the step and with one of those after it. Only a removed voter that is out of
+//! reach is dropped without waiting: the data may never be complete without it.
+
+use std::collections::BTreeSet;
+
+use hyperscale_model::{Electorate, NodeId, WantedVoters};
+
+/// What the leader knows.
+#[derive(Debug)]
+pub(crate) struct Facts<'a> {
+    pub(crate) leader: NodeId,
+    pub(crate) electorate: &'a Electorate,
+    pub(crate) wanted: Option<&'a WantedVoters>,
+    pub(crate) removed: &'a [NodeId],
+    /// The leader and the nodes that are linked to it.
+    pub(crate) here: BTreeSet<NodeId>,
+    /// Those of them that hold all that they should under this electorate.
+    pub(crate) settled: BTreeSet<NodeId>,
+    /// Nodes that give data of their own to the voters.
+    pub(crate) owners: &'a BTreeSet<NodeId>,
+}
+
+/// The voters that the ledger is to have next, if they are to change now.
+pub(crate) fn next_voters(facts: &Facts<'_>) -> Option<BTreeSet<NodeId>> {
+    let Facts { electorate, removed, here, settled, owners, .. } = facts;
+    let voters = electorate.staying();
+    let count = WantedVoters::count_or(facts.wanted, voters.len());
+    let mut next = voters.clone();
+    next.retain(|voter| here.contains(voter) || !removed.contains(voter));
+    if next.len() < voters.len() {
+        let free = count.min(voters.len()).saturating_sub(next.len());
+        next.extend(facts.successors(free));
+    } else if !electorate.is_changing {
+        next = facts.step(&voters, count)?;
+        let is_settled = has_majority(&voters, settled) && has_majority(&next, settled);
+        (is_settled && owners.is_subset(settled)).then_some(())?;
+    }
+    // Otherwise a leader was lost amid a change, and this one completes it.
+    has_majority(&next, here).then_some(next)
+}
+
+fn has_majority(voters: &BTreeSet<NodeId>, among: &BTreeSet<NodeId>) -> bool {
+    voters.intersection(among).count() > voters.len() / 2
+}
+
+impl Facts<'_> {
+    fn is_named(&self, node: NodeId) -> bool {
+        self.wanted.is_some_and(|wanted| wanted.nodes.contains(&node))
+    }
+
+    /// The spares that take up to `free` places now. A named one has its place kept while it
+    /// catches up.
+    fn successors(&self, free: usize) -> Vec<NodeId> {
+        let Electorate { voters, learners, .. } = self.electorate;
+        let is_ready = |node: &NodeId| learners.get(node) == Some(&true);
+        let spares = self.here.iter().copied();
+        let spares = spares.filter(|node| !voters.contains(node) && !self.removed.contains(node));
+        let (named, others): (Vec<NodeId>, Vec<NodeId>) =
+            spares.partition(|node| self.is_named(*node));
+        let places = named.into_iter().chain(others.into_iter().filter(is_ready));
+        places.take(free).filter(is_ready).collect()
+    }
+
+    /// The voters with one more or one less, on the way to `count`.
+    fn step(&self, voters: &BTreeSet<NodeId>, count: usize) -> Option<BTreeSet<NodeId>> {
+        let mut next = voters.clone();
+        let (out, rest): (Vec<NodeId>, Vec<NodeId>) =
+            voters.iter().partition(|voter| self.removed.contains(voter));
+        if let Some(&spare) = self.successors(count.saturating_sub(rest.len())).first() {
+            next.insert(spare);
+            return Some(next);
+        }
+        // If it names none of the voters, it was meant for an earlier ledger of the datacenter.
+        let has_too_many = rest.len() > count && rest.iter().any(|voter| self.is_named(*voter));
+        let surplus = rest.into_iter().filter(|voter| has_too_many && !self.is_named(*voter));
+        // The leader goes last, so that there is only one election.
+        let order = |voter: &NodeId| (self.here.contains(voter), *voter == self.leader);
+        next.remove(&out.into_iter().chain(surplus).min_by_key(order)?);
+        Some(next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Node 1 leads. Nodes are written as digits.
+    #[derive(Debug, Clone, Copy)]
+    struct Row {
+        voters: &'static str,
+        caught_up: &'static str,
+        here: &'static str,
+        unsettled: &'static str,
+        owners: &'static str,
+        removed: &'static str,
+        wanted: Option<(usize, &'static str)>,
+    }
+
+    const THREE: Row = Row {
+        voters: "123",
+        caught_up: "45",
+        here: "12345",
+        unsettled: "",
+        owners: "",
+        removed: "",
+        wanted: None,
+    };
+    const GROWING: Row = Row { wanted: Some((5, "")), ..THREE };
+    const SHRINKING: Row = Row { wanted: Some((1, "3")), ..THREE };
+
+    fn nodes(digits: &str) -> BTreeSet<NodeId> {
+        digits.chars().map(|digit| NodeId(digit.to_digit(10).unwrap().into())).collect()
+    }
+
+    fn next(row: Row) -> Option<BTreeSet<NodeId>> {
+        let learners = nodes(row.caught_up).into_iter().map(|node| (node, true)).collect();
+        let wanted = row.wanted.map(|(count, named)| WantedVoters {
+            version: 1,
+            count,
+            nodes: nodes(named),
+        });
+        next_voters(&Facts {
+            leader: NodeId(1),
+            electorate: &Electorate { voters: nodes(row.voters), learners, ..Default::default() },
+            wanted: wanted.as_ref(),
+            removed: &Vec::from_iter(nodes(row.removed)),
+            here: nodes(row.here),
+            settled: &nodes(row.here) - &nodes(row.unsettled),
+            owners: &nodes(row.owners),
+        })
+    }
+
+    #[test]
+    fn voters_change_one_at_a_time_and_only_when_their_data_is_safe() {
+        let rows = [
+            ("spares stay spares", THREE, None),
+            ("one more", GROWING, Some("1234")),
+            ("a named one first", Row { wanted: Some((4, "5")), ..THREE }, Some("1235")),
+            ("its place is kept", Row { wanted: Some((4, "5")), caught_up: "4", ..THREE }, None),
+            ("most hold their data", Row { unsettled: "3", ..GROWING }, Some("1234")),
+            ("too few do", Row { unsettled: "23", ..GROWING }, None),
+            ("too few of the next do", Row { unsettled: "34", ..GROWING }, None),
+            ("an owner does not", Row { unsettled: "3", owners: "3", ..GROWING }, None),
+            ("the leader goes last", SHRINKING, Some("13")),
+            ("and then goes", Row { voters: "13", ..SHRINKING }, Some("3")),
+            ("not with the only copy", Row { voters: "13", unsettled: "3", ..SHRINKING }, None),
+            ("of another ledger", Row { wanted: Some((1, "9")), ..THREE }, None),
+            ("a successor comes first", Row { removed: "3", ..THREE }, Some("1234")),
+            ("or none", Row { removed: "3", caught_up: "", ..THREE }, Some("12")),
+            (
+                "a live one waits",
+                Row { removed: "3", caught_up: "", unsettled: "2", ..THREE },
+                None,
+            ),
+            (
+                "a lost one does not",
+                Row { removed: "3", here: "124", unsettled: "124", ..THREE },
+                Some("124"),
+            ),
+            ("never the last", Row { voters: "1", removed: "1", caught_up: "", ..THREE }, None),
+        ];
+        for (what, row, expected) in rows {
+            assert_eq!(next(row), expected.map(nodes), "{what}");
+        }
+    }
+}

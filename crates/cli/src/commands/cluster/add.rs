@@ -1,0 +1,36 @@
+//! `hyperscale cluster add`: gives spares a vote.
+
+use hyperscale_gate::Resize;
+
+use super::voters::{self, ChangeArgs, Ledger};
+use crate::exit::{Exit, Failure};
+use crate::gate;
+
+/// Flags of `cluster add`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale cluster add gate-1 gate-2
+  hyperscale cluster add node_51f0c2a9be8d7763 node_813a6d548ba6bcc5 --gate 10.0.0.5:7780")]
+pub(crate) struct AddArgs {
+    /// IDs or names of gates, or of managers of one datacenter
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<String>,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
+    let api = gate::api(&args.change.list.gate);
+    let ledgers = Ledger::all(&voters::view(&api).await?);
+    let found = args.nodes.iter().map(|word| voters::find(&ledgers, word));
+    let found = found.collect::<Result<Vec<_>, _>>()?;
+    let first = found.first().map(|(ledger, _)| *ledger);
+    let Some(ledger) = first.filter(|first| found.iter().all(|(ledger, _)| ledger == first)) else {
+        let message = "add the gates, and the managers of each datacenter, in separate commands";
+        return Err(Failure::new(Exit::Invalid, message));
+    };
+    let mut nodes = ledger.voters.clone();
+    nodes.extend(found.iter().map(|(_, node)| node));
+    let asked = Resize { datacenter: ledger.datacenter.clone(), voters: nodes.len(), nodes };
+    voters::change(&api, ledger, &asked, &args.change).await
+}

@@ -1,0 +1,80 @@
+//! `hyperscale cluster restore`: adds a backup to the history of a cluster.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+
+use hyperscale_history::{Archive, BACKUP_FORMAT, Merged};
+use hyperscale_report::many;
+
+use super::backup::Header;
+use crate::console::{print, say};
+use crate::exit::{Exit, Failure};
+use crate::flags::gate::GateArgs;
+use crate::gate;
+use crate::gate::refused;
+
+/// Flags of `cluster restore`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale cluster restore history.jsonl --gate 10.0.0.5:7780")]
+pub(crate) struct RestoreArgs {
+    /// File that `cluster backup` has written
+    file: PathBuf,
+    #[command(flatten)]
+    gate: GateArgs,
+}
+
+pub(super) async fn restore(RestoreArgs { file, gate }: RestoreArgs) -> Result<Exit, Failure> {
+    // The whole file first: a damaged one restores nothing.
+    let mut is_complete = false;
+    for archive in archives(&file)? {
+        is_complete = archive?.next.is_none();
+    }
+    if !is_complete {
+        return Err(unreadable(&file, "its end is missing"));
+    }
+    let (api, mut all) = (gate::api(&gate), Merged::default());
+    for archive in archives(&file)? {
+        let merged = api.post("/cluster/restore", &archive?).await;
+        let Merged { added, known, expired } = merged.map_err(|error| refused(&error))?;
+        all = Merged {
+            added: all.added + added,
+            known: all.known + known,
+            expired: all.expired + expired,
+        };
+    }
+    print(&format!("restored {}; the cluster had {} already", many(all.added, "run"), all.known))?;
+    if all.expired > 0 {
+        say(&format!(
+            "warning: left out {} beyond the gate's --history or --history-mib",
+            many(all.expired, "run")
+        ));
+    }
+    Ok(Exit::Passed)
+}
+
+fn unreadable(file: &Path, why: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::Io, format!("cannot read the backup {}: {why}", file.display()))
+}
+
+fn archives(file: &Path) -> Result<impl Iterator<Item = Result<Archive, Failure>>, Failure> {
+    let mut lines =
+        BufReader::new(File::open(file).map_err(|error| unreadable(file, error))?).lines();
+    let first = lines.next().transpose().map_err(|error| unreadable(file, error))?;
+    let Some(Ok(Header { hyperscale_backup, written_by })) =
+        first.map(|line| serde_json::from_str(&line))
+    else {
+        return Err(unreadable(file, "it was not written by `hyperscale cluster backup`"));
+    };
+    BACKUP_FORMAT
+        .check(hyperscale_backup, Some(&written_by))
+        .map_err(|error| unreadable(file, error))?;
+    Ok(lines.zip(2..).map(move |(line, number): (_, u64)| {
+        let line = line.map_err(|error| unreadable(file, error))?;
+        let archive: Archive = serde_json::from_str(&line)
+            .map_err(|error| unreadable(file, format!("line {number} is damaged ({error})")))?;
+        archive.check().map_err(|error| unreadable(file, error))?;
+        Ok(archive)
+    }))
+}

@@ -1,0 +1,220 @@
+//! Changes of the number of voters, of the gates or of a datacenter's managers.
+//!
+//! An entry states how many voters a ledger shall have. Its leader then gets there step by step, as
+//! spares catch up. Datacenters learn their number from each probe. A node that loses its vote stays
+//! a spare, and can vote again with the same data directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hyperscale_model::{DatacenterId, NodeId, Role, Time, VOTERS_MAX, WantedVoters};
+use serde::{Deserialize, Serialize};
+
+use crate::Gate;
+use crate::reply::{Reply, RequestError, RequestErrorKind, RequestId};
+use crate::state::Entry;
+use crate::waiting::{Awaited, Waiting};
+
+/// The version that releases report which know neither resizing nor restoring.
+const EARLIER_RELEASE: &str = "0.1.0";
+
+/// The voters that a ledger shall have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Resize {
+    /// The datacenter whose managers are meant; the gates if absent.
+    #[serde(default)]
+    pub datacenter: Option<DatacenterId>,
+    /// Number of voters.
+    pub voters: usize,
+    /// Nodes that shall be among them. For fewer voters than now, it names all that keep their vote.
+    #[serde(default)]
+    pub nodes: BTreeSet<NodeId>,
+}
+
+fn refusal(message: String) -> RequestError {
+    RequestError { kind: RequestErrorKind::CannotResize, message }
+}
+
+/// Checks a request against the current voters and the nodes of that ledger that can be reached.
+fn check(asked: &Resize, voters: &BTreeSet<NodeId>, here: &BTreeSet<NodeId>) -> Result<(), String> {
+    let Resize { voters: count, nodes, .. } = asked;
+    let is_shrinking = *count < voters.len();
+    if !(1..=VOTERS_MAX).contains(count) {
+        return Err(format!("cannot have {count} voters; expected 1 to {VOTERS_MAX}"));
+    }
+    if nodes.len() > *count {
+        return Err(format!("{} nodes are named, but only {count} shall vote", nodes.len()));
+    }
+    if is_shrinking && nodes.intersection(voters).count() < *count {
+        return Err(format!(
+            "name the {count} of the {} voters that keep their vote",
+            voters.len()
+        ));
+    }
+    let mut needed = nodes.iter().filter(|node| is_shrinking || !voters.contains(node));
+    match needed.find(|node| !here.contains(node)) {
+        Some(node) => Err(format!("{node} is unreachable, or belongs to another ledger")),
+        None => Ok(()),
+    }
+}
+
+impl Gate {
+    pub(crate) fn resize(&mut self, now: Time, id: RequestId, by: &str, asked: Resize) {
+        match self.may_resize(now, &asked) {
+            Ok(()) => {
+                let Resize { datacenter, voters: count, nodes } = asked;
+                let base = self.state.wanted(datacenter.as_ref()).map_or(0, |known| known.version);
+                let entry = Entry::Resized { datacenter, base, count, nodes, by: by.to_owned() };
+                self.waiting.add(now, id, Awaited::Resize(entry));
+            }
+            Err(error) => self.reply(id, Reply::Error(error)),
+        }
+    }
+
+    fn may_resize(&self, now: Time, asked: &Resize) -> Result<(), RequestError> {
+        if let Some(message) = self.why_not_ready() {
+            return Err(RequestError { kind: RequestErrorKind::NotReady, message });
+        }
+        if self.config.has_fixed_voters {
+            let message = "the number of voters is fixed; start the gates without `--voters fixed`";
+            return Err(refusal(message.to_owned()));
+        }
+        let datacenter = asked.datacenter.as_ref();
+        let (Some(voters), Some(members)) =
+            (self.voters_of(datacenter), self.members_of(now, datacenter))
+        else {
+            let name = datacenter.map_or("", DatacenterId::as_str);
+            let message = format!("datacenter `{name}` is unknown, or has no leader at the moment");
+            return Err(RequestError { kind: RequestErrorKind::NotFound, message });
+        };
+        check(asked, &voters, &members.keys().copied().collect()).map_err(refusal)?;
+        if let Some((node, _)) = members.iter().find(|(_, release)| **release == EARLIER_RELEASE) {
+            return Err(refusal(format!(
+                "{node} runs Hyperscale {EARLIER_RELEASE}; upgrade it first"
+            )));
+        }
+        self.why_not_upgraded().map_or(Ok(()), |message| Err(refusal(message)))
+    }
+
+    /// Why an entry that only releases from 0.2.0 on can read must not be proposed, if so.
+    pub(crate) fn why_not_upgraded(&self) -> Option<String> {
+        let releases: BTreeMap<NodeId, &str> = self.peers.versions().collect();
+        let voters = self.voters_of(None).unwrap_or_default();
+        let mut gates = voters.into_iter().chain(self.peers.linked());
+        gates.find_map(|gate| match releases.get(&gate) {
+            _ if gate == self.config.node => None,
+            Some(&EARLIER_RELEASE) => {
+                Some(format!("{gate} runs Hyperscale {EARLIER_RELEASE}; upgrade it first"))
+            }
+            Some(_) => None,
+            None => Some(format!(
+                "the version of {gate} is unknown; start it, or remove it with `hyperscale cluster \
+                 remove`"
+            )),
+        })
+    }
+
+    /// The voters of the gates or of a datacenter, without those that were removed.
+    pub(crate) fn voters_of(&self, datacenter: Option<&DatacenterId>) -> Option<BTreeSet<NodeId>> {
+        let mut voters = self.all_voters_of(datacenter)?;
+        voters.retain(|voter| !self.state.is_removed(*voter));
+        Some(voters)
+    }
+
+    fn all_voters_of(&self, datacenter: Option<&DatacenterId>) -> Option<BTreeSet<NodeId>> {
+        Some(match datacenter {
+            None => self.peers.electorate().staying(),
+            Some(datacenter) => self.places.status_of(datacenter)?.voters.clone(),
+        })
+    }
+
+    /// The number of voters that the gates or a datacenter shall have, if the current ones are known.
+    pub(crate) fn wanted_count(&self, datacenter: Option<&DatacenterId>) -> Option<usize> {
+        let voters = self.all_voters_of(datacenter).filter(|voters| !voters.is_empty())?;
+        Some(WantedVoters::count_or(self.state.wanted(datacenter), voters.len()))
+    }
+
+    /// The gates, or the managers of a datacenter, that are linked and not removed, with their releases.
+    pub(crate) fn members_of(
+        &self,
+        now: Time,
+        datacenter: Option<&DatacenterId>,
+    ) -> Option<BTreeMap<NodeId, &str>> {
+        let mut members: BTreeMap<NodeId, &str> = match datacenter {
+            None => {
+                let told = self.peers.told().map(|(node, status)| (node, status.software.as_str()));
+                told.chain([(self.config.node, hyperscale_wire::SOFTWARE)]).collect()
+            }
+            Some(datacenter) => {
+                let mut statuses = self.places.statuses(now);
+                let (.., status) =
+                    statuses.find(|(of, is_fresh, _)| *of == datacenter && *is_fresh)?;
+                let managers = status.nodes.iter().filter(|node| node.role == Role::Manager);
+                managers.map(|node| (node.node, node.software.as_str())).collect()
+            }
+        };
+        members.retain(|node, _| !self.state.is_removed(*node));
+        Some(members)
+    }
+
+    /// The wanted voters may have changed: the ledger follows, and clients get their response.
+    pub(crate) fn note_resized(&mut self, now: Time) {
+        if let Some(wanted) = self.state.wanted(None) {
+            self.peers.set_wanted(now, wanted.clone());
+        }
+        let is_done = |waiting: &Waiting| {
+            let Awaited::Resize(Entry::Resized { datacenter, count, nodes, .. }) = &waiting.awaited
+            else {
+                return false;
+            };
+            let wanted = self.state.wanted(datacenter.as_ref());
+            wanted.is_some_and(|wanted| wanted.count == *count && wanted.nodes == *nodes)
+        };
+        for waiting in self.waiting.take(is_done) {
+            self.reply(waiting.id, Reply::Resized);
+        }
+    }
+
+    /// Whether the voters may change as far as this gate is concerned: it holds all that a voter
+    /// should, and a majority of the current voters holds all that it has acknowledged.
+    pub(crate) fn is_settled(&mut self) -> bool {
+        let others = self.peers.others_needed();
+        let votes = |gate| self.peers.votes(gate);
+        let mut running = self.state.jobs.iter().filter(|(_, job)| job.ended.is_none());
+        let are_copied = running.all(|(id, job)| {
+            let live = self.live.get(id);
+            job.gate != self.config.node
+                || live.is_some_and(|live| live.copies.is_with_majority(others, votes))
+        });
+        are_copied && self.has_whole_history() && self.holds_all_blobs()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_that_cannot_work_is_refused() {
+        let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
+        let rows: [(usize, &[u64], Option<&str>); 9] = [
+            (5, &[], None),
+            (4, &[1, 2, 3, 4], None),
+            (1, &[2], None),
+            (0, &[], Some("expected 1 to 7")),
+            (3, &[1, 2, 3, 4], Some("4 nodes are named")),
+            (1, &[], Some("name the 1 of the 3 voters")),
+            (1, &[4], Some("name the 1 of the 3 voters")),
+            (1, &[3], Some("is unreachable")),
+            (5, &[9], Some("is unreachable")),
+        ];
+        for (voters, named, expected) in rows {
+            let asked = Resize { datacenter: None, voters, nodes: nodes(named) };
+
+            let refusal = check(&asked, &nodes(&[1, 2, 3]), &nodes(&[1, 2, 4])).err();
+
+            assert_eq!(refusal.is_some(), expected.is_some(), "{asked:?}: {refusal:?}");
+            assert!(refusal.zip(expected).is_none_or(|(why, words)| why.contains(words)));
+        }
+    }
+}

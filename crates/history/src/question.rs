@@ -1,0 +1,84 @@
+//! Questions to a history as data, so that one gate can have another answer them.
+
+use std::collections::BTreeSet;
+
+use hyperscale_model::{ClientId, JobId};
+use hyperscale_report::Tolerance;
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::to_vec;
+
+use crate::{History, Query, Result};
+
+/// A question, with the type of its answer.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Question {
+    /// [`crate::Page`].
+    List(Query),
+    /// [`crate::Run`], if it is there.
+    Run(JobId),
+    /// The result in the format in which it is stored, or `null`.
+    Result(JobId),
+    /// The notes of a run, as marks.
+    Notes(JobId),
+    /// What [`History::compare`] returns.
+    Compare {
+        /// The earlier run; the baseline if absent.
+        before: Option<JobId>,
+        /// The later run.
+        after: JobId,
+        /// The share by which a latency may grow.
+        #[serde(serialize_with = "as_text")]
+        tolerance: Option<Tolerance>,
+    },
+    /// The client that submitted the baseline of the tests with this name, if there is one.
+    BaselineOwner(String),
+    /// An [`crate::Archive`] of the runs after this one.
+    Backup(Option<JobId>),
+    /// [`crate::Catalog`].
+    Catalog,
+    /// An [`crate::Archive`] of these runs.
+    Runs(BTreeSet<JobId>),
+}
+
+fn as_text<S: Serializer>(
+    tolerance: &Option<Tolerance>,
+    to: S,
+) -> std::result::Result<S::Ok, S::Error> {
+    tolerance.map(|tolerance| tolerance.to_string()).serialize(to)
+}
+
+impl Question {
+    /// Whether only a complete history may answer. Any history has something to give to another.
+    #[must_use]
+    pub const fn needs_all(&self) -> bool {
+        !matches!(self, Self::Catalog | Self::Runs(_))
+    }
+}
+
+impl History {
+    /// The answer to a question, in JSON.
+    ///
+    /// # Errors
+    ///
+    /// If the history cannot be read.
+    pub fn answer(&self, question: &Question) -> Result<Vec<u8>> {
+        Ok(match question {
+            Question::List(query) => to_vec(&self.list(query)?)?,
+            Question::Run(job) => to_vec(&self.run(*job)?)?,
+            Question::Result(job) => self.json(*job)?.unwrap_or_else(|| "null".to_owned()).into(),
+            Question::Notes(job) => to_vec(&self.notes(*job)?)?,
+            Question::Compare { before, after, tolerance } => {
+                to_vec(&self.compare(*before, *after, *tolerance)?)?
+            }
+            Question::BaselineOwner(name) => to_vec(&self.baseline_owner(name)?)?,
+            Question::Backup(after) => to_vec(&self.archive(|job| Some(job) > *after)?)?,
+            Question::Catalog => to_vec(&self.catalog()?)?,
+            Question::Runs(jobs) => to_vec(&self.archive(|job| jobs.contains(&job))?)?,
+        })
+    }
+
+    fn baseline_owner(&self, name: &str) -> Result<Option<ClientId>> {
+        let run = self.baseline(name)?.map(|job| self.run(job)).transpose()?;
+        Ok(run.flatten().map(|run| run.client))
+    }
+}

@@ -1,0 +1,253 @@
+//! An operator who resizes ledgers and puts old copies of disks back, with what must hold then.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hyperscale_gate::{Request, RequestId, Resize};
+use hyperscale_model::{DatacenterId, JobId, NodeId, Role, SplitMix, Time};
+use hyperscale_wire::{BetweenPeers, Message};
+
+use crate::disk::OldCopy;
+use crate::host::{Host, Stimulus};
+use crate::mutation::Mutation;
+use crate::scenario::datacenter_name;
+use crate::world::{Event, World};
+
+/// The least time between two changes: longer than a frozen gate can delay a request of the first.
+const APART: Duration = Duration::from_secs(30);
+/// How often the operator repeats a request.
+const ASK_AGAIN: Duration = Duration::from_secs(3);
+
+/// The gates, or the managers of the datacenter at this place.
+type Place = Option<usize>;
+
+#[derive(Debug)]
+enum Change {
+    /// These nodes, and no others, are to vote. These results were stored before.
+    Resize { voters: Vec<NodeId>, stored: BTreeSet<JobId> },
+    /// A node runs from an old copy; its own ledger had reached this entry.
+    Restore { node: NodeId, index: u64 },
+}
+
+/// What the operator is doing and has seen.
+#[derive(Debug)]
+pub(crate) struct Changes {
+    /// Its own, so that worlds without an operator stay what they are.
+    pub(crate) random: SplitMix,
+    current: Option<(Place, Change)>,
+    next_step: Time,
+    copy: Option<(NodeId, OldCopy)>,
+    /// The node that has found its disk outdated.
+    outdated: Option<NodeId>,
+    /// The highest entry that a node has reported as applied, to a peer in one of its lives.
+    reported: BTreeMap<(NodeId, NodeId, u64), u64>,
+    requests: u64,
+}
+
+impl Changes {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            random: SplitMix::new(!seed.rotate_left(56)),
+            current: None,
+            next_step: Time::ZERO + APART / 2,
+            copy: None,
+            outdated: None,
+            reported: BTreeMap::new(),
+            requests: 0,
+        }
+    }
+
+    pub(crate) fn is_busy_at(&self, place: Place) -> bool {
+        self.current.as_ref().is_some_and(|(known, _)| *known == place)
+    }
+
+    /// Whether a node has stopped for good because its disk is outdated.
+    pub(crate) fn has_refused(&mut self, node: NodeId) -> bool {
+        self.outdated.take_if(|outdated| *outdated == node).is_some()
+    }
+
+    pub(crate) fn pick<T: Copy>(&mut self, all: &[T]) -> Option<T> {
+        all.get(usize::try_from(self.random.below(all.len() as u64)).ok()?).copied()
+    }
+}
+
+const fn role_at(place: Place) -> Role {
+    if place.is_none() { Role::Gate } else { Role::Manager }
+}
+
+impl World {
+    pub(crate) fn operate(&mut self) {
+        if !self.scenario.faults.resize && !self.scenario.faults.restore {
+            return;
+        }
+        self.read_history();
+        if let Some((place, _)) = self.changes.current {
+            self.trouble_at(place);
+            self.follow_change();
+        } else if !self.is_calm && self.now >= self.changes.next_step {
+            self.changes.next_step = self.now + ASK_AGAIN;
+            let places = (0..self.scenario.datacenters.len()).map(Some);
+            let places: Vec<Place> = places.chain([None, None]).collect();
+            let place = self.changes.pick(&places).flatten();
+            let faults = &self.scenario.faults;
+            if faults.resize && (!faults.restore || self.changes.random.chance(0.5)) {
+                self.resize(place);
+            } else if let Some((node, copy)) = self.changes.copy.take() {
+                self.restore(node, copy);
+            } else {
+                let node = self.changes.pick(&self.peers_at(role_at(place), place));
+                let host = node.and_then(|node| self.hosts.get(&node));
+                self.changes.copy = host.map(|host| (host.id, host.disk.0.borrow().copy()));
+                self.changes.next_step = self.now + APART;
+            }
+        }
+    }
+
+    /// Sends a request to any gate that runs.
+    pub(crate) fn ask_any_gate(&mut self, request: Request) -> Option<RequestId> {
+        let gate = self.changes.pick(&self.peers_at(Role::Gate, None))?;
+        let life = self.hosts.get(&gate).filter(|host| host.is_up())?.life;
+        self.changes.requests += 1;
+        let id = RequestId(u64::MAX / 2 - self.changes.requests);
+        let stimulus = Stimulus::Request { id, request };
+        self.schedule(Duration::from_millis(1), Event::AtGate { gate, life, stimulus });
+        Some(id)
+    }
+
+    fn resize(&mut self, place: Place) {
+        let role = role_at(place);
+        let mut voters = self.peers_at(role, place);
+        let counts: Vec<usize> = [1, 3, 5].into_iter().filter(|it| *it != voters.len()).collect();
+        let is_whole = voters.iter().all(|voter| self.votes_among(*voter, &voters));
+        let Some(count) = self.changes.pick(&counts) else { return };
+        if !is_whole || self.lost.contains_key(&place) {
+            return;
+        }
+        while voters.len() > count {
+            let dropped = self.changes.pick(&voters);
+            voters.retain(|voter| Some(*voter) != dropped);
+        }
+        while voters.len() < count {
+            // With a list of all nodes, or as a spare.
+            let founders = if self.changes.random.chance(0.5) { count } else { 0 };
+            let node = self.join(role, place, founders);
+            let pause = Duration::from_millis(self.changes.random.below(10_000));
+            self.schedule(pause, Event::Start { node });
+            voters.push(node);
+        }
+        self.note(|| format!("{voters:?} are to vote"));
+        if self.changes.random.chance(0.5) {
+            self.cut_some();
+        }
+        let stored = if place.is_none() { self.histories.stored.clone() } else { BTreeSet::new() };
+        self.changes.current = Some((place, Change::Resize { voters, stored }));
+        self.changes.next_step = self.now;
+    }
+
+    /// Only while all peers have the node's whole log: otherwise, an old copy that meets no witness
+    /// may help to elect a leader that lacks entries.
+    fn restore(&mut self, node: NodeId, copy: OldCopy) {
+        let Some(host) = self.hosts.get(&node).filter(|host| !host.is_leaving) else { return };
+        let (place, all) = (host.place, self.peers_at(host.role, host.place));
+        let ledger = |node: &NodeId| self.hosts.get(node).and_then(Host::ledger);
+        let Some(index) = ledger(&node).map(hyperscale_ledger::Ledger::last_index) else { return };
+        let is_level = |peer: &NodeId| {
+            self.votes_among(*peer, &all)
+                && ledger(peer).is_some_and(|it| it.status().applied >= index)
+                && !self.hosts.get(peer).is_some_and(Host::is_about_to_crash)
+        };
+        if all.len() < 3 || self.lost.contains_key(&place) || !all.iter().all(is_level) {
+            return;
+        }
+        self.note(|| format!("{node} gets an old copy of its disk"));
+        self.changes.current = Some((place, Change::Restore { node, index }));
+        self.crash(node);
+        if let Some(host) = self.hosts.get(&node) {
+            host.disk.0.borrow_mut().put_back(copy);
+        }
+    }
+
+    fn follow_change(&mut self) {
+        let Some((place, change)) = self.changes.current.take() else { return };
+        let is_done = match &change {
+            Change::Resize { voters, stored } => self.follow_resize(place, voters, stored),
+            Change::Restore { node, index } => self.hosts.get(node).is_none_or(|host| {
+                host.is_leaving || host.ledger().is_some_and(|it| it.status().applied >= *index)
+            }),
+        };
+        if is_done {
+            self.changes.next_step = self.now + APART;
+        } else {
+            self.changes.current = Some((place, change));
+        }
+    }
+
+    /// Once any voter reports the change as complete, the other nodes go with their disks.
+    fn follow_resize(&mut self, place: Place, voters: &[NodeId], stored: &BTreeSet<JobId>) -> bool {
+        if !voters.iter().any(|voter| self.votes_among(*voter, voters)) {
+            if self.now >= self.changes.next_step {
+                self.changes.next_step = self.now + ASK_AGAIN;
+                let datacenter = place.map(|it| DatacenterId::from(datacenter_name(it).as_str()));
+                let is_shrinking = voters.len() < self.peers_at(role_at(place), place).len();
+                let nodes = voters.iter().copied().filter(|_| is_shrinking).collect();
+                self.ask_any_gate(Request::Resize(Resize {
+                    datacenter,
+                    voters: voters.len(),
+                    nodes,
+                }));
+            }
+            return false;
+        }
+        self.note(|| format!("{voters:?} vote"));
+        let holders = |job: &JobId| voters.iter().filter(|gate| self.holds(**gate, *job)).count();
+        if let Some(job) = stored.iter().find(|job| holders(job) <= voters.len() / 2) {
+            self.fail(format!("INV-17: no majority of the new voters holds the result of {job}"));
+        }
+        let all = self.peers_at(role_at(place), place);
+        all.into_iter().filter(|node| !voters.contains(node)).for_each(|node| self.retire(node));
+        if place.is_none() {
+            self.gates = voters.iter().copied().cycle().take(self.gates.len()).collect();
+        }
+        true
+    }
+
+    /// A node says that it was started from an old copy.
+    pub(crate) fn on_outdated(&mut self, node: NodeId) {
+        match self.changes.current {
+            Some((_, Change::Restore { node: restored, .. })) if restored == node => {
+                self.changes.outdated = Some(node);
+            }
+            _ => {
+                self.fail(format!("INV-19: {node} takes its disk for an old copy, and it is none"))
+            }
+        }
+    }
+
+    /// Notes a peer's status as it arrives, and has it lie if a mutation says so. True if the receiver
+    /// has to stop, because its log ends before an entry that it has reported to that peer.
+    pub(crate) fn on_peer_status(
+        &mut self,
+        (from, sender_life): (NodeId, u64),
+        to: NodeId,
+        message: &mut Message,
+    ) -> bool {
+        let Message::BetweenPeers(BetweenPeers::PeerStatus(status)) = message else { return false };
+        let (Some(progress), Some(host)) = (&mut status.progress, self.hosts.get(&to)) else {
+            return false;
+        };
+        if host.has(Mutation::ForgetWitness) {
+            progress.witnessed = 0;
+        } else if host.has(Mutation::ChangeUnsettled) {
+            progress.settled = Some(host.electorate_version);
+        }
+        let reported = self.changes.reported.entry((from, to, host.life)).or_default();
+        *reported = progress.applied.max(*reported);
+        let own = self.changes.reported.get(&(to, from, sender_life));
+        own.zip(host.ledger()).is_some_and(|(own, ledger)| *own > ledger.last_index())
+    }
+
+    pub(crate) fn check_changes_over(&self) -> Result<(), String> {
+        let current = self.changes.current.as_ref();
+        current.map_or(Ok(()), |change| Err(format!("INV-17: {change:?} is never completed")))
+    }
+}

@@ -1,0 +1,85 @@
+//! The histories of gates: how they are copied, and that no reader can tell them apart.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hyperscale_gate::{Reply, Request, RequestId};
+use hyperscale_model::{JobId, NodeId, Role};
+
+use crate::host::Stimulus;
+use crate::mutation::Mutation;
+use crate::world::{Event, World};
+
+/// The chance of a reader in each step of the client.
+const READS: f64 = 0.1;
+
+#[derive(Debug, Default)]
+pub(crate) struct Histories {
+    /// The jobs whose result any gate has ever stored.
+    pub(crate) stored: BTreeSet<JobId>,
+    /// Those that were stored when each reader asked.
+    readers: BTreeMap<RequestId, BTreeSet<JobId>>,
+}
+
+impl World {
+    pub(crate) fn holds(&self, gate: NodeId, job: JobId) -> bool {
+        self.hosts.get(&gate).is_some_and(|host| host.disk.0.borrow().results.contains_key(&job))
+    }
+
+    /// Most fetches are quick; a long history takes its time.
+    pub(crate) fn begin_fetch(&mut self, gate: NodeId, from: NodeId) {
+        let Some(host) = self.hosts.get(&gate) else { return };
+        let life = host.life;
+        let longest = if self.changes.random.chance(0.3) { 15_000 } else { 200 };
+        let takes = Duration::from_millis(1 + self.changes.random.below(longest));
+        // What the source stores meanwhile is not in its answer.
+        let source = self.hosts.get(&from).map(|host| host.disk.0.borrow().results.clone());
+        let results = source.unwrap_or_default();
+        self.schedule(takes, Event::Fetched { gate, life, from, results });
+    }
+
+    pub(crate) fn end_fetch(
+        &mut self,
+        (gate, life): (NodeId, u64),
+        from: NodeId,
+        results: crate::disk::Results,
+    ) {
+        let Some(host) = self.hosts.get(&gate).filter(|host| host.life == life && host.is_up())
+        else {
+            return;
+        };
+        let is_cut = self.network.is_cut(gate, from) || self.network.is_cut(from, gate);
+        let is_done = !is_cut && host.open.contains_key(&from);
+        if is_done && !host.has(Mutation::FetchNothing) {
+            host.disk.0.borrow_mut().results.extend(results);
+        }
+        self.stimulate(gate, Stimulus::HistoryFetched { is_done });
+    }
+
+    pub(crate) fn read_history(&mut self) {
+        if self.changes.random.chance(READS)
+            && let Some(id) = self.ask_any_gate(Request::History)
+        {
+            self.histories.readers.insert(id, self.histories.stored.clone());
+        }
+    }
+
+    /// A gate that answers from its own history has all that any gate had when it was asked.
+    pub(crate) fn check_read(&mut self, gate: NodeId, id: RequestId, reply: &Reply) {
+        if let Some(stored) = self.histories.readers.remove(&id)
+            && matches!(reply, Reply::HistoryAt(None))
+            && let Some(job) = stored.iter().find(|job| !self.holds(gate, **job))
+        {
+            self.fail(format!("INV-18: {gate} answers from a history that lacks {job}"));
+        }
+    }
+
+    pub(crate) fn check_histories_equal(&self) -> Result<(), String> {
+        for gate in self.peers_at(Role::Gate, None) {
+            if let Some(job) = self.histories.stored.iter().find(|job| !self.holds(gate, **job)) {
+                return Err(format!("INV-18: {gate} never gets the result of {job}"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,44 @@
+//! Handlers for backups of the history.
+
+use axum::Json;
+use axum::extract::{Extension, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use hyperscale_history::{Archive, HistoryError, Question};
+use hyperscale_model::JobId;
+use hyperscale_node::ConsultError;
+use serde::Deserialize;
+
+use crate::problem::Problem;
+use crate::runs::query;
+use crate::{Api, Caller, body};
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct After {
+    after: Option<JobId>,
+}
+
+pub(crate) async fn backup(State(api): State<Api>, uri: Uri) -> Result<Response, Problem> {
+    let After { after } = query(&uri)?;
+    let archive: Archive = api.consult(Question::Backup(after)).await?;
+    Ok(Json(archive).into_response())
+}
+
+pub(crate) async fn restore(
+    State(api): State<Api>,
+    Extension(Caller { client, .. }): Extension<Caller>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let invalid = |why: &str| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", why);
+    let (archive, _held) = body::read_large(request, &api.front.limits, &api.budget).await?;
+    let archive =
+        archive.ok_or_else(|| invalid("the body is empty; expected a part of a backup"))?;
+    match api.gate.restore(client, archive).await {
+        Ok(merged) => Ok(Json(merged).into_response()),
+        Err(ConsultError::History(error @ (HistoryError::Damaged(_) | HistoryError::Newer(_)))) => {
+            Err(invalid(&format!("cannot restore the backup: {error}")))
+        }
+        Err(error) => Err(api.problem_of(error)),
+    }
+}
