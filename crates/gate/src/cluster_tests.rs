@@ -30,6 +30,7 @@ mod partial;
 mod settling;
 mod spillover;
 mod submissions;
+mod voters;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

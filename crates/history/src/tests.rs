@@ -345,3 +345,41 @@ fn a_reader_without_write_access_sees_what_an_open_history_has_written() {
 
     assert_eq!(reader.result(result.summary.job).unwrap(), Some(result));
 }
+
+#[test]
+fn a_run_that_was_removed_is_not_fetched_back_unless_it_is_a_baseline() {
+    let [own, other] = [(); 2].map(|()| History::in_memory().unwrap());
+    let [new, old, baseline] = [1, 90, 120].map(|minutes| {
+        let run = run("shop", minutes, Verdict::Passed);
+        other.put(&run).unwrap();
+        run.summary.job
+    });
+    let note = Remark::Note { at_ms: 0, text: "cold".to_owned() };
+    for (job, what) in [(baseline, Remark::Baseline { name: "shop".to_owned() }), (old, note)] {
+        other.mark(&Mark { job, by: "ann".into(), at: WallTime(NOW), what }).unwrap();
+    }
+    let (now, hour) =
+        (WallTime(NOW), Retention { age: Duration::from_secs(3_600), ..Retention::DEFAULT });
+    let lacking = || own.adopt(&other.catalog().unwrap(), now, hour).unwrap();
+
+    assert_eq!(lacking(), [baseline, new]);
+    let merged = own.merge(&other.archive(|_| true).unwrap(), now, hour).unwrap();
+
+    assert_eq!(merged, Merged { added: 2, known: 0, expired: 1 });
+    assert_eq!(lacking(), []);
+    assert_eq!(own.notes(old).unwrap(), []);
+    assert_eq!(own.baseline("shop").unwrap(), Some(baseline));
+    assert_eq!(own.result(new).unwrap(), other.result(new).unwrap());
+}
+
+#[test]
+fn an_archive_with_a_changed_result_adds_nothing() {
+    let json = serde_json::to_string(&filled().archive(|_| true).unwrap()).unwrap();
+    let changed: Archive = serde_json::from_str(&json.replacen("4be19c7", "4be19c8", 1)).unwrap();
+    let history = History::in_memory().unwrap();
+
+    let merged = history.merge(&changed, WallTime(NOW), Retention::DEFAULT);
+
+    assert!(matches!(merged, Err(HistoryError::Damaged(_))), "{merged:?}");
+    assert!(history.list(&Query::default()).unwrap().runs.is_empty());
+}

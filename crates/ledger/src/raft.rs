@@ -315,12 +315,10 @@ impl RaftLogStorage<Types> for Log {
         if let Some(committed) = &*self.0.committed.borrow() {
             batch.push(Write::Committed(encode(&records::LogId::from(*committed))?));
         }
-        let written = self.0.write(&batch);
-        if written.is_ok() {
-            let mut log = self.0.log.borrow_mut();
-            log.extend(entries.into_iter().map(|entry| (entry.index(), entry)));
-        }
-        callback.io_completed(written);
+        // Not through the callback: the library would first go on to apply entries that are not there.
+        self.0.write(&batch)?;
+        self.0.log.borrow_mut().extend(entries.into_iter().map(|entry| (entry.index(), entry)));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 

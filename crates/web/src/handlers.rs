@@ -169,10 +169,12 @@ pub(crate) async fn result_of(
         Ok(_) => return Err(unexpected()),
         Err(problem) => problem,
     };
-    if !problem.is(RequestErrorKind::NotFound) && !problem.is(RequestErrorKind::NotReady) {
+    let doubtful =
+        [RequestErrorKind::NotFound, RequestErrorKind::NotReady, RequestErrorKind::NotEnded];
+    if !doubtful.into_iter().any(|kind| problem.is(kind)) {
         return Err(problem);
     }
-    // Another gate may have what this one has missed.
+    // Another gate may have what this one has missed, or has not applied yet.
     let found = api.gate.consult_result(job).await.map_err(|error| api.problem_of(error))?;
     found.map(Arc::new).ok_or(problem)
 }

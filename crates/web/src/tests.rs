@@ -725,6 +725,43 @@ async fn a_client_stops_and_steers_its_own_jobs_and_an_admin_all() {
 }
 
 #[tokio::test]
+async fn only_the_client_of_a_test_or_an_admin_sets_its_baseline() {
+    let token = |name: &str, access| Token {
+        client: ClientId::from(name),
+        access,
+        secret: name.to_owned(),
+    };
+    let tokens =
+        vec![token("ann", Access::Run), token("eve", Access::Run), token("chief", Access::Admin)];
+    let served = Served::with(Tokens(tokens), Limits { rate: None, ..Limits::DEFAULT }).await;
+    let mut jobs = Vec::new();
+    for client in ["ann", "eve"] {
+        let accepted = loop {
+            let got = served.send("POST", "/api/v1/jobs", Some(client), &submission(client)).await;
+            match got.status {
+                201 => break got.json(),
+                status => assert_eq!(status, 503, "{got:?}"),
+            }
+        };
+        let job = format!("/api/v1/jobs/{}", accepted["job"].as_str().unwrap());
+        served.send("GET", &format!("{job}/events"), Some(client), "").await;
+        jobs.push(format!("{job}/baseline"));
+    }
+
+    for (client, run, refusal) in [
+        ("eve", 0, Some("the run belongs to `ann`")),
+        ("ann", 0, None),
+        ("eve", 1, Some("the baseline of this test belongs to `ann`")),
+        ("chief", 1, None),
+        ("eve", 1, None),
+    ] {
+        let got = served.send("POST", &jobs[run], Some(client), "{}").await;
+        assert_eq!(got.status, refusal.map_or(200, |_| 403), "{client} {run}: {}", got.body);
+        assert!(refusal.is_none_or(|words| got.body.contains(words)), "{}", got.body);
+    }
+}
+
+#[tokio::test]
 async fn dat_02_a_change_that_says_nothing_or_something_unknown_is_refused() {
     let served = Served::start().await;
     let (known, unknown) = (served.job("steered").await, JobId::from_parts(1, 2).to_string());

@@ -296,7 +296,7 @@ fn a_backup_of_a_running_cluster_is_restored_to_all_gates_of_another() {
     let backup = std::fs::read_to_string(world.path("all.jsonl")).unwrap();
 
     let other = World::new();
-    let mut new = Cluster::of_three(&other, "");
+    let mut new = Cluster::of_three(&other, "--history forever");
     other.write("all.jsonl", &backup);
     other.write("cut.jsonl", &backup[..backup.len() - 20]);
     new.run("g0", "cluster restore cut.jsonl").refuses(113, &["cut.jsonl", "line 2 is damaged"]);
@@ -306,6 +306,16 @@ fn a_backup_of_a_running_cluster_is_restored_to_all_gates_of_another() {
     new.says("g0", "cluster restore all.jsonl", "restored 0 runs; the cluster had 1 already");
     new.keep_only("g2", "g0 g1");
     assert_eq!(new.history("g2"), history);
+    other.write("1.jsonl", include_bytes!("../golden/backup-1.jsonl"));
+    new.says("g2", "cluster restore 1.jsonl", "restored 1 run;");
+    let both = new.history("g2");
+    let golden = &both["runs"][1];
+    assert_eq!(
+        (&golden["requests"], &golden["is_baseline"]),
+        (&3.into(), &true.into()),
+        "{golden}"
+    );
+    assert!(both["results"][1].to_string().contains("a note of format 1"), "{both:#}");
 }
 
 #[test]

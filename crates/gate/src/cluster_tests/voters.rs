@@ -1,0 +1,79 @@
+//! Changes of the voters that are refused, and gates that cannot keep up.
+
+use hyperscale_wire::{BetweenPeers, PeerStatus};
+
+use super::*;
+use crate::Resize;
+
+fn of_three() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.electorate(&[A, B, C], &[]);
+    cluster.wait(2);
+    cluster
+}
+
+fn to_five() -> Request {
+    Request::Resize(Resize { datacenter: None, voters: 5, nodes: BTreeSet::new() })
+}
+
+#[test]
+fn no_entry_is_written_that_a_voter_cannot_read() {
+    let mut cluster = of_three();
+    let Message::BetweenPeers(BetweenPeers::PeerStatus(status)) = cluster.gates[&C].peers.status(A)
+    else {
+        panic!("a status is a status");
+    };
+    let status = PeerStatus { software: "0.1.0".to_owned(), progress: None, ..status };
+    let message = Message::BetweenPeers(BetweenPeers::PeerStatus(status));
+    cluster.input(A, Input::Message { from: C, message });
+    let entries = cluster.log.len();
+
+    let asked = [to_five(), Request::HistoryImported].map(|request| cluster.ask_only(A, request));
+
+    for id in asked {
+        let Reply::Error(error) = &cluster.replies[&id] else { panic!("{:?}", cluster.replies) };
+        assert!(error.message.contains("runs Hyperscale 0.1.0; upgrade it"), "{error}");
+    }
+    assert_eq!(cluster.log.len(), entries);
+    // Its next status has the version of this build.
+    cluster.wait(2);
+    let id = cluster.ask(A, to_five());
+    assert!(matches!(cluster.replies[&id], Reply::Resized), "{:?}", cluster.replies[&id]);
+}
+
+#[test]
+fn a_gate_that_applies_no_entries_loses_its_jobs_until_it_has_caught_up() {
+    let mut cluster = of_three();
+    let id = cluster.submit(C, "k", &both());
+    let job = cluster.accepted(id);
+    cluster.accept_all(job);
+    let stuck = cluster.owner(job);
+    assert_ne!(stuck, cluster.leader);
+    let is_active = |cluster: &Cluster| cluster.gates[&A].state().sessions.contains_key(&stuck);
+
+    let applied = cluster.applied.insert(stuck, usize::MAX).unwrap();
+    cluster.ask(A, Request::History);
+    cluster.wait(10);
+
+    assert!(!is_active(&cluster));
+    assert_ne!(cluster.owner(job), stuck);
+    cluster.applied.insert(stuck, applied);
+    cluster.wait(3);
+    assert!(is_active(&cluster));
+}
+
+#[test]
+fn a_gate_without_a_quorum_does_not_answer_from_its_history() {
+    let mut cluster = of_three();
+    cluster.cut(C);
+
+    let [linked, alone] = [B, C].map(|gate| cluster.ask(gate, Request::History));
+    cluster.wait(5);
+
+    assert!(matches!(cluster.replies[&linked], Reply::HistoryAt(None)));
+    let refusal = &cluster.replies[&alone];
+    assert!(
+        matches!(refusal, Reply::Error(RequestError { kind: RequestErrorKind::NotReady, .. })),
+        "{refusal:?}"
+    );
+}
