@@ -898,7 +898,7 @@ fn a_job_that_is_too_large_keeps_no_other_job_from_the_worker() {
 #[test]
 fn obs_04_a_leader_that_is_overloaded_is_told_once_and_once_when_it_is_well() {
     let mut desk = Desk::new();
-    desk.manager.config.managers = 3; // So that it says something each second.
+    desk.manager.peers.connect(NodeId(77)); // So that it says something each second.
     let mut told = Vec::new();
     for second in 0..60 {
         desk.now = Time::from_secs(second);

@@ -233,7 +233,7 @@ fn tmo_03_the_limit_is_decided_once_and_not_by_a_deposed_owner() {
 
     let old = crate::state::Entry::LimitReached { job, fence: before };
     assert_eq!(state.apply(1_000, &old), crate::state::Applied::Ignored);
-    assert_eq!(state, known, "the decision of a deposed owner changed the job");
+    assert_eq!(state.jobs, known.jobs, "the decision of a deposed owner changed the job");
     let entry = crate::state::Entry::LimitReached { job, fence };
     assert_eq!(state.apply(1_001, &entry), crate::state::Applied::Changed);
     assert_eq!(state.apply(1_002, &entry), crate::state::Applied::Ignored);

@@ -44,11 +44,13 @@ fn no_entry_is_written_that_a_voter_cannot_read() {
 #[test]
 fn a_gate_that_applies_no_entries_loses_its_jobs_until_it_has_caught_up() {
     let mut cluster = of_three();
-    let id = cluster.submit(C, "k", &both());
-    let job = cluster.accepted(id);
+    let owned_by_a_follower = (0..20).find_map(|key| {
+        let id = cluster.submit(C, &key.to_string(), &both());
+        Some(cluster.accepted(id)).filter(|job| cluster.owner(*job) != cluster.leader)
+    });
+    let job = owned_by_a_follower.unwrap();
     cluster.accept_all(job);
     let stuck = cluster.owner(job);
-    assert_ne!(stuck, cluster.leader);
     let is_active = |cluster: &Cluster| cluster.gates[&A].state().sessions.contains_key(&stuck);
 
     let applied = cluster.applied.insert(stuck, usize::MAX).unwrap();
