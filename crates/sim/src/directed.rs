@@ -22,6 +22,7 @@ mod leases;
 mod partial;
 mod spillover;
 mod splits;
+mod voters;
 
 fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)

@@ -12,12 +12,15 @@ fn is_found(mutation: Mutation, mut seeds: impl Iterator<Item = u64>) -> bool {
 }
 
 /// A seed that showed the mutation once, to begin with; 0 where nearly every seed does. None for
-/// those that take more than chance: `src/directed/partial.rs` shows them.
+/// those that take more than chance: `src/directed/` shows them.
 const fn hint(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
         Mutation::LoseCancel
         | Mutation::AwaitSilent
         | Mutation::ForgetUnheard
+        | Mutation::ChangeUnsettled
+        | Mutation::FetchNothing
+        | Mutation::ForgetWitness
         | Mutation::KeepJobs => return None,
         Mutation::ForgetBlobs | Mutation::EarlyCompletion => 0,
         Mutation::EarlyRedispatch
@@ -29,7 +32,6 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::ForgetMissing
         | Mutation::ForgetCopies
         | Mutation::ProgressByFence => 1,
-        Mutation::ChangeUnsettled | Mutation::FetchNothing | Mutation::ForgetWitness => 0,
         Mutation::ForgetGaps => 2,
         Mutation::OldSteering
         | Mutation::IgnoreLeadershipLoss
