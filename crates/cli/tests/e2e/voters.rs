@@ -275,7 +275,7 @@ fn a_gate_that_was_away_or_has_a_new_disk_has_the_history_of_the_others() {
     cluster.until_active("g0 g1 g2");
     cluster.keep_only("g1", "g0 g2");
     assert_eq!(cluster.history("g1"), history);
-    let compared = cluster.run("g1", "submit shop.yaml --watch --baseline");
+    let compared = cluster.run("g1", "submit shop.yaml --watch --baseline --tolerance 900%");
     // Without a baseline, it would pass.
     compared.expect(115);
     assert!(compared.stdout.contains("too few requests to compare"), "{compared}");
