@@ -232,6 +232,7 @@ impl Leader {
                     Output::Found { .. }
                     | Output::ChangeElectorate(_)
                     | Output::Removed
+                    | Output::Outdated
                     | Output::Leave
                     | Output::StoreBlob { .. }
                     | Output::DropBlobs { .. }

@@ -182,6 +182,12 @@ impl Node {
         self.log.borrow().len()
     }
 
+    pub(crate) fn last_index(&self) -> u64 {
+        let in_snapshot = self.snapshot.borrow().as_ref().and_then(|(meta, _)| meta.last_log_id);
+        let replaced = in_snapshot.max(*self.purged.borrow()).map(|last| last.index);
+        self.log.borrow().keys().next_back().copied().max(replaced).unwrap_or(0)
+    }
+
     /// Whether anything was ever decided or proposed to this node.
     pub(crate) fn has_log(&self) -> bool {
         !self.log.borrow().is_empty()
@@ -309,12 +315,10 @@ impl RaftLogStorage<Types> for Log {
         if let Some(committed) = &*self.0.committed.borrow() {
             batch.push(Write::Committed(encode(&records::LogId::from(*committed))?));
         }
-        let written = self.0.write(&batch);
-        if written.is_ok() {
-            let mut log = self.0.log.borrow_mut();
-            log.extend(entries.into_iter().map(|entry| (entry.index(), entry)));
-        }
-        callback.io_completed(written);
+        // Not through the callback: the library would first go on to apply entries that are not there.
+        self.0.write(&batch)?;
+        self.0.log.borrow_mut().extend(entries.into_iter().map(|entry| (entry.index(), entry)));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 

@@ -23,6 +23,7 @@ mod partial;
 mod sharing;
 mod spillover;
 mod splits;
+mod voters;
 
 fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)

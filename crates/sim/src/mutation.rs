@@ -125,6 +125,12 @@ mutations! {
     ShedLeases = "shed-leases",
     /// A raised load sends twice what was decided.
     RaiseTooFar = "raise-too-far",
+    /// Voters change although the next ones do not hold the data yet.
+    ChangeUnsettled = "change-unsettled",
+    /// A gate takes its history for complete after a fetch that has copied nothing.
+    FetchNothing = "fetch-nothing",
+    /// Nodes do not tell their peers how far these had come, so that an old copy goes on.
+    ForgetWitness = "forget-witness",
 }
 
 impl Mutation {
@@ -174,6 +180,9 @@ impl Mutation {
             | Self::ForgetCopies
             | Self::ForgetBlobs
             | Self::KeepJobs
+            | Self::ChangeUnsettled
+            | Self::FetchNothing
+            | Self::ForgetWitness
             | Self::WaitAlone => Kind::Cluster,
         }
     }

@@ -12,12 +12,15 @@ fn is_found(mutation: Mutation, mut seeds: impl Iterator<Item = u64>) -> bool {
 }
 
 /// A seed that showed the mutation once, to begin with; 0 where nearly every seed does. None for
-/// those that take more than chance: `src/directed/partial.rs` and `sharing.rs` show them.
+/// those that take more than chance: `src/directed/` shows them.
 const fn hint(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
         Mutation::LoseCancel
         | Mutation::AwaitSilent
         | Mutation::ForgetUnheard
+        | Mutation::ChangeUnsettled
+        | Mutation::FetchNothing
+        | Mutation::ForgetWitness
         | Mutation::KeepJobs
         | Mutation::SplitEarly
         | Mutation::IgnoreAllowance

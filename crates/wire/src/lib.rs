@@ -22,6 +22,7 @@ mod frame;
 mod handshake;
 mod ledger;
 mod message;
+mod peers;
 mod read;
 mod sharing;
 
@@ -40,6 +41,7 @@ pub use message::{
     RowsUsed, SOFTWARE, StopMode, StopReason, Subject, WorkerReport, WorkerToManager,
     WorkflowReport, WorkflowState, check_published, end_publishing, is_current,
 };
+pub use peers::{HistoryTransfer, PeerProgress};
 pub use read::ReadError;
 pub use sharing::{
     Demand, Extension, Lack, NodeLoad, Orders, PartShare, SeatLoad, Strained, Tenant, Usage,

@@ -55,4 +55,5 @@ mod system;
 mod together;
 mod traces;
 mod verdicts;
+mod voters;
 mod wire;
