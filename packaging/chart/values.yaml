@@ -23,8 +23,10 @@ settings:
 gates:
   # Without gates, this release is one of the `remoteDatacenters` of another release.
   enabled: true
-  # 1, 3, or 5; fixed after the installation.
+  # 1, 3, or 5. A hook changes the voters accordingly, as the first of `clients` with the role admin.
   replicas: 3
+  # Without such a client or without gates, run `hyperscale cluster resize` yourself, and confirm the number here.
+  resizedTo: 0
   storage:
     # Results take up to `settings.history_mib` (10 GiB).
     size: 20Gi
@@ -45,8 +47,9 @@ gates:
   priorityClassName: ""
 
 managers:
-  # 1, 3, or 5; fixed after the installation.
+  # As for gates.
   replicas: 3
+  resizedTo: 0
   storage:
     size: 10Gi
     className: ""
@@ -61,6 +64,13 @@ managers:
 
 workers:
   replicas: 2
+  # Instead of `replicas`, as many workers as jobs need.
+  autoscaling:
+    enabled: false
+    min: 0
+    max: 10
+    # Time for which a worker must not have been needed before it is stopped.
+    idleSeconds: 300
   # Whole cores and memory of each worker, as both request and limit. A share of a core would falsify latencies.
   cores: 1
   memory: 1Gi

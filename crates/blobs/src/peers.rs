@@ -16,10 +16,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{
-    BlobHash, DatacenterId, Electorate, ElectorateChange, NodeId, OverloadState, OwnHealth, Time, VOTERS_MAX,
-    WallTime, WantedVoters,
+    BlobHash, DatacenterId, Electorate, ElectorateChange, NodeId, OverloadState, OwnHealth, Time,
+    VOTERS_MAX, WallTime, WantedVoters,
 };
-use hyperscale_wire::{BetweenPeers, Message, PeerProgress, PeerStatus, ReachedLeader, SOFTWARE, is_current};
+use hyperscale_wire::{
+    BetweenPeers, Message, PeerProgress, PeerStatus, ReachedLeader, SOFTWARE, is_current,
+};
 
 use crate::Blobs;
 use crate::voters::{Facts, next_voters};
@@ -157,7 +159,7 @@ impl Peers {
             name: self.name.clone(),
             is_removed: self.is_out(peer),
             overload: self.health.overload,
-health: self.health,
+            health: self.health,
             progress: Some(PeerProgress {
                 witnessed: self.witnessed.get(&peer).copied().unwrap_or(0),
                 ..self.progress

@@ -23,6 +23,7 @@ mod local;
 mod logging;
 mod nodes;
 mod output;
+mod pod;
 mod process;
 mod reach;
 mod remote;

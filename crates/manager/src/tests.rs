@@ -289,7 +289,10 @@ impl Desk {
 
     /// What the gate is told of the datacenter.
     fn status(&mut self) -> hyperscale_wire::DatacenterStatus {
-        self.message(GATE, GateToManager::Probe { number: 1, removed: Vec::new(), wanted: None }.into());
+        self.message(
+            GATE,
+            GateToManager::Probe { number: 1, removed: Vec::new(), wanted: None }.into(),
+        );
         let status = self.sent.iter().rev().find_map(|(_, message)| match message {
             Message::ManagerToGate(ManagerToGate::ProbeAck { status, .. }) => Some(status.clone()),
             _ => None,

@@ -176,7 +176,14 @@ fn ephemeral() -> (u16, u16) {
 mod tests {
     use super::*;
 
-    const SHAPE: Shape = Shape { gates: 3, datacenters: 2, managers: 3, workers: 2, cores: 1 };
+    const SHAPE: Shape = Shape {
+        takes_all_cores: false,
+        gates: 3,
+        datacenters: 2,
+        managers: 3,
+        workers: 2,
+        cores: 1,
+    };
 
     fn called_by(name: &str) -> Vec<String> {
         let nodes = SHAPE.nodes();

@@ -283,6 +283,8 @@ fn api_03_schemas_describe_what_the_types_write() {
     assert_fits("Accepted", &json!(Accepted { job: JobId::from_parts(1, 2) }));
     assert_fits("Cancellation", &json!(Cancellation::default()));
     let view = DatacenterView {
+        demand: Default::default(),
+        rtt_ms: None,
         datacenter: DatacenterId::from("eu"),
         is_fresh: true,
         workers: 1,
@@ -294,6 +296,7 @@ fn api_03_schemas_describe_what_the_types_write() {
     assert_fits("DatacenterView", &json!(view));
     for (role, state) in [(Role::Gate, NodeState::Leading), (Role::Worker, NodeState::Draining)] {
         let view = NodeView {
+            load: Default::default(),
             node: NodeId(1),
             role,
             datacenter: None,

@@ -18,7 +18,7 @@ use hyperscale_plan::{
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
-use crate::{Demand, HistoryTransfer, PeerProgress, NodeLoad, Orders, PartShare, Tenant, Usage};
+use crate::{Demand, HistoryTransfer, NodeLoad, Orders, PartShare, PeerProgress, Tenant, Usage};
 
 /// Most bytes of a blob in one message.
 pub const BLOB_CHUNK_BYTES: usize = 256 << 10;

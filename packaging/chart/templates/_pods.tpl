@@ -28,11 +28,37 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
-{{/* Resources of containers that run for seconds. A quota can refuse pods without them. */}}
+{{/* Resources of containers that do little. A quota can refuse pods without them. */}}
 {{- define "hyperscale.briefResources" -}}
 resources:
   requests: { cpu: 10m, memory: 64Mi }
   limits: { cpu: "1", memory: 256Mi }
+{{- end }}
+
+{{/* The rest of a pod that runs one command against the API. Takes the root, a client, and the arguments. */}}
+{{- define "hyperscale.client" -}}
+{{- $root := first . -}}
+{{ include "hyperscale.pod" (list $root $root.Values.managers) }}
+containers:
+  - name: client
+    {{- include "hyperscale.container" $root | nindent 4 }}
+    {{- include "hyperscale.briefResources" $root | nindent 4 }}
+    args: {{ toJson (last .) }}
+    env:
+      - name: HYPERSCALE_GATE
+        value: {{ include "hyperscale.apiScheme" $root }}://{{ include "hyperscale.host" (list $root "api") }}:7780
+      - name: HYPERSCALE_TOKEN
+        valueFrom: { secretKeyRef: { name: {{ include "hyperscale.tokenSecret" (list $root (index . 1)) }}, key: token } }
+{{- if $root.Values.api.tls.enabled }}
+      - { name: HYPERSCALE_GATE_CA, value: /etc/hyperscale/api/ca.crt }
+    volumeMounts:
+      - { name: api, mountPath: /etc/hyperscale/api, readOnly: true }
+volumes:
+  - name: api
+    secret:
+      secretName: {{ include "hyperscale.apiSecret" $root | quote }}
+      items: [{ key: ca.crt, path: ca.crt }]
+{{- end }}
 {{- end }}
 
 {{/* The pod template of a node. Takes the root and a role. */}}
@@ -43,7 +69,10 @@ resources:
 {{- $name := include "hyperscale.name" $root -}}
 {{- $selector := include "hyperscale.selector" . | fromYaml -}}
 {{- $hasTls := and (eq $role "gate") $root.Values.api.tls.enabled -}}
-{{- $checksum := dict "checksum/settings" (include "hyperscale.settings" . | sha256sum) -}}
+{{- /* Running nodes learn of other voters by themselves, so more or fewer of them restart no pod. */ -}}
+{{- $single := mergeOverwrite (toJson $root.Values | fromJson) (dict "gates" (dict "replicas" 1) "managers" (dict "replicas" 1)) -}}
+{{- $settings := include "hyperscale.settings" (list (dict "Values" $single "Release" $root.Release) $role) -}}
+{{- $checksum := dict "checksum/settings" (sha256sum $settings) -}}
 metadata:
   labels: {{ merge (include "hyperscale.labels" . | fromYaml) ($values.podLabels | default dict) | toJson }}
   annotations: {{ merge $checksum ($values.podAnnotations | default dict) | toJson }}

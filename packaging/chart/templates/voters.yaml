@@ -3,14 +3,15 @@
 {{- $name := print (include "hyperscale.name" $) "-" $role }}
 {{- $component := list $ $role }}
 {{- /* The ledgers on the volumes depend on these values, so a change would break the cluster pod by pod. */}}
-{{- $fixed := printf "cluster=%s, datacenter=%s, %ss.replicas=%d" $.Values.cluster $.Values.datacenter $role (int $values.replicas) }}
-{{- $installed := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | dig "metadata" "annotations" "hyperscale/fixed" $fixed }}
+{{- $fixed := printf "cluster=%s, datacenter=%s" $.Values.cluster $.Values.datacenter }}
+{{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
+{{- $installed := dig "metadata" "annotations" "hyperscale/fixed" $fixed $running }}
 {{- if ne $installed $fixed }}
 {{- fail (printf "cannot change `%s` to `%s`: these values are fixed after the installation" $installed $fixed) }}
 {{- end }}
 {{- /* Volumes outlive `helm uninstall`. */}}
-{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name (int $values.replicas)) }}
-{{- fail (printf "the volumes data-%s-N are of a cluster with more than %d %ss; use as many replicas, or delete these volumes and their data" $name (int $values.replicas) $role) }}
+{{- if and (not $running) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name (int $values.replicas))) }}
+{{- fail (printf "the volumes data-%s-N are of a cluster with more than %d %ss; use as many replicas as it had last and delete the other volumes, or delete all of them and their data" $name (int $values.replicas) $role) }}
 {{- end }}
 ---
 apiVersion: apps/v1

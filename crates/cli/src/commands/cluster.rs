@@ -1,6 +1,7 @@
 //! `hyperscale cluster`: its status, and changes of its nodes and its history.
 
 mod add;
+mod autoscale;
 mod backup;
 mod keys;
 mod resize;
@@ -58,6 +59,8 @@ pub(crate) enum RemoteCommand {
     Resize(resize::ResizeArgs),
     /// Drain a node: it hands over its work and leaves; waits until it is gone
     Drain(DrainArgs),
+    /// Scale a Deployment of workers by the cores that jobs need, from a pod; the Helm chart runs this
+    Autoscale(autoscale::AutoscaleArgs),
     /// Write the results, notes, and baselines of a running cluster to a file
     Backup(backup::BackupArgs),
     /// Add the results, notes, and baselines of a backup to a running cluster
@@ -72,6 +75,7 @@ impl RemoteCommand {
             Self::Remove(args) => remove(args).await,
             Self::Resize(args) => resize::resize(args).await,
             Self::Drain(args) => drain(args).await,
+            Self::Autoscale(args) => autoscale::autoscale(args).await,
             Self::Backup(args) => backup::backup(args).await,
             Self::Restore(args) => restore::restore(args).await,
         }
@@ -376,6 +380,8 @@ mod tests {
             },
             datacenters: vec![LedDatacenterView {
                 view: DatacenterView {
+                    demand: Default::default(),
+                    rtt_ms: None,
                     datacenter: DatacenterId::from("eu"),
                     is_fresh: why.is_none(),
                     workers: 2,

@@ -277,7 +277,7 @@ fn directory(place: &PlaceArgs) -> Result<PathBuf, Failure> {
 
 /// What there is, and what to try.
 fn introduction(seen: &Seen, shape: Shape, directory: Option<&Path>) -> String {
-    let Shape { gates, datacenters, managers, workers, cores } = shape;
+    let Shape { gates, datacenters, managers, workers, cores, .. } = shape;
     let many = |count: u32, word: &str| match count {
         1 => format!("1 {word}"),
         _ => format!("{count} {word}s"),

@@ -130,6 +130,49 @@ fn single() -> Value {
 
 #[test]
 #[ignore = "needs a Kubernetes cluster"]
+fn a_job_brings_workers_up_from_zero_and_outlasts_changes_of_the_voters() {
+    let namespace = Namespace::new();
+    let release = Release(&namespace);
+    let sized = |voters: u64| {
+        let mut values = favored();
+        values["gates"] = json!({"replicas": voters});
+        values["managers"]["replicas"] = json!(voters);
+        values["workers"]["autoscaling"] = json!({"enabled": true, "max": 2, "idleSeconds": 3});
+        values
+    };
+    let workers = || namespace.get("deployment/hyperscale-worker")["spec"]["replicas"].clone();
+    release.try_apply(&sized(1)).expect(0);
+    let (target, client) = (namespace.target(), release.client());
+    release.until_rolled_out("statefulsets,deployments");
+    assert_eq!(workers(), 0);
+    let url = target.url("/");
+
+    let submitted =
+        client.start(&["submit", &url, &format!("--rate={RATE}/s"), "--duration=20m"]).end(WITHIN);
+
+    submitted.expect(0);
+    until("the first request", WITHIN, || (target.requests() > 0).then_some(()));
+    let first = pods(&namespace, "gate,manager,worker");
+    for &voters in if is_long() { &[3, 5, 3, 1, 3, 1][..] } else { &[3, 1] } {
+        release.apply(&sized(voters));
+        until("the new number of voters", WITHIN, || {
+            let view = client.json(&["cluster", "status", "--output=json"]);
+            let managers = view["datacenters"][0]["voters"].as_array()?.len() as u64;
+            (view["quorum"]["voters"] == voters && managers == voters).then_some(())
+        });
+    }
+    assert!(pods(&namespace, "gate,manager,worker").is_superset(&first), "a pod was replaced");
+    let job = submitted.stdout.trim();
+    client.start(&["cancel", job]).end(WITHIN).expect(0);
+    let ended = client.start(&["watch", job, "--out=json=-"]).end(WITHIN);
+    let summary: Value = serde_json::from_str(&ended.stdout).unwrap();
+    assert_eq!((&summary["gaps"], &summary["partial"]), (&json!([]), &json!(false)), "{ended}");
+    assert_eq!(summary["totals"]["requests"], target.requests(), "{ended}");
+    until("no worker", WITHIN, || (workers() == 0).then_some(()));
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster"]
 fn a_datacenter_in_another_namespace_works_with_copies_of_its_two_secrets() {
     let (home, away) = (Namespace::new(), Namespace::new());
     let (gates, datacenter) = (Release(&home), Release(&away));
@@ -186,9 +229,13 @@ fn a_release_keeps_its_identity_and_replaces_only_deleted_secrets() {
     values["api"] = json!({"tls": {"enabled": false}});
     release.try_apply(&values).expect(0);
     let first = release.secrets();
-    let mut three = values.clone();
-    three["managers"]["replicas"] = json!(3);
-    release.try_apply(&three).refuses(1, &["managers.replicas=3", "fixed after the installation"]);
+    let mut other = values.clone();
+    other["cluster"] = json!("blue");
+    release.try_apply(&other).refuses(1, &["cluster=blue", "fixed after the installation"]);
+    let without_admin = json!({"clients": {"admin": "run"}, "gates": {"replicas": 1}});
+    release
+        .try_apply(&without_admin)
+        .refuses(1, &["cluster resize --managers=3", "managers.resizedTo=3"]);
 
     release.helm("uninstall").expect(0);
     let left = namespace.kubectl(&["get", "pvc,roles,rolebindings,jobs,services", "--output=name"]);

@@ -51,7 +51,8 @@ fn helm_finds_no_fault_with_or_without_the_options() {
     let all = json!({
         "image": {"pullSecrets": ["registry"]},
         "managers": {"replicas": 5, "service": {"type": "NodePort"}, "nodeSelector": {"a": "b: c"}},
-        "workers": {"podAnnotations": {"note": "\"}\n---\n"}, "tolerations": [{"operator": "Exists"}]},
+        "workers": {"podAnnotations": {"note": "\"}\n---\n"}, "tolerations": [{"operator": "Exists"}],
+                    "autoscaling": {"enabled": true}},
         "remoteDatacenters": {"us": {"managers": ["us.example:7700"]}},
         "ingress": {"enabled": true, "host": "load.example", "tlsSecretName": "load"},
         "serviceMonitor": {"enabled": true, "labels": {"release": "prometheus"}},
@@ -79,6 +80,11 @@ fn wrong_values_are_refused_by_name() {
         (json!({"datacenter": "$(POD_IP)"}), "datacenter"),
         (json!({"api": {"tls": {"hosts": ["$(POD_IP)"]}}}), "hosts"),
         (json!({"ingress": {"enabled": true}}), "ingress.host"),
+        (json!({"workers": {"autoscaling": {"enabled": true, "min": 11}}}), "autoscaling.min"),
+        (
+            json!({"workers": {"autoscaling": {"enabled": true}}, "gates": {"enabled": false}}),
+            "gates.enabled",
+        ),
         (json!({"datacenter": "us", "remoteDatacenters": us}), "own datacenter"),
         (json!({"gates": {"enabled": false}, "remoteDatacenters": us}), "gates.enabled"),
     ] {
@@ -98,6 +104,9 @@ fn every_setting_of_the_schema_reaches_the_nodes_unchanged() {
         ("log_format", _) => json!("json"),
         ("otlp_endpoint", _) => json!("http://collector:4318"),
         ("out", _) => json!(["statsd=statsd:8125"]),
+        ("sizing", _) => json!("all"),
+        ("max_cores", _) => json!(["8"]),
+        ("max_priority", _) => json!(["high"]),
         ("allow_plugin", _) => json!(["all"]),
         (_, Some("#/definitions/texts")) => json!(["*.example.com"]),
         (_, Some(_)) => json!(12_000_000),

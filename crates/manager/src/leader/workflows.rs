@@ -122,22 +122,30 @@ impl Subject<'_> {
             return Some(FailureCause::Test { message: message.to_owned(), abort: None });
         }
         let (shard_retries, part_retries) = manager.config.retries;
-        let mut reasons: Vec<String> = Vec::new();
+        let mut refusals: Vec<&RefuseAttempt> = Vec::new();
         let mut is_exhausted = false;
         for shard in &self.workflow.shards {
             if shard.losses() >= manager.config.poison_after {
                 let workers = u32::try_from(shard.losses()).unwrap_or(u32::MAX);
                 return Some(FailureCause::Poison { workers });
             }
-            let before = reasons.len();
-            reasons.extend(shard.refusals().map(refusal_in_words));
-            is_exhausted |= reasons.len() - before > shard_retries;
+            let before = refusals.len();
+            refusals.extend(shard.refusals());
+            is_exhausted |= refusals.len() - before > shard_retries;
         }
         let spent: usize =
             self.part.workflows.iter().flat_map(|w| &w.shards).map(|s| s.refusals().count()).sum();
-        (is_exhausted || spent > part_retries && !reasons.is_empty())
-            .then_some(FailureCause::Placement { reasons })
+        (is_exhausted || spent > part_retries && !refusals.is_empty())
+            .then(|| FailureCause::Placement { reasons: refusals_in_words(&refusals) })
     }
+}
+
+/// Of the refusals for memory, which differ only in their figures, the last one stands for all.
+fn refusals_in_words(refusals: &[&RefuseAttempt]) -> Vec<String> {
+    let is_memory = |why: &RefuseAttempt| matches!(why, RefuseAttempt::NoMemory { .. });
+    let others = refusals.iter().filter(|why| !is_memory(why));
+    let last = refusals.iter().rfind(|why| is_memory(why));
+    others.chain(last).map(|why| refusal_in_words(why)).collect()
 }
 
 fn refusal_in_words(why: &RefuseAttempt) -> String {
@@ -472,4 +480,18 @@ fn published(subject: &Subject<'_>) -> BTreeMap<String, Value> {
         Some((publish.name.clone(), publish.join(values)?))
     });
     publish.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_memory_is_told_once() {
+        let short = |free: u32| RefuseAttempt::NoMemory { message: format!("{free} MiB are free") };
+
+        let words = refusals_in_words(&[&short(9), &RefuseAttempt::Draining, &short(8)]);
+
+        assert_eq!(words, ["a worker was draining", "8 MiB are free"]);
+    }
 }

@@ -45,7 +45,7 @@ fn checked() -> Named {
         [
             ("problems", list(reference("Mistake"), "Errors and warnings.")),
             ("variables", list(text("Name."), "Variables that it declares.")),
-            ("plan", serde_json::json!({ "anyOf": [reference("ChartPlan"), { "type": "null" }] })),
+            ("plan", json!({ "anyOf": [reference("ChartPlan"), { "type": "null" }] })),
             ("requests", count("Planned number of requests.")),
             ("is_exact", flag("That number does not depend on the target.")),
             ("datacenters", list(reference("Needed"), "Where it would run.")),

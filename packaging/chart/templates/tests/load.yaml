@@ -4,7 +4,7 @@ it can only ask a manager if it is ready.
 */}}
 {{- $client := "" }}
 {{- range $name, $role := .Values.clients }}{{ if ne $role "view" }}{{ $client = $client | default $name }}{{ end }}{{ end }}
-{{- $sendsLoad := and .Values.gates.enabled $client .Values.workers.replicas }}
+{{- $sendsLoad := and .Values.gates.enabled $client (or .Values.workers.replicas (.Values.workers.autoscaling).enabled) }}
 {{- $hasTls := and $sendsLoad .Values.api.tls.enabled }}
 apiVersion: v1
 kind: Pod

@@ -18,6 +18,7 @@ use super::DAY;
 use super::secrets::{Files, Secrets};
 use crate::exit::{Exit, Failure};
 use crate::nodes::{announce, role};
+use crate::pod::object_name;
 
 /// The files of `cert node` that have other names in a Secret of the type `kubernetes.io/tls`.
 const KEYS: [(&str, &str); 3] =
@@ -28,21 +29,21 @@ const KEYS: [(&str, &str); 3] =
 #[command(group = clap::ArgGroup::new("secrets").required(true).multiple(true))]
 pub(crate) struct KubernetesArgs {
     /// Secret with the files of the certificate authority; without it, all certificates must exist
-    #[arg(long, value_name = "SECRET", value_parser = secret_name)]
+    #[arg(long, value_name = "SECRET", value_parser = object_name)]
     authority_secret: Option<String>,
     /// Secret with the certificate of nodes, such as eu-workers=eu/worker; repeatable
     #[arg(long = "node-secret", value_name = "SECRET=DATACENTER/ROLE", value_parser = node_secret,
           group = "secrets")]
     node_secrets: Vec<NodeSecret>,
     /// Secret with the certificate of the API
-    #[arg(long, value_name = "SECRET", value_parser = secret_name, group = "secrets",
+    #[arg(long, value_name = "SECRET", value_parser = object_name, group = "secrets",
           requires_all = ["api_hosts", "authority_secret"])]
     api_secret: Option<String>,
     /// Name or IP address in the certificate of the API; repeatable
     #[arg(long = "api-host", value_name = "HOST", requires = "api_secret")]
     api_hosts: Vec<String>,
     /// Secret with a random API token in the key `token`; repeatable
-    #[arg(long = "token-secret", value_name = "SECRET", value_parser = secret_name, group = "secrets")]
+    #[arg(long = "token-secret", value_name = "SECRET", value_parser = object_name, group = "secrets")]
     token_secrets: Vec<String>,
     /// Label of new Secrets; repeatable
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = label)]
@@ -62,22 +63,12 @@ struct NodeSecret {
     role: Role,
 }
 
-/// The name becomes part of a URL.
-fn secret_name(text: &str) -> Result<String, String> {
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let is_name = text.starts_with(is_plain)
-        && text.ends_with(is_plain)
-        && text.chars().all(|c| is_plain(c) || matches!(c, '-' | '.'));
-    let expected = "expected lower-case letters and digits, with `-` or `.` between them";
-    if is_name { Ok(text.to_owned()) } else { Err(expected.to_owned()) }
-}
-
 fn node_secret(text: &str) -> Result<NodeSecret, String> {
     let expected = "expected SECRET=DATACENTER/ROLE, with the role gate, manager, or worker";
     let (name, node) = text.split_once('=').ok_or(expected)?;
     let (datacenter, named) = node.split_once('/').ok_or(expected)?;
     let role = role(named).ok_or(expected)?;
-    Ok(NodeSecret { name: secret_name(name)?, datacenter: datacenter.to_owned(), role })
+    Ok(NodeSecret { name: object_name(name)?, datacenter: datacenter.to_owned(), role })
 }
 
 fn label(text: &str) -> Result<(String, String), &'static str> {

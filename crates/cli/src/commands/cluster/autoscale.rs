@@ -1,0 +1,204 @@
+//! `hyperscale cluster autoscale`: sets the replicas of a Deployment of workers by what jobs need.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use hyper::Method;
+use hyperscale_client::Api;
+use hyperscale_gate::DatacenterView;
+use hyperscale_report::many;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::console::say;
+use crate::exit::{Exit, Failure, for_terminal};
+use crate::flags::gate::GateArgs;
+use crate::flags::values;
+use crate::gate;
+use crate::nodes::announce;
+use crate::pod::{ApiServer, Call, object_name};
+use crate::signals::Signals;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+const GROUP: &str = "apis/apps/v1";
+
+/// Flags of `cluster autoscale`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale cluster autoscale --deployment workers --datacenter eu --worker-cores 4 --max 20")]
+pub(crate) struct AutoscaleArgs {
+    /// Deployment of the workers, in the namespace of this pod
+    #[arg(long, value_name = "NAME", value_parser = object_name)]
+    deployment: String,
+    // A field with the name of this flag would be the setting of nodes.
+    /// Datacenter of the workers
+    #[arg(long = "datacenter", value_name = "NAME")]
+    place: String,
+    /// Cores of each worker
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    worker_cores: u32,
+    /// Minimum number of workers
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    min: u32,
+    /// Maximum number of workers
+    #[arg(long, value_name = "N")]
+    max: u32,
+    /// Time for which a worker must not have been needed before it is stopped
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = values::duration)]
+    idle: Duration,
+    #[command(flatten)]
+    gate: GateArgs,
+}
+
+/// The subresource `scale`, in which Kubernetes leaves out 0.
+#[derive(Deserialize)]
+struct Scale {
+    spec: Replicas,
+}
+
+#[derive(Deserialize)]
+struct Replicas {
+    #[serde(default)]
+    replicas: u32,
+}
+
+pub(super) async fn autoscale(args: AutoscaleArgs) -> Result<Exit, Failure> {
+    if args.min > args.max {
+        let message = format!("--min {} is more than --max {}", args.min, args.max);
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    let server =
+        ApiServer::of_this_pod("scale by the metric `hyperscale_datacenter_cores_wanted`")?;
+    let mut signals = Signals::new()?;
+    let scaler = Scaler { api: gate::api(&args.gate), server, args, needs: Needs::default() };
+    tokio::select! {
+        () = scaler.run() => {}
+        () = signals.next() => {}
+    }
+    Ok(Exit::Passed)
+}
+
+struct Scaler {
+    args: AutoscaleArgs,
+    api: Api,
+    server: ApiServer,
+    needs: Needs,
+}
+
+impl Scaler {
+    /// Never returns: gates and the API server come back.
+    async fn run(mut self) {
+        let (began, mut last_error) = (Instant::now(), None);
+        loop {
+            let error = self.scale(began.elapsed()).await.err().map(|error| error.to_string());
+            if let Some(error) = &error {
+                // Jobs may have needed any number of workers meanwhile.
+                self.needs = Needs::default();
+                if last_error.as_ref() != Some(error) {
+                    say(&for_terminal(&format!("workers stay as they are: {error}")));
+                }
+            }
+            last_error = error;
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn scale(&mut self, now: Duration) -> Result<(), Failure> {
+        let AutoscaleArgs { deployment, place, worker_cores, min, max, idle, .. } = &self.args;
+        let all: Vec<DatacenterView> =
+            self.api.get("/datacenters").await.map_err(|error| gate::refused(&error))?;
+        let Some(view) = all.iter().find(|it| it.datacenter.as_str() == place && it.is_fresh)
+        else {
+            let message = format!("the gate has no current report of the datacenter `{place}`");
+            return Err(Failure::new(Exit::Refused, message));
+        };
+        let failure = &format!("cannot scale the Deployment `{deployment}`");
+        let path = &format!("deployments/{deployment}/scale");
+        let call = |method, body| Call { failure, method, group: GROUP, path, body };
+        let Some(Scale { spec }) = self.server.call(call(Method::GET, "")).await? else {
+            return Err(Failure::new(Exit::Io, format!("{failure}: it does not exist")));
+        };
+        let needed = workers_needed(view, *worker_cores);
+        let replicas = self.needs.replicas(now, *idle, spec.replicas, needed).clamp(*min, *max);
+        if replicas != spec.replicas {
+            let body = json!({"spec": {"replicas": replicas}}).to_string();
+            self.server.call::<IgnoredAny>(call(Method::PATCH, &body)).await?;
+            let wanted = many(view.demand.cores_wanted.into(), "core");
+            announce(&format!(
+                "scaled {deployment} from {} to {replicas}; jobs want {wanted}",
+                spec.replicas
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn workers_needed(view: &DatacenterView, worker_cores: u32) -> u32 {
+    let demand = &view.demand;
+    // A job that waits for a number of workers has no use for those that are full.
+    let is_waiting = demand.workers_wanted > 0 && !demand.waiting.is_empty();
+    let full =
+        if is_waiting { view.cores.saturating_sub(view.free_cores) / worker_cores } else { 0 };
+    demand.cores_wanted.div_ceil(worker_cores).max(demand.workers_wanted.saturating_add(full))
+}
+
+/// The numbers of workers that were needed lately, each with its last time. Later ones are lower.
+#[derive(Debug, Default)]
+struct Needs(VecDeque<(Duration, u32)>);
+
+impl Needs {
+    /// Workers are added at once, and removed once they have not been needed for `idle`.
+    fn replicas(&mut self, now: Duration, idle: Duration, current: u32, needed: u32) -> u32 {
+        if self.0.is_empty() {
+            self.0.push_back((now, current));
+        }
+        self.0.retain(|&(at, earlier)| earlier > needed && now.saturating_sub(at) < idle);
+        self.0.push_back((now, needed));
+        let most = self.0.front().map_or(needed, |&(_, most)| most);
+        most.min(current).max(needed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workers_come_at_once_and_go_after_the_idle_time() {
+        let (mut needs, mut current) = (Needs::default(), 2);
+        // The second, the workers that are needed, and the replicas.
+        for (at, needed, replicas) in [
+            (0, 0, 2),
+            (59, 0, 2),
+            (60, 0, 0),
+            (61, 5, 5),
+            (70, 3, 5),
+            (120, 0, 5),
+            (121, 0, 3),
+            (130, 0, 0),
+        ] {
+            current =
+                needs.replicas(Duration::from_secs(at), Duration::from_secs(60), current, needed);
+
+            assert_eq!(current, replicas, "at {at} s");
+        }
+    }
+
+    #[test]
+    fn a_job_that_waits_for_workers_gets_them_beside_the_full_ones() {
+        let needed = |held: u32, cores_wanted: u32, workers_wanted: u32, waits: bool| {
+            let job = json!({"job": hyperscale_model::JobId::from_parts(1, 1), "cores": 3, "wait_ms": null});
+            let view = json!({
+                "datacenter": "eu", "is_fresh": true, "workers": 3, "cores": 12, "free_cores": 12 - held,
+                "health": "healthy", "reason": null, "cores_wanted": cores_wanted,
+                "workers_wanted": workers_wanted, "waiting": Vec::from_iter(waits.then_some(job)),
+            });
+            workers_needed(&serde_json::from_value(view).unwrap(), 4)
+        };
+
+        assert_eq!([needed(0, 0, 0, false), needed(4, 5, 0, true)], [0, 2]);
+        assert_eq!([needed(4, 7, 3, true), needed(7, 7, 3, false)], [4, 3]);
+    }
+}

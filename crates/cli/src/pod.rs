@@ -1,0 +1,148 @@
+//! The API server of Kubernetes, as a pod reaches it with its service account.
+
+use std::error::Error;
+use std::path::Path;
+use std::time::Duration;
+
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Bytes;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::{Method, Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use hyperscale_net::{Origin, Stream};
+use hyperscale_plan::{Secrets, Tls};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::exit::{Exit, Failure};
+
+/// Where Kubernetes mounts the credentials of a pod.
+const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// Maximum time for one request, including its connection.
+const WITHIN: Duration = Duration::from_secs(30);
+/// A Secret has at most 1 MiB, which base64 and metadata enlarge.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+/// A client for the objects of the pod's namespace.
+pub(crate) struct ApiServer {
+    server: Origin,
+    tls: Tls,
+    namespace: String,
+}
+
+/// A request for objects of the namespace.
+pub(crate) struct Call<'a> {
+    /// The start of the message if it fails.
+    pub(crate) failure: &'a str,
+    pub(crate) method: Method,
+    /// Such as `api/v1`.
+    pub(crate) group: &'a str,
+    /// Such as `secrets/NAME`.
+    pub(crate) path: &'a str,
+    pub(crate) body: &'a str,
+}
+
+/// How the server reports an error.
+#[derive(Deserialize)]
+struct Status {
+    #[serde(default)]
+    message: String,
+}
+
+fn read_account(name: &str) -> Result<String, String> {
+    let path = Path::new(ACCOUNT).join(name);
+    std::fs::read_to_string(&path)
+        .map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+impl ApiServer {
+    /// `elsewhere` says what to do outside of a pod.
+    pub(crate) fn of_this_pod(elsewhere: &str) -> Result<Self, Failure> {
+        Self::find().map_err(|reason| {
+            let needs = "this command needs a Kubernetes pod with a service account";
+            Failure::new(Exit::Invalid, format!("{reason}: {needs}; elsewhere, {elsewhere}"))
+        })
+    }
+
+    fn find() -> Result<Self, String> {
+        let variable = |name: &str| {
+            std::env::var(name).map_err(|error| format!("cannot read {name}: {error}"))
+        };
+        let (host, port) =
+            (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+        let port = port.parse().map_err(|error| format!("invalid port `{port}`: {error}"))?;
+        Ok(Self {
+            server: Origin { is_tls: true, host, port },
+            tls: Tls { ca: Some(read_account("ca.crt")?), ..Tls::default() },
+            namespace: read_account("namespace")?.trim().to_owned(),
+        })
+    }
+
+    /// The object that the server responds with; `None` if one that is to be read does not exist.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        call: Call<'_>,
+    ) -> Result<Option<T>, Failure> {
+        let what =
+            format!("{} (API server {}:{})", call.failure, self.server.host, self.server.port);
+        let failed = |error: &dyn Error| Failure::caused(Exit::Io, &what, error);
+        let exchanged = tokio::time::timeout(WITHIN, Box::pin(self.exchange(&call))).await;
+        let (status, body) = exchanged.map_err(|it| failed(&it))?.map_err(|it| failed(&*it))?;
+        let invalid = |error: serde_json::Error| {
+            Failure::caused(
+                Exit::Io,
+                &format!("{what}: invalid response with status {status}"),
+                &error,
+            )
+        };
+        if status.is_success() {
+            return serde_json::from_slice(&body).map(Some).map_err(invalid);
+        }
+        let Status { message } = serde_json::from_slice(&body).map_err(invalid)?;
+        match (status, call.method) {
+            (StatusCode::NOT_FOUND, Method::GET) => Ok(None),
+            _ => Err(Failure::new(Exit::Io, format!("{}: {status}: {message}", call.failure))),
+        }
+    }
+
+    async fn exchange(
+        &self,
+        call: &Call<'_>,
+    ) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
+        // Kubernetes replaces it every hour.
+        let token = read_account("token")?;
+        let Origin { host, port, .. } = &self.server;
+        let address = tokio::net::lookup_host((host.as_str(), *port)).await?.next();
+        let address = address.ok_or("the name has no address")?;
+        let connector = hyperscale_net::connector(&self.tls, &Secrets::default())?;
+        let opened = Stream::open(&self.server, address, Some(&connector), (WITHIN, WITHIN)).await;
+        let (stream, _) = opened.map_err(|failure| failure.message)?;
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        // A failure of the connection also fails the request.
+        tokio::spawn(connection);
+        let is_patch = call.method == Method::PATCH;
+        let request = Request::builder()
+            .method(&call.method)
+            .uri(format!("/{}/namespaces/{}/{}", call.group, self.namespace, call.path))
+            .header(HOST, address.to_string())
+            .header(AUTHORIZATION, format!("Bearer {}", token.trim()))
+            .header(
+                CONTENT_TYPE,
+                if is_patch { "application/merge-patch+json" } else { "application/json" },
+            )
+            .body(Full::new(Bytes::from(call.body.to_owned())))?;
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        Ok((head.status, Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes()))
+    }
+}
+
+/// Reads the name of an object from a flag. It becomes part of a URL.
+pub(crate) fn object_name(text: &str) -> Result<String, String> {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_name = text.starts_with(is_plain)
+        && text.ends_with(is_plain)
+        && text.chars().all(|c| is_plain(c) || matches!(c, '-' | '.'));
+    let expected = "expected lower-case letters and digits, with `-` or `.` between them";
+    if is_name { Ok(text.to_owned()) } else { Err(expected.to_owned()) }
+}
