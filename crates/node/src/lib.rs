@@ -315,7 +315,7 @@ impl Node {
                     let told = started.send(answer);
                     debug_assert!(told.is_ok(), "the starting thread waits for this message");
                     match roles {
-                        Some(roles) => roles.run(receiver, asks, leave).await,
+                        Some(roles) => Box::pin(roles.run(receiver, asks, leave)).await,
                         None => Ok(()),
                     }
                 };

@@ -252,9 +252,9 @@ pub(crate) static WORKFLOW: Section = Section {
         ),
         key(
             "ceiling",
-            Share,
+            Text,
             "100%",
-            "Share of the planned load up to which it may be scaled while it runs, such as `200%`",
+            "Percentage of the planned load up to which it may be scaled while it runs, such as `200%`",
         ),
         key(
             "on_error",

@@ -6,9 +6,9 @@ use super::{Named, count, flag, job_id, list, named, or_null, reference};
 
 pub(super) fn schemas() -> Vec<Named> {
     let signals = [
-        ("alive", flag("The node was heard of lately.")),
+        ("alive", flag("A message of the node has arrived lately.")),
         ("ready", flag("It takes new work.")),
-        ("progress", flag("None of its work stands still.")),
+        ("progress", flag("All of its work advances.")),
     ];
     let seat = [
         (
@@ -56,7 +56,7 @@ pub(super) fn with_load(named: Named) -> Named {
                 "lost",
                 flag("It is a worker that went away without draining; its state is `silent`."),
             ),
-            ("silent_ms", count("Milliseconds since a worker was last heard of.")),
+            ("silent_ms", count("Milliseconds since the last message of a worker.")),
             ("seats", list(reference("SeatLoad"), "Cores that jobs have on it.")),
             ("vus", count("VUs that are within an iteration.")),
             ("lag_us", or_null(count("99th percentile of how late starts are, in microseconds."))),
