@@ -9,7 +9,7 @@ use hyperscale_model::{
     AttemptId, AttemptNumber, EndStatus, JobId, NodeId, PartId, Time, WorkflowIndex,
 };
 use hyperscale_plan::{LoadKind, Plan, Steering, UniqueRows};
-use hyperscale_wire::StopMode;
+use hyperscale_wire::{AttemptEnd, StopMode};
 
 use crate::host::Host;
 
@@ -345,9 +345,12 @@ impl Decided {
         self.ended.contains(&(part, workflow))
     }
 
-    /// Whether an attempt was closed as ended by its worker.
+    /// Whether an attempt was closed as ended by its worker. One that stood still is given up with its
+    /// last window, like a lost one.
     pub(crate) fn has_ended(&self, attempt: AttemptId) -> bool {
         let closed = self.closed.get(&attempt);
-        closed.is_some_and(|closed| matches!(closed.why, CloseReason::Ended(_)))
+        closed.is_some_and(
+            |it| matches!(&it.why, CloseReason::Ended(end) if *end != AttemptEnd::Stalled),
+        )
     }
 }

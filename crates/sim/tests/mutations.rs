@@ -48,16 +48,16 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::LoseWrites
         | Mutation::SentProbeIsLife
         | Mutation::WaitAlone => 5,
-        Mutation::ForgetLostRows | Mutation::LoseCheckpoints | Mutation::LoseChanges => 6,
+        Mutation::LoseCheckpoints | Mutation::LoseChanges => 6,
         Mutation::ServeUnconfirmed
         | Mutation::ForgetAbort
         | Mutation::DrawAgain
-        | Mutation::RecomputeContext => 8,
+        | Mutation::RelieveEarly => 8,
         Mutation::StartEmpty => 9,
+        Mutation::ForgetLostRows | Mutation::RecomputeContext => 11,
+        Mutation::DropResult => 14,
         Mutation::IgnoreLease => 17,
-        Mutation::DropResult => 36,
-        Mutation::RepeatIterations => 45,
-        Mutation::RelieveEarly => 162,
+        Mutation::RepeatIterations => 32,
     })
 }
 
