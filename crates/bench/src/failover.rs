@@ -93,7 +93,7 @@ impl World {
     fn start() -> anyhow::Result<Self> {
         let directory = tempfile::tempdir().context("a directory")?;
         let mut command = hyperscale()?;
-        command.args(["playground", "--gates", "3", "--managers", "3"]);
+        command.args(["playground", "--gates", "3", "--managers", "3", "--sizing", "all"]);
         command.args(["--datacenters", &DATACENTERS.to_string()]);
         command.args(["--workers", &WORKERS.to_string(), "--dir"]).arg(directory.path().join("p"));
         let mut child = command.stdout(Stdio::piped()).spawn().context("a playground")?;

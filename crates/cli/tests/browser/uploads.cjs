@@ -75,7 +75,8 @@ const file = (name, content, encoding) => ({ name, mimeType: "application/octet-
   await says("#verdict", "Ready");
   // The text field covers all of a long text, or clicks would miss it.
   await page.fill("#text", "# " + "wide ".repeat(99) + "\n".repeat(200));
-  assert.deepEqual(await page.locator("#text").boundingBox(), await page.locator("#ink").boundingBox());
+  const boxes = await page.locator("#text, #ink").evaluateAll(all => all.map(it => it.getBoundingClientRect().toJSON()));
+  assert.deepEqual(boxes[0], boxes[1]);
   await page.setInputFiles("#file", file("latin.yaml", TEST, "latin1"));
   await says("#notice", "latin.yaml is not text in UTF-8 or UTF-16");
   await click("Close");
