@@ -7,15 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{DatacenterId, NodeId, Role, Time, VOTERS_MAX, WantedVoters};
+use hyperscale_wire::is_current;
 use serde::{Deserialize, Serialize};
 
 use crate::Gate;
 use crate::reply::{Reply, RequestError, RequestErrorKind, RequestId};
 use crate::state::Entry;
 use crate::waiting::{Awaited, Waiting};
-
-/// The version that releases report which know neither resizing nor restoring.
-const EARLIER_RELEASE: &str = "0.1.0";
 
 /// The voters that a ledger shall have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,10 +86,8 @@ impl Gate {
             return Err(RequestError { kind: RequestErrorKind::NotFound, message });
         };
         check(asked, &voters, &members.keys().copied().collect()).map_err(refusal)?;
-        if let Some((node, _)) = members.iter().find(|(_, release)| **release == EARLIER_RELEASE) {
-            return Err(refusal(format!(
-                "{node} runs Hyperscale {EARLIER_RELEASE}; upgrade it first"
-            )));
+        if let Some((node, release)) = members.iter().find(|(_, release)| !is_current(release)) {
+            return Err(refusal(format!("{node} runs Hyperscale {release}; upgrade it first")));
         }
         self.why_not_upgraded().map_or(Ok(()), |message| Err(refusal(message)))
     }
@@ -103,8 +99,8 @@ impl Gate {
         let mut gates = voters.into_iter().chain(self.peers.linked());
         gates.find_map(|gate| match releases.get(&gate) {
             _ if gate == self.config.node => None,
-            Some(&EARLIER_RELEASE) => {
-                Some(format!("{gate} runs Hyperscale {EARLIER_RELEASE}; upgrade it first"))
+            Some(release) if !is_current(release) => {
+                Some(format!("{gate} runs Hyperscale {release}; upgrade it first"))
             }
             Some(_) => None,
             None => Some(format!(
