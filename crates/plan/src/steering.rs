@@ -483,8 +483,8 @@ mod tests {
         assert_eq!(parse("115%", &rate), Ok(Amount::Share(1_150_000)));
         assert_eq!(parse("1000/s", &rate), Ok(Amount::Share(2_000_000)));
         for users in 8..=14 {
-            let amount = Amount::parse(&users.to_string(), &vus, Some(200)).ok();
-            assert_eq!(vus.scaled_vus_at(Duration::ZERO, amount), Some(users));
+            let amount = Amount::parse(&users.to_string(), &vus, Some(200)).unwrap();
+            assert_eq!(vus.scaled_vus_at(Duration::ZERO, Some(amount)), Some(users));
         }
         for (text, load) in [("201%", &rate), ("1001/s", &rate), ("15", &vus)] {
             assert!(parse(text, load).unwrap_err().to_string().contains("`ceiling`"), "{text}");

@@ -133,7 +133,7 @@ fn a_job_at_the_limit_of_its_generator_spreads_to_a_worker_that_joins() {
     let world = World::new();
     let mut shared = Shared::start(&world, &[]);
     shared.add_worker(&["--cores=1"]);
-    // A thread makes 50 of these iterations a second.
+    // These iterations keep a thread busy all the time.
     let script = format!(
         "import http from 'k6/http';
          export const options = {{ scenarios: {{ s: {{ executor: 'constant-arrival-rate', rate: 60, \

@@ -57,6 +57,7 @@ impl Ledger {
 
     /// The members that have this ID or name.
     pub(super) fn named(&self, word: &str) -> impl Iterator<Item = NodeId> {
+        // A word that is no ID can still be a name.
         let id = word.parse::<NodeId>().ok();
         let members = self.members.iter();
         let found =
