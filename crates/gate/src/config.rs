@@ -39,7 +39,7 @@ pub struct GateConfig {
     pub judge: Duration,
     /// How often statistics are checkpointed, and then acknowledged.
     pub checkpoint: Duration,
-    /// How long the end of a part waits for statistics that are missing.
+    /// How long the end of a part waits for missing statistics while none arrive.
     pub statistics_wait: Duration,
     /// How long a silent datacenter is waited for, once most gates have lost it, and beyond a job's
     /// deadline.

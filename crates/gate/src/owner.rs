@@ -95,8 +95,10 @@ struct LivePart {
     commanded_at: Option<Time>,
     report: Option<PartReport>,
     mark: (Fence, ProgressSeq),
-    /// The end as its leader told it, and when.
-    told_end: Option<(Time, PartResult, NodeId)>,
+    /// The end as its leader told it.
+    told_end: Option<(PartResult, NodeId)>,
+    /// When its end was committed, or new metrics arrived. The wait for the rest runs from then.
+    advanced_at: Option<Time>,
 }
 
 impl LivePart {
@@ -134,6 +136,12 @@ impl OwnedJob {
     /// What a part's datacenter has said of it last.
     pub(crate) fn report(&self, part: usize) -> Option<&PartReport> {
         self.parts.get(part)?.report.as_ref()
+    }
+
+    fn note_advance(&mut self, now: Time, part: PartIndex) {
+        if let Some(part) = self.parts.get_mut(usize::from(part.0)) {
+            part.advanced_at = Some(now);
+        }
     }
 
     /// All that must outlive this gate.

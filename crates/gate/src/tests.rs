@@ -93,6 +93,9 @@ struct Desk {
     starts: Duration,
     /// How requests end.
     outcome: Outcome,
+    /// Proposals are not committed, but end up in `refused`.
+    is_cut_off: bool,
+    refused: Vec<ProposalId>,
 }
 
 impl Desk {
@@ -119,6 +122,8 @@ impl Desk {
             workflows: 1,
             starts: Duration::ZERO,
             outcome: Outcome::Ok,
+            is_cut_off: false,
+            refused: Vec::new(),
         };
         desk.lead();
         desk.connect(1);
@@ -173,6 +178,9 @@ impl Desk {
                         self.written[1].push(change.len());
                         self.checkpoints.get_mut(&job).unwrap().1.push((mark, change));
                     }
+                    Output::Propose { proposal, .. } if self.is_cut_off => {
+                        self.refused.push(proposal);
+                    }
                     Output::Propose { proposal, entry } => {
                         self.log.push(entry.clone());
                         self.index += 1;
@@ -182,6 +190,13 @@ impl Desk {
                     _ => {}
                 }
             }
+        }
+    }
+
+    fn heal(&mut self) {
+        self.is_cut_off = false;
+        for proposal in std::mem::take(&mut self.refused) {
+            self.input(Input::Refused { proposal });
         }
     }
 
@@ -593,6 +608,50 @@ fn a_gate_that_dies_between_a_parts_end_and_its_jobs_waits_for_the_statistics() 
     assert!(desk.ended(part));
     let end = desk.gate.state().jobs[&part.job].ended.clone();
     assert!(end.is_some_and(|end| !end.partial));
+}
+
+#[test]
+fn an_owner_that_was_cut_off_waits_for_the_statistics_while_they_arrive() {
+    let mut desk = Desk::new();
+    let part = desk.submit(&plan(vec![workflow("a")]));
+    desk.report(part, 1, 1, WorkflowState::Running);
+    let attempt = desk.delta(part, 1);
+    desk.is_cut_off = true;
+    desk.end(part, 2, vec![(attempt, DeltaSeq(3))]);
+    desk.wait(Duration::from_secs(70));
+
+    desk.heal();
+    for seq in [2, 3] {
+        desk.wait(Duration::from_secs(40));
+        desk.delta(part, seq);
+    }
+    desk.wait(Duration::from_secs(1));
+
+    let end = desk.gate.state().jobs[&part.job].ended.clone();
+    assert!(end.is_some_and(|end| !end.partial));
+}
+
+#[test]
+fn statistics_that_are_too_late_for_the_result_are_not_acknowledged() {
+    let mut desk = Desk::new();
+    let part = desk.submit(&plan(vec![workflow("a")]));
+    desk.report(part, 1, 1, WorkflowState::Running);
+    let attempt = desk.delta(part, 1);
+    desk.end(part, 2, vec![(attempt, DeltaSeq(2))]);
+    desk.is_cut_off = true;
+    desk.wait(Duration::from_secs(70));
+
+    desk.delta(part, 2);
+    desk.wait(Duration::from_secs(5));
+    desk.heal();
+    desk.wait(Duration::from_secs(5));
+
+    let acknowledged = desk.sent.iter().filter_map(|message| match message {
+        Message::DeltaAck { through, .. } => Some(*through),
+        _ => None,
+    });
+    assert_eq!(acknowledged.max(), Some(DeltaSeq(1)));
+    assert_eq!(desk.gate.results[&part.job].summary.totals.requests, 1);
 }
 
 #[test]

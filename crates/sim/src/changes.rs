@@ -206,7 +206,8 @@ impl World {
         let all = self.peers_at(role_at(place), place);
         all.into_iter().filter(|node| !voters.contains(node)).for_each(|node| self.retire(node));
         if place.is_none() {
-            self.gates = voters.iter().copied().cycle().take(self.gates.len()).collect();
+            self.gates = voters.to_vec();
+            self.client.gates = voters.len();
         }
         true
     }

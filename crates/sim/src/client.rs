@@ -75,7 +75,7 @@ pub(crate) struct Client {
     last_request: u64,
     /// By request the wish that it is for, and the gate that was asked.
     sent: BTreeMap<RequestId, (usize, usize)>,
-    gates: usize,
+    pub(crate) gates: usize,
 }
 
 impl Client {

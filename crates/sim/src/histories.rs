@@ -57,7 +57,10 @@ impl World {
     }
 
     pub(crate) fn read_history(&mut self) {
+        // Each read is an entry, and all must have arrived when the states are compared.
+        let is_at_rest = self.is_calm && self.is_quiet();
         if self.changes.random.chance(READS)
+            && !is_at_rest
             && let Some(id) = self.ask_any_gate(Request::History)
         {
             self.histories.readers.insert(id, self.histories.stored.clone());

@@ -127,7 +127,7 @@ impl Gate {
             return;
         }
         let told = live.parts.iter().filter_map(|part| part.told_end.as_ref());
-        let has_timed_out = told.into_iter().any(|(_, end, _)| end.status == EndStatus::TimedOut)
+        let has_timed_out = told.into_iter().any(|(end, _)| end.status == EndStatus::TimedOut)
             || ends().flatten().any(|end| !end.is_missing && end.status == EndStatus::TimedOut);
         let limit = live.deadline() + self.config.limit_grace;
         if has_timed_out || self.elapsed(now, job) >= limit {
@@ -157,8 +157,7 @@ impl Gate {
                 continue;
             }
             // After a restart the end is known from the ledger, and the wait starts anew.
-            let since = known.told_end.as_ref().map(|(since, ..)| *since);
-            let waited = now - since.unwrap_or(live.owned_since);
+            let waited = now - known.advanced_at.unwrap_or(live.owned_since);
             if waited < self.config.statistics_wait && !is_overdue {
                 return;
             }
@@ -287,7 +286,7 @@ impl Gate {
         if let Some(live) = self.live.get_mut(&job) {
             live.next_push = now;
             for (known, index) in live.parts.iter().zip(0..) {
-                if let Some((.., manager)) = &known.told_end {
+                if let Some((_, manager)) = &known.told_end {
                     told.push((*manager, PartId { job, part: PartIndex(index) }));
                 }
             }

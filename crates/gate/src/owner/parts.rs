@@ -225,8 +225,7 @@ impl Gate {
         }
         self.on_report(now, from, result.report.clone());
         let Some(live) = self.live_part(part) else { return };
-        let since = live.told_end.as_ref().map_or(now, |(since, ..)| *since);
-        live.told_end = Some((since, result, from));
+        live.told_end = Some((result, from));
     }
 
     pub(crate) fn on_delta(&mut self, now: Time, from: NodeId, delta: Box<Delta>) {
@@ -240,12 +239,14 @@ impl Gate {
             let last = end.attempts.iter().find(|(attempt, _)| *attempt == delta.attempt);
             last.is_none_or(|(_, last)| delta.seq > *last)
         });
-        if let Some(live) = self.live.get_mut(&id.job)
+        // What a finished result lacks must not be acknowledged.
+        if let Some(live) = self.live.get_mut(&id.job).filter(|live| live.ending.is_none())
             && !is_beyond_end
             && live.statistics.add(&delta)
         {
             live.pace.add(now, &delta, live.statistics.series().window());
             live.changes.push(Change::Delta(delta));
+            live.note_advance(now, id.part);
         }
     }
 
@@ -331,7 +332,7 @@ impl Gate {
             is_ended: end.is_some(),
             needs_statistics: known.needs_offer
                 && end.as_ref().is_some_and(|end| !live.statistics.is_complete(&end.attempts)),
-            reported: known.told_end.as_ref().map(|(_, result, _)| result.status.clone()),
+            reported: known.told_end.as_ref().map(|(result, _)| result.status.clone()),
             stopped_for,
             stop_wait: self.config.stop_wait,
             waited,
@@ -380,7 +381,7 @@ impl Gate {
 
     fn end_as_reported(&mut self, now: Time, part: PartId, status: EndStatus) {
         let known = self.live_part(part).and_then(|known| known.told_end.as_ref());
-        let Some((_, result, _)) = known else { return };
+        let Some((result, _)) = known else { return };
         let end = PartEnd {
             status,
             is_missing: false,
@@ -516,6 +517,7 @@ impl Gate {
     ) {
         if let Some(live) = self.live.get_mut(&job) {
             live.statistics.close(&end.attempts);
+            live.note_advance(now, part);
         }
         let name = (self.state.jobs.get(&job))
             .and_then(|job| job.parts.get(usize::from(part.0)))
