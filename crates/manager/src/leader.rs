@@ -4,11 +4,14 @@
 //! missing. It runs after each input and keeps no state of its own, so the next review repeats
 //! everything that was lost or unfinished.
 
+mod committed;
 mod dispatch;
 mod handover;
+mod leases;
 mod moves;
 mod progress;
 mod queue;
+mod schedule;
 mod successor;
 mod upward;
 mod workflows;
@@ -24,18 +27,15 @@ use hyperscale_model::{
 use hyperscale_plan::Steering;
 use hyperscale_resilience::{Alarm, BreakerConfig, Breakers, ManagersTrouble};
 use hyperscale_wire::{
-    AttemptPhase, AttemptReport, AttemptSummary, LoadCause, ManagerToGate, ManagerToWorker,
-    Message, Orders, RefuseAttempt, StopMode, StopReason, Usage, WorkerReport, WorkerToManager,
+    AttemptSummary, LoadCause, ManagerToWorker, RefuseAttempt, StopMode, StopReason, Usage,
 };
 
 use self::dispatch::placed_by;
 use self::moves::Move;
 use self::queue::{Seating, Unserved};
-use self::workflows::Subject;
 use crate::relay::Relay;
-use crate::roster::Rota;
-use crate::state::{Applied, Attempt, CloseReason, Closed, Entry, State};
-use crate::{Event, Input, Leadership, Manager, Output};
+use crate::state::{Attempt, CloseReason, Closed, Entry, State};
+use crate::{Leadership, Manager, Output};
 
 /// How long the managers must be in trouble before it is told.
 const ALARM_AFTER: Duration = Duration::from_secs(5);
@@ -46,10 +46,6 @@ const CALLS_MAX: u32 = 4;
 /// After how many tellings of a part's end that nobody acknowledged someone is told.
 const TELLINGS_MAX: u32 = 10;
 
-/// A review takes time for each worker and attempt. So much passes between two for each of them, once
-/// that is worth a timer: whatever happens meanwhile is reviewed together.
-const REVIEW_GAP_EACH: Duration = Duration::from_micros(10);
-const REVIEW_GAP_MIN: Duration = Duration::from_millis(2);
 /// Clients whose last turn is remembered.
 const SERVED_MAX: usize = 1_000;
 
@@ -325,148 +321,6 @@ impl Manager {
         leading.live.get_mut(&attempt)
     }
 
-    pub(crate) fn on_renewal(
-        &mut self,
-        now: Time,
-        worker: NodeId,
-        sent_at: Time,
-        report: WorkerReport,
-    ) {
-        let leader = self.other_leader();
-        let Some(view) = self.workers.get_mut(&worker) else { return };
-        (view.last_heard, view.is_gone) = (now, false);
-        let is_new = view.report.is_none();
-        let is_newer = view.report.as_ref().is_none_or(|known| known.version < report.version);
-        if is_newer {
-            view.report = Some(report.clone());
-            let said = (view.incarnation, report.version);
-            self.on_health(worker, said, report.health);
-        }
-        if is_new {
-            self.replace_lost(&report.name);
-        }
-        let Leadership::Leading(leading) = &mut self.leadership else {
-            self.send(worker, ManagerToWorker::NotLeader { leader });
-            return;
-        };
-        if is_newer {
-            leading.note_report(now, worker, &report, (&self.state, &self.rota));
-            self.note_steered(now, &report);
-        }
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
-        if is_new {
-            leading.next_report = now; // A gate may be waiting for its cores.
-        }
-        if now >= leading.confirmed_until {
-            // Another may lead: no load in our name.
-            self.send(worker, ManagerToWorker::NotLeader { leader: None });
-            return;
-        }
-        let fence = leading.fence;
-        if let Some(attempt) = self.ignored_stop(now, &report) {
-            // Its engine does not obey: the lease ends all load there.
-            return self.event(Event::StopIgnored { worker, attempt });
-        }
-        let Some(view) = self.workers.get_mut(&worker) else { return };
-        view.last_granted = Some(now);
-        let mut stop = Vec::new();
-        let mut forget = Vec::new();
-        let mut acknowledge = Vec::new();
-        let mut steer = Vec::new();
-        let mut closed_ones = Vec::new();
-        let mut open = Vec::new();
-        // An old report that came late says nothing of what the worker should do now.
-        let current = report.attempts.iter().filter(|_| is_newer);
-        for reported in current {
-            let attempt = reported.attempt;
-            let Some(known) = self.state.attempt(attempt).filter(|known| known.worker == worker)
-            else {
-                forget.push(attempt);
-                continue;
-            };
-            match &known.closed {
-                None => {
-                    open.push(*reported);
-                    let elapsed = self.elapsed(now, attempt.shard.part_id()).unwrap_or_default();
-                    if let Some(mode) = self.stop_of(attempt, elapsed) {
-                        stop.push((attempt, mode));
-                    }
-                    steer.extend(self.steering_beyond(attempt, reported.steered));
-                }
-                Some(Closed { why: CloseReason::Ended(_), .. })
-                    if reported.phase == AttemptPhase::Ended =>
-                {
-                    acknowledge.push(attempt);
-                }
-                Some(closed) => closed_ones.push((attempt, closed.last_delta, reported.phase)),
-            }
-        }
-        let hand_over = if report.is_draining { self.to_hand_over(now, &open) } else { Vec::new() };
-        let ids = || open.iter().map(|reported| reported.attempt);
-        let orders = Orders {
-            move_on: ids().filter(|id| self.move_of(*id).is_some()).collect(),
-            revoke: self.to_revoke(now, worker, &open),
-            pressure: self.pressure_on(now, ids()),
-        };
-        for &attempt in &orders.revoke {
-            self.event(Event::AttemptSuspected { attempt, worker });
-        }
-        for reported in &open {
-            self.on_rows_reported(reported);
-        }
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
-        for (attempt, last, phase) in closed_ones {
-            // The worker keeps what counts until the gate has counted it: this leader may be lost
-            // before it has passed it on.
-            if leading.is_passed_on(attempt, last) {
-                forget.push(attempt);
-            } else if phase != AttemptPhase::Ended {
-                stop.push((attempt, StopMode::Now));
-            }
-        }
-        for attempt in acknowledge {
-            self.send(worker, ManagerToWorker::AttemptEndedAck { attempt });
-        }
-        let lease = self.config.execution_lease;
-        self.send(
-            worker,
-            ManagerToWorker::LeaseGranted {
-                sent_at,
-                fence,
-                lease,
-                stop,
-                forget,
-                steer,
-                hand_over,
-                orders,
-            },
-        );
-    }
-
-    /// The attempt that a worker reports as running long after the time for its stop was over.
-    fn ignored_stop(&self, now: Time, report: &WorkerReport) -> Option<AttemptId> {
-        let patience = self.config.resend * 5;
-        let ignores = |reported: &&AttemptReport| {
-            let elapsed = self.elapsed(now, reported.attempt.shard.part_id()).unwrap_or_default();
-            let before = elapsed.saturating_sub(patience);
-            reported.phase != AttemptPhase::Ended
-                && self.stop_of(reported.attempt, before) == Some(StopMode::Kill)
-        };
-        report.attempts.iter().find(ignores).map(|reported| reported.attempt)
-    }
-
-    /// How an open attempt shall stop at a time of its job, if it shall.
-    fn stop_of(&self, attempt: AttemptId, elapsed: Duration) -> Option<StopMode> {
-        let id = attempt.shard;
-        let part = self.state.parts.get(&id.part_id())?;
-        let workflow = part.workflows.get(usize::from(id.workflow.0))?;
-        let plan = self.plans.get(&part.plan)?;
-        let planned = plan.workflow(id.workflow)?;
-        let (part_id, index) = (id.part_id(), id.workflow);
-        let subject = Subject { part_id, part, index, workflow, planned, elapsed };
-        subject.stop().map(|(_, mode)| mode)
-    }
-
     pub(crate) fn on_attempt_ended(
         &mut self,
         worker: NodeId,
@@ -484,121 +338,6 @@ impl Manager {
         // Closed without its end, or long forgotten: then the next lease says so.
         if matches!(closed, Some(Closed { why: CloseReason::Ended(_), .. })) {
             self.send(worker, ManagerToWorker::AttemptEndedAck { attempt });
-        }
-    }
-
-    /// What a decided entry means for what only the leader knows.
-    pub(crate) fn after_applied(&mut self, now: Time, entry: &Entry, applied: Applied) {
-        match entry {
-            Entry::PartAccepted { part, fence, gate, .. } => {
-                let is_theirs = self.state.parts.get(part).is_some_and(|p| p.fence == *fence);
-                if is_theirs {
-                    self.event(Event::PartAccepted { part: *part });
-                    let accepted = ManagerToGate::PartAccepted { part: *part, fence: *fence };
-                    if let Some(gate) = self.gate_for(now, part.job, *gate) {
-                        self.send(gate, accepted);
-                    }
-                }
-            }
-            Entry::WorkflowPlaced { part, workflow, shards, .. } if applied == Applied::Changed => {
-                self.event(Event::WorkflowPlaced {
-                    part: *part,
-                    workflow: *workflow,
-                    shards: shards.len(),
-                });
-                self.track_opened(*part, *workflow);
-            }
-            Entry::AttemptOpened { attempt, placement, .. } if applied == Applied::Changed => {
-                let (attempt, worker) = (*attempt, placement.worker);
-                self.event(Event::AttemptOpened { attempt, worker });
-                self.track_opened(attempt.shard.part_id(), attempt.shard.workflow);
-            }
-            Entry::ShardSplit { after, .. } if applied == Applied::Changed => {
-                self.track_opened(after.shard.part_id(), after.shard.workflow);
-            }
-            Entry::DeadlineExtended { part, earlier, .. } if applied == Applied::Changed => {
-                let by = hyperscale_model::extension_after(*earlier).unwrap_or_default();
-                self.event(Event::DeadlineExtended { part: *part, by });
-                self.report_soon(now);
-            }
-            Entry::AttemptClosed { attempt, closed } if applied == Applied::Changed => {
-                let Some(known) = self.state.attempt(*attempt) else { return };
-                let (worker, at) = (known.worker, known.started);
-                match &closed.why {
-                    CloseReason::Ended(_) => {
-                        self.send(worker, ManagerToWorker::AttemptEndedAck { attempt: *attempt });
-                    }
-                    CloseReason::Lost(cause) => {
-                        let (attempt, cause) = (*attempt, *cause);
-                        let zero = self.state.parts.get(&attempt.shard.part_id());
-                        let zero = zero.and_then(|part| part.started);
-                        let started = zero.zip(at).map(|(zero, at)| zero + at);
-                        let until = at.map(|at| at.max(closed.until));
-                        let counted_until = zero.zip(until).map(|(zero, until)| zero + until);
-                        self.event(Event::AttemptLost {
-                            attempt,
-                            worker,
-                            cause,
-                            started,
-                            counted_until,
-                        });
-                    }
-                    CloseReason::Refused(why) => {
-                        let (attempt, why) = (*attempt, why.clone());
-                        self.event(Event::AttemptRefused { attempt, worker, why });
-                    }
-                }
-                self.report_soon(now);
-            }
-            Entry::RowsLeased { attempt, until } if applied == Applied::Changed => {
-                if let Some(known) = self.state.attempt(*attempt) {
-                    self.tell_rows(*attempt, known.worker, *until);
-                }
-            }
-            Entry::WorkflowEnded { part, workflow, status, .. } if applied == Applied::Changed => {
-                self.event(Event::WorkflowEnded {
-                    part: *part,
-                    workflow: *workflow,
-                    status: status.clone(),
-                });
-                self.report_soon(now);
-            }
-            Entry::WorkflowSettled { .. } if applied == Applied::Changed => self.report_soon(now),
-            Entry::PartEnded { part, status } if applied == Applied::Changed => {
-                let started = self.state.parts.get(part).and_then(|part| part.started);
-                self.event(Event::PartEnded { part: *part, status: status.clone(), started });
-            }
-            Entry::PartSteered { part, .. } | Entry::PartResumed { part, .. }
-                if applied == Applied::Changed =>
-            {
-                self.steer_attempts(*part);
-                self.report_soon(now);
-            }
-            Entry::PartStarted { .. } | Entry::WorkflowStarted { .. } => self.report_soon(now),
-            Entry::LeaderStarted { .. }
-            | Entry::ShardSplit { .. }
-            | Entry::DeadlineExtended { .. }
-            | Entry::WorkflowPlaced { .. }
-            | Entry::AttemptOpened { .. }
-            | Entry::AttemptStarted { .. }
-            | Entry::RowsLeased { .. }
-            | Entry::AttemptClosed { .. }
-            | Entry::StopAsked { .. }
-            | Entry::WorkflowStopAsked { .. }
-            | Entry::PartSteered { .. }
-            | Entry::PartResumed { .. }
-            | Entry::WorkflowEnded { .. }
-            | Entry::WorkflowSettled { .. }
-            | Entry::PartEnded { .. }
-            | Entry::PartForgotten { .. } => {}
-        }
-    }
-
-    fn track_opened(&mut self, part: PartId, workflow: WorkflowIndex) {
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
-        let open = self.state.open_attempts_of(part);
-        for (attempt, _) in open.filter(|(id, _)| id.shard.workflow == workflow) {
-            leading.live.entry(attempt).or_insert_with(|| AttemptState::new(Relay::fresh()));
         }
     }
 
@@ -641,44 +380,6 @@ impl Manager {
         }
     }
 
-    pub(crate) fn next_of_leader(&self) -> Option<Time> {
-        let Leadership::Leading(leading) = &self.leadership else { return None };
-        let next = leading.next_review.min(leading.next_report);
-        Some(next.max(leading.reviewed + self.review_gap(leading)))
-    }
-
-    fn review_gap(&self, leading: &Leading) -> Duration {
-        let size = u32::try_from(self.workers.len() + leading.live.len()).unwrap_or(u32::MAX);
-        let gap = (REVIEW_GAP_EACH * size).min(self.config.report / 2);
-        if gap < REVIEW_GAP_MIN { Duration::ZERO } else { gap }
-    }
-
-    /// When time makes the next thing due. What routine inputs add until then is due after the next report.
-    fn next_due(&self, leading: &Leading) -> Time {
-        let resend = self.config.resend;
-        let mut next = leading.reviewed + self.config.report;
-        let mut consider = |at: Option<Time>| {
-            next = next.min(at.filter(|&at| at > leading.reviewed).unwrap_or(next));
-        };
-        for (&attempt, live) in &leading.live {
-            consider(live.relay.next_resend(resend * 2));
-            let Some(known) = self.state.attempt(attempt).filter(|a| a.closed.is_none()) else {
-                continue;
-            };
-            let resends = [
-                live.offered_at.filter(|_| !live.is_accepted),
-                live.start_sent_at.filter(|_| !live.is_running),
-            ];
-            resends.into_iter().flatten().for_each(|sent| consider(Some(sent + resend)));
-            consider(self.safe_at(leading, known));
-        }
-        leading.told.values().for_each(|(at, _)| consider(Some(*at)));
-        if self.unheard(leading).next().is_some() {
-            consider(Some(leading.next_call));
-        }
-        next
-    }
-
     /// When an attempt has certainly stopped sending load unless its worker is heard of.
     fn safe_at(&self, leading: &Leading, attempt: &Attempt) -> Option<Time> {
         let lease = self.config.execution_lease + self.config.lease_margin;
@@ -716,44 +417,6 @@ impl Manager {
         leading.next_call = now + pause.mul_f64(0.75 + jitter / 2.0);
         leading.calls += 1;
         workers.into_iter().for_each(|worker| self.send(worker, ManagerToWorker::Lead { fence }));
-    }
-
-    /// Whether an input is one of the many that change nothing beyond what they are answered with: a
-    /// worker that goes on as before, statistics of a load that runs, their acknowledgements. With a
-    /// thousand workers these come by the thousand a second, and looking at everything after each of
-    /// them would take more than a core. What time makes due is looked at when it is.
-    pub(crate) fn is_routine(&self, now: Time, input: &Input) -> bool {
-        let Leadership::Leading(leading) = &self.leadership else { return false };
-        let Input::Message { from, message } = input else { return false };
-        let runs = |attempt: &AttemptId| {
-            let is_open = self.state.attempt(*attempt).is_some_and(|known| known.closed.is_none());
-            let live = leading.live.get(attempt);
-            is_open && live.is_some_and(|live| live.ended.is_none() && live.refusal.is_none())
-        };
-        if let Message::Delta(delta) = message {
-            return runs(&delta.attempt);
-        }
-        if let Message::DeltaAck { attempt, .. } = message {
-            return runs(attempt);
-        }
-        let Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }) = message else {
-            return false;
-        };
-        let Some(view) = self.workers.get(from) else { return false };
-        let Some(known) = &view.report else { return false };
-        let is_well = !view.is_gone
-            && view.last_granted.is_some()
-            && now < view.last_heard + self.config.stale_after;
-        let goes_on = |(was, is): (&AttemptReport, &AttemptReport)| {
-            (was.attempt, was.phase, was.cores, was.steered, was.hands_over_at)
-                == (is.attempt, is.phase, is.cores, is.steered, is.hands_over_at)
-                && runs(&is.attempt)
-        };
-        is_well
-            && (known.cores, known.is_draining, known.health)
-                == (report.cores, report.is_draining, report.health)
-            && known.attempts.len() == report.attempts.len()
-            && known.attempts.iter().zip(&report.attempts).all(goes_on)
     }
 
     /// Looks for what is missing, and proposes or sends it.
@@ -870,54 +533,6 @@ impl Manager {
         let Some(elapsed) = self.elapsed(now, part) else { return };
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.job_times.insert(part, JobClock::new(now, elapsed));
-        }
-    }
-}
-
-impl Leading {
-    /// Takes from a worker's report what it says of its attempts.
-    fn note_report(
-        &mut self,
-        now: Time,
-        worker: NodeId,
-        report: &WorkerReport,
-        (state, rota): (&State, &Rota),
-    ) {
-        for reported in &report.attempts {
-            let Some(live) = self.live.get_mut(&reported.attempt) else { continue };
-            let runs_there = state
-                .attempt(reported.attempt)
-                .is_some_and(|known| known.worker == worker && known.closed.is_none());
-            if !runs_there {
-                continue;
-            }
-            (live.absent_since, live.hands_over_at) = (None, reported.hands_over_at);
-            let is_starting = reported.phase == AttemptPhase::Running && !live.is_running;
-            if is_starting || live.slow_since.is_none() {
-                live.slow_since = Some(now);
-            }
-            live.usage = reported.usage;
-            if let Some(job) = reported.job_time {
-                let part = reported.attempt.shard.part_id();
-                self.job_times.entry(part).or_insert(JobClock::new(now, job)).hear(now, job);
-            }
-            match reported.phase {
-                AttemptPhase::Preparing => {}
-                AttemptPhase::Prepared => live.is_accepted = true,
-                AttemptPhase::Running | AttemptPhase::Paused => {
-                    (live.is_accepted, live.is_running) = (true, true);
-                }
-                AttemptPhase::Ended => live.is_accepted = true,
-            }
-        }
-        for (attempt, known) in rota.on(worker).filter_map(|id| Some((id, state.attempt(id)?))) {
-            let is_reported = report.attempts.iter().any(|reported| reported.attempt == attempt);
-            if let Some(live) = self.live.get_mut(&attempt)
-                && !is_reported
-                && (live.is_accepted || known.started.is_some())
-            {
-                live.absent_since.get_or_insert(now);
-            }
         }
     }
 }

@@ -1,0 +1,206 @@
+//! Renewals of execution leases, and what the reports in them say of attempts.
+
+use std::time::Duration;
+
+use hyperscale_model::{AttemptId, JobClock, NodeId, Time};
+use hyperscale_wire::{
+    AttemptPhase, AttemptReport, ManagerToWorker, Orders, StopMode, WorkerReport,
+};
+
+use super::Leading;
+use super::workflows::Subject;
+use crate::roster::Rota;
+use crate::state::{CloseReason, Closed, State};
+use crate::{Event, Leadership, Manager};
+
+impl Manager {
+    pub(crate) fn on_renewal(
+        &mut self,
+        now: Time,
+        worker: NodeId,
+        sent_at: Time,
+        report: WorkerReport,
+    ) {
+        let leader = self.other_leader();
+        let Some(view) = self.workers.get_mut(&worker) else { return };
+        (view.last_heard, view.is_gone) = (now, false);
+        let is_new = view.report.is_none();
+        let is_newer = view.report.as_ref().is_none_or(|known| known.version < report.version);
+        if is_newer {
+            view.report = Some(report.clone());
+            let said = (view.incarnation, report.version);
+            self.on_health(worker, said, report.health);
+        }
+        if is_new {
+            self.replace_lost(&report.name);
+        }
+        let Leadership::Leading(leading) = &mut self.leadership else {
+            self.send(worker, ManagerToWorker::NotLeader { leader });
+            return;
+        };
+        if is_newer {
+            leading.note_report(now, worker, &report, (&self.state, &self.rota));
+            self.note_steered(now, &report);
+        }
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        if is_new {
+            leading.next_report = now; // A gate may be waiting for its cores.
+        }
+        if now >= leading.confirmed_until {
+            // Another may lead: no load in our name.
+            self.send(worker, ManagerToWorker::NotLeader { leader: None });
+            return;
+        }
+        let fence = leading.fence;
+        if let Some(attempt) = self.ignored_stop(now, &report) {
+            // Its engine does not obey: the lease ends all load there.
+            return self.event(Event::StopIgnored { worker, attempt });
+        }
+        let Some(view) = self.workers.get_mut(&worker) else { return };
+        view.last_granted = Some(now);
+        let mut stop = Vec::new();
+        let mut forget = Vec::new();
+        let mut acknowledge = Vec::new();
+        let mut steer = Vec::new();
+        let mut closed_ones = Vec::new();
+        let mut open = Vec::new();
+        // An old report that came late says nothing of what the worker should do now.
+        let current = report.attempts.iter().filter(|_| is_newer);
+        for reported in current {
+            let attempt = reported.attempt;
+            let Some(known) = self.state.attempt(attempt).filter(|known| known.worker == worker)
+            else {
+                forget.push(attempt);
+                continue;
+            };
+            match &known.closed {
+                None => {
+                    open.push(*reported);
+                    let elapsed = self.elapsed(now, attempt.shard.part_id()).unwrap_or_default();
+                    if let Some(mode) = self.stop_of(attempt, elapsed) {
+                        stop.push((attempt, mode));
+                    }
+                    steer.extend(self.steering_beyond(attempt, reported.steered));
+                }
+                Some(Closed { why: CloseReason::Ended(_), .. })
+                    if reported.phase == AttemptPhase::Ended =>
+                {
+                    acknowledge.push(attempt);
+                }
+                Some(closed) => closed_ones.push((attempt, closed.last_delta, reported.phase)),
+            }
+        }
+        let hand_over = if report.is_draining { self.to_hand_over(now, &open) } else { Vec::new() };
+        let ids = || open.iter().map(|reported| reported.attempt);
+        let orders = Orders {
+            move_on: ids().filter(|id| self.move_of(*id).is_some()).collect(),
+            revoke: self.to_revoke(now, worker, &open),
+            pressure: self.pressure_on(now, ids()),
+        };
+        for &attempt in &orders.revoke {
+            self.event(Event::AttemptSuspected { attempt, worker });
+        }
+        for reported in &open {
+            self.on_rows_reported(reported);
+        }
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        for (attempt, last, phase) in closed_ones {
+            // The worker keeps what counts until the gate has counted it: this leader may be lost
+            // before it has passed it on.
+            if leading.is_passed_on(attempt, last) {
+                forget.push(attempt);
+            } else if phase != AttemptPhase::Ended {
+                stop.push((attempt, StopMode::Now));
+            }
+        }
+        for attempt in acknowledge {
+            self.send(worker, ManagerToWorker::AttemptEndedAck { attempt });
+        }
+        let lease = self.config.execution_lease;
+        self.send(
+            worker,
+            ManagerToWorker::LeaseGranted {
+                sent_at,
+                fence,
+                lease,
+                stop,
+                forget,
+                steer,
+                hand_over,
+                orders,
+            },
+        );
+    }
+
+    /// The attempt that a worker reports as running long after the time for its stop was over.
+    fn ignored_stop(&self, now: Time, report: &WorkerReport) -> Option<AttemptId> {
+        let patience = self.config.resend * 5;
+        let ignores = |reported: &&AttemptReport| {
+            let elapsed = self.elapsed(now, reported.attempt.shard.part_id()).unwrap_or_default();
+            let before = elapsed.saturating_sub(patience);
+            reported.phase != AttemptPhase::Ended
+                && self.stop_of(reported.attempt, before) == Some(StopMode::Kill)
+        };
+        report.attempts.iter().find(ignores).map(|reported| reported.attempt)
+    }
+
+    /// How an open attempt shall stop at a time of its job, if it shall.
+    fn stop_of(&self, attempt: AttemptId, elapsed: Duration) -> Option<StopMode> {
+        let id = attempt.shard;
+        let part = self.state.parts.get(&id.part_id())?;
+        let workflow = part.workflows.get(usize::from(id.workflow.0))?;
+        let plan = self.plans.get(&part.plan)?;
+        let planned = plan.workflow(id.workflow)?;
+        let (part_id, index) = (id.part_id(), id.workflow);
+        let subject = Subject { part_id, part, index, workflow, planned, elapsed };
+        subject.stop().map(|(_, mode)| mode)
+    }
+}
+
+impl Leading {
+    /// Takes from a worker's report what it says of its attempts.
+    fn note_report(
+        &mut self,
+        now: Time,
+        worker: NodeId,
+        report: &WorkerReport,
+        (state, rota): (&State, &Rota),
+    ) {
+        for reported in &report.attempts {
+            let Some(live) = self.live.get_mut(&reported.attempt) else { continue };
+            let runs_there = state
+                .attempt(reported.attempt)
+                .is_some_and(|known| known.worker == worker && known.closed.is_none());
+            if !runs_there {
+                continue;
+            }
+            (live.absent_since, live.hands_over_at) = (None, reported.hands_over_at);
+            let is_starting = reported.phase == AttemptPhase::Running && !live.is_running;
+            if is_starting || live.slow_since.is_none() {
+                live.slow_since = Some(now);
+            }
+            live.usage = reported.usage;
+            if let Some(job) = reported.job_time {
+                let part = reported.attempt.shard.part_id();
+                self.job_times.entry(part).or_insert(JobClock::new(now, job)).hear(now, job);
+            }
+            match reported.phase {
+                AttemptPhase::Preparing => {}
+                AttemptPhase::Prepared => live.is_accepted = true,
+                AttemptPhase::Running | AttemptPhase::Paused => {
+                    (live.is_accepted, live.is_running) = (true, true);
+                }
+                AttemptPhase::Ended => live.is_accepted = true,
+            }
+        }
+        for (attempt, known) in rota.on(worker).filter_map(|id| Some((id, state.attempt(id)?))) {
+            let is_reported = report.attempts.iter().any(|reported| reported.attempt == attempt);
+            if let Some(live) = self.live.get_mut(&attempt)
+                && !is_reported
+                && (live.is_accepted || known.started.is_some())
+            {
+                live.absent_since.get_or_insert(now);
+            }
+        }
+    }
+}

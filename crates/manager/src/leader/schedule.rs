@@ -1,0 +1,92 @@
+//! When the next review is due, and which inputs need none.
+
+use std::time::Duration;
+
+use hyperscale_model::{AttemptId, Time};
+use hyperscale_wire::{AttemptReport, Message, WorkerToManager};
+
+use super::Leading;
+use crate::{Input, Leadership, Manager};
+
+/// A review takes time for each worker and attempt. So much passes between two for each of them, once
+/// that is worth a timer: whatever happens meanwhile is reviewed together.
+const REVIEW_GAP_EACH: Duration = Duration::from_micros(10);
+const REVIEW_GAP_MIN: Duration = Duration::from_millis(2);
+
+impl Manager {
+    pub(crate) fn next_of_leader(&self) -> Option<Time> {
+        let Leadership::Leading(leading) = &self.leadership else { return None };
+        let next = leading.next_review.min(leading.next_report);
+        Some(next.max(leading.reviewed + self.review_gap(leading)))
+    }
+
+    pub(super) fn review_gap(&self, leading: &Leading) -> Duration {
+        let size = u32::try_from(self.workers.len() + leading.live.len()).unwrap_or(u32::MAX);
+        let gap = (REVIEW_GAP_EACH * size).min(self.config.report / 2);
+        if gap < REVIEW_GAP_MIN { Duration::ZERO } else { gap }
+    }
+
+    /// When time makes the next thing due. What routine inputs add until then is due after the next report.
+    pub(super) fn next_due(&self, leading: &Leading) -> Time {
+        let resend = self.config.resend;
+        let mut next = leading.reviewed + self.config.report;
+        let mut consider = |at: Option<Time>| {
+            next = next.min(at.filter(|&at| at > leading.reviewed).unwrap_or(next));
+        };
+        for (&attempt, live) in &leading.live {
+            consider(live.relay.next_resend(resend * 2));
+            let Some(known) = self.state.attempt(attempt).filter(|a| a.closed.is_none()) else {
+                continue;
+            };
+            let resends = [
+                live.offered_at.filter(|_| !live.is_accepted),
+                live.start_sent_at.filter(|_| !live.is_running),
+            ];
+            resends.into_iter().flatten().for_each(|sent| consider(Some(sent + resend)));
+            consider(self.safe_at(leading, known));
+        }
+        leading.told.values().for_each(|(at, _)| consider(Some(*at)));
+        if self.unheard(leading).next().is_some() {
+            consider(Some(leading.next_call));
+        }
+        next
+    }
+
+    /// Whether an input is one of the many that change nothing beyond what they are answered with: a
+    /// worker that goes on as before, statistics of a load that runs, their acknowledgements. With a
+    /// thousand workers these come by the thousand a second, and looking at everything after each of
+    /// them would take more than a core. What time makes due is looked at when it is.
+    pub(crate) fn is_routine(&self, now: Time, input: &Input) -> bool {
+        let Leadership::Leading(leading) = &self.leadership else { return false };
+        let Input::Message { from, message } = input else { return false };
+        let runs = |attempt: &AttemptId| {
+            let is_open = self.state.attempt(*attempt).is_some_and(|known| known.closed.is_none());
+            let live = leading.live.get(attempt);
+            is_open && live.is_some_and(|live| live.ended.is_none() && live.refusal.is_none())
+        };
+        if let Message::Delta(delta) = message {
+            return runs(&delta.attempt);
+        }
+        if let Message::DeltaAck { attempt, .. } = message {
+            return runs(attempt);
+        }
+        let Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }) = message else {
+            return false;
+        };
+        let Some(view) = self.workers.get(from) else { return false };
+        let Some(known) = &view.report else { return false };
+        let is_well = !view.is_gone
+            && view.last_granted.is_some()
+            && now < view.last_heard + self.config.stale_after;
+        let goes_on = |(was, is): (&AttemptReport, &AttemptReport)| {
+            (was.attempt, was.phase, was.cores, was.steered, was.hands_over_at)
+                == (is.attempt, is.phase, is.cores, is.steered, is.hands_over_at)
+                && runs(&is.attempt)
+        };
+        is_well
+            && (known.cores, known.is_draining, known.health)
+                == (report.cores, report.is_draining, report.health)
+            && known.attempts.len() == report.attempts.len()
+            && known.attempts.iter().zip(&report.attempts).all(goes_on)
+    }
+}

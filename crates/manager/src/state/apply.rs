@@ -1,0 +1,285 @@
+//! The effect of each entry, and the rules for conflicting ones.
+//!
+//! `apply` is total and deterministic: an entry that no longer fits is committed without effect. It
+//! does not depend on the time or on workers; leaders use both to decide what to propose.
+
+use std::time::Duration;
+
+use super::{Attempt, Entry, Origin, Part, Placement, Shard, State, Workflow, number_of, shard_id};
+use hyperscale_model::{AttemptId, PartId, ShardId, ShardIndex, WorkflowIndex, extension_after};
+use hyperscale_plan::{Context, Pauses, Steering};
+use hyperscale_wire::StopReason;
+
+/// Forgotten parts that are remembered, so that a late offer does not bring one back.
+const TOMBSTONES_MAX: usize = 10_000;
+
+/// Effect of an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Applied {
+    /// The entry took effect.
+    Changed,
+    /// The entry no longer fit and had no effect.
+    Ignored,
+}
+
+impl State {
+    /// Applies a committed entry.
+    pub fn apply(&mut self, entry: &Entry) -> Applied {
+        match self.try_apply(entry) {
+            Some(()) => Applied::Changed,
+            None => Applied::Ignored,
+        }
+    }
+
+    /// `None` if the entry no longer fits.
+    fn try_apply(&mut self, entry: &Entry) -> Option<()> {
+        match entry {
+            Entry::LeaderStarted { .. } => {}
+            Entry::PartAccepted {
+                part,
+                fence,
+                gate,
+                plan,
+                workflows,
+                slice,
+                rows,
+                is_shared,
+                window,
+                tenant,
+            } => {
+                if self.forgotten.contains(part) {
+                    return None;
+                }
+                let known = self.parts.entry(*part).or_insert_with(|| Part {
+                    fence: *fence,
+                    gate: *gate,
+                    plan: *plan,
+                    slice: slice.clone(),
+                    rows: rows.clone(),
+                    is_shared: *is_shared,
+                    window: *window,
+                    started: None,
+                    stop: None,
+                    ends_by: None,
+                    steering: Steering::default(),
+                    pauses: Pauses::default(),
+                    turn: 0,
+                    workflows: vec![Workflow::default(); usize::from(*workflows)],
+                    context: Context::default(),
+                    ended: None,
+                    tenant: tenant.clone(),
+                    grants: Vec::new(),
+                });
+                if *fence < known.fence {
+                    return None;
+                }
+                (known.fence, known.gate, known.tenant) = (*fence, *gate, tenant.clone());
+            }
+            Entry::PartStarted { part, at } => {
+                let part = self.live(*part)?;
+                part.started.is_none().then_some(())?;
+                part.started = Some(*at);
+            }
+            Entry::WorkflowPlaced { part, workflow, shards, context } => {
+                let index = *workflow;
+                let part_state = self.live(*part)?;
+                let is_returned = matches!(part_state.stop, Some((StopReason::Returned, _)));
+                (!is_returned).then_some(())?;
+                let workflow = self.live_workflow(*part, index)?;
+                workflow.shards.is_empty().then_some(())?;
+                shards.iter().all(|placement| self.has_seat(*part, placement)).then_some(())?;
+                let workflow = self.live_workflow(*part, index)?;
+                workflow.context = context.clone();
+                workflow.shards = (shards.iter().zip(0..))
+                    .map(|(placement, shard)| {
+                        let shard = shard_id(*part, index, ShardIndex(shard));
+                        Shard::new(shard, placement, 0, None)
+                    })
+                    .collect();
+            }
+            Entry::WorkflowStarted { part, workflow, at } => {
+                let workflow = self.live_workflow(*part, *workflow)?;
+                workflow.started.is_none().then_some(())?;
+                workflow.started = Some(*at);
+                for shard in &mut workflow.shards {
+                    let newest = shard.attempts.last_mut().filter(|a| a.closed.is_none());
+                    if let Some(attempt) = newest {
+                        attempt.started = Some(*at);
+                    }
+                }
+            }
+            Entry::AttemptOpened { attempt, placement, relieves_at } => {
+                let shard = self.live_shard(attempt.shard)?;
+                let is_next = number_of(shard.attempts.len() + 1) == attempt.number;
+                let is_free = shard.open().is_none() || relieves_at.is_some();
+                (is_next && is_free && shard.split_at.is_none()).then_some(())?;
+                self.has_seat(attempt.shard.part_id(), placement).then_some(())?;
+                let seat = placement.beside.unwrap_or(*attempt);
+                let shard = self.live_shard(attempt.shard)?;
+                let rows_from = shard.rows_end();
+                if let Some(previous) = shard.attempts.last_mut() {
+                    previous.relieved_at = *relieves_at;
+                }
+                shard.attempts.push(Attempt::new(placement, seat, rows_from));
+            }
+            Entry::ShardSplit { after, at, into } => self.split(*after, *at, into)?,
+            Entry::DeadlineExtended { part, earlier, grant } => {
+                let part = self.live(*part).filter(|part| part.stop.is_none())?;
+                extension_after(*earlier)?;
+                (u32::try_from(part.grants.len()) == Ok(*earlier)).then_some(())?;
+                part.grants.push(*grant);
+            }
+            Entry::AttemptStarted { attempt, at } => {
+                let attempt = self.open_attempt(*attempt)?;
+                attempt.started.is_none().then_some(())?;
+                attempt.started = Some(*at);
+            }
+            Entry::RowsLeased { attempt, until } => {
+                let attempt = self.open_attempt(*attempt)?;
+                (*until > attempt.rows.1 && attempt.relieved_at.is_none()).then_some(())?;
+                attempt.rows.1 = *until;
+            }
+            Entry::AttemptClosed { attempt, closed } => {
+                self.open_attempt(*attempt)?.closed = Some(closed.clone());
+            }
+            Entry::StopAsked { part, reason, mode, ends_by } => {
+                let part = self.live(*part)?;
+                if *reason == StopReason::Returned {
+                    let has_begun = part.workflows.iter().any(|w| !w.shards.is_empty());
+                    (!has_begun && part.stop.is_none()).then_some(())?;
+                }
+                part.ends_by.get_or_insert(*ends_by);
+                match &mut part.stop {
+                    // The first reason stays; a sharper mode counts.
+                    Some((_, known)) if *known >= *mode => return None,
+                    Some((_, known)) => *known = *mode,
+                    None => part.stop = Some((reason.clone(), *mode)),
+                }
+            }
+            Entry::WorkflowStopAsked { part, workflow, by, ends_by } => {
+                let workflow = self.live_workflow(*part, *workflow)?;
+                workflow.stopped_by.is_none().then_some(())?;
+                (workflow.stopped_by, workflow.ends_by) = (Some(by.clone()), Some(*ends_by));
+            }
+            Entry::PartSteered { part, steering, at } => {
+                let part = self.live(*part)?;
+                let is_newer = steering.version > part.steering.version;
+                (is_newer && part.stop.is_none()).then_some(())?;
+                part.turn += 1;
+                match (part.steering.is_paused, steering.is_paused) {
+                    (false, true) => part.pauses.pause(*at),
+                    (true, false) => part.pauses.resume(*at),
+                    (false, false) | (true, true) => {}
+                }
+                part.steering = steering.clone();
+            }
+            Entry::PartResumed { part, at } => {
+                let part = self.live(*part)?;
+                (part.stop.is_some() && part.steering.is_paused).then_some(())?;
+                part.turn += 1;
+                part.steering.is_paused = false;
+                part.pauses.resume(*at);
+            }
+            Entry::WorkflowEnded { part, workflow, status, at, published } => {
+                let index = *workflow;
+                let workflow = self.live_workflow(*part, index)?;
+                workflow
+                    .shards
+                    .iter()
+                    .all(|shard| shard.unclosed().next().is_none())
+                    .then_some(())?;
+                workflow.ended = Some((status.clone(), *at));
+                let part = self.live(*part)?;
+                if part.is_shared {
+                    let workflow = part.workflows.get_mut(usize::from(index.0))?;
+                    workflow.published.clone_from(published);
+                } else if !published.is_empty() {
+                    part.context.layers.insert(index, published.clone());
+                }
+            }
+            Entry::WorkflowSettled { part, workflow, status, at, published } => {
+                let part = self.live(*part).filter(|part| part.is_shared)?;
+                let index = *workflow;
+                let workflow = part.workflows.get_mut(usize::from(index.0))?;
+                (workflow.ended.is_some() && workflow.settled.is_none()).then_some(())?;
+                workflow.settled = Some((status.clone(), *at));
+                if !published.is_empty() {
+                    part.context.layers.insert(index, published.clone());
+                }
+            }
+            Entry::PartEnded { part, status } => {
+                let part = self.live(*part)?;
+                part.workflows.iter().all(|w| w.ended.is_some()).then_some(())?;
+                part.ended = Some(status.clone());
+            }
+            Entry::PartForgotten { part } => {
+                self.parts.get(part).filter(|part| part.ended.is_some())?;
+                self.parts.remove(part);
+                self.forgotten.insert(*part);
+                if self.forgotten.len() > TOMBSTONES_MAX {
+                    self.forgotten.pop_first(); // Ids rise with time: the oldest job.
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn split(&mut self, after: AttemptId, at: Duration, into: &[Placement]) -> Option<()> {
+        let (part, index) = (after.shard.part_id(), after.shard.workflow);
+        into.iter().all(|placement| self.has_seat(part, placement)).then_some(())?;
+        let known = self.live_workflow(part, index)?.shards.len();
+        let numbers = u16::try_from(known).ok()?..u16::try_from(known + into.len()).ok()?;
+        let shard = self.live_shard(after.shard)?;
+        (number_of(shard.attempts.len()) == after.number && shard.split_at.is_none())
+            .then_some(())?;
+        shard.split_at = Some(at);
+        if let Some(open) = shard.attempts.last_mut().filter(|last| last.closed.is_none()) {
+            open.relieved_at = Some(at);
+        }
+        let forerunners = shard.origin.map_or(0, |it| it.forerunners) + after.number.0;
+        let new = into.iter().zip(numbers).map(|(placement, number)| {
+            let (id, origin) =
+                (shard_id(part, index, ShardIndex(number)), Origin { at, forerunners });
+            Shard::new(id, placement, shard.rows_end_of(&placement.slice), Some(origin))
+        });
+        let new: Vec<Shard> = new.collect();
+        self.live_workflow(part, index)?.shards.extend(new);
+        Some(())
+    }
+
+    /// Whether a placement takes free cores, or may share those that it names: with its own part, or
+    /// with other jobs if all of them allow that.
+    fn has_seat(&self, part: PartId, placement: &Placement) -> bool {
+        let Some(seat) = placement.beside else { return true };
+        let place = (seat, placement.worker, placement.incarnation, placement.cores);
+        let holders = || {
+            let all = self.open_attempts();
+            all.filter(move |(_, it)| (it.seat, it.worker, it.incarnation, it.cores) == place)
+        };
+        let is_shared =
+            placement.portion.is_some() && holders().all(|(_, it)| it.portion.is_some());
+        holders().any(|(id, _)| is_shared || id.shard.part_id() == part)
+    }
+
+    fn live(&mut self, part: PartId) -> Option<&mut Part> {
+        self.parts.get_mut(&part).filter(|part| part.ended.is_none())
+    }
+
+    fn live_workflow(&mut self, part: PartId, workflow: WorkflowIndex) -> Option<&mut Workflow> {
+        let workflows = &mut self.live(part)?.workflows;
+        workflows.get_mut(usize::from(workflow.0)).filter(|workflow| workflow.ended.is_none())
+    }
+
+    fn live_shard(&mut self, id: ShardId) -> Option<&mut Shard> {
+        let workflow = self.live_workflow(id.part_id(), id.workflow)?;
+        workflow.shards.get_mut(usize::from(id.shard.0))
+    }
+
+    fn open_attempt(&mut self, id: AttemptId) -> Option<&mut Attempt> {
+        let index = usize::try_from(id.number.0.checked_sub(1)?).ok()?;
+        self.live_shard(id.shard)?
+            .attempts
+            .get_mut(index)
+            .filter(|attempt| attempt.closed.is_none())
+    }
+}

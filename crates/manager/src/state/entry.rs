@@ -1,0 +1,153 @@
+//! The entries of the datacenter's ledger.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Closed, Grant, Placement};
+use hyperscale_model::{
+    AttemptId, BlobHash, EndStatus, Fence, NodeId, PartId, WallTime, WorkflowIndex,
+};
+use hyperscale_plan::expr::Value;
+use hyperscale_plan::{Context, Slice, Steering};
+use hyperscale_wire::{StopMode, StopReason, Tenant};
+use serde::{Deserialize, Serialize};
+
+/// An entry of the datacenter's ledger.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "most fields are explained by their names")]
+pub enum Entry {
+    /// A manager became the leader; the index of this entry is its fencing token.
+    LeaderStarted { node: NodeId },
+    /// A part was accepted or, if it is known, its job has a new owner.
+    PartAccepted {
+        part: PartId,
+        fence: Fence,
+        gate: NodeId,
+        plan: BlobHash,
+        /// Number of workflows in the plan.
+        workflows: u16,
+        /// Share of each workflow's load.
+        slice: Slice,
+        /// Available share of all unique rows.
+        rows: Slice,
+        /// Other datacenters run the rest of the load.
+        is_shared: bool,
+        /// Length of a metrics window.
+        window: Duration,
+        #[serde(default)]
+        tenant: Tenant,
+    },
+    /// The timer of the part started.
+    PartStarted { part: PartId, at: WallTime },
+    /// The workflow was assigned to workers. This opens the first attempt of each shard.
+    WorkflowPlaced {
+        part: PartId,
+        workflow: WorkflowIndex,
+        shards: Vec<Placement>,
+        /// Published values that all attempts of the workflow receive.
+        context: Context,
+    },
+    /// All shards were ready, and the workflow starts.
+    WorkflowStarted {
+        part: PartId,
+        workflow: WorkflowIndex,
+        /// Time since the start of the job.
+        at: Duration,
+    },
+    /// A shard continues or is retried on another worker.
+    AttemptOpened {
+        attempt: AttemptId,
+        placement: Placement,
+        /// Time in the load at which it relieves the previous attempt, which may still be open. Only
+        /// proposed if all managers know this field.
+        #[serde(default)]
+        relieves_at: Option<Duration>,
+    },
+    /// New shards divide the rest of a shard's load. Only proposed if all managers know this entry.
+    ShardSplit {
+        /// The shard's last attempt, which may still be open.
+        after: AttemptId,
+        /// Time in the load from which the new shards send it.
+        at: Duration,
+        into: Vec<Placement>,
+    },
+    /// The part's deadline was extended. Only proposed if all managers know this entry.
+    DeadlineExtended {
+        part: PartId,
+        /// Number of earlier extensions.
+        earlier: u32,
+        grant: Grant,
+    },
+    /// An attempt starts that is not the first one of its shard.
+    AttemptStarted {
+        attempt: AttemptId,
+        /// Time since the start of the job.
+        at: Duration,
+    },
+    /// An attempt may use more unique rows.
+    RowsLeased {
+        attempt: AttemptId,
+        /// End of the lease, as a row number within the shard's share.
+        until: u64,
+    },
+    /// An attempt was closed. Later metrics do not count.
+    AttemptClosed { attempt: AttemptId, closed: Closed },
+    /// The part must stop.
+    StopAsked {
+        part: PartId,
+        reason: StopReason,
+        mode: StopMode,
+        /// Time since the start of the job at which all load must have ended. Data format 1 lacks it.
+        #[serde(default)]
+        ends_by: Duration,
+    },
+    /// A workflow must stop.
+    WorkflowStopAsked {
+        part: PartId,
+        workflow: WorkflowIndex,
+        /// Client that requested it.
+        by: String,
+        /// Time since the start of the job at which all load must have ended. Data format 1 lacks it.
+        #[serde(default)]
+        ends_by: Duration,
+    },
+    /// A change of the job's load has arrived in this datacenter.
+    PartSteered {
+        part: PartId,
+        /// Complete new setting.
+        steering: Steering,
+        /// Time since the start of the job at which load is paused or resumed, if it is.
+        at: Duration,
+    },
+    /// A stopping part resumes its paused load, because clean-up steps would never end otherwise.
+    PartResumed {
+        part: PartId,
+        /// Time since the start of the job at which load resumes.
+        at: Duration,
+    },
+    /// A workflow ended.
+    WorkflowEnded {
+        part: PartId,
+        workflow: WorkflowIndex,
+        status: EndStatus,
+        /// Time since the start of the job.
+        at: Duration,
+        /// Published values.
+        published: BTreeMap<String, Value>,
+    },
+    /// A workflow has ended in all datacenters, so dependent workflows can start.
+    WorkflowSettled {
+        part: PartId,
+        workflow: WorkflowIndex,
+        /// Overall status of all datacenters.
+        status: EndStatus,
+        /// Time since the start of the job when this was known here.
+        at: Duration,
+        /// Published values of all datacenters.
+        published: BTreeMap<String, Value>,
+    },
+    /// The part ended.
+    PartEnded { part: PartId, status: EndStatus },
+    /// The gate has committed the end of the part.
+    PartForgotten { part: PartId },
+}
