@@ -177,6 +177,7 @@ impl Leader {
             name: String::new(),
             attempts: attempts.into_iter().collect(),
             health: OwnHealth::default(),
+            leaves_in: None,
         };
         self.hear(
             worker,

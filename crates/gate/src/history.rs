@@ -117,7 +117,8 @@ impl Gate {
     }
 
     /// Whether all linked voters were fetched from, and they are a majority with this gate. Voters
-    /// that have never been active stand for nothing.
+    /// that have never been active stand for nothing. A gate that is catching up cannot tell: the
+    /// voters that it knows may be long gone.
     fn has_asked_enough(&self, gap: &Gap) -> bool {
         let voters = &self.peers.electorate().voters;
         // Releases before 0.2.0 cannot be asked.
@@ -126,7 +127,8 @@ impl Gate {
             |gate: NodeId| gate == self.config.node || gap.fetched.contains(&gate) || is_mute(gate);
         let counted = voters.iter().copied().filter(|gate| self.state.has_taken_part(*gate));
         let needed = self.peers.majority().min(counted.clone().count());
-        !voters.is_empty()
+        self.takes_part()
+            && !voters.is_empty()
             && self.peers.linked_voters().all(is_asked)
             && counted.filter(|gate| is_asked(*gate)).count() >= needed
     }

@@ -361,6 +361,22 @@ fn a_job_that_nobody_has_taken_up_yet_is_not_said_to_be_over() {
 }
 
 #[test]
+fn a_gate_that_is_catching_up_does_not_take_its_history_for_complete() {
+    let mut desk = Desk::new();
+    desk.submit(&plan(vec![workflow("a")]));
+    let snapshot = encode_value(desk.gate.state()).unwrap();
+    let config = GateConfig::new(NodeId(5), Incarnation(1), WallTime(1_000), [7; 32]);
+    let mut new = Gate::new(config, 2);
+    let long_gone =
+        hyperscale_model::Electorate { voters: [NodeId(9)].into(), ..Default::default() };
+
+    new.handle(desk.now, Input::Electorate(long_gone));
+    new.handle(desk.now, Input::Restored { snapshot });
+
+    assert_eq!(new.history_whole_until(), 0);
+}
+
+#[test]
 fn a_note_that_a_snapshot_brings_again_is_shown_once() {
     let mut desk = Desk::new();
     let job = desk.submit(&plan(vec![workflow("a")])).job;

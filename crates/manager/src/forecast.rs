@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_model::{NodeId, PartId};
+use hyperscale_model::{JobId, NodeId, PartId};
 use hyperscale_plan::{Plan, Slice};
 
 use crate::placement::{Candidate, CoreRequest, has_work, place};
@@ -47,6 +47,14 @@ pub(crate) enum Stage {
     Over(Duration),
 }
 
+/// When a part gets cores.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Wait {
+    pub(crate) time: Duration,
+    /// The job that gives cores back at that time.
+    pub(crate) behind: Option<JobId>,
+}
+
 /// So many times at which something ends are looked at.
 const STEPS_MAX: usize = 64;
 
@@ -57,7 +65,7 @@ pub(crate) fn waits(
     candidates: &[Candidate],
     mut parts: Vec<Ahead<'_>>,
     margin: Duration,
-) -> BTreeMap<PartId, Duration> {
+) -> BTreeMap<PartId, Wait> {
     // In the order in which cores are given away.
     parts.sort_by_key(|part| (Reverse(part.plan.run.priority), part.turn, part.part));
     let mut free = candidates.to_vec();
@@ -65,8 +73,11 @@ pub(crate) fn waits(
     let mut waits = BTreeMap::new();
     let mut at = Duration::ZERO;
     for _ in 0..STEPS_MAX {
+        let mut behind = None;
         for part in &mut parts {
-            part.release(at, &mut free);
+            if part.release(at, &mut free) {
+                behind = Some(part.part.job);
+            }
             part.skip_idle(at);
         }
         for Given { part, workflow, cores } in placed(&parts, at, &free) {
@@ -77,7 +88,7 @@ pub(crate) fn waits(
             }
             let part = &mut parts[part];
             if part.is_asked {
-                waits.entry(part.part).or_insert(at);
+                waits.entry(part.part).or_insert(Wait { time: at, behind });
             }
             part.hold(workflow, cores, at + margin);
         }
@@ -94,7 +105,7 @@ pub(crate) fn waits(
         }
     }
     for part in parts.iter().filter(|part| part.is_asked && part.waits(at)) {
-        waits.entry(part.part).or_insert(at);
+        waits.entry(part.part).or_insert(Wait { time: at, behind: None });
     }
     waits
 }
@@ -149,8 +160,9 @@ impl Ahead<'_> {
         self.elapsed + at < self.plan.run.deadline
     }
 
-    /// The cores of what is over by then come free.
-    fn release(&mut self, at: Duration, free: &mut [Candidate]) {
+    /// The cores of what is over by then come free. True if there are any.
+    fn release(&mut self, at: Duration, free: &mut [Candidate]) -> bool {
+        let mut has_freed = false;
         let time = self.elapsed + at;
         let deadline = self.plan.run.deadline;
         for stage in &mut self.stages {
@@ -162,10 +174,12 @@ impl Ahead<'_> {
             for (worker, cores) in std::mem::take(cores) {
                 if let Some(known) = find(free, worker) {
                     known.free += cores;
+                    has_freed = true;
                 }
             }
             *stage = Stage::Over(time);
         }
+        has_freed
     }
 
     /// The load of a workflow starts at a time from now on these cores.

@@ -1,12 +1,13 @@
 //! Computes gaps, the interruptions of shards, from the state of the ledger.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_model::{AttemptNumber, PartId, WorkflowIndex};
+use hyperscale_model::{AttemptNumber, NodeId, PartId, WorkflowIndex};
 use hyperscale_plan::{Amount, Load, LoadKind, Plan};
 use hyperscale_wire::{Gap, GapStretch, LoadCause};
 
-use crate::state::{Attempt, Part, Shard, shard_id};
+use crate::state::{Attempt, CloseReason, Part, Shard, State, shard_id};
 
 /// The gaps of a part up to `elapsed` of the job's time: one for each attempt that was closed early,
 /// even if no load is missing because of it.
@@ -85,6 +86,25 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
         }
     }
     gaps
+}
+
+/// For each worker that lost load, the longest time until another one sent it; `None` while any of it
+/// still waits.
+pub(crate) fn longest_gaps(state: &State) -> BTreeMap<NodeId, Option<Duration>> {
+    let mut longest = BTreeMap::new();
+    let workflows = state.parts.values().flat_map(|part| &part.workflows);
+    for shard in workflows.flat_map(|workflow| &workflow.shards) {
+        for (at, attempt) in shard.attempts.iter().enumerate() {
+            let (Some(closed), Some(began)) = (&attempt.closed, attempt.started) else { continue };
+            if matches!(closed.why, CloseReason::Lost(_)) {
+                let resumed = shard.attempts[at + 1..].iter().find_map(|next| next.started);
+                let gap = resumed.map(|resumed| resumed.saturating_sub(closed.until.max(began)));
+                let known = longest.entry(attempt.worker).or_insert(gap);
+                *known = known.zip(gap).map(|(known, gap)| gap.max(known));
+            }
+        }
+    }
+    longest
 }
 
 /// The planned load of a shard before the end of the gap after its attempt at index `at`, and an

@@ -33,6 +33,7 @@ use hyperscale_wire::{
 use self::dispatch::placed_by;
 use self::moves::Move;
 use self::queue::{Seating, Unserved};
+use crate::forecast::Wait;
 use crate::relay::Relay;
 use crate::state::{Attempt, CloseReason, Closed, Entry, State};
 use crate::{Leadership, Manager, Output};
@@ -70,7 +71,7 @@ pub(crate) struct Leading {
     /// What wanted cores and got none, in the order in which it is served.
     unserved: Vec<Unserved>,
     /// How long waiting parts will wait, as last reported.
-    waits: BTreeMap<PartId, Duration>,
+    waits: BTreeMap<PartId, Wait>,
     /// Orders clients by when they were last given cores.
     served: BTreeMap<ClientId, u64>,
     /// The steering of paused parts that go on once their load has cores.

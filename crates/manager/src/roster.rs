@@ -6,6 +6,7 @@ use std::time::Duration;
 use hyperscale_model::{AttemptId, Incarnation, JobId, NodeId, OwnHealth, Role, Time, Version};
 use hyperscale_wire::{Message, NodeLoad, NodeState, NodeStatus, SeatLoad, WorkerReport};
 
+use crate::gap::longest_gaps;
 use crate::placement::Candidate;
 use crate::pool::Pool;
 use crate::state::{Entry, State};
@@ -225,6 +226,8 @@ impl Manager {
     pub(crate) fn worker_statuses(&self, now: Time, pool: &Pool, most: usize) -> Vec<NodeStatus> {
         let lost = self.roster(now).filter(|(.., is_lost)| *is_lost).take(most / 2);
         let all = lost.chain(self.roster(now).filter(|(.., is_lost)| !is_lost)).take(most);
+        let moves = longest_gaps(&self.state);
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let status = |(node, view, report, lost): (NodeId, &WorkerView, &WorkerReport, bool)| {
             let is_alive = self.is_alive(now, view);
             let state = match (report.is_draining, is_alive) {
@@ -232,10 +235,12 @@ impl Manager {
                 (false, true) => NodeState::Ready,
                 (false, false) => NodeState::Silent,
             };
+            let silent = now.since(view.last_heard);
             let mut load = NodeLoad {
                 lost,
-                silent_ms: u64::try_from(now.since(view.last_heard).as_millis())
-                    .unwrap_or(u64::MAX),
+                silent_ms: millis(silent),
+                leaves_in_ms: report.leaves_in.map(|left| millis(left.saturating_sub(silent))),
+                moved_within_ms: moves.get(&node).copied().flatten().filter(|_| lost).map(millis),
                 ..NodeLoad::of(view.health.1.signals(is_alive))
             };
             let idle = if lost { 0 } else { self.add_load(&mut load, node, pool) };

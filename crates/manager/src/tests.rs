@@ -198,6 +198,7 @@ impl Desk {
             name: String::new(),
             attempts,
             health: Default::default(),
+            leaves_in: None,
         };
         self.message(
             worker,

@@ -14,6 +14,8 @@ import { clock, count, duration, many } from "./format.js";
  * @property {Seat[] | null} seats
  * @property {number | null} users
  * @property {number | null} lag
+ * @property {number | null} [leavesIn]
+ * @property {number | null} [movedWithin]
  */
 /** @typedef {{ name: string, health: string, reason: string | null, isWell: boolean, lost: number }} Datacenter */
 /** @typedef {{ name: string, isReached: boolean }} Gate */
@@ -64,14 +66,16 @@ export function troubles({ quorum, datacenters, gates }) {
  * @returns {{ word: string, isWell: boolean, line: string }}
  */
 export function workerSays(worker, now) {
-  const { state, cores, free, isLost, silent, signals, seats, users, lag } = worker;
+  const { state, cores, free, isLost, silent, signals, seats, users, lag, leavesIn } = worker;
   if (!isUp(worker)) {
     const since = silent == null ? "" : " " + clock(now - silent).slice(0, 5);
     return { word: isLost ? "! lost" + since : "! silent", isWell: false, line: silent == null ? "" : `silent for ${roughly(silent)}` };
   }
-  const isIdle = seats ? !seats.length : free === cores,
-    load = users == null ? `${cores - free} of ${many(cores, "core")} in use` : many(users, "VU"),
-    line = isIdle ? "idle" : load + (lag == null ? "" : ` · ${duration(lag)}`);
+  const isIdle = !inUse(worker),
+    load = users == null || !seats?.length ? `${inUse(worker)} of ${many(cores, "core")} in use` : many(users, "VU"),
+    line = leavesIn != null ? `leaves within ${roughly(leavesIn)}`
+      : isIdle ? "idle"
+      : load + (lag == null ? "" : ` · ${duration(lag)}`);
   const trouble = state === "draining" ? "↓ draining"
     : signals?.alive === false ? "! suspected"
     : signals?.progress === false ? "! no progress"
@@ -99,7 +103,18 @@ export function coresOf({ cores, free, seats }) {
  * Cores that runs need. A draining worker offers none of its others, and those of a paused run count as free.
  * @param {Worker} worker
  */
-export const inUse = worker => Math.min(worker.cores - worker.free, coresOf(worker).filter(runs => runs.length).length);
+export const inUse = worker =>
+  Math.min(worker.cores - worker.free, worker.state === "ready" ? Infinity : coresOf(worker).filter(runs => runs.length).length);
+
+/**
+ * How soon others took over from lost workers; nothing if none had load, or it has not moved yet.
+ * @param {Worker[]} workers
+ */
+export function movedSays(workers) {
+  const times = workers.flatMap(({ movedWithin }) => movedWithin ?? []);
+  if (!times.length) return "";
+  return `The load of ${times.length > 1 ? `${count(times.length)} lost workers` : "the lost worker"} moved to others within ${roughly(Math.max(...times))}.`;
+}
 
 /**
  * @param {number} ends

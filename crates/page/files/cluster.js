@@ -1,6 +1,6 @@
 // The cluster: one part for each datacenter, then the gates and what waits.
 
-import { certificateSays, coresOf, inUse, isUp, roughly, troubles, workerSays } from "./cluster-model.js";
+import { certificateSays, coresOf, inUse, isUp, movedSays, roughly, troubles, workerSays } from "./cluster-model.js";
 import { h, show } from "./dom.js";
 import { clock, count, duration, many } from "./format.js";
 import { ask, drawHealth, live } from "./frame.js";
@@ -29,7 +29,7 @@ function draw(cluster, source) {
   drawHealth(cluster.health);
   show("verdict", worst ? [h("span.ours", "! "), worst] : "✓ Healthy");
   show("because", `${count(sum(workers, inUse))} of ${many(cores, "core")} in use, ${count(free)} free`,
-    gone > 0 && `, and ${count(gone)} more out of reach`, ". ", more.map(text => `${text}. `));
+    gone > 0 && `, and ${count(gone)} more out of reach`, ". ", more.map(text => `${text}. `), movedSays(all));
 
   const seated = [...new Set(workers.flatMap(({ seats }) => seats ?? []).map(({ job }) => job))].sort(),
     run = id => runs.find(run => run.id === id) ?? { id, name: id },
@@ -145,10 +145,15 @@ function drawWaiting({ waiting }, run, source) {
   const cancel = ({ id, name, started }) => ask(`Cancel ${name}?`,
     started ? "This also stops the load that it sends already." : "No load has been sent yet.",
     ["Cancel the run", () => source.act(`jobs/${id}/cancel`, {})]);
+  const waitsFor = ({ lacks, behind }) =>
+    lacks === "allowance" ? "other runs of its client to end"
+    : lacks === "workers" ? "more workers"
+    : behind ? [link(run(behind)), " to end"] : "free cores";
   show("queue-say", waiting.length ? "By priority, then fairly among clients, then by age." : "No run is waiting for cores.");
   show("queue", waiting.length > 0 && table([
     ["run", "", ({ job }) => rowHead(link(run(job)))],
     ["needs", "", ({ cores, datacenter }) => (cores == null ? "–" : `${many(cores, "core")} in ${datacenter}`)],
+    ["waits for", "w2", waitsFor],
     ["started by", "w2", ({ job }) => run(job).by],
     ["since", "w2", ({ job }) => run(job).accepted && `${clock(run(job).accepted).slice(0, 5)} UTC`],
     ["starts", "", ({ wait }) => (wait == null ? "not known" : `in about ${roughly(Math.max(1000, wait))}`)],

@@ -147,7 +147,7 @@ function partsOf(run, source) {
     isWaiting = run.phase === "plan";
   document.title = `${name} · Hyperscale`;
   show("name", name);
-  const lines = (file ?? "This run was started without a test file.").trimEnd().split("\n");
+  const lines = (file ?? "This run came from a script or a URL. Only test files are kept with the results.").trimEnd().split("\n");
   show("file", lines.map((line, i) => h("span", { id: "line-" + (i + 1) }, line + "\n")));
   show("tested", facts(rows));
   for (const part of document.querySelectorAll(PARTS))

@@ -149,6 +149,8 @@ export async function cluster() {
     seats: node.seats ?? null,
     users: node.vus ?? null,
     lag: node.lag_us == null ? null : node.lag_us / 1000,
+    leavesIn: node.leaves_in_ms ?? null,
+    movedWithin: node.moved_within_ms ?? null,
   });
   const datacenter = place => {
     const { datacenter: name, health, reason } = place,
@@ -177,7 +179,7 @@ export async function cluster() {
     certificate: gate.certificate_ends ?? null,
   });
   const placed = view.datacenters.flatMap(({ datacenter, waiting = [] }) =>
-    waiting.map(({ job, cores, wait_ms: wait }) => ({ job, datacenter, cores, wait })));
+    waiting.map(({ job, cores, wait_ms: wait, lacks, behind }) => ({ job, datacenter, cores, wait, lacks, behind })));
   const others = runs.filter(({ id, state }) => state === "queued" && !placed.some(({ job }) => job === id));
   return {
     health: healthOf(view.datacenters),

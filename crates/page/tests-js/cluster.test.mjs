@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { certificateSays, coresOf, inUse, troubles, workerSays } from "../files/cluster-model.js";
+import { certificateSays, coresOf, inUse, movedSays, troubles, workerSays } from "../files/cluster-model.js";
 
 const WORKER = { state: "ready", cores: 4, free: 4, isLost: false, silent: null, signals: null, seats: null, users: null, lag: null },
   EU = { name: "eu", health: "healthy", reason: null, isWell: true, lost: 0 },
@@ -23,9 +23,18 @@ test("a worker says its worst signal, and only what the gate knows", () => {
   assert.equal(says({}), "4 free|true|idle");
   assert.equal(says({ free: 1 }), "1 free|true|3 of 4 cores in use");
   assert.equal(says({ free: 3, seats, users: 1, lag: 0.272, signals }), "3 free|true|1 VU · 272 µs");
+  assert.equal(says({ free: 3, seats: [], users: 0 }), "3 free|true|1 of 4 cores in use");
+  assert.equal(says({ state: "draining", free: 0, seats, leavesIn: 40_000 }), "↓ draining|false|leaves within 40 s");
   assert.equal(says({ state: "silent", isLost: true, silent: 240_000 }), "! lost 02:10|false|silent for 4 min");
   assert.equal(says({ signals: { ...signals, progress: false } }), "! no progress|false|idle");
   assert.equal(says({ signals: { ...signals, ready: false } }), "! not ready|false|idle");
+});
+
+test("the page says how soon the load of lost workers moved", () => {
+  const says = times => movedSays(times.map(movedWithin => ({ ...WORKER, movedWithin })));
+  assert.equal(says([null]), "");
+  assert.equal(says([null, 10_600]), "The load of the lost worker moved to others within 11 s.");
+  assert.equal(says([12_000, 9000]), "The load of 2 lost workers moved to others within 12 s.");
 });
 
 test("runs that share a core are in one bar", () => {
@@ -33,7 +42,8 @@ test("runs that share a core are in one bar", () => {
     jobs = changes => coresOf({ ...WORKER, ...changes }).map(core => core.map(({ job }) => job));
   assert.deepEqual(jobs({ seats, free: 1 }), [["a"], ["a"], ["b", "c"], []]);
   assert.deepEqual(jobs({ free: 3 }), [[null], [], [], []]);
-  assert.deepEqual([0, 1, 3].map(free => inUse({ ...WORKER, seats, free })), [3, 3, 1]);
+  assert.deepEqual([0, 1, 3].map(free => inUse({ ...WORKER, seats, free })), [4, 3, 1]);
+  assert.equal(inUse({ ...WORKER, state: "draining", seats, free: 0 }), 3);
 });
 
 test("a certificate that ends soon needs attention", () => {

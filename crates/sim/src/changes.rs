@@ -95,7 +95,11 @@ impl World {
             } else if let Some((node, copy)) = self.changes.copy.take() {
                 self.restore(node, copy);
             } else {
-                let node = self.changes.pick(&self.peers_at(role_at(place), place));
+                // The copy of an only voter decides alone until it meets a witness.
+                let all = self.peers_at(role_at(place), place);
+                let is_one_of_many = |node: &NodeId| all.len() > 1 && self.votes_among(*node, &all);
+                let able: Vec<NodeId> = all.iter().copied().filter(is_one_of_many).collect();
+                let node = self.changes.pick(&able);
                 let host = node.and_then(|node| self.hosts.get(&node));
                 self.changes.copy = host.map(|host| (host.id, host.disk.0.borrow().copy()));
                 self.changes.next_step = self.now + APART;

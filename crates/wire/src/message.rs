@@ -1024,6 +1024,9 @@ pub struct WorkerReport {
     pub cores: u32,
     /// Whether it takes new attempts.
     pub is_draining: bool,
+    /// The most time that its drain still takes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaves_in: Option<Duration>,
     /// The version of its software.
     #[serde(default)]
     pub software: String,

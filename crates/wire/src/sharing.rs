@@ -90,10 +90,11 @@ pub struct PartShare {
 }
 
 /// Why load that could start has no cores.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Lack {
     /// None is free.
+    #[default]
     Cores,
     /// Fewer workers have a free core than the job asks for.
     Workers,
@@ -124,6 +125,12 @@ pub struct WaitingJob {
     pub cores: u32,
     /// Estimated time until it gets them.
     pub wait_ms: Option<u64>,
+    /// Why it has none.
+    #[serde(default)]
+    pub lacks: Lack,
+    /// The job whose cores it is expected to get.
+    #[serde(default)]
+    pub behind: Option<JobId>,
 }
 
 /// A node's health and load.
@@ -142,6 +149,10 @@ pub struct NodeLoad {
     pub vus: u32,
     /// The highest 99th percentile of how late starts are, among its attempts.
     pub lag_us: Option<u32>,
+    /// The most time that a draining worker still takes.
+    pub leaves_in_ms: Option<u64>,
+    /// How long it took until other workers sent all the load of a lost one.
+    pub moved_within_ms: Option<u64>,
 }
 
 impl Default for NodeLoad {
@@ -154,7 +165,16 @@ impl NodeLoad {
     /// Of a node that sends no load.
     #[must_use]
     pub const fn of(signals: Signals) -> Self {
-        Self { signals, lost: false, silent_ms: 0, seats: Vec::new(), vus: 0, lag_us: None }
+        Self {
+            signals,
+            lost: false,
+            silent_ms: 0,
+            seats: Vec::new(),
+            vus: 0,
+            lag_us: None,
+            leaves_in_ms: None,
+            moved_within_ms: None,
+        }
     }
 }
 

@@ -529,6 +529,12 @@ impl Worker {
             version: self.version,
             cores: self.offered_cores(),
             is_draining: self.drain.is_some(),
+            leaves_in: self.drain.map(|drain| match drain {
+                Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by } => {
+                    leave_by.since(now)
+                }
+                Drain::Done => Duration::ZERO,
+            }),
             software: SOFTWARE.to_owned(),
             name: self.config.name.clone(),
             attempts: self

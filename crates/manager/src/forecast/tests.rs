@@ -53,6 +53,22 @@ fn holds(until: u64) -> Stage {
     Stage::Holds { cores: vec![(NodeId(1), 1)], until: Some(secs(until)) }
 }
 
+fn times(all: &[Candidate], parts: Vec<Ahead<'_>>, margin: Duration) -> BTreeMap<PartId, Duration> {
+    waits(all, parts, margin).into_iter().map(|(part, wait)| (part, wait.time)).collect()
+}
+
+#[test]
+fn dsp_07_who_waits_is_told_for_which_job() {
+    let plan = plan(vec![of(30, &[])]);
+    let parts = [(1, holds(20)), (2, Stage::Waits), (3, Stage::Waits)];
+    let parts = parts.map(|(number, stage)| ahead(number, &plan, vec![stage]));
+
+    let said = waits(&[worker(1, 0)], parts.into(), MARGIN);
+
+    assert_eq!(said[&part(2)].behind, Some(part(1).job));
+    assert_eq!(said[&part(3)].behind, Some(part(2).job));
+}
+
 #[test]
 fn dsp_07_who_waits_is_told_when_the_cores_before_it_come_free() {
     let long = plan(vec![of(100, &[])]);
@@ -60,7 +76,7 @@ fn dsp_07_who_waits_is_told_when_the_cores_before_it_come_free() {
     let running = ahead(1, &long, vec![holds(80)]);
     let waiting = |number| ahead(number, &short, vec![Stage::Waits]);
 
-    let said = waits(&[worker(1, 0)], vec![running, waiting(2), waiting(3)], MARGIN);
+    let said = times(&[worker(1, 0)], vec![running, waiting(2), waiting(3)], MARGIN);
 
     assert_eq!(said, [(part(2), secs(70)), (part(3), secs(100) + MARGIN)].into());
 }
@@ -77,7 +93,7 @@ fn dsp_07_who_is_more_urgent_comes_first_whenever_it_came() {
         ahead(3, &urgent, vec![Stage::Waits]),
     ];
 
-    let said = waits(&[worker(1, 0)], parts, MARGIN);
+    let said = times(&[worker(1, 0)], parts, MARGIN);
 
     assert_eq!(said, [(part(3), secs(70)), (part(2), secs(100) + MARGIN)].into());
 }
@@ -89,7 +105,7 @@ fn dsp_07_what_an_older_job_runs_next_takes_the_cores_first() {
     let parts =
         vec![ahead(1, &chain, vec![holds(30), Stage::Waits]), ahead(2, &short, vec![Stage::Waits])];
 
-    let said = waits(&[worker(1, 0)], parts, MARGIN);
+    let said = times(&[worker(1, 0)], parts, MARGIN);
 
     assert_eq!(said, [(part(2), secs(60) + MARGIN)].into(), "20 s of the first, 40 of the second");
 }
@@ -103,9 +119,9 @@ fn dsp_07_nothing_is_said_where_nobody_knows() {
     let paused = Stage::Holds { cores: vec![(NodeId(1), 1)], until: None };
     let parts = vec![ahead(1, &long, vec![paused]), ahead(2, &impatient, vec![Stage::Waits])];
 
-    assert_eq!(waits(&[worker(1, 0)], parts, MARGIN), BTreeMap::new(), "it gives up before");
+    assert_eq!(times(&[worker(1, 0)], parts, MARGIN), BTreeMap::new(), "it gives up before");
     let parts = vec![ahead(2, &long, vec![Stage::Waits])];
-    assert_eq!(waits(&[], parts, MARGIN), BTreeMap::new(), "nobody has cores");
+    assert_eq!(times(&[], parts, MARGIN), BTreeMap::new(), "nobody has cores");
 }
 
 #[test]
@@ -114,7 +130,7 @@ fn dsp_07_a_queue_without_end_is_cut_with_at_least() {
     let mut parts = vec![ahead(1, &short, vec![holds(20)])];
     parts.extend((2..2_000).map(|number| ahead(number, &short, vec![Stage::Waits])));
 
-    let said = waits(&[worker(1, 0)], parts, MARGIN);
+    let said = times(&[worker(1, 0)], parts, MARGIN);
 
     let last = *said.values().max().unwrap();
     assert_eq!(said[&part(2)], secs(10));
@@ -136,7 +152,7 @@ proptest! {
         let waiting = plans.iter().zip(2..);
         parts.extend(waiting.map(|(plan, number)| ahead(number, plan, vec![Stage::Waits])));
 
-        let said = waits(&[worker(1, free)], parts, MARGIN);
+        let said = times(&[worker(1, free)], parts, MARGIN);
 
         prop_assert_eq!(said.len(), plans.len());
         let waits: Vec<Duration> = said.values().copied().collect();
@@ -156,7 +172,7 @@ fn dsp_07_a_thousand_workers_and_a_long_queue_are_played_in_little_time() {
     let mut parts = vec![ahead(1, &wide, vec![Stage::Holds { cores, until: Some(secs(15)) }])];
     parts.extend((2..502).map(|number| ahead(number, &wide, vec![Stage::Waits])));
 
-    let said = waits(&workers, parts, MARGIN);
+    let said = times(&workers, parts, MARGIN);
 
     assert_eq!(said.len(), 500);
     assert_eq!(said[&part(2)], secs(5));

@@ -337,10 +337,15 @@ impl Manager {
         }
         let live = self.state.parts.values().filter(|part| part.ended.is_none());
         let asked = live.filter_map(|part| self.plans.get(&part.plan)?.run.workers);
-        let waiting = leading.unserved.iter().filter(|it| !it.is_running).map(|it| WaitingJob {
-            job: it.part.job,
-            cores: it.cores,
-            wait_ms: leading.waits.get(&it.part).and_then(|it| u64::try_from(it.as_millis()).ok()),
+        let waiting = leading.unserved.iter().filter(|it| !it.is_running).map(|it| {
+            let wait = leading.waits.get(&it.part);
+            WaitingJob {
+                job: it.part.job,
+                cores: it.cores,
+                wait_ms: wait.and_then(|wait| u64::try_from(wait.time.as_millis()).ok()),
+                lacks: it.lack,
+                behind: wait.and_then(|wait| wait.behind),
+            }
         });
         Demand {
             cores_wanted: cores_wanted.saturating_add(portions.div_ceil(SHARED_MAX)),

@@ -13,7 +13,7 @@ use hyperscale_wire::{
 
 use super::workflows::{Subject, is_ready};
 use super::{AttemptState, TELLINGS_MAX};
-use crate::forecast::{Ahead, Stage, waits};
+use crate::forecast::{Ahead, Stage, Wait, waits};
 use crate::gap::gaps;
 use crate::relay::Relay;
 use crate::rows::rows_used;
@@ -136,7 +136,8 @@ impl Manager {
             if is_ended {
                 self.tell_end(now, part, gate);
             } else if is_report_due
-                && let Some(report) = self.part_report(now, part, waits.get(&part).copied())
+                && let Some(report) =
+                    self.part_report(now, part, waits.get(&part).map(|it| it.time))
             {
                 self.send(gate, ManagerToGate::PartReport(Box::new(report)));
             }
@@ -176,7 +177,7 @@ impl Manager {
     }
 
     /// How long each part that has no cores yet, and could use some now, will wait for them.
-    fn waits(&self, now: Time) -> BTreeMap<PartId, Duration> {
+    fn waits(&self, now: Time) -> BTreeMap<PartId, Wait> {
         let open = || self.state.parts.iter().filter(|(_, part)| part.ended.is_none());
         let started = || open().filter(|(_, part)| part.started.is_some());
         let has_begun = |part: &Part| part.workflows.iter().any(|w| !w.shards.is_empty());

@@ -29,6 +29,7 @@ impl Desk {
             version: Version(self.version),
             cores: 2,
             is_draining: true,
+            leaves_in: Some(40 * SECOND),
             software: String::new(),
             name: String::new(),
             attempts: vec![attempt],
@@ -45,6 +46,10 @@ impl Desk {
             _ => None,
         });
         granted.unwrap()
+    }
+
+    fn load_of(&mut self, worker: NodeId) -> hyperscale_wire::NodeLoad {
+        self.status().nodes.into_iter().find(|node| node.node == worker).unwrap().load
     }
 
     fn offered_to(&self, worker: NodeId) -> Option<&Assignment> {
@@ -84,6 +89,31 @@ fn an_arrival_rate_is_relieved_at_the_time_that_its_worker_names_once_a_core_is_
     assert_eq!(desk.part().ended, None, "the first still finishes its iterations");
     desk.attempt_ended(WORKER, first, AttemptEnd::Drained);
     assert_eq!(desk.part().ended, Some(hyperscale_model::EndStatus::Completed));
+}
+
+#[test]
+fn gates_are_told_when_a_draining_worker_leaves() {
+    let mut desk = Desk::new();
+    let first = desk.run_load(rate());
+
+    desk.drain(running(first));
+    desk.wait(SECOND);
+
+    assert_eq!(desk.load_of(WORKER).leaves_in_ms, Some(39_000));
+}
+
+#[test]
+fn gates_are_told_how_soon_the_load_of_a_lost_worker_moved() {
+    let mut desk = Desk::new();
+    desk.run_load(rate());
+    desk.wait(15 * SECOND);
+    desk.connect_worker(OTHER);
+    assert_eq!(desk.load_of(WORKER).moved_within_ms, None);
+
+    desk.accept(OTHER, desk.offered_to(OTHER).unwrap().attempt);
+
+    let moved = desk.load_of(WORKER).moved_within_ms.unwrap();
+    assert!((14_000..16_000).contains(&moved), "{moved}");
 }
 
 #[test]

@@ -126,6 +126,7 @@ fn reg_02_a_worker_that_comes_back_is_a_new_one_in_every_way() {
         name: String::new(),
         attempts: Vec::new(),
         health: Default::default(),
+        leaves_in: None,
     };
     desk.message(
         WORKER,

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Named, count, flag, job_id, list, named, or_null, reference};
+use super::{Named, count, flag, job_id, list, named, one_of, or_null, reference};
 
 pub(super) fn schemas() -> Vec<Named> {
     let signals = [
@@ -19,15 +19,22 @@ pub(super) fn schemas() -> Vec<Named> {
         ("cores", count("Number of cores.")),
         ("busy", count("How busy the busiest of them is, in percent.")),
     ];
+    let lacks = "What it lacks: free cores, enough workers, or room within its token's limit.";
     let waiting = [
         ("job", job_id()),
         ("cores", count("Cores that it needs to start.")),
         ("wait_ms", or_null(count("Estimated milliseconds until it gets them."))),
+        ("lacks", one_of(lacks, &["cores", "workers", "allowance"])),
+        ("behind", or_null(job_id())),
     ];
     vec![
         named("Signals", "Health of a node.", signals),
         named("SeatLoad", "Cores that a job has on a worker.", seat),
-        named("WaitingJob", "Job that waits for cores.", waiting),
+        named(
+            "WaitingJob",
+            "Job that waits for cores; `behind` is the job that it waits for.",
+            waiting,
+        ),
     ]
 }
 
@@ -60,6 +67,11 @@ pub(super) fn with_load(named: Named) -> Named {
             ("seats", list(reference("SeatLoad"), "Cores that jobs have on it.")),
             ("vus", count("VUs that are within an iteration.")),
             ("lag_us", or_null(count("99th percentile of how late starts are, in microseconds."))),
+            ("leaves_in_ms", or_null(count("Most milliseconds that a draining worker takes."))),
+            (
+                "moved_within_ms",
+                or_null(count("Milliseconds until others sent the load of a lost worker.")),
+            ),
         ],
     )
 }

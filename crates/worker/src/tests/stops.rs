@@ -84,6 +84,14 @@ fn shd_04_a_drain_ends_within_its_limit_whatever_engine_and_leader_do() {
     assert_eq!(bench.now, Time::from_secs(60));
     assert!(outputs.contains(&Output::Drained), "nobody has acknowledged its end");
     assert_eq!(stops(&outputs), [(attempt, StopMode::Graceful)]);
+    let announced = outputs.iter().filter_map(|output| match output {
+        Output::Send {
+            message: Message::WorkerToManager(WorkerToManager::RenewLease { sent_at, report }),
+            ..
+        } => report.leaves_in.map(|left| *sent_at + left),
+        _ => None,
+    });
+    assert_eq!(announced.max(), Some(bench.now));
 }
 
 #[test]
