@@ -714,12 +714,12 @@ fn rank_of(status: &DatacenterStatus) -> DatacenterHealth {
 }
 
 fn counts_of(status: &DatacenterStatus) -> DatacenterCounts {
-    let count = |role: Role, is_well: fn(&NodeStatus) -> bool| {
+    let count = |role: Role, is_well: &dyn Fn(&NodeStatus) -> bool| {
         let nodes = status.nodes.iter().filter(|node| node.role == role && is_well(node));
         u32::try_from(nodes.count()).unwrap_or(u32::MAX)
     };
-    let managers_alive = count(Role::Manager, |_| true);
-    let silent = count(Role::Worker, |node| node.state == NodeState::Silent && !node.load.lost);
+    let managers_alive = count(Role::Manager, &|node| status.voters.contains(&node.node));
+    let silent = count(Role::Worker, &|node| node.state == NodeState::Silent && !node.load.lost);
     DatacenterCounts {
         managers: status.managers.max(managers_alive),
         managers_alive: managers_alive.max(1),
@@ -738,9 +738,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn bpr_05_backpressure_lowers_the_rank_of_a_datacenter_and_a_lost_worker_only_its_health() {
-        let well = DatacenterStatus {
+    fn well() -> DatacenterStatus {
+        DatacenterStatus {
             datacenter: DatacenterId::from("eu"),
             leading: Some(Fence(1)),
             version: Default::default(),
@@ -754,7 +753,31 @@ mod tests {
             nodes: Vec::new(),
             demand: Demand::default(),
             pressure: Pressure::Throttle,
+        }
+    }
+
+    #[test]
+    fn spare_managers_do_not_count_as_silent() {
+        let manager = |id| NodeStatus {
+            node: NodeId(id),
+            role: Role::Manager,
+            state: NodeState::Following,
+            cores: 0,
+            free_cores: 0,
+            software: String::new(),
+            name: String::new(),
+            load: Default::default(),
         };
+        let (voters, nodes) = ([NodeId(1)].into(), [1, 2, 3].map(manager).into());
+
+        let health = health_of(&DatacenterStatus { voters, nodes, ..well() });
+
+        assert_eq!(health, (DatacenterHealth::Healthy, None));
+    }
+
+    #[test]
+    fn bpr_05_backpressure_lowers_the_rank_of_a_datacenter_and_a_lost_worker_only_its_health() {
+        let well = well();
         let pressed = DatacenterStatus { pressure: Pressure::Batch, ..well.clone() };
         let demand = Demand { workers_lost: 1, ..Demand::default() };
         let bereft = DatacenterStatus { demand, ..well.clone() };

@@ -226,6 +226,11 @@ impl Manager {
     pub(crate) fn worker_statuses(&self, now: Time, pool: &Pool, most: usize) -> Vec<NodeStatus> {
         let lost = self.roster(now).filter(|(.., is_lost)| *is_lost).take(most / 2);
         let all = lost.chain(self.roster(now).filter(|(.., is_lost)| !is_lost)).take(most);
+        // Workers report to the leader alone.
+        let listening_since = match &self.leadership {
+            Leadership::Leading(leading) => leading.since,
+            Leadership::Follower { .. } | Leadership::Barrier { .. } => Time::ZERO,
+        };
         let moves = longest_gaps(&self.state);
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let status = |(node, view, report, lost): (NodeId, &WorkerView, &WorkerReport, bool)| {
@@ -235,7 +240,7 @@ impl Manager {
                 (false, true) => NodeState::Ready,
                 (false, false) => NodeState::Silent,
             };
-            let silent = now.since(view.last_heard);
+            let silent = now.since(view.last_heard.max(listening_since));
             let mut load = NodeLoad {
                 lost,
                 silent_ms: millis(silent),

@@ -361,8 +361,9 @@ fn met_02_the_page_of_metrics_is_current() {
         gate, set `--metrics ADDRESS`. If the gate uses tokens, requests need one with the role `view`.\n\n\
         | metric | type | labels | meaning |\n|---|---|---|---|\n"
         .to_owned();
-    let text =
+    let mut text =
         hyperscale_node::Observer::start().text() + &counts::Counts::default().text(Some(&[]));
+    counts::of_datacenters(&mut text, &[]);
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {
         let Some((name, help)) = line.strip_prefix("# HELP ").and_then(|l| l.split_once(' '))
@@ -379,13 +380,15 @@ fn met_02_the_page_of_metrics_is_current() {
                 }
             }
         }
-        let labels: Vec<String> = labels
+        let mut labels: Vec<String> = labels
             .iter()
             .map(|(name, values)| {
                 let values: Vec<&str> = values.iter().copied().collect();
                 format!("`{name}`: {}", values.join(", "))
             })
             .collect();
+        labels
+            .extend(name.starts_with("hyperscale_datacenter_").then(|| "`datacenter`".to_owned()));
         current += &format!("| `{name}` | {kind} | {} | {help} |\n", labels.join("; "));
     }
     if std::env::var_os("HYPERSCALE_WRITE_DOCS").is_some() {

@@ -3,38 +3,31 @@
 mod add;
 mod autoscale;
 mod backup;
+mod drain;
 mod keys;
+mod remove;
 mod resize;
 mod restore;
 mod voters;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Subcommand;
-use hyperscale_gate::{ClusterView, GateView, LedDatacenterView, NodeView, Standing};
+use hyperscale_gate::{ClusterView, GateView, LedDatacenterView, Standing};
 use hyperscale_model::{DatacenterHealth, Fence, NodeId};
 use hyperscale_report::{count, many, plain};
-use hyperscale_web::NodeRef;
 
 use crate::console::{print, print_json};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
-use crate::flags::values;
 use crate::gate;
 use crate::gate::refused;
 
 /// Live jobs that are named of each owner.
 const JOBS_SHOWN: usize = 5;
 
-/// How long the removal of a node may take once it is decided.
-const REMOVAL_WITHIN: Duration = Duration::from_secs(30);
-
 /// How often somebody looks whether it has happened.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-
-/// How often a node is asked to leave that is still there: the word may be lost.
-const ASK_EVERY: Duration = Duration::from_secs(5);
 
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
@@ -54,11 +47,11 @@ pub(crate) enum RemoteCommand {
     /// Give running spare gates or managers a vote
     Add(add::AddArgs),
     /// Permanently remove a gate or manager; a spare replaces it, if there is one
-    Remove(RemoveArgs),
+    Remove(remove::RemoveArgs),
     /// Set the number of voting gates, or of voting managers of a datacenter
     Resize(resize::ResizeArgs),
     /// Drain a node: it hands over its work and leaves; waits until it is gone
-    Drain(DrainArgs),
+    Drain(drain::DrainArgs),
     /// Scale a Deployment of workers by the cores that jobs need, from a pod; the Helm chart runs this
     Autoscale(autoscale::AutoscaleArgs),
     /// Write the results, notes, and baselines of a running cluster to a file
@@ -72,43 +65,14 @@ impl RemoteCommand {
         match self {
             Self::Status(args) => status(args).await,
             Self::Add(args) => add::add(args).await,
-            Self::Remove(args) => remove(args).await,
+            Self::Remove(args) => remove::remove(args).await,
             Self::Resize(args) => resize::resize(args).await,
-            Self::Drain(args) => drain(args).await,
+            Self::Drain(args) => drain::drain(args).await,
             Self::Autoscale(args) => autoscale::autoscale(args).await,
             Self::Backup(args) => backup::backup(args).await,
             Self::Restore(args) => restore::restore(args).await,
         }
     }
-}
-
-/// Flags of `cluster drain`.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-EXAMPLES:
-  hyperscale cluster drain node_51f0c2a9be8d7763
-  hyperscale cluster drain node_51f0c2a9be8d7763 --within 5m --gate 10.0.0.5:7780")]
-pub(crate) struct DrainArgs {
-    /// Node ID, as `hyperscale nodes` shows it
-    pub(crate) node: NodeId,
-    /// Maximum time to wait
-    #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = values::duration)]
-    pub(crate) within: Duration,
-    #[command(flatten)]
-    pub(crate) list: ListArgs,
-}
-
-/// Flags of `cluster remove`.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-EXAMPLES:
-  hyperscale cluster remove node_51f0c2a9be8d7763
-  hyperscale cluster remove gate-4 --gate 10.0.0.5:7780")]
-pub(crate) struct RemoveArgs {
-    /// Node ID, as `hyperscale nodes` shows it, or the name of a running gate or manager
-    pub(crate) node: String,
-    #[command(flatten)]
-    pub(crate) list: ListArgs,
 }
 
 pub(crate) use keys::keys;
@@ -122,109 +86,6 @@ async fn status(args: ListArgs) -> Result<Exit, Failure> {
         print(&text(&view))?;
     }
     Ok(Exit::Passed)
-}
-
-/// Removes a node, and waits until it votes no more.
-async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
-    let RemoveArgs { node, list } = args;
-    let api = gate::api(&list.gate);
-    let node = match node.parse() {
-        Ok(node) => node,
-        Err(_name) => voters::find(&voters::Ledger::all(&voters::view(&api).await?), &node)?.1,
-    };
-    let asked: Result<NodeRef, _> = api.post("/cluster/remove", &NodeRef { node }).await;
-    asked.map_err(|error| refused(&error))?;
-    let until = tokio::time::Instant::now() + REMOVAL_WITHIN;
-    loop {
-        let view = voters::view(&api).await?;
-        let is_out = !voters(&view).any(|(_, voter)| voter == node);
-        if is_out || tokio::time::Instant::now() >= until {
-            if list.output == "json" {
-                print_json(&view)?;
-            } else if is_out {
-                print(&format!("removed {node}; remaining voters: {}", electorates(&view)))?;
-                let of_two: Vec<&str> = (voters_of(&view).iter())
-                    .filter(|(_, count)| **count == 2)
-                    .map(|(name, _)| *name)
-                    .collect();
-                if !of_two.is_empty() {
-                    print(&format!(
-                        "two voters are left, and both are needed ({}): start a replacement or \
-                         remove another one, and stop no other node until then",
-                        of_two.join(", ")
-                    ))?;
-                }
-            } else {
-                print(&format!(
-                    "{node} still votes: it is removed once a majority of the other voters is \
-                     reachable; see `hyperscale cluster status`"
-                ))?;
-            }
-            return Ok(if is_out { Exit::Passed } else { Exit::Refused });
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-/// Asks a node to leave, and waits until nobody sees it any more.
-async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
-    let DrainArgs { node, within, list } = args;
-    let api = gate::api(&list.gate);
-    let until = tokio::time::Instant::now() + within;
-    let mut next_ask = tokio::time::Instant::now();
-    let mut was_asked = false;
-    loop {
-        let now = tokio::time::Instant::now();
-        let nodes: Result<Vec<NodeView>, _> = api.get("/nodes").await;
-        let is_there = match &nodes {
-            Ok(nodes) => nodes.iter().any(|view| view.node == node),
-            // The gate that answered may be the one that has left.
-            Err(_) if was_asked => false,
-            Err(error) => return Err(refused(error)),
-        };
-        if was_asked && !is_there {
-            print(&format!("{node} has left"))?;
-            return Ok(Exit::Passed);
-        }
-        if now >= until {
-            print(&format!("{node} has not left yet"))?;
-            return Ok(Exit::Refused);
-        }
-        if now >= next_ask {
-            let asked: Result<NodeRef, _> = api.post("/cluster/drain", &NodeRef { node }).await;
-            match asked {
-                Ok(NodeRef { .. }) => (was_asked, next_ask) = (true, now + ASK_EVERY),
-                Err(_) if was_asked => next_ask = now + ASK_EVERY,
-                Err(error) => return Err(refused(&error)),
-            }
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-/// All that vote: gates, and the managers of each datacenter.
-fn voters(view: &ClusterView) -> impl Iterator<Item = (&str, NodeId)> {
-    let gates = view.gates.iter().filter(|gate| gate.votes).map(|gate| ("gates", gate.node));
-    let managers = view.datacenters.iter().flat_map(|datacenter| {
-        let name = datacenter.view.datacenter.as_str();
-        datacenter.voters.iter().map(move |manager| (name, *manager))
-    });
-    gates.chain(managers)
-}
-
-/// How many vote: gates, and managers of each datacenter.
-fn voters_of(view: &ClusterView) -> BTreeMap<&str, usize> {
-    let mut all: BTreeMap<&str, usize> = BTreeMap::new();
-    for (electorate, _) in voters(view) {
-        *all.entry(electorate).or_default() += 1;
-    }
-    all
-}
-
-fn electorates(view: &ClusterView) -> String {
-    let all: Vec<String> =
-        voters_of(view).iter().map(|(name, count)| format!("{name} {count}")).collect();
-    all.join(", ")
 }
 
 /// What matters first: whether anything can be decided, then who is there, then who does what.
@@ -270,7 +131,7 @@ fn if_other(wanted: Option<usize>, voters: usize) -> String {
     other.map_or_else(String::new, |wanted| format!(" ({wanted} shall vote)"))
 }
 
-/// A node's ID with its name, if it has one: commands take the ID.
+/// A node's ID with its name, if it has one.
 fn named(view: &ClusterView, node: NodeId) -> String {
     match view.names.get(&node) {
         Some(name) => format!("{node} ({name})"),
@@ -347,7 +208,7 @@ fn datacenter_line(known: &LedDatacenterView, view_of: &ClusterView) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::collections::{BTreeMap, BTreeSet};
 
     use hyperscale_gate::{DatacenterView, OwnerView, QuorumView};
     use hyperscale_model::{DatacenterId, JobId, NodeId};

@@ -243,6 +243,23 @@ fn gates_and_managers_go_from_one_to_five_and_back_under_load() {
 }
 
 #[test]
+fn two_commands_that_add_gates_at_once_both_get_theirs() {
+    let world = World::new();
+    let mut cluster = Cluster::new(&world);
+    ["m0", "g0", "worker"].into_iter().for_each(|name| cluster.start(name, ""));
+    cluster.until_active("g0");
+    let spare = format!("--start-as spare --gates {}", cluster.list("g0"));
+    ["g1", "g2"].into_iter().for_each(|name| cluster.start(name, &spare));
+    cluster.until_known("g0", "g1 g2");
+
+    let adds = ["g1", "g2"].map(|name| cluster.command("g0", &format!("cluster add {name}")));
+
+    adds.into_iter().for_each(|add| add.end(2 * WITHIN).expect(0));
+    cluster.until_active("g0 g1 g2");
+    cluster.says("g0", "cluster drain worker", "has left");
+}
+
+#[test]
 fn a_gate_that_was_away_or_has_a_new_disk_has_the_history_of_the_others() {
     let world = World::new();
     let target = world.target();
@@ -271,7 +288,10 @@ fn a_gate_that_was_away_or_has_a_new_disk_has_the_history_of_the_others() {
     std::fs::remove_dir_all(world.path("g1")).unwrap();
     cluster.start("g1", &flags);
     assert_eq!(cluster.history("g1"), history);
-    cluster.run("g0", &format!("cluster remove {}", lost.as_str().unwrap())).expect(0);
+    let lost = lost.as_str().unwrap();
+    cluster.until_known("g0", "g1");
+    cluster.run("g0", "cluster remove g1").refuses(104, &["running spare", lost]);
+    cluster.run("g0", &format!("cluster remove {lost}")).expect(0);
     cluster.until_active("g0 g1 g2");
     cluster.keep_only("g1", "g0 g2");
     assert_eq!(cluster.history("g1"), history);
@@ -298,7 +318,9 @@ fn a_backup_of_a_running_cluster_is_restored_to_all_gates_of_another() {
 
     let other = World::new();
     let mut new = Cluster::of_three(&other, "--history forever");
-    other.write("all.jsonl", &backup);
+    other.write("all.jsonl", format!("\u{feff}{}\r\n", backup.replace('\n', "\r\n")));
+    other.write("all.gz", b"\x1f\x8b\x08");
+    new.run("g0", "cluster restore all.gz").refuses(113, &["all.gz", "unpack it"]);
     other.write("cut.jsonl", &backup[..backup.len() - 20]);
     new.run("g0", "cluster restore cut.jsonl").refuses(113, &["cut.jsonl", "line 2 is damaged"]);
     new.says("g0", "cluster restore all.jsonl", "restored 1 run;");

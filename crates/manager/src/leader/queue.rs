@@ -337,21 +337,27 @@ impl Manager {
         }
         let live = self.state.parts.values().filter(|part| part.ended.is_none());
         let asked = live.filter_map(|part| self.plans.get(&part.plan)?.run.workers);
-        let waiting = leading.unserved.iter().filter(|it| !it.is_running).map(|it| {
-            let wait = leading.waits.get(&it.part);
-            WaitingJob {
-                job: it.part.job,
-                cores: it.cores,
-                wait_ms: wait.and_then(|wait| u64::try_from(wait.time.as_millis()).ok()),
-                lacks: it.lack,
-                behind: wait.and_then(|wait| wait.behind),
+        let mut waiting: Vec<WaitingJob> = Vec::new();
+        for it in leading.unserved.iter().filter(|it| !it.is_running) {
+            // Shards that are placed anew wait one by one.
+            if let Some(known) = waiting.iter_mut().find(|known| known.job == it.part.job) {
+                known.cores += it.cores;
+            } else if waiting.len() < WAITING_TOLD_MAX {
+                let wait = leading.waits.get(&it.part);
+                waiting.push(WaitingJob {
+                    job: it.part.job,
+                    cores: it.cores,
+                    wait_ms: wait.and_then(|wait| u64::try_from(wait.time.as_millis()).ok()),
+                    lacks: it.lack,
+                    behind: wait.and_then(|wait| wait.behind),
+                });
             }
-        });
+        }
         Demand {
             cores_wanted: cores_wanted.saturating_add(portions.div_ceil(SHARED_MAX)),
             workers_wanted: asked.max().unwrap_or(0),
             workers_lost: 0,
-            waiting: waiting.take(WAITING_TOLD_MAX).collect(),
+            waiting,
         }
     }
 }

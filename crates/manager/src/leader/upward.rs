@@ -8,7 +8,7 @@ use hyperscale_metrics::{Arrival, Delta};
 use hyperscale_model::{AttemptId, DeltaSeq, JobId, NodeId, PartId, Pressure, Time, WorkflowIndex};
 use hyperscale_plan::{Context, Load, Plan};
 use hyperscale_wire::{
-    ManagerToGate, Message, PartReport, PartResult, PartShare, WorkflowReport, WorkflowState,
+    Lack, ManagerToGate, Message, PartReport, PartResult, PartShare, WorkflowReport, WorkflowState,
 };
 
 use super::workflows::{Subject, is_ready};
@@ -187,6 +187,9 @@ impl Manager {
         let Leadership::Leading(leading) = &self.leadership else { return BTreeMap::new() };
         let turns: BTreeMap<PartId, usize> =
             leading.unserved.iter().map(|it| it.part).zip(0..).collect();
+        // The forecast knows neither a client's limit nor when workers will join.
+        let lacks_more =
+            |id| leading.unserved.iter().any(|it| it.part == id && it.lack != Lack::Cores);
         let ahead = started().filter_map(|(&id, part)| {
             let plan = self.plans.get(&part.plan)?;
             let elapsed = self.elapsed(now, id)?;
@@ -216,7 +219,7 @@ impl Manager {
                     .map(|cores| plan.run.cores.or(cores))
                     .collect(),
                 turn: turns.get(&id).copied().unwrap_or(0),
-                is_asked: !has_begun(part) && subjects.iter().any(is_ready),
+                is_asked: !has_begun(part) && !lacks_more(id) && subjects.iter().any(is_ready),
                 stages: subjects.iter().map(|subject| self.stage(subject)).collect(),
             })
         });

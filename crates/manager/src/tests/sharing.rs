@@ -122,7 +122,11 @@ fn the_jobs_of_a_client_hold_no_more_cores_than_it_may() {
     desk.submit(3, ("bob", Some(3)), &rate(5.0));
 
     assert_eq!([1, 2, 3].map(|number| desk.cores_of(number)), [vec![1; 3], vec![], vec![1]]);
-    assert_eq!(desk.status().demand.cores_wanted, 4, "more workers would not help ann");
+    desk.wait(SECOND);
+    let demand = desk.status().demand;
+    assert_eq!(demand.cores_wanted, 4, "more workers would not help ann");
+    let waiting: Vec<_> = demand.waiting.iter().map(|it| (it.lacks, it.wait_ms)).collect();
+    assert_eq!(waiting, [(hyperscale_wire::Lack::Allowance, None)]);
 }
 
 #[test]
@@ -141,6 +145,29 @@ fn mem_09_a_lost_worker_stays_listed_until_it_is_dismissed() {
     assert_eq!(workers(&mut desk), (1, 1, vec![(true, false), (false, true)]));
     desk.message(GATE, Message::Drain { node: WORKER });
     assert_eq!(workers(&mut desk), (1, 0, vec![(false, true)]));
+}
+
+#[test]
+fn a_job_that_has_lost_several_workers_waits_once() {
+    let mut desk = Desk::with_workers(2);
+    desk.submit(1, ANN, &rate(1e6));
+
+    desk.wait(15 * SECOND);
+
+    let waiting = desk.status().demand.waiting;
+    assert_eq!(waiting.iter().map(|it| it.cores).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn a_new_leader_counts_the_silence_of_a_worker_from_its_own_start() {
+    let mut desk = Desk::with_workers(1);
+    desk.wait(5 * SECOND);
+
+    desk.lead_anew();
+    desk.wait(SECOND);
+
+    let mut nodes = desk.status().nodes.into_iter();
+    assert_eq!(nodes.find(|node| node.node == WORKER).unwrap().load.silent_ms, 1_000);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use hyperscale_gate::Resize;
 
 use super::voters::{self, ChangeArgs, Ledger};
+use crate::console::say;
 use crate::exit::{Exit, Failure};
 use crate::gate;
 
@@ -29,8 +30,16 @@ pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
         let message = "add the gates, and the managers of each datacenter, in separate commands";
         return Err(Failure::new(Exit::Invalid, message));
     };
-    let mut nodes = ledger.voters.clone();
-    nodes.extend(found.iter().map(|(_, node)| node));
-    let asked = Resize { datacenter: ledger.datacenter.clone(), voters: nodes.len(), nodes };
-    voters::change(&api, ledger, &asked, &args.change).await
+    if let Some(lost) = ledger.missing.first() {
+        say(&format!(
+            "warning: the voter {lost} is unreachable; if it is lost for good, run `hyperscale \
+             cluster remove {lost}`, and a spare takes its place"
+        ));
+    }
+    let with_found = |ledger: &Ledger| {
+        let mut nodes = ledger.voters.clone();
+        nodes.extend(found.iter().map(|(_, node)| node));
+        Resize { datacenter: ledger.datacenter.clone(), voters: nodes.len(), nodes }
+    };
+    voters::change(&api, ledger, with_found, &args.change).await
 }

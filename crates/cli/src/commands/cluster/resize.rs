@@ -57,7 +57,8 @@ pub(super) async fn resize(args: ResizeArgs) -> Result<Exit, Failure> {
         true => kept(ledger, count, &args.keep)?,
         false => BTreeSet::new(),
     };
-    voters::change(&api, ledger, &Resize { datacenter, voters: count, nodes }, &args.change).await
+    let asked = Resize { datacenter, voters: count, nodes };
+    voters::change(&api, ledger, |_| asked.clone(), &args.change).await
 }
 
 fn kept(ledger: &Ledger, count: usize, words: &[String]) -> Result<BTreeSet<NodeId>, Failure> {

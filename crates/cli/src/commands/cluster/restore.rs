@@ -1,7 +1,7 @@
 //! `hyperscale cluster restore`: adds a backup to the history of a cluster.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use hyperscale_history::{Archive, BACKUP_FORMAT, Merged};
@@ -13,6 +13,9 @@ use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
 use crate::gate::refused;
+
+/// A longer first line is no header.
+const HEADER_BYTES_MAX: u64 = 4_096;
 
 /// Flags of `cluster restore`.
 #[derive(Debug, clap::Args)]
@@ -59,18 +62,25 @@ fn unreadable(file: &Path, why: impl std::fmt::Display) -> Failure {
 }
 
 fn archives(file: &Path) -> Result<impl Iterator<Item = Result<Archive, Failure>>, Failure> {
-    let mut lines =
-        BufReader::new(File::open(file).map_err(|error| unreadable(file, error))?).lines();
-    let first = lines.next().transpose().map_err(|error| unreadable(file, error))?;
-    let Some(Ok(Header { hyperscale_backup, written_by })) =
-        first.map(|line| serde_json::from_str(&line))
-    else {
-        return Err(unreadable(file, "it was not written by `hyperscale cluster backup`"));
+    let mut reader = BufReader::new(File::open(file).map_err(|error| unreadable(file, error))?);
+    let mut first = Vec::new();
+    let read = (&mut reader).take(HEADER_BYTES_MAX).read_until(b'\n', &mut first);
+    read.map_err(|error| unreadable(file, error))?;
+    let header =
+        serde_json::from_slice(first.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&first));
+    let Ok(Header { hyperscale_backup, written_by }) = header else {
+        let why = match std::str::from_utf8(&first) {
+            Ok(_) => "it was not written by `hyperscale cluster backup`",
+            Err(_) => "it is not UTF-8 text; unpack it if it is compressed, or save it as UTF-8",
+        };
+        return Err(unreadable(file, why));
     };
     BACKUP_FORMAT
         .check(hyperscale_backup, Some(&written_by))
         .map_err(|error| unreadable(file, error))?;
-    Ok(lines.zip(2..).map(move |(line, number): (_, u64)| {
+    let lines = reader.lines().zip(2..);
+    let lines = lines.filter(|(line, _)| !line.as_ref().is_ok_and(|it| it.trim().is_empty()));
+    Ok(lines.map(move |(line, number): (_, u64)| {
         let line = line.map_err(|error| unreadable(file, error))?;
         let archive: Archive = serde_json::from_str(&line)
             .map_err(|error| unreadable(file, format!("line {number} is damaged ({error})")))?;

@@ -35,6 +35,8 @@ pub(super) struct Ledger {
     pub(super) datacenter: Option<DatacenterId>,
     pub(super) voters: BTreeSet<NodeId>,
     pub(super) wanted: usize,
+    /// Voters that are unreachable.
+    pub(super) missing: BTreeSet<NodeId>,
     /// Voters and spares, with their names if they are known.
     members: BTreeMap<NodeId, Option<String>>,
 }
@@ -44,7 +46,8 @@ impl Ledger {
         let new = |datacenter, voters: BTreeSet<NodeId>, wanted: Option<usize>, reached| {
             let members = voters.union(&reached).map(|node| (*node, view.names.get(node).cloned()));
             let (members, wanted) = (members.collect(), wanted.unwrap_or(voters.len()));
-            Self { datacenter, voters, wanted, members }
+            let missing = voters.difference(&reached).copied().collect();
+            Self { datacenter, voters, wanted, missing, members }
         };
         let voters = view.gates.iter().filter(|gate| gate.votes).map(|gate| gate.node).collect();
         let reached = view.gates.iter().filter(|gate| gate.is_reached).map(|gate| gate.node);
@@ -83,32 +86,48 @@ pub(super) fn find<'a>(ledgers: &'a [Ledger], word: &str) -> Result<(&'a Ledger,
     let message = match found.as_slice() {
         [one] => return Ok(*one),
         [] => format!(
-            "no running gate or manager has the ID or name `{word}`; `hyperscale cluster status` and \
-             `hyperscale nodes` list them"
+            "no running gate or manager has the ID or name `{word}`; workers do not vote, and \
+             `hyperscale cluster status` has the IDs of unreachable gates"
         ),
-        several => {
-            let ids: Vec<String> = several.iter().map(|(_, node)| node.to_string()).collect();
-            format!("several nodes have the name `{word}`; use one of the IDs {}", ids.join(", "))
-        }
+        several => ambiguous(word, several.iter().map(|(_, node)| *node)),
     };
     Err(Failure::new(Exit::Invalid, message))
 }
 
-/// Commits a change, unless the ledger is like that already, and waits until it is.
-pub(super) async fn change(
-    api: &Api,
-    ledger: &Ledger,
-    asked: &Resize,
-    args: &ChangeArgs,
-) -> Result<Exit, Failure> {
-    let until = Instant::now() + args.within;
+pub(super) fn ambiguous(name: &str, nodes: impl Iterator<Item = NodeId>) -> String {
+    let ids: Vec<String> = nodes.map(|node| node.to_string()).collect();
+    format!("several nodes have the name `{name}`; use one of the IDs {}", ids.join(", "))
+}
+
+async fn commit(api: &Api, ledger: &Ledger, asked: &Resize) -> Result<(), Failure> {
     if !ledger.is_as(asked) {
         let committed: Result<Resize, _> = api.post("/cluster/resize", asked).await;
         committed.map_err(|error| refused(&error))?;
     }
+    Ok(())
+}
+
+/// Commits a change, unless the ledger is like that already, and waits until it is. If another change
+/// completes meanwhile, `ask` says what that makes of this one.
+pub(super) async fn change(
+    api: &Api,
+    ledger: &Ledger,
+    ask: impl Fn(&Ledger) -> Resize,
+    args: &ChangeArgs,
+) -> Result<Exit, Failure> {
+    let until = Instant::now() + args.within;
+    let mut asked = ask(ledger);
+    commit(api, ledger, &asked).await?;
     let (view, is_done) = loop {
         let view = view(api).await?;
-        let is_done = Ledger::all(&view).iter().any(|ledger| ledger.is_as(asked));
+        let current = Ledger::all(&view).into_iter().find(|it| it.datacenter == ledger.datacenter);
+        if let Some(current) = current.as_ref().filter(|it| it.voters.len() == it.wanted)
+            && ask(current) != asked
+        {
+            asked = ask(current);
+            commit(api, current, &asked).await?;
+        }
+        let is_done = current.is_some_and(|current| current.is_as(&asked));
         if is_done || args.no_wait || Instant::now() >= until {
             break (view, is_done);
         }
