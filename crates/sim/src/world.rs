@@ -441,6 +441,10 @@ impl World {
     }
 
     pub(crate) fn start(&mut self, node: NodeId) {
+        // It lost its vote while it was down.
+        if self.hosts.get(&node).is_some_and(|host| host.is_leaving && host.role != Role::Worker) {
+            return;
+        }
         let is_ledger_missing = (self.hosts.get(&node))
             .is_some_and(|host| !host.is_up() && host.disk.0.borrow().is_ledger_missing());
         if is_ledger_missing && !self.tampering.is(Mutation::StartEmpty) {
