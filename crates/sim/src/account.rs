@@ -38,7 +38,9 @@ pub(crate) fn check_account(
         );
         let causes: f64 = account.causes.iter().map(|missing| missing.amount).sum();
         let sums = [account.planned, account.done + account.cut + causes];
-        if sums.iter().any(|sum| (sum - planned).abs() > 1e-3) {
+        // Each amount is rounded to three decimals.
+        let rounding = 5e-4 * (account.causes.len() + 2) as f64;
+        if sums.iter().any(|sum| (sum - planned).abs() > rounding) {
             return fail(&format!("ACC-1: {planned} are not done, cut, or missing"));
         }
         let is_vague = |cause| matches!(cause, LoadCause::Unexplained | LoadCause::EarlierRelease);
