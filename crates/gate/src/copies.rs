@@ -230,6 +230,12 @@ impl Copies {
         self.held_by(others, votes) >= self.promised
     }
 
+    /// A new leader takes the first acknowledgement of an attempt for all that was counted, and may
+    /// close the attempt there. So it gets none of those that wait, only one of everything.
+    pub(crate) fn withdraw_acknowledgements(&mut self) {
+        self.acknowledgements.iter_mut().for_each(|(_, waiting)| waiting.clear());
+    }
+
     /// What a majority of gates, this one and `others` more, has by now.
     pub(crate) fn take_acknowledgements(&mut self, others: usize) -> Vec<Acknowledgement> {
         let safe = self.held_by(others, |_| true);
@@ -824,6 +830,21 @@ mod tests {
         held(&mut copies, PEERS[1], 2);
         assert_eq!(acknowledged(&mut copies, 1), 1);
         assert_eq!(acknowledged(&mut copies, 1), 0, "once");
+    }
+
+    #[test]
+    fn a_new_leader_is_not_told_a_part_of_what_was_counted() {
+        let mut copies = Copies::new(true);
+        copies.add(vec![vec![1]], vec![counted(1)]);
+        copies.add(vec![vec![2]], vec![counted(2)]);
+
+        copies.withdraw_acknowledgements();
+        copies.add(Vec::new(), vec![counted(2)]);
+
+        held(&mut copies, PEERS[0], 1);
+        assert_eq!(copies.take_acknowledgements(1), []);
+        held(&mut copies, PEERS[0], 2);
+        assert_eq!(copies.take_acknowledgements(1), [counted(2)]);
     }
 
     #[test]

@@ -218,6 +218,7 @@ impl OwnedJob {
         for (part, is_concerned) in self.parts.iter_mut().zip(concerned) {
             part.needs_offer |= is_concerned && has_secrets;
         }
+        self.copies.withdraw_acknowledgements();
         self.statistics.acknowledge_anew();
     }
 

@@ -299,6 +299,8 @@ impl Ledger {
             // A follower that was started from an old copy of its disk, and that no peer has
             // stopped, gets its entries again. Otherwise it would never catch up.
             allow_log_reversion: Some(true),
+            // A leader that was started from an old copy would overwrite what its own term has decided.
+            enable_leader_restore: Some(false),
             ..Config::default()
         };
         let settings = settings.validate().map_err(|error| OpenError::Config(error.to_string()))?;

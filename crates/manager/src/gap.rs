@@ -71,7 +71,11 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
             }
             for ((at, attempt), number) in shard.attempts.iter().enumerate().zip(1..) {
                 let Some(closed) = &attempt.closed else { continue };
-                let Some(cause) = closed.why.gap_cause() else { continue };
+                // After a refusal, the attempt that starts in its place accounts for the wait.
+                let is_unplaced = matches!(closed.why, CloseReason::Refused(_))
+                    && shard.attempts[at + 1..].iter().all(|next| next.started.is_none());
+                let unplaced = is_unplaced.then_some(LoadCause::NotPlaced);
+                let Some(cause) = closed.why.gap_cause().or(unplaced) else { continue };
                 // Without having started, it only prolongs the gap before it, if there is one.
                 let is_first = at == 0 && shard.origin.is_none();
                 let Some(began) = attempt.started.or(is_first.then_some(started)) else { continue };

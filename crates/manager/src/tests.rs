@@ -109,6 +109,8 @@ struct Desk {
     is_shared: bool,
     /// Of the next part that is offered.
     tenant: hyperscale_wire::Tenant,
+    /// Whether proposals get no answer.
+    is_undecided: bool,
 }
 
 impl Desk {
@@ -125,6 +127,7 @@ impl Desk {
             version: 0,
             is_shared: false,
             tenant: Default::default(),
+            is_undecided: false,
         };
         desk.input(Input::Leadership { leads: true, leader: Some(MANAGER) });
         desk.input(Input::Confirmed { until: Time::from_nanos(u64::MAX) });
@@ -144,7 +147,7 @@ impl Desk {
                 match output {
                     Output::Send { to, message } => self.sent.push((to, message)),
                     Output::Event(event) => self.events.push(event),
-                    Output::Propose { proposal, entry } => {
+                    Output::Propose { proposal, entry } if !self.is_undecided => {
                         self.index += 1;
                         self.log.push(entry.clone());
                         let (index, proposal) = (self.index, Some(proposal));

@@ -226,7 +226,9 @@ impl Account {
         // VUs that heard of a pause a moment late have repeated nothing.
         let is_moved_time = gap.cause == LoadCause::Moved && evidence.counting == Counting::VuTime;
         self.repeated += if is_moved_time { 0 } else { overlap.max(u64::from(runs_again)) };
-        let scaled = ((skipped as f64 * gap.scale).round() as u64).min(skipped);
+        let scaled = (skipped as f64 * gap.scale).round() as u64;
+        // What a raised load has beyond its plan counts as planned.
+        self.planned += scaled.saturating_sub(skipped);
         let missing = scaled + open.saturating_sub(overlap);
         // A worker that reaches no leader for long gives its load back, as if it were drained.
         let cause = match gap.cause {
@@ -235,7 +237,7 @@ impl Account {
             }
             cause => cause,
         };
-        add_to(&mut self.missing, LoadCause::ScaledDown, skipped - scaled);
+        add_to(&mut self.missing, LoadCause::ScaledDown, skipped.saturating_sub(scaled));
         add_to(&mut self.missing, cause, missing);
         (cause, missing)
     }
@@ -355,6 +357,15 @@ mod tests {
         let found = account(HUNDRED, &[(1, &attempt(0, 20, 20))], &[lost], Unexplained);
 
         assert_eq!(found.missing, [(WorkerLost, 20), (ScaledDown, 60)]);
+    }
+
+    #[test]
+    fn a_gap_in_a_raised_load_misses_the_raised_amount() {
+        let lost = Interruption { scale: 1.5, ..gap(WorkerLost, 1, 0, 100) };
+
+        let found = account(HUNDRED, &[(1, &attempt(0, 20, 20))], &[lost], Unexplained);
+
+        assert_eq!((found.planned, found.missing), (140, vec![(WorkerLost, 120)]));
     }
 
     #[test]

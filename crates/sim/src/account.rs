@@ -56,8 +56,10 @@ pub(crate) fn check_account(
         }
         let is_once = matches!(load, Load::Once { .. });
         let is_known = summary.datacenters.iter().all(|datacenter| !datacenter.missing);
-        if begun > planned + if is_once { account.repeated } else { 0.0 } && (is_known || !is_once)
-        {
+        // The amount of a gap is estimated from the last setting, which may be below an earlier one.
+        let unreported = account.missing * (crate::sharing::ceiling(workflow) - 1.0);
+        let beyond = if is_once { account.repeated } else { unreported };
+        if begun > planned + beyond && (is_known || !is_once) {
             return fail(&format!("ACC-4: {begun} iterations were begun"));
         }
         let is_wanted = account.causes.iter().all(|missing| missing.counts);

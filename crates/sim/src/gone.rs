@@ -51,7 +51,11 @@ impl Gone {
                 self.since.get(node).is_some_and(|since| now > forgotten(since) + SLACK)
             };
             // Real links that fall silent are closed; here, an end may believe in one for long.
-            let has_link = |node: &&NodeId| host.open.contains_key(*node);
+            // A gate also knows the managers that other gates believe to reach.
+            let is_gate = |it: &Host| matches!(it.node, Some(Node::Gate { .. }));
+            let sources =
+                || hosts.values().filter(|it| it.id == host.id || is_gate(it) && is_gate(host));
+            let has_link = |node: &&NodeId| sources().any(|it| it.open.contains_key(*node));
             if let Some(node) = known.iter().find(|node| !has_link(node) && is_late(node)) {
                 let (id, since) = (host.id, self.since[node]);
                 return Err(format!("REG-06: {id} still knows {node}, gone since {since}"));

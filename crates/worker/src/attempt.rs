@@ -56,6 +56,8 @@ pub(crate) struct Attempt {
     pub(crate) load_started: Duration,
     /// The load's time from which another attempt makes its starts.
     pub(crate) hands_over_at: Option<Duration>,
+    /// How far it had sent its load when it last heard of a change. A pause begins before that.
+    pub(crate) load_sent: Duration,
 }
 
 #[derive(Debug, PartialEq)]
@@ -107,6 +109,7 @@ impl Attempt {
             has_arrivals: false,
             load_started: Duration::ZERO,
             hands_over_at: None,
+            load_sent: Duration::ZERO,
         }
     }
 

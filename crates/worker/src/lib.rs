@@ -631,7 +631,9 @@ impl Worker {
                     stop.into_iter()
                         .for_each(|(attempt, mode)| self.stop_for_leader(now, attempt, mode));
                     forget.into_iter().for_each(|attempt| self.forget(attempt));
-                    steer.into_iter().for_each(|(attempt, steering)| self.steer(attempt, steering));
+                    steer
+                        .into_iter()
+                        .for_each(|(attempt, steering)| self.steer(now, attempt, steering));
                     if self.drain.is_some() {
                         hand_over.into_iter().for_each(|attempt| self.hand_over(now, attempt));
                     }
@@ -675,7 +677,7 @@ impl Worker {
             }
             ManagerToWorker::SteerAttempt { attempt, fence, steering } => {
                 if self.accepts(from, fence) {
-                    self.steer(attempt, steering);
+                    self.steer(now, attempt, steering);
                 }
             }
             ManagerToWorker::LeaseRows { attempt, fence, until } => {
@@ -716,7 +718,7 @@ impl Worker {
         if let Some(known) = self.attempts.get_mut(&attempt) {
             known.assignment.fence = fence; // A repeated offer, perhaps of the next leader.
             known.offered_by = from;
-            self.steer(attempt, assignment.steering);
+            self.steer(now, attempt, assignment.steering);
             self.lease_rows(attempt, assignment.rows.until);
             let Some(known) = self.attempts.get(&attempt) else { return };
             match known.phase {
@@ -910,10 +912,14 @@ impl Worker {
     }
 
     /// The newest version counts, whichever way and in whichever order they come.
-    fn steer(&mut self, id: AttemptId, steering: LoadSteering) {
+    fn steer(&mut self, now: Time, id: AttemptId, steering: LoadSteering) {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         if steering.version <= attempt.assignment.steering.version {
             return;
+        }
+        if let Some(job_time) = attempt.job_time(now) {
+            let sent = attempt.assignment.steering.pauses.load_time(attempt.load_started, job_time);
+            attempt.load_sent = attempt.load_sent.max(sent);
         }
         attempt.assignment.steering = steering.clone();
         match attempt.phase {
@@ -1022,6 +1028,7 @@ impl Worker {
         };
         let from = job_time + (now + lead.min(by.since(now) / 4)).since(start);
         let at = attempt.assignment.steering.pauses.load_time(attempt.load_started, from);
+        let at = at.max(attempt.load_sent);
         attempt.hands_over_at = Some(at);
         attempt.phase =
             Phase::Running { stopping: Some(Stopping { mode: StopMode::Graceful, by }) };

@@ -643,3 +643,17 @@ fn ldr_02_a_member_that_was_cut_off_forces_no_election_when_it_is_back() {
         assert_eq!(told, world.truth.keys().next_back().copied().unwrap(), "it has caught up");
     }
 }
+
+#[test]
+fn a_leader_that_restarts_does_not_lead_again_in_the_same_term() {
+    let mut world = grown(1, 3);
+    world.run_until(Time::from_secs(3));
+    let leader = world.leader().unwrap();
+    let term = world.term(leader);
+
+    world.members.get_mut(&leader).unwrap().ledger = None;
+    world.start(leader);
+    world.run_until(Time::from_secs(9));
+
+    assert!(world.term(world.leader().unwrap()) > term);
+}

@@ -51,6 +51,11 @@ impl Manager {
             self.send(worker, ManagerToWorker::NotLeader { leader: None });
             return;
         }
+        let is_given_up =
+            |it: &AttemptReport| it.phase != AttemptPhase::Ended && leading.is_closing(it.attempt);
+        if report.attempts.iter().any(is_given_up) {
+            return; // The next attempt starts as soon as the entry is committed.
+        }
         let fence = leading.fence;
         if let Some(attempt) = self.ignored_stop(now, &report) {
             // Its engine does not obey: the lease ends all load there.

@@ -167,3 +167,33 @@ fn after_a_loss_the_next_attempt_runs_no_iteration_that_was_leased() {
     let second = desk.offered_to(OTHER).unwrap();
     assert_eq!((second.iterations_done, second.rows.from, second.rows.until), (60, 60, 72));
 }
+
+#[test]
+fn an_attempt_gets_no_lease_while_its_loss_is_being_decided() {
+    let mut desk = Desk::new();
+    let attempt = desk.run_load(rate());
+    desk.is_undecided = true;
+    desk.wait(15 * SECOND);
+    desk.take();
+
+    desk.renew(WORKER, vec![running(attempt)]);
+
+    let is_grant = |(_, message): &(NodeId, Message)| {
+        matches!(message, Message::ManagerToWorker(ManagerToWorker::LeaseGranted { .. }))
+    };
+    assert!(!desk.sent.iter().any(is_grant), "{:?}", desk.sent);
+}
+
+#[test]
+fn load_that_is_refused_after_its_start_and_never_continues_is_a_gap() {
+    let mut desk = Desk::new();
+    let attempt = desk.run_load(rate());
+    let why = RefuseAttempt::BadPlan { message: "no threads".to_owned() };
+
+    desk.message(WORKER, WorkerToManager::AttemptRefused { attempt, fence: Fence(1), why }.into());
+
+    let plan = plan(vec![Workflow { load: rate(), ..workflow("a", After::default()) }]);
+    let gaps = crate::gap::gaps(part(), desk.part(), &plan, 5 * SECOND);
+    let gaps: Vec<_> = gaps.iter().map(|gap| (gap.cause, gap.to)).collect();
+    assert_eq!(gaps, [(hyperscale_wire::LoadCause::NotPlaced, 5 * SECOND)]);
+}

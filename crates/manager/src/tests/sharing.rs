@@ -155,7 +155,7 @@ fn a_job_that_has_lost_several_workers_waits_once() {
     desk.wait(15 * SECOND);
 
     let waiting = desk.status().demand.waiting;
-    assert_eq!(waiting.iter().map(|it| it.cores).collect::<Vec<_>>(), [2]);
+    assert_eq!(waiting.iter().map(|it| it.cores).collect::<Vec<_>>(), [4]);
 }
 
 #[test]

@@ -122,3 +122,18 @@ fn a_lease_that_comes_back_within_the_limit_lets_load_go_on() {
     assert_eq!(stops(&later), []);
     assert_eq!(bench.worker.running().collect::<Vec<_>>(), [attempt]);
 }
+
+#[test]
+fn starts_that_were_made_before_a_pause_was_heard_are_not_handed_over() {
+    let mut bench = Bench::new();
+    let attempt = bench.run(2);
+    bench.worker.attempts.get_mut(&attempt).unwrap().has_arrivals = true;
+    let mut paused = steering(1);
+    paused.pauses.pause(Duration::from_secs(2));
+
+    bench.at(5_000);
+    bench.worker.steer(bench.now, attempt, paused);
+    bench.worker.hand_over(bench.now, attempt);
+
+    assert_eq!(bench.worker.attempts[&attempt].hands_over_at, Some(Duration::from_secs(5)));
+}
