@@ -9,14 +9,15 @@ use hyperscale_metrics::{FlowMetric, Recorder, SeriesIndex, SeriesKey, Tags};
 use hyperscale_plan::expr::{Expr, Template};
 use hyperscale_plan::{
     Action, LocalIndex, OnMax, Pause, Plan, RequestStep, Step, StepIndex, StopScope, VuRows,
-    Workflow,
+    Workflow, walk,
 };
 use hyperscale_protocols::spec::MetricSpec;
-use hyperscale_protocols::{Context, KEPT_BYTES_MAX, Keep, Planned, metrics_of};
+use hyperscale_protocols::{Context, KEPT_BYTES_MAX, Keep, OAuth2, PageCall, Planned, metrics_of};
 use hyperscale_script::SharedArrays;
 
 use crate::Work;
 use crate::script::{ScriptOp, Sources};
+use crate::user::Tokens;
 
 /// A workflow, ready to be run.
 #[derive(Debug)]
@@ -34,6 +35,10 @@ pub(crate) struct Program {
     pub(crate) vu_rows: VuRows,
     pub(crate) iteration_duration: Option<SeriesIndex>,
     pub(crate) failed_iterations: Option<SeriesIndex>,
+    /// Whether VUs have pages or tokens.
+    pub(crate) has_visits: bool,
+    /// The tokens that VUs share.
+    pub(crate) tokens: Tokens,
 }
 
 /// A step, ready to be run.
@@ -113,6 +118,9 @@ pub(crate) struct Request {
     pub(crate) checks_status: bool,
     /// Which responses are kept.
     pub(crate) keep: Keep,
+    /// Whether its response becomes the VU's last page.
+    pub(crate) keeps_page: bool,
+    pub(crate) oauth: Option<Box<OAuth2>>,
 }
 
 impl Program {
@@ -125,7 +133,15 @@ impl Program {
     ) -> Result<Self, String> {
         let (plan, sources) = (&work.plan, Sources::default());
         let recorded = FlowMetric::ALL.into_iter().filter(|metric| plan.records(*metric)).collect();
+        let (mut reads_pages, mut has_tokens) = (false, false);
+        walk::steps(workflow, &mut |step| {
+            if let Action::Request(request) = &step.action {
+                reads_pages |= PageCall::of(&request.call).is_some();
+                has_tokens |= OAuth2::of(&request.call).is_some();
+            }
+        });
         let mut maker = Maker {
+            reads_pages,
             work,
             arrays,
             plan,
@@ -150,6 +166,8 @@ impl Program {
                 vu_rows: VuRows::of(plan, work.workflow(), (&work.slice, &work.rows.slice)),
                 iteration_duration,
                 failed_iterations,
+                has_visits: reads_pages || has_tokens,
+                tokens: Tokens::default(),
             };
             program.has_requests = assign_requests(&mut program.steps, None).is_some();
             let mut parts = [
@@ -216,6 +234,8 @@ struct Maker<'a> {
     recorder: &'a mut Recorder,
     sources: Sources,
     recorded: Vec<FlowMetric>,
+    /// Whether any step takes its requests from the last page.
+    reads_pages: bool,
 }
 
 impl Maker<'_> {
@@ -307,9 +327,16 @@ impl Maker<'_> {
         let captures = (step.captures.iter())
             .map(|capture| CompiledCapture::new(&capture.from))
             .collect::<Result<Vec<_>, _>>()?;
-        let keep = if step.reads_body() {
+        let call = Planned::new(&step.call, self.context)?;
+        let is_resource = matches!(&call, Planned::OfPage(call) if call.is_for_resources());
+        let keeps_page = self.reads_pages && !is_resource;
+        let oauth = OAuth2::of(&step.call);
+        if oauth.as_ref().is_some_and(|oauth| oauth.step.get() >= self.plan.steps.len()) {
+            return Err(EvalError("unknown step for tokens".to_owned()));
+        }
+        let keep = if step.reads_body() || keeps_page {
             Keep::All(KEPT_BYTES_MAX)
-        } else if !step.checks.is_empty() || !captures.is_empty() {
+        } else if !step.checks.is_empty() || !captures.is_empty() || is_resource {
             // They look at the head. If one fails, the beginning of the body is an example.
             Keep::All(self.sample_bytes)
         } else if self.sample_bytes > 0 {
@@ -319,12 +346,14 @@ impl Maker<'_> {
         };
         let series = self.series_of(step.step, metrics_of(&step.call));
         Ok(Request {
-            call: Planned::new(&step.call, self.context)?,
+            call,
             series,
             checks_status: step.checks_status(),
             step: step.clone(),
             captures,
             keep,
+            keeps_page,
+            oauth,
         })
     }
 

@@ -4,6 +4,7 @@ use hyperscale_expr::{EvalError, ResponseFields, Scope};
 use hyperscale_model::SplitMix;
 use hyperscale_plan::expr::{Value, Var};
 use hyperscale_plan::{DataIndex, Pick};
+use hyperscale_protocols::Sessions;
 
 use crate::run::Run;
 use hyperscale_net::clock;
@@ -29,6 +30,7 @@ pub(crate) struct UserScope<'a> {
     pub(crate) place: Place,
     pub(crate) locals: &'a [Option<Value>],
     pub(crate) random: &'a mut SplitMix,
+    pub(crate) sessions: &'a Sessions,
     pub(crate) response: Option<&'a dyn ResponseFields>,
 }
 
@@ -63,7 +65,7 @@ impl Scope for UserScope<'_> {
                 Some(value) => Ok(value.clone()),
                 None => missing(format!("`{name}` was not published")),
             },
-            Var::Status | Var::Latency | Var::FirstByte | Var::Size | Var::Body => {
+            Var::Status | Var::Latency | Var::FirstByte | Var::Size | Var::Body | Var::Url => {
                 missing("there is no response here".to_owned())
             }
         }
@@ -71,6 +73,10 @@ impl Scope for UserScope<'_> {
 
     fn response(&self) -> Option<&dyn ResponseFields> {
         self.response
+    }
+
+    fn cookie(&self, name: &str) -> Result<Option<String>, EvalError> {
+        Ok(self.sessions.cookie(name))
     }
 
     fn random(&mut self) -> &mut SplitMix {

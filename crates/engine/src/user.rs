@@ -4,6 +4,8 @@ mod checks;
 mod exchange;
 mod request;
 mod steps;
+mod tokens;
+mod visit;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -26,6 +28,8 @@ use crate::script::ScriptVu;
 use crate::watchdog::Watchdog;
 pub(crate) use checks::limit_behind;
 pub(crate) use exchange::{Caller, Judged, Role, Terms, Tried};
+pub(crate) use tokens::Tokens;
+use visit::Visit;
 
 /// Pause of a VU after a request that could not be made.
 const UNSENT_PAUSE: Duration = Duration::from_millis(10);
@@ -80,6 +84,8 @@ pub(crate) struct User {
     streams: Option<Box<BTreeMap<u64, Flight>>>,
     /// Those who run the branches of `parallel` for it.
     helpers: Vec<User>,
+    /// Its page, cache, and tokens, since it first needed any.
+    visit: Option<Box<Visit>>,
     /// Its script, since the first call.
     pub(crate) script: Option<Box<ScriptVu>>,
 }
@@ -112,6 +118,7 @@ impl User {
             unleased: Duration::ZERO,
             streams: None,
             helpers: Vec::new(),
+            visit: None,
             script: None,
         }
     }
@@ -132,6 +139,7 @@ impl User {
         if run.renews_cookies {
             self.net.sessions.renew_cookies();
         }
+        self.visit.iter_mut().for_each(|visit| visit.begin_iteration(run.renews_cookies));
     }
 
     pub(crate) fn setup<'a>(&'a mut self, run: &'a Run) -> impl Future<Output = Flow> {
@@ -186,8 +194,9 @@ impl User {
         &mut self,
         work: impl FnOnce(&mut dyn Scope) -> Result<T, EvalError>,
     ) -> Result<T, EvalError> {
-        let Self { run, place, locals, random, .. } = self;
-        work(&mut UserScope { run, place: *place, locals, random, response: None })
+        let Self { run, place, locals, random, net, .. } = self;
+        let sessions = &net.sessions;
+        work(&mut UserScope { run, place: *place, locals, random, sessions, response: None })
     }
 
     /// At least so many others who work for this VU, with all that it has.
@@ -238,6 +247,9 @@ impl User {
         (helper.has_requested, helper.unleased) = (false, self.unleased);
         helper.locals.clone_from(&self.locals);
         helper.random = self.random.fork();
+        if self.run.program.has_visits {
+            helper.visit = Some(self.visit.get_or_insert_default().clone());
+        }
         self.net.sessions.lend_to(&mut helper.net.sessions);
     }
 

@@ -21,6 +21,7 @@ enum From {
     Cookie(String),
     Body,
     Status,
+    Url,
 }
 
 impl std::fmt::Debug for CompiledCapture {
@@ -45,6 +46,7 @@ impl CompiledCapture {
             CaptureFrom::Cookie(name) => From::Cookie(name.clone()),
             CaptureFrom::Body => From::Body,
             CaptureFrom::Status => From::Status,
+            CaptureFrom::Url => From::Url,
         }))
     }
 
@@ -98,6 +100,10 @@ impl CompiledCapture {
             From::Status => {
                 let status = Value::Int(i64::from(response.status()));
                 choose(std::iter::once(status), index, random)
+            }
+            From::Url => {
+                let url = Some(response.url()).filter(|url| !url.is_empty());
+                choose(url.map(Value::text).into_iter(), index, random)
             }
             From::Body => {
                 let text = response.text().ok()?;

@@ -7,6 +7,7 @@ use std::ops::Range;
 use hyperscale_model::{SplitMix, WorkflowIndex, calendar};
 
 use super::eval::DIGESTS;
+use super::fake;
 use super::lex::ExprError;
 use super::parse::{Ast, AstKind, parse};
 use super::pattern::PatternKind;
@@ -581,6 +582,10 @@ fn name_of(name: &str, at: &Range<usize>, names: &Names<'_>) -> Result<Typed, Ex
             return Err(not_awaited(at, name));
         }
     }
+    // Not reserved: tests have their own variables of this name.
+    if name == "url" && names.response {
+        return var(Var::Url, Ty::Text);
+    }
     Err(unknown(name, at, names))
 }
 
@@ -882,6 +887,13 @@ fn check_constants(
             Some(name) if !DIGESTS.contains(&name) => {
                 refused(0, format!("unknown hash algorithm `{name}`"))
                     .map_err(|error| error.note(format!("known: {}", one_of(DIGESTS))))
+            }
+            _ => Ok(()),
+        },
+        Function::Fake => match text(0) {
+            Some(kind) if !fake::KINDS.contains(&kind) => {
+                refused(0, format!("unknown kind of fake data `{kind}`"))
+                    .map_err(|error| error.note(format!("known: {}", fake::KINDS.join(", "))))
             }
             _ => Ok(()),
         },

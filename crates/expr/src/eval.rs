@@ -12,7 +12,9 @@ use hyperscale_model::calendar;
 use md5::Md5;
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 
+use super::fake::fake;
 use super::pattern::{kept_css, kept_path, kept_regex, kept_xpath};
+use super::text;
 use super::{
     BinaryOp, EvalError, Evaluate, Expr, Function, Piece, Render, ResponseFields, Scope, Template,
     UnaryOp, Unreadable, Value, Var,
@@ -154,6 +156,7 @@ fn variable(var: &Var, scope: &dyn Scope) -> Result<Value, EvalError> {
         Var::FirstByte => Value::Float(response(scope)?.first_byte().as_secs_f64()),
         Var::Size => Value::Int(i64::try_from(response(scope)?.size()).unwrap_or(i64::MAX)),
         Var::Body => Value::text(body(scope)?),
+        Var::Url => Value::text(response(scope)?.url()),
         Var::Secret(_)
         | Var::VuId
         | Var::VuIteration
@@ -312,6 +315,15 @@ fn with_text<R>(
     }
 }
 
+/// The text of an argument that must have a value.
+fn given(expr: &Expr, scope: &mut dyn Scope) -> Result<Arc<str>, EvalError> {
+    match expr.eval(scope)? {
+        Value::Null => failed("text is needed, but the value is `null`"),
+        Value::Text(text) => Ok(text),
+        other => Ok(other.to_string().into()),
+    }
+}
+
 fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Value, EvalError> {
     let wrong = || failed("a function has the wrong number of arguments");
     match (function, args) {
@@ -357,6 +369,26 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
             url_encode(text.unwrap_or_default(), &mut out);
             Value::Text(out.into())
         }),
+        (Function::Base64Decode, [of]) => {
+            Ok(Value::text(&text::base64_decode(&given(of, scope)?)?))
+        }
+        (Function::UrlDecode, [of]) => text::url_decode(&given(of, scope)?),
+        (Function::JwtDecode, [of]) => text::jwt_claims(&given(of, scope)?),
+        (Function::Split, [of, separator]) => {
+            text::split(&given(of, scope)?, &given(separator, scope)?)
+        }
+        (Function::Replace, [of, old, new]) => {
+            text::replace(&given(of, scope)?, &given(old, scope)?, &given(new, scope)?)
+        }
+        (Function::Cookie, [name]) => {
+            let name = given(name, scope)?;
+            Ok(scope.cookie(&name)?.as_deref().map_or(Value::Null, Value::text))
+        }
+        (Function::Fake, [kind]) => {
+            let kind = given(kind, scope)?;
+            let made = fake(&kind, scope.random()).map(|text| Value::text(&text));
+            made.ok_or_else(|| EvalError(format!("fake: unknown kind `{}`", shorten(&kind))))
+        }
         (Function::Hash, [name, text]) => {
             let name = name.eval(scope)?.to_string();
             with_bytes(text, scope, |bytes| digest(&name, None, bytes))?

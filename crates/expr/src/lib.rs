@@ -4,12 +4,14 @@
 mod capture;
 mod check;
 mod eval;
+mod fake;
 mod json;
 mod lex;
 mod markup;
 mod parse;
 mod pattern;
 mod suggest;
+mod text;
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -26,9 +28,10 @@ pub use check::{
 };
 pub use json::{Children, Json, JsonError, JsonFault, JsonIndex, JsonPath, Key, parse_json};
 pub use lex::ExprError;
-pub use markup::Trees;
+pub use markup::{Document, FieldValue, Form, Trees};
 pub use pattern::PatternKind;
 pub use suggest::{nearest, one_of};
+pub use text::jwt_claims;
 
 /// Longest expression, in bytes.
 const EXPR_BYTES_MAX: usize = 16 << 10;
@@ -77,6 +80,15 @@ pub trait Scope {
         None
     }
 
+    /// The value of one of the user's cookies.
+    ///
+    /// # Errors
+    ///
+    /// If there is no user here.
+    fn cookie(&self, _name: &str) -> Result<Option<String>, EvalError> {
+        Err(EvalError("cookies are not known before the test runs".to_owned()))
+    }
+
     /// The user's source of randomness.
     fn random(&mut self) -> &mut SplitMix;
 }
@@ -85,6 +97,8 @@ pub trait Scope {
 pub trait ResponseFields {
     /// The status.
     fn status(&self) -> u16;
+    /// The URL that it came from; empty for other protocols than HTTP.
+    fn url(&self) -> &str;
     /// From the (intended) start to the last byte.
     fn latency(&self) -> Duration;
     /// From the start to the first byte.

@@ -1,7 +1,9 @@
 //! Values in HTML and XML, by CSS selectors and XPaths.
 
 mod css;
+mod form;
 mod nodes;
+mod page;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -17,6 +19,8 @@ use crate::{EvalError, ResponseFields, Unreadable};
 use nodes::Nodes;
 
 pub(crate) use css::Css;
+pub use form::{FieldValue, Form};
+pub use page::Document;
 pub(crate) use xpath::XPath;
 
 /// Deepest nesting of elements, as in browsers. The work of the HTML parser grows with it.

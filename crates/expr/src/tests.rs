@@ -41,6 +41,10 @@ impl Page {
 }
 
 impl ResponseFields for Page {
+    fn url(&self) -> &str {
+        "http://shop.example/orders/7?new=1"
+    }
+
     fn status(&self) -> u16 {
         200
     }
@@ -600,4 +604,37 @@ fn two_descents_work_unless_the_json_makes_them_take_seconds() {
     let refused = find("$..cart..price", &deep).unwrap_err();
     assert!(refused.0.contains("too large or too deep"), "{refused}");
     assert_eq!(find("$..price", &deep).unwrap(), "[]");
+}
+
+#[test]
+fn text_is_taken_apart_and_decoded() {
+    let rows = [
+        (r#""a,b,".split(",")"#, r#"["a", "b", ""]"#),
+        (r#"url.split("/")[4].replace("?new=1", "")"#, r#""7""#),
+        (r#""a.b.c".replace(".", "$0")"#, r#""a$0b$0c""#),
+        (r#"base64_decode("w7w/Pj4+")"#, r#""ü?>>>""#),
+        (r#"base64_decode("w7w_\nPg")"#, r#""ü?>""#),
+        (r#"url_decode("a%20b+%C3%BC%")"#, r#""a b+ü%""#),
+        (r#"jwt_decode("Bearer e30.eyJleHAiOjEwMDB9.x").exp"#, "1000"),
+    ];
+    for (text, expected) in rows {
+        assert_eq!(value(text), value(expected), "{text}");
+    }
+}
+
+#[test]
+fn what_cannot_be_decoded_is_an_error() {
+    let rows = [
+        (r#"base64_decode("a*b")"#, "not base64"),
+        (r#"base64_decode("/w==")"#, "not text"),
+        (r#"jwt_decode("abc")"#, "not a JWT"),
+        (r#"jwt_decode("a.MQ.c")"#, "not a JSON object"),
+        (r#"url_decode(null)"#, "`null`"),
+        (r#""a".split("")"#, "separator is empty"),
+        (r#"fake("mail")"#, "known: name"),
+        ("url", "unknown name"),
+    ];
+    for (text, words) in rows {
+        assert!(refusal(text).contains(words), "{text}: {}", refusal(text));
+    }
 }

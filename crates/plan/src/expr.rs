@@ -102,6 +102,8 @@ pub enum Var {
     Size,
     /// The response's body as text.
     Body,
+    /// The response's URL, after redirects.
+    Url,
 }
 
 /// An operator before its operand.
@@ -188,6 +190,20 @@ pub enum Function {
     HtmlDecode,
     /// `html_encode(text)`.
     HtmlEncode,
+    /// `base64_decode(text)`.
+    Base64Decode,
+    /// `url_decode(text)`.
+    UrlDecode,
+    /// `jwt_decode(token)`: its claims.
+    JwtDecode,
+    /// `cookie("name")` of the VU; null if it has none.
+    Cookie,
+    /// `fake("email")`.
+    Fake,
+    /// `text.split(separator)`.
+    Split,
+    /// `text.replace(old, new)`.
+    Replace,
     /// `x.size()` or `size(x)`.
     Size,
     /// `text.contains(text)`.

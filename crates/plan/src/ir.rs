@@ -732,6 +732,8 @@ pub enum CaptureFrom {
     Body,
     /// The status.
     Status,
+    /// The URL, after redirects.
+    Url,
 }
 
 impl CaptureFrom {
@@ -740,7 +742,7 @@ impl CaptureFrom {
     pub const fn is_in_body(&self) -> bool {
         match self {
             Self::Json(_) | Self::Regex(_) | Self::Css(_) | Self::Xpath(_) | Self::Body => true,
-            Self::Header(_) | Self::Cookie(_) | Self::Status => false,
+            Self::Header(_) | Self::Cookie(_) | Self::Status | Self::Url => false,
         }
     }
 }

@@ -227,7 +227,8 @@ impl<'p> Patterns<'p> {
                 CaptureFrom::Header(_)
                 | CaptureFrom::Cookie(_)
                 | CaptureFrom::Body
-                | CaptureFrom::Status => {}
+                | CaptureFrom::Status
+                | CaptureFrom::Url => {}
             }
         }
     }

@@ -137,6 +137,8 @@ pub struct KeptResponse {
     pub size: u64,
     /// Whether the body was dropped because there is no memory left for it.
     pub is_dropped: bool,
+    /// The URL of an HTTP response, if all responses of its step are kept.
+    pub(crate) url: String,
     /// The `set-cookie` headers of the redirects that led to it.
     pub(crate) earlier_cookies: Vec<String>,
     /// Reads the events of the body, if it is a stream of them.
@@ -253,6 +255,13 @@ impl KeptResponse {
     #[must_use]
     pub fn has_status_line(&self) -> bool {
         self.head.starts_with(b"HTTP/")
+    }
+
+    /// The status in its status line.
+    pub(crate) fn status(&self) -> Option<u16> {
+        let word =
+            self.head.split(u8::is_ascii_whitespace).nth(1).filter(|_| self.has_status_line());
+        std::str::from_utf8(word?).ok()?.parse().ok()
     }
 
     /// Nothing yet; what is kept later comes from the budget if it is large.

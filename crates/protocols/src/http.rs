@@ -1,5 +1,6 @@
 //! HTTP: version 1.1 here, version 2 over `http2.rs`.
 
+mod cache;
 mod call;
 mod connection;
 mod cookie;
@@ -10,6 +11,8 @@ mod head;
 mod jar;
 mod lanes;
 mod multipart;
+mod oauth;
+mod page;
 mod pool;
 mod redirect;
 mod request;
@@ -18,6 +21,7 @@ mod session;
 mod settings;
 mod upload;
 
+pub use cache::Cache;
 pub use call::{
     Auth, Body, EventLimit, HttpCall, Part, PartContent, REDIRECTS_MAX, is_connection_header,
     is_header_name, is_method,
@@ -29,6 +33,8 @@ pub use feed::{Feed, FeedPart};
 pub(crate) use head::{has_word, values};
 pub use jar::Jar;
 pub(crate) use jar::Site;
+pub use oauth::{OAuth2, Token};
+pub use page::{OfPage, Page, PageCall, Submit};
 pub use redirect::Redirect;
 pub(crate) use request::origin_of;
 pub use request::{Address, PlainRequest, PreparedRequest};

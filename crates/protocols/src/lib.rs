@@ -29,7 +29,7 @@ pub use charset::{BodyText, body_text};
 pub use context::{Context, ParsePluginRuleError, PluginRule};
 pub use decode::encode;
 pub use html::page_text;
-pub use http::{Address, PlainRequest};
+pub use http::{Address, Cache, OAuth2, Page, PageCall, PlainRequest, Token};
 pub use hyperscale_expr::Unreadable;
 pub use notes::{Notes, as_spoken, without_credentials};
 pub use protocol::{

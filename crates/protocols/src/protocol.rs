@@ -309,6 +309,17 @@ impl Sessions {
         &mut self.http.cookies
     }
 
+    /// The value of one of its cookies.
+    #[must_use]
+    pub fn cookie(&self, name: &str) -> Option<String> {
+        self.http.cookies.value(name)
+    }
+
+    /// The `authorization` header of requests with OAuth.
+    pub const fn authorization(&mut self) -> &mut Option<Rc<str>> {
+        &mut self.http.token
+    }
+
     /// Exchanges the connections that carry one request at a time.
     pub fn swap_connections(&mut self, other: &mut Self) {
         self.http.swap_connections(&mut other.http);

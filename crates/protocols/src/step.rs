@@ -8,7 +8,9 @@ use hyperscale_plan::{Action, Call, JsonTemplate, Plan, Secrets, walk};
 
 use crate::answer::{Answer, KeptResponse};
 use crate::context::{Context, PluginRule};
-use crate::http::{HttpCall, HttpSettings, PlainRequest, PreparedRequest, Redirect, outcome_of};
+use crate::http::{
+    HttpCall, HttpSettings, PageCall, PlainRequest, PreparedRequest, Redirect, outcome_of,
+};
 use crate::protocol::{ALL, AnyCall, Protocols, Sessions, find, prepare};
 use crate::spec::Kind;
 use crate::{plugin, url_template};
@@ -53,6 +55,8 @@ pub enum Planned {
     Constant(Ready),
     /// It has placeholders.
     Variable(VariableCall),
+    /// Its requests follow from the last page.
+    OfPage(PageCall),
 }
 
 impl Planned {
@@ -62,6 +66,9 @@ impl Planned {
     ///
     /// If it can never be carried out here.
     pub fn new(call: &Call, context: Context<'_>) -> Result<Self, EvalError> {
+        if let Some(call) = PageCall::of(call) {
+            return Ok(Self::OfPage(call));
+        }
         if let Some(http) = HttpCall::read(call).map_err(EvalError)? {
             return Ok(match PreparedRequest::constant(&http, context) {
                 Some(request) => Self::Constant(Ready::Http(request)),
@@ -97,7 +104,7 @@ impl VariableCall {
     /// If a placeholder has no value, or the result is not a valid call.
     pub fn render(&self, context: Context<'_>, scope: &mut dyn Scope) -> Result<Ready, EvalError> {
         match self {
-            Self::Http(http) => Ok(Ready::Http(PreparedRequest::render(http, context, scope)?)),
+            Self::Http(http) => Ready::of_http(http, context, scope),
             Self::Other(call) => ready(call, render_keys(call, scope)?, context),
         }
     }
@@ -138,6 +145,14 @@ pub enum Ready {
 }
 
 impl Ready {
+    pub(crate) fn of_http(
+        call: &HttpCall,
+        context: Context<'_>,
+        scope: &mut dyn Scope,
+    ) -> Result<Self, EvalError> {
+        PreparedRequest::render(call, context, scope).map(Self::Http)
+    }
+
     /// A request of HTTP whose parts are known. It follows no redirect.
     ///
     /// # Errors

@@ -202,6 +202,10 @@ impl ResponseFields for ResponseView<'_> {
         self.status
     }
 
+    fn url(&self) -> &str {
+        if self.kept.has_status_line() { &self.kept.url } else { "" }
+    }
+
     fn latency(&self) -> Duration {
         self.latency
     }

@@ -17,6 +17,7 @@ mod settings;
 mod steps;
 mod threshold;
 mod values;
+mod web;
 mod workflows;
 
 use std::borrow::Cow;

@@ -4,6 +4,7 @@
 mod data;
 mod net;
 mod output;
+mod web;
 
 use hyperscale_protocols::ALL;
 use hyperscale_protocols::spec::Kind::{
@@ -15,6 +16,7 @@ use hyperscale_protocols::spec::{Section, key, sub};
 pub(crate) use data::{DATA, SECRET};
 pub(crate) use net::{DNS, HTTP, NET, TLS};
 pub(crate) use output::OUTPUT;
+use web::{OAUTH2, SUBMIT};
 
 const TEXTS: Kind = List(&Text);
 const TEXT_OR_TEXTS: Kind = OneOf(&[Text, TEXTS]);
@@ -98,10 +100,10 @@ const EXECUTOR_NAMES: &[&str] = &[
 pub(crate) const METHODS: [&str; 7] = ["get", "post", "put", "patch", "delete", "head", "options"];
 
 /// Keys of a step that say what it does.
-const ACTIONS: [&str; 23] = [
+const ACTIONS: [&str; 24] = [
     "get", "post", "put", "patch", "delete", "head", "options", "http", "pause", "log", "set",
     "use", "group", "repeat", "while", "if", "choose", "parallel", "stop", "record", "script",
-    "assert", "fail",
+    "assert", "fail", "submit",
 ];
 
 /// Keys of a step that give a request's body.
@@ -390,6 +392,12 @@ pub(crate) static STEP: Section = Section {
         key("options", Template, "", URL),
         key("http", sub("http_action"), "", "Request with any other method"),
         key(
+            "submit",
+            OneOf(&[Text, sub("submit")]),
+            "",
+            "Submit a form of the last page, by its CSS selector",
+        ),
+        key(
             "pause",
             PAUSE,
             "",
@@ -479,7 +487,18 @@ pub(crate) static STEP: Section = Section {
         ),
         key("file", File, "", "Body from a file; set the `content-type` header yourself"),
         key("base64", Text, "", "Binary body as base64; set the `content-type` header yourself"),
-        key("auth", sub("auth"), "", "Credentials"),
+        key(
+            "auth",
+            OneOf(&[Choice(&["none"]), sub("auth")]),
+            "",
+            "Credentials; `none` sends neither `auth` nor the `authorization` header of `defaults`",
+        ),
+        key(
+            "resources",
+            OneOf(&[Bool, TEXTS]),
+            "false",
+            "Also load the scripts, style sheets and images that the page's HTML names, six at a time, as the step `NAME (resources)`: those of its own origin, and of the listed hosts. Each VU has a cache that follows `cache-control`, `expires` and `etag`, and is emptied with its cookies. Lazy images, and what style sheets or scripts load, are left out",
+        ),
         key("events", sub("events"), "", "Read the response as a stream of server-sent events"),
         key(
             "check",
@@ -603,7 +622,7 @@ pub(crate) static AUTH: Section = Section {
     name: "auth",
     heading: "Credentials",
     anchor: "credentials",
-    doc: "Specify `basic`, `bearer` or `digest`.",
+    doc: "Specify `basic`, `bearer`, `digest` or `oauth2`.",
     required: &[],
     keys: &[
         key("basic", sub("basic"), "", "Basic authentication: user and password"),
@@ -614,6 +633,7 @@ pub(crate) static AUTH: Section = Section {
             "",
             "Digest authentication (MD5 or SHA-256, `qop=auth`). The server's challenge is answered within the same request, and its nonce is reused",
         ),
+        key("oauth2", sub("oauth2"), "", "Bearer tokens that are fetched and renewed"),
     ],
 };
 
@@ -706,7 +726,7 @@ pub(crate) static CAPTURE: Section = Section {
     name: "capture",
     heading: "Captures",
     anchor: "captures",
-    doc: "Specify exactly one of `json`, `css`, `xpath`, `regex`, `header`, `cookie`, `body` and `status`. If the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it. A body that does not start like JSON, such as an error page, contains no `json` value.\n\nBodies are decoded by their byte order mark, the `charset` of their `content-type`, or their own `meta` or XML declaration. Without any, they are UTF-8, or Windows-1252 if they cannot be that. `css` and `xpath` see a page as a browser does before it runs scripts, so nothing within `noscript` and `template`. They decode entities, and trim the text of elements; `option[selected]::attr(value)` reads a `select`. Only `xpath` reads XML: prefixes are those of the document, and a name without one also matches elements with a prefix, unless some have that name without one.",
+    doc: "Specify exactly one of `json`, `css`, `xpath`, `regex`, `header`, `cookie`, `body`, `status` and `url`. If the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it. A body that does not start like JSON, such as an error page, contains no `json` value.\n\nBodies are decoded by their byte order mark, the `charset` of their `content-type`, or their own `meta` or XML declaration. Without any, they are UTF-8, or Windows-1252 if they cannot be that. `css` and `xpath` see a page as a browser does before it runs scripts, so nothing within `noscript` and `template`. They decode entities, and trim the text of elements; `option[selected]::attr(value)` reads a `select`. Only `xpath` reads XML: prefixes are those of the document, and a name without one also matches elements with a prefix, unless some have that name without one.",
     required: &[],
     keys: &[
         key("json", Text, "", "JSONPath (RFC 9535)"),
@@ -738,6 +758,7 @@ pub(crate) static CAPTURE: Section = Section {
         ),
         key("body", Bool, "", "`true` captures the whole body"),
         key("status", Bool, "", "`true` captures the status, such as 404"),
+        key("url", Bool, "", "`true` captures the URL of the response, after redirects"),
         key("default", Json, "", "Value if the response does not contain one"),
         key(
             "index",
@@ -865,7 +886,7 @@ pub(crate) static BEST_EFFORT: Section = Section {
 };
 
 /// All sections, in the order of the reference.
-static SECTIONS: [&Section; 39] = [
+static SECTIONS: [&Section; 41] = [
     &TEST,
     &ENV,
     &SECRET,
@@ -876,6 +897,7 @@ static SECTIONS: [&Section; 39] = [
     &TLS,
     &AUTH,
     &BASIC,
+    &OAUTH2,
     &DATA,
     &METRIC,
     &WORKFLOW,
@@ -886,6 +908,7 @@ static SECTIONS: [&Section; 39] = [
     &STAGE,
     &STEP,
     &HTTP_ACTION,
+    &SUBMIT,
     &PAUSE_SECTION,
     &SCRIPT,
     &GROUP,

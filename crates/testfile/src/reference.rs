@@ -155,7 +155,7 @@ type. Values that must be known before the test runs can only use `vars`, `env`,
 
 **Names:** `vars.x`, `env.X`, `secrets.X`, `vu.id` (from 1), `vu.iteration` (from 0), `run.id`, `datacenter`, `now` \
 (milliseconds since 1970), fields of data sources (`users.name`), captured and set variables (`token`), and published \
-values of earlier workflows (`login.token`). Checks can also use `status`, `latency`, `first_byte`, `size` and `body`.
+values of earlier workflows (`login.token`). Checks can also use `status`, `latency`, `first_byte`, `size`, `body`, and `url` (after redirects, unless a variable has that name).
 
 **Operators**, from lowest to highest precedence: `a ? b : c`; `||`; `&&`; `== != < <= > >= in`; `+ -`; `* / %`; \
 `! -`. `x in 200..299` includes both ends; `in` also searches lists and the keys of maps. The division of whole \

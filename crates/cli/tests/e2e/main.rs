@@ -12,6 +12,7 @@
 )]
 
 mod account;
+mod applications;
 mod bad_input;
 mod baselines;
 mod chaos;
@@ -56,4 +57,5 @@ mod together;
 mod traces;
 mod verdicts;
 mod voters;
+mod web_steps;
 mod wire;

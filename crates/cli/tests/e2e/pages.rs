@@ -8,19 +8,19 @@ use hyperscale_needs::needs;
 
 use crate::system::{Process, WITHIN, World};
 
-fn chromium() -> PathBuf {
+pub(crate) fn chromium() -> PathBuf {
     let paths = std::env::var_os("PATH").unwrap();
     let mut paths = std::env::split_paths(&paths).map(|path| path.join("chromium"));
     paths.find(|path| path.is_file()).unwrap_or_else(|| panic!("chromium is not in PATH"))
 }
 
-fn node(world: &World) -> Command {
+pub(crate) fn node(world: &World) -> Command {
     let mut command = world.of("node");
     command.env("NODE_PATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/node/node_modules"));
     command
 }
 
-fn script(name: &str) -> PathBuf {
+pub(crate) fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(name)
 }
 

@@ -58,7 +58,8 @@ impl User {
         let mut findings = Findings::default();
         for check in &request.step.checks {
             let response: Option<&dyn ResponseFields> = Some(&view);
-            let mut scope = UserScope { run, place: *place, locals, random, response };
+            let mut scope =
+                UserScope { run, place: *place, locals, random, sessions: &net.sessions, response };
             let result = check.condition.is_true(&mut scope);
             let passed = matches!(result, Ok(true));
             run.recorder.borrow_mut().check(check.check, passed);

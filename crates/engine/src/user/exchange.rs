@@ -13,6 +13,7 @@ use hyperscale_protocols::{Answer, KEPT_BYTES_MAX, Keep, Notes, Ready, Trace};
 
 use super::{Net, UNSENT_PAUSE, User};
 use crate::flight::Flight;
+use crate::program::Request;
 use crate::sampler::{Try, Unmeasured};
 use crate::transcript::{self, RequestEntry, Transcript};
 use crate::watchdog::limit_of;
@@ -28,6 +29,11 @@ pub(crate) trait Caller {
     fn terms(&self) -> Terms;
 
     fn retry(&self) -> Option<&Retry> {
+        None
+    }
+
+    /// The request, if a 401 means that it needs another token.
+    fn with_token(&self) -> Option<&Request> {
         None
     }
 
@@ -102,7 +108,7 @@ impl User {
                 start += Box::pin(self.wait_for_lease(start)).await;
             }
             let mut flight = self.begin(caller.terms(), start);
-            let mut tries = 0;
+            let (mut tries, mut is_renewed) = (0, false);
             loop {
                 let Self { net: Net { sessions, kept, notes }, watchdog, .. } = self;
                 // The example of a request without a response must not show an earlier one.
@@ -113,15 +119,22 @@ impl User {
                 let (timeout, early) = (caller.terms().timeout, early_of(caller.terms(), &flight));
                 let result = watchdog.limit(start, timeout, early, pin!(call)).await;
                 let tried = tried(result, answer, caller.terms(), &flight);
-                let again = match self.conclude(ready, caller, &flight, tried, tries) {
-                    ControlFlow::Break((outcome, end, made)) => {
-                        self.finish(caller.terms().role, flight, outcome, end);
-                        return made;
-                    }
-                    ControlFlow::Continue(again) => again,
+                let refused = caller
+                    .with_token()
+                    .filter(|_| !is_renewed && flight.trace.status.get() == Some(401));
+                let again = match refused {
+                    Some(_) => self.note_refused(ready, &flight, tried),
+                    None => match self.conclude(ready, caller, &flight, tried, tries) {
+                        ControlFlow::Break((outcome, end, made)) => {
+                            self.finish(caller.terms().role, flight, outcome, end);
+                            return made;
+                        }
+                        ControlFlow::Continue(again) => again,
+                    },
                 };
-                tries += 1;
-                start = Box::pin(self.wait_for_retry(&mut flight, again)).await;
+                tries += u32::from(refused.is_none());
+                is_renewed |= refused.is_some();
+                start = Box::pin(self.wait_for_retry(&mut flight, again, refused)).await;
             }
         }
     }
@@ -138,8 +151,28 @@ impl User {
         waited
     }
 
-    /// Returns the start of the next try, which has its own time limit.
-    async fn wait_for_retry(&mut self, flight: &mut Flight, at: Instant) -> Instant {
+    /// Counts a try that ended with 401 as repeated. Returns its end.
+    fn note_refused(&mut self, ready: &Ready, flight: &Flight, tried: Tried) -> Instant {
+        let outcome = tried.result.map_or_else(|failure| failure.outcome, |(outcome, _)| outcome);
+        self.transcribe(flight, 0, (outcome, "status 401, renewing the token"), tried.end);
+        self.run.recorder.borrow_mut().retry(flight.step);
+        if let Some(sampler) = &flight.run.sampler {
+            sampler.request(flight, ready, (outcome, tried.end), Try::Repeated);
+        }
+        tried.end
+    }
+
+    /// Returns the start of the next try, which has its own time limit. A request whose token was
+    /// refused gets another; without one, its next try fails in the same way.
+    async fn wait_for_retry(
+        &mut self,
+        flight: &mut Flight,
+        at: Instant,
+        refused: Option<&Request>,
+    ) -> Instant {
+        if let Some((request, oauth)) = refused.and_then(|it| Some((it, it.oauth.as_ref()?))) {
+            self.authorize(request, oauth, true).await;
+        }
         flight.trace.first_byte.set(None);
         flight.trace.status.set(None);
         self.net.kept.free_large();

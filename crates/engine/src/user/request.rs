@@ -5,15 +5,15 @@ use std::rc::Rc;
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::Retry;
-use hyperscale_protocols::Planned;
+use hyperscale_protocols::{Planned, Ready};
 use tokio::task::yield_now;
 
 use super::{Caller, Judged, Role, Terms, Tried, UNSENT_PAUSE, User};
 use crate::flight::Flight;
 use crate::program::Request;
 
-/// What came of a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What came of a request, from the best to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sent {
     Well,
     Failed,
@@ -30,37 +30,55 @@ pub(crate) struct Ended {
 }
 
 impl User {
-    /// Sends a request and counts what came of it.
-    pub(super) async fn request(&mut self, request: &Request) -> Sent {
-        let made;
-        let prepared = match &request.call {
-            Planned::Constant(prepared) => prepared,
-            Planned::Variable(call) => {
-                let run = Rc::clone(&self.run);
-                match self.evaluate(|scope| call.render(run.context(), scope)) {
-                    Ok(prepared) => {
-                        made = prepared;
-                        &made
-                    }
-                    Err(error) => {
-                        Box::pin(self.count_unsent(request.step.step, error.0)).await;
-                        return Sent::Stuck;
+    /// Sends a request and counts what came of it. `of_page` is one that the last page has given the step.
+    #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
+    pub(super) fn request(
+        &mut self,
+        request: &Request,
+        of_page: Option<&Ready>,
+    ) -> impl Future<Output = Sent> {
+        async move {
+            let made;
+            let prepared = match (&request.call, of_page) {
+                (Planned::Constant(prepared), _) | (Planned::OfPage(_), Some(prepared)) => prepared,
+                (Planned::Variable(call), _) => {
+                    let run = Rc::clone(&self.run);
+                    match self.evaluate(|scope| call.render(run.context(), scope)) {
+                        Ok(prepared) => {
+                            made = prepared;
+                            &made
+                        }
+                        Err(error) => {
+                            Box::pin(self.count_unsent(request.step.step, error.0)).await;
+                            return Sent::Stuck;
+                        }
                     }
                 }
+                (Planned::OfPage(call), None) => {
+                    return Box::pin(self.of_page(request, call)).await;
+                }
+            };
+            if let Some(oauth) = &request.oauth
+                && !Box::pin(self.authorize(request, oauth, false)).await
+            {
+                return Sent::Stuck;
             }
-        };
-        let Ended { sent, is_unwritten } = self.exchange(prepared, request).await;
-        self.net.kept.free_large();
-        if is_unwritten {
-            // Without a pause, such failures would swamp all figures.
-            clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
-        } else if sent != Sent::Well {
-            self.net.kept.free_page();
-            // Requests that fail before they wait for anything, such as without a descriptor
-            // for a connection, must not keep the core from everything else.
-            yield_now().await;
+            let Ended { sent, is_unwritten } = self.exchange(prepared, request).await;
+            if request.keeps_page {
+                self.keep_page(sent);
+            }
+            self.net.kept.free_large();
+            if is_unwritten {
+                // Without a pause, such failures would swamp all figures.
+                clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
+            } else if sent != Sent::Well {
+                self.net.kept.free_page();
+                // Requests that fail before they wait for anything, such as without a descriptor
+                // for a connection, must not keep the core from everything else.
+                yield_now().await;
+            }
+            sent
         }
-        sent
     }
 }
 
@@ -76,6 +94,10 @@ impl Caller for Request {
 
     fn retry(&self) -> Option<&Retry> {
         self.step.retry.as_ref()
+    }
+
+    fn with_token(&self) -> Option<&Request> {
+        self.oauth.is_some().then_some(self)
     }
 
     /// Decides by the exchange, the checks and the captures.

@@ -31,7 +31,7 @@ impl User {
                 }
             }
             let flow = match &op.kind {
-                OpKind::Request(request) => match self.request(request).await {
+                OpKind::Request(request) => match self.request(request, None).await {
                     Sent::Well => Flow::Next,
                     Sent::Failed => self.on_failed(request.step.step),
                     Sent::Stuck => self.on_stuck(request.step.step),

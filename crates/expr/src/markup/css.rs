@@ -4,6 +4,7 @@
 use hyperscale_plan::expr::Value;
 use scraper::{ElementRef, Html};
 
+use super::page::elements;
 use super::stream::Stream;
 use super::{media_type, refuse};
 use crate::pattern::check_length;
@@ -79,6 +80,10 @@ impl Css {
         Ok(self.find_in_tree(page, is_first))
     }
 
+    pub(super) fn matches(&self, element: &ElementRef<'_>) -> bool {
+        self.selector.matches(element)
+    }
+
     pub(super) fn find_in_tree(&self, page: &Html, is_first: bool) -> Vec<Value> {
         let value = |element: ElementRef<'_>| match self
             .attribute
@@ -93,12 +98,7 @@ impl Css {
             }
             None => Some(Value::text(element.text().collect::<String>().trim_ascii())),
         };
-        let is_in_template =
-            |element: &ElementRef<'_>| element.ancestors().any(|node| node.value().is_fragment());
-        let found = page.root_element().descendent_elements();
-        let found = found
-            .filter(|element| self.selector.matches(element) && !is_in_template(element))
-            .filter_map(value);
+        let found = elements(page).filter(|element| self.matches(element)).filter_map(value);
         found.take(if is_first { 1 } else { usize::MAX }).collect()
     }
 }

@@ -97,7 +97,7 @@ const BASE: Signature = Signature {
 };
 
 /// All functions, in the order of the reference.
-pub static SIGNATURES: [Signature; 28] = [
+pub static SIGNATURES: [Signature; 35] = [
     Signature {
         name: "uuid",
         function: Function::Uuid,
@@ -136,11 +136,37 @@ pub static SIGNATURES: [Signature; 28] = [
         ..BASE
     },
     Signature {
+        name: "fake",
+        function: Function::Fake,
+        params: &[Ty::Text],
+        is_pure: false,
+        example: "fake(\"email\")",
+        doc: "Made-up text in English: `name`, `first_name`, `last_name`, `username`, `email`, `phone`, `company`, `address`, `street`, `city`, `zip`, `country`, `word` or `sentence`. Mail addresses and phone numbers reach nobody.",
+        ..BASE
+    },
+    Signature {
         name: "base64",
         function: Function::Base64,
         params: &[Ty::Any],
         example: "base64(\"user:pass\")",
         doc: "Text encoded as base64.",
+        ..BASE
+    },
+    Signature {
+        name: "base64_decode",
+        function: Function::Base64Decode,
+        params: &[Ty::Any],
+        example: "base64_decode(\"dXNlcg==\")",
+        doc: "The text in base64 or base64url, with or without padding.",
+        ..BASE
+    },
+    Signature {
+        name: "jwt_decode",
+        function: Function::JwtDecode,
+        params: &[Ty::Any],
+        returns: Ty::Any,
+        example: "jwt_decode(token).sub",
+        doc: "The claims of a JSON Web Token, as a map. The signature is not checked.",
         ..BASE
     },
     Signature {
@@ -165,6 +191,14 @@ pub static SIGNATURES: [Signature; 28] = [
         params: &[Ty::Any],
         example: "url_encode(\"a b\")",
         doc: "URL-encoded text.",
+        ..BASE
+    },
+    Signature {
+        name: "url_decode",
+        function: Function::UrlDecode,
+        params: &[Ty::Any],
+        example: "url_decode(\"a%20b\")",
+        doc: "Text with its `%XX` decoded; a `+` stays.",
         ..BASE
     },
     Signature {
@@ -197,6 +231,16 @@ pub static SIGNATURES: [Signature; 28] = [
         params: &[Ty::Int, Ty::Text],
         example: "time_format(now, \"%Y-%m-%dT%H:%M:%SZ\")",
         doc: "A time in milliseconds, formatted in UTC: %Y %m %d %H %M %S %L (milliseconds) %s %j %a %b %F %T.",
+        ..BASE
+    },
+    Signature {
+        name: "cookie",
+        function: Function::Cookie,
+        params: &[Ty::Text],
+        returns: Ty::Any,
+        is_pure: false,
+        example: "cookie(\"csrftoken\")",
+        doc: "The value of a cookie in the VU's jar, or `null`. Of several with that name, the one with the longest path.",
         ..BASE
     },
     Signature {
@@ -315,6 +359,25 @@ pub static SIGNATURES: [Signature; 28] = [
         doc: "True if a regular expression matches any part of the text.",
         // A result is cheap, but the pattern that it takes to get it is kept.
         is_pure: false,
+        ..BASE
+    },
+    Signature {
+        name: "split",
+        function: Function::Split,
+        params: &[Ty::Text, Ty::Text],
+        form: Form::Method,
+        returns: Ty::List,
+        example: "users.name.split(\" \")[0]",
+        doc: "The parts of the text between a separator, as a list.",
+        ..BASE
+    },
+    Signature {
+        name: "replace",
+        function: Function::Replace,
+        params: &[Ty::Text, Ty::Text, Ty::Text],
+        form: Form::Method,
+        example: "users.name.replace(\" \", \"-\")",
+        doc: "The text with every occurrence of one text replaced by another.",
         ..BASE
     },
     Signature {

@@ -10,7 +10,7 @@ use hyperscale_plan::{Call, JsonTemplate};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::NAME;
+use super::{NAME, OAuth2, OfPage, Submit};
 use crate::Base;
 
 /// Maximum number of redirects that a step can follow.
@@ -64,6 +64,8 @@ pub struct HttpCall {
     pub redirects: u32,
     /// Set if the response is a stream of server-sent events.
     pub events: Option<EventLimit>,
+    /// Set if method and URL come from the last page.
+    pub page: Option<OfPage>,
 }
 
 /// How far a stream of events is read: to its end, unless something is set.
@@ -168,13 +170,15 @@ pub enum Auth {
         /// The password.
         password: Template,
     },
+    /// RFC 6749.
+    OAuth2(Box<OAuth2>),
 }
 
 impl HttpCall {
     /// The call as a plan carries it.
     #[must_use]
     pub fn to_call(&self) -> Call {
-        let Self { method, url, base, headers, query, body, auth, redirects, events } = self;
+        let Self { method, url, base, headers, query, body, auth, redirects, events, page } = self;
         let keys = object([
             Some(("method", constant(method))),
             Some(("url", text(url))),
@@ -185,6 +189,7 @@ impl HttpCall {
             auth.as_ref().map(Auth::to_key),
             Some(("redirects", constant(redirects))),
             events.as_ref().map(|events| ("events", constant(events))),
+            page.as_ref().map(OfPage::to_key),
         ]);
         Call { protocol: NAME.to_owned(), keys, files: body.files() }
     }
@@ -198,11 +203,15 @@ impl HttpCall {
         if call.protocol != NAME {
             return Ok(None);
         }
+        Self::of_keys(&call.keys).map(Some)
+    }
+
+    fn of_keys(keys: &JsonTemplate) -> Result<Self, String> {
         let mut read = Self::default();
-        for (key, value) in entries(&call.keys).ok_or("the keys of a request are not a mapping")? {
+        for (key, value) in entries(keys).ok_or("the keys of a request are not a mapping")? {
             read.set(key, value).ok_or_else(|| format!("invalid key {key:?} in a request"))?;
         }
-        read.check().map(|()| Some(read))
+        read.check().map(|()| read)
     }
 
     fn set(&mut self, key: &str, value: &JsonTemplate) -> Option<()> {
@@ -233,6 +242,19 @@ impl HttpCall {
                     _ => Auth::Digest { user, password },
                 });
             }
+            "oauth2" => {
+                let grant = entry(value, "grant").filter(|it| entry(it, "oauth2").is_none())?;
+                let grant = Self::of_keys(grant).ok().filter(|grant| grant.page.is_none())?;
+                let (step, is_shared) = read_constant(entry(value, "use")?)?;
+                self.auth = Some(Auth::OAuth2(Box::new(OAuth2 { step, is_shared, grant })));
+            }
+            "submit" => {
+                let css = read_constant(entry(value, "css")?)?;
+                let cleared = read_constant(entry(value, "cleared")?)?;
+                let added = read_texts(entry(value, "added")?)?;
+                self.page = Some(OfPage::Form(Submit { css, cleared, added }));
+            }
+            "resources" => self.page = Some(OfPage::Resources(read_constant(value)?)),
             "redirects" => self.redirects = read_constant(value)?,
             "events" => self.events = read_constant(value)?,
             _ => return None,
@@ -271,6 +293,26 @@ impl Auth {
             Self::Basic { user, password } => ("basic", both(user, password)),
             Self::Digest { user, password } => ("digest", both(user, password)),
             Self::Bearer(token) => ("bearer", text(token)),
+            Self::OAuth2(oauth) => {
+                let usage = ("use", constant(&(oauth.step, oauth.is_shared)));
+                ("oauth2", object([Some(usage), Some(("grant", oauth.grant.to_call().keys))]))
+            }
+        }
+    }
+}
+
+impl OfPage {
+    fn to_key(&self) -> Key {
+        match self {
+            Self::Form(Submit { css, cleared, added }) => {
+                let keys = [
+                    ("css", constant(css)),
+                    ("cleared", constant(cleared)),
+                    ("added", texts(added)),
+                ];
+                ("submit", object(keys.map(Some)))
+            }
+            Self::Resources(hosts) => ("resources", constant(hosts)),
         }
     }
 }
@@ -400,7 +442,7 @@ mod tests {
         ) {
             let events = events.map(|(until, count)| EventLimit { until, count });
             let base = base.map(Base::of_text);
-            let call = HttpCall { method, url, base, headers, query, body, auth, redirects, events };
+            let call = HttpCall { method, url, base, headers, query, body, auth, redirects, events, page: None };
 
             prop_assert_eq!(HttpCall::read(&call.to_call()), Ok(Some(call)));
         }

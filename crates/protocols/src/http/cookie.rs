@@ -162,7 +162,7 @@ fn time_of_day(token: &[u8]) -> Option<(i64, i64, i64)> {
 }
 
 /// Seconds since the Unix epoch (section 5.1.1). Parts count in any order, and a time zone is ignored.
-fn date(text: &[u8]) -> Option<i64> {
+pub(super) fn date(text: &[u8]) -> Option<i64> {
     let is_delimiter =
         |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b':';
     let month_of = |token: &[u8]| {

@@ -101,6 +101,15 @@ impl Jar {
         pairs
     }
 
+    /// The value of the cookie of a name that has the longest path, on any site.
+    #[must_use]
+    pub fn value(&self, name: &str) -> Option<String> {
+        let (cookies, now) = (self.0.borrow(), now());
+        let is_it =
+            |it: &&Cookie| *it.name == *name.as_bytes() && it.expires.is_none_or(|end| end > now);
+        cookies.iter().find(is_it).map(|it| String::from_utf8_lossy(it.plain_value()).into_owned())
+    }
+
     fn each(&self, site: Site<'_>, visit: impl FnMut(&Cookie)) {
         let now = LazyCell::new(now);
         let is_sent = |cookie: &&Cookie| {

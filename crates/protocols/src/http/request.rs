@@ -53,6 +53,8 @@ pub struct PreparedRequest {
     http2: OnceCell<Rc<http2::Request>>,
     /// For servers that ask for digest authentication.
     pub(crate) digest: Option<Rc<Credentials>>,
+    /// Whether the VU adds its OAuth token.
+    pub(super) wants_token: bool,
 }
 
 /// A URL that was read, and where it leads.
@@ -146,7 +148,7 @@ impl PreparedRequest {
         }
         let mut digest = None;
         match &step.auth {
-            None => {}
+            None | Some(Auth::OAuth2(_)) => {}
             Some(Auth::Digest { user, password }) => {
                 let user = header_value("authorization", rendered(user, scope)?)?;
                 digest = Some(Rc::new(Credentials { user, password: rendered(password, scope)? }));
@@ -202,6 +204,7 @@ impl PreparedRequest {
             is_constant: false,
             http2: OnceCell::new(),
             digest,
+            wants_token: matches!(step.auth, Some(Auth::OAuth2(_))),
         };
         prepared.bytes = prepared.to_bytes(None, None);
         Ok(prepared)
@@ -268,6 +271,7 @@ impl PreparedRequest {
             is_constant: false,
             http2: OnceCell::new(),
             digest,
+            wants_token: false,
         };
         prepared.bytes = prepared.to_bytes(None, None);
         Ok(prepared)
@@ -361,7 +365,7 @@ impl PreparedRequest {
             next.body = Payload::default();
         }
         if !redirect.keeps_header("authorization") {
-            next.digest = None;
+            (next.digest, next.wants_token) = (None, false);
         }
         next.url = redirect.url;
         (next.is_constant, next.http2) = (false, OnceCell::new());
@@ -601,8 +605,7 @@ mod tests {
             query: vec![(text.to_owned(), Template::literal(text))],
             body: Body::Empty,
             auth: Some(auth),
-            redirects: 0,
-            events: None,
+            ..HttpCall::default()
         }
     }
 

@@ -85,6 +85,8 @@ pub(crate) struct Session {
     pub(crate) lanes: Rc<Lanes>,
     /// Challenges of servers that want digest authentication.
     realms: Option<Box<Realms>>,
+    /// The `authorization` header of its next request with OAuth.
+    pub(crate) token: Option<Rc<str>>,
     /// Its TLS sessions, for all protocols.
     pub(crate) tickets: Tickets,
 }
@@ -133,7 +135,7 @@ impl Session {
         self.connections.retain(Connection::is_reusable);
     }
 
-    /// The cookies and the digest that this VU adds to a request.
+    /// The cookies, and the digest or token, that this VU adds to a request.
     fn own_headers(&mut self, prepared: &PreparedRequest) -> OwnHeaders {
         let cookies = match self.cookies.is_empty() {
             true => None,
@@ -143,7 +145,8 @@ impl Session {
             let challenge = self.realms.as_mut()?.guess(&prepared.origin, prepared.url.path())?;
             Some(challenge.answer(credentials, prepared.method(), prepared.target()))
         });
-        OwnHeaders { cookies, authorization }
+        let token = || self.token.as_deref().filter(|_| prepared.wants_token).map(str::to_owned);
+        OwnHeaders { cookies, authorization: authorization.or_else(token) }
     }
 
     /// Keeps the cookies of a response, and notes that it has accepted a digest.
@@ -267,6 +270,9 @@ async fn exchange(
         }
     };
     session.on_response(http, prepared, &response);
+    if let Keep::All(_) = answer.keep {
+        prepared.url().clone_into(&mut answer.kept.url);
+    }
     Ok(response)
 }
 

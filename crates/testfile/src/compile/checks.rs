@@ -14,7 +14,8 @@ use crate::keys::CAPTURE;
 use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
-const SOURCES: [&str; 8] = ["json", "css", "xpath", "regex", "header", "cookie", "body", "status"];
+const SOURCES: [&str; 9] =
+    ["json", "css", "xpath", "regex", "header", "cookie", "body", "status", "url"];
 
 impl<'n> Compiler<'n> {
     pub(super) fn checks(&mut self, step: StepIndex, node: Option<&'n Node>) -> Vec<Check> {
@@ -109,7 +110,7 @@ impl<'n> Compiler<'n> {
             if is_known && is_mapping {
                 self.collector.push_once(
                     Draft::error(key.span, "a capture needs exactly one source")
-                        .note("specify one of: json, css, xpath, regex, header, cookie, body, status; for example `{ json: \"$.id\" }`")
+                        .note("specify one of: json, css, xpath, regex, header, cookie, body, status, url; for example `{ json: \"$.id\" }`")
                         .link("captures"),
                 );
             }
@@ -120,11 +121,15 @@ impl<'n> Compiler<'n> {
             self.collector
                 .push_once(draft.note("an XPath ends with it, as in `//a/@href`").link("captures"));
         }
-        if let Some(name @ ("body" | "status")) = source.as_text() {
+        if let Some(name @ ("body" | "status" | "url")) = source.as_text() {
             if self.read(Some(value), Consts::bool) == Some(false) {
                 self.error(value.span, format!("`{name}` must be `true`"));
             }
-            return Some(if name == "body" { CaptureFrom::Body } else { CaptureFrom::Status });
+            return Some(match name {
+                "body" => CaptureFrom::Body,
+                "url" => CaptureFrom::Url,
+                _ => CaptureFrom::Status,
+            });
         }
         let text = self.read(Some(value), Consts::text)?;
         let refuse = |problem: String| Draft::error(value.span, problem).link("captures");

@@ -21,8 +21,8 @@ use hyperscale_plan::units::shorten;
 use hyperscale_plan::{Check, JsonTemplate, RequestStep, Retry, StepIndex, StepName};
 use hyperscale_protocols::Base;
 use hyperscale_protocols::http::{
-    Auth, Body, EventLimit, HttpCall, Part, PartContent, REDIRECTS_MAX, is_connection_header,
-    is_header_name, is_method,
+    Auth, Body, EventLimit, HttpCall, OfPage, Part, PartContent, REDIRECTS_MAX,
+    is_connection_header, is_header_name, is_method,
 };
 
 const BACKOFF_DEFAULT: Duration = Duration::from_millis(100);
@@ -36,16 +36,25 @@ impl<'n> Compiler<'n> {
         fields: Fields<'n>,
         place: &mut Place<'n, '_>,
     ) -> Option<RequestStep> {
-        let (method, url_node) = if METHODS.contains(&action) {
-            (action.to_uppercase(), value)
-        } else {
-            let inner = Fields::of(value);
-            (self.method(inner.get("method")?)?, inner.get("url")?)
+        let submit = (action == "submit").then(|| self.submit(value, fields));
+        let (method, url_node) = match &submit {
+            Some(_) => ("POST".to_owned(), value),
+            None if METHODS.contains(&action) => (action.to_uppercase(), value),
+            None => {
+                let inner = Fields::of(value);
+                (self.method(inner.get("method")?)?, inner.get("url")?)
+            }
         };
-        let url = self.url(url_node);
+        let url = match &submit {
+            Some(submit) => submit.as_ref().map(|_| Template::default()),
+            None => self.url(url_node),
+        };
         let graphql = fields.get("graphql").map(Fields::of);
         let operation = graphql.and_then(operation_of);
         let name = |compiler: &mut Self| {
+            if let Some(submit) = &submit {
+                return Some(format!("submit {}", submit.as_ref()?.css));
+            }
             let path = path_of(&compiler.template(url_node)?);
             let operation = operation.map_or(String::new(), |name| format!(" {name}"));
             Some(format!("{method} {path}{operation}"))
@@ -74,8 +83,10 @@ impl<'n> Compiler<'n> {
         }
         // Servers reject two `authorization` headers: the step wins over `defaults`, then `auth` over `headers`.
         let inherited = self.defaults.auth.filter(|_| !has_own("authorization"));
-        let auth = fields.get("auth").or(inherited).and_then(|node| self.auth(node));
-        if auth.is_some() {
+        let auth = fields.get("auth").or(inherited);
+        let is_none = auth.is_some_and(|node| matches!(node.kind, Kind::Scalar(_)));
+        let auth = auth.filter(|_| !is_none).and_then(|node| self.auth(node, place));
+        if auth.is_some() || (is_none && !has_own("authorization")) {
             headers.retain(|(name, _)| !name.eq_ignore_ascii_case("authorization"));
         }
         let step_index = step.unwrap_or(StepIndex(0));
@@ -98,6 +109,7 @@ impl<'n> Compiler<'n> {
             auth,
             redirects,
             events,
+            page: submit.flatten().map(OfPage::Form),
         }
         .to_call();
         self.metrics_of(&call);
@@ -120,7 +132,7 @@ impl<'n> Compiler<'n> {
         Some(method)
     }
 
-    fn template(&mut self, node: &Node) -> Option<Template> {
+    pub(super) fn template(&mut self, node: &Node) -> Option<Template> {
         let text = node.as_text().filter(|_| !node.is_null());
         let Some(text) = text else {
             self.collector.push_once(expected(node, "text"));
@@ -177,7 +189,7 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    fn templates(&mut self, node: Option<&'n Node>) -> Vec<(String, Template)> {
+    pub(super) fn templates(&mut self, node: Option<&'n Node>) -> Vec<(String, Template)> {
         let mut found = Vec::new();
         for (name, key, node) in node.map(Fields::of).into_iter().flat_map(Fields::iter) {
             self.refuse_placeholder(key, name);
@@ -198,7 +210,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// What a URL may be relative to.
-    fn base_of(&self, url: &Template) -> Option<Base> {
+    pub(super) fn base_of(&self, url: &Template) -> Option<Base> {
         let Some(Piece::Placeholder(expr)) = url.0.first() else { return None };
         self.target.clone().map(if self.is_captured(expr) { Base::Link } else { Base::Target })
     }
@@ -216,7 +228,7 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    fn url(&mut self, node: &Node) -> Option<Template> {
+    pub(super) fn url(&mut self, node: &Node) -> Option<Template> {
         self.template(node)?;
         // A constant in the path or the query gets the rules of other values, where they differ.
         let stays = |before: &str, value: &str| {
@@ -394,18 +406,24 @@ impl<'n> Compiler<'n> {
         Some(template)
     }
 
-    fn auth(&mut self, node: &'n Node) -> Option<Auth> {
+    fn auth(&mut self, node: &'n Node, place: &Place<'n, '_>) -> Option<Auth> {
         let fields = Fields::of(node);
-        match (fields.get("basic"), fields.get("digest"), fields.entry("bearer")) {
-            (Some(basic), None, None) => {
+        match (
+            fields.get("basic"),
+            fields.get("digest"),
+            fields.entry("bearer"),
+            fields.entry("oauth2"),
+        ) {
+            (None, None, None, Some((key, oauth))) => self.oauth2(key, oauth, place),
+            (Some(basic), None, None, None) => {
                 let (user, password) = self.user_and_password(basic)?;
                 Some(Auth::Basic { user, password })
             }
-            (None, Some(digest), None) => {
+            (None, Some(digest), None, None) => {
                 let (user, password) = self.user_and_password(digest)?;
                 Some(Auth::Digest { user, password })
             }
-            (None, None, Some((_, bearer))) => {
+            (None, None, Some((_, bearer)), None) => {
                 if bearer.as_text().is_some_and(|text| !text.contains("${")) {
                     self.warn_secret(bearer.span, "the token");
                 }
@@ -414,7 +432,7 @@ impl<'n> Compiler<'n> {
             // The unknown key is most likely one of them.
             _ if fields.iter().any(|(name, ..)| !AUTH.has(name)) => None,
             _ => {
-                let message = "specify one of `basic`, `bearer` and `digest`";
+                let message = "specify one of `basic`, `bearer`, `digest` and `oauth2`";
                 let draft = Draft::error(node.span, message);
                 self.collector.push_once(draft.link("credentials"));
                 None

@@ -18,7 +18,7 @@ use hyperscale_plan::limits::{
 use hyperscale_plan::units;
 use hyperscale_plan::units::shorten;
 use hyperscale_plan::{
-    Action, Choice, LocalIndex, MetricIndex, OnMax, Pause, Step, StopScope, Tags,
+    Action, Choice, LocalIndex, MetricIndex, OnMax, Pause, Step, StepIndex, StopScope, Tags,
 };
 
 /// How often a `while` runs at most unless the test says otherwise.
@@ -26,6 +26,10 @@ const WHILE_DEFAULT: u32 = 1_000;
 
 /// Keys that requests of all protocols have.
 const OF_ALL_REQUESTS: [&str; 6] = ["name", "tags", "timeout", "check", "capture", "retry"];
+
+fn is_http(action: &str) -> bool {
+    METHODS.contains(&action) || ["http", "submit"].contains(&action)
+}
 
 /// Where steps stand.
 pub(super) struct Place<'n, 'p> {
@@ -53,6 +57,20 @@ impl<'n> Compiler<'n> {
         let (prefix, tags) = (format!("{name}/"), tags.clone());
         let mut place = Place { workflow, prefix, depth: 0, tags, blocks: Vec::new(), longest };
         self.steps(list, &mut place)
+    }
+
+    /// A step outside all groups of the workflow.
+    pub(super) fn step_of_workflow(
+        &mut self,
+        name: &str,
+        key: &Node,
+        place: &Place<'n, '_>,
+    ) -> Option<StepIndex> {
+        let prefix = place.prefix.split_inclusive('/').next()?.to_owned();
+        let (workflow, tags, longest) =
+            (place.workflow, place.tags.clone(), &mut Duration::default());
+        let place = Place { workflow, prefix, depth: 0, tags, blocks: Vec::new(), longest };
+        self.step_index(|_| Some(name.to_owned()), key, Fields(&[]), &place)
     }
 
     fn steps(&mut self, list: &'n Node, place: &mut Place<'n, '_>) -> Vec<Step> {
@@ -117,7 +135,7 @@ impl<'n> Compiler<'n> {
             );
             return None;
         }
-        let is_http = METHODS.contains(&action) || action == "http";
+        let is_http = is_http(action);
         let protocol = hyperscale_protocols::find(action);
         if !is_http {
             for (name, key, _) in fields.iter() {
@@ -148,7 +166,7 @@ impl<'n> Compiler<'n> {
         let kind = action;
         let action = if is_http {
             let request = self.request(action, key, value, fields, place)?;
-            Action::Request(Box::new(request))
+            self.with_resources(request, fields, place)?
         } else if let Some(protocol) = protocol {
             Action::Request(Box::new(self.call(protocol, (key, value), fields, place)?))
         } else if action == "script" {
@@ -395,9 +413,8 @@ impl<'n> Compiler<'n> {
     ) -> Option<Action> {
         for step in items(node) {
             let other = Fields::of(step).iter().find(|(name, ..)| {
-                let is_request = METHODS.contains(name) || *name == "http";
                 actions().any(|known| known == *name)
-                    && !is_request
+                    && !is_http(name)
                     && hyperscale_protocols::find(name).is_none()
             });
             if let Some((name, key, _)) = other {

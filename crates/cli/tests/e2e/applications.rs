@@ -1,0 +1,36 @@
+//! Web applications that tests run against.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::system::{Process, World, get_json};
+
+pub(crate) const PASSWORD: &str = "pa ss+w%rd:9Zq";
+
+/// An application of `tests/servers`.
+pub(crate) struct Application {
+    pub(crate) process: Process,
+    pub(crate) address: String,
+}
+
+impl Application {
+    fn start(world: &World, file: &str, more: &[&str]) -> Self {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/servers").join(file);
+        let process = Process::start(world.of("python3").arg(file).arg(PASSWORD).args(more));
+        let address = format!("127.0.0.1:{}", process.announced("listening on"));
+        Self { process, address }
+    }
+
+    pub(crate) fn django(world: &World) -> Self {
+        Self::start(world, "django_admin.py", &[])
+    }
+
+    pub(crate) fn notes(world: &World, token_seconds: &str) -> Self {
+        Self::start(world, "fastapi_notes.py", &[token_seconds])
+    }
+
+    pub(crate) fn get(&self, path: &str) -> Value {
+        get_json(&self.address, path).unwrap()
+    }
+}

@@ -1,0 +1,192 @@
+//! Forms, resources, and OAuth in test files, judged by a browser and by real applications.
+
+use hyperscale_needs::needs;
+use serde_json::{Value, json};
+
+use crate::applications::{Application, PASSWORD};
+use crate::others::{lines, nginx};
+use crate::pages::{chromium, node, script};
+use crate::system::{Ended, Process, WITHIN, World, free_addresses, get_json, outcomes, until};
+
+fn run(world: &World, address: &str, test: &str) -> (Ended, Value) {
+    world.write("password", PASSWORD);
+    let head = format!("target: http://{address}\nsecrets: {{ password: {{ file: password }} }}\n");
+    world.run_test(&world.write("test.yaml", head + test), &[])
+}
+
+fn once(steps: &str) -> String {
+    format!("workflows: {{ w: {{ load: once, steps: [ {steps} ] }} }}")
+}
+
+fn requests_of(summary: &Value, name: &str) -> u64 {
+    let mut steps = summary["steps"].as_array().unwrap().iter();
+    let step = steps.find(|step| step["name"] == name).unwrap_or_else(|| panic!("{summary:#}"));
+    step["totals"]["requests"].as_u64().unwrap()
+}
+
+#[needs("chromium", "node", "npm:playwright-core")]
+#[test]
+fn forms_are_submitted_as_chromium_submits_them() {
+    let world = World::new();
+    let server = Process::start(node(&world).arg(script("forms.cjs")).arg(chromium()));
+    let address = format!("127.0.0.1:{}", server.announced("listening on"));
+    let of_browser = get_json(&address, "/seen").unwrap();
+    let submit = |css| format!("{{ get: '/page?n=1' }}, {{ submit: '#{css}' }}");
+
+    let steps = ["all", "more", "elsewhere", "parts", "search", "row"].map(submit).join(", ");
+    run(&world, &address, &once(&steps)).0.expect(0);
+
+    assert_eq!(of_browser.as_array().unwrap().len(), 6);
+    assert_eq!(get_json(&address, "/seen").unwrap(), of_browser);
+
+    let filled = "{ get: /page }, { submit: { css: '#search', add: { page: 2 } }, form: { q: [ a, 'b&' ], foreign: [] } }";
+    run(&world, &address, &once(filled)).0.expect(0);
+    assert_eq!(get_json(&address, "/seen").unwrap()[0]["url"], "/sent?q=a&q=b%26&page=2");
+
+    for (steps, words) in [
+        (
+            "{ get: /page }, { submit: '#search', form: { qq: a } }",
+            "no field `qq`, only foreign, q",
+        ),
+        ("{ get: /page }, { submit: '#nothing' }", "`#nothing` on /page: it finds nothing"),
+        ("{ get: /page }, { submit: textarea }", "is no form or submit button"),
+        ("{ get: /page }, { get: 'http://127.0.0.1:1/' }, { submit: form }", "no HTML page"),
+    ] {
+        let (ended, _) = run(&world, &address, &once(steps));
+        assert!(ended.stdout.contains(words), "{ended}");
+    }
+    assert_eq!(get_json(&address, "/seen").unwrap(), json!([]));
+}
+
+#[needs("python:django", "python:uvicorn")]
+#[test]
+fn a_form_of_django_needs_no_captures() {
+    let world = World::new();
+    let django = Application::django(&world);
+    let test = r##"
+thresholds: [ failed < 0.1% ]
+workflows:
+  w:
+    load: { vus: 3, iterations: 2 }
+    each_vu:
+      setup:
+        - { get: /admin/, resources: true }
+        - submit: "#login-form"
+          form: { username: ann, password: "${secrets.password}" }
+          check: [ 'url.endsWith("/admin/")', 'cookie("sessionid") != null' ]
+    steps:
+      - get: /admin/auth/group/add/
+      - submit: "[name=_continue]"
+        form: { name: '${fake("email")}' }
+        capture: { page: { url: true } }
+      - get: '/admin/auth/group/${page.split("/")[6]}/history/'
+        check: body.contains("Added.")
+"##;
+
+    let (ended, summary) = run(&world, &django.address, test);
+
+    ended.expect(0);
+    assert_eq!(django.get("/groups")["names"].as_array().unwrap().len(), 6);
+    let served = || django.process.stdout.text().matches("GET /static/").count() as u64;
+    let counted = requests_of(&summary, "w/GET /admin/ (resources)");
+    assert!(counted >= 15, "{counted}");
+    until("Django has logged all resources", WITHIN, || (served() == counted).then_some(()));
+}
+
+#[needs("nginx")]
+#[test]
+fn each_vu_loads_the_resources_of_a_page_through_its_own_cache() {
+    let world = World::new();
+    let address = free_addresses(1).remove(0);
+    let port = address.rsplit(':').next().unwrap();
+    let page = format!(
+        "<link rel=stylesheet href=fresh.css><script src=/asked.js></script><img src='never.png#a'>\
+         <img src=never.png><img loading=lazy src=lazy.png><img src='data:,'><a href=link></a>\
+         <img src=http://localhost:{port}/named.png><img src=http://127.0.0.1:1/other.png>"
+    );
+    world.write("index.html", page);
+    for name in ["fresh.css", "asked.js", "never.png", "named.png"] {
+        world.write(name, "x");
+    }
+    let server = format!(
+        "types {{ text/html html; }} log_format own '$uri $status $http_x_key'; \
+         server {{ listen {address}; root .; access_log own.log own; \
+         location /asked.js {{ expires epoch; }} location ~ fresh|named {{ expires 1h; }} \
+         location /never.png {{ add_header cache-control no-store; }} }}"
+    );
+    let _nginx = nginx(&world, &server, &address);
+    let test = "defaults: { headers: { x-key: '${secrets.password.size()}' } }\nworkflows: { w: \
+                { load: { vus: 2, iterations: 3 }, steps: [ { get: /, resources: [ localhost ] } ] } }";
+
+    let (_, summary) = run(&world, &address, test);
+
+    assert_eq!(outcomes(&summary), [("ok".to_owned(), 22)].into());
+    until("nginx has written its log", WITHIN, || (lines(&world, "own.log") == 22).then_some(()));
+    let log = std::fs::read_to_string(world.path("own.log")).unwrap();
+    let expected = [
+        "/fresh.css 200 14",
+        "/asked.js 200",
+        "/asked.js 304",
+        "/never.png 200",
+        "/named.png 200 -",
+    ];
+    assert_eq!(expected.map(|line| log.matches(line).count()), [2, 2, 4, 6, 2], "{log}");
+
+    let visitors = test.replace("defaults: {", "defaults: { http: { cookies: per-iteration },");
+    assert_eq!(outcomes(&run(&world, &address, &visitors).1), [("ok".to_owned(), 30)].into());
+}
+
+#[needs("python:fastapi", "python:uvicorn")]
+#[test]
+fn each_vu_gets_a_token_and_renews_it_after_a_401() {
+    let world = World::new();
+    let notes = Application::notes(&world, "3600");
+    let test = r#"
+defaults: { auth: { oauth2: { token_url: /token, user: "u${vu.id}", password: "${secrets.password}" } } }
+workflows:
+  w:
+    load: { vus: 3, iterations: 25 }
+    steps:
+      - parallel:
+          - { get: /me, check: 'json("$.name") == "u" + string(vu.id)' }
+          - { get: /counts, auth: none, check: 'json("$.authorization") == ""' }
+"#;
+
+    let (_, summary) = run(&world, &notes.address, test);
+
+    assert_eq!(outcomes(&summary), [("ok".to_owned(), 156)].into(), "{summary:#}");
+    assert_eq!(
+        (requests_of(&summary, "w/oauth2 token"), &summary["totals"]["retries"]),
+        (6, &json!(3))
+    );
+    let counts = json!({ "password": 3, "served": 75, "used_up": 3, "refresh_token": 3, "authorization": "" });
+    assert_eq!(notes.get("/counts"), counts);
+
+    let (ended, summary) =
+        run(&world, &notes.address, &test.replace("${secrets.password}", "x${vu.id}"));
+    let steps = summary["steps"].as_array().unwrap();
+    assert!(steps.iter().all(|step| step["name"] != "w/GET /me"), "{ended}");
+    assert_eq!(outcomes(&summary)["http_4xx"], 75);
+}
+
+#[needs("python:fastapi", "python:uvicorn")]
+#[test]
+fn vus_share_a_token_that_is_renewed_before_it_expires() {
+    let world = World::new();
+    let notes = Application::notes(&world, "10");
+    let test = r#"
+defaults: { auth: { oauth2: { token_url: /token, client_id: "a:b", client_secret: "${secrets.password}", shared: true } } }
+workflows:
+  w:
+    load: { vus: 5, iterations: 1 }
+    cores: 1
+    steps: [ { get: /me, check: 'json("$.name") == "a:b"' }, { pause: 10s }, { get: /me } ]
+"#;
+
+    let (_, summary) = run(&world, &notes.address, test);
+
+    assert_eq!(outcomes(&summary), [("ok".to_owned(), 12)].into());
+    let counts =
+        json!({ "client_credentials": 1, "served": 10, "refresh_token": 1, "authorization": "" });
+    assert_eq!(notes.get("/counts"), counts);
+}

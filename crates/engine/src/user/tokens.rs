@@ -1,0 +1,156 @@
+//! The OAuth tokens of a VU, or of all VUs of a core: fetched when a request needs one, and renewed
+//! before they expire or after a 401.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use hyperscale_expr::EvalError;
+use hyperscale_model::Outcome;
+use hyperscale_net::clock;
+use hyperscale_plan::StepIndex;
+use hyperscale_protocols::{KEPT_BYTES_MAX, Keep, OAuth2, Ready, Token};
+use tokio::sync::Mutex;
+
+use super::{Caller, Judged, Role, Terms, Tried, UNSENT_PAUSE, User};
+use crate::flight::Flight;
+use crate::program::Request;
+
+/// Most tokens of a VU, and of a core. Beyond that, all are dropped and fetched again.
+const TOKENS_MAX: (usize, usize) = (16, 10_000);
+
+/// The token for one set of credentials.
+#[derive(Debug, Default)]
+struct Slot {
+    token: RefCell<Option<Rc<Token>>>,
+    /// Held by the one who fetches the next.
+    fetching: Mutex<()>,
+}
+
+/// Tokens by the requests that get them. Clones are the same.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Tokens(Rc<RefCell<BTreeMap<Vec<u8>, Rc<Slot>>>>);
+
+impl Tokens {
+    fn slot(&self, grant: &Ready, most: usize) -> Rc<Slot> {
+        let (head, body) = grant.head_and_body(usize::MAX);
+        let key = [head, &body].concat();
+        let mut slots = self.0.borrow_mut();
+        if slots.len() >= most && !slots.contains_key(&key) {
+            slots.clear();
+        }
+        Rc::clone(slots.entry(key).or_default())
+    }
+}
+
+impl Slot {
+    fn usable(&self, refused: Option<&Rc<str>>) -> Option<Rc<Token>> {
+        let is_usable = |token: &Rc<Token>| {
+            token.renew_at.is_none_or(|at| clock::now() < at)
+                && refused.is_none_or(|refused| !Rc::ptr_eq(refused, &token.authorization))
+        };
+        self.token.borrow().clone().filter(is_usable)
+    }
+}
+
+/// A request for a token.
+struct Asking {
+    step: StepIndex,
+    timeout: Duration,
+    /// Whether the credentials are tried next if the server refuses this refresh token.
+    has_fallback: bool,
+}
+
+impl Caller for Asking {
+    type Made = Option<Token>;
+
+    const IS_STEP: bool = true;
+
+    fn terms(&self) -> Terms {
+        let (step, timeout, keep) = (self.step, self.timeout, Keep::All(KEPT_BYTES_MAX));
+        Terms { step, role: Role::Request(None), timeout, limits_first_byte: true, keep }
+    }
+
+    fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<Option<Token>> {
+        let wall = Duration::from_millis(clock::wall_millis());
+        match tried.result.unwrap_or_else(|failure| (failure.outcome, failure.message)) {
+            (Outcome::Ok, _) => match Token::read(&user.net.kept, flight.start, wall) {
+                Ok(token) => Judged::new(Outcome::Ok, String::new(), Some(token)),
+                Err(why) => Judged::new(Outcome::CheckFailed, why, None),
+            },
+            // Refresh tokens expire too, and that is no failure.
+            _ if self.has_fallback && matches!(flight.trace.status.get(), Some(400 | 401)) => {
+                Judged::new(Outcome::Ok, String::new(), None)
+            }
+            (outcome, message) => Judged::new(outcome, message, None),
+        }
+    }
+}
+
+impl User {
+    /// Gives the next request a token, and another than the last if that was refused. False if there
+    /// is none, which has counted as a failure.
+    pub(super) async fn authorize(
+        &mut self,
+        request: &Request,
+        oauth: &OAuth2,
+        is_refused: bool,
+    ) -> bool {
+        let grant = match self.token_request(oauth, None) {
+            Ok(grant) => grant,
+            Err(error) => {
+                self.count_unsent(oauth.step, error.0).await;
+                return false;
+            }
+        };
+        let slot = match oauth.is_shared {
+            true => self.run.program.tokens.slot(&grant, TOKENS_MAX.1),
+            false => self.visit.get_or_insert_default().tokens.slot(&grant, TOKENS_MAX.0),
+        };
+        let refused = self.net.sessions.authorization().clone().filter(|_| is_refused);
+        let mut token = slot.usable(refused.as_ref());
+        if token.is_none() {
+            let _fetching = slot.fetching.lock().await;
+            token = slot.usable(refused.as_ref());
+            if token.is_none() {
+                let refresh = slot.token.borrow().as_ref().and_then(|old| old.refresh.clone());
+                token = self
+                    .fetch_token(oauth, &grant, refresh, request.step.timeout)
+                    .await
+                    .map(Rc::new);
+                token.iter().for_each(|new| drop(slot.token.replace(Some(Rc::clone(new)))));
+            }
+        }
+        let Some(token) = token else {
+            // Failures that wait for nothing would swamp all figures.
+            clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
+            return false;
+        };
+        *self.net.sessions.authorization() = Some(Rc::clone(&token.authorization));
+        true
+    }
+
+    fn token_request(&mut self, oauth: &OAuth2, refresh: Option<&str>) -> Result<Ready, EvalError> {
+        let run = Rc::clone(&self.run);
+        self.evaluate(|scope| oauth.request(refresh, run.context(), scope))
+    }
+
+    async fn fetch_token(
+        &mut self,
+        oauth: &OAuth2,
+        grant: &Ready,
+        refresh: Option<String>,
+        timeout: Duration,
+    ) -> Option<Token> {
+        let asking = |has_fallback| Asking { step: oauth.step, timeout, has_fallback };
+        // Its placeholders are those of the grant, which has its values.
+        if let Some(Ok(ready)) =
+            refresh.as_deref().map(|token| self.token_request(oauth, Some(token)))
+            && let Some(token) = self.exchange(&ready, &asking(true)).await
+        {
+            return Some(Token { refresh: token.refresh.or(refresh), ..token });
+        }
+        self.exchange(grant, &asking(false)).await
+    }
+}

@@ -1,0 +1,109 @@
+//! Made-up names and addresses, drawn from a VU's randomness.
+
+use std::convert::Infallible;
+
+use fake::Fake as _;
+use fake::faker::{address, company, lorem, name};
+use fake::rand::TryRng;
+use hyperscale_model::SplitMix;
+
+/// What `fake` can make.
+pub(crate) const KINDS: [&str; 14] = [
+    "name",
+    "first_name",
+    "last_name",
+    "username",
+    "email",
+    "phone",
+    "company",
+    "address",
+    "street",
+    "city",
+    "zip",
+    "country",
+    "word",
+    "sentence",
+];
+
+struct Source<'a>(&'a mut SplitMix);
+
+impl TryRng for Source<'_> {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(u32::try_from(self.0.next_u64() >> 32).unwrap_or_default())
+    }
+
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(self.0.next_u64())
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+        bytes.fill_with(|| self.0.next_u64().to_le_bytes()[0]);
+        Ok(())
+    }
+}
+
+/// A value of one of the [`KINDS`].
+pub(crate) fn fake(kind: &str, random: &mut SplitMix) -> Option<String> {
+    let source = &mut Source(random);
+    let random = match kind {
+        "first_name" => return Some(name::en::FirstName().fake_with_rng(source)),
+        "last_name" => return Some(name::en::LastName().fake_with_rng(source)),
+        "company" => return Some(company::en::CompanyName().fake_with_rng(source)),
+        "city" => return Some(address::en::CityName().fake_with_rng(source)),
+        "country" => return Some(address::en::CountryName().fake_with_rng(source)),
+        "word" => return Some(lorem::en::Word().fake_with_rng(source)),
+        "sentence" => return Some(lorem::en::Sentence(5..12).fake_with_rng(source)),
+        "street" => {
+            let street: String = address::en::StreetName().fake_with_rng(source);
+            return Some(format!("{} {street}", 1 + source.0.below(999)));
+        }
+        _ => &mut *source.0,
+    };
+    Some(match kind {
+        "name" => format!("{} {}", fake("first_name", random)?, fake("last_name", random)?),
+        // The digits keep a million sign-ups apart.
+        "username" => {
+            let name = fake("name", random)?.to_ascii_lowercase().replace(' ', ".");
+            format!("{}{:09}", name.replace('\'', ""), random.below(1_000_000_000))
+        }
+        // A domain and numbers that are reserved, so that no message reaches a person.
+        "email" => format!("{}@example.com", fake("username", random)?),
+        "phone" => format!("+1{}55501{:02}", 201 + random.below(9), random.below(100)),
+        "zip" => format!("{}", 10_000 + random.below(90_000)),
+        "address" => {
+            let (street, city) = (fake("street", random)?, fake("city", random)?);
+            format!("{street}, {city} {}", fake("zip", random)?)
+        }
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_kind_follows_from_the_seed() {
+        for kind in KINDS {
+            let draw = |seed| fake(kind, &mut SplitMix::new(seed)).unwrap();
+
+            assert_eq!(draw(1), draw(1), "{kind}");
+            assert!((0..20).map(draw).collect::<BTreeSet<_>>().len() > 10, "{kind}");
+        }
+    }
+
+    #[test]
+    fn addresses_of_mail_are_plain_and_differ() {
+        let mut random = SplitMix::new(7);
+        let all: BTreeSet<String> =
+            (0..20_000).filter_map(|_| fake("email", &mut random)).collect();
+
+        let plain = regex::Regex::new(r"^[a-z]+\.[a-z]+[0-9]{9}@example\.com$").unwrap();
+        assert_eq!(all.len(), 20_000);
+        assert_eq!(all.iter().find(|address| !plain.is_match(address)), None);
+    }
+}
