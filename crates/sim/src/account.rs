@@ -31,10 +31,16 @@ pub(crate) fn check_account(
         let planned =
             load.due_in_all(&Slice::whole()) as f64 * times / if is_time { 1e6 } else { 1.0 };
         // Whatever a raised load has beyond its plan counts as planned.
+        let ceiling = match load {
+            Load::ExternallyControlled { vus, max_vus, .. } => {
+                f64::from(*max_vus) / f64::from(*vus.max(&1))
+            }
+            _ => 1.0,
+        };
+        let ceiling = ceiling.max(crate::sharing::ceiling(workflow));
         let planned = account.planned.clamp(
             planned,
-            planned * crate::sharing::ceiling(workflow)
-                + if workflow.ceiling.is_some() { 200.0 } else { 0.0 },
+            planned * ceiling + if workflow.ceiling.is_some() { 200.0 } else { 0.0 },
         );
         let causes: f64 = account.causes.iter().map(|missing| missing.amount).sum();
         let sums = [account.planned, account.done + account.cut + causes];
@@ -57,7 +63,7 @@ pub(crate) fn check_account(
         let is_once = matches!(load, Load::Once { .. });
         let is_known = summary.datacenters.iter().all(|datacenter| !datacenter.missing);
         // The amount of a gap is estimated from the last setting, which may be below an earlier one.
-        let unreported = account.missing * (crate::sharing::ceiling(workflow) - 1.0);
+        let unreported = account.missing * (ceiling - 1.0);
         let beyond = if is_once { account.repeated } else { unreported };
         if begun > planned + beyond && (is_known || !is_once) {
             return fail(&format!("ACC-4: {begun} iterations were begun"));

@@ -17,7 +17,7 @@ const SLACK: Duration = Duration::from_secs(20);
 pub(crate) struct Gone {
     since: BTreeMap<NodeId, Time>,
     asleep: BTreeMap<NodeId, Time>,
-    /// When a manager last took an attempt of a worker for open: until then it needs the worker.
+    /// Until when a node may know another: a manager needs the worker of each open attempt.
     needed: BTreeMap<(NodeId, NodeId), Time>,
 }
 
@@ -41,7 +41,17 @@ impl Gone {
                     self.needed.extend(open.map(|worker| ((host.id, worker), now)));
                     manager.workers_known().collect()
                 }
-                Some(Node::Gate { gate, .. }) => gate.managers_known().collect(),
+                Some(Node::Gate { gate, .. }) => {
+                    // It is told of the managers that other gates believe to reach.
+                    let gates = || hosts.values().filter(|it| it.role == host.role);
+                    let is_told = |node: &NodeId| gates().any(|it| it.open.contains_key(node));
+                    let told = gate
+                        .managers_known()
+                        .filter(|it| self.since.contains_key(it))
+                        .filter(is_told);
+                    self.needed.extend(told.map(|node| ((host.id, node), now + FORGOTTEN_AFTER)));
+                    gate.managers_known().collect()
+                }
                 Some(Node::Worker { .. }) | None => continue,
             };
             let awake = self.asleep.get(&host.id).copied().unwrap_or_default();
@@ -51,11 +61,7 @@ impl Gone {
                 self.since.get(node).is_some_and(|since| now > forgotten(since) + SLACK)
             };
             // Real links that fall silent are closed; here, an end may believe in one for long.
-            // A gate also knows the managers that other gates believe to reach.
-            let is_gate = |it: &Host| matches!(it.node, Some(Node::Gate { .. }));
-            let sources =
-                || hosts.values().filter(|it| it.id == host.id || is_gate(it) && is_gate(host));
-            let has_link = |node: &&NodeId| sources().any(|it| it.open.contains_key(*node));
+            let has_link = |node: &&NodeId| host.open.contains_key(*node);
             if let Some(node) = known.iter().find(|node| !has_link(node) && is_late(node)) {
                 let (id, since) = (host.id, self.since[node]);
                 return Err(format!("REG-06: {id} still knows {node}, gone since {since}"));
