@@ -8,6 +8,7 @@ mod compare;
 mod completions;
 mod demo;
 mod history;
+mod import;
 mod jobs;
 mod k6;
 mod new;
@@ -16,6 +17,7 @@ mod ping;
 mod plan;
 mod playground;
 mod reach;
+mod record;
 mod reference;
 mod results;
 pub(crate) mod run;
@@ -116,6 +118,10 @@ pub(crate) enum Command {
     Schema,
     /// Create a test file from a template
     New(new::NewArgs),
+    /// Create a test file from a recording, curl commands, OpenAPI, Postman, JMeter or an access log
+    Import(import::ImportArgs),
+    /// Create a test file from what you do in a browser
+    Record(record::RecordArgs),
     /// Show what a test would do, without running it
     Plan(Box<plan::PlanArgs>),
     /// Send one request and show its response and timings
@@ -161,6 +167,8 @@ impl Command {
             Self::Schema => schema::schema(),
             Self::Reference(args) => reference::reference(&args),
             Self::New(args) => new::new(&args),
+            Self::Record(args) => block_on(record::record(args)),
+            Self::Import(args) => block_on(import::import(args)),
             Self::Plan(args) => plan::plan(&args),
             Self::Ping(args) => block_on(ping::ping(args)),
             Self::Playground(args) => block_on(playground::playground(*args)),

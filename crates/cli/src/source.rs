@@ -119,6 +119,11 @@ pub(crate) fn of_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure>
     Ok(compiled)
 }
 
+/// The test that a text would be as a file in `directory`.
+pub(crate) fn of_text(text: &str, name: &str, directory: &Path) -> Result<Compiled, Failure> {
+    compiled(text.as_bytes(), name, directory, &[], &in_file)
+}
+
 /// Whether a value of `--set` is meant.
 fn is_of_set(diagnostic: &Diagnostic) -> bool {
     diagnostic.location.as_ref().is_some_and(|place| place.file == "--set")

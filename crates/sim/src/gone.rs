@@ -22,6 +22,11 @@ pub(crate) struct Gone {
 }
 
 impl Gone {
+    /// A node gets a copy of an old message, which may name nodes that are gone.
+    pub(crate) fn on_old_news(&mut self, now: Time, node: NodeId) {
+        self.asleep.insert(node, now);
+    }
+
     pub(crate) fn check(
         &mut self,
         now: Time,

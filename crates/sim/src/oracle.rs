@@ -140,7 +140,7 @@ pub(crate) struct Oracle {
     contexts: BTreeMap<(PartId, WorkflowIndex), Context>,
     /// When each gate last heard the answer of each datacenter's leader to a probe.
     answers: BTreeMap<(NodeId, DatacenterId), Time>,
-    gone: Gone,
+    pub(crate) gone: Gone,
     /// Until when each worker may send load, by its own clock.
     leases: BTreeMap<NodeId, Time>,
     /// Each ledger's one log: that of the gates, and by place those of the datacenters.

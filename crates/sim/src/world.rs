@@ -565,6 +565,9 @@ impl World {
             self.network.hold(frame);
             return;
         }
+        if frame.is_straggler {
+            self.oracle.gone.on_old_news(self.now, frame.to);
+        }
         let mut decoder = FrameDecoder::default();
         decoder.feed(&frame.bytes);
         let message = match decoder.next_frame() {

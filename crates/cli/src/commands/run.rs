@@ -1,7 +1,5 @@
 //! `hyperscale run`: runs a test from start to result.
 
-mod debug;
-
 use hyperscale_testfile::Compiled;
 
 use crate::baseline::Baseline;
@@ -63,7 +61,7 @@ pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
                 "hint: this runs each scenario once, without thresholds; `hyperscale k6 run --http-debug` runs the whole test",
             );
         }
-        return debug::debug(test.compiled, args.step.as_deref(), &args.outputs).await;
+        return crate::debug::debug(test.compiled, args.step.as_deref(), &args.outputs).await;
     }
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
     let place = Place::of(&args.engine, args.load.cores, args.force, &mut test.compiled).await?;

@@ -27,6 +27,7 @@ mod first_hour;
 mod gates;
 mod generated;
 mod generator;
+mod importing;
 mod jobs;
 mod k6_cli;
 mod k6_outputs;

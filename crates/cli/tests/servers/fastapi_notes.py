@@ -28,6 +28,10 @@ class Note(BaseModel):
     text: str
 
 
+class StoredNote(Note):
+    id: str
+
+
 def refuse(status, why):
     counts[why] += 1
     raise HTTPException(status, why)
@@ -74,7 +78,7 @@ async def me(name: User):
     return {"name": name}
 
 
-@app.post("/notes", status_code=201)
+@app.post("/notes", status_code=201, response_model=StoredNote)
 async def create_note(note: Note, _name: User):
     key = str(uuid.uuid4())
     notes[key] = note.text

@@ -1,4 +1,4 @@
-//! `hyperscale run --debug`: one iteration of each workflow, with everything that goes over the wire.
+//! `run --debug` and `import --verify`: one iteration of each workflow, with everything that goes over the wire.
 //!
 //! The test runs as always, on the local system and the real engine. Only its plan is smaller: each
 //! workflow runs once, one after the other, and nothing is judged.
@@ -23,7 +23,7 @@ use crate::{k6, output};
 /// Entries that may wait for the terminal; then the test waits.
 const ENTRIES_MAX: usize = 64;
 
-pub(super) async fn debug(
+pub(crate) async fn debug(
     mut compiled: Compiled,
     step: Option<&str>,
     outputs: &OutputArgs,
@@ -36,7 +36,23 @@ pub(super) async fn debug(
     }
     run_each_once(&mut compiled.plan);
     let is_colored = !outputs.is_colorless() && std::io::stdout().is_terminal();
-    let mut printer = Printer::new(compiled.plan.clone(), step, is_colored)?;
+    let printer = Printer::new(compiled.plan.clone(), step, is_colored)?;
+    Ok(run(compiled, printer).await?.0)
+}
+
+/// Shows only the requests that fail in full, and fails with them.
+pub(crate) async fn verify(mut compiled: Compiled) -> Result<Exit, Failure> {
+    run_each_once(&mut compiled.plan);
+    let printer = Printer { is_brief: true, ..Printer::new(compiled.plan.clone(), None, false)? };
+    Ok(match run(compiled, printer).await? {
+        (Exit::Passed, printer) if printer.requests == 0 || !printer.failed.is_empty() => {
+            Exit::Broken
+        }
+        (exit, _) => exit,
+    })
+}
+
+async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer), Failure> {
     let (entries, receiver) = sync_channel(ENTRIES_MAX);
     let printing = std::thread::spawn(move || -> std::io::Result<Printer> {
         let mut out = std::io::stdout();
@@ -59,7 +75,7 @@ pub(super) async fn debug(
     k6::tell_errors(&result);
     flow_lines(&result).iter().for_each(|(_, line)| say(line));
     say(&printer.last_line(cause));
-    Ok(output::exit_of(summary))
+    Ok((output::exit_of(summary), printer))
 }
 
 /// Makes each workflow run once, one after the other in the order of their dependencies.
@@ -96,6 +112,8 @@ struct Printer {
     /// Steps that are shown; all if absent.
     only: Option<String>,
     is_colored: bool,
+    /// Whether a request that succeeds gets only one line.
+    is_brief: bool,
     /// The variables of each workflow as they were shown last.
     variables: BTreeMap<WorkflowIndex, BTreeMap<String, String>>,
     requests: usize,
@@ -128,6 +146,7 @@ impl Printer {
             plan,
             only: only.map(str::to_owned),
             is_colored,
+            is_brief: false,
             variables: BTreeMap::new(),
             requests: 0,
             failed: Vec::new(),
@@ -165,6 +184,9 @@ impl Printer {
         };
         let head = format!("{sign} {}  {}{attempt}", plain(&name), entry.outcome.as_str());
         let mut text = format!("{}\n", self.painted(&format!("{BOLD};{color}"), &head));
+        if self.is_brief && is_ok {
+            return text;
+        }
         let page = entry.page.as_ref().filter(|_| self.only.is_none());
         for (at, (request, response)) in entry.exchanges.iter().enumerate() {
             text.push_str(&self.message('>', CYAN, request));

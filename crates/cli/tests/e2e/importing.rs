@@ -1,0 +1,216 @@
+//! `import` and `record`, judged by curl, by a browser, and by real applications.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::mpsc::{Receiver, channel};
+
+use hyperscale_needs::needs;
+use serde_json::{Value, json};
+
+use crate::applications::{Application, PASSWORD};
+use crate::pages::{chromium, node, script};
+use crate::system::{Ended, Process, WITHIN, World, outcomes, until};
+
+fn read(world: &World, name: &str) -> String {
+    std::fs::read_to_string(world.path(name)).unwrap()
+}
+
+/// Records a session of `session.cjs` into `test.yaml`.
+fn record(world: &World, url: &str, session: &str) -> String {
+    let flags = "--headless --no-sandbox --no-proxy-server --remote-debugging-port=0 \
+                 '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'";
+    let wrapper =
+        format!("#!/bin/sh\nexec '{}' {flags} \"$@\" 2>browser.log\n", chromium().display());
+    let browser = world.write("browser", wrapper);
+    std::fs::set_permissions(&browser, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let recording = world.start(["record", url, "-o", "test.yaml", "--browser", "./browser"]);
+    let devtools = until("the browser listens", WITHIN, || {
+        let log = std::fs::read_to_string(world.path("browser.log")).ok()?;
+        Some(log.split_once("listening on ")?.1.split_once('\n')?.0.to_owned())
+    });
+    let mut user = node(world);
+    Process::start(user.arg(script("session.cjs")).args([&devtools, session, PASSWORD]))
+        .end(WITHIN)
+        .expect(0);
+    recording.end(WITHIN).expect(0);
+    let text = read(world, "test.yaml");
+    assert!(!text.contains("9Zq"), "{text}");
+    text
+}
+
+fn run(world: &World, text: &str, load: &str) -> (Ended, Value) {
+    let load = format!("workflows.session.load={load}");
+    world.run_test(&world.write("run.yaml", text), &["--set", &load])
+}
+
+/// The same test with a constant in place of each capture.
+fn without_captures(text: &str) -> String {
+    let from = regex::Regex::new(r"\{ (json|css|regex|header|cookie): ").unwrap();
+    assert!(from.is_match(text), "{text}");
+    let any = regex::Regex::new(
+        r#"\{ (json|css|regex|header|cookie): ('[^']*'|"([^"\\]|\\.)*"|[^}]*)[^}]*\}"#,
+    );
+    any.unwrap().replace_all(text, "{ status: true }").into_owned()
+}
+
+#[needs("chromium", "node", "npm:playwright-core", "python:django", "python:uvicorn")]
+#[test]
+fn a_recorded_session_of_django_runs_with_fresh_tokens_and_ids() {
+    let world = World::new();
+    let django = Application::django(&world);
+    let text = record(&world, &format!("http://{}/admin/", django.address), "django");
+
+    // Django refuses a second group of the same name while the first exists.
+    let own = text.replace("name: editors", "name: 'editors ${vu.id}'");
+    let (ended, summary) = run(&world, &own, "{ vus: 20, iterations: 1 }");
+
+    assert_eq!(outcomes(&summary).into_keys().collect::<Vec<_>>(), ["ok"], "{ended}\n{text}");
+    let groups = django.get("/groups");
+    let deleted = groups["changes"].as_array().unwrap().iter().filter(|it| it[0] == 3);
+    let deleted: std::collections::BTreeSet<_> = deleted.map(|it| it[1].to_string()).collect();
+    assert_eq!((deleted.len(), &groups["names"]), (21, &json!([])), "{text}");
+    run(&world, &without_captures(&text), "once").0.expect(99);
+}
+
+#[needs("chromium", "node", "npm:playwright-core", "python:fastapi", "python:uvicorn")]
+#[test]
+fn a_recorded_session_with_a_token_runs_without_an_edit() {
+    let world = World::new();
+    let notes = Application::notes(&world, "3600");
+    let text = record(&world, &format!("http://{}/counts", notes.address), "notes");
+
+    run(&world, &text, "{ vus: 20, iterations: 2 }").0.expect(0);
+
+    let counts = notes.get("/counts");
+    assert_eq!([&counts["password"], &counts["created"], &counts["deleted"]], [41; 3], "{text}");
+    let mode = std::fs::metadata(world.path("test.secrets/password")).unwrap().permissions().mode();
+    assert_eq!((mode & 0o777, read(&world, "test.secrets/.gitignore")), (0o600, "*\n".to_owned()));
+    run(&world, &without_captures(&text), "once").0.expect(99);
+}
+
+#[test]
+fn a_browser_that_does_not_start_is_told_with_its_words() {
+    let ended =
+        World::new().run(["record", "http://127.0.0.1:1", "-o", "t.yaml", "--browser", "./none"]);
+
+    ended.expect(113);
+    assert!(ended.stderr.contains("./none did not start"), "{ended}");
+}
+
+/// Answers 200, and tells each request: its line, some headers, and its body.
+fn listener(requests: usize) -> (String, Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, (sender, seen)) = (listener.local_addr().unwrap().to_string(), channel());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().take(requests).map(Result::unwrap) {
+            let (mut head, mut byte) = (String::new(), [0]);
+            while !head.ends_with("\r\n\r\n") {
+                stream.read_exact(&mut byte).unwrap();
+                head.push(byte[0].into());
+            }
+            let value = |name: &str| {
+                let mut lines = head.lines().filter_map(|line| line.split_once(": "));
+                lines.find(|(it, _)| it.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+            };
+            let mut body = vec![0; value("content-length").map_or(0, |it| it.parse().unwrap())];
+            stream.read_exact(&mut body).unwrap();
+            let headers = ["authorization", "content-type", "cookie", "range", "x-a"].map(value);
+            let (line, body) = (head.lines().next().unwrap(), String::from_utf8(body).unwrap());
+            sender.send(format!("{line} {headers:?} {body}")).unwrap();
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
+                .unwrap();
+        }
+    });
+    (address, seen)
+}
+
+#[needs("curl")]
+#[test]
+fn imported_commands_send_what_curl_sends() {
+    let world = World::new();
+    world.write("lines.txt", "a=1\n&b=2\n");
+    let commands = [
+        "curl 'URL/a?x=1&x=2&y=%2F'",
+        "curl -sS -XPUT URL/b -H 'X-A: ${not} \"a\" #b' -d 'a=1' -d b=%24",
+        "curl URL/c --json '{\"n\":12345678901234567890,\"t\":\"${x}\",\"z\":null}'",
+        "curl -u 'ann:p w' -b 'k=v' \\\n  -r 0-9 URL/d",
+        "curl -G URL/e --data-urlencode 'q=a&b/c'",
+        "curl URL/f -d @lines.txt",
+        "curl URL/g -H 'content-type: text/plain' --data-binary @lines.txt",
+        "curl URL/h -H 'content-type: text/plain' --data-raw '@yes: no'",
+    ];
+    let (address, seen) = listener(commands.len() * 2);
+    let text = commands.join("\n").replace("URL", &format!("http://{address}"));
+    world.write("commands.sh", &text);
+    Process::start(&mut world.shell(&format!("export no_proxy='*'\n{text}"))).end(WITHIN).expect(0);
+    let of_curl: Vec<String> = seen.try_iter().collect();
+
+    world.run(["import", "commands.sh", "-o", "first.yaml"]).expect(0);
+    assert_eq!((of_curl.len(), seen.try_iter().count()), (commands.len(), 0));
+    world.run(["import", "commands.sh", "-o", "first.yaml"]).expect(113);
+    world.run(["import", "commands.sh", "-o", "first.yaml", "--force", "--verify"]).expect(0);
+
+    let encoding = |it: String| it.replace("%2f", "%2F");
+    let ours: Vec<String> = seen.try_iter().map(encoding).collect();
+    assert_eq!(
+        ours,
+        of_curl.into_iter().map(encoding).collect::<Vec<_>>(),
+        "{}",
+        read(&world, "first.yaml")
+    );
+}
+
+#[test]
+fn verify_fails_if_a_response_is_not_the_recorded_one() {
+    let world = World::new();
+    let (address, _seen) = listener(1);
+    let request = json!({ "method": "GET", "url": format!("http://{address}/a") });
+    let har =
+        json!({ "log": { "entries": [{ "request": request, "response": { "status": 201 } }] } });
+    world.write("a.har", har.to_string());
+
+    let ended = world.run(["import", "a.har", "-o", "a.yaml", "--verify"]);
+
+    ended.expect(99);
+    assert!(ended.stdout.contains("status == 201"), "{ended}");
+}
+
+#[test]
+fn an_input_cannot_copy_files_from_outside_its_directory() {
+    let world = World::new();
+    world.write("private", "not for a test");
+    std::fs::create_dir(world.path("in")).unwrap();
+    world.write("in/a.sh", "curl http://127.0.0.1:1 -d @../private");
+
+    let ended = world.run(["import", "in/a.sh", "-o", "a.yaml"]);
+
+    ended.expect(0);
+    assert!(ended.stderr.contains("private"), "{ended}");
+    assert!(!read(&world, "a.yaml").contains("not for"));
+    assert_eq!(read(&world, "a.files/1-private"), "");
+}
+
+#[needs("python:fastapi", "python:uvicorn")]
+#[test]
+fn the_openapi_document_of_a_service_passes_against_it() {
+    let world = World::new();
+    let notes = Application::notes(&world, "3600");
+    world.write("openapi.json", notes.get("/openapi.json").to_string());
+    let target = format!("http://{}", notes.address);
+    let ended = world.run(["import", "openapi.json", "-o", "test.yaml", "--target", &target]);
+    ended.expect(0);
+    world.write("test.secrets/password", PASSWORD);
+
+    let (ran, _) = world.run_test(&world.path("test.yaml"), &[]);
+
+    ran.expect(0);
+    let counts = notes.get("/counts");
+    assert_eq!(
+        [&counts["created"], &counts["deleted"]],
+        [1, 1],
+        "{ended}{ran}{}",
+        read(&world, "test.yaml")
+    );
+}

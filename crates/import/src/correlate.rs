@@ -1,0 +1,162 @@
+//! Finds the values of a recording that the server made up, and takes them from its responses.
+//!
+//! A value is the server's if a response had it before any request did. Values are replaced as whole
+//! fields or segments. One that looks random may come from anywhere; a short one needs a hidden field of
+//! its name, an ID of its name, or a link of the same form. Each capture is run on the recorded response
+//! with the engine's own code, and is used only if it returns the recorded value.
+
+mod index;
+mod replay;
+mod sources;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::index::{Index, Wanted, each_value};
+use self::replay::Replay;
+use self::sources::Found;
+use crate::har::Exchange;
+use crate::model::{Capture, Test};
+use crate::names::{Taken, identifier, is_secret, looks_random};
+use crate::request::{Request, Slot};
+use crate::text::{as_text, quoted, variable};
+
+/// Most captures: a test can have 256 regular expressions, and its checks have some too.
+const CAPTURES_MAX: usize = 150;
+/// Responses that are tried for a value.
+const TRIES_MAX: usize = 4;
+
+struct Correlator<'a> {
+    exchanges: &'a [Exchange<'a>],
+    index: Index,
+    /// What earlier values have become, by [`Wanted::key`].
+    known: BTreeMap<String, Found>,
+    /// What the user or a script has made up.
+    sent: BTreeSet<String>,
+    /// New captures, each with its request.
+    captures: Vec<(usize, Capture)>,
+    names: Taken,
+}
+
+impl Correlator<'_> {
+    /// The responses to try for a value, the best first. What a change has answered was made for this
+    /// session; a later list also has the things of other sessions.
+    fn responses(&self, wanted: &Wanted, at: usize) -> Vec<usize> {
+        let all = self.index.responses(wanted, at);
+        let created = all.first().filter(|first| self.exchanges[**first].is_change());
+        created.into_iter().chain(all.iter().rev()).copied().take(TRIES_MAX).collect()
+    }
+
+    fn capture(&mut self, at: usize, found: Found) -> Found {
+        let Some(from) = found.from.clone() else { return found };
+        let is_same =
+            |(of, it): &&(usize, Capture)| *of == at && it.from == from && it.index == found.index;
+        let name = match self.captures.iter().find(is_same) {
+            Some((_, known)) => known.name.clone(),
+            None => {
+                let name = self.names.unique(&identifier(&found.name), '_');
+                self.captures.push((
+                    at,
+                    Capture { name: name.clone(), from, index: found.index, default: None },
+                ));
+                name
+            }
+        };
+        Found { expr: found.expr.replace(&variable(""), &variable(&name)), ..found }
+    }
+
+    /// A cookie that the page's script copies into a request.
+    fn cookie(&self, wanted: &Wanted, at: usize) -> Option<Found> {
+        let name = self.index.cookie(&wanted.value, at)?;
+        let cookie = format!("cookie({})", quoted(&name.0));
+        Some(Found::without_capture(if name.1 { format!("url_decode({cookie})") } else { cookie }))
+    }
+
+    fn find(&mut self, wanted: &Wanted, at: usize) -> Option<Found> {
+        let is_full = self.captures.len() >= CAPTURES_MAX;
+        let in_response = |of: usize| {
+            Some((
+                of,
+                sources::find(
+                    &Replay::new(&self.exchanges[of]),
+                    wanted,
+                    self.index.leaves(wanted, of),
+                )?,
+            ))
+        };
+        if matches!(wanted.slot, Slot::Form | Slot::Query) && !is_full {
+            let pages =
+                (0..at).rev().filter(|of| self.exchanges[*of].media_type().contains("html"));
+            let hidden = |of: usize| {
+                Some((of, sources::hidden_field(&Replay::new(&self.exchanges[of]), wanted)?))
+            };
+            if let Some((of, found)) = pages.take(2).find_map(hidden) {
+                return Some(self.capture(of, found));
+            }
+        }
+        let key = wanted.key()?;
+        if let Some(known) = self.known.get(&key) {
+            return Some(known.clone());
+        }
+        if is_full || self.sent.contains(&key) {
+            return None;
+        }
+        let found = match self.responses(wanted, at).into_iter().find_map(in_response) {
+            Some((of, found)) => self.capture(of, found),
+            None => return self.cookie(wanted, at).filter(|_| looks_random(&wanted.value)),
+        };
+        self.known.insert(key, found.clone());
+        Some(found)
+    }
+
+    /// The expression for a value of a request, if it is the server's.
+    fn expression(&mut self, wanted: &Wanted, at: usize) -> Option<String> {
+        let Some(Found { expr, is_number, .. }) = self.find(wanted, at) else {
+            self.sent.extend(wanted.key());
+            return None;
+        };
+        Some(match wanted.slot {
+            Slot::JsonNumber if !is_number => format!("int({expr})"),
+            Slot::JsonText if is_number => as_text(&expr),
+            Slot::Url if wanted.is_encoded => format!("url_encode({expr})"),
+            _ => expr,
+        })
+    }
+}
+
+/// `requests` are those of `exchanges`, in the same order.
+pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], test: &mut Test<'_>) {
+    let mut all = Vec::new();
+    for request in requests.iter_mut() {
+        each_value(request, &mut |wanted| {
+            all.push(wanted.clone());
+            None
+        });
+    }
+    let (known, sent) = (BTreeMap::new(), BTreeSet::new());
+    let index = Index::new(exchanges, &all);
+    let mut correlator =
+        Correlator { exchanges, index, known, sent, captures: Vec::new(), names: Taken::default() };
+    for (at, request) in requests.iter_mut().enumerate() {
+        let place = request.place.clone();
+        each_value(request, &mut |wanted| {
+            let expr = correlator.expression(wanted, at);
+            let is_password =
+                is_secret(&wanted.name) && wanted.name.to_lowercase().contains("pass");
+            if expr.is_some() || (looks_random(&wanted.value) && !is_password) {
+                let why = match correlator.captures.len() {
+                    CAPTURES_MAX.. => {
+                        format!("is sent as recorded, because the test has {CAPTURES_MAX} captures")
+                    }
+                    _ => "looks random, but no response has it; it is sent as recorded".to_owned(),
+                };
+                let result =
+                    if expr.is_some() { Ok(()) } else { Err(format!("{} {why}", wanted.words())) };
+                test.report.element(&place, result);
+            }
+            expr
+        });
+    }
+    for (at, capture) in correlator.captures {
+        requests[at].captures.push(capture);
+    }
+}

@@ -1,0 +1,162 @@
+//! JSON bodies with values in them. Keys keep their order, and numbers their digits.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::text::{Piece, Text, as_text, quoted};
+
+/// Deepest nesting of a `json` body in a test file.
+const DEPTH_MAX: usize = 20;
+/// Around the number of a value while its JSON is parsed.
+const MARK: char = '\u{e000}';
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Data {
+    /// A number, `true`, `false`, or `null`, as it was written.
+    Plain(String),
+    Text(Text),
+    /// An expression, whose value keeps its type.
+    Typed(String),
+    List(Vec<Data>),
+    Map(Vec<(String, Data)>),
+}
+
+/// The members of an object, in order and with repeated names.
+struct Members<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Members<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Members(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Members<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}
+
+/// Whether a test file can have it as a key.
+pub(crate) fn is_key(name: &str) -> bool {
+    !name.contains("${") && name.len() < 200 && name != "<<"
+}
+
+impl Data {
+    /// An object or an array whose values stand only within strings; `None` for any other text.
+    pub(crate) fn parse(text: &Text) -> Option<Self> {
+        let (mut json, mut values) = (String::new(), Vec::new());
+        for piece in text.pieces() {
+            match piece {
+                Piece::Fixed(fixed)
+                    if fixed.contains(MARK) || fixed.to_lowercase().contains("\\ue000") =>
+                {
+                    return None;
+                }
+                Piece::Fixed(fixed) => json.push_str(fixed),
+                Piece::Value(expr) => {
+                    json.push_str(&format!("{MARK}{}{MARK}", values.len()));
+                    values.push(expr.as_str());
+                }
+            }
+        }
+        let raw = serde_json::from_str(&json).ok()?;
+        Self::of(raw, &values, DEPTH_MAX)
+            .filter(|data| matches!(data, Self::List(_) | Self::Map(_)))
+    }
+
+    fn of(raw: &RawValue, values: &[&str], depth: usize) -> Option<Self> {
+        let (json, depth) = (raw.get(), depth.checked_sub(1)?);
+        Some(match json.bytes().next()? {
+            b'{' => {
+                let (Members(members), mut seen) =
+                    (serde_json::from_str(json).ok()?, BTreeSet::new());
+                let member = |(key, value): (String, &RawValue)| {
+                    let is_usable = is_key(&key) && !key.contains(MARK) && seen.insert(key.clone());
+                    Some((key, Self::of(value, values, depth).filter(|_| is_usable)?))
+                };
+                Self::Map(members.into_iter().map(member).collect::<Option<_>>()?)
+            }
+            b'[' => {
+                let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+                Self::List(
+                    items
+                        .into_iter()
+                        .map(|it| Self::of(it, values, depth))
+                        .collect::<Option<_>>()?,
+                )
+            }
+            b'"' => {
+                let text: String = serde_json::from_str(json).ok()?;
+                let piece = |(at, part): (usize, &str)| match at % 2 {
+                    0 => Some(Piece::Fixed(part.to_owned())),
+                    _ => Some(Piece::Value((*values.get(part.parse::<usize>().ok()?)?).to_owned())),
+                };
+                let text: Text = text.split(MARK).enumerate().map(piece).collect::<Option<_>>()?;
+                Self::Text(if let [Piece::Value(expr)] = text.pieces() {
+                    Text::value(as_text(expr))
+                } else {
+                    text
+                })
+            }
+            _ => Self::Plain(json.to_owned()),
+        })
+    }
+
+    /// Visits its texts and numbers, each with the nearest key. A number is shown as text, with `true`.
+    pub(crate) fn visit(&mut self, key: &str, visit: &mut dyn FnMut(&str, &mut Text, bool)) {
+        match self {
+            Self::Text(text) => visit(key, text, false),
+            Self::List(items) => items.iter_mut().for_each(|item| item.visit(key, visit)),
+            Self::Map(members) => {
+                members.iter_mut().for_each(|(key, value)| value.visit(key, visit))
+            }
+            Self::Plain(written) if written.starts_with(|c: char| c.is_ascii_alphabetic()) => {}
+            Self::Plain(_) | Self::Typed(_) => {
+                let mut text = match &*self {
+                    Self::Plain(number) => Text::from(number.as_str()),
+                    other => Text::value(other.expression()),
+                };
+                visit(key, &mut text, true);
+                if text.as_fixed().is_none() {
+                    *self = Self::Typed(text.expression());
+                }
+            }
+        }
+    }
+
+    /// As one expression.
+    pub(crate) fn expression(&self) -> String {
+        match self {
+            Self::Plain(written) | Self::Typed(written) => written.clone(),
+            Self::Text(text) => text.expression(),
+            Self::List(items) => {
+                format!("[{}]", items.iter().map(Self::expression).collect::<Vec<_>>().join(", "))
+            }
+            Self::Map(members) => {
+                let members = members
+                    .iter()
+                    .map(|(key, value)| format!("{}: {}", quoted(key), value.expression()));
+                format!("{{{}}}", members.collect::<Vec<_>>().join(", "))
+            }
+        }
+    }
+}
+
+/// A JSONPath, one member further.
+pub(crate) fn member_path(path: &str, key: &str) -> String {
+    let is_word = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    if is_word { format!("{path}.{key}") } else { format!("{path}[{}]", quoted(key)) }
+}

@@ -1,0 +1,279 @@
+//! Recordings in the HTTP Archive format: what a user did becomes groups of steps, with pauses.
+
+mod format;
+mod select;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use self::format::{Archive, Entry, PostData};
+pub(crate) use self::select::Exchange;
+use crate::model::{Step, Test, Workflow};
+use crate::names::{is_id_segment, is_secret, looks_random, subject};
+use crate::request::{Body, Part, Request};
+use crate::text::{Text, quoted};
+use crate::yaml::Yaml;
+use crate::{correlate, multipart};
+
+/// Shorter waits are the browser's own. Longer ones are no part of the session.
+const PAUSES_MS: std::ops::RangeInclusive<u64> = 500..=60_000;
+
+/// Whether a header says something about the browser's state, and not about the request.
+pub(crate) fn is_of_browser(name: &str) -> bool {
+    const NAMES: [&str; 12] = [
+        "host",
+        "cache-control",
+        "pragma",
+        "priority",
+        "te",
+        "dnt",
+        "upgrade",
+        "upgrade-insecure-requests",
+        "if-none-match",
+        "if-modified-since",
+        "proxy-connection",
+        "alt-used",
+    ];
+    let name = name.to_ascii_lowercase();
+    name.starts_with("sec-") || NAMES.contains(&&*name)
+}
+
+fn set_body(test: &mut Test<'_>, request: &mut Request, data: &PostData<'_>) {
+    let kind = request.header("content-type").map_or(&*data.mime_type, Text::start).to_owned();
+    let is_multipart = kind.starts_with("multipart/form-data");
+    let place = &request.place;
+    if data.encoding == "base64"
+        && let Ok(bytes) = STANDARD.decode(&*data.text)
+    {
+        request.body = Body::File(test.add_file("body.bin", bytes));
+    } else if let Some(parts) =
+        is_multipart.then(|| multipart::parts(test, place, &kind, &data.text)).flatten()
+    {
+        request.body = Body::Multipart(parts);
+    } else if !data.text.is_empty() {
+        if data.text.contains('\u{fffd}') {
+            test.report
+                .note(place, "the recording has damaged a binary body; replace it with a `file`");
+        }
+        request.set_body((*data.text).into(), &data.mime_type);
+    } else if is_multipart {
+        let parts = data.params.iter().map(|it| {
+            let part = match &it.file_name {
+                Some(name) => {
+                    multipart::file(test, place, (name, it.content_type.as_deref()), &it.value)
+                }
+                None => Part::Text((*it.value).into()),
+            };
+            (it.name.to_string(), part)
+        });
+        request.body = Body::Multipart(parts.collect());
+    } else if !data.params.is_empty() {
+        request.body = Body::Form(
+            data.params.iter().map(|it| (it.name.to_string(), (*it.value).into())).collect(),
+        );
+    }
+}
+
+/// A condition that the final URL has this path, whatever its IDs are.
+fn ends_at(url: &str) -> Option<String> {
+    let url = url::Url::parse(url).ok()?;
+    let segments = url.path().split(';').next()?.split('/');
+    let segments = segments.map(|it| {
+        if is_id_segment(it) { "[^/]+".to_owned() } else { regex::escape(it).replace("\\-", "-") }
+    });
+    let path = segments.collect::<Vec<_>>().join("/");
+    Some(format!(
+        "url.matches({})",
+        quoted(&format!("{}{path}($|[?;])", if path == "/" { "//[^/]+" } else { "" }))
+    ))
+}
+
+fn add_checks(request: &mut Request, exchange: &Exchange<'_>) {
+    // The test has no cache, so it gets the whole response.
+    let status = if exchange.status() == 304 { 200 } else { exchange.status() };
+    request.checks.push((None, format!("status == {status}")));
+    if exchange.hops.len() > 1 {
+        request.redirects = Some((exchange.hops.len() - 1).min(100));
+        request.checks.extend(ends_at(exchange.url()).map(|check| (None, check)));
+    }
+    let kind = exchange.media_type();
+    if exchange.status() != 304 && exchange.last().response.header("content-type").is_some() {
+        let check =
+            format!("string(header(\"content-type\")).lower().startsWith({})", quoted(&kind));
+        request.shape.push((format!("is {kind}, as recorded"), check));
+    }
+    if kind.contains("json") {
+        let keys: BTreeMap<String, serde::de::IgnoredAny> =
+            serde_json::from_str(&exchange.text).unwrap_or_default();
+        for key in keys.keys().filter(|key| !is_id_segment(key)).take(20) {
+            request.shape.push((
+                format!("has `{key}`, as recorded"),
+                format!("{} in json(\"$\")", quoted(key)),
+            ));
+        }
+    }
+}
+
+/// The cookies of a request that no response of the recording sets.
+fn earlier_cookies(
+    test: &mut Test<'_>,
+    place: &str,
+    entry: &Entry<'_>,
+    set: &BTreeSet<&str>,
+) -> String {
+    let lines = entry.request.headers.iter().filter(|it| it.name.eq_ignore_ascii_case("cookie"));
+    let pairs =
+        lines.flat_map(|line| line.value.split(';')).filter_map(|pair| pair.trim().split_once('='));
+    let mut kept = Vec::new();
+    for (name, value) in pairs.filter(|(name, _)| !set.contains(name)) {
+        if is_secret(name)
+            || name.to_ascii_lowercase().contains("sess")
+            || (looks_random(value) && !name.starts_with('_'))
+        {
+            test.report.note(name, "a cookie is older than the recording, so all VUs share it; record from before the login");
+            kept.push(format!("{name}={value}"));
+        } else {
+            test.report
+                .note(place, &format!("left out: the cookie `{name}`, which no response sets"));
+        }
+    }
+    kept.join("; ")
+}
+
+fn request_of(
+    test: &mut Test<'_>,
+    exchange: &Exchange<'_>,
+    cookies: &BTreeSet<&str>,
+) -> Option<Request> {
+    let entry = exchange.first();
+    let mut request = Request::new(&exchange.place, &entry.request.method);
+    let url = entry
+        .request
+        .url
+        .strip_prefix("ws")
+        .map_or(entry.request.url.to_string(), |rest| format!("http{rest}"));
+    request.set_url(&url.as_str().into(), true);
+    // Servers check where a change comes from by `origin`, or else by `referer`.
+    let needs_referer = request.method != "GET" && entry.request.header("origin").is_none();
+    for header in entry.request.headers.iter().filter(|it| !is_of_browser(&it.name)) {
+        let value = match &*header.name.to_ascii_lowercase() {
+            "referer" if needs_referer => header.value.split('?').next().unwrap_or_default(),
+            "referer" | "cookie" => continue,
+            _ => &header.value,
+        };
+        if let Err(why) = request.add_header(&header.name, value.into()) {
+            test.report.note(&exchange.place, &why);
+        }
+    }
+    let earlier = earlier_cookies(test, &exchange.place, entry, cookies);
+    if !earlier.is_empty()
+        && let Err(why) = request.add_header("cookie", earlier.as_str().into())
+    {
+        test.report.note(&exchange.place, &why);
+    }
+    entry.request.post_data.iter().for_each(|data| set_body(test, &mut request, data));
+    let length = entry.request.header("content-length").unwrap_or("0");
+    if request.body == Body::None && length != "0" {
+        test.report.note(&exchange.place, "the recording lacks the body of a request");
+    }
+    let verb = match (&*request.method, exchange.is_page()) {
+        _ if exchange.status() == 101 => "socket".to_owned(),
+        ("GET", true) => "open".to_owned(),
+        ("POST", true) => "submit".to_owned(),
+        (method, _) => method.to_lowercase(),
+    };
+    request.name =
+        format!("{verb} {}", subject(url::Url::parse(&url).as_ref().map_or("", url::Url::path)));
+    request.has_resources = test.options.has_resources && exchange.is_page();
+    add_checks(&mut request, exchange);
+    test.admit(request)
+}
+
+fn step_of(test: &mut Test<'_>, exchange: &Exchange<'_>, mut request: Request) -> Step {
+    if exchange.status() != 101 {
+        return request.into();
+    }
+    let sent = exchange.first().messages.iter().filter(|message| message.kind == "send");
+    let (texts, others): (Vec<_>, Vec<_>) = sent.partition(|message| message.opcode == 1);
+    test.report.note(
+        &exchange.place,
+        "a WebSocket sends its first 20 text messages at once; add `expect` to wait for replies",
+    );
+    test.report.elements.found += texts.len() + others.len();
+    test.report.elements.translated += texts.len().min(20);
+    request.headers.retain(|(name, _)| name == "origin" || name == "cookie");
+    Step::Socket(
+        Box::new(request),
+        texts.iter().take(20).map(|message| (*message.data).into()).collect(),
+    )
+}
+
+/// A group for each page or burst of requests, and the pauses between them.
+fn grouped(timed: Vec<(&Exchange<'_>, Step)>) -> Vec<Step> {
+    let (mut steps, mut group, mut busy_until) = (Vec::new(), Vec::<Step>::new(), None);
+    let close = |group: &mut Vec<Step>, steps: &mut Vec<Step>| match &mut group[..] {
+        [first, _, ..] => {
+            let name =
+                first.request().and_then(|it| it.name.split_once(' ')).map_or("", |(_, rest)| rest);
+            steps.push(Step::Group(name.to_owned(), std::mem::take(group)));
+        }
+        _ => steps.append(group),
+    };
+    for (exchange, step) in timed {
+        let waited = busy_until.map_or(0, |until| exchange.start.saturating_sub(until));
+        let is_pause = waited >= *PAUSES_MS.start();
+        if is_pause || exchange.is_page() {
+            close(&mut group, &mut steps);
+        }
+        if is_pause {
+            let unit = if waited < 3_000 { 100 } else { 1_000 };
+            steps.push(Step::Pause(Yaml::millis(
+                (waited.min(*PAUSES_MS.end()) + unit / 2) / unit * unit,
+            )));
+        }
+        group.push(step);
+        busy_until = busy_until.max(Some(exchange.end));
+    }
+    close(&mut group, &mut steps);
+    steps
+}
+
+pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
+    let archive: Archive<'_> =
+        serde_json::from_str(text).map_err(|error| format!("it is no valid HAR: {error}"))?;
+    let entries = &archive.log.entries;
+    let set = entries.iter().flat_map(|entry| entry.response.cookies());
+    let cookies: BTreeSet<&str> = set.map(|(name, _)| name).collect();
+    let (mut exchanges, mut requests) = (Vec::new(), Vec::new());
+    for exchange in select::exchanges(entries, test) {
+        if let Some(request) = request_of(test, &exchange, &cookies) {
+            exchanges.push(exchange);
+            requests.push(request);
+        }
+    }
+    for exchange in
+        exchanges.iter().filter(|it| it.text.is_empty() && it.last().response.content.size > 0.0)
+    {
+        test.report.note(
+            &exchange.place,
+            "the recording lacks the response, so no value can be taken from it",
+        );
+    }
+    let has_cookies = entries.iter().any(|entry| entry.request.header("cookie").is_some());
+    if archive.log.creator.name == "WebInspector" && !has_cookies && cookies.is_empty() {
+        test.report.note("", "the recording has no cookies; Chrome leaves them and `authorization` out unless you export with sensitive data");
+    }
+    correlate::correlate(&exchanges, &mut requests, test);
+    let timed = exchanges
+        .iter()
+        .zip(requests)
+        .map(|(exchange, request)| (exchange, step_of(test, exchange, request)));
+    let mut workflow = Workflow::single("session", grouped(timed.collect()));
+    workflow.on_error = Some("end-iteration");
+    test.workflows.push(workflow);
+    // A redirect that was not recorded, such as to a login, is a failure.
+    test.http = vec![("cookies", Yaml::plain("per-iteration")), ("redirects", Yaml::plain(0))];
+    Ok(())
+}

@@ -1,0 +1,167 @@
+//! The parts of HAR 1.2 that matter here. Text stays in the file's memory unless it has escapes.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Deserializer};
+
+/// Text that some tools write as `null`.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Loose<'a>(Cow<'a, str>);
+
+impl<'de: 'a, 'a> Deserialize<'de> for Loose<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        struct Borrowed<'a>(#[serde(borrow)] Cow<'a, str>);
+        let text = Option::<Borrowed<'a>>::deserialize(deserializer)?;
+        Ok(Self(text.map(|text| text.0).unwrap_or_default()))
+    }
+}
+
+impl std::ops::Deref for Loose<'_> {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl PartialEq<&str> for Loose<'_> {
+    fn eq(&self, other: &&str) -> bool {
+        self.0 == *other
+    }
+}
+
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(bound(deserialize = "'de: 'a"))]
+pub(crate) struct Archive<'a> {
+    pub(crate) log: Log<'a>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(bound(deserialize = "'de: 'a"))]
+pub(crate) struct Log<'a> {
+    #[serde(default)]
+    pub(crate) creator: Pair<'a>,
+    pub(crate) entries: Vec<Entry<'a>>,
+}
+
+/// A header, or a field of a form.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
+pub(crate) struct Pair<'a> {
+    pub(crate) name: Loose<'a>,
+    pub(crate) value: Loose<'a>,
+    pub(crate) file_name: Option<Box<str>>,
+    pub(crate) content_type: Option<Box<str>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
+pub(crate) struct Entry<'a> {
+    #[serde(default)]
+    pub(crate) started_date_time: Loose<'a>,
+    /// In milliseconds.
+    #[serde(default, deserialize_with = "or_default")]
+    pub(crate) time: f64,
+    pub(crate) request: Sent<'a>,
+    #[serde(default, deserialize_with = "or_default")]
+    pub(crate) response: Received<'a>,
+    #[serde(default, rename = "_resourceType")]
+    pub(crate) resource_type: Loose<'a>,
+    #[serde(default, rename = "_webSocketMessages", deserialize_with = "or_default")]
+    pub(crate) messages: Vec<Message<'a>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
+pub(crate) struct Sent<'a> {
+    pub(crate) method: Loose<'a>,
+    pub(crate) url: Loose<'a>,
+    #[serde(default, deserialize_with = "or_default")]
+    pub(crate) headers: Vec<Pair<'a>>,
+    #[serde(default)]
+    pub(crate) post_data: Option<PostData<'a>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
+pub(crate) struct PostData<'a> {
+    pub(crate) mime_type: Loose<'a>,
+    pub(crate) text: Loose<'a>,
+    pub(crate) encoding: Loose<'a>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) params: Vec<Pair<'a>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, bound(deserialize = "'de: 'a"))]
+pub(crate) struct Received<'a> {
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) status: i32,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) headers: Vec<Pair<'a>>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) content: Content<'a>,
+    #[serde(rename = "redirectURL")]
+    pub(crate) redirect_url: Loose<'a>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
+pub(crate) struct Content<'a> {
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) size: f64,
+    pub(crate) mime_type: Loose<'a>,
+    pub(crate) text: Loose<'a>,
+    pub(crate) encoding: Loose<'a>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, bound(deserialize = "'de: 'a"))]
+pub(crate) struct Message<'a> {
+    #[serde(rename = "type")]
+    pub(crate) kind: Loose<'a>,
+    pub(crate) opcode: i32,
+    pub(crate) data: Loose<'a>,
+}
+
+fn named<'h>(headers: &'h [Pair<'_>], name: &str) -> Option<&'h str> {
+    headers
+        .iter()
+        .find(|header| header.name.eq_ignore_ascii_case(name))
+        .map(|header| &*header.value)
+}
+
+impl Sent<'_> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        named(&self.headers, name)
+    }
+}
+
+impl Received<'_> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        named(&self.headers, name)
+    }
+
+    /// The names and values of the cookies that it sets. Some browsers put all into one header.
+    pub(crate) fn cookies(&self) -> impl Iterator<Item = (&str, &str)> {
+        let headers =
+            self.headers.iter().filter(|header| header.name.eq_ignore_ascii_case("set-cookie"));
+        let pairs = headers
+            .flat_map(|header| header.value.lines())
+            .filter_map(|line| line.split(';').next()?.split_once('='));
+        pairs.map(|(name, value)| (name.trim(), value.trim()))
+    }
+
+    /// In lower case, without parameters.
+    pub(crate) fn media_type(&self) -> String {
+        let written = self.header("content-type").unwrap_or(&self.content.mime_type);
+        written.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+    }
+}

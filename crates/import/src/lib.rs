@@ -1,0 +1,178 @@
+//! Turns recordings, API descriptions, and the tests of other tools into test files.
+//!
+//! A reader for each format builds the same model (`model.rs`), and notes what it cannot translate.
+//! Passes over the model then find the target, move secrets out, and name the variables. Nothing here
+//! reads a clock, a disk, or the network, so an input always gives the same file.
+
+mod access_log;
+mod correlate;
+mod curl;
+mod data;
+mod document;
+mod har;
+mod jmeter;
+mod model;
+mod multipart;
+mod names;
+mod openapi;
+mod origin;
+mod postman;
+mod recorder;
+mod report;
+mod request;
+mod secrets;
+mod text;
+mod variables;
+mod yaml;
+
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+
+use crate::model::Test;
+pub use crate::recorder::Recorder;
+pub use crate::report::{Count, Report};
+
+/// The largest input.
+pub const INPUT_BYTES_MAX: usize = 1 << 30;
+/// The largest input that is read into a tree: all but recordings and logs.
+const TREE_BYTES_MAX: usize = 64 << 20;
+/// The stack that [`import`] needs at most, for a script of nothing but brackets.
+pub const STACK_BYTES: usize = 512 << 20;
+/// The file with the JSON Schema that a test file names for editors.
+pub const SCHEMA_FILE: &str = "hyperscale.schema.json";
+
+/// What is known beside the input.
+#[expect(missing_debug_implementations, reason = "it holds a function")]
+pub struct Options<'a> {
+    /// Name of the test file without its extension. Its files go into `NAME.files` and `NAME.secrets`.
+    pub name: &'a str,
+    /// Base URL in place of the input's main origin.
+    pub target: Option<&'a str>,
+    /// Further hosts whose requests are kept of a recording.
+    pub hosts: &'a [String],
+    /// Whether recorded pages load their resources.
+    pub has_resources: bool,
+    /// A Postman environment.
+    pub environment: Option<&'a str>,
+    /// Reads a file that the input names, if that is allowed.
+    pub read_file: &'a dyn Fn(&str) -> Option<Vec<u8>>,
+}
+
+/// A test file, and what it needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Imported {
+    /// The test file.
+    pub text: String,
+    /// The same test for one pass without pauses, which also compares responses with the recording.
+    pub verification: String,
+    /// Bodies and data, by their paths from the test file.
+    pub files: BTreeMap<String, Vec<u8>>,
+    /// Values of secrets, by their paths from the test file.
+    pub secrets: BTreeMap<String, String>,
+    /// What was translated, and what was not.
+    pub report: Report,
+}
+
+/// The kind of an input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// HTTP Archive 1.2.
+    Har,
+    /// Commands of curl.
+    Curl,
+    /// OpenAPI 2 or 3.
+    OpenApi,
+    /// A Postman collection, version 2.
+    Postman,
+    /// A JMeter plan.
+    JMeter,
+    /// A log in the common or combined format.
+    AccessLog,
+}
+
+impl Format {
+    /// What people call it.
+    #[must_use]
+    pub const fn words(self) -> &'static str {
+        match self {
+            Self::Har => "a HAR recording",
+            Self::Curl => "curl commands",
+            Self::OpenApi => "an OpenAPI document",
+            Self::Postman => "a Postman collection",
+            Self::JMeter => "a JMeter plan",
+            Self::AccessLog => "an access log",
+        }
+    }
+
+    fn of(text: &str) -> Result<Self, String> {
+        let start = text.trim_start();
+        if start.starts_with('{') {
+            let keys: BTreeMap<String, IgnoredAny> = serde_json::from_str(text)
+                .map_err(|error| format!("its JSON is broken or cut off: {error}"))?;
+            let has = |names: &[&str]| names.iter().any(|name| keys.contains_key(*name));
+            return match () {
+                () if has(&["log"]) => Ok(Self::Har),
+                () if has(&["openapi", "swagger"]) => Ok(Self::OpenApi),
+                () if has(&["item", "collection"]) => Ok(Self::Postman),
+                () if has(&["requests"]) => {
+                    Err("it is a Postman collection of version 1; export it as version 2.1".into())
+                }
+                () if has(&["values"]) => {
+                    Err("it is a Postman environment; import the collection, with --environment"
+                        .into())
+                }
+                () => Err(UNKNOWN.to_owned()),
+            };
+        }
+        let is_version = |line: &str| {
+            let key = line.split_once(':').map(|(key, _)| key.trim_matches(['"', '\'']));
+            matches!(key, Some("openapi" | "swagger"))
+        };
+        match () {
+            () if start.is_empty() => Err("it is empty".to_owned()),
+            () if start.starts_with('<') && text.contains("<jmeterTestPlan") => Ok(Self::JMeter),
+            () if text.lines().take(20).any(access_log::is_line) => Ok(Self::AccessLog),
+            () if text.lines().any(is_version) => Ok(Self::OpenApi),
+            () if text.lines().any(curl::is_command) => Ok(Self::Curl),
+            () => Err(UNKNOWN.to_owned()),
+        }
+    }
+}
+
+const UNKNOWN: &str = "it is none of HAR, curl commands, OpenAPI, a Postman collection, a JMeter plan, or an access log";
+
+/// Translates a file of any known [`Format`].
+///
+/// # Errors
+///
+/// Why nothing can be made of it.
+pub fn import(bytes: &[u8], options: &Options<'_>) -> Result<Imported, String> {
+    if bytes.starts_with(b"\x1f\x8b") || bytes.starts_with(b"PK\x03\x04") {
+        return Err("it is compressed; unpack it first".to_owned());
+    }
+    let decoded = hyperscale_text::decode_or_guess(bytes).map_err(|error| error.to_string())?;
+    let text: &str = &decoded.text;
+    let format = Format::of(text)?;
+    if text.len() > TREE_BYTES_MAX && !matches!(format, Format::Har | Format::AccessLog) {
+        return Err(format!("{} can have up to {} MiB", format.words(), TREE_BYTES_MAX >> 20));
+    }
+    let mut test = Test::new(format, options);
+    match format {
+        Format::Har => har::read(text, &mut test),
+        Format::Curl => curl::read(text, &mut test),
+        Format::OpenApi => openapi::read(text, &mut test),
+        Format::Postman => postman::read(text, &mut test),
+        Format::JMeter => jmeter::read(text, &mut test),
+        Format::AccessLog => access_log::read(text, &mut test),
+    }?;
+    test.workflows.retain_mut(model::Workflow::has_requests);
+    if test.workflows.is_empty() {
+        let lines = ["it has no request that can be sent".to_owned()];
+        return Err(lines.into_iter().chain(test.report.lines()).collect::<Vec<_>>().join("\n  "));
+    }
+    origin::find_target(&mut test);
+    secrets::take_out(&mut test);
+    variables::resolve(&mut test);
+    Ok(document::write(test))
+}

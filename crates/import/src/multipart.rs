@@ -1,0 +1,59 @@
+//! The parts of a recorded body of the type `multipart/form-data`.
+
+use crate::model::Test;
+use crate::request::Part;
+
+/// The parameter of a header such as `form-data; name="a"`.
+fn parameter<'a>(header: &'a str, name: &str) -> Option<&'a str> {
+    let starts = [format!("; {name}="), format!(";{name}=")];
+    let rest = starts.iter().find_map(|start| Some(header.split_once(start.as_str())?.1))?;
+    match rest.strip_prefix('"') {
+        Some(rest) => rest.split('"').next(),
+        None => rest.split(';').next().map(str::trim),
+    }
+}
+
+/// A part with a file. Browsers record its name, and seldom its content.
+pub(crate) fn file(
+    test: &mut Test<'_>,
+    place: &str,
+    (filename, content_type): (&str, Option<&str>),
+    content: &str,
+) -> Part {
+    let is_lost = content.is_empty() || content.contains(['\u{fffd}', '\0']);
+    let path = (!filename.is_empty()).then(|| match is_lost {
+        true => test.copy_file(place, filename),
+        false => test.add_file(filename, content.into()),
+    });
+    Part::File {
+        path,
+        filename: filename.to_owned(),
+        content_type: content_type.map(str::to_owned),
+    }
+}
+
+/// `None` if the body is not what its type says.
+pub(crate) fn parts(
+    test: &mut Test<'_>,
+    place: &str,
+    content_type: &str,
+    body: &str,
+) -> Option<Vec<(String, Part)>> {
+    let delimiter = format!("--{}", parameter(content_type, "boundary")?);
+    let mut parts = Vec::new();
+    for part in body.split(delimiter.as_str()).skip(1).take_while(|part| !part.starts_with("--")) {
+        let (head, content) = part.split_once("\r\n\r\n")?;
+        let content = content.strip_suffix("\r\n").unwrap_or(content);
+        let header = |wanted: &str| {
+            let mut lines = head.lines().filter_map(|line| line.split_once(':'));
+            lines.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value.trim())
+        };
+        let disposition = header("content-disposition")?;
+        let part = match parameter(disposition, "filename") {
+            Some(filename) => file(test, place, (filename, header("content-type")), content),
+            None => Part::Text(content.into()),
+        };
+        parts.push((parameter(disposition, "name")?.to_owned(), part));
+    }
+    (!parts.is_empty()).then_some(parts)
+}

@@ -1,0 +1,420 @@
+//! OpenAPI 2 and 3: one request for each operation, in an order in which one can use the IDs of another.
+
+mod sample;
+mod security;
+
+use std::collections::BTreeMap;
+
+use hyperscale_plan::CaptureFrom;
+use serde_json::Value;
+
+use self::sample::{as_text, sample};
+use crate::data::{Data, member_path};
+use crate::model::{Capture, Step, Test, Workflow};
+use crate::names::words;
+use crate::request::{Body, Part, Request};
+use crate::text::{Text, variable};
+
+/// In the order in which they run for one path.
+const METHODS: [&str; 8] = ["post", "get", "head", "options", "trace", "put", "patch", "delete"];
+/// References that are followed in a row.
+const REFERENCES_MAX: usize = 20;
+
+/// A document, whose references can be followed.
+#[derive(Clone, Copy)]
+struct Api<'a>(&'a Value);
+
+impl<'a> Api<'a> {
+    /// What a value refers to; `null` if that is in another file.
+    fn resolve(self, mut value: &'a Value) -> &'a Value {
+        for _ in 0..REFERENCES_MAX {
+            let Some(reference) = value["$ref"].as_str() else { break };
+            let pointer = reference.strip_prefix('#').and_then(crate::text::percent_decoded);
+            value = pointer.and_then(|pointer| self.0.pointer(&pointer)).unwrap_or(&Value::Null);
+        }
+        value
+    }
+
+    /// The URL of its first server; only a path if it names no host.
+    fn base(self) -> String {
+        let (root, server) = (self.0, &self.0["servers"][0]);
+        let mut url = match root["host"].as_str() {
+            Some(host) => format!("{}://{host}", root["schemes"][0].as_str().unwrap_or("https")),
+            None => server["url"].as_str().unwrap_or_default().to_owned(),
+        };
+        url.push_str(root["basePath"].as_str().unwrap_or_default());
+        for (name, it) in members(&server["variables"]) {
+            url = url.replace(&format!("{{{name}}}"), &as_text(&it["default"]));
+        }
+        url.trim_end_matches('/').to_owned()
+    }
+
+    /// The media type that suits a test best, with its description.
+    fn content(self, of: &'a Value) -> Option<(&'a str, &'a Value)> {
+        let rank = |kind: &str| {
+            ["json", "urlencoded", "multipart"].iter().position(|it| kind.contains(it)).unwrap_or(3)
+        };
+        members(&self.resolve(of)["content"])
+            .map(|(kind, it)| (kind.as_str(), it))
+            .min_by_key(|(kind, _)| rank(kind))
+    }
+}
+
+fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+struct Operation<'a> {
+    path: &'a str,
+    method: &'static str,
+    description: &'a Value,
+    parameters: Vec<&'a Value>,
+}
+
+impl<'a> Operation<'a> {
+    /// Its first response of success, with the status.
+    fn success(&self, api: Api<'a>) -> Option<(&'a str, &'a Value)> {
+        let found =
+            members(&self.description["responses"]).find(|(status, _)| status.starts_with('2'));
+        found.map(|(status, response)| (status.as_str(), api.resolve(response)))
+    }
+
+    /// An example of what it returns.
+    fn returns(&self, api: Api<'a>) -> Value {
+        let Some((_, response)) = self.success(api) else { return Value::Null };
+        sample(api, api.content(response).map_or(response, |(_, it)| it), false)
+    }
+
+    /// Sign-ups and logins come first, and logouts last.
+    fn rank(&self) -> u8 {
+        let has =
+            |all: &[&str]| words(self.path).last().is_some_and(|last| all.contains(&last.as_str()));
+        match () {
+            () if self.method == "post" && has(&["register", "signup"]) => 0,
+            () if self.method == "post" && has(&["login", "signin", "token"]) => 1,
+            () if has(&["logout", "signout"]) => 4,
+            () if self.method == "delete" => 3,
+            () => 2,
+        }
+    }
+}
+
+/// The path of the first member with one of these names, in the upper levels of an example.
+fn path_to(value: &Value, path: &str, names: &[Vec<String>], depth: usize) -> Option<String> {
+    if let Some(first) = value.get(0) {
+        return path_to(first, &format!("{path}[0]"), names, depth);
+    }
+    let is_plain = |value: &Value| value.is_string() || value.is_number();
+    let own = names
+        .iter()
+        .find_map(|name| members(value).find(|(key, it)| words(key) == *name && is_plain(it)));
+    let mut inner = members(value).filter(|_| depth > 0);
+    own.map(|(key, _)| member_path(path, key)).or_else(|| {
+        inner.find_map(|(key, it)| path_to(it, &member_path(path, key), names, depth - 1))
+    })
+}
+
+struct Reader<'t, 'o, 'a> {
+    api: Api<'a>,
+    test: &'t mut Test<'o>,
+    /// The requests so far, each with its operation and an example of its response.
+    done: Vec<(&'a Operation<'a>, Value, Request)>,
+}
+
+impl Reader<'_, '_, '_> {
+    /// The variable that an earlier request captures by a path.
+    fn capture(&mut self, at: usize, name: &str, path: String) -> Option<String> {
+        let from = CaptureFrom::Json(path);
+        if let Some(known) = self.done[at].2.captures.iter().find(|known| known.from == from) {
+            return Some(variable(&known.name));
+        }
+        let capture = Capture::new(&format!("{name}{}", " ".repeat(at)), from).ok()?;
+        let expr = variable(&capture.name);
+        self.done[at].2.captures.push(capture);
+        Some(expr)
+    }
+
+    /// A parameter that a link names, or that the operations of the path before it return.
+    fn produced(&mut self, operation: &Operation<'_>, name: &str) -> Option<String> {
+        let api = self.api;
+        let linked = self.done.iter().enumerate().find_map(|(at, (earlier, ..))| {
+            let mut links =
+                members(&earlier.success(api)?.1["links"]).map(|(_, link)| api.resolve(link));
+            let link = links.find(|it| {
+                it["operationId"].is_string()
+                    && it["operationId"] == operation.description["operationId"]
+            })?;
+            let pointer = link["parameters"][name].as_str()?.strip_prefix("$response.body#/")?;
+            let step = |path: String, key: &str| {
+                if crate::names::is_number(key) {
+                    format!("{path}[{key}]")
+                } else {
+                    member_path(&path, key)
+                }
+            };
+            Some((at, pointer.split('/').fold("$".to_owned(), step)))
+        });
+        let by_name = || {
+            let list = operation.path.split_once(&format!("/{{{name}}}"))?.0;
+            let own = words(name);
+            let names =
+                [own.clone(), own.last().cloned().into_iter().collect(), vec!["id".to_owned()]];
+            let mut earlier = self
+                .done
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| it.0.path.trim_end_matches('/') == list);
+            earlier.find_map(|(at, (_, example, _))| {
+                Some((
+                    at,
+                    path_to(example, "$", &names[..2 + usize::from(crate::names::is_id(name))], 1)?,
+                ))
+            })
+        };
+        let (at, path) = linked.or_else(by_name)?;
+        self.capture(at, name, path)
+    }
+
+    /// The token that a login has returned.
+    fn token(&mut self) -> Option<String> {
+        let names = ["access token", "token", "jwt", "id token"].map(words);
+        let mut logins = self.done.iter().enumerate().filter(|(_, it)| it.0.rank() == 1);
+        let (at, path) = logins
+            .find_map(|(at, (_, example, _))| Some((at, path_to(example, "$", &names, 1)?)))?;
+        self.capture(at, "token", path)
+    }
+
+    fn url(&mut self, operation: &Operation<'_>, place: &str) -> Text {
+        let mut parts = operation.path.split('{');
+        let mut url = Text::from(self.api.base().as_str()).and(parts.next().unwrap_or_default());
+        for (name, rest) in parts.map(|part| part.split_once('}').unwrap_or((part, ""))) {
+            let produced = self.produced(operation, name);
+            let why =
+                || format!("no response has the parameter `{name}`, so it gets an example value");
+            self.test.report.element(place, if produced.is_some() { Ok(()) } else { Err(why()) });
+            let described =
+                operation.parameters.iter().find(|it| it["in"] == "path" && it["name"] == name);
+            let example = || {
+                let value = described
+                    .map_or_else(|| "1".to_owned(), |it| as_text(&sample(self.api, it, true)));
+                url::form_urlencoded::byte_serialize(value.as_bytes())
+                    .collect::<String>()
+                    .replace('+', "%20")
+                    .as_str()
+                    .into()
+            };
+            url = url.and(produced.map_or_else(example, Text::value)).and(rest);
+        }
+        url
+    }
+
+    fn set_body(&mut self, request: &mut Request, kind: &str, example: &Value) {
+        let fields = || {
+            members(example).flat_map(|(name, it)| match it {
+                Value::Array(all) => all.iter().map(|it| (name.clone(), as_text(it))).collect(),
+                _ => vec![(name.clone(), as_text(it))],
+            })
+        };
+        if kind.contains("multipart") {
+            let part = |(name, value): (String, String)| match value.as_str() {
+                sample::FILE => {
+                    let path = Some(self.test.copy_file(&request.place, &name));
+                    (name.clone(), Part::File { path, filename: name, content_type: None })
+                }
+                text => (name, Part::Text(text.into())),
+            };
+            request.body = Body::Multipart(fields().map(part).collect());
+        } else if kind.contains("urlencoded") {
+            request.body =
+                Body::Form(fields().map(|(name, value)| (name, value.as_str().into())).collect());
+        } else if kind.contains("json") || kind == "*/*" {
+            let json = Text::from(example.to_string().as_str());
+            request.headers.push((
+                "content-type".to_owned(),
+                if kind.contains('*') { "application/json" } else { kind }.into(),
+            ));
+            request.body = Data::parse(&json).map_or(Body::Text(json), Body::Json);
+        } else if example.as_str().is_some_and(|text| text != sample::FILE) {
+            request.set_body(as_text(example).as_str().into(), kind);
+        } else {
+            request
+                .headers
+                .push(("content-type".to_owned(), crate::names::label(kind).as_str().into()));
+            request.body = Body::File(self.test.copy_file(&request.place, "body"));
+        }
+    }
+
+    fn request(&mut self, operation: &Operation<'_>) -> Request {
+        let (api, description) = (self.api, operation.description);
+        let place = format!("{} {}", operation.method.to_uppercase(), operation.path);
+        let mut request = Request::new(&place, operation.method);
+        // FastAPI makes an ID of the summary, the path, and the method.
+        let is_written =
+            |id: &&str| !id.ends_with(&format!("_{}", operation.method.to_lowercase()));
+        request.name = description["operationId"]
+            .as_str()
+            .filter(is_written)
+            .or(description["summary"].as_str())
+            .unwrap_or(&place)
+            .to_owned();
+        request.set_url(&self.url(operation, &place), false);
+        let mut form = serde_json::Map::new();
+        for parameter in operation
+            .parameters
+            .iter()
+            .filter(|it| it["required"] == true || it["in"] == "body" || it.is_null())
+        {
+            let (name, value) =
+                (parameter["name"].as_str().unwrap_or_default(), sample(api, parameter, true));
+            let texts = value
+                .as_array()
+                .map_or_else(|| vec![as_text(&value)], |all| all.iter().map(as_text).collect());
+            let mut result = Ok(());
+            match parameter["in"].as_str().unwrap_or_default() {
+                "path" => continue,
+                "query" => request
+                    .query
+                    .extend(texts.iter().map(|it| (name.to_owned(), it.as_str().into()))),
+                "header" => result = request.add_header(name, texts.join(",").as_str().into()),
+                "cookie" => {
+                    result = request
+                        .add_header("cookie", format!("{name}={}", texts.join(",")).as_str().into())
+                }
+                "body" => self.set_body(&mut request, "application/json", &value),
+                "formData" => drop(form.insert(name.to_owned(), value)),
+                _ => {
+                    result =
+                        Err("a parameter is described in another file, and is left out".to_owned())
+                }
+            }
+            self.test.report.element(&place, result);
+        }
+        if !form.is_empty() {
+            let has_file = form.values().any(|it| it == sample::FILE);
+            self.set_body(
+                &mut request,
+                if has_file { "multipart" } else { "urlencoded" },
+                &form.into(),
+            );
+        }
+        if description.get("requestBody").is_some() {
+            let found = api
+                .content(&description["requestBody"])
+                .map(|(kind, it)| (kind, sample(api, it, true)));
+            let found =
+                found.filter(|(kind, example)| !example.is_null() || !kind.contains("json"));
+            found.iter().for_each(|(kind, example)| self.set_body(&mut request, kind, example));
+            self.test.report.element(
+                &place,
+                found.map(drop).ok_or_else(|| "the body is not described in this file".to_owned()),
+            );
+        }
+        self.authorize(
+            &mut request,
+            description.get("security").unwrap_or(&api.0["security"]),
+            operation.rank() < 2,
+        );
+        let statuses =
+            members(&description["responses"]).filter_map(|(status, _)| status.parse::<u16>().ok());
+        let fine: Vec<String> = statuses
+            .filter(|status| (200..300).contains(status))
+            .map(|it| it.to_string())
+            .collect();
+        match &fine[..] {
+            [] => {}
+            [only] => request.checks.push((None, format!("status == {only}"))),
+            all => request.checks.push((None, format!("status in [{}]", all.join(", ")))),
+        }
+        request
+    }
+}
+
+fn operations(api: Api<'_>) -> Vec<Operation<'_>> {
+    let mut all = Vec::new();
+    for (path, item) in members(&api.0["paths"]).filter(|(path, _)| path.starts_with('/')) {
+        let item = api.resolve(item);
+        for (method, description) in
+            METHODS.into_iter().filter_map(|method| Some((method, item.get(method)?)))
+        {
+            let mut parameters: Vec<&Value> =
+                items(&description["parameters"]).map(|it| api.resolve(it)).collect();
+            let is_new = |it: &&Value| {
+                parameters.iter().all(|own| (&own["name"], &own["in"]) != (&it["name"], &it["in"]))
+            };
+            let inherited: Vec<&Value> =
+                items(&item["parameters"]).map(|it| api.resolve(it)).filter(is_new).collect();
+            parameters.extend(inherited);
+            all.push(Operation { path, method, description, parameters });
+        }
+    }
+    let mut groups = BTreeMap::new();
+    for (at, operation) in all.iter().enumerate() {
+        groups.entry(group_of(operation)).or_insert(at);
+    }
+    // What has fewer parameters runs earlier, and is deleted later.
+    all.sort_by_cached_key(|it| {
+        let depth = it.path.matches('{').count();
+        (
+            it.rank(),
+            if it.rank() == 3 { 0 } else { groups[&group_of(it)] },
+            if it.rank() == 3 { usize::MAX - it.path.len() } else { depth },
+        )
+    });
+    all
+}
+
+fn group_of(operation: &Operation<'_>) -> String {
+    let is_named = |it: &&str| {
+        !it.is_empty()
+            && *it != "api"
+            && !crate::names::is_number(
+                it.trim_start_matches('v').split('.').next().unwrap_or_default(),
+            )
+    };
+    operation.path.split('/').find(is_named).unwrap_or("home").to_owned()
+}
+
+pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
+    let root: Value = match text.trim_start().starts_with('{') {
+        true => {
+            serde_json::from_str(text).map_err(|error| format!("its JSON is broken: {error}"))?
+        }
+        false => crate::yaml::parse(text)?,
+    };
+    let api = Api(&root);
+    for (path, _) in members(&root["paths"]).filter(|(_, item)| api.resolve(item).is_null()) {
+        test.report.leave_out(path, "it is described in another file; bundle the document first");
+    }
+    let operations = operations(api);
+    let mut reader = Reader { api, test, done: Vec::new() };
+    for operation in &operations {
+        if security::gives_tokens(&root, operation.path) {
+            reader.test.report.leave_out(operation.path, "`auth` asks this endpoint for tokens");
+            continue;
+        }
+        let is_full = reader.done.len() >= crate::model::REQUESTS_MAX;
+        let request = if is_full {
+            Request::new(operation.path, operation.method)
+        } else {
+            reader.request(operation)
+        };
+        if let Some(request) = reader.test.admit(request) {
+            reader.done.push((operation, operation.returns(api), request));
+        }
+    }
+    let mut steps: Vec<Step> = Vec::new();
+    for (operation, _, request) in reader.done {
+        let name = if operation.rank() == 3 { "delete".to_owned() } else { group_of(operation) };
+        match steps.last_mut() {
+            Some(Step::Group(last, inner)) if *last == name => inner.push(request.into()),
+            _ => steps.push(Step::Group(name, vec![request.into()])),
+        }
+    }
+    test.report.note("", "values are examples, and operations that change or delete data are included; keep what your users do");
+    test.workflows.push(Workflow::single("api", steps));
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! Finds the origin that most requests go to, and makes their URLs relative to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::{Step, Test};
+use crate::text::{CLOSE, OPEN, Piece, Text};
+
+/// The target of an input that names none: that of `hyperscale target`.
+const FALLBACK: &str = "http://127.0.0.1:8080";
+/// The variable with the target.
+pub(crate) const TARGET: &str = "TEST_TARGET";
+/// Variables within variables that are followed.
+const DEPTH_MAX: usize = 8;
+
+/// A URL before its path, and from there on.
+fn at_path(url: &Text) -> (Text, Text) {
+    let scheme = url.start().find("://").map_or(0, |at| at + 3);
+    let (rest, query) = url.after(scheme).split_once('?');
+    let (host, path) = rest.split_once('/');
+    let path = Text::from("/").and(path.unwrap_or_default());
+    (
+        Text::from(&url.start()[..scheme]).and(host),
+        query.into_iter().fold(path, |path, it| path.and("?").and(it)),
+    )
+}
+
+impl Test<'_> {
+    /// The value of an expression that is a variable with a value, or an environment variable with a default.
+    fn constant(&self, expr: &str) -> Option<Text> {
+        if let Some(name) = expr.strip_prefix("env.") {
+            let (_, default) = self.env.iter().find(|(known, _)| known == name)?;
+            return (default != crate::model::UNKNOWN).then(|| default.as_str().into());
+        }
+        self.variables.get(expr.strip_prefix(OPEN)?.strip_suffix(CLOSE)?).cloned()
+    }
+
+    /// A URL with the values of the variables that stand before its path.
+    fn with_origin(&self, mut url: Text, assigned: &BTreeSet<String>) -> Text {
+        for _ in 0..DEPTH_MAX {
+            let Some(Piece::Value(expr)) =
+                at_path(&url).0.pieces().iter().find(|it| matches!(it, Piece::Value(_))).cloned()
+            else {
+                break;
+            };
+            let Some(value) = self.constant(&expr).filter(|_| !assigned.contains(&expr)) else {
+                break;
+            };
+            let start = Text::from(url.start());
+            let rest: Text =
+                url.after(url.start().len()).pieces().iter().skip(1).cloned().collect();
+            url = start.and(value).and(rest);
+        }
+        url
+    }
+}
+
+fn origin_of(written: &str) -> Option<String> {
+    let whole =
+        if written.contains("://") { written.to_owned() } else { format!("http://{written}") };
+    let origin = url::Url::parse(&whole).ok()?.origin();
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-_:/[]".contains(c);
+    origin.is_tuple().then(|| origin.ascii_serialization()).filter(|it| it.chars().all(is_plain))
+}
+
+pub(crate) fn find_target(test: &mut Test<'_>) {
+    let mut assigned = BTreeSet::new();
+    test.each_step(|_, step| {
+        step.assigned(&mut |name| _ = assigned.insert(crate::text::variable(name)))
+    });
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    let mut is_guessed = false;
+    test.each_step(|test, step| {
+        let Some(request) = step.request() else { return };
+        let url = test.with_origin(request.url.clone(), &assigned);
+        let (origin, path) = at_path(&url);
+        if origin
+            .pieces()
+            .iter()
+            .any(|it| matches!(it, Piece::Value(expr) if assigned.contains(expr)))
+        {
+            return;
+        }
+        let known = origin.as_fixed().and_then(origin_of);
+        is_guessed |= known.is_none();
+        let origin = known.unwrap_or_else(|| FALLBACK.to_owned());
+        // A variable may have brought a query along.
+        let query = std::mem::take(&mut request.query);
+        request.set_url(&Text::from(origin.as_str()).and(path), true);
+        request.query.extend(query);
+        *counts.entry(origin).or_default() += 1;
+    });
+    let main =
+        counts.iter().rev().max_by_key(|(_, count)| **count).map_or(FALLBACK, |(origin, _)| origin);
+    test.target = test.options.target.unwrap_or(main).trim_end_matches('/').to_owned();
+    if is_guessed && (test.options.target.is_none() || main != FALLBACK) {
+        test.report.note("", &format!("the input does not say where some requests go, so they go to {FALLBACK}; use --target"));
+    }
+    for other in counts.keys().filter(|origin| *origin != main) {
+        test.report.note(other, "requests also go to another origin than the target");
+    }
+    test.each_step(|_, step| {
+        let is_socket = matches!(step, Step::Socket(..));
+        let Some(request) = step.request() else { return };
+        let is_below = |text: &Text| {
+            text.start().strip_prefix(main).is_some_and(|it| it.is_empty() || it.starts_with('/'))
+        };
+        if is_below(&request.url) {
+            request.url = request.url.after(main.len());
+        } else if is_socket && request.url.start().starts_with("http") {
+            request.url = Text::from("ws").and(request.url.after("http".len()));
+        }
+        let links =
+            request.headers.iter_mut().filter(|(name, _)| name == "origin" || name == "referer");
+        for (_, value) in links.filter(|(_, value)| is_below(value)) {
+            *value = Text::value(format!("env.{TARGET}")).and(value.after(main.len()));
+        }
+    });
+}

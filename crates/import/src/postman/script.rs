@@ -1,0 +1,437 @@
+//! Statements of Postman's scripts: tests become checks, and variables that are set become captures.
+//! A script is never run. A statement that does anything else is listed with its line.
+
+use std::collections::BTreeMap;
+
+use hyperscale_plan::CaptureFrom;
+use oxc::allocator::Allocator;
+use oxc::ast::ast::{
+    ArrowFunctionBody, AssignmentOperator, AssignmentTarget, BindingPattern, CallExpression,
+    Expression, ObjectPropertyKind, Statement,
+};
+use oxc::parser::{ParseOptions, Parser};
+use oxc::span::{GetSpan as _, SourceType};
+
+use super::value::{SCOPES, Value, argument, compared, negated, pattern};
+use crate::model::{Capture, Step, Test};
+use crate::names::{is_jwt, is_secret};
+use crate::request::Request;
+use crate::text::{Text, as_text, quoted, variable};
+
+/// The parser follows brackets and chains by recursion; see [`crate::STACK_BYTES`].
+const CODE_BYTES_MAX: usize = 64 << 10;
+
+pub(super) struct Script<'s, 'o> {
+    pub(super) test: &'s mut Test<'o>,
+    pub(super) request: &'s mut Request,
+    /// Steps before or after the request.
+    steps: &'s mut Vec<Step>,
+    is_before: bool,
+    /// The script's own variables; `None` for one whose value is not known.
+    pub(super) bound: BTreeMap<String, Option<Value>>,
+    /// The conditions of the `if`s around the statement.
+    conditions: Vec<String>,
+    /// The name of the `pm.test` around it.
+    name: Option<String>,
+    code: String,
+}
+
+/// Whether an expression looks at the response.
+fn reads_response(expr: &str) -> bool {
+    let code: String = expr.replace("\\\"", "").split('"').step_by(2).collect();
+    let code: String = code.split([crate::text::OPEN, crate::text::CLOSE]).step_by(2).collect();
+    code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .any(|word| ["json", "header", "status", "body", "latency"].contains(&word))
+}
+
+pub(super) fn bare(expr: &str) -> &str {
+    let is_one = |inner: &&str| {
+        let mut depths = inner.chars().scan(0, |depth: &mut i32, c| {
+            *depth += i32::from(c == '(') - i32::from(c == ')');
+            Some(*depth)
+        });
+        depths.all(|depth| depth >= 0)
+    };
+    expr.strip_prefix('(').and_then(|it| it.strip_suffix(')')).filter(is_one).unwrap_or(expr)
+}
+
+/// A check that reads the status decides alone which statuses fail. One under a condition must not.
+pub(super) fn guard_status(request: &mut Request) {
+    let reads = request.checks.iter().filter(|(_, check)| check.contains("status"));
+    if reads.clone().next().is_some() && { reads }.all(|(_, check)| check.contains("||")) {
+        request.checks.push((None, "status < 400".to_owned()));
+    }
+}
+
+impl<'s, 'o> Script<'s, 'o> {
+    pub(super) fn new(
+        test: &'s mut Test<'o>,
+        request: &'s mut Request,
+        steps: &'s mut Vec<Step>,
+        is_before: bool,
+    ) -> Self {
+        Self {
+            test,
+            request,
+            steps,
+            is_before,
+            bound: BTreeMap::new(),
+            conditions: Vec::new(),
+            name: None,
+            code: String::new(),
+        }
+    }
+
+    pub(super) fn translate(mut self, code: &str) {
+        let allocator = Allocator::default();
+        let options =
+            ParseOptions { allow_return_outside_function: true, ..ParseOptions::default() };
+        let parsed = (code.len() <= CODE_BYTES_MAX).then(|| {
+            Parser::new(&allocator, code, SourceType::cjs()).with_options(options).parse()
+        });
+        code.clone_into(&mut self.code);
+        match parsed.filter(|parsed| !parsed.panicked) {
+            Some(parsed) => self.statements(&parsed.program.body),
+            None => self.test.report.element(
+                &self.request.place,
+                Err("a script is too long, or no valid JavaScript".to_owned()),
+            ),
+        }
+    }
+
+    fn check(&mut self, name: Option<&str>, condition: &str) -> Option<()> {
+        let unless =
+            self.conditions.iter().map(|it| format!("{} || ", negated(it))).collect::<String>();
+        let check = if unless.is_empty() {
+            bare(condition).to_owned()
+        } else {
+            format!("{unless}{condition}")
+        };
+        // Checks run before the captures of their request.
+        let is_early = self
+            .request
+            .captures
+            .iter()
+            .any(|it| check.contains(&variable(&format!("?{}", it.name))));
+        (!self.is_before && !is_early).then(|| {
+            self.request.checks.push((name.or(self.name.as_deref()).map(str::to_owned), check))
+        })
+    }
+
+    fn set(&mut self, name: &str, value: &Value) -> Option<()> {
+        let from = match value {
+            Value::Json(path) => Some(CaptureFrom::Json(path.clone())),
+            Value::Header(header) => Some(CaptureFrom::Header(header.clone())),
+            Value::Other(expr) if expr == "body" => Some(CaptureFrom::Body),
+            _ => None,
+        };
+        if let Some(from) = from.filter(|_| !self.is_before) {
+            let default = (!self.conditions.is_empty()).then(String::new);
+            self.request.captures.push(Capture { default, ..Capture::new(name, from).ok()? });
+            self.bound.insert(format!("?{name}"), Some(value.clone()));
+            return Some(());
+        }
+        let expr =
+            match value.fixed().filter(|it| !it.is_empty() && (is_secret(name) || is_jwt(it))) {
+                Some(secret) => self.test.secret(name, Some(secret)),
+                None => bare(&value.expr()?).to_owned(),
+            };
+        self.add_set(name, expr)
+    }
+
+    fn add_set(&mut self, name: &str, expr: String) -> Option<()> {
+        if self.conditions.iter().chain([&expr]).any(|it| reads_response(it)) {
+            return None;
+        }
+        let set = Step::Set(name.to_owned(), expr);
+        self.steps.push(if self.conditions.is_empty() {
+            set
+        } else {
+            Step::If(bare(&self.conditions.join(" && ")).to_owned(), vec![set])
+        });
+        Some(())
+    }
+
+    /// Gives a variable of the script its value. One that is random, or set under a condition, needs a
+    /// variable of the test.
+    fn bind(&mut self, name: &str, mut value: Option<Value>) -> Option<()> {
+        let expr = value.as_ref().and_then(Value::expr);
+        let is_random = expr.as_ref().is_some_and(|it| {
+            ["fake(", "uuid(", "random_", "pick(", "now"].iter().any(|call| it.contains(call))
+        });
+        let earlier = self
+            .bound
+            .get(name)
+            .cloned()
+            .flatten()
+            .and_then(|it| it.expr())
+            .filter(|_| !self.conditions.is_empty());
+        if let Some(expr) =
+            expr.filter(|it| (is_random || earlier.is_some()) && !reads_response(it))
+        {
+            let own = format!("{name} ");
+            let chosen = earlier.map_or(expr.clone(), |earlier| {
+                format!("{} ? {expr} : {earlier}", self.conditions.join(" && "))
+            });
+            let conditions = std::mem::take(&mut self.conditions);
+            value = self.add_set(&own, bare(&chosen).to_owned()).map(|()| match value {
+                Some(Value::Number(_)) => Value::Number(variable(&own)),
+                _ => Value::Text(Text::value(variable(&own))),
+            });
+            self.conditions = conditions;
+        }
+        self.bound.insert(name.to_owned(), value.clone());
+        value.map(drop)
+    }
+
+    /// The condition of `pm.expect(…).to.…` or `pm.response.to.…`.
+    fn assertion(&mut self, whole: &Expression<'_>) -> Option<String> {
+        let (call, mut link) = if let Expression::CallExpression(call) = whole {
+            (Some(&**call), &call.callee)
+        } else {
+            (None, whole)
+        };
+        let mut words = Vec::new();
+        while let Expression::StaticMemberExpression(member) = link {
+            words.insert(0, member.property.name.as_str());
+            link = &member.object;
+        }
+        let (first, second) =
+            (call.and_then(|it| self.argument(it, 0)), call.and_then(|it| self.argument(it, 1)));
+        let count = call.map_or(0, |call| call.arguments.len());
+        let condition = match link {
+            Expression::CallExpression(expect)
+                if self.value(&expect.callee)? == Value::Builtin("pm.expect".to_owned()) =>
+            {
+                let of = self.argument(expect, 0)?;
+                let expr = of.expr()?;
+                match (*words.last()?, first) {
+                    ("eql" | "equal" | "eq" | "equals", Some(wanted)) => {
+                        compared(&of, "==", &wanted)?
+                    }
+                    ("above" | "gt" | "greaterThan", Some(limit)) if !words.contains(&"length") => {
+                        compared(&of, ">", &limit)?
+                    }
+                    ("below" | "lt" | "lessThan", Some(limit)) if !words.contains(&"length") => {
+                        compared(&of, "<", &limit)?
+                    }
+                    ("least" | "gte", Some(limit)) if !words.contains(&"length") => {
+                        compared(&of, ">=", &limit)?
+                    }
+                    ("most" | "lte", Some(limit)) if !words.contains(&"length") => {
+                        compared(&of, "<=", &limit)?
+                    }
+                    ("oneOf", Some(all)) => format!("({expr} in {})", all.expr()?),
+                    ("a" | "an", Some(kind)) => of.is_of_type(&kind.fixed()?.to_lowercase())?,
+                    ("include" | "includes" | "contain" | "contains", Some(Value::Text(part))) => {
+                        format!("{}.contains({})", as_text(&expr), Value::Text(part).expr()?)
+                    }
+                    ("lengthOf" | "length", Some(size)) => {
+                        format!("(size({expr}) == {})", size.expr()?)
+                    }
+                    ("property", Some(name)) if count == 1 => {
+                        format!("({} in {expr})", name.expr()?)
+                    }
+                    ("property", Some(name)) => {
+                        compared(&of.member(name.fixed()?)?, "==", &second?)?
+                    }
+                    ("match", _) => format!(
+                        "{}.matches({})",
+                        as_text(&expr),
+                        quoted(&pattern(argument(call?, 0)?)?)
+                    ),
+                    (word @ ("true" | "false" | "null"), None) => format!("({expr} == {word})"),
+                    ("undefined", None) => format!("({expr} == null)"),
+                    ("exist", None) => format!("({expr} != null)"),
+                    ("empty", None) => format!("(size({expr}) == 0)"),
+                    ("ok", None) => of.truth()?,
+                    _ => return None,
+                }
+            }
+            Expression::Identifier(pm)
+                if pm.name == "pm" && words.starts_with(&["response", "to"]) =>
+            {
+                match (*words.last()?, first) {
+                    ("status", Some(Value::Number(status))) => format!("(status == {status})"),
+                    ("ok", None) => "(status == 200)".to_owned(),
+                    ("success", None) => "(status in 200..299)".to_owned(),
+                    ("json", None) => "(json(\"$\") != null)".to_owned(),
+                    ("header", Some(name)) if count == 1 => {
+                        format!("(header({}) != null)", name.expr()?)
+                    }
+                    ("header", Some(name)) => {
+                        format!("(header({}) == {})", name.expr()?, second?.expr()?)
+                    }
+                    ("body", Some(body @ Value::Text(_))) => format!("(body == {})", body.expr()?),
+                    _ => return None,
+                }
+            }
+            _ => return None,
+        };
+        Some(if words.contains(&"not") { negated(&condition) } else { condition })
+    }
+
+    /// The name and the value in `pm.request.headers.add({ key, value })`.
+    fn header(&mut self, call: &CallExpression<'_>) -> Option<(String, Text)> {
+        let Expression::ObjectExpression(object) = argument(call, 0)? else { return None };
+        let mut property = |name: &str| {
+            object.properties.iter().find_map(|it| match it {
+                ObjectPropertyKind::ObjectProperty(it) if it.key.is_specific_static_name(name) => {
+                    self.value(&it.value)
+                }
+                _ => None,
+            })
+        };
+        Some((property("key")?.fixed()?.to_owned(), property("value")?.text()?))
+    }
+
+    fn act(&mut self, name: &str, call: &CallExpression<'_>) -> Option<()> {
+        let is_set = name.strip_suffix(".set").is_some_and(|scope| SCOPES.contains(&scope))
+            || ["postman.setEnvironmentVariable", "postman.setGlobalVariable"].contains(&name);
+        let changes_request = self.is_before && self.conditions.is_empty();
+        match name {
+            _ if is_set => {
+                let (name, value) = (self.argument(call, 0)?, self.argument(call, 1)?);
+                self.set(name.fixed()?, &value)
+            }
+            _ if name.strip_suffix(".unset").is_some_and(|scope| SCOPES.contains(&scope)) => {
+                let name = self.argument(call, 0)?;
+                self.add_set(name.fixed()?, quoted(""))
+            }
+            "pm.request.headers.remove" if changes_request => {
+                let name = self.argument(call, 0)?;
+                self.request.remove_header(name.fixed()?);
+                Some(())
+            }
+            "pm.request.headers.add" | "pm.request.headers.upsert" if changes_request => {
+                let (header, value) = self.header(call)?;
+                if name.ends_with("upsert") {
+                    self.request.remove_header(&header);
+                }
+                self.request.add_header(&header, value).ok()
+            }
+            _ => None,
+        }
+    }
+
+    fn expression(&mut self, expression: &Expression<'_>) -> Option<()> {
+        if let Expression::CallExpression(call) = expression
+            && let Some(Value::Builtin(name)) = self.value(&call.callee)
+            && !name.starts_with("pm.response.to")
+        {
+            return self.act(&name, call);
+        }
+        let Expression::AssignmentExpression(assignment) = expression else {
+            let condition = self.assertion(expression)?;
+            return self.check(None, &condition);
+        };
+        let value = self
+            .value(&assignment.right)
+            .filter(|_| assignment.operator == AssignmentOperator::Assign);
+        match &assignment.left {
+            AssignmentTarget::AssignmentTargetIdentifier(name) => {
+                self.bind(name.name.as_str(), value)
+            }
+            AssignmentTarget::ComputedMemberExpression(it) if it.object.is_specific_id("tests") => {
+                let (name, condition) = (self.value(&it.expression)?, value?.truth()?);
+                self.bound.insert(
+                    format!("tests[{}]", name.fixed()?),
+                    Some(Value::Truth(condition.clone())),
+                );
+                self.check(name.fixed(), &condition)
+            }
+            _ => None,
+        }
+    }
+
+    /// Translates the statements within a test or an `if`. `None` if the statement is neither, or not usable.
+    fn inner(&mut self, statement: &Statement<'_>) -> Option<()> {
+        match statement {
+            Statement::BlockStatement(block) => self.statements(&block.body),
+            Statement::EmptyStatement(_) => {}
+            Statement::IfStatement(it) => {
+                let condition = self.value(&it.test)?.truth()?;
+                let otherwise = negated(&condition);
+                for (condition, branch) in
+                    [(condition, Some(&it.consequent)), (otherwise, it.alternate.as_ref())]
+                {
+                    self.conditions.push(condition);
+                    self.statements(branch.map_or(&[], std::slice::from_ref));
+                    self.conditions.pop();
+                }
+            }
+            Statement::ExpressionStatement(it) => {
+                let Expression::CallExpression(call) = &it.expression else { return None };
+                let Value::Builtin(callee) = self.value(&call.callee)? else { return None };
+                if callee.starts_with("console.") {
+                    return Some(());
+                }
+                let name = self.argument(call, 0).filter(|_| callee == "pm.test")?;
+                let outer = self.name.replace(name.fixed().unwrap_or("test").to_owned());
+                let done = match argument(call, 1) {
+                    Some(Expression::FunctionExpression(it)) => {
+                        it.body.as_ref().map(|body| self.statements(&body.statements))
+                    }
+                    Some(Expression::ArrowFunctionExpression(it)) => match &it.body {
+                        ArrowFunctionBody::FunctionBody(body) => {
+                            self.statements(&body.statements);
+                            Some(())
+                        }
+                        body => body
+                            .as_expression()
+                            .and_then(|it| self.expression(it))
+                            .inspect(|()| self.test.report.elements.add(true)),
+                    },
+                    _ => None,
+                };
+                self.name = outer;
+                return done;
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn statement(&mut self, statement: &Statement<'_>) -> Option<()> {
+        match statement {
+            Statement::ExpressionStatement(it) => self.expression(&it.expression),
+            Statement::VariableDeclaration(all) => {
+                let results = all.declarations.iter().map(|it| {
+                    let value = it
+                        .init
+                        .as_ref()
+                        .map_or(Some(Value::Other("null".to_owned())), |init| self.value(init));
+                    match &it.id {
+                        BindingPattern::BindingIdentifier(name) => {
+                            self.bound.remove(name.name.as_str());
+                            self.bind(name.name.as_str(), value)
+                        }
+                        // Its members keep their names, such as `Property`.
+                        _ => (value? == Value::Builtin("collection".to_owned())).then_some(()),
+                    }
+                });
+                results.collect::<Vec<_>>().into_iter().collect()
+            }
+            _ => None,
+        }
+    }
+
+    fn statements(&mut self, statements: &[Statement<'_>]) {
+        for statement in statements {
+            if self.inner(statement).is_some() {
+                continue;
+            }
+            let kind = if self.is_before { "pre-request" } else { "test" };
+            let before = self
+                .code
+                .get(..usize::try_from(statement.span().start).unwrap_or(0))
+                .unwrap_or_default();
+            let place =
+                format!("{}, line {}", self.request.place, before.matches('\n').count() + 1);
+            let result = self
+                .statement(statement)
+                .ok_or_else(|| format!("a statement of a {kind} script is not translated"));
+            self.test.report.element(&place, result);
+        }
+    }
+}

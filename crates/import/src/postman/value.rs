@@ -1,0 +1,330 @@
+//! Expressions of Postman's scripts, as expressions of a test file.
+
+use oxc::ast::ast::{
+    Argument, BinaryOperator, CallExpression, Expression, LogicalOperator, UnaryOperator,
+};
+
+use super::script::{Script, bare};
+use super::template::template;
+use crate::data::member_path;
+use crate::text::{Piece, Text, as_text, quoted, variable};
+
+/// Objects of Postman that hold variables.
+pub(super) const SCOPES: [&str; 5] =
+    ["pm.environment", "pm.globals", "pm.collectionVariables", "pm.variables", "pm.iterationData"];
+/// The longest expression that a script's variables may add up to.
+const EXPR_BYTES_MAX: usize = 2_000;
+
+/// What an expression of a script stands for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Value {
+    /// A part of the response's JSON, by its path.
+    Json(String),
+    /// A header of the response.
+    Header(String),
+    Text(Text),
+    /// A condition.
+    Truth(String),
+    Number(String),
+    /// A value of a type that is not known here.
+    Other(String),
+    /// An object or function of Postman or JavaScript, by its dotted name.
+    Builtin(String),
+}
+
+impl Value {
+    pub(super) fn expr(&self) -> Option<String> {
+        let expr = match self {
+            Self::Json(path) => format!("json({})", quoted(path)),
+            Self::Header(name) => format!("header({})", quoted(name)),
+            Self::Text(text) => match text.pieces() {
+                [Piece::Value(expr)] => as_text(expr),
+                _ => text.expression(),
+            },
+            Self::Truth(expr) | Self::Number(expr) | Self::Other(expr) => expr.clone(),
+            Self::Builtin(_) => return None,
+        };
+        (expr.len() <= EXPR_BYTES_MAX).then_some(expr)
+    }
+
+    /// Whether JavaScript takes it as true.
+    pub(super) fn truth(&self) -> Option<String> {
+        let expr = self.expr()?;
+        Some(match self {
+            Self::Truth(_) => expr,
+            Self::Number(_) => format!("({expr} != 0)"),
+            Self::Text(_) => format!("({expr} != \"\")"),
+            _ => format!("!({expr} in [null, false, 0, \"\"])"),
+        })
+    }
+
+    pub(super) fn text(&self) -> Option<Text> {
+        match self {
+            Self::Text(text) => Some(text.clone()),
+            other => other.expr().map(Text::value),
+        }
+    }
+
+    pub(super) fn fixed(&self) -> Option<&str> {
+        if let Self::Text(text) = self { text.as_fixed() } else { None }
+    }
+
+    /// A condition that it has a type, by its name in JavaScript.
+    pub(super) fn is_of_type(&self, name: &str) -> Option<String> {
+        let pattern = match name {
+            "string" => "^\"",
+            "number" => "^-?[0-9]",
+            "integer" => "^-?[0-9]+$",
+            "boolean" => "^(true|false)$",
+            "array" => "^\\[",
+            "object" => "^\\{",
+            _ => return None,
+        };
+        Some(format!("json_encode({}).matches({})", self.expr()?, quoted(pattern)))
+    }
+
+    pub(super) fn member(self, name: &str) -> Option<Self> {
+        Some(match (self, name) {
+            (Self::Builtin(of), _) => match &*format!("{of}.{name}") {
+                "pm.response.code" | "responseCode.code" => Self::Number("status".to_owned()),
+                "pm.response.responseTime" => Self::Number("(double(latency) * 1000)".to_owned()),
+                _ if ["environment", "globals", "data"].contains(&&*of) => {
+                    Self::Other(variable(&format!("?{name}")))
+                }
+                dotted => Self::Builtin(dotted.to_owned()),
+            },
+            (of, "length") => Self::Number(format!("size({})", of.expr()?)),
+            (Self::Json(path), _) => Self::Json(member_path(&path, name)),
+            _ => return None,
+        })
+    }
+}
+
+/// A regular expression without flags that change its meaning, if it is one of ours too.
+pub(super) fn pattern(expression: &Expression<'_>) -> Option<String> {
+    let Expression::RegExpLiteral(literal) = expression.without_parentheses() else { return None };
+    let flags: String =
+        literal.regex.flags.to_string().chars().filter(|flag| "ims".contains(*flag)).collect();
+    let pattern = literal.regex.pattern.text.replace("\\/", "/");
+    let pattern = if flags.is_empty() { pattern } else { format!("(?{flags}){pattern}") };
+    crate::model::Capture::new("", hyperscale_plan::CaptureFrom::Regex(pattern.clone()))
+        .ok()
+        .map(|_| pattern)
+}
+
+pub(super) fn argument<'e, 'a>(
+    call: &'e CallExpression<'a>,
+    at: usize,
+) -> Option<&'e Expression<'a>> {
+    call.arguments.get(at).and_then(Argument::as_expression)
+}
+
+impl Script<'_, '_> {
+    pub(super) fn argument(&mut self, call: &CallExpression<'_>, at: usize) -> Option<Value> {
+        self.value(argument(call, at)?)
+    }
+
+    fn builtin_call(&mut self, name: &str, call: &CallExpression<'_>) -> Option<Value> {
+        let first = self.argument(call, 0);
+        let is_get = name.strip_suffix(".get").is_some_and(|scope| SCOPES.contains(&scope));
+        Some(match name {
+            _ if is_get
+                || ["postman.getEnvironmentVariable", "postman.getGlobalVariable"]
+                    .contains(&name) =>
+            {
+                let name = format!("?{}", first?.fixed()?);
+                // What this script has just captured is still in the response.
+                self.bound.get(&name).cloned().flatten().unwrap_or(Value::Other(variable(&name)))
+            }
+            "pm.response.json" => Value::Json("$".to_owned()),
+            "pm.response.text" => Value::Other("body".to_owned()),
+            "JSON.parse" if first == Some(Value::Other("body".to_owned())) => {
+                Value::Json("$".to_owned())
+            }
+            "JSON.stringify" => {
+                Value::Text(Text::value(format!("json_encode({})", first?.expr()?)))
+            }
+            "pm.response.headers.get" | "postman.getResponseHeader" => {
+                Value::Header(first?.fixed()?.to_ascii_lowercase())
+            }
+            "pm.cookies.get" => Value::Other(format!("cookie({})", first?.expr()?)),
+            "pm.variables.replaceIn" | "Property.replaceSubstitutions" => {
+                Value::Text(template(first?.fixed()?, &self.request.place, &mut self.test.report))
+            }
+            "require" if first.as_ref()?.fixed()? == "postman-collection" => {
+                Value::Builtin("collection".to_owned())
+            }
+            "parseInt" => Value::Number(format!("int({})", first?.expr()?)),
+            "parseFloat" | "Number" => Value::Number(format!("double({})", first?.expr()?)),
+            "String" => Value::Text(first?.text()?),
+            "btoa" => Value::Text(Text::value(format!("base64({})", first?.expr()?))),
+            "Date.now" => Value::Number("now".to_owned()),
+            "Array.isArray" => Value::Truth(first?.is_of_type("array")?),
+            "Number.isInteger" => Value::Truth(first?.is_of_type("integer")?),
+            _ => return None,
+        })
+    }
+
+    fn call(&mut self, call: &CallExpression<'_>) -> Option<Value> {
+        if let Some(Value::Builtin(name)) = self.value(&call.callee) {
+            return self.builtin_call(&name, call);
+        }
+        let Expression::StaticMemberExpression(method) = &call.callee else { return None };
+        let name = method.property.name.as_str();
+        if name == "test" {
+            return Some(Value::Truth(format!(
+                "{}.matches({})",
+                as_text(&self.argument(call, 0)?.expr()?),
+                quoted(&pattern(&method.object)?)
+            )));
+        }
+        let of = self.value(&method.object)?;
+        let (expr, text) = (of.expr()?, as_text(&of.expr()?));
+        let mut given = |at| self.argument(call, at)?.expr();
+        Some(match name {
+            "hasOwnProperty" => Value::Truth(format!("({} in {expr})", given(0)?)),
+            "has" if expr == "body" => Value::Truth(format!("body.contains({})", given(0)?)),
+            "includes" if !matches!(of, Value::Json(_)) => {
+                Value::Truth(format!("{text}.contains({})", as_text(&given(0)?)))
+            }
+            "startsWith" | "endsWith" => {
+                Value::Truth(format!("{text}.{name}({})", as_text(&given(0)?)))
+            }
+            "toString" => Value::Text(of.text()?),
+            "toLowerCase" => Value::Text(Text::value(format!("{text}.lower()"))),
+            "toUpperCase" => Value::Text(Text::value(format!("{text}.upper()"))),
+            "replace" => {
+                let Expression::RegExpLiteral(old) = argument(call, 0)? else { return None };
+                let literal = old.regex.pattern.text.as_str();
+                let is_plain = old.regex.flags.to_string() == "g"
+                    && !literal.contains(|c| "\\^$.|?*+()[]{}".contains(c));
+                Value::Text(Text::value(format!(
+                    "{text}.replace({}, {})",
+                    quoted(literal),
+                    given(1).filter(|_| is_plain)?
+                )))
+            }
+            _ => return None,
+        })
+    }
+
+    fn binary(left: &Value, operator: BinaryOperator, right: &Value) -> Option<Value> {
+        let are_numbers = matches!((left, right), (Value::Number(_), Value::Number(_)));
+        let has_text = matches!(left, Value::Text(_)) || matches!(right, Value::Text(_));
+        let (a, b, sign) = (left.expr()?, right.expr()?, operator.as_str());
+        Some(match operator {
+            BinaryOperator::Addition if has_text => Value::Text(left.text()?.and(right.text()?)),
+            BinaryOperator::Addition
+            | BinaryOperator::Subtraction
+            | BinaryOperator::Multiplication
+                if are_numbers =>
+            {
+                Value::Number(format!("({a} {sign} {b})"))
+            }
+            BinaryOperator::StrictEquality | BinaryOperator::StrictInequality => {
+                Value::Truth(compared(left, &sign[..2], right)?)
+            }
+            BinaryOperator::Equality | BinaryOperator::Inequality => {
+                Value::Truth(format!("({} {sign} {})", as_text(&a), as_text(&b)))
+            }
+            _ if operator.is_compare() => Value::Truth(compared(left, sign, right)?),
+            _ => return None,
+        })
+    }
+
+    /// `None` if it cannot be translated.
+    pub(super) fn value(&mut self, expression: &Expression<'_>) -> Option<Value> {
+        Some(match expression.without_parentheses() {
+            Expression::StringLiteral(it) => Value::Text(it.value.as_str().into()),
+            Expression::NumericLiteral(it) if it.value.abs() < 1e15 => {
+                Value::Number(it.value.to_string())
+            }
+            Expression::BooleanLiteral(it) => Value::Truth(it.value.to_string()),
+            Expression::NullLiteral(_) => Value::Other("null".to_owned()),
+            Expression::TemplateLiteral(it) => {
+                let mut text = Text::default();
+                for (at, fixed) in it.quasis.iter().enumerate() {
+                    text.push_str(fixed.value.cooked.as_ref()?.as_str());
+                    if let Some(inner) = it.expressions.get(at) {
+                        text = text.and(self.value(inner)?.text()?);
+                    }
+                }
+                Value::Text(text)
+            }
+            Expression::ArrayExpression(it) => {
+                let items =
+                    it.elements.iter().map(|item| self.value(item.as_expression()?)?.expr());
+                Value::Other(format!("[{}]", items.collect::<Option<Vec<_>>>()?.join(", ")))
+            }
+            Expression::Identifier(it) => match it.name.as_str() {
+                name if self.bound.contains_key(name) => self.bound[name].clone()?,
+                "undefined" => Value::Other("null".to_owned()),
+                "responseBody" => Value::Other("body".to_owned()),
+                "responseTime" => {
+                    Value::Builtin("pm.response".to_owned()).member("responseTime")?
+                }
+                name => Value::Builtin(name.to_owned()),
+            },
+            Expression::StaticMemberExpression(it) => {
+                self.value(&it.object)?.member(it.property.name.as_str())?
+            }
+            Expression::ComputedMemberExpression(it) => {
+                match (self.value(&it.object)?, self.value(&it.expression)?) {
+                    (Value::Json(path), Value::Number(at)) if crate::names::is_number(&at) => {
+                        Value::Json(format!("{path}[{at}]"))
+                    }
+                    (Value::Builtin(tests), name) if tests == "tests" => {
+                        self.bound.get(&format!("tests[{}]", name.fixed()?))?.clone()?
+                    }
+                    (of, name) => of.member(name.fixed()?)?,
+                }
+            }
+            Expression::CallExpression(it) => self.call(it)?,
+            Expression::UnaryExpression(it) if it.operator == UnaryOperator::LogicalNot => {
+                Value::Truth(negated(&self.value(&it.argument)?.truth()?))
+            }
+            Expression::BinaryExpression(it) => {
+                let (left, right) = (self.value(&it.left)?, self.value(&it.right)?);
+                Self::binary(&left, it.operator, &right)?
+            }
+            Expression::LogicalExpression(it) => match (self.value(&it.left)?, &it.right) {
+                // Only a guard against errors of JavaScript.
+                (json @ Value::Json(_), Expression::ObjectExpression(empty))
+                    if empty.properties.is_empty() =>
+                {
+                    json
+                }
+                (Value::Truth(left), right) if it.operator != LogicalOperator::Coalesce => {
+                    Value::Truth(format!(
+                        "({left} {} {})",
+                        it.operator.as_str(),
+                        self.value(right)?.truth()?
+                    ))
+                }
+                _ => return None,
+            },
+            _ => return None,
+        })
+    }
+}
+
+/// A comparison. A variable of Postman may hold a number as text, so it is compared as text, or as a number.
+pub(super) fn compared(left: &Value, sign: &str, right: &Value) -> Option<String> {
+    let is_variable =
+        |it: &Value| matches!(it, Value::Other(expr) if expr.starts_with(crate::text::OPEN));
+    let side = |it: &Value| match it {
+        Value::Number(expr) if sign.contains(['<', '>']) => Some(expr.clone()),
+        _ if sign.contains(['<', '>']) => Some(format!("double({})", it.expr()?)),
+        _ if is_variable(left) || is_variable(right) => Some(as_text(&it.expr()?)),
+        _ => it.expr(),
+    };
+    Some(format!("({} {sign} {})", side(left)?, side(right)?))
+}
+
+/// The opposite of a condition, without a double negation.
+pub(super) fn negated(condition: &str) -> String {
+    match bare(condition).strip_prefix('!') {
+        Some(inner) if bare(inner).len() < inner.len() => inner.to_owned(),
+        _ => format!("!({})", bare(condition)),
+    }
+}

@@ -1,0 +1,88 @@
+//! Moves passwords and tokens out of the test file.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use crate::model::{Test, UNKNOWN};
+use crate::names::{is_jwt, is_secret};
+use crate::request::Slot;
+use crate::text::{Piece, Text};
+
+/// A shorter secret could be an ordinary word elsewhere.
+const DISTINCT_BYTES: usize = 8;
+
+/// Named values within other text: of JSON, XML, and queries; and JWTs.
+static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let forms = [
+        r#"([\w.-]+)"?\s*:\s*"((?:[^"\\]|\\.)+)""#,
+        r"<(?:\w+:)?([\w.-]+)(?:\s[^<>]*)?>([^<]+)</",
+        r#"([\w.-]+)="([^"]+)""#,
+        r#"([\w.%-]+)=([^&;\s"<]+)"#,
+        r"()(eyJ[\w-]+\.[\w-]+\.[\w-]*)",
+    ];
+    Regex::new(&forms.join("|")).ok()
+});
+
+fn within(test: &mut Test<'_>, text: &str) -> Text {
+    let (mut out, mut done) = (Text::default(), 0);
+    for found in NAMED.iter().flat_map(|named| named.captures_iter(text)) {
+        let mut groups = found.iter().skip(1).flatten();
+        let (Some(name), Some(value)) = (groups.next(), groups.next()) else { continue };
+        if is_secret(name.as_str()) || is_jwt(value.as_str()) {
+            let name = if name.is_empty() { "token" } else { name.as_str() };
+            out.push_str(&text[done..value.start()]);
+            out.push(Piece::Value(test.secret(name, Some(value.as_str()))));
+            done = value.end();
+        }
+    }
+    out.and(&text[done..])
+}
+
+fn of_field(test: &mut Test<'_>, slot: Slot, name: &str, text: &Text) -> Text {
+    // A file loses the line breaks at its end.
+    let whole = text.as_fixed().filter(|value| !value.is_empty() && !value.ends_with(['\n', '\r']));
+    let is_switch = |value: &str| ["true", "false", "on", "off"].contains(&value);
+    match whole.filter(|value| (is_secret(name) && !is_switch(value)) || is_jwt(value)) {
+        Some(value) if slot != Slot::JsonNumber => {
+            let name = if is_secret(name) { name } else { "token" };
+            Text::value(test.secret(name, Some(value).filter(|value| *value != UNKNOWN)))
+        }
+        Some(value) if value.parse::<i64>().is_ok() => {
+            Text::value(format!("int({})", test.secret(name, Some(value))))
+        }
+        _ => text.map_fixed(|fixed| within(test, fixed)),
+    }
+}
+
+pub(crate) fn take_out(test: &mut Test<'_>) {
+    test.each_step(|test, step| {
+        step.texts(&mut |slot, name, text| *text = of_field(test, slot, name, text))
+    });
+    // The same values under other names.
+    let is_distinct =
+        |value: &str| value.len() >= DISTINCT_BYTES && value.contains(|c: char| !c.is_alphabetic());
+    let distinct = test.secrets.iter().filter(|(_, value)| is_distinct(value) && value != UNKNOWN);
+    let (names, values): (Vec<String>, Vec<String>) = distinct.cloned().unzip();
+    let searcher = aho_corasick::AhoCorasick::builder()
+        .match_kind(aho_corasick::MatchKind::LeftmostLongest)
+        .build(&values);
+    // It fails only beyond billions of states.
+    let Ok(searcher) = searcher else { return };
+    let hidden = |text: &str| {
+        let (mut out, mut done) = (Text::default(), 0);
+        for found in searcher.find_iter(text) {
+            out.push_str(&text[done..found.start()]);
+            out.push(Piece::Value(format!("secrets.{}", names[found.pattern()])));
+            done = found.end();
+        }
+        out.and(&text[done..])
+    };
+    test.each_step(|_, step| {
+        step.texts(&mut |slot, _, text| {
+            if slot != Slot::JsonNumber {
+                *text = text.map_fixed(hidden);
+            }
+        });
+    });
+}

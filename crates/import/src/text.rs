@@ -1,0 +1,195 @@
+//! Text with values in it. What came from the input and what is an expression never mix.
+
+use std::fmt::Write as _;
+
+/// Around the name of an input's variable in an expression, until `variables.rs` has named it. No
+/// other part of an expression has these characters: [`quoted`] escapes them.
+pub(crate) const OPEN: char = '\u{1}';
+pub(crate) const CLOSE: char = '\u{2}';
+
+/// The expression for a variable of the input.
+pub(crate) fn variable(name: &str) -> String {
+    format!("{OPEN}{}{CLOSE}", name.replace([OPEN, CLOSE], ""))
+}
+
+/// Text as a literal of an expression.
+pub(crate) fn quoted(text: &str) -> String {
+    let mut out = String::from('"');
+    for c in text.chars() {
+        match c {
+            '"' | '\\' => out.extend(['\\', c]),
+            '\n' => out.push_str("\\n"),
+            c if c.is_control()
+                || ['\u{2028}', '\u{2029}', '\u{feff}', '\u{fffe}', '\u{ffff}'].contains(&c) =>
+            {
+                write!(out, "\\u{:04x}", u32::from(c)).unwrap_or_default();
+            }
+            c => out.push(c),
+        }
+    }
+    out + "\""
+}
+
+/// An expression whose value is text.
+pub(crate) fn as_text(expr: &str) -> String {
+    let is_call =
+        ["uuid(", "fake(", "string(", "random_string("].iter().any(|it| expr.starts_with(it));
+    if is_call && expr.matches('(').count() == 1 {
+        expr.to_owned()
+    } else {
+        format!("string({expr})")
+    }
+}
+
+pub(crate) fn percent_decoded(text: &str) -> Option<String> {
+    percent_encoding::percent_decode_str(text).decode_utf8().ok().map(Into::into)
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Piece {
+    Fixed(String),
+    /// An expression.
+    Value(String),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Text(Vec<Piece>);
+
+impl From<&str> for Text {
+    fn from(text: &str) -> Self {
+        Self::from_iter([Piece::Fixed(text.to_owned())])
+    }
+}
+
+impl FromIterator<Piece> for Text {
+    fn from_iter<I: IntoIterator<Item = Piece>>(pieces: I) -> Self {
+        let mut text = Self::default();
+        pieces.into_iter().for_each(|piece| text.push(piece));
+        text
+    }
+}
+
+impl Text {
+    pub(crate) fn value(expr: String) -> Self {
+        Self(vec![Piece::Value(expr)])
+    }
+
+    pub(crate) fn pieces(&self) -> &[Piece] {
+        &self.0
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn push(&mut self, piece: Piece) {
+        match (self.0.last_mut(), piece) {
+            (_, Piece::Fixed(new)) if new.is_empty() => {}
+            (Some(Piece::Fixed(last)), Piece::Fixed(new)) => last.push_str(&new),
+            (_, piece) => self.0.push(piece),
+        }
+    }
+
+    pub(crate) fn push_str(&mut self, text: &str) {
+        self.push(Piece::Fixed(text.to_owned()));
+    }
+
+    pub(crate) fn and(mut self, other: impl Into<Self>) -> Self {
+        other.into().0.into_iter().for_each(|piece| self.push(piece));
+        self
+    }
+
+    /// The text, if it has no values.
+    pub(crate) fn as_fixed(&self) -> Option<&str> {
+        match &self.0[..] {
+            [] => Some(""),
+            [Piece::Fixed(text)] => Some(text),
+            _ => None,
+        }
+    }
+
+    /// What comes before its first value.
+    pub(crate) fn start(&self) -> &str {
+        if let Some(Piece::Fixed(text)) = self.0.first() { text } else { "" }
+    }
+
+    /// The same without the first bytes of its [`start`](Self::start).
+    pub(crate) fn after(&self, bytes: usize) -> Self {
+        let rest = self.0.iter().skip(usize::from(!self.start().is_empty())).cloned();
+        std::iter::once(Piece::Fixed(self.start()[bytes..].to_owned())).chain(rest).collect()
+    }
+
+    /// The same with each fixed piece replaced.
+    pub(crate) fn map_fixed(&self, mut replace: impl FnMut(&str) -> Self) -> Self {
+        let pieces = self.0.iter().flat_map(|piece| match piece {
+            Piece::Fixed(text) => replace(text).0,
+            value @ Piece::Value(_) => vec![value.clone()],
+        });
+        pieces.collect()
+    }
+
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.0.iter_mut().filter_map(|piece| match piece {
+            Piece::Value(expr) => Some(expr),
+            Piece::Fixed(_) => None,
+        })
+    }
+
+    /// Its parts between a character in its fixed pieces; at most `most` of them.
+    pub(crate) fn split(&self, at: char, most: usize) -> Vec<Self> {
+        let (mut done, mut last) = (Vec::new(), Self::default());
+        for piece in &self.0 {
+            let Piece::Fixed(text) = piece else {
+                last.push(piece.clone());
+                continue;
+            };
+            for (index, part) in text.splitn(most - done.len(), at).enumerate() {
+                if index > 0 {
+                    done.push(std::mem::take(&mut last));
+                }
+                last.push_str(part);
+            }
+        }
+        done.push(last);
+        done
+    }
+
+    pub(crate) fn split_once(&self, at: char) -> (Self, Option<Self>) {
+        let mut parts = self.split(at, 2).into_iter();
+        (parts.next().unwrap_or_default(), parts.next())
+    }
+
+    /// As a template string of a test file.
+    pub(crate) fn written(&self) -> String {
+        let mut out = String::new();
+        for (at, piece) in self.0.iter().enumerate() {
+            match piece {
+                Piece::Value(expr) => out.extend(["${", expr, "}"]),
+                Piece::Fixed(text) => {
+                    // A `$` before a placeholder would escape it.
+                    let kept =
+                        if at + 1 < self.0.len() { text.trim_end_matches('$') } else { text };
+                    out.push_str(&kept.replace("${", "$${"));
+                    if kept.len() < text.len() {
+                        out.extend(["${\"", &text[kept.len()..], "\"}"]);
+                    }
+                }
+            }
+        }
+        out
+    }
+
+    /// As one expression.
+    pub(crate) fn expression(&self) -> String {
+        let part = |piece: &Piece| match piece {
+            Piece::Fixed(text) => quoted(text),
+            Piece::Value(expr) => as_text(expr),
+        };
+        match &self.0[..] {
+            [] => quoted(""),
+            [Piece::Value(expr)] => expr.clone(),
+            [fixed] => part(fixed),
+            all => format!("({})", all.iter().map(part).collect::<Vec<_>>().join(" + ")),
+        }
+    }
+}

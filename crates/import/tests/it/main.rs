@@ -1,0 +1,139 @@
+//! Each format gives a test that compiles, and so does any damaged input that is not refused.
+
+#![cfg(test)]
+
+use hyperscale_import::{Imported, Options, import};
+use hyperscale_model::SplitMix;
+use hyperscale_testfile::{CompileOptions, compile, no_scripts};
+
+const HAR: &str = include_str!("inputs/shop.har");
+const CURL: &str = include_str!("inputs/shop.sh");
+const OPENAPI: &str = include_str!("inputs/shop.yaml");
+const POSTMAN: &str = include_str!("inputs/shop.postman.json");
+const JMETER: &str = include_str!("inputs/shop.jmx");
+const LOG: &str = include_str!("inputs/access.txt");
+const ALL: [&str; 6] = [HAR, CURL, OPENAPI, POSTMAN, JMETER, LOG];
+
+fn imported(bytes: &[u8]) -> Result<Imported, String> {
+    let options = Options {
+        name: "test",
+        target: None,
+        hosts: &[],
+        has_resources: false,
+        environment: None,
+        read_file: &|_| None,
+    };
+    import(bytes, &options)
+}
+
+fn compiles(imported: &Imported) -> Result<(), String> {
+    let read_file = |path: &str, _| {
+        let secret = imported.secrets.get(path).map(|it| it.clone().into_bytes());
+        secret.or_else(|| imported.files.get(path).cloned()).ok_or_else(|| format!("no {path}"))
+    };
+    let options = CompileOptions {
+        name: "test.yaml",
+        sets: &[],
+        environment: &|_| None,
+        read_file: &read_file,
+        read_script: &no_scripts,
+    };
+    [&imported.text, &imported.verification].into_iter().try_for_each(|text| {
+        compile(text.as_bytes(), &options).map(drop).map_err(|error| format!("{error}\n{text}"))
+    })
+}
+
+/// Asserts that the test compiles, and which words it has and lacks.
+fn check(input: &str, has: &[&str], lacks: &[&str]) -> Imported {
+    let found = imported(input.as_bytes()).unwrap();
+    compiles(&found).unwrap_or_else(|error| panic!("{error}"));
+    has.iter().for_each(|words| assert!(found.text.contains(words), "{words}:\n{}", found.text));
+    lacks.iter().for_each(|words| assert!(!found.text.contains(words), "{words}:\n{}", found.text));
+    found
+}
+
+#[test]
+fn values_of_a_recording_become_captures_and_its_password_a_secret() {
+    let has = ["pause: 4s", "$.token", "$.cart.id", "--host ads.test keeps it (entry 3)", "$${x}"];
+
+    let found = check(HAR, &has, &["Kq81", "Zt93", "4711", "hunter22"]);
+
+    assert_eq!(found.secrets.values().collect::<Vec<_>>(), ["hunter22"]);
+    let report = found.report;
+    assert_eq!((report.requests.found, report.requests.translated, report.captures), (5, 3, 3));
+}
+
+#[test]
+fn an_option_of_curl_that_is_not_translated_is_listed() {
+    check(CURL, &["`proxy` is not translated (line 1)", "/ab", "$${x}"], &["hunter22"]);
+}
+
+#[test]
+fn an_operation_uses_the_id_that_another_has_created() {
+    let text = check(OPENAPI, &["$.id", "status == 201", "owner: ann", "bearer:"], &[]).text;
+
+    assert!(text.find("post:").unwrap() < text.find(" get:").unwrap(), "{text}");
+}
+
+#[test]
+fn scripts_of_postman_become_checks_and_captures_or_are_listed() {
+    check(
+        POSTMAN,
+        &["status == 201", "$.cart.id", "/cart/${cart}", "(log in, line 4)"],
+        &["hunter22"],
+    );
+}
+
+#[test]
+fn a_thread_group_keeps_its_load_and_its_script_is_listed() {
+    check(JMETER, &["vus: 7", "iterations: 3", r"id=(\d+)", "/cart/${cart}", "JSR223Sampler"], &[]);
+}
+
+#[test]
+fn a_log_gives_its_mix_at_its_rate() {
+    let found = check(LOG, &["rate: 3/m", "weight: 2", "weight: 1", "(line 3)"], &["/login"]);
+
+    assert_eq!((found.report.requests.found, found.report.requests.translated), (4, 3));
+}
+
+#[test]
+fn a_file_gives_the_same_test_however_it_was_saved() {
+    for input in ALL {
+        let utf16 = format!("\u{feff}{input}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let others = [format!("\u{feff}{input}").into(), input.replace('\n', "\r\n").into(), utf16];
+        for other in others {
+            assert_eq!(imported(&Vec::into_boxed_slice(other)), imported(input.as_bytes()));
+        }
+    }
+}
+
+#[test]
+fn what_is_no_input_is_refused_with_the_reason() {
+    for (input, words) in [
+        (&b""[..], "empty"),
+        (b"\x1f\x8b\x08", "compressed"),
+        (&HAR.as_bytes()[..200], "cut off"),
+        (b"{\"values\":[]}", "--environment"),
+        (b"{\"log\":{\"entries\":[]}}", "no request"),
+        (b"hello", "none of"),
+    ] {
+        assert!(imported(input).unwrap_err().contains(words), "{words}");
+    }
+}
+
+#[test]
+fn a_damaged_input_is_refused_or_gives_a_test_that_compiles() {
+    const PIECES: [&str; 16] =
+        ["${", "{{", "}}", "$", "'", " #", ": ", "\\\\", "ü", "%", "\\n", "0", "-", "[", "/", ""];
+    let (mut random, mut failures) = (SplitMix::new(7), std::collections::BTreeMap::new());
+    let mut below = |end: usize| usize::try_from(random.next_u64() % end as u64).unwrap();
+    for input in ALL.iter().cycle().take(1_500) {
+        let (at, piece) = (below(input.len()), PIECES[below(PIECES.len())]);
+        let damaged = [&input[..at], piece, &input[(at + below(3)).min(input.len())..]].concat();
+        if let Ok(Err(error)) = imported(damaged.as_bytes()).map(|it| compiles(&it)) {
+            let kind: String = error.chars().take(30).collect();
+            failures.insert(kind, error.lines().take(7).collect::<Vec<_>>().join("\n"));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.into_values().collect::<Vec<_>>().join("\n\n"));
+}
