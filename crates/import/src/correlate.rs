@@ -24,6 +24,8 @@ use crate::text::{as_text, quoted, variable};
 const CAPTURES_MAX: usize = 150;
 /// Responses that are tried for a value.
 const TRIES_MAX: usize = 4;
+/// A shorter number equals some ID by chance.
+const ID_DIGITS_MIN: usize = 3;
 
 struct Correlator<'a> {
     exchanges: &'a [Exchange<'a>],
@@ -123,6 +125,22 @@ impl Correlator<'_> {
     }
 }
 
+/// The numbers that JSON responses name as IDs, each with the first of these responses.
+fn numbered_ids<'a>(exchanges: &'a [Exchange<'_>]) -> BTreeMap<&'a str, usize> {
+    let mut ids = BTreeMap::new();
+    for (at, exchange) in exchanges.iter().enumerate() {
+        for (end, _) in exchange.text.match_indices("d\":") {
+            let (key, rest) = exchange.text.split_at(end);
+            let rest = rest[3..].trim_start_matches([' ', '"']);
+            let number = &rest[..rest.bytes().take_while(u8::is_ascii_digit).count()];
+            if key.ends_with(['i', 'I']) && number.len() >= ID_DIGITS_MIN {
+                ids.entry(number).or_insert(at);
+            }
+        }
+    }
+    ids
+}
+
 /// `requests` are those of `exchanges`, in the same order.
 pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], test: &mut Test<'_>) {
     let mut all = Vec::new();
@@ -133,7 +151,7 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
         });
     }
     let (known, sent) = (BTreeMap::new(), BTreeSet::new());
-    let index = Index::new(exchanges, &all);
+    let (index, ids) = (Index::new(exchanges, &all), numbered_ids(exchanges));
     let mut correlator =
         Correlator { exchanges, index, known, sent, captures: Vec::new(), names: Taken::default() };
     for (at, request) in requests.iter_mut().enumerate() {
@@ -152,6 +170,9 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
                 let result =
                     if expr.is_some() { Ok(()) } else { Err(format!("{} {why}", wanted.words())) };
                 test.report.element(&place, result);
+            } else if ids.get(&*wanted.value).is_some_and(|first| *first < at) {
+                let why = "equals an ID of another name in a response; it is sent as recorded";
+                test.report.element(&place, Err(format!("{} {why}", wanted.words())));
             }
             expr
         });

@@ -159,6 +159,8 @@ struct Command {
     query: Vec<Text>,
     parts: Vec<(String, Part)>,
     user: Option<Text>,
+    /// The name of the file that is uploaded.
+    upload: Option<String>,
     is_json: bool,
     is_get: bool,
     is_digest: bool,
@@ -234,6 +236,11 @@ impl Command {
                 let name = name.as_fixed().ok_or("a header has no fixed name")?;
                 match content.map(|it| it.after(it.start().len() - it.start().trim_start().len())) {
                     _ if is_of_browser(name) && !name.eq_ignore_ascii_case("host") => {}
+                    Some(content)
+                        if content.is_empty() && name.eq_ignore_ascii_case("content-type") =>
+                    {
+                        return Err("a body keeps its default `content-type`".to_owned());
+                    }
                     Some(content) if content.is_empty() => self.request.remove_header(name),
                     content => self
                         .request
@@ -262,6 +269,7 @@ impl Command {
             "upload-file" => {
                 self.request.body = Body::File(test.copy_file(&self.request.place, fixed));
                 self.method.get_or_insert_with(|| "PUT".to_owned());
+                self.upload = fixed.rsplit('/').next().map(str::to_owned);
             }
             _ if HARMLESS.contains(&name) => {}
             _ => return Err(format!("the option `{name}` is not translated")),
@@ -303,7 +311,12 @@ impl Command {
             ));
         }
         let query = joined(self.query, "&");
-        let each = |url: Text| {
+        let each = |mut url: Text| {
+            if let (Some(name), Some(Piece::Fixed(end))) = (&self.upload, url.pieces().last())
+                && end.ends_with('/')
+            {
+                url.push_str(name);
+            }
             let mut request = request.clone();
             let between = if url.split_once('?').1.is_some() { "&" } else { "?" };
             request.set_url(
@@ -329,7 +342,7 @@ impl Command {
 }
 
 pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
-    let mut steps = Vec::new();
+    let (mut steps, mut has_jar, mut is_compressed) = (Vec::new(), false, false);
     for (line, mut words) in commands(text)? {
         let place = format!("line {line}");
         words.drain(..usize::from(words[0].as_fixed() == Some("$")));
@@ -338,7 +351,17 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
             continue;
         }
         let mut command = Command { request: Request::new(&place, ""), ..Command::default() };
-        for (name, value) in options(words.split_off(1)) {
+        let options = options(words.split_off(1));
+        let has_globs = options.iter().all(|(name, _)| name != "globoff");
+        for (name, value) in options {
+            has_jar |= name == "cookie" && value.as_fixed().is_some_and(|it| !it.contains('='));
+            is_compressed |= name == "compressed"
+                || name == "header" && value.start().to_lowercase().starts_with("accept-encoding");
+            let is_pattern = |it: &Piece| matches!(it, Piece::Fixed(it) if it.replace("//[", "").contains(['[', '{']));
+            if name == "url" && has_globs && value.pieces().iter().any(is_pattern) {
+                test.report
+                    .note(&place, "`[` and `{` in a URL are sent as they are, and not expanded");
+            }
             let result = command.take(test, &name, value);
             test.report.element(&place, result);
         }
@@ -348,5 +371,10 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     }
     test.workflows.push(Workflow::single("main", steps));
     test.http.push(("redirects", Yaml::plain(0)));
+    test.http.extend((!has_jar).then(|| ("cookies", Yaml::plain(false))));
+    test.http.extend((!is_compressed).then(|| ("compression", Yaml::plain(false))));
+    if has_jar {
+        test.report.note("", "all commands share one cookie jar, which begins empty");
+    }
     Ok(())
 }

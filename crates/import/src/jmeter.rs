@@ -121,6 +121,9 @@ impl Reader<'_, '_> {
     }
 
     fn add_counter(&mut self, element: &Element) -> Result<(), String> {
+        self.test
+            .report
+            .note(&element.place(), "a counter counts iterations, and not the passes of a loop");
         let number = |key: &str| self.number(element, &format!("CounterConfig.{key}"));
         let [start, end, step] = ["start", "end", "incr"].map(number);
         let (start, step) = (start.unwrap_or(0), step.unwrap_or(1).max(1));
@@ -323,6 +326,10 @@ impl Reader<'_, '_> {
 const ONCE: &str = "vu.iteration == 0";
 
 pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
+    if let Some(at) = text.lines().position(|line| line.contains("${__counter(")) {
+        let what = "`__counter` counts iterations, and not the passes of a loop";
+        test.report.note(&format!("line {}", at + 1), what);
+    }
     let root = tree::parse(text)?;
     let plan = root.iter().find(|it| it.kind() == "TestPlan").ok_or("it has no test plan")?;
     let mut reader = Reader { test, first: Vec::new() };

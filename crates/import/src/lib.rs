@@ -152,7 +152,9 @@ pub fn import(bytes: &[u8], options: &Options<'_>) -> Result<Imported, String> {
         return Err("it is compressed; unpack it first".to_owned());
     }
     let decoded = hyperscale_text::decode_or_guess(bytes).map_err(|error| error.to_string())?;
-    let text: &str = &decoded.text;
+    let with_lines = (!decoded.text.contains('\n') && decoded.text.contains('\r'))
+        .then(|| decoded.text.replace('\r', "\n"));
+    let text = with_lines.as_deref().unwrap_or(&decoded.text);
     let format = Format::of(text)?;
     if text.len() > TREE_BYTES_MAX && !matches!(format, Format::Har | Format::AccessLog) {
         return Err(format!("{} can have up to {} MiB", format.words(), TREE_BYTES_MAX >> 20));

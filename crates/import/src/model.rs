@@ -149,6 +149,8 @@ pub(crate) struct Test<'a> {
     pub(crate) workflows: Vec<Workflow>,
     /// The first values of the input's variables.
     pub(crate) variables: BTreeMap<String, Text>,
+    /// The function with which a script has last set each variable.
+    pub(crate) setters: BTreeMap<String, String>,
     /// Expressions for variables of the input that are columns of data.
     pub(crate) columns: BTreeMap<String, String>,
     /// Keys of `defaults.http`.
@@ -173,6 +175,7 @@ impl<'a> Test<'a> {
             report: Report::new(format),
             workflows: Vec::new(),
             variables: BTreeMap::new(),
+            setters: BTreeMap::new(),
             columns: BTreeMap::new(),
             http: Vec::new(),
             is_insecure: false,

@@ -276,9 +276,10 @@ impl Reader<'_, '_, '_> {
             let mut result = Ok(());
             match parameter["in"].as_str().unwrap_or_default() {
                 "path" => continue,
-                "query" => request
-                    .query
-                    .extend(texts.iter().map(|it| (name.to_owned(), it.as_str().into()))),
+                "query" => {
+                    let pairs = query_of(parameter, &value, texts).into_iter();
+                    request.query.extend(pairs.map(|(name, it)| (name, it.as_str().into())));
+                }
                 "header" => result = request.add_header(name, texts.join(",").as_str().into()),
                 "cookie" => {
                     result = request
@@ -376,6 +377,31 @@ fn group_of(operation: &Operation<'_>) -> String {
             )
     };
     operation.path.split('/').find(is_named).unwrap_or("home").to_owned()
+}
+
+/// The pairs of a query parameter by its `style` and `explode`, or in version 2 its `collectionFormat`.
+fn query_of(parameter: &Value, value: &Value, mut texts: Vec<String>) -> Vec<(String, String)> {
+    let name = parameter["name"].as_str().unwrap_or_default();
+    let default = if parameter["type"] == "array" { "csv" } else { "form" };
+    let style = parameter["style"].as_str().or(parameter["collectionFormat"].as_str());
+    let style = style.unwrap_or(default);
+    let explodes = parameter["explode"].as_bool().unwrap_or(["form", "multi"].contains(&style));
+    if let Some(object) = value.as_object().filter(|_| parameter.get("content").is_none()) {
+        let pairs = object.iter().map(|(key, it)| (key.clone(), as_text(it)));
+        match style {
+            "deepObject" => return pairs.map(|(key, it)| (format!("{name}[{key}]"), it)).collect(),
+            _ if explodes => return pairs.collect(),
+            _ => texts = pairs.flat_map(<[String; 2]>::from).collect(),
+        }
+    }
+    let between = match style {
+        _ if explodes => return texts.into_iter().map(|it| (name.to_owned(), it)).collect(),
+        "spaceDelimited" | "ssv" => " ",
+        "pipeDelimited" | "pipes" => "|",
+        "tsv" => "\t",
+        _ => ",",
+    };
+    vec![(name.to_owned(), texts.join(between))]
 }
 
 pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {

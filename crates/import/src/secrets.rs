@@ -12,9 +12,10 @@ use crate::text::{Piece, Text};
 /// A shorter secret could be an ordinary word elsewhere.
 const DISTINCT_BYTES: usize = 8;
 
-/// Named values within other text: of JSON, XML, and queries; and JWTs.
+/// Named values within other text: of URLs, JSON, XML, and queries; and JWTs.
 static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let forms = [
+        r#"://[^/:@\s"]*(:)([^/@\s"]+)@"#,
         r#"([\w.-]+)"?\s*:\s*"((?:[^"\\]|\\.)+)""#,
         r"<(?:\w+:)?([\w.-]+)(?:\s[^<>]*)?>([^<]+)</",
         r#"([\w.-]+)="([^"]+)""#,
@@ -29,8 +30,9 @@ fn within(test: &mut Test<'_>, text: &str) -> Text {
     for found in NAMED.iter().flat_map(|named| named.captures_iter(text)) {
         let mut groups = found.iter().skip(1).flatten();
         let (Some(name), Some(value)) = (groups.next(), groups.next()) else { continue };
-        if is_secret(name.as_str()) || is_jwt(value.as_str()) {
-            let name = if name.is_empty() { "token" } else { name.as_str() };
+        let name = if name.as_str() == ":" { "password" } else { name.as_str() };
+        if is_secret(name) || is_jwt(value.as_str()) {
+            let name = if name.is_empty() { "token" } else { name };
             out.push_str(&text[done..value.start()]);
             out.push(Piece::Value(test.secret(name, Some(value.as_str()))));
             done = value.end();

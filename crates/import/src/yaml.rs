@@ -27,12 +27,13 @@ fn scalar(text: &str, is_in_brackets: bool) -> String {
             .iter()
             .any(|word| word.eq_ignore_ascii_case(text));
     let is_printable = quoted(text).len() == text.len() + 2 + text.matches(['"', '\\']).count();
+    let has_syntax = text.ends_with(|c: char| c == ':' || c.is_whitespace())
+        || [": ", " #"].iter().any(|it| text.contains(it))
+        || (is_in_brackets && text.contains([',', '[', ']', '{', '}', ':', '?']));
     let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || "/$_".contains(c))
         && is_printable
         && !is_word
-        && !text.ends_with(|c: char| c == ':' || c.is_whitespace())
-        && ![": ", " #"].iter().any(|it| text.contains(it))
-        && !(is_in_brackets && text.contains([',', '[', ']', '{', '}', ':', '?']));
+        && !has_syntax;
     match () {
         () if is_plain => text.to_owned(),
         () if is_printable && text.contains(['"', '\\']) => {

@@ -115,11 +115,13 @@ fn listener(requests: usize) -> (String, Receiver<String>) {
             };
             let mut body = vec![0; value("content-length").map_or(0, |it| it.parse().unwrap())];
             stream.read_exact(&mut body).unwrap();
-            let headers = ["authorization", "content-type", "cookie", "range", "x-a"].map(value);
+            let headers =
+                ["accept-encoding", "authorization", "content-type", "cookie", "range", "x-a"]
+                    .map(value);
             let (line, body) = (head.lines().next().unwrap(), String::from_utf8(body).unwrap());
             sender.send(format!("{line} {headers:?} {body}")).unwrap();
             stream
-                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
+                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\nset-cookie: s=1\r\ncontent-length: 0\r\n\r\n")
                 .unwrap();
         }
     });

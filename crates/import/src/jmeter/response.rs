@@ -164,7 +164,13 @@ impl Reader<'_, '_> {
                 let found = format!("json({})", quoted(path));
                 let wanted = self.text(element.text("EXPECTED_VALUE"), &element.place());
                 let is_regex = element.text("ISREGEX") != "false" && wanted.as_fixed().is_some();
+                let finds_list = path.contains(['?', '*', ',', ':']) || path.contains("..");
                 let condition = match () {
+                    () if finds_list && element.is("JSONVALIDATION") => {
+                        Err("a comparison with a path that finds a list is not translated"
+                            .to_owned())
+                    }
+                    () if finds_list => Ok(format!("{found} != null && {found} != []")),
                     () if !element.is("JSONVALIDATION") => Ok(format!("{found} != null")),
                     () if element.is("EXPECT_NULL") => Ok(format!("{found} == null")),
                     () if is_regex => regex(element.text("EXPECTED_VALUE")).map(|it| {

@@ -127,6 +127,12 @@ impl<'s, 'o> Script<'s, 'o> {
         };
         if let Some(from) = from.filter(|_| !self.is_before) {
             let default = (!self.conditions.is_empty()).then(String::new);
+            if default.is_some() {
+                let what = format!(
+                    "`{name}` is captured whatever its `if` says, and is empty if the response lacks it"
+                );
+                self.test.report.note(&self.request.place, &what);
+            }
             self.request.captures.push(Capture { default, ..Capture::new(name, from).ok()? });
             self.bound.insert(format!("?{name}"), Some(value.clone()));
             return Some(());
@@ -291,8 +297,15 @@ impl<'s, 'o> Script<'s, 'o> {
         let changes_request = self.is_before && self.conditions.is_empty();
         match name {
             _ if is_set => {
-                let (name, value) = (self.argument(call, 0)?, self.argument(call, 1)?);
-                self.set(name.fixed()?, &value)
+                let (variable, value) = (self.argument(call, 0)?, self.argument(call, 1)?);
+                let variable = variable.fixed()?;
+                let earlier = self.test.setters.insert(variable.to_owned(), name.to_owned());
+                if earlier.is_some_and(|earlier| earlier != name) {
+                    let what =
+                        format!("`{variable}` is set in several scopes, and the last value counts");
+                    self.test.report.note(&self.request.place, &what);
+                }
+                self.set(variable, &value)
             }
             _ if name.strip_suffix(".unset").is_some_and(|scope| SCOPES.contains(&scope)) => {
                 let name = self.argument(call, 0)?;

@@ -97,10 +97,37 @@ fn a_log_gives_its_mix_at_its_rate() {
 }
 
 #[test]
+fn what_would_be_sent_differently_is_translated_or_listed() {
+    let har = HAR.replace("/cart/4711", "/pay?basket=4711");
+    check(&har, &["equals an ID of another name"], &[]);
+
+    let curl = "curl -T a.txt 'http://a.example/[1-2]/' -H 'X: postgres://ann:hunter22@db/x'";
+    check(curl, &["/a.txt", "not expanded", "cookies: false", "compression: false"], &["hunter22"]);
+
+    let twice = "if (body.ok) pm.environment.set('cart', body.id); pm.globals.set('cart', 1);";
+    let postman = POSTMAN.replace("pm.sendRequest('http://other.example');", twice);
+    check(&postman, &["whatever its `if` says", "several scopes"], &[]);
+
+    let filter = r#"<JSONPathAssertion><stringProp name="JSON_PATH">$.a[?(@.id==9)]</stringProp></JSONPathAssertion><hashTree/><RegexExtractor "#;
+    let plan = JMETER.replace("<RegexExtractor ", filter).replace("${cart}", "${__counter(TRUE,)}");
+    check(&plan, &["!= []", "`__counter` counts iterations"], &[]);
+
+    let list = "{ name: t, in: query, required: true, explode: false, example: [ a, b ] }";
+    let map = "{ name: f, in: query, required: true, style: deepObject, example: { a: 1 } }";
+    let api = OPENAPI.replace("parameters: [ ", &format!("parameters: [ {list}, {map}, "));
+    check(&api, &["a,b", "f[a]"], &[]);
+}
+
+#[test]
 fn a_file_gives_the_same_test_however_it_was_saved() {
     for input in ALL {
         let utf16 = format!("\u{feff}{input}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let others = [format!("\u{feff}{input}").into(), input.replace('\n', "\r\n").into(), utf16];
+        let others = [
+            format!("\u{feff}{input}").into(),
+            input.replace('\n', "\r\n").into(),
+            input.replace('\n', "\r").into(),
+            utf16,
+        ];
         for other in others {
             assert_eq!(imported(&Vec::into_boxed_slice(other)), imported(input.as_bytes()));
         }
