@@ -71,9 +71,9 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
             }
             for ((at, attempt), number) in shard.attempts.iter().enumerate().zip(1..) {
                 let Some(closed) = &attempt.closed else { continue };
-                // After a refusal, the attempt that starts in its place accounts for the wait.
+                // A refusal costs nothing if another attempt starts together with the workflow.
                 let is_unplaced = matches!(closed.why, CloseReason::Refused(_))
-                    && shard.attempts[at + 1..].iter().all(|next| next.started.is_none());
+                    && shard.attempts[at + 1..].iter().all(|next| next.started != Some(started));
                 let unplaced = is_unplaced.then_some(LoadCause::NotPlaced);
                 let Some(cause) = closed.why.gap_cause().or(unplaced) else { continue };
                 // Without having started, it only prolongs the gap before it, if there is one.

@@ -222,7 +222,10 @@ impl Account {
         let overlap = reached.saturating_sub(resumes_at);
         self.take_back(overlap.saturating_sub(open));
         // It may have begun without having reported so.
-        let runs_again = evidence.counting == Counting::Once && next.is_some() && resumes_at == 0;
+        let runs_again = evidence.counting == Counting::Once
+            && next.is_some()
+            && resumes_at == 0
+            && gap.cause != LoadCause::NotPlaced;
         // VUs that heard of a pause a moment late have repeated nothing.
         let is_moved_time = gap.cause == LoadCause::Moved && evidence.counting == Counting::VuTime;
         self.repeated += if is_moved_time { 0 } else { overlap.max(u64::from(runs_again)) };

@@ -103,8 +103,10 @@ async fn follow(
     let (Some(mut input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
         return Err(Failure::new(Exit::Internal, "the browser has no pipes"));
     };
-    let (sender, mut messages) = tokio::sync::mpsc::unbounded_channel();
-    std::thread::spawn(move || BufReader::new(output).split(0).try_for_each(|it| sender.send(it)));
+    let (sender, mut messages) = tokio::sync::mpsc::channel(64);
+    std::thread::spawn(move || {
+        BufReader::new(output).split(0).try_for_each(|it| sender.blocking_send(it))
+    });
     let refused = |why: String| Failure::new(Exit::Io, format!("cannot record the browser: {why}"));
     loop {
         for command in recorder.commands() {

@@ -3,7 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, sync_channel};
 
 use hyperscale_needs::needs;
 use serde_json::{Value, json};
@@ -101,7 +101,8 @@ fn a_browser_that_does_not_start_is_told_with_its_words() {
 /// Answers 200, and tells each request: its line, some headers, and its body.
 fn listener(requests: usize) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, (sender, seen)) = (listener.local_addr().unwrap().to_string(), channel());
+    let (address, (sender, seen)) =
+        (listener.local_addr().unwrap().to_string(), sync_channel(requests));
     std::thread::spawn(move || {
         for mut stream in listener.incoming().take(requests).map(Result::unwrap) {
             let (mut head, mut byte) = (String::new(), [0]);

@@ -185,7 +185,7 @@ fn an_attempt_gets_no_lease_while_its_loss_is_being_decided() {
 }
 
 #[test]
-fn load_that_is_refused_after_its_start_and_never_continues_is_a_gap() {
+fn load_that_is_refused_after_its_start_is_a_gap_until_it_continues() {
     let mut desk = Desk::new();
     let attempt = desk.run_load(rate());
     let why = RefuseAttempt::BadPlan { message: "no threads".to_owned() };
@@ -193,7 +193,14 @@ fn load_that_is_refused_after_its_start_and_never_continues_is_a_gap() {
     desk.message(WORKER, WorkerToManager::AttemptRefused { attempt, fence: Fence(1), why }.into());
 
     let plan = plan(vec![Workflow { load: rate(), ..workflow("a", After::default()) }]);
-    let gaps = crate::gap::gaps(part(), desk.part(), &plan, 5 * SECOND);
-    let gaps: Vec<_> = gaps.iter().map(|gap| (gap.cause, gap.to)).collect();
-    assert_eq!(gaps, [(hyperscale_wire::LoadCause::NotPlaced, 5 * SECOND)]);
+    let gaps = |desk: &Desk| -> Vec<_> {
+        let gaps = crate::gap::gaps(part(), desk.part(), &plan, 5 * SECOND);
+        gaps.iter().map(|gap| (gap.cause, gap.to.as_secs())).collect()
+    };
+    assert_eq!(gaps(&desk), [(hyperscale_wire::LoadCause::NotPlaced, 5)]);
+
+    desk.wait(2 * SECOND);
+    let [(next, worker)] = desk.open()[..] else { panic!("{:?}", desk.open()) };
+    desk.accept(worker, next);
+    assert_eq!(gaps(&desk), [(hyperscale_wire::LoadCause::NotPlaced, 2)]);
 }
