@@ -166,7 +166,11 @@ fn write_file(path: &Path, content: &[u8], is_private: bool) -> std::io::Result<
 fn tell(imported: &Imported, shown: &str) {
     let Report { format, requests, elements, captures, .. } = &imported.report;
     let of = |count: &hyperscale_import::Count, what| {
-        format!("{} of {}", count.translated, many(count.found as u64, what))
+        format!(
+            "{} of {}",
+            hyperscale_report::count(count.translated as u64),
+            many(count.found as u64, what)
+        )
     };
     let mut parts = vec![of(requests, "request")];
     parts.extend((elements.found > 0).then(|| of(elements, "other element")));
