@@ -119,7 +119,7 @@ impl Format {
                     Err("it is a Postman collection of version 1; export it as version 2.1".into())
                 }
                 () if has(&["values"]) => {
-                    Err("it is a Postman environment; import the collection, with --environment"
+                    Err("it is a Postman environment; import the collection, with --postman-env"
                         .into())
                 }
                 () => Err(UNKNOWN.to_owned()),

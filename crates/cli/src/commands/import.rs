@@ -13,7 +13,7 @@ use crate::importing::{ImportFlags, Input, import_to_file};
 #[command(after_help = "Examples:
   hyperscale import session.har -o test.yaml --verify
   hyperscale import openapi.yaml -o test.yaml --target http://127.0.0.1:8000
-  hyperscale import shop.postman_collection.json -o test.yaml --environment staging.json")]
+  hyperscale import shop.postman_collection.json -o test.yaml --postman-env staging.json")]
 pub(crate) struct ImportArgs {
     /// HAR, curl commands, OpenAPI, a Postman collection, a JMeter plan or an access log; `-` for
     /// standard input
@@ -21,7 +21,7 @@ pub(crate) struct ImportArgs {
     pub(crate) file: PathBuf,
     /// Postman environment with the values of a collection's variables
     #[arg(long, value_name = "FILE")]
-    pub(crate) environment: Option<PathBuf>,
+    pub(crate) postman_env: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) flags: ImportFlags,
 }
@@ -29,7 +29,7 @@ pub(crate) struct ImportArgs {
 pub(crate) async fn import(args: ImportArgs) -> Result<Exit, Failure> {
     args.flags.check()?;
     let bytes = read(&args.file)?;
-    let environment = args.environment.as_deref().map(|path| {
+    let environment = args.postman_env.as_deref().map(|path| {
         let bytes = read(path)?;
         let decoded = hyperscale_text::decode_or_guess(&bytes).map_err(|error| {
             Failure::caused(Exit::Invalid, &format!("cannot read {}", path.display()), &error)

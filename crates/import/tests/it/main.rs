@@ -7,7 +7,7 @@ use hyperscale_model::SplitMix;
 use hyperscale_testfile::{CompileOptions, compile, no_scripts};
 
 const HAR: &str = include_str!("inputs/shop.har");
-const CURL: &str = include_str!("inputs/shop.sh");
+const CURL: &str = include_str!("inputs/curl.txt");
 const OPENAPI: &str = include_str!("inputs/shop.yaml");
 const POSTMAN: &str = include_str!("inputs/shop.postman.json");
 const JMETER: &str = include_str!("inputs/shop.jmx");
@@ -140,7 +140,7 @@ fn what_is_no_input_is_refused_with_the_reason() {
         (&b""[..], "empty"),
         (b"\x1f\x8b\x08", "compressed"),
         (&HAR.as_bytes()[..200], "cut off"),
-        (b"{\"values\":[]}", "--environment"),
+        (b"{\"values\":[]}", "--postman-env"),
         (b"{\"log\":{\"entries\":[]}}", "no request"),
         (b"hello", "none of"),
     ] {
