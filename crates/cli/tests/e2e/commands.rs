@@ -10,7 +10,7 @@ use crate::system::{Process, WITHIN, World, free_addresses, http, until};
 
 /// The commands whose happy path some test of this binary takes: the ones below, and those of the
 /// other modules.
-const CALLED: [&str; 29] = [
+const CALLED: [&str; 31] = [
     "baseline",
     "run",
     "demo",
@@ -34,6 +34,8 @@ const CALLED: [&str; 29] = [
     "help",
     "nodes",
     "new",
+    "import",
+    "record",
     "compare",
     "completions",
     "plan",
