@@ -57,12 +57,12 @@ impl ImportFlags {
     pub(crate) fn check(&self) -> Result<(), Failure> {
         let shown = self.test_file.display();
         if !self.test_file.extension().is_some_and(|it| it == "yaml" || it == "yml") {
-            let message = format!("{shown} is no name of a test file; end it with .yaml");
+            let message = format!("{shown} is not a name of a test file; end it with .yaml");
             return Err(Failure::new(Exit::Invalid, message));
         }
         if let Some(target) = self.target.as_ref().filter(|it| !is_web_url(it)) {
             let message =
-                format!("--target `{target}` is no URL; begin it with http:// or https://");
+                format!("--target `{target}` is not a URL; begin it with http:// or https://");
             return Err(Failure::new(Exit::Invalid, message));
         }
         if !directory_of(&self.test_file).is_dir() {

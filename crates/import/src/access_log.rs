@@ -84,7 +84,7 @@ fn why_not(line: &Line<'_>) -> Option<String> {
                 || line.target.contains("/..")
                 || line.target.contains(char::is_control) =>
             {
-                "a target that is no usual path"
+                "a target that is not a usual path"
             }
             () if pairs.any(|(name, value)| is_secret(name) || is_jwt(value)) => {
                 "URLs with a token or a password"

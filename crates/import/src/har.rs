@@ -242,7 +242,7 @@ fn grouped(timed: Vec<(&Exchange<'_>, Step)>) -> Vec<Step> {
 
 pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     let archive: Archive<'_> =
-        serde_json::from_str(text).map_err(|error| format!("it is no valid HAR: {error}"))?;
+        serde_json::from_str(text).map_err(|error| format!("it is not a valid HAR: {error}"))?;
     let entries = &archive.log.entries;
     let set = entries.iter().flat_map(|entry| entry.response.cookies());
     let cookies: BTreeSet<&str> = set.map(|(name, _)| name).collect();

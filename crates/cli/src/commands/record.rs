@@ -41,7 +41,7 @@ pub(crate) struct RecordArgs {
 pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
     args.flags.check()?;
     if !is_web_url(&args.url) {
-        let message = format!("`{}` is no URL; begin it with http:// or https://", args.url);
+        let message = format!("`{}` is not a URL; begin it with http:// or https://", args.url);
         return Err(Failure::new(Exit::Invalid, message));
     }
     let browser = args.browser.clone().or_else(installed).ok_or_else(|| {

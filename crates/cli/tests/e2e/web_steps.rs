@@ -49,7 +49,7 @@ fn forms_are_submitted_as_chromium_submits_them() {
             "no field `qq`, only foreign, q",
         ),
         ("{ get: /page }, { submit: '#nothing' }", "`#nothing` on /page: it finds nothing"),
-        ("{ get: /page }, { submit: textarea }", "is no form or submit button"),
+        ("{ get: /page }, { submit: textarea }", "is not a form or submit button"),
         ("{ get: /page }, { get: 'http://127.0.0.1:1/' }, { submit: form }", "no HTML page"),
     ] {
         let (ended, _) = run(&world, &address, &once(steps));

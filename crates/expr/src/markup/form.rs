@@ -136,7 +136,7 @@ pub(super) fn form_of(page: &Html, element: ElementRef<'_>) -> Result<Form, Stri
     } else {
         let found = all.iter().find(|(control, _)| *control == element && is_button(element));
         let name = element.value().name();
-        let why = || format!("`<{name}>` is no form or submit button");
+        let why = || format!("`<{name}>` is not a form or submit button");
         (found.ok_or_else(why)?.1, Some(element))
     };
     let setting = |name: &str| {

@@ -201,7 +201,7 @@ impl Reader<'_, '_> {
             None => {
                 return (
                     steps,
-                    Err("an action that is no fixed pause is not translated".to_owned()),
+                    Err("an action that is not a fixed pause is not translated".to_owned()),
                 );
             }
         }

@@ -141,7 +141,7 @@ pub static SIGNATURES: [Signature; 35] = [
         params: &[Ty::Text],
         is_pure: false,
         example: "fake(\"email\")",
-        doc: "Made-up text in English: `name`, `first_name`, `last_name`, `username`, `email`, `phone`, `company`, `address`, `street`, `city`, `zip`, `country`, `word` or `sentence`. Mail addresses and phone numbers reach nobody.",
+        doc: "Made-up text in English: `name`, `first_name`, `last_name`, `username`, `email`, `phone`, `company`, `address`, `street`, `city`, `zip`, `country`, `word` or `sentence`. Mail addresses and phone numbers are not in real use.",
         ..BASE
     },
     Signature {

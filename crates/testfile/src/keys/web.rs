@@ -9,7 +9,7 @@ pub(crate) static SUBMIT: Section = Section {
     name: "submit",
     heading: "Forms",
     anchor: "forms",
-    doc: "`submit: \"#login\"` with `form: { username: ann }` sends a form of the last page as a browser does: to its action, with its method and encoding, its hidden fields and defaults, and the headers `referer` and `origin`. The selector finds the form, which is then sent with its first button, or the button to press. `form` and `multipart` replace the values of fields; an empty list unchecks a box. A field that the form lacks fails the step, unless it is under `add`.\n\nThe last page is the last HTML response of this iteration, outside `parallel`. After a failed request that is no page, there is none. Scripts of the page do not run, and fields are sent as UTF-8. A form that leads to another origin gets no credentials, and no headers with secrets.",
+    doc: "`submit: \"#login\"` with `form: { username: ann }` sends a form of the last page as a browser does: to its action, with its method and encoding, its hidden fields and defaults, and the headers `referer` and `origin`. The selector finds the form, which is then sent with its first button, or the button to press. `form` and `multipart` replace the values of fields; an empty list unchecks a box. A field that the form lacks fails the step, unless it is under `add`.\n\nThe last page is the last HTML response of this iteration, outside `parallel`. After a failed request that is not a page, there is none. Scripts of the page do not run, and fields are sent as UTF-8. A form that leads to another origin gets no credentials, and no headers with secrets.",
     required: &["css"],
     keys: &[
         key("css", Text, "", "CSS selector of the form, or of one of its buttons"),
