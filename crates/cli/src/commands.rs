@@ -118,7 +118,7 @@ pub(crate) enum Command {
     Schema,
     /// Create a test file from a template
     New(new::NewArgs),
-    /// Create a test file from a recording, curl commands, OpenAPI, Postman, JMeter or an access log
+    /// Create a test file from HAR, curl, OpenAPI, Postman, JMeter or a log
     Import(import::ImportArgs),
     /// Create a test file from what you do in a browser
     Record(record::RecordArgs),
