@@ -372,6 +372,16 @@ mod tests {
     }
 
     #[test]
+    fn a_single_iteration_that_was_refused_has_not_run_twice() {
+        let repeated = |cause| {
+            let (second, first) = (attempt(0, 1, 1), gap(cause, 1, 0, 0));
+            account((Counting::Once, 1), &[(2, &second)], &[first], Unexplained).repeated
+        };
+
+        assert_eq!([WorkerLost, LoadCause::NotPlaced].map(repeated), [1, 0]);
+    }
+
+    #[test]
     fn a_worker_that_gave_up_without_a_lease_was_not_drained() {
         let first = Reported { lacks_lease: true, ..attempt(0, 20, 20) };
 
