@@ -131,7 +131,7 @@ impl Manager {
             let ready = all.filter_map(|((workflow, planned), index)| {
                 let subject = Subject { part_id: id, part, index, workflow, planned, elapsed };
                 let is_waiting = workflow.shards.is_empty() && workflow.ended.is_none();
-                let is_ready = is_waiting && subject.stop().is_none() && is_ready(&subject);
+                let is_ready = is_waiting && subject.stop().is_none() && is_ready(&subject, plan);
                 (is_ready && has_work(&planned.load, &part.slice)).then_some((index, planned))
             });
             let workflows: Vec<_> = ready.collect();

@@ -204,7 +204,9 @@ impl Manager {
                 })
                 .collect::<Vec<_>>();
             let is_ready = |subject: &Subject<'_>| {
-                subject.workflow.ended.is_none() && subject.stop().is_none() && is_ready(subject)
+                subject.workflow.ended.is_none()
+                    && subject.stop().is_none()
+                    && is_ready(subject, plan)
             };
             Some(Ahead {
                 part: id,
@@ -269,7 +271,9 @@ impl Manager {
                     (Some((status, _)), _) => WorkflowState::Ended(status.clone()),
                     (None, Some(_)) => WorkflowState::Running,
                     (None, None) if !workflow.shards.is_empty() => WorkflowState::Placed,
-                    (None, None) if is_known && part.started.is_some() && is_ready(&subject) => {
+                    (None, None)
+                        if is_known && part.started.is_some() && is_ready(&subject, &plan) =>
+                    {
                         WorkflowState::Ready
                     }
                     (None, None) => WorkflowState::Waiting,

@@ -439,7 +439,7 @@ fn end_before_start(subject: &Subject<'_>, plan: &Plan) -> Option<EndStatus> {
             }
         }
     }
-    if !is_ready(subject) {
+    if !is_ready(subject, plan) {
         return None;
     }
     for (planned, index, workflow) in predecessors() {
@@ -460,7 +460,7 @@ fn end_before_start(subject: &Subject<'_>, plan: &Plan) -> Option<EndStatus> {
 }
 
 /// Whether everything that a workflow waits for has ended, long enough ago.
-pub(super) fn is_ready(subject: &Subject<'_>) -> bool {
+pub(super) fn is_ready(subject: &Subject<'_>, plan: &Plan) -> bool {
     let mut ready_at = Duration::ZERO;
     for index in &subject.planned.after.workflows {
         match subject.part.end_of(*index) {
@@ -468,7 +468,17 @@ pub(super) fn is_ready(subject: &Subject<'_>) -> bool {
             None => return false,
         }
     }
-    subject.elapsed >= ready_at + subject.planned.start_after
+    subject.elapsed >= ready_at + subject.planned.start_after && !awaits_values(subject, plan)
+}
+
+/// Whether a workflow whose values the subject can read has yet to end. A skipped or cancelled
+/// workflow ends before its own dependencies do, so the direct ones do not tell.
+fn awaits_values(subject: &Subject<'_>, plan: &Plan) -> bool {
+    let is_open = |index: WorkflowIndex| {
+        subject.part.end_of(index).is_none()
+            && plan.workflow(index).is_some_and(|planned| !planned.publish.is_empty())
+    };
+    subject.planned.after.any_end && plan.before(subject.index).into_iter().any(is_open)
 }
 
 /// What a workflow gives to its dependents, from what its attempts published.

@@ -329,6 +329,26 @@ fn dag_03_a_dependent_of_any_end_runs_without_the_value() {
 }
 
 #[test]
+fn dag_05_a_dependent_of_a_skipped_workflow_waits_for_the_values_that_it_can_read() {
+    let mut plan = publishing();
+    plan.workflows[1] = workflow("refused", After::default());
+    plan.workflows.push(workflow("skipped", after(&[0, 1], false)));
+    plan.workflows.push(workflow("clean-up", after(&[2], true)));
+    plan.workflows.iter_mut().for_each(|workflow| workflow.cores = Some(1));
+    let quick = (Fate::Completes, seconds(1));
+    let fates = vec![(Fate::Completes, seconds(9)), (Fate::IsRefused, seconds(1)), quick, quick];
+    let mut crew = Crew::new(&plan, fates, 2);
+    crew.publishes.insert(0, Value::text("secret-7"));
+
+    crew.finish(seconds(120)).unwrap();
+
+    let ended = |index: usize| crew.desk.part().workflows[index].ended.clone().unwrap().1;
+    assert!(ended(2) < ended(0));
+    let seen = crew.offers_of(3)[0].context.get(WorkflowIndex(0), "token");
+    assert_eq!(seen, Some(&Value::text("secret-7")));
+}
+
+#[test]
 fn dsp_14_refusals_are_counted_over_a_takeover_and_told_with_their_reasons() {
     let mut plan = plan(vec![workflow("a", After::default()), workflow("b", After::default())]);
     plan.workflows.iter_mut().for_each(|workflow| workflow.cores = Some(1));
