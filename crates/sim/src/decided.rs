@@ -66,6 +66,8 @@ pub(crate) struct Decided {
     ended: BTreeSet<(PartId, WorkflowIndex)>,
     /// Since when stops are known: of a job, or of one workflow.
     stops: BTreeMap<(JobId, Option<WorkflowIndex>), Time>,
+    /// Since when a job is to stop at once. Until then, its clean-up workflows may run.
+    sharp_stops: BTreeMap<JobId, Time>,
     waiting: BTreeMap<AttemptId, Time>,
     /// How each part was steered, in order.
     turns: BTreeMap<PartId, Vec<Turn>>,
@@ -266,6 +268,7 @@ impl Decided {
                 self.stops.entry((id, Some(*workflow))).or_insert(now);
             }
             let is_sharp = job.cancel.as_ref().is_some_and(|(_, mode)| *mode == StopMode::Now);
+            let sharp_since = is_sharp.then(|| *self.sharp_stops.entry(id).or_insert(now));
             let part = state.parts.iter().find(|(part, _)| part.job == id);
             if let Some((&part_id, part)) = part {
                 let wanted = job.steering_version();
@@ -298,17 +301,17 @@ impl Decided {
                 let by = trouble.all.max(*since) + SLACK;
                 for (planned, index) in plan.workflows.iter().zip(0..) {
                     let workflow = part.and_then(|part| part.workflows.get(usize::from(index)));
-                    let runs_anyway = planned.after.any_end && !is_sharp;
-                    let concerns = match of {
-                        Some(of) => *of == WorkflowIndex(index),
-                        None => !runs_anyway,
+                    let due = match of {
+                        Some(of) => (*of == WorkflowIndex(index)).then_some(by),
+                        None if planned.after.any_end => sharp_since.map(|it| by.max(it + SLACK)),
+                        None => Some(by),
                     };
                     let is_open = workflow.is_some_and(|workflow| workflow.ended.is_none());
                     let allowed = match planned.finally.is_empty() {
                         true => planned.graceful_stop,
                         false => STOPPED_WITHIN,
                     };
-                    if concerns && is_open && now > by + allowed {
+                    if is_open && due.is_some_and(|due| now > due + allowed) {
                         let name = &planned.name;
                         return Err(format!(
                             "{known}: `{name}` should have stopped since {since}, and has not"
