@@ -60,6 +60,8 @@ struct Cluster {
     handed: Vec<(NodeId, Vec<u8>)>,
     requests: u64,
     version: u64,
+    /// The fence with which the managers lead.
+    leading: Fence,
     /// Managers that answer.
     answering: BTreeSet<NodeId>,
     /// Nodes of which datacenters were told that they are removed.
@@ -94,6 +96,7 @@ impl Cluster {
             handed: Vec::new(),
             requests: 0,
             version: 0,
+            leading: Fence(1),
             answering: [EU, US].into(),
             removed: BTreeSet::new(),
             electorate: Electorate::default(),
@@ -200,7 +203,7 @@ impl Cluster {
         let spares = spares.map(|spare| node(*spare, Role::Manager, NodeState::Following, 0));
         DatacenterStatus {
             datacenter: DatacenterId::from(if manager == EU { "eu" } else { "us" }),
-            leading: Some(Fence(1)),
+            leading: Some(self.leading),
             version: Version(self.version),
             managers: 1,
             managers_healthy: 1,

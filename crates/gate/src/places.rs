@@ -36,6 +36,8 @@ const SMOOTHING: u32 = 4;
 /// What this gate knows of a datacenter beyond how it is reached.
 #[derive(Debug, Default)]
 pub(crate) struct DatacenterRecord {
+    /// The last leader that was treated as a new one.
+    offered_to: Option<Leader>,
     status: Option<DatacenterStatus>,
     last_heard: Time,
     /// Managers that have said that they belong to it, each with when it was linked last.
@@ -417,14 +419,17 @@ impl Gate {
             let datacenter = datacenter.clone();
             self.event(Event::DatacenterHealth { datacenter, health, reason });
         }
-        if !is_same {
-            self.offer_anew(&datacenter);
-        }
+        self.offer_anew(&datacenter);
     }
 
     /// A new leader has no secrets of its parts, which no ledger holds: an offer brings them. And it
-    /// may not know of all that was counted.
+    /// may not know of all that was counted. That holds whether it or another gate has told of it.
     fn offer_anew(&mut self, datacenter: &DatacenterId) {
+        let leader = self.places.leader_known(datacenter);
+        let Some(place) = self.places.datacenters.get_mut(datacenter) else { return };
+        if std::mem::replace(&mut place.offered_to, leader) == leader {
+            return;
+        }
         for (job, live) in &mut self.live {
             if let Some(state) = self.state.jobs.get(job) {
                 let parts = state.parts.iter().map(|(target, _)| target.datacenter == *datacenter);
@@ -455,6 +460,10 @@ impl Gate {
         let lost = lost.map(|(datacenter, _)| datacenter.clone()).collect();
         self.peers.set_reach(lost, self.places.leaders_reached(now));
         self.places.take_detours(now, self.peers.reached_by());
+        if !self.places.detours.is_empty() {
+            let all: Vec<DatacenterId> = self.places.datacenters.keys().cloned().collect();
+            all.iter().for_each(|datacenter| self.offer_anew(datacenter));
+        }
     }
 
     /// Asks the leader; while that is silent, every manager, since another may lead by now.

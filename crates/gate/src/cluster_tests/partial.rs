@@ -66,6 +66,28 @@ fn res_07_gates_pass_messages_on_if_none_reaches_all_datacenters() {
 }
 
 #[test]
+fn a_new_leader_behind_another_gate_is_told_all_that_was_counted() {
+    let mut cluster = Cluster::new();
+    let (job, owner) = running(&mut cluster);
+    cluster.severed.insert((owner, EU));
+    cluster.severed.extend(others(owner).into_iter().map(|gate| (gate, US)));
+    cluster.wait(8);
+    cluster.delta(part(job, 0), 1);
+    cluster.wait(2);
+    cluster.severed.extend([(owner, US)]);
+    cluster.wait(8);
+    cluster.told.clear();
+
+    cluster.leading = Fence(2);
+    cluster.wait(4);
+
+    let is_ack =
+        |message: &Message| matches!(message, Message::DeltaAck { through: DeltaSeq(1), .. });
+    assert_eq!(cluster.owner(job), owner);
+    assert!(cluster.told.iter().any(|(_, to, message)| *to == EU && is_ack(message)));
+}
+
+#[test]
 fn a_gate_that_is_cut_off_from_a_datacenter_accepts_jobs_for_it() {
     for links_are_closed in [false, true] {
         let mut cluster = Cluster::new();
