@@ -2,6 +2,7 @@
 
 mod baseline;
 mod cancel;
+mod capacity;
 mod cert;
 mod cluster;
 mod compare;
@@ -54,6 +55,8 @@ pub(crate) struct Args {
 pub(crate) enum Command {
     /// Run a test on this machine, or on Kubernetes
     Run(Box<run::RunArgs>),
+    /// Find the highest rate at which the thresholds of a test hold
+    Capacity(Box<capacity::CapacityArgs>),
     /// Run, inspect and archive scripts with the command line of k6
     K6(k6::K6Args),
     /// Run a demo test against a built-in shop
@@ -140,6 +143,7 @@ impl Command {
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         match self {
             Self::Run(run) => block_on(run::run(run)),
+            Self::Capacity(args) => block_on(capacity::capacity(args)),
             Self::K6(_) => {
                 Err(Failure::new(Exit::Invalid, "write `k6` directly after `hyperscale`"))
             }

@@ -4,5 +4,6 @@ pub(crate) mod engine;
 pub(crate) mod gate;
 pub(crate) mod global;
 pub(crate) mod load;
+pub(crate) mod observe;
 pub(crate) mod outputs;
 pub(crate) mod values;

@@ -97,7 +97,7 @@ impl Local {
     }
 
     /// Hands a test to the gate directly: over HTTP, its files would be in memory several times.
-    async fn submit(&self, compiled: Compiled) -> Result<JobId, Failure> {
+    pub(crate) async fn submit(&self, compiled: Compiled) -> Result<JobId, Failure> {
         let Compiled { plan, secrets, blobs, .. } = compiled;
         source::check_protocols(&plan)?;
         let blobs: Vec<Bytes> = blobs.into_iter().map(|(_, bytes)| bytes.into()).collect();
@@ -117,6 +117,10 @@ impl Local {
         })
         .await
         .map_err(|error| gate::not_submitted(&error))
+    }
+
+    pub(crate) const fn api(&self) -> &Api {
+        &self.api
     }
 
     /// Opens a page in the browser.

@@ -32,6 +32,7 @@ mod remote;
 mod result_file;
 mod runner;
 mod samples;
+mod search;
 mod signals;
 mod source;
 mod stream;

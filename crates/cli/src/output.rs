@@ -7,10 +7,12 @@ use hyperscale_model::{Abort, Verdict};
 use hyperscale_outputs::{Output, SampleOutput, Variables, without_login};
 use hyperscale_page::html;
 use hyperscale_report::{JobResult, Summary, csv, junit, summary_text};
+use hyperscale_testfile::Compiled;
 
 use crate::console::say;
 use crate::dashboard::{self, Page};
 use crate::exit::{Exit, Failure};
+use crate::flags::outputs::OutputArgs;
 
 /// A file to write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,6 +129,22 @@ pub(crate) fn clear(outs: &[Out]) -> Result<(), Failure> {
         let what = || format!("cannot replace {}", path.display());
         std::fs::remove_file(path).map_err(|error| Failure::caused(Exit::Io, &what(), &error))
     })
+}
+
+/// The outputs that do not replace the baseline file, which must outlive a run without a result.
+pub(crate) fn without_baseline(
+    outs: &[Out],
+    args: &OutputArgs,
+    test: &Compiled,
+) -> Result<Vec<Out>, Failure> {
+    let baseline = args.baseline_file().and_then(|file| std::fs::canonicalize(file).ok());
+    let is_baseline = |path| baseline.is_some() && std::fs::canonicalize(path).ok() == baseline;
+    let given = args.outs.iter().filter_map(|out| out.split_once('='));
+    let all = given.chain(test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str())));
+    let kept =
+        all.filter(|(_, path)| is_baseline(*path)).map(|(kind, path)| format!("{kind}={path}"));
+    let kept = parse(&kept.collect::<Vec<_>>())?;
+    Ok(outs.iter().filter(|out| !kept.contains(out)).cloned().collect())
 }
 
 /// Reads an output that has k6's settings; `None` for any other.

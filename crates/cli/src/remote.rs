@@ -20,6 +20,7 @@ use crate::exit::{Exit, Failure, for_terminal};
 use crate::follow::{self, Followed};
 use crate::gate::{not_submitted, refused};
 use crate::output::Out;
+use crate::search::Searcher;
 use crate::signals::Signals;
 use crate::stream::Streaming;
 use crate::{browser, reach, samples};
@@ -51,18 +52,45 @@ impl<E: Engine> Remote<E> {
     ) -> Result<JobResult, Failure> {
         samples::send_along(outs, &mut compiled, samples::Workers::Vanish)?;
         let mut signals = Signals::new()?;
-        let (api, job) = tokio::select! {
-            started = self.start(compiled, display) => started?,
-            () = signals.next() => return Err(Failure::new(Exit::Interrupted, "interrupted before the test began")),
+        let start = async {
+            let api = self.start(&compiled, display).await?;
+            let job = api.submit(compiled).await.map_err(|error| not_submitted(&error))?;
+            Ok((api, job))
         };
+        let (api, job) = unless_interrupted(start, &mut signals).await?;
         let streaming = Streaming::start(outs, &api, job)?;
         if opens {
             browser::open(&api.origin(), &format!("run.html?run={job}"), &self.token);
         }
+        let ended = until_ended(&api, job, display, self.client_timeout, &mut signals);
+        let result = self.until_result(ended).await?;
+        if let Some(streaming) = streaming {
+            streaming.finish(Some(&result)).await?;
+        }
+        Ok(result)
+    }
+
+    /// Starts the nodes, and runs all trials of a search on them. Only the gate stays.
+    pub(crate) async fn search(
+        &mut self,
+        searcher: &Searcher,
+        display: Display,
+    ) -> Result<JobResult, Failure> {
+        let first = searcher.first();
+        let api = unless_interrupted(self.start(&first, display), &mut Signals::new()?).await?;
+        let submit = async |trial| api.submit(trial).await.map_err(|error| not_submitted(&error));
+        self.until_result(searcher.run(&api, submit)).await
+    }
+
+    /// Waits for a result while the nodes are there, and then removes the workers.
+    async fn until_result(
+        &mut self,
+        result: impl Future<Output = Result<JobResult, Failure>>,
+    ) -> Result<JobResult, Failure> {
         // A screen holds these lines back until it closes. If standard error is closed, nobody reads them.
         let tell = |text: &str| drop(Log.write_all(format!("{}\n", for_terminal(text)).as_bytes()));
         let result = tokio::select! {
-            result = until_ended(&api, job, display, self.client_timeout, &mut signals) => result?,
+            result = result => result?,
             wait = until_lost(&mut self.engine, tell) => {
                 return Err(Failure::new(Exit::Refused, format!("the test and its result are lost with {wait}")));
             }
@@ -70,17 +98,10 @@ impl<E: Engine> Remote<E> {
         if let Err(error) = self.engine.remove_workers().await {
             say(&format!("warning: {error}"));
         }
-        if let Some(streaming) = streaming {
-            streaming.finish(Some(&result)).await?;
-        }
         Ok(result)
     }
 
-    async fn start(
-        &mut self,
-        compiled: Compiled,
-        display: Display,
-    ) -> Result<(Api, JobId), Failure> {
+    async fn start(&mut self, compiled: &Compiled, display: Display) -> Result<Api, Failure> {
         if display != Display::Quiet {
             let (workers, places) =
                 (many(self.wanted.workers.into(), "worker"), &self.wanted.datacenters);
@@ -103,10 +124,9 @@ impl<E: Engine> Remote<E> {
             ));
         }
         if !self.is_forced && reach::has_target(&compiled.plan) {
-            self.reach(&compiled).await?;
+            self.reach(compiled).await?;
         }
-        let job = api.submit(compiled).await.map_err(|error| not_submitted(&error))?;
-        Ok((api, job))
+        Ok(api)
     }
 
     /// Checks the target from a worker of each datacenter: this machine may have no way to it, or another one.
@@ -152,6 +172,16 @@ impl<E: Engine> Remote<E> {
             "warning: {why}; the cluster removes what is left within {}",
             duration(self.client_timeout)
         ));
+    }
+}
+
+async fn unless_interrupted<T>(
+    start: impl Future<Output = Result<T, Failure>>,
+    signals: &mut Signals,
+) -> Result<T, Failure> {
+    tokio::select! {
+        started = start => started,
+        () = signals.next() => Err(Failure::new(Exit::Interrupted, "interrupted before the test began")),
     }
 }
 

@@ -159,6 +159,7 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
         sets: _,
         cores: _,
         max_missing: _,
+        observe: _,
         script,
     } = args;
     let ScriptArgs {
@@ -323,6 +324,7 @@ pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     };
     let run = &mut test.compiled.plan.run;
     run.max_missing = args.max_missing.or(run.max_missing);
+    args.observe.apply(&mut test.compiled.plan).map_err(|why| Failure::new(Exit::Invalid, why))?;
     Ok(test)
 }
 

@@ -8,12 +8,14 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
 use hyperscale_protocols::{
-    KeptResponse, Ready, Trace, as_spoken, page_text, readable_body, without_credentials,
+    KeptResponse, Ready, Trace, as_spoken, page_text, readable_body, server_times,
+    without_credentials,
 };
 
 use crate::in_flight::Ticket;
 use crate::run::Run;
 use crate::sampler::Unmeasured;
+use crate::slowest::Ended;
 
 /// A call on its way. If it is a request and its VU is cut, it is counted as cancelled.
 pub(crate) struct Flight {
@@ -60,6 +62,32 @@ impl Flight {
         recorder.request(self.step, &sample);
         if let Some(part) = part {
             recorder.request_of_part(part, &sample);
+        }
+        if outcome != Outcome::Cancelled {
+            let phases = self.trace.phases(self.from, self.start, end);
+            recorder.spend(self.step, part, |spent| spent.record(&phases));
+            let header = self.trace.server_timing.borrow();
+            if !header.is_empty() {
+                for (name, time) in server_times(&header) {
+                    recorder.spend(self.step, part, |spent| spent.record_server(name, time));
+                }
+            }
+        }
+    }
+
+    /// Keeps a request that is among the slowest of its step, unless the test keeps no examples.
+    pub(crate) fn keep_if_slow(&self, ready: &Ready, outcome: Outcome, end: Instant) {
+        let Self { run, step, from, start, trace, open: Some((_, part)) } = self else { return };
+        let (mut slowest, latency) =
+            (run.slowest.borrow_mut(), end.saturating_duration_since(*from));
+        if slowest.wants(*step, *part, latency) && run.plan().run.samples > 0 {
+            let (at, phases) =
+                (run.job_time(*from).unwrap_or_default(), trace.phases(*from, *start, end));
+            slowest.keep(
+                Ended { step: *step, part: *part, at, latency, phases, outcome },
+                ready,
+                trace,
+            );
         }
     }
 

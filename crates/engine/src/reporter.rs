@@ -68,6 +68,7 @@ impl Reporter {
             if is_last { (0, Strain::default()) } else { self.strain.take() };
         let (in_flight, oldest) = run.in_flight.borrow().at(clock::now());
         let (vus, ended_vus) = run.take_vus(is_last);
+        let slowest = run.slowest.borrow_mut().take(&run.recorder.borrow(), &run.work.secrets);
         let figures = WindowFigures {
             figures: run.recorder.borrow_mut().take(),
             vus,
@@ -78,6 +79,8 @@ impl Reporter {
             in_flight,
             oldest,
             is_last,
+            slowest,
+            readings: run.readings.take(),
         };
         if figures.figures.requests() > 0 {
             run.requested_at.set(Some(at));

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Recorder, SeriesIndex};
+use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Reading, Recorder, SeriesIndex};
 use hyperscale_model::{Abort, Outcome, SplitMix};
 use hyperscale_net::{Dialer, clock};
 use hyperscale_plan::expr::Value;
@@ -28,6 +28,7 @@ use crate::reporter::Reporter;
 use crate::rows::{LastRows, Rows};
 use crate::sampler::Sampler;
 use crate::script::{Known, Meters, ScriptVu, is_scenario};
+use crate::slowest::Slowest;
 use crate::tally::{Share, Tally};
 use crate::{CoreEvent, CoreNews, RunEnd, Shared, Stop, Transcript, Work};
 
@@ -50,6 +51,9 @@ pub(crate) struct Run {
     pub(crate) iterations_done: u64,
     pub(crate) program: Program,
     pub(crate) recorder: RefCell<Recorder>,
+    pub(crate) slowest: RefCell<Slowest>,
+    /// What was scraped since the last window.
+    pub(crate) readings: RefCell<Vec<Reading>>,
     pub(crate) sampler: Option<Box<Sampler>>,
     pub(crate) in_flight: RefCell<InFlight>,
     pub(crate) tally: RefCell<Tally>,
@@ -181,6 +185,8 @@ impl Run {
             sampler: Sampler::of(&work, &program),
             program,
             recorder: RefCell::new(recorder),
+            slowest: RefCell::default(),
+            readings: RefCell::default(),
             in_flight: RefCell::default(),
             tally: RefCell::default(),
             has_fixed_count: workflow.load.kind() == LoadKind::Iterations,
@@ -588,7 +594,9 @@ impl Run {
             self.zeros.set(Some((job_zero, load_zero + delay)));
         }
         let begin = Begin { position, told_at: (delay > SHIFT_MAX).then_some(at) };
+        let scrapes = crate::scrapes::start(&self, job_zero);
         let outcome = executor::execute(&self, begin).await;
+        drop(scrapes);
         self.phase.set(Phase::Over);
         self.changed.notify_waiters();
         windows.abort();

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Arrival, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, Reported, Scoped,
-    Timeline, Watermark, judge,
+    Arrival, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, Reported, Scoped, Scraped,
+    SlowRequest, Timeline, Watermark, judge,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex, Threshold};
@@ -79,6 +79,10 @@ pub(crate) struct Statistics {
     #[serde(default = "no_charts")]
     charts: Timeline<ChartPoint>,
     exchanges: Vec<Exchange>,
+    #[serde(default)]
+    pub(crate) slowest: Vec<SlowRequest>,
+    #[serde(default)]
+    pub(crate) scraped: Scraped,
     busiest_core: u16,
     /// Whether something was counted since the last checkpoint.
     #[serde(skip)]
@@ -98,6 +102,8 @@ impl Statistics {
             series: Timeline::new(window),
             charts: Timeline::new(window),
             exchanges: Vec::new(),
+            slowest: Vec::new(),
+            scraped: Scraped::default(),
             busiest_core: 0,
             is_dirty: false,
         }
@@ -138,6 +144,11 @@ impl Statistics {
         for exchange in &delta.figures.exchanges {
             self.keep(exchange);
         }
+        if !delta.figures.slowest.is_empty() {
+            self.slowest.extend_from_slice(&delta.figures.slowest);
+            SlowRequest::thin_out(&mut self.slowest, SlowRequest::PER_JOB_MAX);
+        }
+        delta.figures.readings.iter().for_each(|reading| self.scraped.add(reading));
         true
     }
 

@@ -59,6 +59,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         exchanges: Vec::new(),
         events: Vec::new(),
         charts: hyperscale_report::Charts::default(),
+        target_metrics: None,
     }
 }
 

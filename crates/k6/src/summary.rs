@@ -479,6 +479,7 @@ mod tests {
             exchanges: Vec::new(),
             events: Vec::new(),
             charts: Charts::default(),
+            target_metrics: None,
         };
         (result, script)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_model::{AttemptId, DeltaSeq, Outcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Figures, LoadCounts, SparseHistogram, StepIndex, Strain};
+use crate::{Figures, LoadCounts, Reading, SlowRequest, SparseHistogram, StepIndex, Strain};
 
 /// What one attempt did in one stretch of the job's time.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -33,6 +33,12 @@ pub struct WindowFigures {
     /// Set in the last window of the attempt.
     #[serde(default)]
     pub is_last: bool,
+    /// Requests that are now among the slowest of their steps.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slowest: Vec<SlowRequest>,
+    /// What was scraped of the target's own metrics.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readings: Vec<Reading>,
 }
 
 /// [`WindowFigures`] with its place in the attempt and in the job's time.
@@ -79,6 +85,10 @@ impl WindowFigures {
         };
         self.exchanges.extend(later.exchanges);
         self.exchanges.truncate(Exchange::PER_DELTA_MAX);
+        self.slowest.extend(later.slowest);
+        SlowRequest::thin_out(&mut self.slowest, SlowRequest::PER_DELTA_MAX);
+        self.readings.extend(later.readings);
+        Reading::limit(&mut self.readings);
     }
 }
 

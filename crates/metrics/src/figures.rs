@@ -7,7 +7,7 @@ use hyperscale_model::{Outcome, OutcomeCounts};
 use serde::{Deserialize, Serialize};
 
 use crate::series::{AllSeries, entry as series_entry};
-use crate::{CheckIndex, Histogram, SparseHistogram, StepIndex};
+use crate::{CheckIndex, Histogram, SparseHistogram, Spent, StepIndex};
 
 /// One finished request, as the engine saw it.
 #[derive(Debug, Clone, Copy)]
@@ -59,6 +59,9 @@ pub struct StepFigures<H> {
     pub connect: H,
     /// TLS handshakes.
     pub tls: H,
+    /// Where the time of the requests in `latency` went.
+    #[serde(default, skip_serializing_if = "Spent::is_empty")]
+    pub spent: Spent,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires it")]
@@ -170,6 +173,7 @@ impl StepFigures<Histogram> {
             first_byte: self.first_byte.to_sparse(),
             connect: self.connect.to_sparse(),
             tls: self.tls.to_sparse(),
+            spent: self.spent.clone(),
         }
     }
 
@@ -187,6 +191,7 @@ impl StepFigures<Histogram> {
             first_byte: self.first_byte.take_sparse(),
             connect: self.connect.take_sparse(),
             tls: self.tls.take_sparse(),
+            spent: std::mem::take(&mut self.spent),
         }
     }
 }
@@ -236,6 +241,7 @@ impl<H: Merge> StepFigures<H> {
         self.first_byte.merge_sparse(&other.first_byte);
         self.connect.merge_sparse(&other.connect);
         self.tls.merge_sparse(&other.tls);
+        self.spent.merge(&other.spent);
     }
 }
 

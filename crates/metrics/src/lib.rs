@@ -31,9 +31,12 @@ mod judge;
 mod load_counts;
 mod metric;
 mod names;
+mod phases;
 mod recorder;
 mod samples;
+mod scraped;
 mod series;
+mod slowest;
 mod strain;
 mod threshold;
 mod timeline;
@@ -50,12 +53,15 @@ pub use judge::{Judged, Scoped, ToSparse, judge, of_requests, read};
 pub use load_counts::LoadCounts;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
+pub use phases::{Phases, ServerTime, Spent};
 pub use recorder::{PartIndex, Recorder, SeriesIndex};
 pub use samples::{
     SampleBatch, SampleBuffer, SampleMetric, SampleSink, SampleTags, SampleUnit, SampleValue,
     SampledTest, TagWriter,
 };
+pub use scraped::{Reading, Scraped, TargetMetrics};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
+pub use slowest::SlowRequest;
 pub use strain::Strain;
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,

@@ -7,7 +7,7 @@ use hyperscale_model::Outcome;
 
 use crate::figures::{CheckCounts, Figures, PartKey, Sample, StepFigures};
 use crate::series::{SERIES_MAX, SeriesKey, Tags, Values};
-use crate::{CheckIndex, Histogram, MetricKind, SparseHistogram, StepIndex};
+use crate::{CheckIndex, Histogram, MetricKind, SparseHistogram, Spent, StepIndex};
 
 /// Index of a series within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +16,14 @@ pub struct SeriesIndex(usize);
 /// Index of a part of a step within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartIndex(usize);
+
+impl PartIndex {
+    /// The index as a position in a slice.
+    #[must_use]
+    pub const fn get(self) -> usize {
+        self.0
+    }
+}
 
 /// What one core counts for one attempt since its last window.
 #[derive(Debug, Default)]
@@ -84,6 +92,20 @@ impl Recorder {
     /// Counts a request of a part. It counts for the whole step as well, by itself.
     pub fn request_of_part(&mut self, PartIndex(at): PartIndex, sample: &Sample) {
         self.parts[at].1.record(sample);
+    }
+
+    /// Counts where the time of a request went, also for its part if it has one.
+    pub fn spend(&mut self, step: StepIndex, part: Option<PartIndex>, count: impl Fn(&mut Spent)) {
+        count(&mut self.steps[step.get()].spent);
+        if let Some(PartIndex(at)) = part {
+            count(&mut self.parts[at].1.spent);
+        }
+    }
+
+    /// The name of a part.
+    #[must_use]
+    pub fn part_name(&self, PartIndex(at): PartIndex) -> Arc<str> {
+        Arc::clone(&self.parts[at].0.name)
     }
 
     /// Counts one further try of a request.

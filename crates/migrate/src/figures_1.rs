@@ -123,6 +123,7 @@ impl Step {
             first_byte: self.first_byte.histogram()?,
             connect: self.connect.histogram()?,
             tls: self.tls.histogram()?,
+            spent: Default::default(),
         })
     }
 }

@@ -4,7 +4,7 @@
 import { ChartRows } from "./chart-rows.js";
 import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
-import { clock, count, day, duration, moment, share } from "./format.js";
+import { clock, count, day, duration, moment, rate, share } from "./format.js";
 import { copy, failed, query } from "./frame.js";
 import { drawLanes } from "./lanes.js";
 import { changeOf, comparison, isSteady, knee, peakRate, saidLoad, shownLoad } from "./model.js";
@@ -131,12 +131,12 @@ function drawChanges(changes, isAll, tolerance) {
   const real = changes.filter(({ isReal }) => isReal),
     tone = ({ isReal, isWorse }) => (isReal ? (isWorse ? "bad" : "data") : "quiet"),
     toned = text => change => h("span", { class: tone(change) }, text(change)),
-    value = name => change => (change.unit === "ms" ? latency(change[name]) : share(change[name]));
+    value = name => change => ({ ms: latency, rate, share })[change.unit](change[name]);
   show("changes", table([
     ["metric", "", ({ name }) => rowHead(name)],
     ["first run", "n", value("a")],
     ["second run", "n", value("b")],
-    ["change", "n", toned(change => (change.unit === "ms" ? changeOf(change) : ""))],
+    ["change", "n", toned(change => (change.unit !== "share" && change.a > 0 ? changeOf(change) : ""))],
     [RATIOS, "w2", change => change.unit === "ms" && dots(change, tone(change))],
     [unseen("verdict"), "w2", toned(({ isReal, isWorse, isUncertain }) =>
       isReal ? (isWorse ? "✗ worse" : "✓ better") : isUncertain ? "? cannot tell" : "noise")],

@@ -104,6 +104,8 @@ function worst(view) {
 export function verdict(view) {
   const [word, tone, text] =
     view.state === "waiting" ? [view.starts]
+    : ["found", "max_rate"].includes(view.capacity?.ended) && !worst(view) ? ["✓ " + view.capacity.text]
+    : view.capacity?.ended === "never_holds" ? ["✗ Failed", "bad", view.capacity.text]
     : view.state === "stopped" ? ["■ " + capital(view.cause)]
     : view.inconclusive && view.state === "finished" ? ["! Inconclusive", "ours", view.inconclusive]
     : view.late && !isOver(view) ? ["! Not reliable", "ours", "the load generator is the bottleneck"]
@@ -133,7 +135,8 @@ export function because(plan, view, climbsAt) {
   const first = broken.length
     ? `Failed since ${moment(broken[0].since)}${others}.`
     : near && !isSilent(near) && `Closest to its limit: ${near.name} at ${shown(near)} of ${shown(near, near.limit)}.`;
-  return [first, climbs].filter(Boolean).join(" ");
+  const limit = view.ramp ?? (view.capacity?.ended ? null : view.capacity);
+  return [limit && limit.text + ".", first, !view.findings?.length && climbs].filter(Boolean).join(" ");
 }
 
 // ---- Trust: always these, always in this order ----

@@ -159,5 +159,6 @@ export class RunCharts {
       show(margin, keys(title, marks, mark => (mark.show ?? shown)(mark.value(figures))));
     });
     rows.loadCursor.show(point ? point.load / point.seconds : null);
+    this.onRead?.();
   }
 }

@@ -7,6 +7,8 @@ import { drawLanes } from "./lanes.js";
 import { isOver, isSteady, knee, peakRate } from "./model.js";
 import { facts } from "./parts.js";
 import { drawActions, note, pause } from "./run-actions.js";
+import { drawCapacity } from "./run-capacity.js";
+import { TargetCharts, drawCauses } from "./run-causes.js";
 import { RunCharts } from "./run-charts.js";
 import { drawHead, drawScope, drawThresholds, drawTrust } from "./run-head.js";
 import { drawChecks, drawDatacenters, drawEvents, drawFailures, drawSteps, drawWords } from "./run-tables.js";
@@ -151,7 +153,7 @@ function partsOf(run, source) {
   show("file", lines.map((line, i) => h("span", { id: "line-" + (i + 1) }, line + "\n")));
   show("tested", facts(rows));
   for (const part of document.querySelectorAll(PARTS))
-    part.hidden = part.matches("#checks-part, #words-part") || (isWaiting && !part.contains($("file")));
+    part.hidden = part.id.endsWith("-part") || (isWaiting && !part.contains($("file")));
   const head = painter($("head"), () => {
     drawHead(run);
     show("actions", source.act && drawActions(run, source));
@@ -160,13 +162,15 @@ function partsOf(run, source) {
 
   const charts = new RunCharts(run),
     { cursor } = charts.rows,
+    targets = new TargetCharts(run, cursor),
     canAct = () => source.act && !isOver(run.view);
+  charts.onRead = () => targets.read();
   const drawCharts = () => {
     charts.update();
     drawLanes(run, charts);
   };
   chooseColumn(charts, "time");
-  $("charts").classList.toggle("steady", isSteady(run.plan));
+  for (const id of ["charts", "target"]) $(id).classList.toggle("steady", isSteady(run.plan));
   onKeys({
     Escape() {
       cursor.show(null);
@@ -185,6 +189,9 @@ function partsOf(run, source) {
     painter($("charts"), drawCharts),
     painter($("steps"), () => drawSteps(run)),
     painter($("failures"), () => drawFailures(run)),
+    () => drawCapacity(run),
+    () => drawCauses(run),
+    () => targets.update(),
     () => drawChecks(run),
     () => drawWords(run),
     painter($("datacenters"), () => drawDatacenters(run)),

@@ -195,6 +195,10 @@ export class Shaper {
       scale: {},
       examples: this.examples ?? [],
       checks: d.checks,
+      capacity: d.capacity,
+      ramp: d.ramp,
+      findings: d.findings,
+      times: d.steps,
       ...this.words,
     };
     return [...this.#gaps(d.gaps), ["view", this.last]];

@@ -833,6 +833,12 @@ pub struct RunSettings {
     /// Workers in each datacenter. The job waits until so many have a free core.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workers: Option<u32>,
+    /// What is collected to explain latency.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub observe: crate::Observe,
+    /// Set if the job is a trial of a search for capacity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub searching: Option<Box<crate::Searching>>,
 }
 
 /// Share of the planned load that may be missing before a job is inconclusive.
@@ -869,6 +875,8 @@ impl Default for RunSettings {
             seed: 0,
             start_at: None,
             samples: 5,
+            observe: crate::Observe::default(),
+            searching: None,
         }
     }
 }

@@ -27,9 +27,11 @@ mod load;
 mod mask;
 mod need;
 mod net;
+mod observe;
 pub mod packed_rows;
 mod pass;
 mod rows;
+mod search;
 mod slice;
 mod steering;
 mod target;
@@ -43,8 +45,13 @@ pub use ir::*;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Stage};
 pub use need::{CORE_RATE, CORE_VUS, Need};
 pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, TlsVersion};
+pub use observe::{Observe, Scrape};
 pub use pass::Pass;
 pub use rows::{RowLease, UniqueRows};
+pub use search::{
+    Bound, Bounds, Order, Search, SearchEnd, Searching, Template, Trial, TrialKind, TrialOutcome,
+    Unsearchable,
+};
 pub use slice::Slice;
 pub use steering::{Amount, CEILING_MAX, LoadSteering, Pauses, ScaleError, Steering};
 pub use target::{Address, ParseAddressError, ParseTargetRuleError, TargetRule};

@@ -35,6 +35,10 @@ impl Plan {
         if !are_bounded(settings_of(self)) {
             return Err("a duration in its settings is longer than 365 days".to_owned());
         }
+        self.run.observe.check()?;
+        if self.run.searching.as_ref().is_some_and(|it| !it.search.is_sane(&it.order)) {
+            return Err("its search for capacity has an invalid rate or time".to_owned());
+        }
         match (self.run.cores, self.run.workers) {
             (Some(0), _) | (_, Some(0)) => return Err("it asks for no core or worker".to_owned()),
             (Some(cores), Some(workers)) if cores < workers => {

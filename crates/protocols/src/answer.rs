@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use hyperscale_metrics::Phases;
 use hyperscale_net::{Opened, Peer, clock};
 
 use crate::http::{Events, Feed};
@@ -37,6 +38,27 @@ pub struct Trace {
     pub peer: RefCell<Option<Rc<Peer>>>,
     /// Requests that went out again because the server had closed an idle connection.
     pub resent: Cell<u32>,
+    /// After a redirect: when the first byte of the last response came.
+    later_byte: Cell<Option<Instant>>,
+    awaits_later_byte: Cell<bool>,
+    /// The `server-timing` headers of its responses, a line each.
+    pub server_timing: RefCell<Vec<u8>>,
+    /// The distributed trace that it has started.
+    pub id: Cell<Option<TraceId>>,
+}
+
+/// The ID of a distributed trace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TraceId {
+    pub(crate) id: [u8; 16],
+    /// Whether the target was asked to record it.
+    pub is_sampled: bool,
+}
+
+impl std::fmt::Display for TraceId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:032x}", u128::from_be_bytes(self.id))
+    }
 }
 
 impl Trace {
@@ -44,8 +66,53 @@ impl Trace {
     pub fn received(&self, bytes: usize) {
         if self.first_byte.get().is_none() {
             self.first_byte.set(Some(clock::now()));
+        } else if self.awaits_later_byte.take() {
+            self.later_byte.set(Some(clock::now()));
         }
         self.bytes_in.set(self.bytes_in.get() + bytes as u64);
+    }
+
+    /// Forgets the response, because the request goes out again.
+    pub fn restart(&self) {
+        self.set_first_byte(None);
+        self.status.set(None);
+        self.server_timing.borrow_mut().clear();
+    }
+
+    pub(crate) fn set_first_byte(&self, at: Option<Instant>) {
+        self.first_byte.set(at);
+        self.later_byte.set(None);
+        self.awaits_later_byte.set(false);
+    }
+
+    /// Another request of the same exchange follows. The time until its response is a wait too.
+    pub(crate) fn follow_up(&self) {
+        self.later_byte.set(None);
+        self.awaits_later_byte.set(true);
+    }
+
+    /// The parts of a request that was planned for `from`, and whose last try lasted from `start` to `end`.
+    #[must_use]
+    pub fn phases(&self, from: Instant, start: Instant, end: Instant) -> Phases<Duration> {
+        let answered = self.later_byte.get().or(self.first_byte.get());
+        let answered = answered.filter(|_| !self.awaits_later_byte.get());
+        let mut left = end.saturating_duration_since(start);
+        let mut take = |time: Duration| {
+            let taken = time.min(left);
+            left -= taken;
+            taken
+        };
+        let receive = take(answered.map_or(Duration::ZERO, |at| end.saturating_duration_since(at)));
+        let tls = take(self.tls.get().unwrap_or_default());
+        let is_unconnected =
+            answered.is_none() && self.status.get().is_none() && self.bytes_out.get() == 0;
+        let connect = self.connect.get().unwrap_or(if is_unconnected {
+            Duration::MAX
+        } else {
+            Duration::ZERO
+        });
+        let connect = take(connect);
+        Phases { delay: start.saturating_duration_since(from), connect, tls, wait: left, receive }
     }
 
     /// Bytes went out.

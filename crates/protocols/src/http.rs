@@ -19,6 +19,8 @@ mod request;
 mod resend;
 mod session;
 mod settings;
+mod timing;
+mod traceparent;
 mod upload;
 
 pub use cache::Cache;
@@ -41,6 +43,8 @@ pub use request::{Address, PlainRequest, PreparedRequest};
 pub(crate) use resend::Resend;
 pub(crate) use session::{Http, Session, outcome_of};
 pub use settings::{Connections, Cookies, HttpSettings, HttpVersion, POOL_MAX};
+pub use timing::server_times;
+pub use traceparent::{check_trace_link, sampled};
 pub use upload::Tail;
 
 /// The name of the protocol in plans.

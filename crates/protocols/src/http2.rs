@@ -1010,7 +1010,7 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
             return Poll::Ready(Err(Failure::new(Outcome::Reset, message)));
         };
         if let Some(at) = stream.first_byte {
-            answer.trace.first_byte.set(Some(at));
+            answer.trace.set_first_byte(Some(at));
         }
         let Some(done) = &stream.done else {
             stream.waker = Some(cx.waker().clone());

@@ -15,6 +15,7 @@ mod payload;
 mod plugin;
 mod protocol;
 mod redis;
+mod scrape;
 mod script;
 pub mod spec;
 mod step;
@@ -24,18 +25,19 @@ mod url_template;
 mod view;
 mod websocket;
 
-pub use answer::{Answer, BodyBudget, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Trace};
+pub use answer::{Answer, BodyBudget, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Trace, TraceId};
 pub use charset::{BodyText, body_text};
 pub use context::{Context, ParsePluginRuleError, PluginRule};
 pub use decode::encode;
 pub use html::page_text;
-pub use http::{Address, Cache, OAuth2, Page, PageCall, PlainRequest, Token};
+pub use http::{Address, Cache, OAuth2, Page, PageCall, PlainRequest, Token, server_times};
 pub use hyperscale_expr::Unreadable;
 pub use notes::{Notes, as_spoken, without_credentials};
 pub use protocol::{
     ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, Vu, find,
     metrics, metrics_of, ping, prepare,
 };
+pub use scrape::{Scraper, check_scrape_url};
 pub use script::{Counts, Event, EventKind, ScriptCall, connection_of};
 pub use step::{Planned, Ready, VariableCall, check};
 pub use url_template::Base;

@@ -235,6 +235,10 @@ impl Protocols {
         Self::with(Shared { dialer, scratch }, http, secrets)
     }
 
+    pub(crate) fn with_default_settings(&self) -> Self {
+        Self::with(self.shared.clone(), &HttpSettings::default(), &self.secrets)
+    }
+
     fn with(shared: Shared, http: &HttpSettings, secrets: &Secrets) -> Self {
         let http = Http::new(http, secrets, &shared.dialer, &shared.scratch);
         Self { http, secrets: secrets.clone(), shared, cores: RefCell::default() }

@@ -38,6 +38,10 @@ pub(crate) fn check_plugin(files: &[BlobHash], rules: &[PluginRule]) -> Result<(
 /// The first problem.
 pub fn check(plan: &Plan) -> Result<(), String> {
     let mut problem = HttpSettings::read(&plan.protocols).err();
+    let observe = &plan.run.observe;
+    problem = problem
+        .or_else(|| observe.scrape.iter().find_map(|it| crate::check_scrape_url(&it.url).err()))
+        .or_else(|| crate::http::check_trace_link(observe.trace_link.as_ref()?).err());
     for workflow in &plan.workflows {
         walk::steps(workflow, &mut |step| {
             if let (Action::Request(request), None) = (&step.action, &problem) {

@@ -3,6 +3,7 @@
 //! Each figure has changed, has not, or cannot be judged. The comparison as a whole cannot tell if a run
 //! is unsound, if no median can be judged, or if one with enough requests cannot.
 
+mod capacity;
 mod measured;
 mod noise;
 #[cfg(test)]
@@ -169,6 +170,9 @@ pub fn compare(
     tolerance: Option<Tolerance>,
     equal: &[&Summary],
 ) -> Comparison {
+    if let Some(searches) = capacity::compare([before, after].map(Side::summary), tolerance) {
+        return searches;
+    }
     let runs = [before, after].map(Measured::of);
     let latencies = latencies(&runs, tolerance, equal);
     let medians = || latencies.iter().filter(|judged| judged.percentile == Percentile::P50);

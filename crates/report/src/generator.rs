@@ -110,6 +110,11 @@ impl Limited {
         self.longest() > LIMITED_FOR.max(of / 10)
     }
 
+    /// Whether that was a quarter of a part of a run, which may be short.
+    pub(crate) fn matters_within(self, part: Duration) -> bool {
+        self.longest() > part / 4
+    }
+
     fn longest(self) -> Duration {
         let held = [self.throttled, self.init, self.waiting].map(|held| held.at_limit);
         held.into_iter().fold(self.busy.max(self.late), Duration::max)
@@ -126,7 +131,7 @@ impl Limited {
     }
 
     /// Late starts and a full core are only symptoms, if a cause explains most of their time.
-    fn reason(self) -> String {
+    pub(crate) fn reason(self) -> String {
         let Self { busy, late, .. } = self;
         match self.causes().into_iter().find(|(held, _)| held.at_limit >= self.longest() / 2) {
             Some((held, cause)) => format!("{cause} for {}", duration(held.lost)),

@@ -59,6 +59,16 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
         let (label, value) = (escape(label), escape(value));
         writeln!(text, "      <property name=\"label.{label}\" value=\"{value}\"/>")?;
     }
+    let ramp = summary.ramp.iter().map(|it| ("ramp", it.holds, it.fails, &it.text));
+    let limits =
+        ramp.chain(summary.capacity.iter().map(|it| ("capacity", it.holds, it.fails, &it.text)));
+    for (what, holds, fails, _) in limits.clone() {
+        for (bound, value) in [("holds", holds), ("fails", fails)] {
+            if let Some(value) = value {
+                writeln!(text, "      <property name=\"{what}.{bound}\" value=\"{value}\"/>")?;
+            }
+        }
+    }
     writeln!(text, "    </properties>")?;
     write!(text, "    <testcase classname=\"{name}\" name=\"job\" time=\"{seconds}\"")?;
     match error {
@@ -98,7 +108,10 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
             end_with_problem(text, "failure", "check", &message)?;
         }
     }
-    let account: Vec<String> = sentences(&summary.account).map(|line| escape(&line)).collect();
+    let account: Vec<String> = sentences(&summary.account)
+        .chain(limits.map(|it| it.3.clone()))
+        .map(|line| escape(&line))
+        .collect();
     if !account.is_empty() {
         writeln!(text, "    <system-out>{}</system-out>", account.join("\n"))?;
     }

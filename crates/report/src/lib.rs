@@ -4,25 +4,32 @@
 //! [`LiveView`] is the job as it runs. All of them are data: whoever shows them needs no cluster.
 
 mod account;
+mod breakdown;
+mod capacity;
 mod charts;
 mod compare;
 mod csv;
 mod failures;
+mod findings;
 mod generator;
 mod junit;
 mod live;
 mod messages;
 mod outline;
+mod ramp;
 mod result;
 mod runs;
 #[cfg(test)]
 mod sample;
 mod step_summary;
+mod stretch;
 mod summary;
 mod terminal;
 mod verdict;
 
 pub use account::{AccountUnit, AccountView, LimitView, MissingView};
+pub use breakdown::{ServerTiming, SlowView};
+pub use capacity::{Capacity, Overload, conclude_trial, end_search, exact_rate, trial_text};
 pub use charts::{
     ChartPlace, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
     PlannedStep, Schedule, Share, Turn, metrics_over_time,
@@ -42,6 +49,7 @@ pub use outline::{
     Assumptions, DataOutline, Estimate, Outline, Point, WorkflowOutline, outline,
     workflows_without_requests,
 };
+pub use ramp::{Ramp, RampUnit};
 pub use result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use runs::{Mark, Remark, RunOutcome, notes_as_events};
 pub use step_summary::StepSummary;

@@ -29,7 +29,10 @@ pub fn messages_with<'r>(
         .chain(events.iter().map(|event| ("event", json!(event))))
         .chain([
             ("exchanges", json!(exchanges)),
-            ("texts", json!({ "metrics": own, "notes": notes(result) })),
+            (
+                "texts",
+                json!({ "metrics": own, "notes": notes(result), "target": result.target_metrics }),
+            ),
             ("summary", json!(summary)),
         ])
 }
@@ -39,6 +42,7 @@ fn notes(result: &JobResult) -> Vec<String> {
     let summary = &result.summary;
     let mut notes: Vec<String> = sentences(&summary.account).map(|text| text + ".").collect();
     notes.extend(flow_lines(result).into_iter().map(|(_, line)| line + "."));
+    notes.extend(summary.scrape_problems.iter().map(|problem| format!("{problem}.")));
     if summary.late_requests > 0 {
         let late = many(summary.late_requests, "request");
         notes.push(format!("Reported too late to be counted: {late}."));

@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 
 use hyperscale_metrics::{
-    BuiltIn, Definition, Exchange, Figures, SparseHistogram, Strain, Timeline,
+    BuiltIn, Definition, Exchange, Figures, Scraped, SlowRequest, SparseHistogram, Strain,
+    TargetMetrics, Timeline,
 };
 use hyperscale_model::{ClientId, Format, WallTime};
 use hyperscale_plan::Plan;
 use serde::{Deserialize, Serialize};
 
 use crate::summary::{millis, nine_digits};
-use crate::{ChartWindow, Charts, MetricSummary, Summary, metrics_over_time};
+use crate::{
+    ChartWindow, Charts, MetricSummary, Ramp, SlowView, Summary, conclude_trial, metrics_over_time,
+};
 
 /// The format of [`JobResult`]. `hyperscale-migrate` reads earlier ones.
 pub const RESULT_FORMAT: Format = Format { name: "the result", version: 2 };
@@ -50,6 +53,9 @@ pub struct JobResult {
     /// The same over time by datacenter, for charts.
     #[serde(default)]
     pub charts: Charts,
+    /// The target's own metrics, if the test has scraped any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_metrics: Option<TargetMetrics>,
 }
 
 /// Metrics of a time range.
@@ -91,6 +97,27 @@ impl JobResult {
             let metrics = found.map(|at| metrics_over_time(&self.plan, &self.series[at].figures));
             ChartWindow { metrics: metrics.unwrap_or_default(), ..window.clone() }
         })
+    }
+
+    /// Adds what explains the latency, and what the run says about the target's limit.
+    pub fn explain(&mut self, slowest: &[SlowRequest], scraped: &Scraped) {
+        for slow in slowest {
+            let name = self.plan.names().step_or_part(slow.step, slow.part.as_deref());
+            if let Some(step) = self.summary.steps.iter_mut().find(|step| step.name == name) {
+                step.slowest.push(SlowView::of(&self.plan, slow));
+            }
+        }
+        self.target_metrics = scraped.values();
+        self.summary.scrape_problems = scraped.problems().cloned().collect();
+        let has_nothing = self.target_metrics.is_none() && self.summary.scrape_problems.is_empty();
+        if has_nothing && !self.plan.run.observe.scrape.is_empty() {
+            let problem =
+                "the scrapes found no metric that changed; name those to keep with `metrics`";
+            self.summary.scrape_problems.push(problem.to_owned());
+        }
+        self.summary.findings = crate::findings::findings(self);
+        self.summary.ramp = Ramp::of(self);
+        conclude_trial(self);
     }
 
     /// Fills the metric `vus` of the summary, which only the figures over time can tell.

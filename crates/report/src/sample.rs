@@ -162,5 +162,6 @@ pub(crate) fn result() -> JobResult {
             text: "accepted for eu".to_owned(),
         }],
         charts: crate::Charts::default(),
+        target_metrics: None,
     }
 }

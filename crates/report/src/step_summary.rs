@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::BuiltIn;
+use hyperscale_metrics::{BuiltIn, Phases};
 use serde::{Deserialize, Serialize};
 
 use crate::summary::{Latency, MetricSummary, Totals, nine_digits};
+use crate::{ServerTiming, SlowView};
 
 /// One step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -29,6 +30,15 @@ pub struct StepSummary {
     pub metrics: Vec<MetricSummary>,
     /// Its tags.
     pub tags: BTreeMap<String, String>,
+    /// The mean of each part of its latency. Results before 0.2.0 have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub phases_us: Option<Phases<f64>>,
+    /// The parts of its `Server-Timing` headers, the longest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub server_timing: Vec<ServerTiming>,
+    /// Its slowest requests, the slowest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub slowest: Vec<SlowView>,
 }
 
 /// A step as any release wrote it. Commit `1349494` has three of the times only in `metrics`.
@@ -45,6 +55,11 @@ struct Stored {
     metrics: Vec<MetricSummary>,
     #[serde(default)]
     tags: BTreeMap<String, String>,
+    phases_us: Option<Phases<f64>>,
+    #[serde(default)]
+    server_timing: Vec<ServerTiming>,
+    #[serde(default)]
+    slowest: Vec<SlowView>,
 }
 
 impl From<Stored> for StepSummary {
@@ -60,6 +75,9 @@ impl From<Stored> for StepSummary {
             service_time_us: step.service_time_us,
             metrics: step.metrics,
             tags: step.tags,
+            phases_us: step.phases_us,
+            server_timing: step.server_timing,
+            slowest: step.slowest,
         }
     }
 }

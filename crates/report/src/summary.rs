@@ -13,8 +13,9 @@ use hyperscale_plan::{DataIndex, FlowMetric, OnEnd, Pick, Plan};
 use hyperscale_wire::{Gap, LoadCause, RowsUsed};
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::breakdown::{phases_us, server_timing};
 use crate::generator::generator;
-use crate::{AccountView, GeneratorView, Limited, StepSummary, ThresholdView};
+use crate::{AccountView, Capacity, GeneratorView, Limited, Ramp, StepSummary, ThresholdView};
 
 /// The version of [`Summary`]'s layout.
 pub const SUMMARY_SCHEMA: u32 = 1;
@@ -85,6 +86,18 @@ pub struct Summary {
     pub thresholds: Vec<ThresholdView>,
     /// The load generator.
     pub generator: GeneratorView,
+    /// The search for capacity, if the job is one of its trials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<Capacity>,
+    /// How far the thresholds held, if the load is a ramp.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ramp: Option<Ramp>,
+    /// Sentences on what changed when latency rose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<String>,
+    /// Why metrics of the target are missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scrape_problems: Vec<String>,
 }
 
 /// Metrics of a datacenter.
@@ -574,6 +587,9 @@ impl Summary {
                 first_byte_us: Latency::of(&step.first_byte),
                 connect_us: Latency::of(&step.connect),
                 tls_us: Latency::of(&step.tls),
+                phases_us: phases_us(&step.spent),
+                server_timing: server_timing(&step.spent),
+                slowest: Vec::new(),
                 metrics: MetricSummary::of_step(step, input.time_of(index)),
                 tags: (plan.steps.get(index.get()).into_iter())
                     .flat_map(|step| step.tags.iter())
@@ -639,6 +655,10 @@ impl Summary {
                 input.duration,
             ),
             thresholds: input.thresholds.to_vec(),
+            capacity: None,
+            ramp: None,
+            findings: Vec::new(),
+            scrape_problems: Vec::new(),
         }
     }
 }

@@ -11,7 +11,8 @@ use crate::account::Remark;
 use crate::failures::write_failures;
 use crate::generator::write_generator;
 use crate::{
-    DatacenterFigures, GapView, JobResult, Latency, MetricSummary, RowsView, Summary, ThresholdView,
+    Capacity, DatacenterFigures, GapView, JobResult, Latency, MetricSummary, RowsView, Summary,
+    ThresholdView, exact_rate,
 };
 
 /// Width of the names of steps: the rest of 80 columns is for their figures.
@@ -210,7 +211,14 @@ fn verdict_text(summary: &Summary) -> String {
     let of_load = summary.thresholds.iter().find(|threshold| threshold.is_about_load);
     let all = summary.thresholds.len();
     let thresholds = if all == 1 { "threshold" } else { "thresholds" };
+    let answer = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
     match (summary.status.as_str(), summary.verdict) {
+        ("completed", Verdict::Passed) if let Some(answer) = answer => plain(&answer.text),
+        ("completed", Verdict::Broken)
+            if let Some(answer) = answer.filter(|it| it.holds.is_none()) =>
+        {
+            format!("FAILED: {}", plain(&answer.text))
+        }
         ("completed", Verdict::Passed) if all == 1 => "PASSED: the threshold passed".to_owned(),
         ("completed", Verdict::Passed) => format!("PASSED: all {all} thresholds passed"),
         ("completed", Verdict::NotJudged) => "DONE: the test has no thresholds".to_owned(),
@@ -337,6 +345,9 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
     };
     writeln!(text, "{}{partial}", headline(summary))?;
     writeln!(text, " {}  {}", plain(&summary.name), summary.job)?;
+    if let Some(capacity) = &summary.capacity {
+        write_capacity(text, summary, capacity)?;
+    }
     let labels: Vec<String> = summary.thresholds.iter().map(|t| plain(&t.label())).collect();
     // A value stands in a column of its own unless a long condition needs the line.
     let with_value = summary.thresholds.iter().zip(&labels).filter(|(t, _)| !t.is_about_load);
@@ -350,6 +361,9 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
             _ => String::new(),
         };
         writeln!(text, "{}", format!(" {sign} {label:width$}   {value}{since}").trim_end())?;
+    }
+    if let Some(ramp) = &summary.ramp {
+        write_wrapped(text, " ", &ramp.text)?;
     }
     write_totals(text, summary, iterations_of_load(result))?;
     write_account(text, summary)?;
@@ -384,7 +398,40 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
         let late = many(summary.late_requests, "request");
         writeln!(text, " ! reported too late to be counted: {late}")?;
     }
+    for problem in &summary.scrape_problems {
+        write_wrapped(text, " ! ", problem)?;
+    }
+    for finding in &summary.findings {
+        write_wrapped(text, " ", finding)?;
+    }
     write_generator(text, summary)
+}
+
+/// Says that the figures below are those of one trial.
+fn write_capacity(text: &mut String, summary: &Summary, capacity: &Capacity) -> std::fmt::Result {
+    if !headline(summary).contains(&capacity.text) {
+        write_wrapped(text, " ", &capacity.text)?;
+    }
+    let Some(last) = capacity.trials.last() else { return Ok(()) };
+    writeln!(
+        text,
+        " figures of trial {}, at {}:",
+        capacity.trials.len(),
+        exact_rate(last.order.rate)
+    )
+}
+
+/// A sentence in lines of 80 columns.
+fn write_wrapped(text: &mut String, prefix: &str, sentence: &str) -> std::fmt::Result {
+    let mut line = prefix.to_owned();
+    for word in plain(sentence).split(' ') {
+        if line.chars().count() + word.chars().count() > 80 && line.len() > 3 {
+            writeln!(text, "{}", line.trim_end())?;
+            "   ".clone_into(&mut line);
+        }
+        line.extend([word, " "]);
+    }
+    writeln!(text, "{}", line.trim_end())
 }
 
 /// Finished iterations without `setup()` and `teardown()` of a script, which k6's summary does not count either.

@@ -9,6 +9,7 @@ mod call;
 mod checks;
 mod data;
 mod load;
+mod observe;
 mod overrides;
 mod proxy;
 mod request;
@@ -108,7 +109,7 @@ pub fn no_scripts(_: &str) -> Result<ScriptCode, String> {
 }
 
 /// A compiled test.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Compiled {
     /// The plan.
     pub plan: Plan,

@@ -3,6 +3,7 @@
 
 mod data;
 mod net;
+mod observe;
 mod output;
 mod web;
 
@@ -15,6 +16,7 @@ use hyperscale_protocols::spec::{Section, key, sub};
 
 pub(crate) use data::{DATA, SECRET};
 pub(crate) use net::{DNS, HTTP, NET, TLS};
+use observe::{OBSERVE, SCRAPE};
 pub(crate) use output::OUTPUT;
 use web::{OAUTH2, SUBMIT};
 
@@ -145,6 +147,7 @@ pub(crate) static TEST: Section = Section {
             "Pass/fail criteria",
         ),
         key("run", sub("run"), "", "Settings for the whole job, such as datacenters and deadline"),
+        key("observe", sub("observe"), "", "Traces and the target's own metrics, for the report"),
         key(
             "outputs",
             List(&sub("output")),
@@ -185,7 +188,7 @@ pub(crate) static DEFAULTS: Section = Section {
             "samples",
             Count,
             "5",
-            "Number of failed requests kept as examples, per step and outcome; 0 keeps none",
+            "Number of failed requests kept as examples, per step and outcome; 0 keeps none, nor the slowest requests",
         ),
     ],
 };
@@ -886,7 +889,7 @@ pub(crate) static BEST_EFFORT: Section = Section {
 };
 
 /// All sections, in the order of the reference.
-static SECTIONS: [&Section; 41] = [
+static SECTIONS: [&Section; 43] = [
     &TEST,
     &ENV,
     &SECRET,
@@ -926,6 +929,8 @@ static SECTIONS: [&Section; 41] = [
     &THRESHOLD,
     &RUN,
     &BEST_EFFORT,
+    &OBSERVE,
+    &SCRAPE,
     &OUTPUT,
     &LIMITS,
 ];

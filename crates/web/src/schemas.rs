@@ -1,5 +1,6 @@
 //! JSON Schemas of all requests and responses. A test compares them with the serialized types.
 
+mod causes;
 mod changes;
 mod drafts;
 mod sharing;
@@ -61,6 +62,7 @@ pub(crate) fn schemas() -> Map<String, Value> {
         note(),
     ]
     .into_iter()
+    .chain(causes::schemas())
     .chain(changes::schemas())
     .chain(drafts::schemas())
     .chain(sharing::schemas())
@@ -454,7 +456,7 @@ fn node_view() -> Named {
 }
 
 fn job_result() -> Named {
-    named(
+    let result = named(
         "JobResult",
         "Results of a finished job.",
         [
@@ -475,8 +477,10 @@ fn job_result() -> Named {
             ("exchanges", list(reference("Exchange"), "Examples of failed requests.")),
             ("events", list(reference("EventRecord"), "Events of the job, in order.")),
             ("charts", any_object("Metrics over time by datacenter, for charts.")),
+            ("target_metrics", reference("TargetMetrics")),
         ],
-    )
+    );
+    optional(result, &["target_metrics"])
 }
 
 fn summary() -> Named {
@@ -528,8 +532,13 @@ fn summary() -> Named {
             ),
             ("thresholds", list(reference("ThresholdView"), "Results of thresholds.")),
             ("generator", reference("GeneratorView")),
+            ("capacity", reference("Capacity")),
+            ("ramp", reference("Ramp")),
+            ("findings", list(text("Sentence."), "What changed when latency rose.")),
+            ("scrape_problems", list(text("Clause."), "Why metrics of the target are missing.")),
         ],
     );
+    let summary = optional(summary, &["capacity", "ramp", "findings", "scrape_problems"]);
     optional(summary, &["abort", "inconclusive", "not_compared"])
 }
 
@@ -685,7 +694,7 @@ fn latency() -> Named {
 }
 
 fn step_summary() -> Named {
-    named(
+    let step = named(
         "StepSummary",
         "Metrics of a step.",
         [
@@ -698,8 +707,12 @@ fn step_summary() -> Named {
             ("tls_us", reference("Latency")),
             ("metrics", list(reference("MetricSummary"), "Metrics of the requests of the step.")),
             ("tags", map(text("Value."), "Tags of the step.")),
+            ("phases_us", reference("Phases")),
+            ("server_timing", list(reference("ServerTiming"), "Times that the server states.")),
+            ("slowest", list(reference("SlowView"), "The slowest requests.")),
         ],
-    )
+    );
+    optional(step, &["phases_us", "server_timing", "slowest"])
 }
 
 fn check_summary() -> Named {

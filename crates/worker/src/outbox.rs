@@ -136,7 +136,7 @@ fn buckets(figures: &Figures<SparseHistogram>) -> usize {
     let of_steps = figures.steps.iter().map(|(_, step)| step).chain(parts).map(|step| {
         let of = |histogram: &SparseHistogram| histogram.buckets().len();
         let (a, b) = (of(&step.latency) + of(&step.service_time), of(&step.first_byte));
-        a + b + of(&step.connect) + of(&step.tls) + 16
+        a + b + of(&step.connect) + of(&step.tls) + 32 + 8 * step.spent.server.len()
     });
     let of_series = figures.series.iter().map(|(_, values)| match values {
         Values::Distribution(histogram) => histogram.buckets().len() + 16,

@@ -1,14 +1,11 @@
 //! `hyperscale run`: runs a test from start to result.
 
-use hyperscale_testfile::Compiled;
-
 use crate::baseline::Baseline;
 use crate::console::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::engine::EngineArgs;
 use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
-use crate::output::Out;
 use crate::reach::Checker;
 use crate::runner::Place;
 use crate::{k6, output, reach, runner, source};
@@ -66,21 +63,9 @@ pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
     let place = Place::of(&args.engine, args.load.cores, args.force, &mut test.compiled).await?;
     let Some(place) = place else { return Ok(Exit::Passed) };
-    output::clear(&without_baseline(&outs, &args.outputs, &test.compiled)?)?;
+    output::clear(&output::without_baseline(&outs, &args.outputs, &test.compiled)?)?;
     if !args.force && matches!(place, Place::Here { .. }) {
         reach::check(&test.compiled.plan, &test.compiled.secrets, Checker::Client).await?;
     }
     runner::run(place, baseline, test, (&args.outputs).into(), &outs, args.open).await
-}
-
-/// The outputs that do not replace the baseline file, which must outlive a run without a result.
-fn without_baseline(outs: &[Out], args: &OutputArgs, test: &Compiled) -> Result<Vec<Out>, Failure> {
-    let baseline = args.baseline_file().and_then(|file| std::fs::canonicalize(file).ok());
-    let is_baseline = |path| baseline.is_some() && std::fs::canonicalize(path).ok() == baseline;
-    let given = args.outs.iter().filter_map(|out| out.split_once('='));
-    let all = given.chain(test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str())));
-    let kept =
-        all.filter(|(_, path)| is_baseline(*path)).map(|(kind, path)| format!("{kind}={path}"));
-    let kept = output::parse(&kept.collect::<Vec<_>>())?;
-    Ok(outs.iter().filter(|out| !kept.contains(out)).cloned().collect())
 }

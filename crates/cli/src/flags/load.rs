@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::flags::observe::ObserveArgs;
 use crate::flags::values;
 
 /// The load of a test. For a file, these flags override its values.
@@ -55,6 +56,8 @@ pub(crate) struct LoadArgs {
     /// (exit code 115) [default: 10%, or as in the file]
     #[arg(long, value_name = "SHARE", value_parser = values::share, env = "HYPERSCALE_MAX_MISSING")]
     pub(crate) max_missing: Option<f64>,
+    #[command(flatten)]
+    pub(crate) observe: ObserveArgs,
     #[command(flatten)]
     pub(crate) script: ScriptArgs,
 }

@@ -173,8 +173,7 @@ impl User {
         if let Some((request, oauth)) = refused.and_then(|it| Some((it, it.oauth.as_ref()?))) {
             self.authorize(request, oauth, true).await;
         }
-        flight.trace.first_byte.set(None);
-        flight.trace.status.set(None);
+        flight.trace.restart();
         self.net.kept.free_large();
         clock::sleep_until(at).await;
         flight.start = clock::now();
@@ -235,6 +234,9 @@ impl User {
             flight.keep_example(ready, (outcome, &message), &self.net.kept);
         }
         sample(Try::Last);
+        if matches!(caller.terms().role, Role::Request(_)) {
+            flight.keep_if_slow(ready, outcome, end);
+        }
         self.limit = self.limit.or(limit);
         ControlFlow::Break((outcome, end, made))
     }

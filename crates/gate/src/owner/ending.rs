@@ -241,11 +241,14 @@ impl Gate {
             exchanges: live.statistics.exchanges().to_vec(),
             events: live.events.iter().cloned().collect(),
             charts: live.all_charts(state),
+            target_metrics: None,
         };
         // Scripts record it themselves.
         if !result.plan.is_script() {
             result.count_vus();
         }
+        result.explain(&live.statistics.slowest, &live.statistics.scraped);
+        let verdict = result.summary.verdict;
         let (partial, fence) = (is_partial, live.fence);
         let (hash, bytes) = match as_blob(&result) {
             Ok(blob) => blob,

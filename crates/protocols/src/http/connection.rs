@@ -33,6 +33,8 @@ pub struct Response {
     pub cookies: Vec<Vec<u8>>,
     /// The authentication that a 401 asks for.
     pub challenges: Vec<String>,
+    /// Its `server-timing` headers, a line each.
+    pub timing: Vec<u8>,
 }
 
 impl Response {
@@ -44,6 +46,12 @@ impl Response {
             self.cookies.push(value.to_vec());
         } else if self.status == 401 && name.eq_ignore_ascii_case(b"www-authenticate") {
             self.challenges.push(String::from_utf8_lossy(value).into_owned());
+        } else if name.eq_ignore_ascii_case(b"server-timing") {
+            if self.timing.len() + value.len() < super::timing::BYTES_MAX {
+                self.timing.reserve(value.len() + 1);
+                self.timing.extend_from_slice(value);
+                self.timing.push(b'\n');
+            }
         } else {
             return false;
         }

@@ -330,7 +330,12 @@ impl PreparedRequest {
     }
 
     pub(super) fn has_header(&self, wanted: &str) -> bool {
-        self.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted))
+        self.header(wanted).is_some()
+    }
+
+    pub(super) fn header(&self, wanted: &str) -> Option<&str> {
+        let found = self.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
+        found.map(|(_, value)| value.as_str())
     }
 
     pub(crate) fn method(&self) -> &str {

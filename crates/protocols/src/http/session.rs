@@ -15,8 +15,9 @@ use super::lanes::{Lanes, Opening};
 use super::pool::{Permit, Pools};
 use super::redirect::Redirect;
 use super::request::PreparedRequest;
+use super::traceparent::{self, Tracer};
 use super::{Connections, Cookies, HttpSettings, HttpVersion, Resend};
-use crate::answer::{Answer, Keep};
+use crate::answer::{Answer, Keep, Trace};
 
 /// What the VUs of a core share.
 #[derive(Debug)]
@@ -30,6 +31,7 @@ pub(crate) struct Http {
     lanes: Lanes,
     /// Numbers constant requests for the caches of connections.
     requests: Cell<usize>,
+    tracer: Option<Tracer>,
 }
 
 impl Http {
@@ -49,7 +51,20 @@ impl Http {
             scratch: Rc::clone(scratch),
             lanes: Lanes::default(),
             requests: Cell::new(0),
+            tracer: settings.traces.map(Tracer::new),
         }
+    }
+
+    /// The header that puts a request into the trace of its exchange, unless it has its own.
+    fn traceparent(&self, prepared: &PreparedRequest, trace: &Trace) -> Option<Box<str>> {
+        let tracer = self.tracer.as_ref()?;
+        if let Some(own) = prepared.header(traceparent::NAME) {
+            trace.id.set(traceparent::parse(own));
+            return None;
+        }
+        let id = trace.id.get().unwrap_or_else(|| tracer.begin());
+        trace.id.set(Some(id));
+        Some(tracer.header(id).into())
     }
 
     /// Whether an origin may speak HTTP/2.
@@ -66,11 +81,26 @@ impl Http {
 struct OwnHeaders {
     cookies: Option<Vec<u8>>,
     authorization: Option<String>,
+    traceparent: Option<Box<str>>,
 }
 
 impl OwnHeaders {
     const fn is_empty(&self) -> bool {
-        self.cookies.is_none() && self.authorization.is_none()
+        self.cookies.is_none() && self.authorization.is_none() && self.traceparent.is_none()
+    }
+
+    /// The request with them, for HTTP/1.1.
+    fn to_bytes(&self, prepared: &PreparedRequest) -> Vec<u8> {
+        let mut bytes = prepared.to_bytes(self.cookies.as_deref(), self.authorization.as_deref());
+        let head_end = || bytes.windows(4).position(|it| it == b"\r\n\r\n");
+        if let Some((value, end)) = self.traceparent.as_ref().and_then(|it| Some((it, head_end()?)))
+        {
+            bytes.splice(
+                end..end,
+                ["\r\n", traceparent::NAME, ": ", value].into_iter().flat_map(str::bytes),
+            );
+        }
+        bytes
     }
 }
 
@@ -146,7 +176,7 @@ impl Session {
             Some(challenge.answer(credentials, prepared.method(), prepared.target()))
         });
         let token = || self.token.as_deref().filter(|_| prepared.wants_token).map(str::to_owned);
-        OwnHeaders { cookies, authorization: authorization.or_else(token) }
+        OwnHeaders { cookies, authorization: authorization.or_else(token), traceparent: None }
     }
 
     /// Keeps the cookies of a response, and notes that it has accepted a digest.
@@ -216,6 +246,7 @@ async fn follow_up(
         cookies
             .extend(response.cookies.iter().map(|cookie| String::from_utf8_lossy(cookie).into()));
         answer.kept.events.iter().for_each(|events| events.borrow_mut().restart());
+        answer.trace.follow_up();
         response = exchange(http, session, &prepared, answer).await?;
     }
 }
@@ -236,9 +267,9 @@ async fn exchange(
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
     let settings = &http.settings;
-    let own = session.own_headers(prepared);
-    let (cookies, authorization) = (own.cookies.as_deref(), own.authorization.as_deref());
-    let mut made = (!own.is_empty()).then(|| prepared.to_bytes(cookies, authorization));
+    let mut own = session.own_headers(prepared);
+    own.traceparent = http.traceparent(prepared, answer.trace);
+    let mut made = (!own.is_empty()).then(|| own.to_bytes(prepared));
     if let Some(notes) = &mut answer.notes {
         let mut whole = made.as_ref().unwrap_or(&prepared.bytes).clone();
         prepared.tail().parts.iter().for_each(|part| whole.extend_from_slice(part));
@@ -249,7 +280,7 @@ async fn exchange(
     }
     let bytes = made.as_deref().unwrap_or(&prepared.bytes);
     // Only HTTP/1.1 feeds events to scripts.
-    let response = if http.may_multiplex(&prepared.origin)
+    let mut response = if http.may_multiplex(&prepared.origin)
         && answer.kept.feed.is_none()
         && let Some(response) = multiplexed(http, session, prepared, answer, &own).await?
     {
@@ -270,6 +301,14 @@ async fn exchange(
         }
     };
     session.on_response(http, prepared, &response);
+    if !response.timing.is_empty() {
+        let mut known = answer.trace.server_timing.borrow_mut();
+        match known.len() {
+            0 => *known = std::mem::take(&mut response.timing),
+            ..super::timing::BYTES_MAX => known.append(&mut response.timing),
+            _ => {}
+        }
+    }
     if let Keep::All(_) = answer.keep {
         prepared.url().clone_into(&mut answer.kept.url);
     }
@@ -352,8 +391,7 @@ async fn exchange_kept(
             return result;
         }
         is_retried = true;
-        answer.trace.status.set(None);
-        answer.trace.first_byte.set(None);
+        answer.trace.restart();
         answer.trace.resent.set(answer.trace.resent.get() + 1);
     }
 }
@@ -370,7 +408,10 @@ async fn multiplexed(
         prepared.to_http2(&http.requests)
     } else {
         let (cookies, authorization) = (own.cookies.as_deref(), own.authorization.as_deref());
-        Rc::new(prepared.http2_with(None, cookies, authorization))
+        let mut request = prepared.http2_with(None, cookies, authorization);
+        let field = |value: &str| (traceparent::NAME.into(), value.into());
+        request.fields.extend(own.traceparent.as_deref().map(field));
+        Rc::new(request)
     };
     let mut resend = Resend::default();
     loop {

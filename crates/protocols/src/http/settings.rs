@@ -31,6 +31,9 @@ pub struct HttpSettings {
     pub cookies: Cookies,
     /// Request compressed responses and decompress them.
     pub compression: bool,
+    /// Set if each request starts a trace: how many of a million ask for it to be recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traces: Option<u32>,
 }
 
 impl Default for HttpSettings {
@@ -43,6 +46,7 @@ impl Default for HttpSettings {
             idle: None,
             cookies: Cookies::ByLoad,
             compression: true,
+            traces: None,
         }
     }
 }

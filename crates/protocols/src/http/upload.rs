@@ -57,7 +57,7 @@ impl<'a> Upload<'a> {
     pub(super) fn release(&mut self, trace: &Trace) {
         if matches!(self.state, State::Holding(_)) {
             self.state = State::Sending;
-            trace.first_byte.set(None); // The response is still to come.
+            trace.set_first_byte(None); // The response is still to come.
         }
     }
 

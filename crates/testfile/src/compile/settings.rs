@@ -80,6 +80,7 @@ impl<'n> Compiler<'n> {
             },
             compression: (self.read(http.get("compression"), Consts::bool))
                 .unwrap_or(basis.compression),
+            traces: self.traces(file),
         }
     }
 
@@ -220,6 +221,8 @@ impl<'n> Compiler<'n> {
             start_at: self.read(fields.get("start_at"), Consts::instant),
             cores: None,
             workers: None,
+            observe: self.observe(file, plan),
+            searching: None,
         };
         let unlimited = Plan { run: settings.clone(), ..plan.clone() };
         let planned = unlimited.planned_duration();

@@ -1,0 +1,218 @@
+//! `hyperscale capacity`: searches for the highest rate at which a test's thresholds hold.
+
+use std::time::Duration;
+
+use hyperscale_launch::Keys;
+use hyperscale_launch::kubernetes::Kubernetes;
+use hyperscale_plan::{Search, Template};
+use hyperscale_report::{JobResult, exact_rate, threshold_label};
+use hyperscale_testfile::Compiled;
+
+use crate::baseline::{self, Baseline, Kept};
+use crate::console::say;
+use crate::exit::{Exit, Failure};
+use crate::flags::engine::EngineArgs;
+use crate::flags::gate::GateArgs;
+use crate::flags::load::LoadArgs;
+use crate::flags::observe::ObserveArgs;
+use crate::flags::outputs::OutputArgs;
+use crate::flags::values;
+use crate::local::Local;
+use crate::output::Out;
+use crate::reach::Checker;
+use crate::remote::Remote;
+use crate::runner::Place;
+use crate::search::Searcher;
+use crate::{cores, gate, history, output, reach, signals, source, watching};
+
+/// Flags of `capacity`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  hyperscale capacity test.yaml --max-rate 500/s --out html=capacity.html
+  hyperscale capacity script.js --max-rate 2000/s --gate 10.0.0.5:7780 --baseline=main.json
+  hyperscale capacity test.yaml --max-rate 50000/s --on kubernetes --workers 10")]
+pub(crate) struct CapacityArgs {
+    /// Test file or script with thresholds
+    #[arg(value_name = "FILE")]
+    source: String,
+    /// Highest rate to try, in iterations, such as 500/s
+    #[arg(long, value_name = "RATE", value_parser = rate)]
+    max_rate: f64,
+    /// First rate to try [default: that of the test, or a sixteenth of --max-rate]
+    #[arg(long, value_name = "RATE", value_parser = rate)]
+    start_rate: Option<f64>,
+    /// Maximum time of the search
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = values::duration)]
+    time_limit: Duration,
+    /// Measured time of a trial that confirms a bound; others take a third. Low rates take longer, to have enough requests
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = trial)]
+    trial: Duration,
+    /// Time at the start of each trial that does not count; it grows if iterations take longer
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = values::duration)]
+    warm_up: Duration,
+    /// Maximum number of VUs of each workflow [default: 10,000, or the test's if that is more]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    vus: Option<u32>,
+    /// Number of cores that send load [default: all of this machine; in a cluster, as many as the load needs]
+    #[arg(long, value_name = "N", env = "HYPERSCALE_CORES")]
+    cores: Option<u32>,
+    /// Override a value in the test, such as vars.size=50; repeatable
+    #[arg(long = "set", value_name = "PATH=VALUE")]
+    sets: Vec<String>,
+    /// Variable for __ENV of a script, such as BASE_URL=http://localhost; repeatable
+    #[arg(long = "env", short = 'e', value_name = "NAME=VALUE")]
+    env: Vec<String>,
+    /// Skip TLS certificate verification
+    #[arg(long)]
+    insecure: bool,
+    /// Start even if the target does not respond
+    #[arg(long)]
+    force: bool,
+    /// Show the result in the browser, until Ctrl-C
+    #[arg(long, conflicts_with_all = ["on", "gate"])]
+    open: bool,
+    #[command(flatten)]
+    observe: ObserveArgs,
+    #[command(flatten)]
+    outputs: OutputArgs,
+    #[command(flatten)]
+    gate: GateArgs,
+    #[command(flatten)]
+    engine: EngineArgs,
+}
+
+fn rate(text: &str) -> Result<f64, String> {
+    let rate =
+        hyperscale_plan::units::rate(&values::rate_text(text)?).map_err(|it| it.to_string())?;
+    (0.01..=1e9)
+        .contains(&rate)
+        .then_some(rate)
+        .ok_or("expected a rate from 0.01/s to 1000000000/s".to_owned())
+}
+
+fn trial(text: &str) -> Result<Duration, String> {
+    let length = values::duration(text)?;
+    (length >= Duration::from_secs(3))
+        .then_some(length)
+        .ok_or("a trial takes at least 3s".to_owned())
+}
+
+fn invalid(message: impl Into<String>) -> Failure {
+    Failure::new(Exit::Invalid, message)
+}
+
+pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failure> {
+    let mut test = args.test()?;
+    let outs = args.outs(&test)?;
+    let is_at_gate = !args.gate.gate.is_empty() && args.engine.on.is_none();
+    test.plan.run.cores = args.cores.map(|cores| cores.max(1)).filter(|_| is_at_gate);
+    let Some(place) = Place::of(&args.engine, args.cores, args.force, &mut test).await? else {
+        return Ok(Exit::Passed);
+    };
+    let searcher = args.searcher(test)?;
+    let first = searcher.first();
+    source::check_protocols(&first.plan)?;
+    let baseline = Baseline::of(&args.outputs, Some(&first.plan))?;
+    output::clear(&output::without_baseline(&outs, &args.outputs, &first)?)?;
+    let show = async |mut result: JobResult, kept: Kept<'_>, again: Option<String>| {
+        let compared = baseline::judge(baseline, &mut result, kept).await?;
+        let exit = output::finish(&outs, &result, args.outputs.is_colorless(), again.as_deref())?;
+        compared.show().map(|()| exit)
+    };
+    if is_at_gate {
+        let api = gate::api(&args.gate);
+        let submit = async |trial| api.submit(trial).await.map_err(|it| gate::not_submitted(&it));
+        let result = searcher.run(&api, submit).await?;
+        return show(result, Kept::At(&api), Some(watching::results_of(&api))).await;
+    }
+    let history = history::usable();
+    let keep =
+        |result: &JobResult| history.iter().for_each(|history| history::keep(history, result));
+    let again = history.is_some().then(|| "hyperscale results".to_owned());
+    match place {
+        Place::Here { cores } => {
+            if !args.force {
+                reach::check(&first.plan, &first.secrets, Checker::Client).await?;
+            }
+            // Only the answer enters the history, not each trial.
+            let local = Local::start(cores::of(cores), None, None).await?;
+            let result = searcher.run(local.api(), async |trial| local.submit(trial).await).await?;
+            keep(&result);
+            let page = format!("run.html?run={}", result.summary.job);
+            let exit = show(result, Kept::Here, again).await?;
+            if args.open {
+                local.open(&page);
+                signals::until_stopped().await?;
+            }
+            local.stop().map(|()| exit)
+        }
+        Place::Kubernetes { settings, wanted, is_forced } => {
+            let keys = Keys::new(&wanted.datacenters)?;
+            let engine = Kubernetes::new(&settings, &keys, None).await?;
+            let (client_timeout, token) = (settings.client_timeout, keys.token);
+            let mut remote = Remote { engine, wanted, client_timeout, token, is_forced };
+            let searched = async {
+                let result = remote.search(&searcher, args.outputs.display()).await?;
+                keep(&result);
+                show(result, Kept::Here, again).await
+            };
+            let exit = Box::pin(searched).await.unwrap_or_else(|failure| failure.tell());
+            remote.remove().await;
+            Ok(exit)
+        }
+    }
+}
+
+impl CapacityArgs {
+    fn test(&mut self) -> Result<Compiled, Failure> {
+        let (sets, observe) = (self.sets.clone(), std::mem::take(&mut self.observe));
+        let mut load = LoadArgs { sets, observe, insecure: self.insecure, ..LoadArgs::default() };
+        load.script.env.clone_from(&self.env);
+        Ok(source::of(&self.source, &load)?.compiled)
+    }
+
+    /// Receivers of live figures take one job, and a search has many.
+    fn outs(&self, test: &Compiled) -> Result<Vec<Out>, Failure> {
+        if output::parse(&self.outputs.outs)?.iter().any(Out::is_streaming) {
+            return Err(invalid("`capacity` writes only the outputs html, json, csv and junit"));
+        }
+        let mut outs = output::parse_with(&self.outputs.outs, &test.outputs, &self.source)?;
+        if outs.extract_if(.., |out| out.is_streaming()).count() > 0 {
+            say("warning: the test's live outputs get no figures from a search");
+        }
+        Ok(outs)
+    }
+
+    fn searcher(&self, test: Compiled) -> Result<Searcher, Failure> {
+        let template =
+            Template::of(test.plan.clone(), self.vus).map_err(|why| invalid(why.to_string()))?;
+        let max_rate = self.max_rate;
+        if let Some(start) = self.start_rate.filter(|start| *start > max_rate) {
+            let (start, max) = (exact_rate(start), exact_rate(max_rate));
+            return Err(invalid(format!("--start-rate {start} is above --max-rate {max}")));
+        }
+        for warning in &test.warnings {
+            say(&format!("{warning}\n"));
+        }
+        for threshold in &template.left_out {
+            let label = threshold_label(threshold);
+            say(&format!(
+                "warning: `{label}` asks for an amount of load, so the search leaves it out"
+            ));
+        }
+        let usual = template.own_rate().unwrap_or_else(|| (max_rate / 16.0).ceil());
+        let search = Search {
+            start_rate: self.start_rate.unwrap_or(usual.max(1.0).min(max_rate)),
+            max_rate,
+            trial_s: self.trial.as_secs_f64(),
+            warm_up_s: self.warm_up.as_secs_f64(),
+            iterations_min: template.iterations_min(),
+            left_s: self.time_limit.as_secs_f64(),
+            trials: Vec::new(),
+        };
+        let order = search.next().map_err(|_end| {
+            invalid("--time-limit is too short for the first trial; raise it, or --start-rate")
+        })?;
+        Ok(Searcher { test, template, search, order, is_quiet: self.outputs.quiet })
+    }
+}

@@ -1,0 +1,41 @@
+//! Flags for what a test collects to explain its latency.
+
+use hyperscale_plan::{Plan, Scrape};
+use hyperscale_protocols::check_scrape_url;
+use hyperscale_protocols::http::{HttpSettings, check_trace_link, sampled};
+
+/// The key `observe` of test files, for scripts and URLs too.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct ObserveArgs {
+    /// Start a trace with each HTTP request; the report has the trace IDs of the slowest
+    #[arg(long)]
+    traceparent: bool,
+    /// Address of a trace in your tracing system, with `{trace_id}` in it; implies --traceparent
+    #[arg(long, value_name = "URL")]
+    trace_link: Option<String>,
+    /// Prometheus endpoint with the target's own metrics, for the report; repeatable
+    #[arg(long, value_name = "URL")]
+    scrape: Vec<String>,
+}
+
+impl ObserveArgs {
+    /// Adds to what the test itself observes.
+    pub(crate) fn apply(&self, plan: &mut Plan) -> Result<(), String> {
+        if self.traceparent || self.trace_link.is_some() {
+            let mut settings = HttpSettings::read(&plan.protocols)?;
+            settings.traces.get_or_insert(sampled(1.0));
+            settings.write(&mut plan.protocols);
+        }
+        let observe = &mut plan.run.observe;
+        if let Some(link) = &self.trace_link {
+            check_trace_link(link).map_err(|why| format!("--trace-link: {why}"))?;
+            observe.trace_link = Some(link.clone());
+        }
+        for url in &self.scrape {
+            check_scrape_url(url).map_err(|why| format!("--scrape: {why}"))?;
+            let (url, every) = (url.clone(), Scrape::EVERY_MIN);
+            observe.scrape.push(Scrape { url, metrics: Vec::new(), every, bearer: None });
+        }
+        observe.check()
+    }
+}

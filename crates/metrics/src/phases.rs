@@ -1,0 +1,145 @@
+//! Where the time of requests went, as sums that add up in any order.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Fixed;
+
+/// Parts of a step's time on the server that are kept apart.
+const SERVER_PARTS_MAX: usize = 20;
+
+/// The parts of a latency. They add up to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Phases<T> {
+    /// From the planned start to that of the last try: lag, and earlier tries.
+    pub delay: T,
+    /// Opening a connection, or failing to.
+    pub connect: T,
+    /// The TLS handshake.
+    pub tls: T,
+    /// Sending the request, and waiting for the first byte of the last response.
+    pub wait: T,
+    /// Reading the rest.
+    pub receive: T,
+}
+
+impl<T: Copy> Phases<T> {
+    /// All, in the order in which they happen.
+    #[must_use]
+    pub const fn all(&self) -> [T; 5] {
+        [self.delay, self.connect, self.tls, self.wait, self.receive]
+    }
+
+    /// The same in another unit.
+    #[must_use]
+    pub fn map<U>(&self, convert: impl FnMut(T) -> U) -> Phases<U> {
+        let [delay, connect, tls, wait, receive] = self.all().map(convert);
+        Phases { delay, connect, tls, wait, receive }
+    }
+}
+
+/// The times that a server has stated under one name, in seconds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerTime {
+    /// The server's name for it.
+    pub name: String,
+    /// Their sum.
+    pub sum: Fixed,
+    /// The longest.
+    pub max: Fixed,
+}
+
+/// The time of many requests, in seconds. Nodes before 0.2.0 do not count it.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Spent {
+    /// Their number.
+    pub requests: u64,
+    /// The sum of each phase.
+    pub phases: Phases<Fixed>,
+    /// What their servers have stated, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub server: Vec<ServerTime>,
+}
+
+fn seconds(time: Duration) -> Fixed {
+    Fixed::from_billionths(time.as_nanos().cast_signed())
+}
+
+impl Spent {
+    /// Whether nothing was counted.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.requests == 0
+    }
+
+    /// Counts a request.
+    pub fn record(&mut self, phases: &Phases<Duration>) {
+        self.add(1, &phases.map(seconds));
+    }
+
+    /// Counts a time that the server has stated for a request.
+    pub fn record_server(&mut self, name: &str, time: Duration) {
+        self.add_server(name, seconds(time), seconds(time));
+    }
+
+    /// Adds what `other` counted.
+    pub fn merge(&mut self, other: &Self) {
+        self.add(other.requests, &other.phases);
+        other.server.iter().for_each(|part| self.add_server(&part.name, part.sum, part.max));
+    }
+
+    fn add(&mut self, requests: u64, more: &Phases<Fixed>) {
+        self.requests += requests;
+        self.phases.delay += more.delay;
+        self.phases.connect += more.connect;
+        self.phases.tls += more.tls;
+        self.phases.wait += more.wait;
+        self.phases.receive += more.receive;
+    }
+
+    /// Of too many names, the first in the alphabet stay. So what stays is complete, in any order of merging.
+    fn add_server(&mut self, name: &str, sum: Fixed, max: Fixed) {
+        match self.server.binary_search_by(|known| known.name.as_str().cmp(name)) {
+            Ok(at) => {
+                self.server[at].sum += sum;
+                self.server[at].max = self.server[at].max.max(max);
+            }
+            Err(at) if at < SERVER_PARTS_MAX => {
+                self.server.truncate(SERVER_PARTS_MAX - 1);
+                self.server.insert(at, ServerTime { name: name.to_owned(), sum, max });
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn times_of_servers_do_not_depend_on_how_they_are_merged(
+            times in proptest::collection::vec((0..40u8, 0..1_000u64), 0..200),
+            cut in 0..200usize,
+        ) {
+            let of = |times: &[(u8, u64)]| {
+                let mut spent = Spent::default();
+                for (name, ms) in times {
+                    spent.record_server(&name.to_string(), Duration::from_millis(*ms));
+                }
+                spent
+            };
+            let (first, second) = times.split_at(cut.min(times.len()));
+
+            let mut merged = of(second);
+            merged.merge(&of(first));
+
+            prop_assert!(merged.server.len() <= SERVER_PARTS_MAX);
+            prop_assert_eq!(merged, of(&times));
+        }
+    }
+}

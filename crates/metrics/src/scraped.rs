@@ -1,0 +1,158 @@
+//! The target's own metrics over the time of a job, in bounded memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// Series that are kept of a job.
+const SERIES_MAX: usize = 200;
+/// Values that are kept of a series; neighbors are merged beyond that.
+const SLOTS_MAX: u64 = 240;
+const PROBLEMS_MAX: usize = 20;
+
+/// What a scrape has found.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reading {
+    /// The value of a series.
+    Value {
+        /// Its name, with its labels.
+        series: String,
+        /// The times of the job between which it had the value.
+        during: (Duration, Duration),
+        /// The value.
+        value: f64,
+    },
+    /// Why values are missing.
+    Problem(String),
+}
+
+impl Reading {
+    /// Cuts readings to as many as travel with one delta.
+    pub fn limit(all: &mut Vec<Self>) {
+        const MOST: usize = 1_000;
+        if all.len() > MOST {
+            all.truncate(MOST - 1);
+            all.push(Self::Problem(
+                "some scraped values were left out, because too many came at once".to_owned(),
+            ));
+        }
+    }
+}
+
+/// All readings of a job.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub struct Scraped {
+    /// How often the slots were merged in pairs. At first, each is a second.
+    halvings: u32,
+    /// The sum and number of the values in each slot.
+    series: BTreeMap<String, Vec<(f64, u32)>>,
+    problems: BTreeSet<String>,
+}
+
+/// The target's own metrics, as a result has them.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub struct TargetMetrics {
+    /// The time from one value to the next. The first begins with the job.
+    pub step_ms: u64,
+    /// The mean of each series in each step; `null` where it was not scraped.
+    pub series: BTreeMap<String, Vec<Option<f64>>>,
+}
+
+impl Scraped {
+    /// Takes a reading. Those of several workers for one time are averaged.
+    pub fn add(&mut self, reading: &Reading) {
+        match reading {
+            Reading::Problem(text) => self.note(text),
+            Reading::Value { series, .. }
+                if self.series.len() >= SERIES_MAX && !self.series.contains_key(series) =>
+            {
+                self.note(&format!(
+                    "only {SERIES_MAX} series are kept; choose some with `metrics`"
+                ));
+            }
+            Reading::Value { series, during: (from, to), value } if value.abs() < 1e100 => {
+                // Scrapes happen at whole seconds, a little late.
+                let second =
+                    |at: &Duration| at.saturating_add(Duration::from_millis(500)).as_secs();
+                let last = second(to).saturating_sub(1);
+                while last >> self.halvings >= SLOTS_MAX {
+                    self.halve();
+                }
+                let slot = |second: u64| usize::try_from(second >> self.halvings).unwrap_or(0);
+                let (first, last) = (slot(second(from).min(last)), slot(last));
+                let slots = self.series.entry(series.clone()).or_default();
+                slots.resize(slots.len().max(last + 1), (0.0, 0));
+                for slot in &mut slots[first..=last] {
+                    *slot = (slot.0 + value, slot.1 + 1);
+                }
+            }
+            Reading::Value { .. } => {}
+        }
+    }
+
+    fn note(&mut self, problem: &str) {
+        if self.problems.len() < PROBLEMS_MAX {
+            self.problems.insert(problem.to_owned());
+        }
+    }
+
+    fn halve(&mut self) {
+        self.halvings += 1;
+        let both = |pair: &[(f64, u32)]| pair.iter().fold((0.0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
+        for slots in self.series.values_mut() {
+            *slots = slots.chunks(2).map(both).collect();
+        }
+    }
+
+    /// Why values are missing.
+    pub fn problems(&self) -> impl Iterator<Item = &String> {
+        self.problems.iter()
+    }
+
+    /// The values, if there are any.
+    #[must_use]
+    pub fn values(&self) -> Option<TargetMetrics> {
+        let mean = |(sum, count): &(f64, u32)| (*count > 0).then(|| sum / f64::from(*count));
+        let series = self
+            .series
+            .iter()
+            .map(|(name, slots)| (name.clone(), slots.iter().map(mean).collect()));
+        let step_ms = 1_000u64.saturating_mul(1 << self.halvings);
+        (!self.series.is_empty()).then(|| TargetMetrics { step_ms, series: series.collect() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reading(series: &str, from: u64, to: u64, value: f64) -> Reading {
+        let late = |seconds| Duration::from_millis(seconds * 1_000 + 7);
+        Reading::Value { series: series.to_owned(), during: (late(from), late(to)), value }
+    }
+
+    #[test]
+    fn a_value_fills_its_time_and_leaves_other_times_empty() {
+        let mut scraped = Scraped::default();
+
+        [reading("a", 0, 2, 5.0), reading("a", 3, 4, 7.0)].iter().for_each(|it| scraped.add(it));
+
+        assert_eq!(scraped.values().unwrap().series["a"], [Some(5.0), Some(5.0), None, Some(7.0)]);
+    }
+
+    #[test]
+    fn a_long_job_keeps_means_and_says_what_it_leaves_out() {
+        let mut scraped = Scraped::default();
+
+        (0..900u32)
+            .for_each(|at| scraped.add(&reading("a", at.into(), u64::from(at) + 1, at.into())));
+        (0..300).for_each(|name| scraped.add(&reading(&format!("b{name}"), 0, 1, 1.0)));
+
+        let TargetMetrics { step_ms, series } = scraped.values().unwrap();
+        assert_eq!((step_ms, series.len(), series["a"].len()), (4_000, SERIES_MAX, 225));
+        assert_eq!(series["a"][..2], [Some(1.5), Some(5.5)]);
+        assert!(scraped.problems().next().unwrap().starts_with("only 200 series"));
+    }
+}

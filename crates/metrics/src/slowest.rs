@@ -1,0 +1,86 @@
+//! The slowest requests of each step.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyperscale_model::Outcome;
+use serde::{Deserialize, Serialize};
+
+use crate::{Phases, StepIndex};
+
+/// One of the slowest requests of a step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlowRequest {
+    /// The step.
+    pub step: StepIndex,
+    /// Its part, if it has any.
+    pub part: Option<Arc<str>>,
+    /// When it was to start, from the job's start.
+    pub at: Duration,
+    /// From then to its end.
+    pub latency: Duration,
+    /// The parts of that.
+    pub phases: Phases<Duration>,
+    /// How it ended.
+    pub outcome: Outcome,
+    /// The status of its response.
+    pub status: Option<u16>,
+    /// Its method and URL without the query, if its protocol has them.
+    pub request: String,
+    /// The ID of its trace, and whether it asked for that to be recorded.
+    pub trace: Option<(String, bool)>,
+    /// Times that the server has stated.
+    pub server: Vec<(String, Duration)>,
+}
+
+impl SlowRequest {
+    /// Requests that are kept of each step.
+    pub const PER_STEP: usize = 5;
+    /// Requests that travel with one delta.
+    pub const PER_DELTA_MAX: usize = 200;
+    /// Requests that are kept of a job.
+    pub const PER_JOB_MAX: usize = 1_000;
+    /// Most bytes of [`Self::request`].
+    pub const REQUEST_BYTES_MAX: usize = 200;
+
+    /// Keeps the slowest of each step, by step. Where `most` is too few for that, each step keeps fewer.
+    pub fn thin_out(all: &mut Vec<Self>, most: usize) {
+        all.sort_by(|a, b| (a.step, &a.part, b.latency).cmp(&(b.step, &b.part, a.latency)));
+        let steps = all.chunk_by(|a, b| (a.step, &a.part) == (b.step, &b.part));
+        let ranks: Vec<usize> = steps.flat_map(|step| 0..step.len()).collect();
+        let fits = |each: &usize| ranks.iter().filter(|rank| *rank < each).count() <= most;
+        let each = (1..=Self::PER_STEP).rev().find(fits).unwrap_or(1);
+        let mut ranks = ranks.iter();
+        all.retain(|_| ranks.next().is_some_and(|rank| *rank < each));
+        all.truncate(most);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kept(most: usize) -> Vec<(u16, u64)> {
+        let slow = |(step, seconds)| SlowRequest {
+            step: StepIndex(step),
+            part: None,
+            at: Duration::ZERO,
+            latency: Duration::from_secs(seconds),
+            phases: Phases::default(),
+            outcome: Outcome::Ok,
+            status: None,
+            request: String::new(),
+            trace: None,
+            server: Vec::new(),
+        };
+        let mut all = (1..=7).map(|seconds| (1, seconds)).chain([(0, 2)]).map(slow).collect();
+        SlowRequest::thin_out(&mut all, most);
+        all.iter().map(|slow| (slow.step.0, slow.latency.as_secs())).collect()
+    }
+
+    #[test]
+    fn a_slow_step_does_not_displace_a_fast_one() {
+        assert_eq!(kept(100), [(0, 2), (1, 7), (1, 6), (1, 5), (1, 4), (1, 3)]);
+        assert_eq!(kept(3), [(0, 2), (1, 7), (1, 6)]);
+    }
+}

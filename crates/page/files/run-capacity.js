@@ -1,0 +1,71 @@
+// A search for capacity: latency over load, and its trials.
+
+import { Chart, GUTTER } from "./chart.js";
+import { $, h, show } from "./dom.js";
+import { count, duration, rate, share } from "./format.js";
+import { latency, rowHead, table } from "./parts.js";
+import { logRange, logTicks, wholeTicks } from "./scale.js";
+
+/**
+ * @typedef {{ job: string, kind: string, rate: number, outcome: string, reason: string, measured_s: number, requests: number,
+ *   failed: number, p50_us: number, p95_us: number, p99_us: number }} Trial
+ */
+/** @typedef {{ holds: number | null, fails: number | null, ended: string | null, text: string, trials: Trial[] }} Capacity */
+/** @typedef {{ figure: string, limit: number | null, step: number | null }} Goal */
+
+/** @type {Record<string, string>} */
+const TRIAL_KINDS = { short: "search", long: "confirm", recovery: "recover" };
+const CURVES = /** @type {const} */ ([["p50_us", "quiet"], ["p95_us", "data"], ["p99_us", "ink"]]);
+
+/** @type {Chart | null} */
+let capacityChart = null;
+
+/** @param {{ view: { capacity?: Capacity, thresholds: Goal[] } }} run */
+export function drawCapacity({ view: { capacity, thresholds } }) {
+  $("capacity-part")?.toggleAttribute("hidden", !capacity);
+  if (!capacity) return;
+  const { trials } = capacity;
+  show("capacity-say", "Latency of each trial over its rate, in iterations. ",
+    h("b", `All else on this page is the trial at ${rate(trials.at(-1)?.rate)}.`));
+  show("trials-say", `All ${trials.length} trials`);
+  show("trials", table([
+    ["rate", "", (/** @type {Trial} */ trial) => rowHead(rate(trial.rate))],
+    ["to", "w2", (/** @type {Trial} */ { kind }) => TRIAL_KINDS[kind]],
+    ["measured", "n w2", (/** @type {Trial} */ trial) => count(trial.measured_s) + " s"],
+    ["p95", "n", (/** @type {Trial} */ trial) => latency(trial.p95_us / 1000)],
+    ["failed", "n w2", (/** @type {Trial} */ { failed, requests }) => share(failed / requests)],
+    ["result", "", (/** @type {Trial} */ { outcome, reason }) =>
+      outcome === "holds" ? "✓ holds" : outcome === "fails" ? h("span.bad", "✗ " + reason) : h("span.ours", "! " + reason)],
+  ], trials));
+  const counted = trials.filter(({ kind, outcome, p50_us: p50 }) => kind !== "recovery" && ["holds", "fails"].includes(outcome) && p50 > 0),
+    goal = thresholds.find(({ figure, step }) => figure.startsWith("latency.") && step == null);
+  if (counted.length) (capacityChart ??= curveOf(capacity, counted, goal)).redraw();
+}
+
+/** @param {Capacity} capacity @param {Trial[]} trials @param {Goal | undefined} goal */
+function curveOf({ holds }, trials, goal) {
+  // The last trial at a rate is the longest.
+  const points = [...new Map(trials.map(trial => [trial.rate, { ...trial, x: trial.rate }])).values()].sort((a, b) => a.x - b.x),
+    peak = points[points.length - 1].x * 1.05,
+    [least, most] = [Math.min(...trials.map(trial => trial.p50_us)), Math.max(...trials.map(trial => trial.p99_us))],
+    range = logRange(least / 1200, (most * 1.2) / 1000);
+  const draw = (/** @type {Chart} */ c) => {
+    c.grid(logTicks([range[0], range[1]]), duration);
+    c.axis(wholeTicks(peak), rate, "center");
+    if (goal?.limit && goal.limit < range[1] && goal.limit > range[0]) {
+      c.across(goal.limit, { tone: "bad", dash: [2, 3] });
+      c.text("limit of " + goal.figure.slice("latency.".length), 4, c.y(goal.limit) - 8, { tone: "bad" });
+    }
+    if (holds) {
+      c.upright(holds, { tone: "ink", dash: [3, 2] });
+      c.text("holds at " + rate(holds), c.x(holds) - 6, 8, { tone: "ink", align: "right", weight: 600 });
+    }
+    CURVES.forEach(([name, tone], i) => {
+      c.line(points, (/** @type {Trial} */ trial) => trial[name] / 1000, { tone, width: name === "p95_us" ? 2 : 1 });
+      c.text(name.slice(0, 3), 4 + 32 * i, 8, { tone, weight: 600 });
+    });
+    for (const { rate: x, p95_us: p95, outcome } of trials)
+      c.text(outcome === "holds" ? "●" : "✗", c.x(x), c.y(p95 / 1000), { tone: outcome === "holds" ? "data" : "bad", align: "center" });
+  };
+  return new Chart($("capacity"), { height: 220, foot: 22, gutter: GUTTER, isLog: true, span: () => [0, peak], range: () => range, draw });
+}

@@ -1,0 +1,64 @@
+//! What a test collects to explain its latency.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// Links to traces, and the target's own metrics.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Observe {
+    /// Address of a trace, with [`Self::TRACE_ID`] in it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trace_link: Option<String>,
+    /// Endpoints with metrics in the text format of Prometheus.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scrape: Vec<Scrape>,
+}
+
+/// An endpoint with metrics.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scrape {
+    /// Its address.
+    pub url: String,
+    /// Patterns of the metrics or series to keep; without any, all that change.
+    #[serde(default)]
+    pub metrics: Vec<String>,
+    /// Time from one scrape to the next.
+    pub every: Duration,
+    /// Name of the secret that is its bearer token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bearer: Option<String>,
+}
+
+impl Scrape {
+    /// The usual and shortest time between two scrapes.
+    pub const EVERY_MIN: Duration = Duration::from_secs(1);
+    /// The longest.
+    pub const EVERY_MAX: Duration = Duration::from_secs(300);
+}
+
+impl Observe {
+    /// The placeholder in [`Self::trace_link`].
+    pub const TRACE_ID: &str = "{trace_id}";
+    /// Maximum number of endpoints.
+    pub const SCRAPES_MAX: usize = 20;
+
+    /// Checks its limits.
+    ///
+    /// # Errors
+    ///
+    /// The first that is broken.
+    pub fn check(&self) -> Result<(), String> {
+        let is_paced = |it: &Scrape| (Scrape::EVERY_MIN..=Scrape::EVERY_MAX).contains(&it.every);
+        if self.scrape.len() > Self::SCRAPES_MAX {
+            Err(format!("a test can scrape up to {} endpoints", Self::SCRAPES_MAX))
+        } else if !self.scrape.iter().all(is_paced) {
+            Err("the time between two scrapes must be from 1s to 5m".to_owned())
+        } else if self.trace_link.as_ref().is_some_and(|link| !link.contains(Self::TRACE_ID)) {
+            Err(format!("the link to a trace must contain `{}`", Self::TRACE_ID))
+        } else {
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! The search for the highest arrival rate at which a test's thresholds hold.
+//!
+//! Each trial is a job whose plan carries the search so far. So the gate of the last trial can state the
+//! answer, and the next step is a pure function of the trials.
+
+mod trial_plan;
+
+use hyperscale_model::JobId;
+use serde::{Deserialize, Serialize};
+
+pub use self::trial_plan::{Template, Unsearchable};
+
+/// Maximum number of trials in a search.
+const TRIALS_MAX: usize = 1_000;
+/// Bisection ends when the failing rate is at most this multiple of the one that holds.
+const WIDTH: f64 = 1.05;
+/// The same below a rate that the generator cannot send: that bound says nothing about the target.
+const WIDTH_TO_GENERATOR: f64 = 1.2;
+/// Lower rates are tried only if the search starts there.
+const RATE_MIN: f64 = 1.0;
+/// Long trials that must agree on a bound.
+const VOTES: usize = 2;
+/// Trials in a row that the cluster may disturb.
+const DISTURBED_MAX: usize = 3;
+/// Length of a recovery trial in seconds, its least number of iterations, and how many may fail in a row.
+const RECOVERY: (f64, f64, usize) = (3.0, 10.0, 20);
+/// A trial is prolonged up to this many seconds to have enough iterations for its percentiles.
+const PROLONGED_MAX: f64 = 300.0;
+
+/// A search: its settings, and its trials so far. Rates are iterations per second.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Search {
+    /// The first rate.
+    pub start_rate: f64,
+    /// The highest rate.
+    pub max_rate: f64,
+    /// Measured seconds of a long trial; a short one has a third.
+    pub trial_s: f64,
+    /// Seconds at the start of each trial that do not count.
+    pub warm_up_s: f64,
+    /// Iterations that a long trial needs for the percentiles of the thresholds.
+    pub iterations_min: f64,
+    /// Seconds that the search may still take.
+    pub left_s: f64,
+    /// Finished trials, in order.
+    pub trials: Vec<Trial>,
+}
+
+/// The trial that a job is, and the search that it belongs to.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Searching {
+    /// The search before this trial.
+    pub search: Search,
+    /// This trial.
+    pub order: Order,
+}
+
+/// A trial to run.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Order {
+    /// Its purpose.
+    pub kind: TrialKind,
+    /// Iterations per second.
+    pub rate: f64,
+    /// Seconds that do not count.
+    pub warm_up_s: f64,
+    /// Seconds that count.
+    pub measured_s: f64,
+}
+
+/// The purpose of a trial.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TrialKind {
+    /// It narrows the range.
+    Short,
+    /// It confirms a bound.
+    Long,
+    /// It shows at a low rate whether latency is normal again.
+    Recovery,
+}
+
+/// A finished trial.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Trial {
+    /// Its job.
+    pub job: JobId,
+    /// What was run.
+    #[serde(flatten)]
+    pub order: Order,
+    /// What it says about its rate.
+    pub outcome: TrialOutcome,
+    /// Why, as a clause; empty if it holds.
+    pub reason: String,
+    /// Requests after the warm-up.
+    pub requests: u64,
+    /// Those of them that failed.
+    pub failed: u64,
+    /// Their median latency.
+    pub p50_us: f64,
+    /// Its 95th percentile.
+    pub p95_us: f64,
+    /// Its 99th percentile.
+    pub p99_us: f64,
+    /// Seconds within which nine of ten iterations ended.
+    pub iteration_s: f64,
+}
+
+/// What a trial says about its rate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TrialOutcome {
+    /// The thresholds held, and the target kept up.
+    Holds,
+    /// They did not, or it did not.
+    Fails,
+    /// Nothing: the generator could not send the rate.
+    Generator,
+    /// Nothing: load or metrics are missing.
+    Disturbed,
+    /// Nothing: its iterations outlasted the warm-up, so the load was not yet complete.
+    Unsettled,
+}
+
+/// Why a search ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SearchEnd {
+    /// Both bounds are confirmed.
+    Found,
+    /// The highest rate holds.
+    MaxRate,
+    /// The generator cannot send a higher rate.
+    Generator,
+    /// The lowest rate fails.
+    NeverHolds,
+    /// Latency stayed high after a trial that failed.
+    NotRecovered,
+    /// Several trials in a row did not count.
+    Disturbed,
+    /// The next trial would end after the time limit.
+    TimeLimit,
+    /// The user stopped it.
+    Stopped,
+}
+
+/// What the trials say so far.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Bounds<'a> {
+    /// The highest rate below `above` that holds.
+    pub holds: Option<Bound<'a>>,
+    /// The lowest rate that fails, or that the generator cannot send.
+    pub above: Option<Bound<'a>>,
+}
+
+/// What is known of a rate.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Bound<'a> {
+    /// The last trial at the rate that has the prevailing outcome.
+    pub trial: &'a Trial,
+    /// Set if long trials agree on that outcome.
+    pub is_confirmed: bool,
+}
+
+impl Bound<'_> {
+    /// Iterations per second.
+    #[must_use]
+    pub const fn rate(&self) -> f64 {
+        self.trial.order.rate
+    }
+}
+
+impl Search {
+    /// The next trial, or why there is none.
+    ///
+    /// # Errors
+    ///
+    /// If the search is over.
+    pub fn next(&self) -> Result<Order, SearchEnd> {
+        let latest = self.trials.iter().rev().take(DISTURBED_MAX);
+        if latest.filter(|trial| trial.outcome == TrialOutcome::Disturbed).count() == DISTURBED_MAX
+        {
+            return Err(SearchEnd::Disturbed);
+        }
+        let (kind, rate) = self.aim()?;
+        let order = self.recovery()?.unwrap_or_else(|| self.order(kind, rate));
+        let fits = order.warm_up_s + order.measured_s <= self.left_s;
+        if fits && self.trials.len() < TRIALS_MAX { Ok(order) } else { Err(SearchEnd::TimeLimit) }
+    }
+
+    /// The range in which the limit lies.
+    #[must_use]
+    pub fn bounds(&self) -> Bounds<'_> {
+        let mut rates: Vec<f64> = self.measured().map(|trial| trial.order.rate).collect();
+        rates.sort_by(f64::total_cmp);
+        rates.dedup();
+        let mut holds = None;
+        for bound in rates.into_iter().filter_map(|rate| self.at(rate)) {
+            if bound.trial.outcome != TrialOutcome::Holds {
+                return Bounds { holds, above: Some(bound) };
+            }
+            holds = Some(bound);
+        }
+        Bounds { holds, above: None }
+    }
+
+    /// The trial that shows the target's normal latency: the lowest rate that held.
+    #[must_use]
+    pub fn normal(&self) -> Option<&Trial> {
+        let held = self.measured().filter(|trial| trial.outcome == TrialOutcome::Holds);
+        held.min_by(|a, b| a.order.rate.total_cmp(&b.order.rate))
+    }
+
+    /// Whether its numbers are such as a client computes.
+    pub(crate) fn is_sane(&self, next: &Order) -> bool {
+        let orders = self.trials.iter().map(|trial| &trial.order).chain([next]);
+        let numbers = orders.flat_map(|order| [order.rate, order.warm_up_s, order.measured_s]);
+        let latencies = self.trials.iter().flat_map(|it| [it.p50_us, it.p95_us, it.p99_us]);
+        let mut numbers = numbers.chain(latencies.map(|us| us / 1e6)).chain([self.max_rate]);
+        self.trials.len() <= TRIALS_MAX && numbers.all(|number| (0.0..1e10).contains(&number))
+    }
+
+    fn measured(&self) -> impl DoubleEndedIterator<Item = &Trial> + Clone {
+        self.trials.iter().filter(|trial| trial.order.kind != TrialKind::Recovery)
+    }
+
+    /// Long trials decide. Until they agree, the first trial that counted stands.
+    fn at(&self, rate: f64) -> Option<Bound<'_>> {
+        use TrialOutcome::{Fails, Generator, Holds};
+        let here = self.measured().filter(move |trial| trial.order.rate.total_cmp(&rate).is_eq());
+        let with = |outcome| here.clone().filter(move |trial| trial.outcome == outcome);
+        let votes = |outcome| with(outcome).filter(|it| it.order.kind == TrialKind::Long).count();
+        let (outcome, is_confirmed) = match (votes(Holds), votes(Fails)) {
+            (holds, fails) if holds >= VOTES && holds > fails => (Holds, true),
+            (holds, fails) if fails >= VOTES && fails > holds => (Fails, true),
+            _ if with(Generator).count() >= VOTES => (Generator, true),
+            _ => (here.clone().find(|it| matches!(it.outcome, Holds | Fails))?.outcome, false),
+        };
+        Some(Bound { trial: with(outcome).next_back()?, is_confirmed })
+    }
+
+    /// The rate of which too little is known. A search ends with a trial at the rate that holds, because
+    /// its report is that of the last trial.
+    fn aim(&self) -> Result<(TrialKind, f64), SearchEnd> {
+        let Bounds { holds, above } = self.bounds();
+        let is_generator = above.is_some_and(|it| it.trial.outcome == TrialOutcome::Generator);
+        let Some(holds) = holds else {
+            let lowest = RATE_MIN.min(self.start_rate);
+            return match above.map(|above| above.rate()) {
+                None => Ok((TrialKind::Short, self.start_rate)),
+                Some(rate) if rate > lowest => {
+                    Ok((TrialKind::Short, rounded(rate / 2.0, 2).max(lowest)))
+                }
+                Some(_) if is_generator => Err(SearchEnd::Generator),
+                Some(_) => Err(SearchEnd::NeverHolds),
+            };
+        };
+        let width = if is_generator { WIDTH_TO_GENERATOR } else { WIDTH };
+        let end = match above {
+            None if holds.rate() < self.max_rate => {
+                return Ok((TrialKind::Short, rounded(holds.rate() * 2.0, 3).min(self.max_rate)));
+            }
+            None => SearchEnd::MaxRate,
+            Some(above) if above.rate() > holds.rate() * width => {
+                return Ok((TrialKind::Short, between(holds.rate(), above.rate())));
+            }
+            Some(above) if !above.is_confirmed => return Ok((TrialKind::Long, above.rate())),
+            Some(_) if is_generator => SearchEnd::Generator,
+            Some(_) => SearchEnd::Found,
+        };
+        let is_last = self.trials.last().is_some_and(|last| std::ptr::eq(last, holds.trial));
+        if holds.is_confirmed && is_last { Err(end) } else { Ok((TrialKind::Long, holds.rate())) }
+    }
+
+    /// A trial at a low rate, if the target may still suffer from the last one.
+    fn recovery(&self) -> Result<Option<Order>, SearchEnd> {
+        let (seconds, iterations, tries) = RECOVERY;
+        let (Some(last), Some(normal)) = (self.trials.last(), self.normal()) else {
+            return Ok(None);
+        };
+        if last.outcome == TrialOutcome::Holds {
+            return Ok(None);
+        }
+        let made = self.trials.iter().rev().take_while(|it| it.order.kind == TrialKind::Recovery);
+        if made.count() >= tries {
+            return Err(SearchEnd::NotRecovered);
+        }
+        let rate = rounded(normal.order.rate / 2.0, 2);
+        let measured_s = seconds.max(iterations / rate);
+        Ok(Some(Order { kind: TrialKind::Recovery, rate, warm_up_s: 0.0, measured_s }))
+    }
+
+    fn order(&self, kind: TrialKind, rate: f64) -> Order {
+        // At a higher rate, iterations may have been slow for an overload.
+        let unsettled = self
+            .measured()
+            .filter(|it| it.outcome == TrialOutcome::Unsettled && it.order.rate <= rate);
+        let warm_up_s =
+            unsettled.map(|trial| (trial.iteration_s * 1.2).ceil()).fold(self.warm_up_s, f64::max);
+        let long = self.trial_s.max((self.iterations_min / rate).ceil().min(PROLONGED_MAX));
+        let measured_s = if kind == TrialKind::Long { long } else { (long / 3.0).ceil() };
+        Order { kind, rate, warm_up_s, measured_s }
+    }
+}
+
+/// The geometric mean, with as few digits as keep it near the middle.
+fn between(low: f64, high: f64) -> f64 {
+    let middle = (low * high).sqrt();
+    let is_near = |rate: &f64| (rate / middle).ln().abs() < (high / low).ln() / 8.0;
+    [2, 3].into_iter().map(|digits| rounded(middle, digits)).find(is_near).unwrap_or(middle)
+}
+
+/// A number with that many significant digits.
+fn rounded(number: f64, digits: usize) -> f64 {
+    format!("{number:.*e}", digits - 1).parse().unwrap_or(number)
+}

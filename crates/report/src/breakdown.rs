@@ -1,0 +1,91 @@
+//! Where the time of a step went, as the summary has it.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{Fixed, Phases, SlowRequest, Spent};
+use hyperscale_plan::{Observe, Plan};
+use serde::{Deserialize, Serialize};
+
+use crate::summary::{millis, nine_digits};
+
+/// A part of the header `Server-Timing`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ServerTiming {
+    /// The server's name for it.
+    pub name: String,
+    /// Its mean over all requests of the step, also those without it.
+    pub mean_us: f64,
+    /// The longest.
+    pub max_us: f64,
+}
+
+/// One of the slowest requests of a step.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SlowView {
+    /// Job time at which it was to start.
+    pub at_ms: u64,
+    /// Time from then to its end.
+    pub latency_us: f64,
+    /// The parts of that.
+    pub phases_us: Phases<f64>,
+    /// How it ended.
+    pub outcome: String,
+    /// The status of its response.
+    pub status: Option<u16>,
+    /// Its method and URL without the query; empty for other protocols than HTTP.
+    pub request: String,
+    /// The ID of its trace.
+    pub trace_id: Option<String>,
+    /// The address of that trace, if the test has a template and the trace was sampled.
+    pub trace_link: Option<String>,
+    /// The times that the server has stated, by name.
+    pub server_timing_us: Vec<(String, f64)>,
+}
+
+fn micros(time: Duration) -> f64 {
+    nine_digits(time.as_secs_f64() * 1e6)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn mean_us(sum: Fixed, spent: &Spent) -> f64 {
+    nine_digits(sum.get() * 1e6 / spent.requests.max(1) as f64)
+}
+
+/// The mean of each phase, if they were counted.
+pub(crate) fn phases_us(spent: &Spent) -> Option<Phases<f64>> {
+    (!spent.is_empty()).then(|| spent.phases.map(|sum| mean_us(sum, spent)))
+}
+
+/// The longest first.
+pub(crate) fn server_timing(spent: &Spent) -> Vec<ServerTiming> {
+    let parts = spent.server.iter().map(|part| ServerTiming {
+        name: part.name.clone(),
+        mean_us: mean_us(part.sum, spent),
+        max_us: micros(part.max.duration()),
+    });
+    let mut parts: Vec<_> = parts.collect();
+    parts.sort_by(|a, b| b.mean_us.total_cmp(&a.mean_us));
+    parts
+}
+
+impl SlowView {
+    pub(crate) fn of(plan: &Plan, slow: &SlowRequest) -> Self {
+        let sampled = slow.trace.as_ref().filter(|(_, is_sampled)| *is_sampled);
+        let link = plan.run.observe.trace_link.as_ref().zip(sampled);
+        Self {
+            at_ms: millis(slow.at),
+            latency_us: micros(slow.latency),
+            phases_us: slow.phases.map(micros),
+            outcome: slow.outcome.as_str().to_owned(),
+            status: slow.status,
+            request: slow.request.clone(),
+            trace_id: slow.trace.as_ref().map(|(id, _)| id.clone()),
+            trace_link: link.map(|(link, (id, _))| link.replace(Observe::TRACE_ID, id)),
+            server_timing_us: slow
+                .server
+                .iter()
+                .map(|(name, time)| (name.clone(), micros(*time)))
+                .collect(),
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The answer of a search for a test's limit.
+
+mod overload;
+#[cfg(test)]
+mod tests;
+mod trial;
+
+use hyperscale_model::Verdict;
+use hyperscale_plan::{Bounds, Search, SearchEnd, Template, Trial, TrialKind, TrialOutcome};
+use serde::{Deserialize, Serialize};
+
+pub use self::overload::Overload;
+use crate::terminal::{decimal, us};
+use crate::{JobResult, Summary, ThresholdView, share};
+
+/// What a search has found. Rates are iterations per second.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Capacity {
+    /// The highest rate that held.
+    pub holds: Option<f64>,
+    /// The lowest rate above it that failed.
+    pub fails: Option<f64>,
+    /// Why the search ended; absent in the results of its earlier trials.
+    pub ended: Option<SearchEnd>,
+    /// The answer in a sentence.
+    pub text: String,
+    /// All trials, in order.
+    pub trials: Vec<Trial>,
+}
+
+/// Judges the trial that a job was, and puts the search into its summary. Returns the search with that
+/// trial; `None` for any other job, and for one that failed.
+pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
+    let searching = result.plan.run.searching.as_deref()?;
+    let name = result.plan.name.trim_end_matches(Template::SUFFIX);
+    result.summary.name = format!("{name} (trial)");
+    let mut search = searching.search.clone();
+    search.left_s -= std::time::Duration::from_millis(result.summary.duration_ms).as_secs_f64();
+    // A gate of this release has judged it, and has changed the summary.
+    if let Some(known) = &result.summary.capacity {
+        search.trials.clone_from(&known.trials);
+    } else if matches!(result.summary.status.as_str(), "completed" | "cancelled") {
+        let (trial, thresholds) = trial::judge(result, searching);
+        set_verdict(&mut result.summary, &trial, thresholds);
+        search.trials.push(trial);
+    } else {
+        return None;
+    }
+    result.summary.capacity = Some(Capacity::of(&search, None));
+    if let Err(end) = search.next() {
+        end_search(result, &search, end);
+    }
+    Some(search)
+}
+
+/// Makes the result of a trial that of its search.
+pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
+    let (summary, capacity) = (&mut result.summary, Capacity::of(search, Some(end)));
+    summary.name.clone_from(&result.plan.name);
+    (summary.verdict, summary.inconclusive) = match end {
+        SearchEnd::Found | SearchEnd::MaxRate => (Verdict::Passed, None),
+        SearchEnd::NeverHolds => (Verdict::Broken, None),
+        SearchEnd::Generator
+        | SearchEnd::NotRecovered
+        | SearchEnd::Disturbed
+        | SearchEnd::TimeLimit
+        | SearchEnd::Stopped => (Verdict::Inconclusive, Some(capacity.text.clone())),
+    };
+    (summary.status, summary.cause) = match end {
+        SearchEnd::Stopped => ("cancelled".to_owned(), Some(capacity.text.clone())),
+        _ => ("completed".to_owned(), None),
+    };
+    summary.capacity = Some(capacity);
+}
+
+fn set_verdict(summary: &mut Summary, trial: &Trial, mut thresholds: Vec<ThresholdView>) {
+    if trial.outcome == TrialOutcome::Fails && thresholds.iter().all(|it| it.passed) {
+        thresholds.push(ThresholdView::of_load(trial.reason.clone()));
+    }
+    (summary.verdict, summary.inconclusive) = match trial.outcome {
+        TrialOutcome::Holds => (Verdict::Passed, None),
+        TrialOutcome::Fails => (Verdict::Broken, None),
+        TrialOutcome::Generator | TrialOutcome::Disturbed | TrialOutcome::Unsettled => {
+            (Verdict::Inconclusive, Some(trial.reason.clone()))
+        }
+    };
+    summary.thresholds = thresholds;
+}
+
+/// A rate with the digits that it has: `88/s`, `1,250/s`.
+#[must_use]
+pub fn exact_rate(rate: f64) -> String {
+    format!("{}/s", decimal(rate))
+}
+
+/// A trial in a line.
+#[must_use]
+pub fn trial_text(trial: &Trial) -> String {
+    let (sign, said) = match (trial.outcome, trial.order.kind) {
+        (TrialOutcome::Holds, TrialKind::Recovery) => ("✓", "recovered".to_owned()),
+        (TrialOutcome::Holds, _) => ("✓", "holds".to_owned()),
+        (TrialOutcome::Fails, _) => ("✗", trial.reason.clone()),
+        _ => ("!", format!("does not count: {}", trial.reason)),
+    };
+    let (p95, failed) = (us(trial.p95_us), share(trial.failed, trial.requests));
+    format!("{sign} {said} (p95 {p95}, failed {failed})")
+}
+
+impl Capacity {
+    fn of(search: &Search, ended: Option<SearchEnd>) -> Self {
+        let Bounds { holds, above } = search.bounds();
+        let fails = above.filter(|above| above.trial.outcome == TrialOutcome::Fails);
+        let held = holds.map(|holds| exact_rate(holds.rate()));
+        let at = above.map(|it| format!("at {} {}", exact_rate(it.rate()), it.trial.reason));
+        let last = search.trials.last().map_or("", |trial| &trial.reason);
+        let so_far = match (&held, &at) {
+            (Some(held), Some(at)) => format!("it held at {held}; {at}"),
+            (Some(held), None) => format!("it held at {held}"),
+            (None, Some(at)) => at.clone(),
+            (None, None) => "no trial has counted".to_owned(),
+        };
+        let (at, rate) = (at.unwrap_or_default(), held.as_deref().unwrap_or_default());
+        let text = match ended {
+            None => format!("So far, {so_far}"),
+            Some(SearchEnd::Found) => format!("Holds at {rate}; {at}"),
+            Some(SearchEnd::MaxRate) => format!("Holds at {rate}, which is --max-rate"),
+            Some(SearchEnd::NeverHolds) => format!("Holds at no rate; even {at}"),
+            Some(SearchEnd::Generator) if held.is_none() => format!("No answer; even {at}"),
+            Some(SearchEnd::Generator) => format!("Holds at least {rate}; {at}"),
+            Some(SearchEnd::NotRecovered) => {
+                format!("The target did not recover: {last}; before, {so_far}")
+            }
+            Some(SearchEnd::Disturbed) => format!("Trials do not count: {last}; before, {so_far}"),
+            Some(SearchEnd::TimeLimit) => format!("The time limit ended the search; {so_far}"),
+            Some(SearchEnd::Stopped) => format!("The search was stopped; {so_far}"),
+        };
+        let [holds, fails] = [holds, fails].map(|bound| bound.map(|bound| bound.rate()));
+        Self { holds, fails, ended, text, trials: search.trials.clone() }
+    }
+}

@@ -1,0 +1,49 @@
+//! The early end of a trial that clearly fails.
+
+use hyperscale_plan::{Order, TrialKind};
+
+use crate::LiveView;
+
+/// Seconds after the warm-up before a trial may end.
+const SECONDS_MIN: f64 = 3.0;
+/// Requests that must have piled up or failed.
+const REQUESTS_MIN: u64 = 30;
+
+/// Watches a trial, so that a target is not overloaded for longer than needed.
+#[derive(Debug)]
+pub struct Overload {
+    order: Order,
+    /// The job's time at which the load was first seen.
+    began_ms: Option<u64>,
+    /// Requests that had ended, had failed, and were in flight when the warm-up ended.
+    warm: Option<(u64, u64, u64)>,
+}
+
+impl Overload {
+    /// For a trial that has not begun.
+    #[must_use]
+    pub const fn of(order: Order) -> Self {
+        Self { order, began_ms: None, warm: None }
+    }
+
+    /// Whether, since the warm-up, a quarter of the requests have piled up, or half of them have failed
+    /// and a threshold with them.
+    pub fn is_clear(&mut self, view: &LiveView) -> bool {
+        if view.planned_rate <= 0.0 || view.no_data || self.order.kind == TrialKind::Recovery {
+            return false;
+        }
+        let since = view.elapsed_ms.saturating_sub(*self.began_ms.get_or_insert(view.elapsed_ms));
+        let measured = std::time::Duration::from_millis(since).as_secs_f64() - self.order.warm_up_s;
+        if measured < 0.0 {
+            return false;
+        }
+        let warm = *self.warm.get_or_insert((view.requests, view.failed, view.in_flight));
+        let ended = view.requests.saturating_sub(warm.0);
+        let (failed, piled) =
+            (view.failed.saturating_sub(warm.1), view.in_flight.saturating_sub(warm.2));
+        let is_broken = view.thresholds.iter().any(|threshold| !threshold.passed);
+        (SECONDS_MIN..self.order.measured_s - 1.0).contains(&measured)
+            && (piled >= REQUESTS_MIN.max(ended / 3)
+                || is_broken && failed >= REQUESTS_MIN.max(ended / 2))
+    }
+}

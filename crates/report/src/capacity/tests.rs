@@ -1,0 +1,227 @@
+//! Searches against simulated queues whose limits are known.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use hyperscale_metrics::{Figures, Recorder, Sample, StepIndex};
+use hyperscale_model::{Outcome, SplitMix};
+use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Order, Threshold};
+
+use super::*;
+use crate::{SeriesPoint, Side, headline, sample};
+
+const WINDOW: f64 = 0.25;
+
+/// Servers with one queue. Its state outlasts a trial.
+#[derive(Clone)]
+struct Queue {
+    /// For each server, the time at which it is free.
+    free_at: VecDeque<f64>,
+    /// Mean seconds of a request.
+    service: f64,
+    random: SplitMix,
+    /// Chance that the queue stands still for a second in a trial.
+    hiccups: f64,
+    /// Rate from which the generator is busy.
+    generator: f64,
+    /// Set if an overload makes it ten times slower for good.
+    is_fragile: bool,
+}
+
+impl Queue {
+    fn new(servers: u32, limit: f64, seed: u64) -> Self {
+        let (free_at, random) = ((0..servers).map(|_| 0.0).collect(), SplitMix::new(seed));
+        let service = f64::from(servers) / limit;
+        Self { free_at, service, random, hiccups: 0.0, generator: f64::MAX, is_fragile: false }
+    }
+
+    /// Requests start evenly. Their times vary by half, and the speed of a trial by 2 %.
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "small and positive"
+    )]
+    fn serve(&mut self, Order { rate, warm_up_s, measured_s, .. }: Order) -> Vec<SeriesPoint> {
+        let (seconds, random) = (warm_up_s + measured_s, &mut self.random);
+        let service = self.service * (0.98 + 0.04 * random.unit());
+        let mut hiccup = random.chance(self.hiccups).then(|| seconds * random.unit());
+        let mut windows: Vec<Recorder> = Vec::new();
+        for start in (0..(rate * seconds) as u32).map(|number| f64::from(number) / rate) {
+            if hiccup.take_if(|at| *at <= start).is_some() {
+                self.free_at.iter_mut().for_each(|at| *at = at.max(start) + 1.0);
+            }
+            let end =
+                self.free_at.pop_front().unwrap().max(start) + service * (0.5 + random.unit());
+            self.free_at.insert(self.free_at.partition_point(|at| *at < end), end);
+            let [first, last] = [start, end].map(|at| (at / WINDOW) as usize);
+            windows.resize_with(windows.len().max(last + 1), || Recorder::new(1, 0));
+            windows[first].start(StepIndex(0), None);
+            let latency = Duration::from_secs_f64(end - start);
+            let sample = Sample {
+                outcome: Outcome::Ok,
+                status: None,
+                latency,
+                service_time: Duration::ZERO,
+                first_byte: None,
+                connect: None,
+                tls: None,
+                bytes_in: 0,
+                bytes_out: 0,
+            };
+            windows[last].request(StepIndex(0), &sample);
+        }
+        if self.is_fragile && self.free_at[0] > seconds + 1.0 {
+            (self.service, self.is_fragile) = (self.service * 10.0, false);
+        }
+        // A job waits for its last requests, but only until their timeout.
+        let end = self.free_at[0].clamp(seconds, seconds + 10.0);
+        self.free_at.iter_mut().for_each(|at| *at -= end);
+        let busiest_core = if rate > self.generator { 1_000 } else { 100 };
+        let point = |(figures, at): (Figures<_>, u64)| SeriesPoint {
+            at_ms: at * 250,
+            length_ms: 250,
+            vus: 0,
+            busiest_core,
+            figures,
+            strain: Default::default(),
+        };
+        windows.iter_mut().map(Recorder::take).zip(0..).map(point).collect()
+    }
+
+    /// Searches with `latency.p95 < p95` seconds as the goal.
+    fn search(mut self, p95: f64, max_rate: f64, left_s: f64) -> JobResult {
+        let mut blank = sample::result();
+        let (percentile, less) = (Aggregate::Percentile(95.0), Comparison::Less);
+        blank.plan.thresholds =
+            vec![Threshold::of(BuiltIn::Latency, percentile, less, p95, "latency.p95 < X")];
+        blank.summary.thresholds.truncate(1);
+        (blank.summary.partial, blank.summary.totals) = (false, Default::default());
+        let template = Template::of(blank.plan.clone(), None).unwrap();
+        let (iterations_min, trials) = (template.iterations_min(), Vec::new());
+        let mut search = Search {
+            start_rate: 20.0,
+            max_rate,
+            trial_s: 15.0,
+            warm_up_s: 2.0,
+            iterations_min,
+            left_s,
+            trials,
+        };
+        loop {
+            let order = search.next().unwrap();
+            let mut result = JobResult {
+                plan: template.plan(&search, order),
+                series: self.serve(order),
+                ..blank.clone()
+            };
+            result.summary.duration_ms = result.series.last().unwrap().at_ms;
+            search = conclude_trial(&mut result).unwrap();
+            if result.summary.capacity.as_ref().unwrap().ended.is_some() {
+                return result;
+            }
+        }
+    }
+}
+
+fn answer(result: &JobResult) -> &Capacity {
+    result.summary.capacity.as_ref().unwrap()
+}
+
+/// `HYPERSCALE_SEARCHES` asks for another number.
+fn searches() -> u64 {
+    std::env::var("HYPERSCALE_SEARCHES").map_or(20, |count| count.parse().unwrap())
+}
+
+#[test]
+fn nineteen_of_twenty_searches_are_within_five_percent_of_a_noisy_limit() {
+    let mut misses = Vec::new();
+    for seed in 0..searches() {
+        let mut random = SplitMix::new(seed);
+        let limit = 12.0 * 25f64.powf(random.unit());
+        let servers = [1, 2, 4][usize::try_from(random.below(3)).unwrap()];
+        let queue = Queue { hiccups: 0.05, ..Queue::new(servers, limit, seed) };
+        // With the lenient goal, only the growth of the queue tells.
+        let p95 = if random.chance(0.5) { 60.0 } else { queue.service * 8.0 };
+
+        let result = queue.search(p95, 10_000.0, 3_600.0);
+
+        let Capacity { holds, ended, text, .. } = answer(&result);
+        if *ended != Some(SearchEnd::Found) || (holds.unwrap() / limit - 1.0).abs() > 0.05 {
+            misses.push(format!("seed {seed}, limit {limit:.1}: {text}"));
+        }
+    }
+    println!("{} of {} searches missed: {misses:#?}", misses.len(), searches());
+    assert!(misses.len() as u64 * 20 <= searches());
+}
+
+#[test]
+fn an_answer_has_confirmed_bounds_and_the_figures_of_the_rate_that_holds() {
+    let result = Queue::new(4, 90.0, 1).search(0.3, 1_000.0, 900.0);
+
+    let Capacity { holds, fails, trials, .. } = answer(&result);
+    let (holds, fails) = (holds.unwrap(), fails.unwrap());
+    assert_eq!(
+        headline(&result.summary),
+        format!("Holds at {holds}/s; at {fails}/s latency.p95 fails")
+    );
+    for (rate, outcome) in [(holds, TrialOutcome::Holds), (fails, TrialOutcome::Fails)] {
+        let same = |it: &&Trial| {
+            (it.order.kind, it.order.rate, it.outcome) == (TrialKind::Long, rate, outcome)
+        };
+        assert!(trials.iter().filter(same).count() >= 2, "{trials:#?}");
+    }
+    assert_eq!(result.plan.workflows[0].load.peak_rate(), Some(holds));
+    assert_eq!(result.summary.verdict, Verdict::Passed);
+}
+
+#[test]
+fn a_search_without_two_bounds_says_why() {
+    use Verdict::{Broken, Inconclusive, Passed};
+    let queue = || Queue::new(4, 90.0, 1);
+    let rows = [
+        (queue().search(0.3, 50.0, 900.0), Passed, "Holds at 50/s, which is --max-rate"),
+        (
+            queue().search(0.001, 50.0, 900.0),
+            Broken,
+            "Holds at no rate; even at 1/s latency.p95 fails",
+        ),
+        (
+            queue().search(0.3, 500.0, 20.0),
+            Inconclusive,
+            "The time limit ended the search; it held at 40/s",
+        ),
+        (
+            Queue { generator: 45.0, ..queue() }.search(0.3, 500.0, 900.0),
+            Inconclusive,
+            "Holds at least 40/s; at 48/s the generator is",
+        ),
+        (
+            Queue { is_fragile: true, ..queue() }.search(0.3, 500.0, 900.0),
+            Inconclusive,
+            "The target did not recover: p50 is still",
+        ),
+    ];
+    for (result, verdict, start) in rows {
+        assert!(answer(&result).text.starts_with(start), "{}", answer(&result).text);
+        assert_eq!(result.summary.verdict, verdict, "{start}");
+    }
+}
+
+#[test]
+fn searches_compare_by_their_rates() {
+    let found = |limit, max_rate| Queue::new(4, limit, 1).search(0.5, max_rate, 900.0);
+    let before = found(90.0, 500.0);
+    let rows = [
+        (found(60.0, 500.0), "WORSE: capacity fell from"),
+        (found(87.0, 500.0), "NO CHANGE"),
+        (found(130.0, 500.0), "BETTER: capacity rose from"),
+        (found(90.0, 40.0), "NOT CONCLUSIVE: the second search did not reach"),
+        (sample::result(), "NOT CONCLUSIVE: only one of the runs"),
+    ];
+    for (after, start) in rows {
+        let comparison = crate::compare(Side::Result(&before), Side::Result(&after), None, &[]);
+
+        assert!(comparison.headline.starts_with(start), "{}", comparison.headline);
+        assert_eq!(comparison.is_worse, start.starts_with("WORSE"));
+    }
+}

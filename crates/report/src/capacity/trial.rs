@@ -1,0 +1,192 @@
+//! What the result of a trial says about its rate.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{Aggregate, Filter, FlowMetric, LoadCause, Scoped, read};
+use hyperscale_plan::{Load, Search, Searching, Trial, TrialKind, TrialOutcome};
+
+use crate::stretch::{Stretch, figure_of};
+use crate::summary::millis;
+use crate::terminal::us;
+use crate::{JobResult, Latency, SeriesPoint, ThresholdView, share};
+
+/// Share of a trial's load that may be missing.
+const MISSING_MAX: f64 = 0.01;
+/// A queue grows if the target leaves more than this share of the requests behind.
+const BACKLOG_MAX: f64 = 0.02;
+/// After an overload, the median latency is normal up to this factor, plus these microseconds.
+const NORMAL_WITHIN: (f64, f64) = (2.0, 5_000.0);
+/// Likewise, the share of failed requests may be higher by this much.
+const FAILED_WITHIN: f64 = 0.05;
+
+/// The trial, and its thresholds without the warm-up.
+pub(super) fn judge(result: &JobResult, searching: &Searching) -> (Trial, Vec<ThresholdView>) {
+    let Searching { search, order } = searching;
+    let loads = result.plan.workflows.iter().zip(&result.workflow_starts_ms);
+    let starts = loads.filter(|(it, _)| !matches!(it.load, Load::Once { .. })).map(|it| *it.1);
+    let after = |ms: u64, seconds: f64| ms.saturating_add(millis(Duration::from_secs_f64(seconds)));
+    let from = after(starts.max().flatten().unwrap_or(u64::MAX), order.warm_up_s);
+    let stop = result.events.iter().find(|event| event.kind == "stopping").map(|event| event.at_ms);
+    let to = after(from, order.measured_s).min(stop.unwrap_or(u64::MAX));
+    // The slowest requests end after the load.
+    let ended = Stretch::of(Stretch::between(&result.series, from, u64::MAX));
+    let loaded = Stretch::of(Stretch::between(&result.series, from, to));
+    let thresholds = thresholds(result, &ended);
+    let (latency, outcomes) = (Latency::of(&ended.latency), ended.figures.outcomes());
+    let slow = iteration_seconds(result);
+    let mut trial = Trial {
+        job: result.summary.job,
+        order: *order,
+        outcome: TrialOutcome::Holds,
+        reason: String::new(),
+        requests: outcomes.total(),
+        failed: outcomes.failed(),
+        p50_us: latency.p50,
+        p95_us: latency.p95,
+        p99_us: latency.p99,
+        iteration_s: slow,
+    };
+    let fails = |reason: String| (TrialOutcome::Fails, reason);
+    let broken = result.plan.thresholds.iter().zip(&thresholds).find(|(_, view)| !view.passed);
+    let found = if order.kind == TrialKind::Recovery {
+        still_suffering(search, &trial).map(fails)
+    } else if let Some(why) = loaded.generator_limit() {
+        let reason = format!("the generator is the limit, because {why}; add workers");
+        Some((TrialOutcome::Generator, reason))
+    } else if let Some(reason) = disturbance(result) {
+        Some((TrialOutcome::Disturbed, reason))
+    } else if let Some((threshold, _)) = broken {
+        Some(fails(format!("{} fails", figure_of(threshold))))
+    } else if let Some(failure) = thresholds.iter().find(|view| !view.passed) {
+        Some(fails(failure.expression.clone()))
+    } else if is_piling_up(&result.series, from, to) {
+        Some(fails("requests pile up".to_owned()))
+    } else if let Some(reason) = dropped(&loaded, order.rate * order.measured_s) {
+        Some((TrialOutcome::Generator, reason.to_owned()))
+    } else if slow > order.warm_up_s.max(1.0) {
+        let reason = format!("iterations take {}, longer than the warm-up", us(slow * 1e6));
+        Some((TrialOutcome::Unsettled, reason))
+    } else {
+        let is_stopped = result.summary.status != "completed";
+        is_stopped.then(|| (TrialOutcome::Disturbed, "the trial was stopped".to_owned()))
+    };
+    if let Some(found) = found {
+        (trial.outcome, trial.reason) = found;
+    }
+    (trial, thresholds)
+}
+
+/// Those that have no value after the warm-up, such as one on a login, count for the whole job.
+fn thresholds(result: &JobResult, measured: &Stretch<'_>) -> Vec<ThresholdView> {
+    let mut views = result.summary.thresholds.clone();
+    for (threshold, view) in result.plan.thresholds.iter().zip(&mut views) {
+        if let Some(judged) = measured.judge(result, threshold) {
+            (view.passed, view.value) = (judged.holds, judged.value);
+            let since = view.broken_since_ms.unwrap_or(0).max(measured.start_ms());
+            view.broken_since_ms = (!judged.holds).then_some(since);
+        }
+    }
+    views
+}
+
+/// The 90th percentile of the time that the iterations of the load took.
+fn iteration_seconds(result: &JobResult) -> f64 {
+    let loads = result.plan.workflows.iter().filter(|it| !matches!(it.load, Load::Once { .. }));
+    let filter =
+        Filter { workflow: loads.map(|it| it.name.clone()).collect(), ..Filter::default() };
+    let mut accounts =
+        result.summary.account.iter().filter(|it| filter.workflow.contains(&it.workflow));
+    if accounts.any(|account| account.cut > 9.0 * account.done) {
+        return Duration::from_millis(result.summary.duration_ms).as_secs_f64();
+    }
+    let all = Stretch::of(&result.series);
+    let scopes = [Scoped { datacenter: "", figures: &all.figures, vus: 0 }];
+    let times = read(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes);
+    let of_iterations =
+        times.and_then(|it| it.aggregate(Aggregate::Percentile(90.0), Duration::ZERO));
+    of_iterations.unwrap_or_else(|| all.latency.percentile(90.0).as_secs_f64())
+}
+
+/// Why load is missing that neither the target nor the generator's speed explains.
+fn disturbance(result: &JobResult) -> Option<String> {
+    let summary = &result.summary;
+    let is_other = |cause| {
+        use LoadCause::{Cancelled, GeneratorLate, NoFreeVu};
+        !matches!(cause, Cancelled | GeneratorLate | NoFreeVu)
+    };
+    let missing = summary.account.iter().find_map(|account| {
+        let mut causes = account.causes.iter();
+        causes.find(|it| is_other(it.cause) && it.amount > account.planned * MISSING_MAX)
+    });
+    let partial = || summary.partial.then(|| "load or metrics are missing".to_owned());
+    let limit =
+        || summary.account.iter().flat_map(|it| &it.limits).next().map(|it| it.text.clone());
+    missing.map(|missing| missing.text.clone()).or_else(partial).or_else(limit)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn dropped(loaded: &Stretch<'_>, planned: f64) -> Option<&'static str> {
+    let (all, late) = (loaded.figures.dropped, loaded.figures.dropped_late);
+    if all > late {
+        Some("all VUs are busy; raise --vus")
+    } else {
+        let is_late = late as f64 > planned * MISSING_MAX;
+        is_late.then_some("the generator is the limit, because it drops starts; add workers")
+    }
+}
+
+/// Whether the requests in flight rise from each third of a time to the next, by more than chance, because
+/// they take longer. They also rise while the first of long iterations are under way.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn is_piling_up(series: &[SeriesPoint], from: u64, to: u64) -> bool {
+    let (mut in_flight, mut started) = (0.0, 0.0);
+    let mut counts = Vec::new();
+    for point in series.iter().take_while(|point| point.at_ms + point.length_ms <= to) {
+        let begun: u64 = point.figures.steps.iter().map(|(_, step)| step.started).sum();
+        in_flight += begun as f64 - point.figures.requests() as f64;
+        if point.at_ms >= from {
+            started += begun as f64;
+            counts.push((point.at_ms, in_flight.max(0.0)));
+        }
+    }
+    let third = to.saturating_sub(from) / 3;
+    let [first, second, last] = [0, 1, 2].map(|number| {
+        let range = from.saturating_add(third * number)..from.saturating_add(third * (number + 1));
+        let within = counts.iter().filter(|(at, _)| range.contains(at));
+        let mut counts: Vec<f64> = within.map(|(_, count)| *count).collect();
+        counts.sort_by(f64::total_cmp);
+        counts.get(counts.len() / 2).copied()
+    });
+    let (Some(first), Some(second), Some(last)) = (first, second, last) else { return false };
+    let least = (BACKLOG_MAX * started * 2.0 / 3.0).max(2.0 * (first + 1.0).sqrt());
+    let [early, late] =
+        [from, to - third].map(|at| Stretch::of(Stretch::between(series, at, at + third)));
+    first < second
+        && second < last
+        && last - first > least
+        && added_by_latency(&early, &late) > (last - first) / 2.0
+}
+
+/// The requests in flight that the change of latency explains, by Little's law.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn added_by_latency(early: &Stretch<'_>, late: &Stretch<'_>) -> f64 {
+    let added = late.figures.steps.iter().filter_map(|(index, step)| {
+        let before = early.figures.step(*index).filter(|it| !it.latency.is_empty())?;
+        let longer = step.latency.mean().as_secs_f64() - before.latency.mean().as_secs_f64();
+        Some(longer * step.started as f64 / late.length().as_secs_f64())
+    });
+    added.sum()
+}
+
+#[expect(clippy::cast_precision_loss, reason = "shares")]
+fn still_suffering(search: &Search, trial: &Trial) -> Option<String> {
+    let normal = search.normal()?;
+    let failed = |trial: &Trial| trial.failed as f64 / trial.requests.max(1) as f64;
+    if trial.requests == 0 || failed(trial) > failed(normal) + FAILED_WITHIN {
+        Some(format!("{} of the requests still fail", share(trial.failed, trial.requests)))
+    } else if trial.p50_us > normal.p50_us * NORMAL_WITHIN.0 + NORMAL_WITHIN.1 {
+        Some(format!("p50 is still {}, up from {}", us(trial.p50_us), us(normal.p50_us)))
+    } else {
+        None
+    }
+}

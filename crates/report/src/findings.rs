@@ -1,0 +1,245 @@
+//! Sentences on what changed when latency rose. They state what was measured at the same time, and
+//! never a cause.
+
+use hyperscale_metrics::{Spent, TargetMetrics};
+
+use crate::breakdown::{phases_us, server_timing};
+use crate::ramp::Course;
+use crate::stretch::Stretch;
+use crate::terminal::{decimal, us};
+use crate::{JobResult, Latency, job_time, share};
+
+/// A run is cut into at most this many stretches, each with at least this many requests.
+const STRETCHES: (u64, u64) = (30, 20);
+/// Stretches that show what is normal.
+const NORMAL_MIN: usize = 3;
+/// Latency has risen if p95 is above normal by this factor and by these microseconds.
+const RISE: (f64, f64) = (2.0, 5_000.0);
+/// A part is named if it has this share of a time.
+const NAMED_FROM: f64 = 0.2;
+/// Parts or metrics that one sentence names.
+const NAMED_MAX: usize = 3;
+
+/// What a request does in each of its phases.
+const PHASES: [&str; 5] = [
+    "passed before it was sent, as lag or in earlier tries",
+    "went into connecting",
+    "went into the TLS handshake",
+    "was the wait for the response",
+    "went into receiving the response",
+];
+
+/// The time before latency rose, and the time for which it stayed high.
+struct Rise<'a> {
+    before: Stretch<'a>,
+    after: Stretch<'a>,
+    /// The first part of `after`.
+    onset: Stretch<'a>,
+    has_ended: bool,
+}
+
+/// What the data of a result show.
+pub(crate) fn findings(result: &JobResult) -> Vec<String> {
+    let Some(rise) = Rise::of(result) else {
+        return stated_by_server(&spent(&Stretch::of(&result.series))).into_iter().collect();
+    };
+    let mut sentences = vec![rise.when(result)];
+    sentences.extend(rise.after.generator_limit().map(|why| {
+        format!("The generator was at its limit then, so its own delays are part of that: {why}.")
+    }));
+    sentences.extend(
+        [rise.step(result), rise.phase(), rise.server(), rise.failures()].into_iter().flatten(),
+    );
+    let moved =
+        result.target_metrics.as_ref().map(|metrics| rise.moved(metrics)).unwrap_or_default();
+    if !moved.is_empty() {
+        let clause = |(name, from, to): &(&String, f64, f64)| {
+            format!("`{name}` went from {} to {}", three_digits(*from), three_digits(*to))
+        };
+        let clauses: Vec<String> = moved.iter().map(clause).collect();
+        sentences.push(format!("In the target's metrics, {}.", clauses.join("; ")));
+    }
+    sentences
+}
+
+fn spent(stretch: &Stretch<'_>) -> Spent {
+    let mut all = Spent::default();
+    stretch.figures.steps.iter().for_each(|(_, step)| all.merge(&step.spent));
+    all
+}
+
+fn mean_us(spent: &Spent) -> Option<f64> {
+    phases_us(spent).map(|phases| phases.all().iter().sum())
+}
+
+/// For a run whose latency did not rise.
+fn stated_by_server(spent: &Spent) -> Option<String> {
+    let (mean, parts) = (mean_us(spent)?, server_timing(spent));
+    let large = parts.iter().filter(|part| part.mean_us >= mean * NAMED_FROM).take(NAMED_MAX);
+    let named: Vec<_> =
+        large.map(|part| format!("{} for `{}`", us(part.mean_us), part.name)).collect();
+    (!named.is_empty()).then(|| {
+        format!(
+            "A request took {} on average; `Server-Timing` states {}.",
+            us(mean),
+            named.join(", ")
+        )
+    })
+}
+
+fn median(mut values: Vec<f64>) -> Option<f64> {
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied()
+}
+
+fn three_digits(value: f64) -> String {
+    let rounded: f64 = format!("{value:.2e}").parse().unwrap_or(value);
+    if rounded.abs() >= 1.0 { decimal(rounded) } else { rounded.to_string() }
+}
+
+fn percent(part: f64) -> String {
+    format!("{:.0} %", (part * 100.0).min(100.0))
+}
+
+impl<'a> Rise<'a> {
+    /// Of the times in which latency was high for two stretches or more, the one with the highest.
+    fn of(result: &'a JobResult) -> Option<Self> {
+        let series = &result.series[..];
+        let first = series.iter().position(|point| point.figures.requests() > 0)?;
+        let mut stretches = Stretch::cut(&series[first..], STRETCHES.0, STRETCHES.1);
+        let p95: Vec<f64> = stretches.iter().map(|it| Latency::of(&it.latency).p95).collect();
+        let (mut rises, mut at) = (Vec::new(), NORMAL_MIN);
+        while at < p95.len() {
+            let normal = median(p95[..at].to_vec())?;
+            let high =
+                p95[at..].iter().take_while(|it| **it > (normal * RISE.0).max(normal + RISE.1));
+            let length = high.clone().count();
+            rises.extend(
+                (length >= 2).then(|| (at, at + length, high.copied().fold(0.0, f64::max))),
+            );
+            at += length.max(1);
+        }
+        let (from, to, _) = rises.iter().copied().max_by(|a, b| a.2.total_cmp(&b.2))?;
+        // Connections and caches warm up in the first stretch.
+        let start = rises.iter().map(|it| it.1).filter(|end| *end < from).max().unwrap_or(1);
+        let during = |from: usize, to: usize| {
+            Stretch::of(Stretch::between(
+                series,
+                stretches[from].start_ms(),
+                stretches[to - 1].end_ms(),
+            ))
+        };
+        let (before, after) = (during(start, from), during(from, to));
+        let [normal, high] = [&before, &after].map(|it| Latency::of(&it.latency).p95);
+        let has_ended = to < stretches.len();
+        (high > normal * RISE.0).then(|| Self {
+            before,
+            after,
+            has_ended,
+            onset: stretches.swap_remove(from),
+        })
+    }
+
+    fn when(&self, result: &JobResult) -> String {
+        let load = Course::of(result).map(|course| (course.during(&self.onset), course));
+        let load = load.filter(|(load, _)| *load > 0.0);
+        let load = load.map(|(load, course)| format!(", at a load of {}", course.in_words(load)));
+        let [from, to] = [&self.before, &self.after].map(|it| us(Latency::of(&it.latency).p95));
+        let until = self.has_ended.then(|| format!(" until {}", job_time(self.after.end_ms())));
+        let (at, load, until) =
+            (job_time(self.after.start_ms()), load.unwrap_or_default(), until.unwrap_or_default());
+        format!("Latency rose at {at}{load}: p95 was {from} before, and {to} from then on{until}.")
+    }
+
+    /// The step that has most of the added time, if there are several.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn step(&self, result: &JobResult) -> Option<String> {
+        let added = self.after.figures.steps_and_parts().filter_map(|(index, part, after)| {
+            let mut earlier = self.before.figures.steps_and_parts();
+            let (.., before) = earlier.find(|it| (it.0, it.1) == (index, part))?;
+            let longer = after.latency.mean().saturating_sub(before.latency.mean());
+            Some((index, part, longer.as_secs_f64() * after.latency.len() as f64))
+        });
+        let added: Vec<_> = added.collect();
+        let (index, part, most) =
+            added.iter().max_by(|a, b| a.2.total_cmp(&b.2)).filter(|_| added.len() > 1)?;
+        let part_of_all = most / added.iter().map(|it| it.2).sum::<f64>();
+        let name = result.plan.names().step_or_part(*index, *part);
+        (part_of_all >= 2.0 / 3.0)
+            .then(|| format!("The step `{name}` has {} of the added time.", percent(part_of_all)))
+    }
+
+    /// The microseconds by which a request took longer, on average.
+    fn added_us(&self) -> Option<f64> {
+        Some(mean_us(&spent(&self.after))? - mean_us(&spent(&self.before))?).filter(|it| *it > 0.0)
+    }
+
+    fn phase(&self) -> Option<String> {
+        let [before, after] = [&self.before, &self.after].map(|it| phases_us(&spent(it)));
+        let added = self.added_us()?;
+        let parts =
+            before?.all().into_iter().zip(after?.all()).map(|(from, to)| (to - from) / added);
+        let large = parts.zip(PHASES).filter(|(part, _)| *part >= NAMED_FROM);
+        let clauses: Vec<_> =
+            large.map(|(part, what)| format!("{} {what}", percent(part))).collect();
+        Some(format!(
+            "A request took {} longer on average; of that, {}.",
+            us(added),
+            clauses.join(", and ")
+        ))
+    }
+
+    fn server(&self) -> Option<String> {
+        let [before, after] = [&self.before, &self.after].map(|it| server_timing(&spent(it)));
+        let added = self.added_us().filter(|_| !after.is_empty())?;
+        let grown = after.iter().filter_map(|part| {
+            let from = before.iter().find(|it| it.name == part.name).map_or(0.0, |it| it.mean_us);
+            let clause = format!("`{}` went from {} to {}", part.name, us(from), us(part.mean_us));
+            (part.mean_us - from >= added * NAMED_FROM).then_some(clause)
+        });
+        Some(match &grown.take(NAMED_MAX).collect::<Vec<_>>()[..] {
+            [] => "No part of `Server-Timing` grew by a fifth of that.".to_owned(),
+            clauses => format!("In `Server-Timing`, {} per request.", clauses.join(", and ")),
+        })
+    }
+
+    fn failures(&self) -> Option<String> {
+        let [before, after] = [&self.before, &self.after].map(|it| it.figures.outcomes());
+        let per_mille =
+            |it: &hyperscale_model::OutcomeCounts| it.failed() * 1_000 / it.total().max(1);
+        let [from, to] = [&before, &after].map(|it| share(it.failed(), it.total()));
+        let has_risen = after.failed() >= 5 && per_mille(&after) >= 2 * per_mille(&before) + 10;
+        has_risen.then(|| format!("Failed requests went from {from} to {to}."))
+    }
+
+    /// Series of the target that left their earlier range, with their medians before and after. Those
+    /// that only follow the rate of requests are left out.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn moved<'m>(&self, metrics: &'m TargetMetrics) -> Vec<(&'m String, f64, f64)> {
+        let rate = |it: &Stretch<'_>| it.figures.requests() as f64 / it.length().as_secs_f64();
+        let load = (rate(&self.after) / rate(&self.before)).max(1.0);
+        let moved = metrics.series.iter().filter_map(|(name, values)| {
+            let [before, after] = [&self.before, &self.after].map(|stretch| {
+                let slot =
+                    |ms: u64| usize::try_from(ms / metrics.step_ms.max(1)).unwrap_or(usize::MAX);
+                let within =
+                    values.iter().take(slot(stretch.end_ms())).skip(slot(stretch.start_ms()));
+                within.flatten().copied().collect::<Vec<f64>>()
+            });
+            let (from, to) = (median(before.clone())?, median(after.clone())?);
+            let is_apart = |it: &&f64| if to > from { **it < to } else { **it > to };
+            let is_new = before.iter().filter(is_apart).count() * 10 >= before.len() * 9;
+            // From 0 for no change to 1 for one from or to zero.
+            let size = (to - from).abs() / (to.abs() + from.abs());
+            let is_large = if to > from { to > from * load * 1.5 } else { to < from / 2.0 };
+            // Rare events, such as garbage collections, are zero in most seconds.
+            let stays = after.iter().filter(|it| (**it - from) / (to - from) > 0.1);
+            let is_lasting = stays.count() * 4 >= after.len() * 3;
+            (before.len().min(after.len()) >= 2 && is_new && is_large && is_lasting)
+                .then_some(((!name.starts_with("rate("), size), (name, from, to)))
+        });
+        let mut moved: Vec<_> = moved.collect();
+        moved.sort_by(|(a, _), (b, _)| b.0.cmp(&a.0).then(b.1.total_cmp(&a.1)));
+        moved.into_iter().take(NAMED_MAX).map(|(_, series)| series).collect()
+    }
+}

@@ -1,0 +1,100 @@
+//! The figures of a finished job between two of its times.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{
+    DatacenterFilter, Figures, Histogram, Judged, Point, Scoped, Threshold, judge,
+};
+
+use crate::{JobResult, Limited, SeriesPoint, threshold_scope};
+
+/// Neighboring points of a job's series, merged.
+#[derive(Debug)]
+pub(crate) struct Stretch<'a> {
+    pub(crate) points: &'a [SeriesPoint],
+    pub(crate) figures: Figures<Histogram>,
+    pub(crate) latency: Histogram,
+}
+
+impl<'a> Stretch<'a> {
+    pub(crate) fn of(points: &'a [SeriesPoint]) -> Self {
+        let (mut figures, mut latency) = (Figures::<Histogram>::default(), Histogram::new());
+        points.iter().for_each(|point| figures.merge(&point.figures));
+        figures.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
+        Self { points, figures, latency }
+    }
+
+    /// The points that begin in a range of milliseconds.
+    pub(crate) fn between(points: &[SeriesPoint], from: u64, to: u64) -> &[SeriesPoint] {
+        let first = |ms: u64| points.partition_point(|point| point.at_ms < ms);
+        &points[first(from)..first(to.max(from))]
+    }
+
+    /// At most `most` stretches, each of at least a second and `requests` requests. A smaller rest joins
+    /// the last one.
+    pub(crate) fn cut(points: &'a [SeriesPoint], most: u64, requests: u64) -> Vec<Self> {
+        let all: u64 = points.iter().map(|point| point.length_ms).sum();
+        let length = all.div_ceil(most).max(1_000);
+        let (mut ends, mut so_far) = (Vec::new(), (0, 0));
+        for (at, point) in points.iter().enumerate() {
+            so_far = (so_far.0 + point.length_ms, so_far.1 + point.figures.requests());
+            if so_far.0 >= length && so_far.1 >= requests {
+                ends.push(at + 1);
+                so_far = (0, 0);
+            }
+        }
+        if let Some(last) = ends.last_mut() {
+            *last = points.len();
+        }
+        let starts = std::iter::once(0).chain(ends.iter().copied());
+        starts.zip(&ends).map(|(from, to)| Self::of(&points[from..*to])).collect()
+    }
+
+    pub(crate) fn start_ms(&self) -> u64 {
+        self.points.first().map_or(0, |point| point.at_ms)
+    }
+
+    pub(crate) fn end_ms(&self) -> u64 {
+        self.points.last().map_or(0, |point| point.at_ms + point.length_ms)
+    }
+
+    pub(crate) fn length(&self) -> Duration {
+        Duration::from_millis(self.end_ms() - self.start_ms())
+    }
+
+    /// `None` if it has no value for the threshold. Points are not divided by datacenter.
+    pub(crate) fn judge(&self, result: &JobResult, threshold: &Threshold) -> Option<Judged> {
+        if threshold.filter.datacenter != DatacenterFilter::All {
+            return None;
+        }
+        let vus = self.points.iter().map(|point| point.vus).max().unwrap_or(0);
+        let scopes = [Scoped { datacenter: "", figures: &self.figures, vus }];
+        let judged = judge(threshold, result.plan.names(), &scopes, self.length(), true);
+        judged.value.map(|_| judged)
+    }
+
+    /// Why the generator was the bottleneck, if it was.
+    pub(crate) fn generator_limit(&self) -> Option<String> {
+        let point = |it: &SeriesPoint| {
+            let figures = Figures { lag: it.figures.lag.clone(), ..Figures::default() };
+            let point =
+                Point { figures, vus: it.vus, busiest_core: it.busiest_core, strain: it.strain };
+            (Duration::from_millis(it.length_ms), point)
+        };
+        let points: Vec<_> = self.points.iter().map(point).collect();
+        let limited = Limited::of(points.iter().map(|(length, point)| (*length, point)));
+        limited.matters_within(self.length()).then(|| limited.reason())
+    }
+}
+
+/// A threshold without its limit: `latency.p95`, or `latency.p95 of shop/pay`.
+pub(crate) fn figure_of(threshold: &Threshold) -> String {
+    let written = &threshold.expression;
+    let after_filter = written.rfind('}').unwrap_or(0);
+    let end = written[after_filter..].find(['<', '>', '=', '!']).map(|at| after_filter + at);
+    let figure = written[..end.unwrap_or(written.len())].trim();
+    match threshold_scope(threshold) {
+        scope if scope.is_empty() => figure.to_owned(),
+        scope => format!("{figure} of {scope}"),
+    }
+}

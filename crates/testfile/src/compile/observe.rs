@@ -1,0 +1,60 @@
+//! `observe`: traces, and the target's own metrics.
+
+use hyperscale_plan::{Observe, Plan, Scrape};
+use hyperscale_protocols::check_scrape_url;
+use hyperscale_protocols::http::{check_trace_link, sampled};
+
+use super::{Compiler, Fields, items_or_one};
+use crate::diagnostics::Draft;
+use crate::shape::Consts;
+use crate::yaml::Node;
+
+impl<'n> Compiler<'n> {
+    /// The value of the HTTP setting `traces`.
+    pub(super) fn traces(&mut self, file: Fields<'n>) -> Option<u32> {
+        let fields = file.below("observe");
+        let is_on = self.read(fields.get("traceparent"), Consts::bool);
+        let share = self.read(fields.get("trace_sampled"), Consts::share);
+        let is_implied = share.is_some() || fields.get("trace_link").is_some();
+        is_on.unwrap_or(is_implied).then(|| sampled(share.unwrap_or(1.0)))
+    }
+
+    pub(super) fn observe(&mut self, file: Fields<'n>, plan: &Plan) -> Observe {
+        let Some((key, node)) = file.entry("observe") else { return Observe::default() };
+        let fields = Fields::of(node);
+        let trace_link = fields.get("trace_link").and_then(|node| {
+            let link = self.word(Some(node))?;
+            self.checked(node, check_trace_link(&link)).map(|()| link)
+        });
+        let endpoints = fields.get("scrape").map(items_or_one).unwrap_or_default();
+        let scrape = endpoints.iter().filter_map(|node| self.scrape(node, plan)).collect();
+        let observe = Observe { trace_link, scrape };
+        self.checked(key, observe.check()).map(|()| observe).unwrap_or_default()
+    }
+
+    fn scrape(&mut self, node: &'n Node, plan: &Plan) -> Option<Scrape> {
+        let fields = Fields::of(node);
+        let place = fields.get("url").or(node.as_text().map(|_| node))?;
+        let mut url = self.word(Some(place))?;
+        if let Some(target) = self.target.as_ref().filter(|_| url.starts_with('/')) {
+            url.insert_str(0, target);
+        }
+        self.checked(place, check_scrape_url(&url))?;
+        let metrics = self.read(fields.get("metrics"), Consts::texts).unwrap_or_default();
+        let bearer = fields.get("bearer").and_then(|node| {
+            let is_it = |name: &&String| node.as_text() == Some(&format!("${{secrets.{name}}}"));
+            let problem = "`bearer` must be a declared secret, written as `${secrets.NAME}`";
+            self.checked(node, plan.secrets.iter().find(is_it).cloned().ok_or(problem.to_owned()))
+        });
+        Some(Scrape {
+            url,
+            metrics: metrics.into_iter().map(|(name, _)| name).collect(),
+            every: self.read(fields.get("every"), Consts::positive).unwrap_or(Scrape::EVERY_MIN),
+            bearer,
+        })
+    }
+
+    fn checked<T>(&mut self, node: &Node, result: Result<T, String>) -> Option<T> {
+        result.map_err(|why| self.collector.push(Draft::error(node.span, why).link("observe"))).ok()
+    }
+}
