@@ -3,8 +3,12 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use hyperscale_import::{INPUT_BYTES_MAX, Imported, Options, Report, SCHEMA_FILE, STACK_BYTES};
+use hyperscale_import::{
+    INPUT_BYTES_MAX, Imported, Options, PLACEHOLDER, Report, SCHEMA_FILE, STACK_BYTES,
+};
+use hyperscale_plan::Plan;
 use hyperscale_report::{many, plain};
+use hyperscale_testfile::Compiled;
 
 use crate::console::say;
 use crate::exit::{Exit, Failure};
@@ -93,7 +97,22 @@ pub(crate) async fn import_to_file(input: Input<'_>, flags: &ImportFlags) -> Res
         say(&format!("nothing was sent; try it with `hyperscale run {shown} --debug`"));
         return Ok(Exit::Passed);
     }
-    debug::verify(source::of_text(&imported.verification, &shown, directory)?).await
+    let test = source::of_text(&imported.verification, &shown, directory)?;
+    if has_placeholder(&test) {
+        let message = format!(
+            "nothing was sent, because the input lacks values; fill in each {PLACEHOLDER}, also in \
+             the secrets, and try it with `hyperscale run {shown} --debug`"
+        );
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    debug::verify(test).await
+}
+
+fn has_placeholder(Compiled { plan, secrets, blobs, .. }: &Compiled) -> bool {
+    let plan = Plan { source: None, ..plan.clone() }.to_bytes();
+    let secrets = secrets.0.values().map(String::as_bytes);
+    let mut sent = secrets.chain(blobs.iter().map(|(_, bytes)| &bytes[..])).chain([&plan[..]]);
+    sent.any(|bytes| bytes.windows(PLACEHOLDER.len()).any(|it| it == PLACEHOLDER.as_bytes()))
 }
 
 fn translate(input: &Input<'_>, flags: &ImportFlags) -> Result<Imported, Failure> {
@@ -141,15 +160,23 @@ fn write(imported: &Imported, flags: &ImportFlags) -> Result<(), Failure> {
     }
     all.push((flags.test_file.clone(), imported.text.as_bytes(), false));
     all.iter().try_for_each(|(path, ..)| flags.may_write(path))?;
-    let schema = format!("{:#}\n", hyperscale_testfile::json_schema());
-    let schema_path = directory.join(SCHEMA_FILE);
-    if !schema_path.exists() {
-        all.push((schema_path, schema.as_bytes(), false));
-    }
     all.iter().try_for_each(|(path, content, is_private)| {
         write_file(path, content, *is_private).map_err(|error| {
             Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
         })
+    })?;
+    write_schema_beside(&flags.test_file)
+}
+
+/// Writes the schema that the first line of a test file names for editors, unless it exists.
+pub(crate) fn write_schema_beside(test: &Path) -> Result<(), Failure> {
+    let path = directory_of(test).join(SCHEMA_FILE);
+    if path.exists() {
+        return Ok(());
+    }
+    let written = std::fs::write(&path, format!("{:#}\n", hyperscale_testfile::json_schema()));
+    written.map_err(|error| {
+        Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
     })
 }
 

@@ -6,6 +6,7 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use crate::names::is_secret;
 use crate::text::{Piece, Text, as_text, quoted};
 
 /// Deepest nesting of a `json` body in a test file.
@@ -120,7 +121,17 @@ impl Data {
             Self::Text(text) => visit(key, text, false),
             Self::List(items) => items.iter_mut().for_each(|item| item.visit(key, visit)),
             Self::Map(members) => {
-                members.iter_mut().for_each(|(key, value)| value.visit(key, visit))
+                // In `{ "name": "password", "value": "…" }`, the name is the value's key.
+                let named = members.iter().find_map(|(key, name)| match name {
+                    Self::Text(name) if ["name", "key"].contains(&&*key.to_lowercase()) => {
+                        name.as_fixed().filter(|name| is_secret(name)).map(str::to_owned)
+                    }
+                    _ => None,
+                });
+                for (key, value) in members {
+                    let named = named.as_deref().filter(|_| key.eq_ignore_ascii_case("value"));
+                    value.visit(named.unwrap_or(key), visit);
+                }
             }
             Self::Plain(written) if written.starts_with(|c: char| c.is_ascii_alphabetic()) => {}
             Self::Plain(_) | Self::Typed(_) => {

@@ -140,6 +140,9 @@ impl Format {
     }
 }
 
+/// Stands in a test for a value that its input lacks.
+pub const PLACEHOLDER: &str = model::UNKNOWN;
+
 const UNKNOWN: &str = "it is none of HAR, curl commands, OpenAPI, a Postman collection, a JMeter plan, or an access log";
 
 /// Translates a file of any known [`Format`].

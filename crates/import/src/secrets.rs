@@ -25,6 +25,33 @@ static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(&forms.join("|")).ok()
 });
 
+/// A text in an expression, with the name that it is compared with, if there is one.
+static LITERAL: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    Regex::new(r#"(?:(?:(\w+)|"([\w-]+)")[\])]*\s*[=!]=\s*)?("(?:[^"\\]|\\.)*")"#).ok()
+});
+
+/// A check without the passwords and tokens that it expects.
+fn of_check(test: &mut Test<'_>, check: &str) -> String {
+    let hidden = |found: &regex::Captures<'_>| {
+        let name = found.get(1).or(found.get(2)).map(|it| it.as_str()).filter(|it| is_secret(it));
+        let (whole, literal) = (&found[0], &found[3]);
+        let value: String = serde_json::from_str(literal).unwrap_or_default();
+        let is_known = is_distinct(&value) && test.secrets.iter().any(|(_, it)| *it == value);
+        if value.is_empty() || !(name.is_some() || is_known || is_jwt(&value)) {
+            return whole.to_owned();
+        }
+        whole[..whole.len() - literal.len()].to_owned()
+            + &test.secret(name.unwrap_or("token"), Some(&value))
+    };
+    LITERAL
+        .as_ref()
+        .map_or_else(|| check.to_owned(), |it| it.replace_all(check, hidden).into_owned())
+}
+
+fn is_distinct(value: &str) -> bool {
+    value.len() >= DISTINCT_BYTES && value.contains(|c: char| !c.is_alphabetic())
+}
+
 fn within(test: &mut Test<'_>, text: &str) -> Text {
     let (mut out, mut done) = (Text::default(), 0);
     for found in NAMED.iter().flat_map(|named| named.captures_iter(text)) {
@@ -61,9 +88,11 @@ pub(crate) fn take_out(test: &mut Test<'_>) {
     test.each_step(|test, step| {
         step.texts(&mut |slot, name, text| *text = of_field(test, slot, name, text))
     });
+    test.each_step(|test, step| {
+        let checks = step.request().into_iter().flat_map(|request| &mut request.checks);
+        checks.for_each(|(_, check)| *check = of_check(test, check));
+    });
     // The same values under other names.
-    let is_distinct =
-        |value: &str| value.len() >= DISTINCT_BYTES && value.contains(|c: char| !c.is_alphabetic());
     let distinct = test.secrets.iter().filter(|(_, value)| is_distinct(value) && value != UNKNOWN);
     let (names, values): (Vec<String>, Vec<String>) = distinct.cloned().unzip();
     let searcher = aho_corasick::AhoCorasick::builder()

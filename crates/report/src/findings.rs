@@ -1,7 +1,10 @@
 //! Sentences on what changed when latency rose. They state what was measured at the same time, and
 //! never a cause.
 
-use hyperscale_metrics::{Spent, TargetMetrics};
+#[cfg(test)]
+mod tests;
+
+use hyperscale_metrics::{Spent, StepIndex, TargetMetrics};
 
 use crate::breakdown::{phases_us, server_timing};
 use crate::ramp::Course;
@@ -36,20 +39,24 @@ struct Rise<'a> {
     /// The first part of `after`.
     onset: Stretch<'a>,
     has_ended: bool,
+    /// The step that has most of the added time, with its share of that, if there are several steps.
+    step: Option<(StepIndex, Option<String>, f64)>,
 }
 
 /// What the data of a result show.
 pub(crate) fn findings(result: &JobResult) -> Vec<String> {
     let Some(rise) = Rise::of(result) else {
-        return stated_by_server(&spent(&Stretch::of(&result.series))).into_iter().collect();
+        return stated_by_server(result).into_iter().collect();
     };
     let mut sentences = vec![rise.when(result)];
     sentences.extend(rise.after.generator_limit().map(|why| {
         format!("The generator was at its limit then, so its own delays are part of that: {why}.")
     }));
-    sentences.extend(
-        [rise.step(result), rise.phase(), rise.server(), rise.failures()].into_iter().flatten(),
-    );
+    let step = rise.step.as_ref().map(|(index, part, share)| {
+        let name = result.plan.names().step_or_part(*index, part.as_deref());
+        format!("The step `{name}` has {} of the added time.", percent(*share))
+    });
+    sentences.extend([step, rise.phase(), rise.server(), rise.failures()].into_iter().flatten());
     let moved =
         result.target_metrics.as_ref().map(|metrics| rise.moved(metrics)).unwrap_or_default();
     if !moved.is_empty() {
@@ -62,29 +69,44 @@ pub(crate) fn findings(result: &JobResult) -> Vec<String> {
     sentences
 }
 
-fn spent(stretch: &Stretch<'_>) -> Spent {
-    let mut all = Spent::default();
-    stretch.figures.steps.iter().for_each(|(_, step)| all.merge(&step.spent));
-    all
-}
-
 fn mean_us(spent: &Spent) -> Option<f64> {
     phases_us(spent).map(|phases| phases.all().iter().sum())
 }
 
-/// For a run whose latency did not rise.
-fn stated_by_server(spent: &Spent) -> Option<String> {
-    let (mean, parts) = (mean_us(spent)?, server_timing(spent));
-    let large = parts.iter().filter(|part| part.mean_us >= mean * NAMED_FROM).take(NAMED_MAX);
-    let named: Vec<_> =
-        large.map(|part| format!("{} for `{}`", us(part.mean_us), part.name)).collect();
-    (!named.is_empty()).then(|| {
-        format!(
-            "A request took {} on average; `Server-Timing` states {}.",
-            us(mean),
-            named.join(", ")
-        )
-    })
+/// For a run whose latency did not rise: of the steps with large parts, the one with most time.
+fn stated_by_server(result: &JobResult) -> Option<String> {
+    let all = Stretch::of(&result.series);
+    let sentences = all.figures.steps_and_parts().filter_map(|(index, part, step)| {
+        let (mean, parts) = (mean_us(&step.spent)?, server_timing(&step.spent));
+        let large = parts.iter().filter(|part| part.mean_us >= mean * NAMED_FROM).take(NAMED_MAX);
+        let named: Vec<_> =
+            large.map(|part| format!("{} for `{}`", us(part.mean_us), part.name)).collect();
+        let (name, mean, stated) =
+            (result.plan.names().step_or_part(index, part), us(mean), named.join(", "));
+        let sentence = format!(
+            "A request of `{name}` took {mean} on average; `Server-Timing` states {stated}."
+        );
+        (!named.is_empty()).then_some((step.spent.phases.wait, sentence))
+    });
+    sentences.max().map(|(_, sentence)| sentence)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn slowed_step(
+    before: &Stretch<'_>,
+    after: &Stretch<'_>,
+) -> Option<(StepIndex, Option<String>, f64)> {
+    let added = after.figures.steps_and_parts().filter_map(|(index, part, after)| {
+        let mut earlier = before.figures.steps_and_parts();
+        let (.., before) = earlier.find(|it| (it.0, it.1) == (index, part))?;
+        let longer = after.latency.mean().saturating_sub(before.latency.mean());
+        Some((index, part, longer.as_secs_f64() * after.latency.len() as f64))
+    });
+    let added: Vec<_> = added.collect();
+    let (index, part, most) =
+        added.iter().max_by(|a, b| a.2.total_cmp(&b.2)).filter(|_| added.len() > 1)?;
+    let share = most / added.iter().map(|it| it.2).sum::<f64>();
+    (share >= 2.0 / 3.0).then(|| (*index, part.map(str::to_owned), share))
 }
 
 fn median(mut values: Vec<f64>) -> Option<f64> {
@@ -133,6 +155,7 @@ impl<'a> Rise<'a> {
         let [normal, high] = [&before, &after].map(|it| Latency::of(&it.latency).p95);
         let has_ended = to < stretches.len();
         (high > normal * RISE.0).then(|| Self {
+            step: slowed_step(&before, &after),
             before,
             after,
             has_ended,
@@ -151,31 +174,26 @@ impl<'a> Rise<'a> {
         format!("Latency rose at {at}{load}: p95 was {from} before, and {to} from then on{until}.")
     }
 
-    /// The step that has most of the added time, if there are several.
-    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    fn step(&self, result: &JobResult) -> Option<String> {
-        let added = self.after.figures.steps_and_parts().filter_map(|(index, part, after)| {
-            let mut earlier = self.before.figures.steps_and_parts();
-            let (.., before) = earlier.find(|it| (it.0, it.1) == (index, part))?;
-            let longer = after.latency.mean().saturating_sub(before.latency.mean());
-            Some((index, part, longer.as_secs_f64() * after.latency.len() as f64))
-        });
-        let added: Vec<_> = added.collect();
-        let (index, part, most) =
-            added.iter().max_by(|a, b| a.2.total_cmp(&b.2)).filter(|_| added.len() > 1)?;
-        let part_of_all = most / added.iter().map(|it| it.2).sum::<f64>();
-        let name = result.plan.names().step_or_part(*index, *part);
-        (part_of_all >= 2.0 / 3.0)
-            .then(|| format!("The step `{name}` has {} of the added time.", percent(part_of_all)))
+    /// The time of the slowed step, or of all, before and after.
+    fn spent(&self) -> [Spent; 2] {
+        let is_meant = |index, part| {
+            self.step.as_ref().is_none_or(|it| (it.0, it.1.as_deref()) == (index, part))
+        };
+        [&self.before, &self.after].map(|stretch| {
+            let (mut all, steps) = (Spent::default(), stretch.figures.steps_and_parts());
+            steps.filter(|it| is_meant(it.0, it.1)).for_each(|it| all.merge(&it.2.spent));
+            all
+        })
     }
 
     /// The microseconds by which a request took longer, on average.
     fn added_us(&self) -> Option<f64> {
-        Some(mean_us(&spent(&self.after))? - mean_us(&spent(&self.before))?).filter(|it| *it > 0.0)
+        let [before, after] = self.spent();
+        Some(mean_us(&after)? - mean_us(&before)?).filter(|it| *it > 0.0)
     }
 
     fn phase(&self) -> Option<String> {
-        let [before, after] = [&self.before, &self.after].map(|it| phases_us(&spent(it)));
+        let [before, after] = self.spent().map(|it| phases_us(&it));
         let added = self.added_us()?;
         let parts =
             before?.all().into_iter().zip(after?.all()).map(|(from, to)| (to - from) / added);
@@ -183,14 +201,15 @@ impl<'a> Rise<'a> {
         let clauses: Vec<_> =
             large.map(|(part, what)| format!("{} {what}", percent(part))).collect();
         Some(format!(
-            "A request took {} longer on average; of that, {}.",
+            "{} took {} longer on average; of that, {}.",
+            if self.step.is_some() { "Its requests" } else { "Requests" },
             us(added),
             clauses.join(", and ")
         ))
     }
 
     fn server(&self) -> Option<String> {
-        let [before, after] = [&self.before, &self.after].map(|it| server_timing(&spent(it)));
+        let [before, after] = self.spent().map(|it| server_timing(&it));
         let added = self.added_us().filter(|_| !after.is_empty())?;
         let grown = after.iter().filter_map(|part| {
             let from = before.iter().find(|it| it.name == part.name).map_or(0.0, |it| it.mean_us);

@@ -131,6 +131,9 @@ impl Ramp {
             Some(holds) => format!("Thresholds held up to {}", course.in_words(holds)),
             None => "Thresholds held at no load".to_owned(),
         };
+        if end == troubles.len() {
+            text += ", the highest load";
+        }
         let mut brief = (0..end).filter(|at| matches!(troubles[*at], Some(Trouble::Target(_))));
         if let Some(at) = brief.next() {
             let more = if brief.next().is_some() { " and later" } else { "" };
@@ -146,7 +149,11 @@ impl Ramp {
                 text = format!("The generator was the limit from the start, at {from}");
             }
             (_, Some(from)) => text += &format!("; at {from} the generator was the limit"),
-            (_, None) => text += ", the highest load",
+            (_, None) => {}
+        }
+        // The charts of such a test count requests.
+        if course.unit == RampUnit::IterationsPerSecond && result.summary.steps.len() > 1 {
+            text += " (in iterations)";
         }
         Some(Self { unit: course.unit, holds, fails, text })
     }

@@ -38,4 +38,9 @@ pub const TEMPLATES: &[Template] = &[
         about: "pass/fail criteria for CI",
         text: include_str!("../templates/thresholds.yaml"),
     },
+    Template {
+        name: "capacity",
+        about: "search for the highest rate that meets the thresholds",
+        text: include_str!("../templates/capacity.yaml"),
+    },
 ];

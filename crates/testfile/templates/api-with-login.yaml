@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=hyperscale.schema.json
 # One login for the whole test; its token goes to all users. Each of them keeps what it was given.
 # Run it: API_PASSWORD=… hyperscale run FILE
 target: ${env.TARGET}

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=hyperscale.schema.json
 # Rows of data: each visit draws one. A file instead of rows: { csv: users.csv, pick: unique }
 target: http://127.0.0.1:8080
 

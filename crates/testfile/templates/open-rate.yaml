@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=hyperscale.schema.json
 # Starts by the clock, whatever the target does, as visitors come: first more and more, then steady.
 # A start that finds no free user is dropped and counted; the last threshold says whether any was.
 target: http://127.0.0.1:8080

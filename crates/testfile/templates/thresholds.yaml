@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=hyperscale.schema.json
 # What must hold decides the exit code: 0 if all does, 99 if something is broken.
 target: http://127.0.0.1:8080
 

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};
+use crate::importing::write_schema_beside;
 
 /// Flags of `new`.
 #[derive(Debug, clap::Args)]
@@ -62,6 +63,7 @@ fn write(text: &str, path: &Path) -> Result<Exit, Failure> {
         }
         _ => Failure::caused(Exit::Io, &format!("cannot write {shown}"), &error),
     })?;
+    write_schema_beside(path)?;
     say(&format!("created {shown}; try it with `hyperscale run {shown} --debug`"));
     Ok(Exit::Passed)
 }
@@ -129,5 +131,7 @@ mod tests {
         new(&args).unwrap();
 
         assert_eq!(std::fs::read_to_string(path).unwrap(), TEMPLATES[0].text);
+        let schema = TEMPLATES[0].text.lines().next().unwrap().split_once("$schema=").unwrap().1;
+        assert!(directory.path().join(schema).is_file());
     }
 }

@@ -30,6 +30,14 @@ impl Application {
         Self::start(world, "fastapi_notes.py", &[token_seconds])
     }
 
+    pub(crate) fn roundup(world: &World) -> Self {
+        Self::start(world, "roundup_tracker.py", &[])
+    }
+
+    pub(crate) fn pool(world: &World, size: &str, millis: &str) -> Self {
+        Self::start(world, "pool.py", &[size, millis])
+    }
+
     pub(crate) fn get(&self, path: &str) -> Value {
         get_json(&self.address, path).unwrap()
     }

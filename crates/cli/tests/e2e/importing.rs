@@ -61,15 +61,13 @@ fn a_recorded_session_of_django_runs_with_fresh_tokens_and_ids() {
     let django = Application::django(&world);
     let text = record(&world, &format!("http://{}/admin/", django.address), "django");
 
-    // Django refuses a second group of the same name while the first exists.
-    let own = text.replace("name: editors", "name: 'editors ${vu.id}'");
-    let (ended, summary) = run(&world, &own, "{ vus: 20, iterations: 1 }");
+    let (ended, summary) = run(&world, &text, "{ vus: 20, iterations: 1 }");
 
     assert_eq!(outcomes(&summary).into_keys().collect::<Vec<_>>(), ["ok"], "{ended}\n{text}");
     let groups = django.get("/groups");
     let deleted = groups["changes"].as_array().unwrap().iter().filter(|it| it[0] == 3);
     let deleted: std::collections::BTreeSet<_> = deleted.map(|it| it[1].to_string()).collect();
-    assert_eq!((deleted.len(), &groups["names"]), (21, &json!([])), "{text}");
+    assert_eq!((deleted.len(), &groups["notes"]), (21, &json!(0)), "{text}");
     run(&world, &without_captures(&text), "once").0.expect(99);
 }
 
@@ -87,6 +85,36 @@ fn a_recorded_session_with_a_token_runs_without_an_edit() {
     let mode = std::fs::metadata(world.path("test.secrets/password")).unwrap().permissions().mode();
     assert_eq!((mode & 0o777, read(&world, "test.secrets/.gitignore")), (0o600, "*\n".to_owned()));
     run(&world, &without_captures(&text), "once").0.expect(99);
+}
+
+#[needs("chromium", "node", "npm:playwright-core", "python:roundup")]
+#[test]
+fn a_recorded_session_of_an_issue_tracker_runs_without_an_edit() {
+    let world = World::new();
+    let tracker = Application::roundup(&world);
+    let text = record(&world, &format!("http://{}/", tracker.address), "roundup");
+
+    let (ended, summary) = run(&world, &text, "{ vus: 20, iterations: 1 }");
+
+    assert_eq!(outcomes(&summary).into_keys().collect::<Vec<_>>(), ["ok"], "{ended}\n{text}");
+    assert_eq!(tracker.get("/data"), json!(vec![json!(["resolved", 2]); 21]), "{text}");
+    run(&world, &without_captures(&text), "once").0.expect(99);
+}
+
+#[test]
+fn verify_sends_no_placeholder() {
+    let world = World::new();
+    let target = world.target();
+    let item =
+        json!({ "name": "a", "request": { "method": "GET", "url": target.url("/?key={{key}}") } });
+    let info =
+        json!({ "schema": "https://schema.getpostman.com/json/collection/v2.1.0/collection.json" });
+    world.write("a.json", json!({ "info": info, "item": [item] }).to_string());
+
+    let ended = world.run(["import", "a.json", "-o", "a.yaml", "--verify"]);
+
+    ended.refuses(104, &["CHANGE-ME", "a.yaml --debug"]);
+    assert_eq!(target.counted().requests, 0);
 }
 
 #[test]

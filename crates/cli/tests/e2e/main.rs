@@ -15,6 +15,7 @@ mod account;
 mod applications;
 mod bad_input;
 mod baselines;
+mod capacity;
 mod chaos;
 mod commands;
 mod conservation;

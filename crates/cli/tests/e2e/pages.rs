@@ -67,7 +67,7 @@ fn a_browser_shows_how_a_run_went() {
 }
 
 #[track_caller]
-fn expect_shown(world: &World, page: &str, parts: &[&str]) {
+pub(crate) fn expect_shown(world: &World, page: &str, parts: &[&str]) {
     let mut command = node(world);
     command.arg(script("shows.cjs")).arg(chromium()).arg(page).args(parts);
     Process::start(&mut command).end(3 * WITHIN).expect(0);

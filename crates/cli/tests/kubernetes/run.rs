@@ -54,10 +54,14 @@ impl User {
 
     /// Its pods ask for little CPU, so that they fit beside those of other tests.
     fn run(&self, words: &str) -> Process {
+        self.on_kubernetes("run", words)
+    }
+
+    fn on_kubernetes(&self, command: &str, words: &str) -> Process {
         let control = "{ name: control, resources: { requests: { cpu: 10m } } }";
         self.write("patch.yaml", &format!("spec: {{ containers: [ {control} ] }}"));
         let cpu = if words.contains("--worker-cpu") { "" } else { " --worker-cpu 10m" };
-        self.hyperscale(&format!("run --on kubernetes --pod-patch patch.yaml{cpu} {words}"))
+        self.hyperscale(&format!("{command} --on kubernetes --pod-patch patch.yaml{cpu} {words}"))
     }
 
     fn names(&self, kinds: &str, selector: &str) -> Vec<String> {
@@ -155,6 +159,28 @@ fn a_script_with_modules_and_data_runs_as_it_does_locally() {
     user.expect_nothing_left();
     user.hyperscale("results last --out json=again.json").end(WITHIN).expect(99);
     assert_eq!(user.read("again.json")["totals"], result["totals"]);
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster"]
+fn all_trials_of_a_search_run_on_the_same_pods() {
+    let user = User::new();
+    let target = user.namespace.target();
+    let flags =
+        "--set thresholds=failed<1% --start-rate 100 --max-rate 100 --trial 4s --out json=c.json";
+
+    let ended =
+        user.on_kubernetes("capacity", &format!("{} {flags}", target.url("/"))).end(2 * WITHIN);
+
+    // On a busy machine, the generator may be the limit.
+    let capacity = &user.read("c.json")["capacity"];
+    assert!(["max_rate", "generator"].contains(&capacity["ended"].as_str().unwrap()), "{ended}");
+    assert!(
+        capacity["trials"].as_array().unwrap().len() >= 3 && target.requests() > 400,
+        "{ended}"
+    );
+    assert_eq!(ended.stderr.matches("starting 1 worker").count(), 1, "{ended}");
+    user.expect_nothing_left();
 }
 
 #[test]

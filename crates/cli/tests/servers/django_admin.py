@@ -1,4 +1,4 @@
-"""Django's admin with the user `ann`, on a free port. `/groups` lists the names in its database."""
+"""Django's admin with the user `ann` and a model of notes, on a free port. `/groups` tells what its database has."""
 
 import socket
 import sys
@@ -53,13 +53,24 @@ def routes():
     from django.contrib import admin
     from django.contrib.admin.models import LogEntry
     from django.contrib.auth.models import Group
+    from django.db import connection, models
     from django.http import JsonResponse
     from django.urls import path
+
+    class Note(models.Model):
+        text = models.CharField(max_length=80)
+
+        class Meta:
+            app_label = "auth"
+
+    admin.site.register(Note)
+    with connection.schema_editor() as editor:
+        editor.create_model(Note)
 
     def groups(_request):
         names = list(Group.objects.values_list("name", flat=True))
         changes = list(LogEntry.objects.values_list("action_flag", "object_id"))
-        return JsonResponse({"names": names, "changes": changes})
+        return JsonResponse({"names": names, "changes": changes, "notes": Note.objects.count()})
 
     return [path("admin/", admin.site.urls), path("groups", groups)]
 

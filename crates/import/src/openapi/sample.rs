@@ -85,7 +85,9 @@ impl<'a> Sampler<'a> {
             &schema["const"],
             &schema["enum"][0],
         ];
-        if let Some(given) = given.into_iter().find(|it| !it.is_null()) {
+        if let Some(given) =
+            given.into_iter().find(|it| !it.is_null()).filter(|_| schema["format"] != "password")
+        {
             return given.clone();
         }
         let only_part = schema["allOf"]

@@ -97,6 +97,18 @@ fn a_log_gives_its_mix_at_its_rate() {
 }
 
 #[test]
+fn secrets_in_pairs_and_in_checks_leave_the_test() {
+    let curl = r#"curl http://a.example --json '[{"name":"user","value":"ann"},{"value":"hunter22","name":"password"}]'"#;
+    check(curl, &["ann", "secrets.password"], &["hunter22"]);
+
+    let expected =
+        "pm.expect(body.token).to.eql('t0ps3cret'); pm.expect(body.state).to.eql('open');";
+    let postman = POSTMAN.replace("pm.sendRequest('http://other.example');", expected);
+    let found = check(&postman, &["open"], &["t0ps3cret"]);
+    assert!(found.secrets.values().any(|it| it == "t0ps3cret"));
+}
+
+#[test]
 fn what_would_be_sent_differently_is_translated_or_listed() {
     let har = HAR.replace("/cart/4711", "/pay?basket=4711");
     check(&har, &["equals an ID of another name"], &[]);

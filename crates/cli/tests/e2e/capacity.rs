@@ -1,0 +1,254 @@
+//! The limit of a service with a connection pool, and the cause of its latency. The service is the judge.
+
+use std::time::Duration;
+
+use hyperscale_needs::needs;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::applications::{Application, PASSWORD};
+use crate::pages::expect_shown;
+use crate::system::{Process, WITHIN, World, is_long, read_json};
+
+fn test_of(pool: &Application, load: &str, more: &str) -> String {
+    format!(
+        "name: orders\ntarget: http://{}\nthresholds: [ latency.p95 < 1s ]\n{more}\n\
+         workflows: {{ shop: {{ load: {load}, steps: [ {{ name: order, get: '/orders?key=abc' }} ] }} }}\n",
+        pool.address
+    )
+}
+
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    line.split(' ')
+}
+
+/// The long form has the default settings.
+#[needs("python:fastapi", "python:prometheus_client", "python:uvicorn")]
+#[test]
+fn the_limit_of_a_pool_is_found_within_ten_percent() {
+    let world = World::alone();
+    let pool = Application::pool(&world, "30", "250");
+    world.write("t.yaml", test_of(&pool, "{ vus: 1, duration: 1s }", ""));
+    let quick = if is_long() { "" } else { " --start-rate 106 --trial 3s --warm-up 1s" };
+    let max_rate = if is_long() { 1_000 } else { 130 };
+    let line =
+        format!("capacity t.yaml --max-rate {max_rate} -o json=c.json -o html=c.html{quick}");
+
+    let ended = world.start(words(&line)).end(Duration::from_secs(300));
+
+    ended.expect(0);
+    let capacity = &read_json(&world.path("c.json"))["capacity"];
+    let [holds, fails] = ["holds", "fails"].map(|name| capacity[name].as_f64().unwrap());
+    assert!((108.0..=132.0).contains(&holds) && fails > holds, "the limit is 120/s: {ended}");
+    assert!(ended.stdout.starts_with(&format!("Holds at {holds}/s; at {fails}/s ")), "{ended}");
+    let trials = capacity["trials"].as_array().unwrap().len();
+    assert_eq!(world.run(["history"]).stdout.matches("orders (").count(), 1, "of {trials} trials");
+}
+
+#[needs("chromium", "node", "npm:playwright-core")]
+#[test]
+fn a_gate_keeps_and_shows_the_answer_of_a_search_with_a_script() {
+    let world = World::alone();
+    let (target, (control, _workers)) = (world.target(), world.system(1));
+    let script = "import http from 'k6/http'; import { sleep } from 'k6';\n\
+        export const options = { vus: 1, duration: '1h', thresholds: { http_req_failed: ['rate<0.01'], http_reqs: ['count>1000000'] } };\n\
+        export function setup() { sleep(1); }\nexport default function () { http.get(__ENV.URL); }";
+    world.write("s.js", script);
+    let (url, gate) = (target.url("/"), &control.api);
+    let line = format!(
+        "capacity s.js -e URL={url} --start-rate 150 --max-rate 150 --trial 3s --warm-up 1s --gate {gate} -o json=c.json"
+    );
+
+    let ended = world.start(words(&line)).end(2 * WITHIN);
+
+    ended.expect(0);
+    assert!(ended.stderr.contains("count>1000000` asks for an amount of load"), "{ended}");
+    let summary = read_json(&world.path("c.json"));
+    let job = summary["job"].as_str().unwrap();
+    assert_eq!(
+        [&summary["capacity"]["holds"], &summary["capacity"]["fails"]],
+        [&json!(150.0), &Value::Null]
+    );
+    assert_eq!(world.summary(&control, job)["capacity"], summary["capacity"]);
+    let trials = summary["capacity"]["trials"].as_array().unwrap().iter();
+    let seconds: f64 = trials
+        .map(|it| it["warm_up_s"].as_f64().unwrap() + it["measured_s"].as_f64().unwrap())
+        .sum();
+    assert!((target.counted().requests as f64 / (seconds * 150.0) - 1.0).abs() < 0.01, "{ended}");
+    let page = format!("http://{gate}/run.html?run={job}");
+    expect_shown(
+        &world,
+        &page,
+        &["Holds at 150/s, which is --max-rate", "id=\"capacity\"><canvas"],
+    );
+}
+
+#[test]
+fn an_interrupted_search_says_what_it_knows() {
+    let world = World::new();
+    let target = world.target();
+    let line = format!(
+        "capacity {} --set thresholds=failed<1% --max-rate 50 --start-rate 10 -o json=c.json",
+        target.url("/")
+    );
+    let search = world.start(words(&line));
+    target.until_counted(5);
+
+    search.signal(Signal::INT);
+
+    search.end(WITHIN).expect(105);
+    let capacity = &read_json(&world.path("c.json"))["capacity"];
+    assert_eq!([&capacity["ended"], &capacity["holds"]], [&json!("stopped"), &Value::Null]);
+}
+
+#[test]
+fn a_search_refuses_what_has_no_single_rate_or_no_goal() {
+    let world = World::new();
+    let step = "steps: [ { get: 'http://127.0.0.1:1' } ]";
+    let rate = format!("load: {{ rate: 1/s, duration: 1s }}, {step}");
+    let rows = [
+        (format!("workflows: {{ a: {{ {rate} }} }}"), "", "no threshold"),
+        (
+            format!(
+                "thresholds: failed < 1%\nworkflows: {{ a: {{ {rate} }}, b: {{ after: a, {rate} }} }}"
+            ),
+            "",
+            "`b` does not start with",
+        ),
+        (
+            format!(
+                "thresholds: failed < 1%\nworkflows: {{ a: {{ {rate} }}, b: {{ load: {{ vus: 1, duration: 1s }}, {step} }} }}"
+            ),
+            "",
+            "`b` has no arrival rate",
+        ),
+        (
+            format!("thresholds: failed < 1%\nworkflows: {{ a: {{ {rate} }} }}"),
+            " --time-limit 1s",
+            "too short",
+        ),
+        (
+            format!("thresholds: failed < 1%\nworkflows: {{ a: {{ {rate} }} }}"),
+            " -o statsd=127.0.0.1:1",
+            "only the outputs",
+        ),
+    ];
+    for (text, flags, why) in rows {
+        world.write("t.yaml", text);
+
+        world.run(words(&format!("capacity t.yaml --max-rate 9{flags}"))).refuses(104, &[why]);
+    }
+}
+
+#[needs(
+    "chromium",
+    "node",
+    "npm:playwright-core",
+    "python:fastapi",
+    "python:prometheus_client",
+    "python:uvicorn"
+)]
+#[test]
+fn the_report_of_a_ramp_names_the_wait_for_a_pool() {
+    let world = World::alone();
+    let pool = Application::pool(&world, "10", "200");
+    let observe = "secrets: { token: { env: TOKEN } }\nobserve:\n  trace_link: 'https://traces.test/{trace_id}'\n  \
+        scrape: [ { url: /metrics, bearer: '${secrets.token}', metrics: 'pool_*' }, /missing ]";
+    let load = "{ start_rate: 20/s, stages: [ { to: 45/s, over: 6s }, { to: 110/s, over: 6s } ] }";
+    world.write("t.yaml", test_of(&pool, load, observe));
+    let line = "run t.yaml --force -o json=r.json -o html=r.html -o junit=r.xml";
+
+    let ended =
+        Process::start(world.command().env("TOKEN", PASSWORD).args(words(line))).end(WITHIN);
+
+    ended.expect(99);
+    let (summary, seen) = (read_json(&world.path("r.json")), pool.get("/traces"));
+    let (step, ramp) = (&summary["steps"][0], summary["ramp"]["text"].as_str().unwrap());
+    assert!((50.0..100.0).contains(&summary["ramp"]["holds"].as_f64().unwrap()), "{ended}");
+    assert!(
+        ended.stdout.contains(ramp)
+            && std::fs::read_to_string(world.path("r.xml")).unwrap().contains(ramp)
+    );
+    let findings = summary["findings"].to_string();
+    for words in ["was the wait for the response", "`pool` went from", "`pool_waiting` went from"] {
+        assert!(findings.contains(words) && !findings.contains("`db`"), "{words}: {findings}");
+    }
+    assert!(
+        summary["scrape_problems"][0]
+            .as_str()
+            .unwrap()
+            .ends_with("/missing: the response has status 404")
+    );
+
+    let seen: Vec<(String, f64)> = serde_json::from_value(seen).unwrap();
+    let header = regex::Regex::new("^00-([0-9a-f]{32})-[0-9a-f]{16}-01$").unwrap();
+    let waits: std::collections::BTreeMap<_, _> = seen
+        .iter()
+        .map(|(sent, wait)| (header.captures(sent).unwrap()[1].to_owned(), *wait))
+        .collect();
+    assert_eq!(
+        summary["totals"]["requests"],
+        waits.len(),
+        "each has its own trace, and scrapes do not count"
+    );
+    let mean = waits.values().sum::<f64>() / waits.len() as f64;
+    assert!(
+        (step["server_timing"][0]["mean_us"].as_f64().unwrap() / 1e3 - mean).abs() < 0.01,
+        "{step}"
+    );
+    let phases: f64 =
+        step["phases_us"].as_object().unwrap().values().map(|it| it.as_f64().unwrap()).sum();
+    assert!((phases - step["latency_us"]["mean"].as_f64().unwrap()).abs() < 1.0, "{step}");
+    let slowest = &step["slowest"][0];
+    let id = slowest["trace_id"].as_str().unwrap();
+    assert!(
+        (slowest["server_timing_us"][0][1].as_f64().unwrap() / 1e3 - waits[id]).abs() < 0.01,
+        "{slowest}"
+    );
+    assert!(
+        (slowest["latency_us"].as_f64().unwrap() - step["latency_us"]["max"].as_f64().unwrap())
+            .abs()
+            < 1.0
+    );
+    assert_eq!(slowest["request"], format!("GET http://{}/orders", pool.address));
+    let (page, link) = (
+        format!("file://{}", world.path("r.html").display()),
+        format!("href=\"https://traces.test/{id}\""),
+    );
+    expect_shown(
+        &world,
+        &page,
+        &[&link, "<h3 class=\"series\">mean(pool_wait_seconds)", "<code>pool</code> went from"],
+    );
+}
+
+#[test]
+fn waits_after_a_redirect_and_for_a_timeout_are_waits() {
+    let world = World::new();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, target) = (listener.local_addr().unwrap(), world.target());
+    let redirect = format!(
+        "HTTP/1.1 302 Found\r\nlocation: {}\r\ncontent-length: 0\r\n\r\n",
+        target.url("/delay/400")
+    );
+    let server = std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        assert!(std::io::Read::read(&mut stream, &mut [0; 1024]).unwrap() > 0);
+        std::io::Write::write_all(&mut stream, redirect.as_bytes()).unwrap();
+        stream
+    });
+    let steps = format!(
+        "[ {{ get: 'http://{address}' }}, {{ get: '{}', timeout: 400ms }} ]",
+        target.url("/stall")
+    );
+    let test =
+        world.write("t.yaml", format!("workflows: {{ w: {{ load: once, steps: {steps} }} }}"));
+
+    let (_, summary) = world.run_test(&test, &[]);
+
+    drop(server.join().unwrap());
+    for step in [0, 1] {
+        let phase = |name: &str| summary["steps"][step]["phases_us"][name].as_f64().unwrap();
+        assert!(phase("wait") > 200_000.0 && phase("receive") < 200_000.0, "{summary}");
+    }
+}

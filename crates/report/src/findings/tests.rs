@@ -1,0 +1,119 @@
+//! Sentences about runs whose course is known, and the statement about their ramp.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{Phases, Recorder, Sample, StepIndex};
+use hyperscale_model::Outcome;
+use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Distribution, Load, Stage, Threshold};
+
+use super::*;
+use crate::{Ramp, SeriesPoint, sample};
+
+/// Twenty seconds of a ramp to 200/s. The first step takes 10 ms; `extra` is what the second one takes beyond that
+/// in each second, all of it in the server's `pool`.
+fn run(extra: impl Fn(u64) -> u64) -> JobResult {
+    let mut result = sample::result();
+    let (stages, distribution) =
+        (vec![Stage { to: 200.0, over: Duration::from_secs(20) }], Distribution::Even);
+    result.plan.workflows[0].load =
+        Load::RampingArrivalRate { start_rate: 0.0, stages, max_vus: 9, distribution };
+    let (p95, less) = (Aggregate::Percentile(95.0), Comparison::Less);
+    result.plan.thresholds =
+        vec![Threshold::of(BuiltIn::Latency, p95, less, 0.1, "latency.p95 < 100ms")];
+    result.summary.gaps.clear();
+    let point = |second: u64| {
+        let mut recorder = Recorder::new(2, 0);
+        for (step, pool) in [(0, 0), (1, extra(second))].repeat(50) {
+            let (step, pool) = (StepIndex(step), Duration::from_millis(pool));
+            let latency = pool + Duration::from_millis(10);
+            let (outcome, status, first_byte, connect, tls) = (Outcome::Ok, None, None, None, None);
+            recorder.request(
+                step,
+                &Sample {
+                    outcome,
+                    status,
+                    latency,
+                    service_time: latency,
+                    first_byte,
+                    connect,
+                    tls,
+                    bytes_in: 0,
+                    bytes_out: 0,
+                },
+            );
+            recorder.spend(step, None, |spent| {
+                spent.record(&Phases { wait: latency, ..Phases::default() });
+                spent.record_server("pool", pool);
+            });
+        }
+        SeriesPoint {
+            at_ms: second * 1_000,
+            length_ms: 1_000,
+            figures: recorder.take(),
+            ..result.series[0].clone()
+        }
+    };
+    let series = (0..20).map(point).collect();
+    JobResult { series, ..result }
+}
+
+#[test]
+fn a_rise_is_told_with_its_step_and_what_changed_beside_it() {
+    let mut result = run(|second| if second < 12 { 0 } else { 490 });
+    let series = |value: fn(u32) -> u32| (0..20).map(|at| Some(f64::from(value(at)))).collect();
+    let series = [
+        ("waiting", series(|at| if at < 12 { 0 } else { 30 })),
+        ("free", series(|at| if at < 12 { 8 } else { 1 })),
+        ("memory", series(|at| 100 + at)),
+        ("noise", series(|at| at % 2 * 50)),
+    ];
+    let series = series.map(|(name, values)| (name.to_owned(), values)).into();
+    result.target_metrics = Some(TargetMetrics { step_ms: 1_000, series });
+
+    assert_eq!(
+        findings(&result),
+        [
+            "Latency rose at +00:12, at a load of 125/s: p95 was 10.0 ms before, and 500 ms from then on.",
+            "The step `browse/pay` has 100 % of the added time.",
+            "Its requests took 490 ms longer on average; of that, 100 % was the wait for the response.",
+            "In `Server-Timing`, `pool` went from 0 µs to 490 ms per request.",
+            "In the target's metrics, `waiting` went from 0 to 30; `free` went from 8 to 1.",
+        ]
+    );
+    let Ramp { holds, fails, text, .. } = Ramp::of(&result).unwrap();
+    assert_eq!((holds, fails), (Some(115.0), Some(125.0)));
+    assert_eq!(text, "Thresholds held up to 115/s; at 125/s latency.p95 failed (in iterations)");
+}
+
+#[test]
+fn a_single_slow_second_is_no_rise_and_ends_no_ramp() {
+    let result = run(|second| if second == 7 { 490 } else { 0 });
+
+    assert!(findings(&result).iter().all(|it| !it.contains("rose")));
+    assert_eq!(findings(&run(|_| 0)), [""; 0]);
+    let text = Ramp::of(&result).unwrap().text;
+    assert_eq!(
+        text,
+        "Thresholds held up to 195/s, the highest load, except briefly at 75.0/s (in iterations)"
+    );
+}
+
+#[test]
+fn a_run_that_is_slow_from_the_start_names_the_large_part() {
+    let result = run(|_| 490);
+
+    let sentence = "A request of `browse/pay` took 500 ms on average; `Server-Timing` states 490 ms for `pool`.";
+    assert_eq!(findings(&result), [sentence]);
+    assert_eq!(Ramp::of(&result).unwrap().holds, None);
+}
+
+#[test]
+fn a_busy_generator_is_not_taken_for_the_target() {
+    let mut result = run(|second| if second < 12 { 0 } else { 490 });
+    result.series[12..].iter_mut().for_each(|point| point.busiest_core = 1_000);
+
+    let Ramp { fails, text, .. } = Ramp::of(&result).unwrap();
+
+    assert!(fails.is_none() && text.contains("at 125/s the generator was the limit"), "{text}");
+    assert!(findings(&result)[1].starts_with("The generator was at its limit"));
+}
