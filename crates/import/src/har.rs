@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use self::format::{Archive, Entry, PostData};
 pub(crate) use self::select::Exchange;
 use crate::model::{Step, Test, Workflow};
-use crate::names::{is_id_segment, is_secret, looks_random, subject};
+use crate::names::{is_id_segment, is_secret, looks_random, numbered_word, subject};
 use crate::request::{Body, Part, Request};
 use crate::text::{Text, quoted};
 use crate::yaml::Yaml;
@@ -80,8 +80,10 @@ fn set_body(test: &mut Test<'_>, request: &mut Request, data: &PostData<'_>) {
 fn ends_at(url: &str) -> Option<String> {
     let url = url::Url::parse(url).ok()?;
     let segments = url.path().split(';').next()?.split('/');
-    let segments = segments.map(|it| {
-        if is_id_segment(it) { "[^/]+".to_owned() } else { regex::escape(it).replace("\\-", "-") }
+    let segments = segments.map(|it| match numbered_word(it) {
+        _ if is_id_segment(it) => "[^/]+".to_owned(),
+        Some((word, _)) => format!("{word}[0-9]+"),
+        None => regex::escape(it).replace("\\-", "-"),
     });
     let path = segments.collect::<Vec<_>>().join("/");
     Some(format!(

@@ -87,6 +87,14 @@ pub(crate) fn is_id_segment(segment: &str) -> bool {
     is_number(segment) || looks_random(segment)
 }
 
+/// The word and the number of a segment such as `issue12`.
+pub(crate) fn numbered_word(segment: &str) -> Option<(&str, &str)> {
+    let word = segment.trim_end_matches(|c: char| c.is_ascii_digit());
+    let is_word =
+        word.len() >= 3 && word.bytes().all(|it| it.is_ascii_alphabetic() || b"-_".contains(&it));
+    (is_word && word.len() < segment.len()).then(|| segment.split_at(word.len()))
+}
+
 /// A name for use in expressions.
 pub(crate) fn identifier(name: &str) -> String {
     let mut plain: String = words(name).join("_").chars().take(50).collect();

@@ -1,9 +1,10 @@
 //! Makes a HAR recording of the messages of a browser's DevTools protocol.
 //!
 //! The domain `Fetch` holds each response until its body was read. With `Network`, the browser may
-//! drop a body when the next page loads.
+//! drop a body when the next page loads. `Fetch` hides `set-cookie`, so that follows from how the browser's
+//! cookies have changed at each response.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,6 +16,8 @@ use serde_json::{Value, json};
 enum Asked {
     /// The body of an entry, whose request waits.
     Body(usize, Value),
+    /// The cookies after the response of an entry.
+    Cookies(usize),
     /// A session for the first page.
     Session,
     /// The recording depends on it.
@@ -32,6 +35,8 @@ pub struct Recorder {
     entries: Vec<Value>,
     /// The entry and the start of each request that has no response yet.
     open: BTreeMap<String, (usize, i64)>,
+    /// The cookies whose origin is known, as `name=value`.
+    cookies: BTreeSet<String>,
     asked: BTreeMap<u64, Asked>,
     next_id: u64,
     commands: Vec<Value>,
@@ -76,6 +81,7 @@ impl Recorder {
             pages: Vec::new(),
             entries: Vec::new(),
             open: BTreeMap::new(),
+            cookies: BTreeSet::new(),
             asked: BTreeMap::new(),
             next_id: 1,
             commands: Vec::new(),
@@ -158,9 +164,32 @@ impl Recorder {
                 self.entries[at]["response"]["content"] = content;
                 self.ask("Fetch.continueRequest", &request, Asked::Nothing);
             }
+            // Without them, the import lists the cookies as older than the recording.
+            (Some(Asked::Cookies(at)), _) => self.on_cookies(at, &result["cookies"]),
             (Some(Asked::Setup | Asked::Nothing) | None, _) => {}
         }
         Ok(())
+    }
+
+    /// A new cookie of its host is the response's, unless its request already had it from a script.
+    fn on_cookies(&mut self, at: usize, cookies: &Value) {
+        let request = &self.entries[at]["request"];
+        let url = request["url"].as_str().and_then(|url| url::Url::parse(url).ok());
+        let host = format!(".{}", url.as_ref().and_then(url::Url::host_str).unwrap_or_default());
+        let sent = header(&request["headers"], "cookie").to_owned();
+        for cookie in cookies.as_array().into_iter().flatten() {
+            let [name, value, domain] =
+                ["name", "value", "domain"].map(|key| cookie[key].as_str().unwrap_or_default());
+            let pair = format!("{name}={value}");
+            let is_of_script = cookie["httpOnly"] != true && sent.split("; ").any(|it| it == pair);
+            if host.ends_with(&format!(".{}", domain.trim_start_matches('.')))
+                && self.cookies.insert(pair.clone())
+                && !is_of_script
+                && let Some(headers) = self.entries[at]["response"]["headers"].as_array_mut()
+            {
+                headers.push(json!({ "name": "set-cookie", "value": pair }));
+            }
+        }
     }
 
     fn on_paused(&mut self, now: i64, paused: &Value) {
@@ -180,6 +209,7 @@ impl Recorder {
             let headers = &paused["responseHeaders"];
             self.entries[at]["time"] = (now - started).into();
             self.entries[at]["response"] = json!({ "status": status, "headers": headers });
+            self.ask("Storage.getCookies", &json!({}), Asked::Cookies(at));
             let media = header(headers, "content-type");
             // A stream would never end.
             let is_text = ["html", "json", "xml", "text/plain"].iter().any(|it| media.contains(it))

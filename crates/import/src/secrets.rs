@@ -27,7 +27,7 @@ static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
 
 /// A text in an expression, with the name that it is compared with, if there is one.
 static LITERAL: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    Regex::new(r#"(?:(?:(\w+)|"([\w-]+)")[\])]*\s*[=!]=\s*)?("(?:[^"\\]|\\.)*")"#).ok()
+    Regex::new(r#"(?:(?:(\w+)|"([^"\\]+)")[\])]*\s*[=!]=\s*)?("(?:[^"\\]|\\.)*")"#).ok()
 });
 
 /// A check without the passwords and tokens that it expects.

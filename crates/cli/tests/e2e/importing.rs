@@ -35,7 +35,7 @@ fn record(world: &World, url: &str, session: &str) -> String {
         .expect(0);
     recording.end(WITHIN).expect(0);
     let text = read(world, "test.yaml");
-    assert!(!text.contains("9Zq"), "{text}");
+    assert!(!text.contains("9Zq") && !text.contains("secrets.cookie"), "{text}");
     text
 }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::data::member_path;
 use crate::har::Exchange;
-use crate::names::{is_id, is_number, looks_random};
+use crate::names::{is_id, is_number, looks_random, numbered_word};
 use crate::request::{Request, Slot};
 use crate::text::{Piece, Text, percent_decoded};
 
@@ -71,6 +71,9 @@ impl Wanted {
         let start = |text: String| text[..text.floor_char_boundary(NEEDLE_BYTES_MAX)].to_owned();
         match self.is_distinct() {
             true => self.spellings().into_iter().map(|(spelled, _)| start(spelled)).collect(),
+            false if self.slot == Slot::Url && numbered_word(&self.value).is_some() => {
+                vec![format!("/{}", self.value)]
+            }
             false => self.in_link().map(|before| before + &self.value).into_iter().collect(),
         }
     }

@@ -4,7 +4,7 @@ use hyperscale_plan::CaptureFrom;
 
 use super::index::{Leaf, Wanted};
 use super::replay::Replay;
-use crate::names::{is_id, is_number, looks_random, subject, words};
+use crate::names::{is_id, is_number, looks_random, numbered_word, subject, words};
 use crate::request::Slot;
 use crate::text::{percent_decoded, quoted, variable};
 
@@ -126,16 +126,18 @@ fn cut_out(url: &str, wanted: &Wanted) -> Option<String> {
             let start = before.get(..before.len().checked_sub(1)?)?.rfind(['/', '?', '&', ';'])?;
             Some(before[start + 1..].to_owned()).filter(|before| !looks_random(before))
         });
-    [named].into_iter().chain(own).find_map(|before| {
-        let rest = url.split(before.as_str()).nth(1)?;
-        let end = rest.find(['/', '?', '&', ';']);
-        let mut expr = format!("{}.split({})[1]", variable(""), quoted(&before));
-        expr.extend(end.map(|end| format!(".split({})[0]", quoted(&rest[end..=end]))));
-        match &rest[..end.unwrap_or(rest.len())] {
-            part if part == wanted.value => Some(expr),
-            part => (percent_decoded(part)? == wanted.value).then(|| format!("url_decode({expr})")),
-        }
-    })
+    [named].into_iter().chain(own).find_map(|before| cut_after(url, &before, &wanted.value))
+}
+
+fn cut_after(url: &str, before: &str, value: &str) -> Option<String> {
+    let rest = url.split(before).nth(1)?;
+    let end = rest.find(['/', '?', '&', ';']);
+    let mut expr = format!("{}.split({})[1]", variable(""), quoted(before));
+    expr.extend(end.map(|end| format!(".split({})[0]", quoted(&rest[end..=end]))));
+    match &rest[..end.unwrap_or(rest.len())] {
+        part if part == value => Some(expr),
+        part => (percent_decoded(part)? == value).then(|| format!("url_decode({expr})")),
+    }
 }
 
 fn in_head(response: &Replay<'_>, wanted: &Wanted) -> Option<Found> {
@@ -144,6 +146,14 @@ fn in_head(response: &Replay<'_>, wanted: &Wanted) -> Option<Found> {
         && let Some(expr) = cut_out(exchange.url(), wanted)
     {
         return Some(Found::new(CaptureFrom::Url, "page", expr));
+    }
+    if exchange.is_redirected()
+        && exchange.is_change()
+        && wanted.slot == Slot::Url
+        && let Some((word, number)) = numbered_word(&wanted.value)
+        && let Some(expr) = cut_after(exchange.url(), &format!("/{word}"), number)
+    {
+        return Some(Found::new(CaptureFrom::Url, "page", format!("{} + {expr}", quoted(word))));
     }
     let mut headers =
         exchange.headers().filter(|(name, _)| !name.eq_ignore_ascii_case("set-cookie"));
