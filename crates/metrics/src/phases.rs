@@ -55,6 +55,8 @@ pub struct ServerTime {
 pub struct Spent {
     /// Their number.
     pub requests: u64,
+    /// Those of them that got a response.
+    pub responses: u64,
     /// The sum of each phase.
     pub phases: Phases<Fixed>,
     /// What their servers have stated, by name.
@@ -74,7 +76,8 @@ impl Spent {
     }
 
     /// Counts a request.
-    pub fn record(&mut self, phases: &Phases<Duration>) {
+    pub fn record(&mut self, phases: &Phases<Duration>, has_response: bool) {
+        self.responses += u64::from(has_response);
         self.add(1, &phases.map(seconds));
     }
 
@@ -85,6 +88,7 @@ impl Spent {
 
     /// Adds what `other` counted.
     pub fn merge(&mut self, other: &Self) {
+        self.responses += other.responses;
         self.add(other.requests, &other.phases);
         other.server.iter().for_each(|part| self.add_server(&part.name, part.sum, part.max));
     }

@@ -74,7 +74,7 @@ function drawPhases(steps) {
   show("server-timing", parts.length > 0 && table([
     ["Server-Timing", "", (/** @type {Part} */ { name }) => rowHead(h("code", name))],
     ["step", "", (/** @type {Part} */ { step }) => longCell(step)],
-    ["per request", "n", (/** @type {Part} */ part) => timeCell(part.mean_us)],
+    ["per response", "n", (/** @type {Part} */ part) => timeCell(part.mean_us)],
     ["of the latency", "n w2", (/** @type {Part} */ part) => share(part.mean_us / part.whole)],
     ["max", "n w2", (/** @type {Part} */ part) => timeCell(part.max_us)],
   ], parts));

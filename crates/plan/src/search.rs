@@ -16,6 +16,8 @@ const TRIALS_MAX: usize = 1_000;
 const WIDTH: f64 = 1.05;
 /// The same below a rate that the generator cannot send: that bound says nothing about the target.
 const WIDTH_TO_GENERATOR: f64 = 1.2;
+/// A short trial may overstate the limit up to this multiple without raising a doubt.
+const OVERSTATED_MAX: f64 = 1.15;
 /// Lower rates are tried only if the search starts there.
 const RATE_MIN: f64 = 1.0;
 /// Long trials that must agree on a bound.
@@ -102,8 +104,8 @@ pub struct Trial {
     pub p95_us: f64,
     /// Its 99th percentile.
     pub p99_us: f64,
-    /// Seconds within which nine of ten iterations ended.
-    pub iteration_s: f64,
+    /// Seconds after which its load was steady, as far as it shows.
+    pub settles_s: f64,
 }
 
 /// What a trial says about its rate.
@@ -118,7 +120,7 @@ pub enum TrialOutcome {
     Generator,
     /// Nothing: load or metrics are missing.
     Disturbed,
-    /// Nothing: its iterations outlasted the warm-up, so the load was not yet complete.
+    /// Nothing: its iterations, or the backlog of its start, outlasted the warm-up.
     Unsettled,
 }
 
@@ -134,7 +136,7 @@ pub enum SearchEnd {
     Generator,
     /// The lowest rate fails.
     NeverHolds,
-    /// Latency stayed high after a trial that failed.
+    /// After a trial that failed, latency stayed high, or a rate that had held no longer did.
     NotRecovered,
     /// Several trials in a row did not count.
     Disturbed,
@@ -211,6 +213,20 @@ impl Search {
         held.min_by(|a, b| a.order.rate.total_cmp(&b.order.rate))
     }
 
+    /// A short trial that held far above a rate that now fails, with its repetition. If that holds too, short
+    /// trials only miss a slow effect. If not, the target has changed.
+    #[must_use]
+    pub fn contradicted(&self) -> Option<(&Trial, Option<&Trial>)> {
+        use TrialOutcome::{Fails, Holds};
+        let fails =
+            self.bounds().above.filter(|it| it.is_confirmed && it.trial.outcome == Fails)?;
+        let short = self.trials.iter().filter(|it| it.order.kind == TrialKind::Short);
+        let highest = short.clone().filter(|it| it.outcome == Holds).map(|it| it.order.rate);
+        let highest = highest.reduce(f64::max).filter(|it| *it > fails.rate() * OVERSTATED_MAX)?;
+        let mut there = short.filter(|it| it.order.rate.total_cmp(&highest).is_eq());
+        Some((there.find(|it| it.outcome == Holds)?, there.next()))
+    }
+
     /// Whether its numbers are such as a client computes.
     pub(crate) fn is_sane(&self, next: &Order) -> bool {
         let orders = self.trials.iter().map(|trial| &trial.order).chain([next]);
@@ -244,6 +260,13 @@ impl Search {
     fn aim(&self) -> Result<(TrialKind, f64), SearchEnd> {
         let Bounds { holds, above } = self.bounds();
         let is_generator = above.is_some_and(|it| it.trial.outcome == TrialOutcome::Generator);
+        match self.contradicted() {
+            Some((held, None)) => return Ok((TrialKind::Short, held.order.rate)),
+            Some((_, Some(again))) if again.outcome == TrialOutcome::Fails => {
+                return Err(SearchEnd::NotRecovered);
+            }
+            Some(_) | None => {}
+        }
         let Some(holds) = holds else {
             let lowest = RATE_MIN.min(self.start_rate);
             return match above.map(|above| above.rate()) {
@@ -296,7 +319,7 @@ impl Search {
             .measured()
             .filter(|it| it.outcome == TrialOutcome::Unsettled && it.order.rate <= rate);
         let warm_up_s =
-            unsettled.map(|trial| (trial.iteration_s * 1.2).ceil()).fold(self.warm_up_s, f64::max);
+            unsettled.map(|trial| (trial.settles_s * 1.2).ceil()).fold(self.warm_up_s, f64::max);
         let long = self.trial_s.max((self.iterations_min / rate).ceil().min(PROLONGED_MAX));
         let measured_s = if kind == TrialKind::Long { long } else { (long / 3.0).ceil() };
         Order { kind, rate, warm_up_s, measured_s }

@@ -13,7 +13,7 @@ use crate::summary::{millis, nine_digits};
 pub struct ServerTiming {
     /// The server's name for it.
     pub name: String,
-    /// Its mean over all requests of the step, also those without it.
+    /// Its mean over all responses of the step, also those without it.
     pub mean_us: f64,
     /// The longest.
     pub max_us: f64,
@@ -47,20 +47,20 @@ fn micros(time: Duration) -> f64 {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn mean_us(sum: Fixed, spent: &Spent) -> f64 {
-    nine_digits(sum.get() * 1e6 / spent.requests.max(1) as f64)
+fn mean_us(sum: Fixed, count: u64) -> f64 {
+    nine_digits(sum.get() * 1e6 / count.max(1) as f64)
 }
 
 /// The mean of each phase, if they were counted.
 pub(crate) fn phases_us(spent: &Spent) -> Option<Phases<f64>> {
-    (!spent.is_empty()).then(|| spent.phases.map(|sum| mean_us(sum, spent)))
+    (!spent.is_empty()).then(|| spent.phases.map(|sum| mean_us(sum, spent.requests)))
 }
 
 /// The longest first.
 pub(crate) fn server_timing(spent: &Spent) -> Vec<ServerTiming> {
     let parts = spent.server.iter().map(|part| ServerTiming {
         name: part.name.clone(),
-        mean_us: mean_us(part.sum, spent),
+        mean_us: mean_us(part.sum, spent.responses),
         max_us: micros(part.max.duration()),
     });
     let mut parts: Vec<_> = parts.collect();

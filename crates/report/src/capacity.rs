@@ -13,6 +13,9 @@ pub use self::overload::Overload;
 use crate::terminal::{decimal, us};
 use crate::{JobResult, Summary, ThresholdView, share};
 
+/// The answer names failures if more than one of this many requests failed at the rate that holds.
+const FAILING_NAMED: u64 = 20;
+
 /// What a search has found. Rates are iterations per second.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Capacity {
@@ -85,6 +88,10 @@ fn set_verdict(summary: &mut Summary, trial: &Trial, mut thresholds: Vec<Thresho
         }
     };
     summary.thresholds = thresholds;
+    // What held the generator back during the warm-up does not count.
+    if matches!(trial.outcome, TrialOutcome::Holds | TrialOutcome::Fails) {
+        (summary.generator.limited, summary.generator.reason) = (false, None);
+    }
 }
 
 /// A rate with the digits that it has: `88/s`, `1,250/s`.
@@ -103,14 +110,28 @@ pub fn trial_text(trial: &Trial) -> String {
         _ => ("!", format!("does not count: {}", trial.reason)),
     };
     let (p95, failed) = (us(trial.p95_us), share(trial.failed, trial.requests));
-    format!("{sign} {said} (p95 {p95}, failed {failed})")
+    if trial.requests == 0 {
+        format!("{sign} {said}")
+    } else {
+        format!("{sign} {said} (p95 {p95}, failed {failed})")
+    }
 }
 
 impl Capacity {
     fn of(search: &Search, ended: Option<SearchEnd>) -> Self {
         let Bounds { holds, above } = search.bounds();
         let fails = above.filter(|above| above.trial.outcome == TrialOutcome::Fails);
-        let held = holds.map(|holds| exact_rate(holds.rate()));
+        let held = holds.map(|holds| {
+            let Trial { requests, failed, .. } = *holds.trial;
+            let rate = exact_rate(holds.rate());
+            match () {
+                () if failed > requests / FAILING_NAMED => {
+                    format!("{rate} (with {} failed requests)", share(failed, requests))
+                }
+                () if !holds.is_confirmed => format!("{rate} (not confirmed)"),
+                () => rate,
+            }
+        });
         let at = above.map(|it| format!("at {} {}", exact_rate(it.rate()), it.trial.reason));
         let last = search.trials.last().map_or("", |trial| &trial.reason);
         let so_far = match (&held, &at) {
@@ -127,6 +148,12 @@ impl Capacity {
             Some(SearchEnd::NeverHolds) => format!("Holds at no rate; even {at}"),
             Some(SearchEnd::Generator) if held.is_none() => format!("No answer; even {at}"),
             Some(SearchEnd::Generator) => format!("Holds at least {rate}; {at}"),
+            Some(SearchEnd::NotRecovered) if let Some((held, Some(_))) = search.contradicted() => {
+                format!(
+                    "The target did not recover: {} held at first, but now {at}",
+                    exact_rate(held.order.rate)
+                )
+            }
             Some(SearchEnd::NotRecovered) => {
                 format!("The target did not recover: {last}; before, {so_far}")
             }

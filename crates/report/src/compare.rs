@@ -457,9 +457,11 @@ impl Comparison {
         }
         let same = self.changes.iter().filter(|change| !change.is_real && !change.is_uncertain);
         let (same, all, tolerance) = (same.count(), self.changes.len(), self.tolerance_in_words());
-        text.push_str(&format!(
-            " {same} of {all} metrics did not change (tolerance {tolerance})\n"
-        ));
+        if all > 0 {
+            text.push_str(&format!(
+                " {same} of {all} metrics did not change (tolerance {tolerance})\n"
+            ));
+        }
         text
     }
 }

@@ -49,6 +49,12 @@ pub(crate) fn findings(result: &JobResult) -> Vec<String> {
         return stated_by_server(result).into_iter().collect();
     };
     let mut sentences = vec![rise.when(result)];
+    if rise.is_of_mix() {
+        sentences.push(
+            "The mix of requests changed then; the steps themselves got little slower.".to_owned(),
+        );
+        return sentences;
+    }
     sentences.extend(rise.after.generator_limit().map(|why| {
         format!("The generator was at its limit then, so its own delays are part of that: {why}.")
     }));
@@ -91,18 +97,27 @@ fn stated_by_server(result: &JobResult) -> Option<String> {
     sentences.max().map(|(_, sentence)| sentence)
 }
 
+/// The seconds that each step took longer than before, over all its requests.
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn added_by_step<'s>(
+    before: &Stretch<'_>,
+    after: &'s Stretch<'_>,
+) -> Vec<(StepIndex, Option<&'s str>, f64)> {
+    let added = after.figures.steps_and_parts().filter_map(|(index, part, after)| {
+        let mut earlier = before.figures.steps_and_parts();
+        let (.., before) =
+            earlier.find(|it| (it.0, it.1) == (index, part) && !it.2.latency.is_empty())?;
+        let longer = after.latency.mean().saturating_sub(before.latency.mean());
+        Some((index, part, longer.as_secs_f64() * after.latency.len() as f64))
+    });
+    added.collect()
+}
+
 fn slowed_step(
     before: &Stretch<'_>,
     after: &Stretch<'_>,
 ) -> Option<(StepIndex, Option<String>, f64)> {
-    let added = after.figures.steps_and_parts().filter_map(|(index, part, after)| {
-        let mut earlier = before.figures.steps_and_parts();
-        let (.., before) = earlier.find(|it| (it.0, it.1) == (index, part))?;
-        let longer = after.latency.mean().saturating_sub(before.latency.mean());
-        Some((index, part, longer.as_secs_f64() * after.latency.len() as f64))
-    });
-    let added: Vec<_> = added.collect();
+    let added = added_by_step(before, after);
     let (index, part, most) =
         added.iter().max_by(|a, b| a.2.total_cmp(&b.2)).filter(|_| added.len() > 1)?;
     let share = most / added.iter().map(|it| it.2).sum::<f64>();
@@ -132,7 +147,8 @@ impl<'a> Rise<'a> {
         let p95: Vec<f64> = stretches.iter().map(|it| Latency::of(&it.latency).p95).collect();
         let (mut rises, mut at) = (Vec::new(), NORMAL_MIN);
         while at < p95.len() {
-            let normal = median(p95[..at].to_vec())?;
+            // A slow rise would lift a median of all earlier stretches along with it.
+            let normal = median(p95[..at.min(NORMAL_MIN.max(p95.len() / 5))].to_vec())?;
             let high =
                 p95[at..].iter().take_while(|it| **it > (normal * RISE.0).max(normal + RISE.1));
             let length = high.clone().count();
@@ -164,7 +180,7 @@ impl<'a> Rise<'a> {
     }
 
     fn when(&self, result: &JobResult) -> String {
-        let load = Course::of(result).map(|course| (course.during(&self.onset), course));
+        let load = Course::of(result).map(|course| (course.during(&self.onset, 0), course));
         let load = load.filter(|(load, _)| *load > 0.0);
         let load = load.map(|(load, course)| format!(", at a load of {}", course.in_words(load)));
         let [from, to] = [&self.before, &self.after].map(|it| us(Latency::of(&it.latency).p95));
@@ -172,6 +188,14 @@ impl<'a> Rise<'a> {
         let (at, load, until) =
             (job_time(self.after.start_ms()), load.unwrap_or_default(), until.unwrap_or_default());
         format!("Latency rose at {at}{load}: p95 was {from} before, and {to} from then on{until}.")
+    }
+
+    /// Whether most of the added time comes from a larger share of steps that were always slow.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn is_of_mix(&self) -> bool {
+        let of_steps: f64 = added_by_step(&self.before, &self.after).iter().map(|it| it.2).sum();
+        let longer = self.after.latency.mean().saturating_sub(self.before.latency.mean());
+        of_steps < longer.as_secs_f64() * self.after.latency.len() as f64 / 2.0
     }
 
     /// The time of the slowed step, or of all, before and after.
@@ -218,7 +242,7 @@ impl<'a> Rise<'a> {
         });
         Some(match &grown.take(NAMED_MAX).collect::<Vec<_>>()[..] {
             [] => "No part of `Server-Timing` grew by a fifth of that.".to_owned(),
-            clauses => format!("In `Server-Timing`, {} per request.", clauses.join(", and ")),
+            clauses => format!("In `Server-Timing`, {} per response.", clauses.join(", and ")),
         })
     }
 

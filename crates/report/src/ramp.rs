@@ -5,7 +5,8 @@ use std::time::Duration;
 use hyperscale_plan::{Load, Split, Workflow};
 use serde::{Deserialize, Serialize};
 
-use crate::stretch::{Stretch, figure_of};
+use crate::stretch::{Stretch, figure_of, iteration_seconds};
+use crate::summary::millis;
 use crate::{JobResult, many, rate};
 
 /// A ramp is judged in at most this many stretches, each with at least this many requests.
@@ -72,11 +73,13 @@ impl<'a> Course<'a> {
         sum * f64::from(u32::try_from(copies).unwrap_or(u32::MAX))
     }
 
-    /// The mean load of a stretch.
-    pub(crate) fn during(&self, stretch: &Stretch<'_>) -> f64 {
+    /// The mean load of a stretch, or of a time that many milliseconds before it.
+    pub(crate) fn during(&self, stretch: &Stretch<'_>, earlier: u64) -> f64 {
         let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
         let points = stretch.points.iter();
-        let area = points.map(|it| self.at(it.at_ms + it.length_ms / 2) * seconds(it.length_ms));
+        let area = points.map(|it| {
+            self.at((it.at_ms + it.length_ms / 2).saturating_sub(earlier)) * seconds(it.length_ms)
+        });
         let time: f64 = stretch.points.iter().map(|it| seconds(it.length_ms)).sum();
         let mean = area.sum::<f64>() / time.max(1e-3);
         if self.unit == RampUnit::Vus { mean.round() } else { (mean * 10.0).round() / 10.0 }
@@ -111,11 +114,11 @@ enum Trouble {
 }
 
 impl Ramp {
-    /// Judges each stretch of a ramp by itself. A single bad one does not end it, but is named.
+    /// Judges each stretch of a ramp by itself. Bad ones do not end it if most of the later ones hold, but are named.
     pub(crate) fn of(result: &JobResult) -> Option<Self> {
         let course = Course::of(result).filter(|_| !result.plan.thresholds.is_empty())?;
         let stretches = course.rising();
-        let loads: Vec<f64> = stretches.iter().map(|stretch| course.during(stretch)).collect();
+        let loads: Vec<f64> = stretches.iter().map(|stretch| course.during(stretch, 0)).collect();
         let is_judged = |it: &Stretch<'_>| judged(result, it).next().is_some();
         if stretches.len() < STRETCHES_MIN
             || loads.first() >= loads.last()
@@ -124,20 +127,37 @@ impl Ramp {
             return None;
         }
         let troubles: Vec<_> = stretches.iter().map(|stretch| trouble(result, stretch)).collect();
-        let lasts = |at: &usize| troubles[*at..].iter().take(2).all(Option::is_some);
+        let lasts = |at: &usize| {
+            let rest = &troubles[*at..];
+            rest.iter().take(2).all(Option::is_some)
+                && rest.iter().flatten().count() * 2 >= rest.len()
+        };
         let end = (0..troubles.len()).find(lasts).unwrap_or(troubles.len());
-        let holds = loads[..end].iter().copied().reduce(f64::max);
+        // The last step of an iteration gets the rate at which that iteration began.
+        let lag = match course.unit {
+            RampUnit::IterationsPerSecond => {
+                Duration::try_from_secs_f64(iteration_seconds(result, 10.0)).map_or(0, millis)
+            }
+            RampUnit::Vus => 0,
+        };
+        let held = stretches[..end].iter().map(|stretch| course.during(stretch, lag));
+        let holds = held
+            .filter(|load| *load > 0.0 && loads.get(end).is_none_or(|fails| load < fails))
+            .reduce(f64::max);
         let mut text = match holds {
             Some(holds) => format!("Thresholds held up to {}", course.in_words(holds)),
             None => "Thresholds held at no load".to_owned(),
         };
         if end == troubles.len() {
-            text += ", the highest load";
+            text += ", the end of the ramp";
         }
-        let mut brief = (0..end).filter(|at| matches!(troubles[*at], Some(Trouble::Target(_))));
-        if let Some(at) = brief.next() {
-            let more = if brief.next().is_some() { " and later" } else { "" };
-            text += &format!(", except briefly at {}{more}", course.in_words(loads[at]));
+        let mut bad = (0..end).filter(|at| matches!(troubles[*at], Some(Trouble::Target(_))));
+        if let Some(first) = bad.next() {
+            let (first, last) = (course.in_words(loads[first]), bad.next_back());
+            text += &match last.map(|last| course.in_words(loads[last])) {
+                Some(last) => format!(", except at times from {first} to {last}"),
+                None => format!(", except briefly at {first}"),
+            };
         }
         let (mut fails, from) = (None, loads.get(end).map(|load| course.in_words(*load)));
         match (troubles.get(end), from) {
@@ -153,7 +173,7 @@ impl Ramp {
         }
         // The charts of such a test count requests.
         if course.unit == RampUnit::IterationsPerSecond && result.summary.steps.len() > 1 {
-            text += " (in iterations)";
+            text += " (rates count iterations)";
         }
         Some(Self { unit: course.unit, holds, fails, text })
     }

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    DatacenterFilter, Figures, Histogram, Judged, Point, Scoped, Threshold, judge,
+    Aggregate, DatacenterFilter, Figures, Filter, FlowMetric, Histogram, Judged, Point, Scoped,
+    Threshold, judge, read,
 };
+
+use hyperscale_plan::Load;
 
 use crate::{JobResult, Limited, SeriesPoint, threshold_scope};
 
@@ -93,8 +96,29 @@ pub(crate) fn figure_of(threshold: &Threshold) -> String {
     let after_filter = written.rfind('}').unwrap_or(0);
     let end = written[after_filter..].find(['<', '>', '=', '!']).map(|at| after_filter + at);
     let figure = written[..end.unwrap_or(written.len())].trim();
+    // "failed fails" would read badly.
+    let figure =
+        if threshold.metric == "failed" { &format!("the limit {written}") } else { figure };
     match threshold_scope(threshold) {
         scope if scope.is_empty() => figure.to_owned(),
         scope => format!("{figure} of {scope}"),
     }
+}
+
+/// A percentile of the time that the iterations of the load took.
+pub(crate) fn iteration_seconds(result: &JobResult, percent: f64) -> f64 {
+    let loads = result.plan.workflows.iter().filter(|it| !matches!(it.load, Load::Once { .. }));
+    let filter =
+        Filter { workflow: loads.map(|it| it.name.clone()).collect(), ..Filter::default() };
+    let mut accounts =
+        result.summary.account.iter().filter(|it| filter.workflow.contains(&it.workflow));
+    if accounts.any(|account| account.cut > 9.0 * account.done) {
+        return Duration::from_millis(result.summary.duration_ms).as_secs_f64();
+    }
+    let all = Stretch::of(&result.series);
+    let scopes = [Scoped { datacenter: "", figures: &all.figures, vus: 0 }];
+    let times = read(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes);
+    let of_iterations =
+        times.and_then(|it| it.aggregate(Aggregate::Percentile(percent), Duration::ZERO));
+    of_iterations.unwrap_or_else(|| all.latency.percentile(percent).as_secs_f64())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{MetricKind, Unit};
 use hyperscale_model::{Outcome, Verdict, calendar};
-use hyperscale_plan::Load;
+use hyperscale_plan::{Load, Workflow};
 
 use crate::account::Remark;
 use crate::failures::write_failures;
@@ -346,7 +346,7 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
     writeln!(text, "{}{partial}", headline(summary))?;
     writeln!(text, " {}  {}", plain(&summary.name), summary.job)?;
     if let Some(capacity) = &summary.capacity {
-        write_capacity(text, summary, capacity)?;
+        write_capacity(text, result, capacity)?;
     }
     let labels: Vec<String> = summary.thresholds.iter().map(|t| plain(&t.label())).collect();
     // A value stands in a column of its own unless a long condition needs the line.
@@ -408,16 +408,19 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
 }
 
 /// Says that the figures below are those of one trial.
-fn write_capacity(text: &mut String, summary: &Summary, capacity: &Capacity) -> std::fmt::Result {
-    if !headline(summary).contains(&capacity.text) {
+fn write_capacity(text: &mut String, result: &JobResult, capacity: &Capacity) -> std::fmt::Result {
+    if !headline(&result.summary).contains(&capacity.text) {
         write_wrapped(text, " ", &capacity.text)?;
     }
     let Some(last) = capacity.trials.last() else { return Ok(()) };
-    writeln!(
+    let own = |it: &Workflow| Some(format!("{} {}", it.name, exact_rate(it.load.peak_rate()?)));
+    let rates: Vec<String> = result.plan.workflows.iter().filter_map(own).collect();
+    let rates = if rates.len() > 1 { rates.join(" + ") } else { exact_rate(last.order.rate) };
+    let number = capacity.trials.len();
+    write_wrapped(
         text,
-        " figures of trial {}, at {}:",
-        capacity.trials.len(),
-        exact_rate(last.order.rate)
+        " ",
+        &format!("trial {number}, at {rates}; only its thresholds leave out the warm-up:"),
     )
 }
 

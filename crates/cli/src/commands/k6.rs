@@ -54,7 +54,9 @@ async fn carry_out(name: &'static str, words: &[OsString]) -> Result<Exit, Failu
         }
     };
     let done = match matches.subcommand() {
-        Some(("run", matches)) => return run::run(matches, settings(matches, true)?).await,
+        Some(("run", matches)) => {
+            return Box::pin(run::run(matches, settings(matches, true)?)).await;
+        }
         Some(("inspect", matches)) => inspect(matches),
         Some(("archive", matches)) => archive(matches),
         Some(("version", matches)) if line::is_on(matches, "json") => {

@@ -46,7 +46,7 @@ pub enum Unsearchable {
     NoRatio(String),
     /// Loads follow each other.
     #[error(
-        "workflow `{0}` does not start with the other loads; remove its `after` or `start_after`"
+        "workflow `{0}` does not start with the other loads; remove its `after`, `start_after` or `startTime`"
     )]
     Sequence(String),
     /// Datacenters multiply the rate.

@@ -305,7 +305,7 @@ async fn exchange(
         let mut known = answer.trace.server_timing.borrow_mut();
         match known.len() {
             0 => *known = std::mem::take(&mut response.timing),
-            ..super::timing::BYTES_MAX => known.append(&mut response.timing),
+            1..super::timing::BYTES_MAX => known.append(&mut response.timing),
             _ => {}
         }
     }

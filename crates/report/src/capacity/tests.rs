@@ -24,15 +24,25 @@ struct Queue {
     hiccups: f64,
     /// Rate from which the generator is busy.
     generator: f64,
-    /// Set if an overload makes it ten times slower for good.
-    is_fragile: bool,
+    /// The factor by which an overload makes it slower for good.
+    damage: f64,
+    /// Seconds of work that it has at the start of each trial.
+    burst: f64,
 }
 
 impl Queue {
     fn new(servers: u32, limit: f64, seed: u64) -> Self {
         let (free_at, random) = ((0..servers).map(|_| 0.0).collect(), SplitMix::new(seed));
         let service = f64::from(servers) / limit;
-        Self { free_at, service, random, hiccups: 0.0, generator: f64::MAX, is_fragile: false }
+        Self {
+            free_at,
+            service,
+            random,
+            hiccups: 0.0,
+            generator: f64::MAX,
+            damage: 1.0,
+            burst: 0.0,
+        }
     }
 
     /// Requests start evenly. Their times vary by half, and the speed of a trial by 2 %.
@@ -45,6 +55,7 @@ impl Queue {
         let (seconds, random) = (warm_up_s + measured_s, &mut self.random);
         let service = self.service * (0.98 + 0.04 * random.unit());
         let mut hiccup = random.chance(self.hiccups).then(|| seconds * random.unit());
+        self.free_at.iter_mut().for_each(|at| *at = at.max(self.burst));
         let mut windows: Vec<Recorder> = Vec::new();
         for start in (0..(rate * seconds) as u32).map(|number| f64::from(number) / rate) {
             if hiccup.take_if(|at| *at <= start).is_some() {
@@ -70,8 +81,8 @@ impl Queue {
             };
             windows[last].request(StepIndex(0), &sample);
         }
-        if self.is_fragile && self.free_at[0] > seconds + 1.0 {
-            (self.service, self.is_fragile) = (self.service * 10.0, false);
+        if self.free_at[0] > seconds + 1.0 {
+            (self.service, self.damage) = (self.service * self.damage, 1.0);
         }
         // A job waits for its last requests, but only until their timeout.
         let end = self.free_at[0].clamp(seconds, seconds + 10.0);
@@ -133,6 +144,7 @@ fn searches() -> u64 {
 }
 
 #[test]
+#[expect(clippy::print_stdout, reason = "what a test measures is told")]
 fn nineteen_of_twenty_searches_are_within_five_percent_of_a_noisy_limit() {
     let mut misses = Vec::new();
     for seed in 0..searches() {
@@ -196,9 +208,14 @@ fn a_search_without_two_bounds_says_why() {
             "Holds at least 40/s; at 48/s the generator is",
         ),
         (
-            Queue { is_fragile: true, ..queue() }.search(0.3, 500.0, 900.0),
+            Queue { damage: 10.0, ..queue() }.search(0.3, 500.0, 900.0),
             Inconclusive,
             "The target did not recover: p50 is still",
+        ),
+        (
+            Queue { damage: 1.6, ..queue() }.search(0.3, 500.0, 900.0),
+            Inconclusive,
+            "The target did not recover: 80/s held at first, but now at",
         ),
     ];
     for (result, verdict, start) in rows {
@@ -223,5 +240,31 @@ fn searches_compare_by_their_rates() {
 
         assert!(comparison.headline.starts_with(start), "{}", comparison.headline);
         assert_eq!(comparison.is_worse, start.starts_with("WORSE"));
+    }
+}
+
+#[test]
+fn the_backlog_of_a_start_is_waited_for() {
+    let result = Queue { burst: 1.0, ..Queue::new(4, 90.0, 1) }.search(0.2, 500.0, 900.0);
+
+    assert!(answer(&result).holds.unwrap() >= 81.0, "{}", answer(&result).text);
+}
+
+#[test]
+fn a_trial_without_data_fails_no_rate() {
+    let mut result = Queue::new(4, 90.0, 1).search(0.3, 50.0, 900.0);
+    result.summary.capacity = None;
+    result.plan.thresholds[0].filter.step = vec!["rare".to_owned()];
+    (result.summary.thresholds[0].passed, result.summary.thresholds[0].value) = (false, None);
+    let mut stopped = JobResult { series: Vec::new(), ..result.clone() };
+    stopped.summary.status = "cancelled".to_owned();
+
+    for (mut result, reason) in [(result, "has no data; raise --trial"), (stopped, "was stopped")] {
+        let trial = conclude_trial(&mut result).unwrap().trials.pop().unwrap();
+
+        assert!(
+            trial.outcome == TrialOutcome::Disturbed && trial.reason.ends_with(reason),
+            "{trial:?}"
+        );
     }
 }

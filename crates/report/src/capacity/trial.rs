@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Aggregate, Filter, FlowMetric, LoadCause, Scoped, read};
+use hyperscale_metrics::LoadCause;
 use hyperscale_plan::{Load, Search, Searching, Trial, TrialKind, TrialOutcome};
 
-use crate::stretch::{Stretch, figure_of};
+use crate::stretch::{Stretch, figure_of, iteration_seconds};
 use crate::summary::millis;
 use crate::terminal::us;
 use crate::{JobResult, Latency, SeriesPoint, ThresholdView, share};
@@ -18,6 +18,20 @@ const BACKLOG_MAX: f64 = 0.02;
 const NORMAL_WITHIN: (f64, f64) = (2.0, 5_000.0);
 /// Likewise, the share of failed requests may be higher by this much.
 const FAILED_WITHIN: f64 = 0.05;
+
+/// A trial that was stopped earlier says nothing.
+const STOPPED_COUNTS_FROM: Duration = Duration::from_secs(2);
+/// How often a rate is repeated with a longer warm-up because its backlog shrinks.
+const UNSETTLED_MAX: usize = 2;
+
+/// The course of the requests in flight.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Queue {
+    Grows,
+    Steady,
+    /// As after the burst of VUs that all log in at the start.
+    Shrinks,
+}
 
 /// The trial, and its thresholds without the warm-up.
 pub(super) fn judge(result: &JobResult, searching: &Searching) -> (Trial, Vec<ThresholdView>) {
@@ -33,7 +47,7 @@ pub(super) fn judge(result: &JobResult, searching: &Searching) -> (Trial, Vec<Th
     let loaded = Stretch::of(Stretch::between(&result.series, from, to));
     let thresholds = thresholds(result, &ended);
     let (latency, outcomes) = (Latency::of(&ended.latency), ended.figures.outcomes());
-    let slow = iteration_seconds(result);
+    let (slow, queue) = (iteration_seconds(result, 90.0), queue(&result.series, from, to));
     let mut trial = Trial {
         job: result.summary.job,
         order: *order,
@@ -44,30 +58,49 @@ pub(super) fn judge(result: &JobResult, searching: &Searching) -> (Trial, Vec<Th
         p50_us: latency.p50,
         p95_us: latency.p95,
         p99_us: latency.p99,
-        iteration_s: slow,
+        settles_s: slow,
     };
     let fails = |reason: String| (TrialOutcome::Fails, reason);
-    let broken = result.plan.thresholds.iter().zip(&thresholds).find(|(_, view)| !view.passed);
-    let found = if order.kind == TrialKind::Recovery {
+    let failed = result.plan.thresholds.iter().zip(&thresholds).filter(|(_, view)| !view.passed);
+    let [broken, silent] = [true, false].map(|has_value| {
+        failed.clone().find(|(_, view)| view.value.is_some() == has_value).map(|it| figure_of(it.0))
+    });
+    let is_stopped = result.summary.status != "completed";
+    let is_same = |it: &&Trial| {
+        it.outcome == TrialOutcome::Unsettled && it.order.rate.total_cmp(&order.rate).is_eq()
+    };
+    let found = if is_stopped && loaded.length() < STOPPED_COUNTS_FROM {
+        Some((TrialOutcome::Disturbed, "the trial was stopped".to_owned()))
+    } else if order.kind == TrialKind::Recovery {
         still_suffering(search, &trial).map(fails)
     } else if let Some(why) = loaded.generator_limit() {
         let reason = format!("the generator is the limit, because {why}; add workers");
         Some((TrialOutcome::Generator, reason))
     } else if let Some(reason) = disturbance(result) {
         Some((TrialOutcome::Disturbed, reason))
-    } else if let Some((threshold, _)) = broken {
-        Some(fails(format!("{} fails", figure_of(threshold))))
-    } else if let Some(failure) = thresholds.iter().find(|view| !view.passed) {
+    } else if broken.is_some()
+        && queue == Queue::Shrinks
+        && search.trials.iter().filter(is_same).count() < UNSETTLED_MAX
+    {
+        trial.settles_s = order.warm_up_s + order.measured_s;
+        Some((
+            TrialOutcome::Unsettled,
+            "the target still worked off the start of the trial".to_owned(),
+        ))
+    } else if let Some(figure) = broken {
+        Some(fails(format!("{figure} fails")))
+    } else if let Some(failure) = thresholds.iter().find(|view| view.is_about_load) {
         Some(fails(failure.expression.clone()))
-    } else if is_piling_up(&result.series, from, to) {
+    } else if queue == Queue::Grows {
         Some(fails("requests pile up".to_owned()))
     } else if let Some(reason) = dropped(&loaded, order.rate * order.measured_s) {
         Some((TrialOutcome::Generator, reason.to_owned()))
     } else if slow > order.warm_up_s.max(1.0) {
         let reason = format!("iterations take {}, longer than the warm-up", us(slow * 1e6));
         Some((TrialOutcome::Unsettled, reason))
+    } else if let Some(figure) = silent.filter(|_| order.kind == TrialKind::Long) {
+        Some((TrialOutcome::Disturbed, format!("{figure} has no data; raise --trial")))
     } else {
-        let is_stopped = result.summary.status != "completed";
         is_stopped.then(|| (TrialOutcome::Disturbed, "the trial was stopped".to_owned()))
     };
     if let Some(found) = found {
@@ -87,24 +120,6 @@ fn thresholds(result: &JobResult, measured: &Stretch<'_>) -> Vec<ThresholdView> 
         }
     }
     views
-}
-
-/// The 90th percentile of the time that the iterations of the load took.
-fn iteration_seconds(result: &JobResult) -> f64 {
-    let loads = result.plan.workflows.iter().filter(|it| !matches!(it.load, Load::Once { .. }));
-    let filter =
-        Filter { workflow: loads.map(|it| it.name.clone()).collect(), ..Filter::default() };
-    let mut accounts =
-        result.summary.account.iter().filter(|it| filter.workflow.contains(&it.workflow));
-    if accounts.any(|account| account.cut > 9.0 * account.done) {
-        return Duration::from_millis(result.summary.duration_ms).as_secs_f64();
-    }
-    let all = Stretch::of(&result.series);
-    let scopes = [Scoped { datacenter: "", figures: &all.figures, vus: 0 }];
-    let times = read(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes);
-    let of_iterations =
-        times.and_then(|it| it.aggregate(Aggregate::Percentile(90.0), Duration::ZERO));
-    of_iterations.unwrap_or_else(|| all.latency.percentile(90.0).as_secs_f64())
 }
 
 /// Why load is missing that neither the target nor the generator's speed explains.
@@ -135,10 +150,10 @@ fn dropped(loaded: &Stretch<'_>, planned: f64) -> Option<&'static str> {
     }
 }
 
-/// Whether the requests in flight rise from each third of a time to the next, by more than chance, because
+/// A queue grows if the requests in flight rise from each third of a time to the next, by more than chance, because
 /// they take longer. They also rise while the first of long iterations are under way.
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn is_piling_up(series: &[SeriesPoint], from: u64, to: u64) -> bool {
+fn queue(series: &[SeriesPoint], from: u64, to: u64) -> Queue {
     let (mut in_flight, mut started) = (0.0, 0.0);
     let mut counts = Vec::new();
     for point in series.iter().take_while(|point| point.at_ms + point.length_ms <= to) {
@@ -157,14 +172,20 @@ fn is_piling_up(series: &[SeriesPoint], from: u64, to: u64) -> bool {
         counts.sort_by(f64::total_cmp);
         counts.get(counts.len() / 2).copied()
     });
-    let (Some(first), Some(second), Some(last)) = (first, second, last) else { return false };
+    let (Some(first), Some(second), Some(last)) = (first, second, last) else {
+        return Queue::Steady;
+    };
+    if first >= second && second >= last && first - last > 2.0 * (last + 1.0).sqrt() {
+        return Queue::Shrinks;
+    }
     let least = (BACKLOG_MAX * started * 2.0 / 3.0).max(2.0 * (first + 1.0).sqrt());
     let [early, late] =
         [from, to - third].map(|at| Stretch::of(Stretch::between(series, at, at + third)));
-    first < second
+    let grows = first < second
         && second < last
         && last - first > least
-        && added_by_latency(&early, &late) > (last - first) / 2.0
+        && added_by_latency(&early, &late) > (last - first) / 2.0;
+    if grows { Queue::Grows } else { Queue::Steady }
 }
 
 /// The requests in flight that the change of latency explains, by Little's law.

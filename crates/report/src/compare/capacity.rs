@@ -31,7 +31,7 @@ pub(super) fn compare(runs: [&Summary; 2], tolerance: Option<Tolerance>) -> Opti
                 (true, false) => format!("BETTER: {}", change.in_words()),
                 (false, _) => "NO CHANGE: capacity is within the tolerance".to_owned(),
             };
-            comparison.changes.push(change);
+            comparison.changes.extend(doubt.is_none().then_some(change));
             doubt
         }
         _ => Some("only one of the runs is a search for capacity"),

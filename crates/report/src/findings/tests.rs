@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Phases, Recorder, Sample, StepIndex};
+use hyperscale_metrics::{MetricKind, Phases, Recorder, Sample, SeriesKey, StepIndex, Unit};
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Distribution, Load, Stage, Threshold};
 
@@ -42,7 +42,7 @@ fn run(extra: impl Fn(u64) -> u64) -> JobResult {
                 },
             );
             recorder.spend(step, None, |spent| {
-                spent.record(&Phases { wait: latency, ..Phases::default() });
+                spent.record(&Phases { wait: latency, ..Phases::default() }, true);
                 spent.record_server("pool", pool);
             });
         }
@@ -76,13 +76,16 @@ fn a_rise_is_told_with_its_step_and_what_changed_beside_it() {
             "Latency rose at +00:12, at a load of 125/s: p95 was 10.0 ms before, and 500 ms from then on.",
             "The step `browse/pay` has 100 % of the added time.",
             "Its requests took 490 ms longer on average; of that, 100 % was the wait for the response.",
-            "In `Server-Timing`, `pool` went from 0 µs to 490 ms per request.",
+            "In `Server-Timing`, `pool` went from 0 µs to 490 ms per response.",
             "In the target's metrics, `waiting` went from 0 to 30; `free` went from 8 to 1.",
         ]
     );
     let Ramp { holds, fails, text, .. } = Ramp::of(&result).unwrap();
-    assert_eq!((holds, fails), (Some(115.0), Some(125.0)));
-    assert_eq!(text, "Thresholds held up to 115/s; at 125/s latency.p95 failed (in iterations)");
+    assert_eq!((holds, fails), (Some(114.9), Some(125.0)));
+    assert_eq!(
+        text,
+        "Thresholds held up to 115/s; at 125/s latency.p95 failed (rates count iterations)"
+    );
 }
 
 #[test]
@@ -94,7 +97,7 @@ fn a_single_slow_second_is_no_rise_and_ends_no_ramp() {
     let text = Ramp::of(&result).unwrap().text;
     assert_eq!(
         text,
-        "Thresholds held up to 195/s, the highest load, except briefly at 75.0/s (in iterations)"
+        "Thresholds held up to 195/s, the end of the ramp, except briefly at 75.0/s (rates count iterations)"
     );
 }
 
@@ -116,4 +119,39 @@ fn a_busy_generator_is_not_taken_for_the_target() {
 
     assert!(fails.is_none() && text.contains("at 125/s the generator was the limit"), "{text}");
     assert!(findings(&result)[1].starts_with("The generator was at its limit"));
+}
+
+#[test]
+fn a_stall_that_passes_does_not_end_a_ramp() {
+    let result = run(|second| if (4..7).contains(&second) { 490 } else { 0 });
+
+    let Ramp { fails, text, .. } = Ramp::of(&result).unwrap();
+
+    assert!(fails.is_none() && text.contains("except at times from 45.0/s to 65.0/s"), "{text}");
+}
+
+#[test]
+fn a_ramp_of_long_iterations_held_only_at_the_rate_that_their_last_step_got() {
+    let mut result = run(|second| if second < 12 { 0 } else { 490 });
+    let mut recorder = Recorder::new(0, 0);
+    let tags = [("workflow", result.plan.workflows[0].name.as_str())].into_iter().collect();
+    let key = SeriesKey { metric: "iteration_duration".to_owned(), tags, unit: Unit::SECONDS };
+    let series = recorder.series(key, MetricKind::Distribution);
+    recorder.record(series, Duration::ZERO, 6.0);
+    result.series[9].figures.merge(&recorder.take());
+
+    assert_eq!(Ramp::of(&result).unwrap().holds, Some(55.0));
+}
+
+#[test]
+fn a_slow_step_that_begins_later_is_a_change_of_the_mix() {
+    let mut result = run(|_| 490);
+    result.series[..10].iter_mut().for_each(|point| point.figures.steps.truncate(1));
+
+    assert!(findings(&result).last().unwrap().starts_with("The mix of requests changed"));
+}
+
+#[test]
+fn a_steady_rise_is_a_rise() {
+    assert!(findings(&run(|second| 30 + second * 15))[0].starts_with("Latency rose"));
 }

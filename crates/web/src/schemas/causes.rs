@@ -53,7 +53,7 @@ fn trial() -> Named {
             ("p50_us", number("Their median latency.")),
             ("p95_us", number("Its 95th percentile.")),
             ("p99_us", number("Its 99th percentile.")),
-            ("iteration_s", number("90th percentile of the duration of iterations.")),
+            ("settles_s", number("Seconds after which its load was steady.")),
         ],
     )
 }
@@ -91,7 +91,7 @@ fn server_timing() -> Named {
         "Part of the header `Server-Timing`.",
         [
             ("name", text("Its name.")),
-            ("mean_us", number("Mean over all requests of the step.")),
+            ("mean_us", number("Mean over all responses of the step.")),
             ("max_us", number("Maximum.")),
         ],
     )
