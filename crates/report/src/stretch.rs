@@ -97,8 +97,7 @@ pub(crate) fn figure_of(threshold: &Threshold) -> String {
     let end = written[after_filter..].find(['<', '>', '=', '!']).map(|at| after_filter + at);
     let figure = written[..end.unwrap_or(written.len())].trim();
     // "failed fails" would read badly.
-    let figure =
-        if threshold.metric == "failed" { &format!("the limit {written}") } else { figure };
+    let figure = if figure == "failed" { "the threshold on failures" } else { figure };
     match threshold_scope(threshold) {
         scope if scope.is_empty() => figure.to_owned(),
         scope => format!("{figure} of {scope}"),
