@@ -155,7 +155,7 @@ impl Ramp {
         if let Some(first) = bad.next() {
             let (first, last) = (course.in_words(loads[first]), bad.next_back());
             text += &match last.map(|last| course.in_words(loads[last])) {
-                Some(last) => format!(", except at times from {first} to {last}"),
+                Some(last) => format!(", except in some periods from {first} to {last}"),
                 None => format!(", except briefly at {first}"),
             };
         }
