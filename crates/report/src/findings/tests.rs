@@ -127,7 +127,10 @@ fn a_stall_that_passes_does_not_end_a_ramp() {
 
     let Ramp { fails, text, .. } = Ramp::of(&result).unwrap();
 
-    assert!(fails.is_none() && text.contains("except at times from 45.0/s to 65.0/s"), "{text}");
+    assert!(
+        fails.is_none() && text.contains("except in some periods from 45.0/s to 65.0/s"),
+        "{text}"
+    );
 }
 
 #[test]
