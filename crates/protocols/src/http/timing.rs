@@ -17,6 +17,7 @@ pub fn server_times(header: &[u8]) -> impl Iterator<Item = (&str, Duration)> {
     let lines = header.split(|byte| *byte == b'\n');
     lines.flat_map(|line| split_unquoted(line, b',')).filter_map(|metric| {
         let mut fields = split_unquoted(metric, b';');
+        // A malformed metric is skipped: the header is advice, and must not fail the request.
         let name = str::from_utf8(fields.next()?).ok();
         let name = name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()) && is_token(it))?;
         // Only the first `dur` counts.

@@ -60,6 +60,7 @@ fn split(line: &str) -> Option<(&str, &str, f64)> {
     };
     let (labels, rest) =
         rest.split_at(if rest.starts_with('{') { rest.find(is_end)? + 1 } else { 0 });
+    // A line without a number is no sample. The caller reports a text that has none at all.
     let value = rest.split_ascii_whitespace().next()?.parse::<f64>().ok();
     Some((name, if labels == "{}" { "" } else { labels }, value.filter(|it| it.is_finite())?))
 }
