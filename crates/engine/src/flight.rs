@@ -66,8 +66,7 @@ impl Flight {
         if outcome != Outcome::Cancelled {
             let phases = self.trace.phases(self.from, self.start, end);
             recorder.spend(self.step, part, |spent| spent.record(&phases, sample.status.is_some()));
-            let header = self.trace.server_timing.borrow();
-            if !header.is_empty() {
+            if let Some(header) = self.trace.server_timing() {
                 for (name, time) in server_times(&header) {
                     recorder.spend(self.step, part, |spent| spent.record_server(name, time));
                 }

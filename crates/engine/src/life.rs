@@ -238,6 +238,6 @@ mod tests {
         // Millions of VUs wait in memory.
         let bytes = size(User::work);
 
-        assert!(bytes <= 2_600, "{bytes} bytes");
+        assert!(bytes <= 2_550, "{bytes} bytes");
     }
 }

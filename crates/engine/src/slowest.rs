@@ -79,8 +79,9 @@ impl Slowest {
             // Queries carry tokens.
             request.extend([method, " ", url.split(['?', '#']).next().unwrap_or_default()]);
         }
-        server.clone_from(&trace.server_timing.borrow());
-        let (status, trace) = (trace.status.get(), trace.id.get());
+        server.clear();
+        trace.server_timing().iter().for_each(|header| server.extend_from_slice(header));
+        let (status, trace) = (trace.status.get(), trace.id());
         let at = entries.partition_point(|it| it.ended.latency >= ended.latency);
         entries.insert(at, Entry { ended, status, trace, request, server, is_told: false });
         *floor =

@@ -1,6 +1,6 @@
 //! What comes of a call: its times and counts, and the response for those who look at it.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,13 +38,18 @@ pub struct Trace {
     pub peer: RefCell<Option<Rc<Peer>>>,
     /// Requests that went out again because the server had closed an idle connection.
     pub resent: Cell<u32>,
+    rare: OnceCell<Box<Rare>>,
+}
+
+/// What most exchanges lack. It is on the heap, because each VU's task has a trace.
+#[derive(Debug, Default)]
+pub(crate) struct Rare {
     /// After a redirect: when the first byte of the last response came.
     later_byte: Cell<Option<Instant>>,
     awaits_later_byte: Cell<bool>,
     /// The `server-timing` headers of its responses, a line each.
-    pub server_timing: RefCell<Vec<u8>>,
-    /// The distributed trace that it has started.
-    pub id: Cell<Option<TraceId>>,
+    pub(crate) server_timing: RefCell<Vec<u8>>,
+    pub(crate) id: Cell<Option<TraceId>>,
 }
 
 /// The ID of a distributed trace.
@@ -62,12 +67,26 @@ impl std::fmt::Display for TraceId {
 }
 
 impl Trace {
+    pub(crate) fn rare(&self) -> &Rare {
+        self.rare.get_or_init(Box::default)
+    }
+
+    /// The `server-timing` headers of its responses, a line each.
+    pub fn server_timing(&self) -> Option<Ref<'_, Vec<u8>>> {
+        self.rare.get().map(|rare| rare.server_timing.borrow())
+    }
+
+    /// The distributed trace that it has started.
+    pub fn id(&self) -> Option<TraceId> {
+        self.rare.get()?.id.get()
+    }
+
     /// Bytes came; the first ones stop a clock.
     pub fn received(&self, bytes: usize) {
         if self.first_byte.get().is_none() {
             self.first_byte.set(Some(clock::now()));
-        } else if self.awaits_later_byte.take() {
-            self.later_byte.set(Some(clock::now()));
+        } else if let Some(rare) = self.rare.get().filter(|rare| rare.awaits_later_byte.take()) {
+            rare.later_byte.set(Some(clock::now()));
         }
         self.bytes_in.set(self.bytes_in.get() + bytes as u64);
     }
@@ -76,26 +95,29 @@ impl Trace {
     pub fn restart(&self) {
         self.set_first_byte(None);
         self.status.set(None);
-        self.server_timing.borrow_mut().clear();
+        self.rare.get().iter().for_each(|rare| rare.server_timing.borrow_mut().clear());
     }
 
     pub(crate) fn set_first_byte(&self, at: Option<Instant>) {
         self.first_byte.set(at);
-        self.later_byte.set(None);
-        self.awaits_later_byte.set(false);
+        if let Some(rare) = self.rare.get() {
+            rare.later_byte.set(None);
+            rare.awaits_later_byte.set(false);
+        }
     }
 
     /// Another request of the same exchange follows. The time until its response is a wait too.
     pub(crate) fn follow_up(&self) {
-        self.later_byte.set(None);
-        self.awaits_later_byte.set(true);
+        self.rare().later_byte.set(None);
+        self.rare().awaits_later_byte.set(true);
     }
 
     /// The parts of a request that was planned for `from`, and whose last try lasted from `start` to `end`.
     #[must_use]
     pub fn phases(&self, from: Instant, start: Instant, end: Instant) -> Phases<Duration> {
-        let answered = self.later_byte.get().or(self.first_byte.get());
-        let answered = answered.filter(|_| !self.awaits_later_byte.get());
+        let rare = self.rare.get();
+        let answered = rare.and_then(|it| it.later_byte.get()).or(self.first_byte.get());
+        let answered = answered.filter(|_| rare.is_none_or(|it| !it.awaits_later_byte.get()));
         let mut left = end.saturating_duration_since(start);
         let mut take = |time: Duration| {
             let taken = time.min(left);

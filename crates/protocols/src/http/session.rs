@@ -59,11 +59,11 @@ impl Http {
     fn traceparent(&self, prepared: &PreparedRequest, trace: &Trace) -> Option<Box<str>> {
         let tracer = self.tracer.as_ref()?;
         if let Some(own) = prepared.header(traceparent::NAME) {
-            trace.id.set(traceparent::parse(own));
+            trace.rare().id.set(traceparent::parse(own));
             return None;
         }
-        let id = trace.id.get().unwrap_or_else(|| tracer.begin());
-        trace.id.set(Some(id));
+        let id = trace.id().unwrap_or_else(|| tracer.begin());
+        trace.rare().id.set(Some(id));
         Some(tracer.header(id).into())
     }
 
@@ -302,7 +302,7 @@ async fn exchange(
     };
     session.on_response(http, prepared, &response);
     if !response.timing.is_empty() {
-        let mut known = answer.trace.server_timing.borrow_mut();
+        let mut known = answer.trace.rare().server_timing.borrow_mut();
         match known.len() {
             0 => *known = std::mem::take(&mut response.timing),
             1..super::timing::BYTES_MAX => known.append(&mut response.timing),
