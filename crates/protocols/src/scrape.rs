@@ -96,7 +96,7 @@ impl Scraper {
         let mut tracker = self.tracker.take().unwrap_or_else(|| Tracker::new(&self.scrape));
         let secrets = self.protocols.secrets.clone();
         let parse = move || {
-            let readings = tracker.read(at, &secrets.mask(&String::from_utf8_lossy(&body)));
+            let readings = tracker.read(at, &String::from_utf8_lossy(&body), &secrets);
             (tracker, readings)
         };
         match tokio::task::spawn_blocking(parse).await {

@@ -27,7 +27,13 @@ pub(super) enum Kind {
     Other,
 }
 
-/// The samples that have a finite value. Other lines are skipped.
+/// Whether a line is neither a sample nor a comment.
+pub(super) fn is_malformed(line: &str) -> bool {
+    let line = line.trim_start_matches('\u{feff}').trim();
+    !line.is_empty() && !line.starts_with('#') && split(line).is_none()
+}
+
+/// The samples that have a finite value.
 pub(super) fn samples(text: &str) -> Vec<Sample<'_>> {
     let mut types = HashMap::new();
     let mut samples = Vec::new();
@@ -39,7 +45,7 @@ pub(super) fn samples(text: &str) -> Vec<Sample<'_>> {
             {
                 types.insert(name, kind);
             }
-        } else if let Some((name, labels, value)) = split(line) {
+        } else if let Some((name, labels, value)) = split(line).filter(|it| it.2.is_finite()) {
             samples.push(Sample { name, labels, value, kind: kind_of(name, &types) });
         }
     }
@@ -60,9 +66,9 @@ fn split(line: &str) -> Option<(&str, &str, f64)> {
     };
     let (labels, rest) =
         rest.split_at(if rest.starts_with('{') { rest.find(is_end)? + 1 } else { 0 });
-    // A line without a number is no sample. The caller reports a text that has none at all.
+    // The caller reports lines without a number.
     let value = rest.split_ascii_whitespace().next()?.parse::<f64>().ok();
-    Some((name, if labels == "{}" { "" } else { labels }, value.filter(|it| it.is_finite())?))
+    Some((name, if labels == "{}" { "" } else { labels }, value?))
 }
 
 fn kind_of(name: &str, types: &HashMap<&str, &str>) -> Kind {

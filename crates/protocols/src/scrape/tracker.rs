@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use hyperscale_metrics::{Reading, matches_any};
-use hyperscale_plan::Scrape;
+use hyperscale_plan::{Scrape, Secrets};
 
-use super::exposition::{Kind, Sample, samples};
+use super::exposition::{Kind, Sample, is_malformed, samples};
 
 /// Series of an endpoint that are reported.
 const REPORTED_MAX: usize = 100;
@@ -35,7 +35,7 @@ impl Tracker {
     }
 
     /// Takes a scrape. Unless the test names metrics, a series is reported only once it has changed.
-    pub(super) fn read(&mut self, at: Duration, text: &str) -> Vec<Reading> {
+    pub(super) fn read(&mut self, at: Duration, text: &str, secrets: &Secrets) -> Vec<Reading> {
         let Scrape { url, metrics, every, .. } = self.scrape.clone();
         let problem = |what: &str| Reading::Problem(format!("{url} {what}"));
         let mut samples = samples(text);
@@ -47,9 +47,17 @@ impl Tracker {
         let lacking = metrics.iter().filter(|_| self.last.is_none()).filter(lacks);
         let mut readings: Vec<_> =
             lacking.map(|it| problem(&format!("had no metric `{it}` at first"))).collect();
-        samples.retain(|it| {
-            is_named(&metrics, it) && it.name.len() + it.labels.len() <= SERIES_BYTES_MAX
-        });
+        samples.retain(|it| is_named(&metrics, it));
+        let named = samples.len();
+        samples.retain(|it| it.name.len() + it.labels.len() <= SERIES_BYTES_MAX);
+        if samples.len() < named {
+            let what =
+                format!("has names of more than {SERIES_BYTES_MAX} bytes, which are left out");
+            readings.push(problem(&what));
+        }
+        if text.lines().any(is_malformed) {
+            readings.push(problem("has malformed lines, which are left out"));
+        }
         let since = self.last.as_ref().map_or(at, |(since, _)| *since);
         // After failed scrapes, the time between is unknown.
         let from =
@@ -83,6 +91,12 @@ impl Tracker {
             }));
         }
         readings.dedup();
+        // Only names are masked: the digits of a value may equal a secret by chance.
+        for reading in &mut readings {
+            if let Reading::Value { series, .. } = reading {
+                *series = secrets.mask(series);
+            }
+        }
         readings
     }
 
@@ -138,8 +152,9 @@ mod tests {
         let every = Duration::from_secs(2);
         let mut tracker =
             Tracker::new(&Scrape { url: "URL".to_owned(), metrics, every, bearer: None });
-        let all =
-            scrapes.iter().zip(0..).flat_map(|(text, number)| tracker.read(every * number, text));
+        let secrets = Secrets([("pin".to_owned(), "7351".to_owned())].into());
+        let all = scrapes.iter().zip(0..);
+        let all = all.flat_map(|(text, number)| tracker.read(every * number, text, &secrets));
         let text = |reading| match reading {
             Reading::Value { series, during, value } => format!("{series} {during:?} {value}"),
             Reading::Problem(text) => text,
@@ -152,6 +167,27 @@ mod tests {
         let scrapes = ["up 1\nqueue 0", "up 1\nqueue 0", "up 1\nqueue 9"];
 
         assert_eq!(readings(&[], &scrapes), ["queue (0ns, 2s) 0", "queue (2s, 4s) 9"]);
+    }
+
+    #[test]
+    fn a_secret_is_masked_in_a_label_and_not_in_a_value() {
+        let scrapes = ["queue{pin=\"7351\"} 1", "queue{pin=\"7351\"} 73510"];
+
+        assert_eq!(readings(&[], &scrapes), ["queue{pin=\"***\"} (0ns, 2s) 73510"]);
+    }
+
+    #[test]
+    fn lines_that_are_left_out_are_reported() {
+        let long = format!("up 1\nmean NaN\nqueue{{a=\"{}\"}} 1", "x".repeat(SERIES_BYTES_MAX));
+
+        assert_eq!(
+            readings(&[], &["up 1\nqueue many"]),
+            ["URL has malformed lines, which are left out"]
+        );
+        assert_eq!(
+            readings(&[], &[&long]),
+            ["URL has names of more than 400 bytes, which are left out"]
+        );
     }
 
     #[test]
