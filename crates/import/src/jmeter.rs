@@ -34,6 +34,8 @@ struct Reader<'t, 'o> {
     test: &'t mut Test<'o>,
     /// Steps that give variables a new value in each iteration.
     first: Vec<Step>,
+    /// Without any other HTTP sampler, those that are switched off are all that a test can have.
+    keeps_switched_off: bool,
 }
 
 /// The elements that apply to all samplers at a place of the plan, outer ones first.
@@ -289,6 +291,11 @@ impl Reader<'_, '_> {
     fn steps<'e>(&mut self, elements: &'e [Element], outer: &Scope<'e>) -> Vec<Vec<Step>> {
         let (scope, rest) = self.scope(elements, outer);
         let each = rest.into_iter().map(|element| {
+            if element.is_http() && element.is_switched_off() {
+                let what = "switched off in the plan; it stands under `condition: \"false\"`";
+                self.test.report.note(&element.place(), what);
+                return vec![Step::If("false".to_owned(), self.sampler(element, &scope))];
+            }
             if element.is_http() {
                 return self.sampler(element, &scope);
             }
@@ -310,7 +317,7 @@ impl Reader<'_, '_> {
     ) -> (Scope<'e>, Vec<&'e Element>) {
         let (mut scope, mut rest) = (outer.clone(), Vec::new());
         for element in elements.iter().filter(|it| !is_needless(it.kind())) {
-            if element.attribute("enabled") == "false" {
+            if element.is_switched_off() && !(self.keeps_switched_off && element.is_http()) {
                 self.test.report.note(&element.place(), "left out: switched off in the plan");
             } else if let Some(result) = self.configure(element, &mut scope) {
                 self.test.report.element(&element.place(), result);
@@ -332,7 +339,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     }
     let root = tree::parse(text)?;
     let plan = root.iter().find(|it| it.kind() == "TestPlan").ok_or("it has no test plan")?;
-    let mut reader = Reader { test, first: Vec::new() };
+    let mut reader = Reader { test, first: Vec::new(), keeps_switched_off: !plan.sends_http() };
     reader.add_variables(plan.property("TestPlan.user_defined_variables"), &plan.place());
     let (scope, groups) = reader.scope(&plan.children, &Scope::default());
     let shared = std::mem::take(&mut reader.first);

@@ -33,6 +33,15 @@ impl Element {
         self.kind().starts_with("HTTPSampler")
     }
 
+    pub(super) fn is_switched_off(&self) -> bool {
+        self.attribute("enabled") == "false"
+    }
+
+    /// Whether JMeter would come to an HTTP sampler in it.
+    pub(super) fn sends_http(&self) -> bool {
+        !self.is_switched_off() && (self.is_http() || self.children.iter().any(Self::sends_http))
+    }
+
     pub(super) fn property(&self, name: &str) -> Option<&Self> {
         let child = |of: &'_ Self, tag: &str| of.properties.iter().position(|it| it.tag == tag);
         self.properties.iter().find_map(|it| match child(it, "name").zip(child(it, "value")) {

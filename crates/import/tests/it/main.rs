@@ -147,6 +147,19 @@ fn a_file_gives_the_same_test_however_it_was_saved() {
 }
 
 #[test]
+fn a_sampler_that_is_switched_off_is_left_out_unless_all_are() {
+    let off = |name: &str| JMETER.replace(name, &format!("{name} enabled=\"false\""));
+
+    let one = imported(off("testname=\"read\"").as_bytes()).unwrap();
+    let all = imported(off("<HTTPSamplerProxy").as_bytes()).unwrap();
+
+    assert_eq!(one.text.matches("/cart").count(), 1, "{}", one.text);
+    assert_eq!(all.text.matches("/cart").count(), 2, "{}", all.text);
+    assert_eq!(all.text.matches("condition: \"false\"\n").count(), 2, "{}", all.text);
+    compiles(&all).unwrap();
+}
+
+#[test]
 fn what_is_no_input_is_refused_with_the_reason() {
     for (input, words) in [
         (&b""[..], "empty"),
