@@ -38,7 +38,9 @@ pub(super) fn judge(result: &JobResult, searching: &Searching) -> (Trial, Vec<Th
     let Searching { search, order } = searching;
     let loads = result.plan.workflows.iter().zip(&result.workflow_starts_ms);
     let starts = loads.filter(|(it, _)| !matches!(it.load, Load::Once { .. })).map(|it| *it.1);
-    let after = |ms: u64, seconds: f64| ms.saturating_add(millis(Duration::from_secs_f64(seconds)));
+    let after = |ms: u64, seconds: f64| {
+        ms.saturating_add(Duration::try_from_secs_f64(seconds).map_or(u64::MAX, millis))
+    };
     let from = after(starts.max().flatten().unwrap_or(u64::MAX), order.warm_up_s);
     let stop = result.events.iter().find(|event| event.kind == "stopping").map(|event| event.at_ms);
     let to = after(from, order.measured_s).min(stop.unwrap_or(u64::MAX));
