@@ -368,7 +368,8 @@ impl Maker<'_> {
         tags.set("step", known.map_or("", |step| &step.name));
         let series = metrics.iter().map(|metric| {
             let (name, unit) = (metric.name.to_owned(), metric.unit.clone());
-            let key = SeriesKey { metric: name, tags: tags.clone(), unit };
+            let tags = if metric.is_balance { Default::default() } else { tags.clone() };
+            let key = SeriesKey { metric: name, tags, unit };
             self.recorder.series(key, metric.kind)
         });
         series.collect()

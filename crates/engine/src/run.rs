@@ -155,7 +155,9 @@ impl Run {
         if crate::script::is_whole_script(workflow) {
             dialer.use_environment();
         }
-        let shared_by_all = protocols::Shared { dialer, scratch: Rc::clone(&common.scratch) };
+        let job = work.attempt.shard.job.as_u128();
+        let run = u64::try_from(job & u128::from(u64::MAX)).unwrap_or_default();
+        let shared_by_all = protocols::Shared { dialer, scratch: Rc::clone(&common.scratch), run };
         let protocols = Protocols::new(shared_by_all, &plan.protocols, &work.secrets)?;
         let context = protocols.context(&work.blobs, &common.plugins);
         // One byte more than is shown: it tells that there is more.

@@ -8,6 +8,7 @@ mod seen;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
+use hyperscale_plan::{MetricKind, Unit};
 use hyperscale_protocols::spec::Kind;
 use hyperscale_script::{Bundle, Module, ModuleKind, is_built_in};
 use oxc::allocator::{Allocator, CloneIn as _};
@@ -235,8 +236,19 @@ fn protocol(name: &str) -> Result<String, String> {
         keys.map(|key| key.name).collect::<Vec<_>>()
     };
     let required = spec.section.required;
-    let spec =
-        json!({ "name": name, "keys": names(false), "required": required, "files": names(true) });
+    let metrics = spec.metrics.iter().map(|metric| {
+        let kind = match metric.kind {
+            MetricKind::Counter => 0,
+            MetricKind::Gauge => 1,
+            MetricKind::Rate => 2,
+            MetricKind::Distribution => 3,
+        };
+        json!([metric.name, kind, metric.unit == Unit::SECONDS])
+    });
+    let spec = json!({
+        "name": name, "keys": names(false), "required": required, "files": names(true),
+        "metrics": metrics.collect::<Vec<_>>(),
+    });
     Ok(format!(
         "((open, require) => (exports, module) => {{ module.exports = require('hyperscale:protocol').of({spec}) }})"
     ))

@@ -6,9 +6,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyperscale_model::Outcome;
-use hyperscale_plan::{NetSettings, ProxyKind, Secrets};
+use hyperscale_plan::{NetSettings, ProxyKind, Secrets, Tls};
 use rustls::ClientConfig;
 use tokio::net::UdpSocket;
 use tokio_rustls::TlsConnector;
@@ -183,6 +184,37 @@ impl Dialer {
         }
         let name = tls.server_name.as_deref().unwrap_or(&origin.host);
         Stream::secure(stream, start, connector.as_ref(), name, *tls_timeout).await
+    }
+
+    /// Begins TLS on a connection that has spoken clear text, and returns how long that took. With
+    /// `tickets`, it resumes their sessions. If it is lenient, it verifies only by the test's own `tls.ca`.
+    ///
+    /// # Errors
+    ///
+    /// With the outcome `tls`.
+    pub async fn upgrade(
+        &self,
+        stream: Stream,
+        host: &str,
+        tickets: Option<&Tickets>,
+        is_lenient: bool,
+    ) -> Result<(Stream, Option<Duration>), Failure> {
+        let failed = |message: String| Failure::new(Outcome::Tls, message);
+        let Stream::Tcp(stream) = stream else {
+            return Err(failed("TLS has begun already".to_owned()));
+        };
+        let NetSettings { tls_timeout, tls, .. } = &self.settings;
+        let connector = match is_lenient && tls.ca.is_none() {
+            true => tls::connector(&Tls { insecure: true, ..tls.clone() }, &self.secrets),
+            false => self.connector(&[]),
+        };
+        let mut connector = connector.map_err(failed)?;
+        if let Some(tickets) = tickets {
+            connector = tickets.resuming(&connector);
+        }
+        let name = tls.server_name.as_deref().unwrap_or(host);
+        let secured = Stream::secure(stream, clock::now(), Some(&connector), name, *tls_timeout);
+        secured.await.map(|(stream, opened)| (stream, opened.tls))
     }
 
     /// The addresses of an origin that the test and the worker allow, in the order to try them.

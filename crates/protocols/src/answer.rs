@@ -142,6 +142,13 @@ impl Trace {
         self.bytes_out.set(self.bytes_out.get() + bytes as u64);
     }
 
+    /// A connection whose opening began at `start` is ready: its greeting and login count as connecting.
+    pub(crate) fn logged_in(&self, start: Instant) {
+        let took = clock::now().saturating_duration_since(start);
+        self.connect.set(Some(took.saturating_sub(self.tls.get().unwrap_or_default())));
+        self.set_first_byte(None);
+    }
+
     /// A connection was opened.
     pub fn opened(&self, opened: Opened) {
         self.connect.set(Some(opened.connect));

@@ -306,7 +306,8 @@ impl Protocol for Grpc {
         title: Some("call"),
         section: &SECTION,
         example: include_str!("../../../examples/grpc.yaml"),
-        metrics: &[],
+        schemes: &["grpc", "grpcs"],
+        ..Spec::USUAL
     };
     type Core = Core;
     type Session = Session;

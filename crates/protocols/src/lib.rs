@@ -17,6 +17,7 @@ mod protocol;
 mod redis;
 mod scrape;
 mod script;
+mod server_url;
 pub mod spec;
 mod step;
 mod tcp;
@@ -24,6 +25,7 @@ mod udp;
 mod url_template;
 mod view;
 mod websocket;
+mod wire;
 
 pub use answer::{Answer, BodyBudget, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Trace, TraceId};
 pub use charset::{BodyText, body_text};
@@ -35,7 +37,7 @@ pub use hyperscale_expr::Unreadable;
 pub use notes::{Notes, as_spoken, without_credentials};
 pub use protocol::{
     ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, Vu, find,
-    metrics, metrics_of, ping, prepare,
+    metrics, metrics_of, ping, prepare, read_keys,
 };
 pub use scrape::{Scraper, check_scrape_url};
 pub use script::{Counts, Event, EventKind, ScriptCall, connection_of};

@@ -1,6 +1,7 @@
 //! What was said, for people who read along or look at an example.
 
 use hyperscale_plan::{CheckIndex, Secrets};
+use serde_json::Value;
 
 use crate::answer::KeptResponse;
 use crate::html::page_text;
@@ -107,4 +108,25 @@ fn without_value(header: &[u8], value: &[u8]) -> Vec<u8> {
         None => b"***".to_vec(),
     });
     shown.collect::<Vec<_>>().join(&b';')
+}
+
+/// The JSON of a step's keys as it may be shown: without its credentials, also those in URLs.
+pub(crate) fn without_passwords(keys: &str) -> String {
+    const HIDDEN: [&str; 5] = ["password", "api_key", "token", "key", "psk"];
+    let Ok(Value::Object(mut values)) = serde_json::from_str(keys) else { return keys.to_owned() };
+    let mut has_any = false;
+    for (name, value) in &mut values {
+        let hidden = match value.as_str() {
+            Some(_) if HIDDEN.contains(&name.as_str()) => "***".to_owned(),
+            Some(url) if name == "url" && url.contains('@') => without_login(url),
+            _ => continue,
+        };
+        (*value, has_any) = (hidden.into(), true);
+    }
+    if has_any { Value::Object(values).to_string() } else { keys.to_owned() }
+}
+
+fn without_login(url: &str) -> String {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    format!("{scheme}://***@{}", rest.rsplit('@').next().unwrap_or_default())
 }

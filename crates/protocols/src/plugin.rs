@@ -54,19 +54,6 @@ const END_MAX: Duration = Duration::from_secs(2);
 /// The most that is shown of what a program says of its end.
 const SAID_BYTES_MAX: usize = 300;
 
-/// The key under which `call` is kept as text.
-const CALL_TEXT: &str = "call_text";
-
-/// Adds the text of `call` to the values of a step's keys: a tree of JSON would round its numbers.
-pub(crate) fn keep_text(keys: &str, values: &mut Value) -> serde_json::Result<()> {
-    let texts: std::collections::BTreeMap<String, &serde_json::value::RawValue> =
-        serde_json::from_str(keys)?;
-    if let (Some(call), Some(values)) = (texts.get("call"), values.as_object_mut()) {
-        values.insert(CALL_TEXT.to_owned(), call.get().into());
-    }
-    Ok(())
-}
-
 /// Programs that others bring.
 pub(crate) struct Plugin;
 
@@ -465,7 +452,8 @@ impl Protocol for Plugin {
         title: Some("run"),
         section: &SECTION,
         example: include_str!("../../../examples/plugin.yaml"),
-        metrics: &[],
+        verbatim: &["call"],
+        ..Spec::USUAL
     };
     type Core = Core;
     type Session = Session;
@@ -476,14 +464,10 @@ impl Protocol for Plugin {
     }
 
     fn prepare(keys: &Value, files: &Files) -> Result<Call, String> {
-        let call = keys.get("call").filter(|call| !call.is_null());
-        let names = match call {
-            None => Vec::new(),
-            Some(Value::Object(call)) => call.keys().cloned().collect(),
-            Some(_) => return Err("`call` has keys, as in `call: { say: hello }`".to_owned()),
-        };
-        let text = Keys(keys).text(CALL_TEXT).filter(|_| call.is_some());
-        let text = text.unwrap_or_else(|| "{}".to_owned());
+        let text = Keys(keys).text("call").unwrap_or_else(|| "{}".to_owned());
+        let names = serde_json::from_str::<BTreeMap<String, serde::de::IgnoredAny>>(&text)
+            .map_err(|_other| "`call` has keys, as in `call: { say: hello }`")?;
+        let names = names.into_keys().collect();
         Ok(Call { files: Keys(keys).files("run", files)?, keys: names, text })
     }
 

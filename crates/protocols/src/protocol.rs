@@ -18,28 +18,30 @@ use std::collections::btree_map::Entry;
 use std::fmt;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_net::{Dialer, Failure, OwnTls, SCRATCH_BYTES, Tickets};
-use hyperscale_plan::{Call, LoadKind, NetSettings, ProtocolSettings, Secrets};
+use hyperscale_plan::{Call, LoadKind, NetSettings, ProtocolSettings, Secrets, units};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use url::Url;
 
 use crate::answer::Answer;
 use crate::context::{Context, PluginRule};
+use crate::http;
 use crate::http::{Cookies, Http, HttpCall, HttpSettings};
 use crate::script::Counts;
 use crate::spec::{MetricSpec, Spec};
-use crate::{grpc, http, plugin, redis, tcp, udp, websocket};
 
 /// All protocols but HTTP, whose steps have keys of their own.
 pub static ALL: &[Registered] = &[
-    of::<websocket::WebSocket>(),
-    of::<grpc::Grpc>(),
-    of::<redis::Redis>(),
-    of::<tcp::Tcp>(),
-    of::<udp::Udp>(),
-    of::<plugin::Plugin>(),
+    of::<crate::websocket::WebSocket>(),
+    of::<crate::grpc::Grpc>(),
+    of::<crate::redis::Redis>(),
+    of::<crate::tcp::Tcp>(),
+    of::<crate::udp::Udp>(),
+    of::<crate::plugin::Plugin>(),
 ];
 
 /// Files that travel with a plan.
@@ -52,6 +54,8 @@ pub struct Shared {
     pub dialer: Rc<Dialer>,
     /// A buffer for reading.
     pub scratch: Rc<RefCell<Box<[u8]>>>,
+    /// A number that is the same on all workers of a job, and another for each job.
+    pub run: u64,
 }
 
 /// What all protocols of a VU share.
@@ -60,6 +64,8 @@ pub struct Vu<'a> {
     /// Its cookies, unless the test ignores cookies.
     pub(crate) jar: Option<&'a http::Jar>,
     pub(crate) tickets: &'a Tickets,
+    /// For protocols on top of HTTP.
+    pub(crate) http: &'a Http,
     pub(crate) secrets: &'a Secrets,
 }
 
@@ -96,8 +102,7 @@ pub trait Protocol: 'static {
         answer: &mut Answer<'_>,
     ) -> impl Future<Output = Result<Outcome, Failure>>;
 
-    /// The keys of the smallest step that shows whether a server answers, if the URL names one of this
-    /// protocol.
+    /// The keys of the smallest step that shows whether a server answers. The URL has one of its schemes.
     fn ping(_url: &Url) -> Option<Value> {
         None
     }
@@ -110,6 +115,9 @@ pub trait Protocol: 'static {
 
     /// Moves a connection that a script has numbered to another session of its VU.
     fn hand_over(_connection: u64, _from: &mut Self::Session, _to: &mut Self::Session) {}
+
+    /// An iteration of its VU has ended. It is not whole if it failed or was cut before its last step.
+    fn end_iteration(_session: &mut Self::Session, _is_whole: bool) {}
 
     /// Ends a session politely, if there is time.
     fn close(_session: &mut Self::Session) -> impl Future<Output = ()> {
@@ -144,6 +152,8 @@ type Prepare = fn(usize, &Value, &Files) -> Result<Box<dyn AnyCall>, String>;
 pub struct Registered {
     /// Its keys and metrics.
     pub spec: &'static Spec,
+    /// The feature without which this build cannot carry out its steps.
+    lacks: Option<&'static str>,
     prepare: Prepare,
     ping: fn(&Url) -> Option<Value>,
     pub(crate) counts: fn(&Value) -> Counts,
@@ -151,9 +161,10 @@ pub struct Registered {
 }
 
 /// The line with which a protocol is registered.
-const fn of<P: Protocol>() -> Registered {
+pub(crate) const fn of<P: Protocol>() -> Registered {
     Registered {
         spec: &P::SPEC,
+        lacks: None,
         prepare: |slot, keys, files| {
             Ok(Box::new(Typed::<P> { slot, call: P::prepare(keys, files)? }))
         },
@@ -161,6 +172,68 @@ const fn of<P: Protocol>() -> Registered {
         counts: P::counts,
         start: |shared| Rc::new(P::core(shared)),
     }
+}
+
+/// Defines `PROTOCOL`, the line of a protocol that needs a feature. The module's `SPEC` is in every build.
+macro_rules! optional {
+    ($feature:literal, $protocol:ty) => {
+        #[cfg(feature = $feature)]
+        pub(crate) const PROTOCOL: $crate::Registered = $crate::protocol::of::<$protocol>();
+        #[cfg(not(feature = $feature))]
+        pub(crate) const PROTOCOL: $crate::Registered =
+            $crate::Registered::lacking(&SPEC, $feature);
+    };
+}
+pub(crate) use optional;
+
+/// What to do about a feature that this build lacks.
+pub(crate) fn built_without(feature: &str) -> String {
+    format!(
+        "this build lacks the feature `{feature}`; use a package, or build with `cargo install \
+         --locked --path crates/cli --features {feature}`"
+    )
+}
+
+impl Registered {
+    /// A protocol that this build knows only by its keys.
+    #[must_use]
+    pub const fn lacking(spec: &'static Spec, feature: &'static str) -> Self {
+        Self {
+            spec,
+            lacks: Some(feature),
+            prepare: |slot, _, _| Err(ALL[slot].lack().unwrap_or_default()),
+            ping: |_| Some(Value::Null),
+            counts: |_| Counts::Message,
+            start: |_| Rc::new(()),
+        }
+    }
+
+    /// Why this build cannot carry out its steps, if it cannot.
+    #[must_use]
+    pub fn lack(&self) -> Option<String> {
+        self.lacks.map(built_without)
+    }
+}
+
+/// The values of a step's keys as its protocol takes them, from their JSON.
+///
+/// # Errors
+///
+/// If the text is not that of an object.
+pub fn read_keys(slot: usize, text: &str) -> serde_json::Result<Value> {
+    let verbatim = ALL.get(slot).map_or(&[][..], |known| known.spec.verbatim);
+    if verbatim.is_empty() {
+        return serde_json::from_str(text);
+    }
+    let texts: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
+    let values = texts.into_iter().map(|(name, value)| {
+        let value = match value.get() {
+            text if text != "null" && verbatim.contains(&name.as_str()) => text.into(),
+            text => serde_json::from_str::<Value>(text)?,
+        };
+        Ok((name, value))
+    });
+    values.collect::<Result<_, _>>().map(Value::Object)
 }
 
 /// The place of a protocol in [`ALL`].
@@ -199,7 +272,8 @@ pub fn prepare(slot: usize, keys: &Value, files: &Files) -> Result<Box<dyn AnyCa
 ///
 /// What the URL lacks, in words.
 pub fn ping(url: &Url) -> Option<Result<Box<dyn AnyCall>, String>> {
-    let mut known = ALL.iter().enumerate();
+    let mut known =
+        ALL.iter().enumerate().filter(|(_, it)| it.spec.schemes.contains(&url.scheme()));
     let (slot, keys) = known.find_map(|(slot, known)| Some((slot, (known.ping)(url)?)))?;
     Some(prepare(slot, &keys, &Files::new()))
 }
@@ -232,7 +306,7 @@ impl Protocols {
     pub fn of_client(net: &NetSettings, http: &HttpSettings, secrets: &Secrets) -> Self {
         let dialer = Rc::new(Dialer::new("client".to_owned(), net, secrets, &Rc::default()));
         let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
-        Self::with(Shared { dialer, scratch }, http, secrets)
+        Self::with(Shared { dialer, scratch, run: 0 }, http, secrets)
     }
 
     pub(crate) fn with_default_settings(&self) -> Self {
@@ -291,6 +365,12 @@ impl Sessions {
                 session.close().await;
             }
         })
+    }
+
+    /// An iteration has ended; see [`Protocol::end_iteration`].
+    pub fn end_iteration(&mut self, is_whole: bool) {
+        let others = self.others.iter_mut().flat_map(|others| others.values_mut());
+        others.for_each(|session| session.end_iteration(is_whole));
     }
 
     /// Forgets connections that can carry no other request.
@@ -360,6 +440,7 @@ impl fmt::Debug for dyn AnySession {
 
 trait AnySession: Any {
     fn close(&mut self) -> Boxed<'_, ()>;
+    fn end_iteration(&mut self, is_whole: bool);
     /// A new one of the same protocol.
     fn another(&self) -> Box<dyn AnySession>;
     fn hand_over(&mut self, connection: u64, to: &mut dyn Any);
@@ -370,6 +451,10 @@ struct Session<P: Protocol>(P::Session, Rc<P::Core>);
 impl<P: Protocol> AnySession for Session<P> {
     fn close(&mut self) -> Boxed<'_, ()> {
         Box::pin(P::close(&mut self.0))
+    }
+
+    fn end_iteration(&mut self, is_whole: bool) {
+        P::end_iteration(&mut self.0, is_whole);
     }
 
     fn another(&self) -> Box<dyn AnySession> {
@@ -428,6 +513,7 @@ impl<P: Protocol> AnyCall for Typed<P> {
             let vu = Vu {
                 jar: has_cookies.then_some(&sessions.http.cookies),
                 tickets: &sessions.http.tickets,
+                http: &protocols.http,
                 secrets: &protocols.secrets,
             };
             P::call(&mut session.0, &self.call, vu, answer).await
@@ -450,6 +536,23 @@ impl<'a> Keys<'a> {
 
     pub(crate) fn is_set(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(|value| *value == Value::Bool(true))
+    }
+
+    /// A whole number, which a placeholder may have made text.
+    pub(crate) fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
+        let invalid = |text: &str| format!("`{name}` cannot be `{}`", units::shorten(text));
+        self.text(name).map(|text| text.parse().map_err(|_other| invalid(&text))).transpose()
+    }
+
+    /// A time such as `500ms`.
+    pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
+        let read = self.text(name).map(|text| units::duration(&text)).transpose();
+        read.map_err(|error| format!("invalid `{name}`: {error}"))
+    }
+
+    /// A key that is true unless it is set to false.
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        self.0.get(name).is_none_or(|value| *value != Value::Bool(false))
     }
 
     /// A message: `send` as text, or `base64`.

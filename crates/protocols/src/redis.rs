@@ -88,7 +88,8 @@ impl Protocol for Redis {
         title: Some("command"),
         section: &SECTION,
         example: include_str!("../../../examples/redis.yaml"),
-        metrics: &[],
+        schemes: &["redis", "rediss"],
+        ..Spec::USUAL
     };
     type Core = Shared;
     type Session = Session;
@@ -125,9 +126,6 @@ impl Protocol for Redis {
     }
 
     fn ping(url: &Url) -> Option<Value> {
-        if !matches!(url.scheme(), "redis" | "rediss") {
-            return None;
-        }
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         Some(json!({
             "to": address_of(url, 6379),

@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use crate::context::Context;
 use crate::plugin;
 use crate::protocol::{ALL, Files, find, prepare};
-use crate::spec::Spec;
+use crate::spec::{MetricSpec, Spec};
 use crate::step::{Ready, check_plugin};
 
 /// Keys that examples and transcripts show of a request. The others may have credentials.
-const SHOWN: &[&str] = &["connect", "url", "to", "call", "message", "close"];
+const SHOWN: &[&str] = &["connect", "url", "to", "call", "message", "close", "query"];
 
 /// What a step with the key `listen` has heard. The body of its answer has the data, or the reason of an end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +65,8 @@ pub struct ScriptCall {
     pub ready: Ready,
     /// How it counts.
     pub counts: Counts,
+    /// The metrics of its protocol.
+    pub metrics: &'static [MetricSpec],
 }
 
 /// The connection that a step uses, if a script has numbered it.
@@ -107,7 +109,11 @@ impl ScriptCall {
         if protocol == plugin::NAME {
             let hashes: Vec<BlobHash> = files.keys().copied().collect();
             check_plugin(&hashes, context.plugins).map_err(|error| error.0)?;
-            plugin::keep_text(&keys.to_string(), &mut keys).map_err(|error| error.to_string())?;
+        }
+        for name in ALL[slot].spec.verbatim {
+            if let Some(value) = keys.get_mut(name).filter(|value| !value.is_null()) {
+                *value = value.to_string().into();
+            }
         }
         let (call, counts) = (prepare(slot, &keys, &files)?, (ALL[slot].counts)(&keys));
         let is_plain = counts == Counts::Message && keys.get("url").is_none();
@@ -115,7 +121,11 @@ impl ScriptCall {
             fields.retain(|name, _| SHOWN.contains(&name.as_str()));
         }
 
-        Ok(Self { ready: Ready::Other(call, keys.to_string()), counts })
+        Ok(Self {
+            ready: Ready::Other(call, keys.to_string()),
+            counts,
+            metrics: ALL[slot].spec.metrics,
+        })
     }
 }
 

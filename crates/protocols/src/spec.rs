@@ -101,10 +101,30 @@ pub struct Spec {
     pub title: Option<&'static str>,
     /// The keys below it.
     pub section: &'static Section,
-    /// A whole test file, which works with `hyperscale target`.
+    /// A whole test file. If it names port 8080, it works with `hyperscale target`.
     pub example: &'static str,
     /// Metrics beside those of all requests.
     pub metrics: &'static [MetricSpec],
+    /// The schemes of the URLs that `ping` takes, the usual one first.
+    pub schemes: &'static [&'static str],
+    /// Keys whose values the protocol gets as the text of their JSON: a tree would round its numbers.
+    pub verbatim: &'static [&'static str],
+    /// Keys that cannot have placeholders, each with what to do instead.
+    pub fixed: &'static [(&'static str, &'static str)],
+}
+
+impl Spec {
+    /// The defaults of all but `key`, `section` and `example`.
+    pub(crate) const USUAL: Self = Self {
+        key: key("", Kind::Json, "", ""),
+        title: None,
+        section: &Section { name: "", heading: "", anchor: "", doc: "", required: &[], keys: &[] },
+        example: "",
+        metrics: &[],
+        schemes: &[],
+        verbatim: &[],
+        fixed: &[],
+    };
 }
 
 /// A metric that a protocol records.
@@ -114,4 +134,26 @@ pub struct MetricSpec {
     pub kind: MetricKind,
     pub unit: Unit,
     pub doc: &'static str,
+    /// Whether some steps add to it and others subtract, so that it is not divided by step.
+    pub is_balance: bool,
+}
+
+impl MetricSpec {
+    pub(crate) const fn new(
+        name: &'static str,
+        kind: MetricKind,
+        unit: Unit,
+        doc: &'static str,
+    ) -> Self {
+        Self { name, kind, unit, doc, is_balance: false }
+    }
+
+    pub(crate) const fn counter(name: &'static str, doc: &'static str) -> Self {
+        Self::new(name, MetricKind::Counter, Unit::NONE, doc)
+    }
+
+    /// A distribution of seconds.
+    pub(crate) const fn time(name: &'static str, doc: &'static str) -> Self {
+        Self::new(name, MetricKind::Distribution, Unit::SECONDS, doc)
+    }
 }

@@ -11,7 +11,8 @@ use crate::context::{Context, PluginRule};
 use crate::http::{
     HttpCall, HttpSettings, PageCall, PlainRequest, PreparedRequest, Redirect, outcome_of,
 };
-use crate::protocol::{ALL, AnyCall, Protocols, Sessions, find, prepare};
+use crate::notes::without_passwords;
+use crate::protocol::{ALL, AnyCall, Protocols, Sessions, find, prepare, read_keys};
 use crate::spec::Kind;
 use crate::{plugin, url_template};
 
@@ -80,6 +81,9 @@ impl Planned {
                     Self::Variable(VariableCall::Http(Box::new(http.with_shared_body(context))))
                 }
             });
+        }
+        if let Some(why) = find(&call.protocol).and_then(|slot| ALL[slot].lack()) {
+            return Err(EvalError(why));
         }
         if call.protocol == plugin::NAME {
             check_plugin(&call.files, context.plugins)?;
@@ -218,7 +222,11 @@ impl Ready {
             // On the heap: other protocols must not make every user's task larger.
             Self::Other(call, keys) => {
                 if let Some(notes) = &mut answer.notes {
-                    notes.on_request(&protocols.secrets, keys.as_bytes(), answer.kept);
+                    notes.on_request(
+                        &protocols.secrets,
+                        without_passwords(keys).as_bytes(),
+                        answer.kept,
+                    );
                 }
                 call.call(protocols, sessions, answer).await
             }
@@ -230,7 +238,7 @@ impl Ready {
     pub fn head_and_body(&self, length: usize) -> (&[u8], Vec<u8>) {
         match self {
             Self::Http(request) => request.head_and_body(length),
-            Self::Other(_, keys) => (&[], keys.bytes().take(length).collect()),
+            Self::Other(_, keys) => (&[], without_passwords(keys).bytes().take(length).collect()),
         }
     }
 }
@@ -241,10 +249,7 @@ fn ready(call: &Call, keys: String, context: Context<'_>) -> Result<Ready, EvalE
     let slot = find(protocol)
         .ok_or_else(|| EvalError(format!("this worker does not support `{protocol}`")))?;
     let invalid = |error: serde_json::Error| EvalError(error.to_string());
-    let mut values = serde_json::from_str(&keys).map_err(invalid)?;
-    if protocol == plugin::NAME {
-        plugin::keep_text(&keys, &mut values).map_err(invalid)?;
-    }
+    let values = read_keys(slot, &keys).map_err(invalid)?;
     // Only its own: a plan that somebody made up must not name others in its keys, and run them.
     let own = |hash: &BlobHash| Some((*hash, context.blobs.get(hash)?.clone()));
     let files = call.files.iter().filter_map(own).collect();

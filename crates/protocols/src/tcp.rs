@@ -87,10 +87,10 @@ pub(crate) struct Session {
 impl Protocol for Tcp {
     const SPEC: Spec = Spec {
         key: key("tcp", sub("tcp"), "", "Send and receive data over a TCP connection"),
-        title: None,
         section: &SECTION,
         example: include_str!("../../../examples/tcp.yaml"),
-        metrics: &[],
+        schemes: &["tcp"],
+        ..Spec::USUAL
     };
     type Core = Shared;
     type Session = Session;
@@ -137,7 +137,7 @@ impl Protocol for Tcp {
 
     fn ping(url: &Url) -> Option<Value> {
         // Port 0 takes no connection: there is no usual one.
-        (url.scheme() == "tcp").then(|| json!({ "to": address_of(url, 0) }))
+        Some(json!({ "to": address_of(url, 0) }))
     }
 
     fn session(core: &Rc<Shared>) -> Session {

@@ -50,10 +50,10 @@ pub(crate) struct Session {
 impl Protocol for Udp {
     const SPEC: Spec = Spec {
         key: key("udp", sub("udp"), "", "Send a UDP datagram"),
-        title: None,
         section: &SECTION,
         example: include_str!("../../../examples/udp.yaml"),
-        metrics: &[],
+        schemes: &["udp"],
+        ..Spec::USUAL
     };
     type Core = Shared;
     type Session = Session;
@@ -75,8 +75,7 @@ impl Protocol for Udp {
     }
 
     fn ping(url: &Url) -> Option<Value> {
-        let keys = || json!({ "to": address_of(url, 0), "send": "ping", "reply": true });
-        (url.scheme() == "udp").then(keys)
+        Some(json!({ "to": address_of(url, 0), "send": "ping", "reply": true }))
     }
 
     fn session(core: &Rc<Shared>) -> Session {

@@ -14,7 +14,6 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Instant;
 
-use hyperscale_metrics::{MetricKind, Unit};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, clock};
 use serde_json::{Value, json};
@@ -360,15 +359,14 @@ enum What {
 impl Protocol for WebSocket {
     const SPEC: Spec = Spec {
         key: key("websocket", sub("websocket"), "", "Use a WebSocket connection"),
-        title: None,
         section: &SECTION,
         example: include_str!("../../../examples/websocket.yaml"),
-        metrics: &[MetricSpec {
-            name: "websocket_received",
-            kind: MetricKind::Counter,
-            unit: Unit::NONE,
-            doc: "Messages that arrived on WebSocket connections, expected or not, up to the last step that used each",
-        }],
+        metrics: &[MetricSpec::counter(
+            "websocket_received",
+            "Messages that arrived on WebSocket connections, expected or not, up to the last step that used each",
+        )],
+        schemes: &["ws", "wss"],
+        ..Spec::USUAL
     };
     type Core = Core;
     type Session = Session;
@@ -405,7 +403,7 @@ impl Protocol for WebSocket {
     }
 
     fn ping(url: &Url) -> Option<Value> {
-        matches!(url.scheme(), "ws" | "wss").then(|| json!({ "connect": url.as_str() }))
+        Some(json!({ "connect": url.as_str() }))
     }
 
     fn counts(keys: &Value) -> Counts {

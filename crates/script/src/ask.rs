@@ -122,6 +122,8 @@ pub struct CallAnswer {
     pub trailers: Vec<(String, String)>,
     /// Bytes sent and received.
     pub traffic: [u64; 2],
+    /// Values of the protocol's own metrics, by name. Times are in seconds.
+    pub values: Vec<(&'static str, f64)>,
     /// What a listen has heard.
     pub event: Option<ProtocolEvent>,
     /// How long the step took.

@@ -69,6 +69,9 @@ pub(crate) fn answer<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'js>> {
     for (name, fields) in [("headers", answer.headers), ("trailers", answer.trailers)] {
         object.set(name, fields.into_iter().map(List).collect::<Vec<_>>())?;
     }
+    if !answer.values.is_empty() {
+        object.set("values", answer.values.into_iter().map(List).collect::<Vec<_>>())?;
+    }
     if let Some(heard) = answer.event {
         let event = Object::new(ctx.clone())?;
         event.set("connection", heard.connection)?;

@@ -207,7 +207,7 @@ const PROTOCOLS: &str = "\
 <!-- Generated from the tables of the protocols: HYPERSCALE_WRITE_DOCS=1 cargo test -p hyperscale-testfile -->
 
 Requests of all protocols have the same metrics (`latency`, `requests`, `failed`, ...), checks, captures, timeouts, and \
-retries, and they can be mixed in one test. The examples work with `hyperscale target`.
+retries, and they can be mixed in one test. Examples with port 8080 work with `hyperscale target`.
 
 ## HTTP
 

@@ -37,7 +37,7 @@ const BODY_BYTES_KEPT: usize = 0;
   hyperscale ping https://127.0.0.1:8443/ --insecure
   hyperscale ping http://127.0.0.1:8080/orders -m POST -b '{\"id\":1}' -H 'content-type: application/json'
   hyperscale ping http://127.0.0.1:8080/ --follow --output json
-  hyperscale ping redis://127.0.0.1:6379 (also ws://, grpc://, tcp://, udp://)")]
+  hyperscale ping redis://127.0.0.1:6379 (also ws://, grpc://, postgres://, mqtt://, smtp://, …)")]
 pub(crate) struct PingArgs {
     /// URL to send the request to
     pub(crate) url: String,
@@ -133,7 +133,8 @@ pub(crate) async fn ping(args: PingArgs) -> Result<Exit, Failure> {
     let url = url_of(&args)?;
     let mut hops = Vec::new();
     if let Some(call) = hyperscale_protocols::ping(&url) {
-        let call = call.map_err(|why| Failure::new(Exit::Invalid, format!("{why}: {url}")))?;
+        let call =
+            call.map_err(|why| Failure::new(Exit::Invalid, format!("{}://: {why}", url.scheme())))?;
         let hop = step::ping(&url, call, &args).await;
         if args.output == "text" {
             print(&shown(&hop))?;
@@ -190,10 +191,9 @@ fn url_of(args: &PingArgs) -> Result<Url, Failure> {
 fn wanted(url: Url, args: &PingArgs) -> Result<Wanted, Failure> {
     let invalid = |message: String| Err(Failure::new(Exit::Invalid, message));
     if !matches!(url.scheme(), "http" | "https") {
-        return invalid(format!(
-            "no protocol for `{}`; try http, https, ws, grpc, redis, tcp, or udp",
-            args.url
-        ));
+        let known = hyperscale_protocols::ALL.iter().flat_map(|known| known.spec.schemes);
+        let known = known.copied().collect::<Vec<_>>().join(", ");
+        return invalid(format!("no protocol for `{}://`; try http, https, {known}", url.scheme()));
     }
     let is_token = |text: &str| {
         !text.is_empty()
@@ -639,7 +639,7 @@ mod tests {
     #[test]
     fn png_04_what_is_no_request_is_refused_before_anything_is_sent() {
         for line in [
-            &["ftp://a/"][..],
+            &["gopher://a/"][..],
             &["http://"],
             &["http://a/", "-m", "G T"],
             &["http://a/", "-H", "no colon"],

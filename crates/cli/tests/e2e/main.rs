@@ -54,6 +54,7 @@ mod scripts;
 mod sharing;
 mod small_cluster;
 mod soak;
+mod stack;
 mod system;
 mod together;
 mod traces;

@@ -1,6 +1,7 @@
 //! Steps of other protocols than HTTP that scripts take.
 
 use hyperscale_model::{BlobHash, Outcome};
+use hyperscale_protocols::spec::MetricSpec;
 use hyperscale_protocols::{Counts, Event, EventKind, KEPT_BYTES_MAX, Keep, Ready, ScriptCall};
 use hyperscale_script::{CallAnswer, ProtocolAsk, ProtocolEvent};
 
@@ -13,7 +14,7 @@ use super::ScriptOp;
 impl User {
     /// Takes a step of another protocol. Connections and calls count as requests; messages do not.
     pub(super) async fn talk(&mut self, mut asked: ProtocolAsk, op: &ScriptOp) -> CallAnswer {
-        let (ready, role) = match prepared(&mut asked, &self.run, op) {
+        let (ready, role, metrics) = match prepared(&mut asked, &self.run, op) {
             Ok(prepared) => prepared,
             Err(error) => return CallAnswer { error, is_mistake: true, ..CallAnswer::default() },
         };
@@ -21,14 +22,14 @@ impl User {
         let terms = Terms { step, role, timeout: asked.timeout, limits_first_byte: false, keep };
         let own_jar = self.use_jar(asked.jar.as_ref());
         self.net.kept.clear();
-        let answer = self.exchange(&ready, &Talk(terms)).await;
+        let answer = self.exchange(&ready, &Talk(terms, metrics)).await;
         self.return_to_jar(own_jar);
         self.net.kept.free_large();
         answer
     }
 }
 
-struct Talk(Terms);
+struct Talk(Terms, &'static [MetricSpec]);
 
 impl Caller for Talk {
     type Made = CallAnswer;
@@ -38,7 +39,7 @@ impl Caller for Talk {
     }
 
     fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<CallAnswer> {
-        let Tried { result, is_late, end, .. } = tried;
+        let Tried { result, is_late, end, values } = tried;
         let (outcome, error) = match result {
             Ok(ended) => ended,
             Err(failure) if is_late => (failure.outcome, "request timeout".to_owned()),
@@ -65,6 +66,9 @@ impl Caller for Talk {
             headers: fields(headers),
             trailers: fields(trailers),
             traffic: [flight.trace.bytes_out.get(), flight.trace.bytes_in.get()],
+            values: (values.into_iter())
+                .filter_map(|(metric, value)| Some((self.1.get(metric)?.name, value)))
+                .collect(),
             event: event.map(for_script),
             took: end.saturating_duration_since(flight.start),
         };
@@ -90,7 +94,11 @@ const fn for_script(Event { connection, kind }: Event) -> ProtocolEvent {
 }
 
 /// A step, made ready, and how it counts.
-fn prepared(asked: &mut ProtocolAsk, run: &Run, op: &ScriptOp) -> Result<(Ready, Role), String> {
+fn prepared(
+    asked: &mut ProtocolAsk,
+    run: &Run,
+    op: &ScriptOp,
+) -> Result<(Ready, Role, &'static [MetricSpec]), String> {
     let mut named = Vec::new();
     for (key, files) in &asked.files {
         let hashed = files.iter().map(|(name, key)| {
@@ -99,7 +107,7 @@ fn prepared(asked: &mut ProtocolAsk, run: &Run, op: &ScriptOp) -> Result<(Ready,
         });
         named.push((key.as_str(), hashed.collect::<Result<_, String>>()?));
     }
-    let ScriptCall { ready, counts } =
+    let ScriptCall { ready, counts, metrics } =
         ScriptCall::new(&asked.protocol, asked.keys.take(), &named, run.context())?;
     let part = |name: &str| {
         let label = run.work.secrets.mask(format!("{} {name}", asked.protocol).trim_end());
@@ -111,5 +119,5 @@ fn prepared(asked: &mut ProtocolAsk, run: &Run, op: &ScriptOp) -> Result<(Ready,
         Counts::Closes(stream) => Role::Closes(stream),
         Counts::Message => Role::Message,
     };
-    Ok((ready, role))
+    Ok((ready, role, metrics))
 }

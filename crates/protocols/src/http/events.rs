@@ -3,7 +3,6 @@
 
 use std::time::Instant;
 
-use hyperscale_metrics::{MetricKind, Unit};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 
@@ -13,24 +12,9 @@ use crate::spec::MetricSpec;
 
 /// What a step with `events` records beside the metrics of all requests.
 pub static METRICS: [MetricSpec; 3] = [
-    MetricSpec {
-        name: "events",
-        kind: MetricKind::Counter,
-        unit: Unit::NONE,
-        doc: "Server-sent events that arrived",
-    },
-    MetricSpec {
-        name: "first_event",
-        kind: MetricKind::Distribution,
-        unit: Unit::SECONDS,
-        doc: "Time from the request to the first event",
-    },
-    MetricSpec {
-        name: "event_gap",
-        kind: MetricKind::Distribution,
-        unit: Unit::SECONDS,
-        doc: "Time between an event and the next",
-    },
+    MetricSpec::counter("events", "Server-sent events that arrived"),
+    MetricSpec::time("first_event", "Time from the request to the first event"),
+    MetricSpec::time("event_gap", "Time between an event and the next"),
 ];
 
 pub(super) const CONTENT_TYPE: &str = "text/event-stream";

@@ -33,6 +33,8 @@ interface HostAnswer {
   body?: string | ArrayBuffer;
   headers: HostField[];
   trailers: HostField[];
+  /** Of the protocol's own metrics. Times are in seconds. */
+  values?: [name: string, value: number][];
   /** For a step with `listen`. */
   event?: HostProtocolEvent;
   isLate: boolean;

@@ -4,17 +4,36 @@ const { my, inInit, inRun } = require('./vu.js');
 const { promised } = require('./loop.js');
 const { milliseconds } = require('./values.js');
 
-/** @typedef {{ name: string, keys: string[], required: string[], files: string[] }} Spec */
-/** @typedef {Spec & { duration: number, failed: number }} Metered */
+/** @typedef {[name: string, kind: 0 | 1 | 2 | 3, isTime: boolean]} Metric As `host.metric()` takes it. */
+/** @typedef {(answer: HostAnswer, tags?: HostTags) => void} Measure */
+/** @typedef {{ name: string, keys: string[], required: string[], files: string[], metrics: Metric[] }} Spec */
+/** @typedef {Spec & { duration: number, failed: number, measure: Measure }} Metered */
 /** @typedef {{ timeout?: unknown, tags?: HostTags }} Params */
+
+/**
+ * Declares the metrics of a protocol, so that thresholds can name them. The result records those of an answer.
+ * @param {Metric[]} metrics
+ * @returns {Measure}
+ */
+function measure(metrics) {
+  const known = new Map(metrics.map((it) => [it[0], { id: host.metric(...it), factor: it[2] ? 1e3 : 1 }]));
+  return ({ values = [] }, tags) => {
+    for (const [name, value] of values) {
+      const metric = known.get(name);
+      if (metric) host.record(metric.id, value * metric.factor, tags);
+    }
+  };
+}
 
 /**
  * @param {Metered} spec
  * @param {HostTags} tags
  * @param {HostAnswer} answer
  */
-function response(spec, tags, { error = '', isMistake, status = 0, body, headers, took }) {
+function response(spec, tags, answer) {
+  const { error = '', isMistake, status = 0, body, headers, took } = answer;
   if (isMistake) throw new Error(error);
+  spec.measure(answer, tags);
   host.record(spec.duration, took, tags);
   host.record(spec.failed, Number(error !== ''), tags);
   const json = () => JSON.parse(typeof body === 'string' ? body : host.text(body));
@@ -77,7 +96,8 @@ function client(spec, fixed, files) {
 /** @param {Spec} spec */
 function of(spec) {
   const duration = host.metric(`${spec.name}_call_duration`, 3, true);
-  return client({ ...spec, duration, failed: host.metric(`${spec.name}_call_failed`, 2, false) }, {}, {});
+  const failed = host.metric(`${spec.name}_call_failed`, 2, false);
+  return client({ ...spec, duration, failed, measure: measure(spec.metrics) }, {}, {});
 }
 
-module.exports = { of };
+module.exports = { of, measure };

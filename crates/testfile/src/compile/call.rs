@@ -3,7 +3,7 @@
 use hyperscale_plan::expr::Piece;
 use hyperscale_plan::{Call, JsonTemplate, Metric, RequestStep, StepIndex};
 use hyperscale_protocols::spec::{Kind, Section};
-use hyperscale_protocols::{ALL, Files, metrics_of, prepare};
+use hyperscale_protocols::{ALL, Files, metrics_of, prepare, read_keys};
 
 use super::steps::Place;
 use super::values::{BODY_DEPTH_MAX, constant_text};
@@ -39,14 +39,20 @@ impl<'n> Compiler<'n> {
         let given = Fields::of(value);
         let is_whole = matches!(value.kind, yaml::Kind::Map(_))
             && spec.section.required.iter().all(|name| given.get(name).is_some());
-        if let JsonTemplate::Constant(text) = &keys
-            && is_whole
-        {
-            let values = serde_json::from_str(text).unwrap_or_default();
-            if let Err(why) = prepare(protocol, &values, &files) {
-                let draft = Draft::error(key.span, format!("invalid `{}` step", spec.key.name));
-                self.collector.push_once(draft.note(why).link(spec.section.anchor));
+        let problem = ALL[protocol].lack().or_else(|| match &keys {
+            JsonTemplate::Constant(text) if is_whole => {
+                prepare(protocol, &read_keys(protocol, text).unwrap_or_default(), &files).err()
             }
+            JsonTemplate::Object(values) => spec.fixed.iter().find_map(|(name, instead)| {
+                let (_, value) = values.iter().find(|(known, _)| known == name)?;
+                let why = || format!("`{name}` cannot have placeholders; {instead}");
+                constant_text(value).is_none().then(why)
+            }),
+            _ => None,
+        });
+        if let Some(why) = problem {
+            let draft = Draft::error(key.span, format!("invalid `{}` step", spec.key.name));
+            self.collector.push_once(draft.note(why).link(spec.section.anchor));
         }
         let checks = self.checks(step.unwrap_or(StepIndex(0)), fields.get("check"));
         let captures = self.captures(fields.get("capture"));

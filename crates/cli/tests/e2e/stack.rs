@@ -1,0 +1,113 @@
+//! Databases, brokers, and the other protocols of a stack, each against a server that was not written here.
+
+use std::io::Write as _;
+use std::net::{TcpListener, TcpStream};
+
+use serde_json::Value;
+
+use crate::system::{WITHIN, World, outcomes, sums_up, until};
+
+fn port(address: &str) -> &str {
+    address.rsplit_once(':').unwrap().1
+}
+
+fn until_listening(address: &str) {
+    until(&format!("{address} listens"), WITHIN, || TcpStream::connect(address).ok());
+}
+
+/// Runs a test on a cluster with 1 worker, then with 3, and gives each summary to `judge`. No request may fail.
+#[track_caller]
+fn on_one_and_three_workers(world: &World, test: &str, mut judge: impl FnMut(&Value)) {
+    let (control, mut workers) = world.system(1);
+    let file = world.write("cluster.yaml", test);
+    for count in [1, 3] {
+        workers.extend((workers.len()..count).map(|_| world.worker(&control)));
+        control.until_free(count);
+        let summary = world.summary(&control, &world.submit(&control, &file));
+        sums_up(&summary);
+        assert_eq!(summary["status"], "completed", "{summary:#}");
+        assert_eq!(outcomes(&summary).into_keys().collect::<Vec<_>>(), ["ok"], "{summary:#}");
+        judge(&summary);
+    }
+}
+
+fn requests(summary: &Value) -> u64 {
+    summary["totals"]["requests"].as_u64().unwrap()
+}
+
+/// An aggregate of a metric over all of its series.
+fn metric(summary: &Value, name: &str, aggregate: &str) -> Option<f64> {
+    let found = summary["metrics"].as_array()?.iter().find(|metric| metric["name"] == name)?;
+    found["values"][aggregate].as_f64()
+}
+
+/// Runs steps once, each a YAML mapping in one line. Returns the outcome of each, and what `--debug` shows.
+#[track_caller]
+fn run_once(world: &World, steps: &[&str]) -> (Vec<String>, String) {
+    let named =
+        steps.iter().enumerate().map(|(at, step)| format!("      - {{ name: s{at}, {step} }}\n"));
+    let test = format!(
+        "workflows:\n  main:\n    load: once\n    on_error: continue\n    steps:\n{}",
+        named.collect::<String>()
+    );
+    let (ended, summary) = world.run_test(&world.write("once.yaml", test), &["--debug"]);
+    ended.expect_no_panic();
+    let outcome = |step: &Value| {
+        let counts = step["totals"]["outcomes"].as_object().unwrap().iter();
+        counts.filter(|(_, count)| **count != 0).map(|(name, _)| name.as_str()).collect()
+    };
+    (
+        summary["steps"].as_array().unwrap().iter().map(outcome).collect(),
+        ended.stdout + &ended.stderr,
+    )
+}
+
+/// Runs an example for two iterations of two VUs, with `usual` replaced by the address of a server.
+#[track_caller]
+fn example_works(world: &World, example: &str, usual: &str, address: &str) {
+    let short = |line: &str| match line.split_once("load: {") {
+        Some((indent, _)) => format!("{indent}load: {{ vus: 2, iterations: 2 }}\n"),
+        None => format!("{line}\n"),
+    };
+    // A busy machine can miss its thresholds.
+    let text: String = example.split("\nthresholds:").next().unwrap().lines().map(short).collect();
+    assert!(text.contains(usual));
+    let (ended, summary) =
+        world.run_test(&world.write("example.yaml", text.replace(usual, address)), &[]);
+    ended.expect(0);
+    assert!(requests(&summary) >= 4, "{ended}");
+}
+
+/// A step, in which `ADDRESS` stands for a server, fails in time if that stalls, closes the connection, speaks
+/// another protocol, or sends without end.
+#[track_caller]
+fn fails_at_bad_servers(world: &World, step: &str) {
+    let servers: [fn(&mut TcpStream) -> std::io::Result<()>; 4] = [
+        |stream| std::io::copy(stream, &mut std::io::sink()).map(drop),
+        |_| Ok(()),
+        |stream| stream.write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n"),
+        |stream| loop {
+            stream.write_all(&[0x7f; 1 << 16])?;
+        },
+    ];
+    let steps = servers.iter().enumerate().map(|(at, &serve)| {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        // The client ends each of them by going away.
+        std::thread::spawn(move || {
+            listener.incoming().for_each(|it| drop(serve(&mut it.unwrap())))
+        });
+        format!(
+            "timeout: {}, {}",
+            if at == 0 { "500ms" } else { "20s" },
+            step.replace("ADDRESS", &address)
+        )
+    });
+    let steps: Vec<String> = steps.collect();
+
+    let (outcomes, shown) = run_once(world, &steps.iter().map(String::as_str).collect::<Vec<_>>());
+
+    assert_eq!(outcomes[0], "timeout", "{shown}");
+    let is_quick = |outcome: &String| ["reset", "protocol", "http_4xx"].contains(&outcome.as_str());
+    assert!(outcomes.len() == 4 && outcomes[1..].iter().all(is_quick), "{outcomes:?}\n{shown}");
+}

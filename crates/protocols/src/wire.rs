@@ -1,0 +1,113 @@
+//! A connection with what was read from it, for protocols that ask and wait.
+
+use bytes::BytesMut;
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, Origin, Stream, Traffic};
+
+use crate::answer::{KEPT_BYTES_MAX, Trace};
+use crate::protocol::{Shared, Vu};
+
+/// The longest line of a protocol of text.
+const LINE_BYTES_MAX: usize = 64 << 10;
+
+/// A connection. Take it out of its session during a call: if that is cut, the next must not read its answer.
+#[derive(Debug)]
+pub(crate) struct Wire {
+    pub(crate) stream: Stream,
+    /// What was read and not yet understood.
+    pub(crate) input: BytesMut,
+    shared: Shared,
+}
+
+impl Wire {
+    pub(crate) async fn open(
+        shared: &Shared,
+        origin: &Origin,
+        vu: Option<Vu<'_>>,
+        trace: &Trace,
+    ) -> Result<Self, Failure> {
+        let dialed = shared.dialer.dial_for(origin, Traffic::Other, &[], vu.map(|vu| vu.tickets));
+        let (stream, opened) = Box::pin(dialed).await?;
+        trace.opened(opened);
+        Ok(Self { stream, input: BytesMut::new(), shared: shared.clone() })
+    }
+
+    /// Goes on with TLS; see [`hyperscale_net::Dialer::upgrade`].
+    pub(crate) async fn start_tls(
+        mut self,
+        host: &str,
+        is_lenient: bool,
+        trace: &Trace,
+    ) -> Result<Self, Failure> {
+        if !self.input.is_empty() {
+            return Err(broken("unexpected data before the TLS handshake"));
+        }
+        let upgraded = self.shared.dialer.upgrade(self.stream, host, None, is_lenient);
+        let (stream, took) = Box::pin(upgraded).await?;
+        self.stream = stream;
+        trace.tls.set(took);
+        Ok(self)
+    }
+
+    pub(crate) async fn send(&mut self, bytes: &[u8], trace: &Trace) -> Result<(), Failure> {
+        self.stream.write(bytes).await.map_err(lost)?;
+        trace.sent(bytes.len());
+        Ok(())
+    }
+
+    /// Adds the next bytes to the input.
+    pub(crate) async fn fill(&mut self, trace: &Trace) -> Result<(), Failure> {
+        if self.input.len() > KEPT_BYTES_MAX {
+            return Err(too_large());
+        }
+        let read = self.stream.read(&self.shared.scratch).await.map_err(lost)?;
+        if read == 0 {
+            return Err(closed());
+        }
+        trace.received(read);
+        self.input.extend_from_slice(&self.shared.scratch.borrow()[..read]);
+        Ok(())
+    }
+
+    /// The next line, without its end.
+    pub(crate) async fn line(&mut self, trace: &Trace) -> Result<String, Failure> {
+        loop {
+            if let Some(end) = self.input.iter().position(|byte| *byte == b'\n') {
+                let line = self.input.split_to(end + 1);
+                return Ok(String::from_utf8_lossy(line.trim_ascii_end()).into_owned());
+            }
+            if self.input.len() > LINE_BYTES_MAX {
+                return Err(broken(format!("a line has more than {LINE_BYTES_MAX} bytes")));
+            }
+            self.fill(trace).await?;
+        }
+    }
+}
+
+pub(crate) fn lost(error: std::io::Error) -> Failure {
+    Failure::new(Outcome::Reset, error.to_string())
+}
+
+pub(crate) fn closed() -> Failure {
+    Failure::new(Outcome::Reset, "the server closed the connection")
+}
+
+/// The server has broken the protocol.
+pub(crate) fn broken(why: impl std::fmt::Display) -> Failure {
+    Failure::new(Outcome::Protocol, why.to_string())
+}
+
+/// The server has refused, in its own words.
+pub(crate) fn refused(why: impl std::fmt::Display) -> Failure {
+    Failure::new(Outcome::Rejected, why.to_string())
+}
+
+pub(crate) fn too_large() -> Failure {
+    broken(format!("a message of the server has more than {KEPT_BYTES_MAX} bytes"))
+}
+
+/// The server speaks something else than `protocol`, and began with these bytes.
+pub(crate) fn foreign(protocol: &str, bytes: &[u8]) -> Failure {
+    let shown = bytes[..bytes.len().min(40)].escape_ascii();
+    broken(format!("the server does not speak {protocol}: it sent `{shown}`"))
+}
