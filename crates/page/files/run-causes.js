@@ -15,7 +15,8 @@ import { roundUp, timeTicks } from "./scale.js";
 /** @typedef {{ name: string, phases_us?: Phases, server_timing?: ServerPart[], slowest?: Slow[] }} StepTimes */
 /** @typedef {{ step_ms: number, series: Record<string, (number | null)[]> }} TargetMetrics */
 /**
- * @typedef {{ view: { findings?: string[], times?: StepTimes[], target?: TargetMetrics | null }, step: number,
+ * @typedef {{ view: { findings?: string[], times?: StepTimes[], target?: TargetMetrics | null, own?: TargetMetrics | null },
+ *   step: number,
  *   plan: { steps: { name: string }[] }, span: number[], around: (at: number) => void, changed: () => void }} Explained
  */
 /** @typedef {{ x: number, value: number | null }} TargetPoint */
@@ -111,21 +112,22 @@ function targetValue(value) {
   return value.toLocaleString("en-US", { notation, maximumSignificantDigits: 3 });
 }
 
-/** The target's own metrics, below the charts of the run and on their time axis. */
+/** The metrics of the test or of the target, below the charts of the run and on their time axis. */
 export class TargetCharts {
   /** @type {Map<string, { margin: HTMLElement, chart: Chart, points: TargetPoint[] }>} */
   #rows = new Map();
   #isAll = false;
 
-  /** @param {Explained} run @param {{ at: number | null }} cursor */
-  constructor(run, cursor) {
+  /** @param {Explained} run @param {{ at: number | null }} cursor @param {"own" | "target"} part */
+  constructor(run, cursor, part) {
+    this.part = part;
     this.run = run;
     this.cursor = cursor;
   }
 
   update() {
-    const { target, findings = [] } = this.run.view;
-    $("target-part")?.toggleAttribute("hidden", !target);
+    const { [this.part]: target, findings = [] } = this.run.view;
+    $(this.part + "-part")?.toggleAttribute("hidden", !target);
     if (!target) return;
     const isNamed = (/** @type {string} */ name) => +findings.some(text => text.includes("`" + name + "`")),
       names = Object.keys(target.series).sort((a, b) => isNamed(b) - isNamed(a)),
@@ -135,14 +137,14 @@ export class TargetCharts {
       this.#isAll = true;
       this.run.changed();
     };
-    show("target-more", more > 0 && h("button", { onclick }, `Show ${more} more`));
+    show(this.part + "-more", more > 0 && h("button", { onclick }, `Show ${more} more`));
     this.read();
   }
 
   /** The value under the cursor of the run's charts, or the highest. */
   read() {
     const { at } = this.cursor,
-      step = (this.run.view.target?.step_ms ?? 1000) / 1000;
+      step = (this.run.view[this.part]?.step_ms ?? 1000) / 1000;
     for (const [name, { margin, chart, points }] of this.#rows) {
       const value = at == null ? Math.max(...points.map(point => point.value ?? -Infinity)) : points[Math.floor(at / step)]?.value;
       show(margin, h("h3.series", name), h("span.small.quiet", at == null ? "max " : moment(at) + " "), h("span.small", targetValue(value)));
@@ -154,7 +156,7 @@ export class TargetCharts {
   #add(name, { step_ms: step, series }) {
     const cell = (/** @type {string} */ className) => {
       const node = Object.assign(document.createElement("div"), { className });
-      $("target")?.append(node);
+      $(this.part)?.append(node);
       return node;
     };
     const points = series[name].map((value, i) => ({ x: ((i + 0.5) * step) / 1000, value })),

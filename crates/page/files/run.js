@@ -162,15 +162,15 @@ function partsOf(run, source) {
 
   const charts = new RunCharts(run),
     { cursor } = charts.rows,
-    targets = new TargetCharts(run, cursor),
+    others = ["own", "target"].map(part => new TargetCharts(run, cursor, part)),
     canAct = () => source.act && !isOver(run.view);
-  charts.onRead = () => targets.read();
+  charts.onRead = () => others.forEach(part => part.read());
   const drawCharts = () => {
     charts.update();
     drawLanes(run, charts);
   };
   chooseColumn(charts, "time");
-  for (const id of ["charts", "target"]) $(id).classList.toggle("steady", isSteady(run.plan));
+  for (const id of ["charts", "own", "target"]) $(id).classList.toggle("steady", isSteady(run.plan));
   onKeys({
     Escape() {
       cursor.show(null);
@@ -191,7 +191,7 @@ function partsOf(run, source) {
     painter($("failures"), () => drawFailures(run)),
     () => drawCapacity(run),
     () => drawCauses(run),
-    () => targets.update(),
+    () => others.forEach(part => part.update()),
     () => drawChecks(run),
     () => drawWords(run),
     painter($("datacenters"), () => drawDatacenters(run)),

@@ -29,8 +29,10 @@ pub use call::{
     is_header_name, is_method,
 };
 pub use connection::{Connection, Response};
-pub(crate) use events::Events;
-pub use events::METRICS;
+pub(crate) use events::{
+    CONTENT_TYPE as EVENT_STREAM, Events, Listener, as_json as events_as_json,
+};
+pub use events::{METRICS, pointer_of};
 pub use feed::{Feed, FeedPart};
 pub(crate) use head::{has_word, values};
 pub use jar::Jar;

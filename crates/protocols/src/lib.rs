@@ -10,6 +10,7 @@ pub mod http;
 mod http2;
 #[cfg(feature = "http3")]
 mod http3;
+mod llm;
 mod notes;
 mod payload;
 mod plugin;

@@ -41,6 +41,7 @@ pub static ALL: &[Registered] = &[
     of::<crate::redis::Redis>(),
     of::<crate::tcp::Tcp>(),
     of::<crate::udp::Udp>(),
+    of::<crate::llm::Llm>(),
     of::<crate::plugin::Plugin>(),
 ];
 

@@ -99,6 +99,8 @@ pub struct Spec {
     pub key: Key,
     /// The key whose first word names a step, if it has no name of its own; else its first key does.
     pub title: Option<&'static str>,
+    /// Instead of a title: the first of these keys that a step has names it, together with its value.
+    pub actions: &'static [&'static str],
     /// The keys below it.
     pub section: &'static Section,
     /// A whole test file. If it names port 8080, it works with `hyperscale target`.
@@ -118,6 +120,7 @@ impl Spec {
     pub(crate) const USUAL: Self = Self {
         key: key("", Kind::Json, "", ""),
         title: None,
+        actions: &[],
         section: &Section { name: "", heading: "", anchor: "", doc: "", required: &[], keys: &[] },
         example: "",
         metrics: &[],
@@ -150,6 +153,11 @@ impl MetricSpec {
 
     pub(crate) const fn counter(name: &'static str, doc: &'static str) -> Self {
         Self::new(name, MetricKind::Counter, Unit::NONE, doc)
+    }
+
+    pub(crate) const fn into_balance(mut self) -> Self {
+        self.is_balance = true;
+        self
     }
 
     /// A distribution of seconds.

@@ -9,6 +9,7 @@ use hyperscale_expr::{Json, JsonFault, JsonIndex, ResponseFields, Trees, Unreada
 use crate::answer::{KEPT_BYTES_MAX, KeptResponse};
 use crate::charset::{BodyText, body_text, header_text};
 use crate::decode;
+use crate::http::{EVENT_STREAM, events_as_json};
 
 /// The values of all header lines of a name. This runs for each response of a script, so other lines
 /// are not decoded.
@@ -111,6 +112,8 @@ pub struct ResponseView<'a> {
     unreadable: OnceCell<(Unreadable, String)>,
     text: OnceCell<Result<BodyText<'a>, String>>,
     json: OnceCell<Result<JsonIndex, String>>,
+    /// Of a stream of events: the list of their data.
+    events: OnceCell<Option<String>>,
     trees: Trees,
 }
 
@@ -133,6 +136,7 @@ impl<'a> ResponseView<'a> {
             unreadable: OnceCell::new(),
             text: OnceCell::new(),
             json: OnceCell::new(),
+            events: OnceCell::new(),
             trees: Trees::default(),
         }
     }
@@ -167,8 +171,20 @@ impl<'a> ResponseView<'a> {
         self.text.get_or_init(decode).as_ref().map_err(Clone::clone)
     }
 
+    /// The text that is read as JSON.
+    fn json_text(&self) -> Result<&str, String> {
+        let text = &self.decoded()?.text;
+        let events = self.events.get_or_init(|| {
+            let is_stream =
+                || self.header("content-type").is_some_and(|it| it.starts_with(EVENT_STREAM));
+            (!text.trim_ascii_start().starts_with(['{', '[']) && is_stream())
+                .then(|| events_as_json(text))
+        });
+        Ok(events.as_deref().unwrap_or(text))
+    }
+
     fn index(&self) -> Result<JsonIndex, String> {
-        let BodyText { text, has_errors } = self.decoded()?;
+        let (text, BodyText { has_errors, .. }) = (self.json_text()?, self.decoded()?);
         let error = match JsonIndex::of(text) {
             Ok(_) if *has_errors => {
                 let why = "the JSON has bytes that its character set lacks".to_owned();
@@ -236,7 +252,7 @@ impl ResponseFields for ResponseView<'_> {
 
     fn json(&self) -> Result<Json<'_>, String> {
         let index = self.json.get_or_init(|| self.index()).as_ref().map_err(Clone::clone)?;
-        Ok(index.root(self.text()?))
+        Ok(index.root(self.json_text()?))
     }
 
     fn trees(&self) -> &Trees {

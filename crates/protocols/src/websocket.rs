@@ -627,7 +627,7 @@ mod tests {
             &Rc::new(Targets::default()),
         );
         let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
-        let core = WebSocket::core(&Shared { dialer: Rc::new(dialer), scratch });
+        let core = WebSocket::core(&Shared { run: 0, dialer: Rc::new(dialer), scratch });
         let mut socket = Socket {
             stream: Stream::Tcp(stream),
             reader: Reader::default(),

@@ -16,6 +16,7 @@ mod junit;
 mod live;
 mod messages;
 mod outline;
+mod own_charts;
 mod ramp;
 mod result;
 mod runs;

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::account::sentences;
 use crate::failures::flow_lines;
+use crate::own_charts::own_charts;
 use crate::terminal::{idle_text, metric_text, rows_text, unfinished_texts};
 use crate::{ChartPlan, ChartWindow, JobResult, many};
 
@@ -31,7 +32,7 @@ pub fn messages_with<'r>(
             ("exchanges", json!(exchanges)),
             (
                 "texts",
-                json!({ "metrics": own, "notes": notes(result), "target": result.target_metrics }),
+                json!({ "metrics": own, "notes": notes(result), "target": result.target_metrics, "own": own_charts(result) }),
             ),
             ("summary", json!(summary)),
         ])

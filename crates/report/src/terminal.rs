@@ -384,6 +384,9 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
     }
     // Those of scripts have a summary of their own.
     let own = summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan));
+    // If there is no room for all, the totals come before those of single steps.
+    let has_room = own.clone().count() <= METRICS_SHOWN;
+    let own = own.filter(|metric| has_room || !metric.tags.contains_key("step"));
     for metric in own.take(if result.plan.is_script() { 0 } else { METRICS_SHOWN }) {
         writeln!(text, " {}", metric_text(metric))?;
     }

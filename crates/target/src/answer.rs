@@ -77,6 +77,17 @@ pub(crate) fn answer(
             let kind = [("content-type", "text/event-stream")];
             write(output, 200, &kind, body.as_bytes(), is_head);
         }
+        ("v1", _) if path == "/v1/chat/completions" => {
+            let events = [
+                r#"{"choices":[{"delta":{"role":"assistant","content":""}}]}"#,
+                r#"{"choices":[{"delta":{"content":"Hello"}}]}"#,
+                r#"{"choices":[{"delta":{"content":" there"},"finish_reason":"stop"}]}"#,
+                r#"{"choices":[],"usage":{"prompt_tokens":1,"completion_tokens":2}}"#,
+                "[DONE]",
+            ];
+            let body = events.map(|event| format!("data: {event}\n\n")).concat();
+            write(output, 200, &[("content-type", "text/event-stream")], body.as_bytes(), is_head);
+        }
         ("echo", _) => write(output, 200, &[], body, is_head),
         ("headers", _) => write(output, 200, &[], head, is_head),
         ("cookie", _) => {

@@ -8,6 +8,7 @@
 //! | `/delay/MS` | `200` after so many milliseconds |
 //! | `/status/CODE` | that status |
 //! | `/json` | `200`, a small JSON document |
+//! | `/v1/chat/completions` | `200`, a stream of two tokens in OpenAI's format |
 //! | `/echo` | `200`, the request's body |
 //! | `/headers` | `200`, the request's head |
 //! | `/cookie/VALUE` | `200`, and sets the cookie `target` |

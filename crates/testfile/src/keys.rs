@@ -685,11 +685,17 @@ pub(crate) static EVENTS: Section = Section {
     name: "events",
     heading: "Server-sent events",
     anchor: "server-sent-events",
-    doc: "`get: /prices` with `events: { count: 10 }`, or `post: /v1/chat/completions` with `events: { until: \"[DONE]\" }` for the tokens of a language model. The response is read until the server ends it, or as far as specified here; if it ends earlier, the request fails. Three metrics are recorded: `events` (`events.rate` is the number per second), `first_event` (the time from the request to the first event), and `event_gap` (the time between events).",
+    doc: "`get: /prices` with `events: { count: 10 }`; language models have [their own step](#language-models). The response is read until the server ends it, or as far as specified here; if it ends earlier, the request fails. Three metrics are recorded: `events` (`events.rate` is the number per second), `first_event` (the time from the request to the first event), and `event_gap` (the time between events). `json` reads any stream of events as a list of their data, as in `json(\"$[-1].price\")`.",
     required: &[],
     keys: &[
         key("until", Text, "", "Stop after an event whose data contains this text"),
         key("count", Count, "", "Stop after this number of events"),
+        key(
+            "having",
+            Text,
+            "",
+            "Count only events whose JSON has a value at this path that is not empty, such as `$.delta.text`",
+        ),
     ],
 };
 

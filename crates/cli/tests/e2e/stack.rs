@@ -1,5 +1,7 @@
 //! Databases, brokers, and the other protocols of a stack, each against a server that was not written here.
 
+mod llm;
+
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 
@@ -41,7 +43,7 @@ fn metric(summary: &Value, name: &str, aggregate: &str) -> Option<f64> {
     found["values"][aggregate].as_f64()
 }
 
-/// Runs steps once, each a YAML mapping in one line. Returns the outcome of each, and what `--debug` shows.
+/// Runs steps once, each a YAML mapping in one line. Returns the outcome of each, and the examples of failures.
 #[track_caller]
 fn run_once(world: &World, steps: &[&str]) -> (Vec<String>, String) {
     let named =
@@ -50,16 +52,17 @@ fn run_once(world: &World, steps: &[&str]) -> (Vec<String>, String) {
         "workflows:\n  main:\n    load: once\n    on_error: continue\n    steps:\n{}",
         named.collect::<String>()
     );
-    let (ended, summary) = world.run_test(&world.write("once.yaml", test), &["--debug"]);
+    let (ended, summary) =
+        world.run_test(&world.write("once.yaml", test), &["--out", "html=once.html"]);
     ended.expect_no_panic();
     let outcome = |step: &Value| {
         let counts = step["totals"]["outcomes"].as_object().unwrap().iter();
         counts.filter(|(_, count)| **count != 0).map(|(name, _)| name.as_str()).collect()
     };
-    (
-        summary["steps"].as_array().unwrap().iter().map(outcome).collect(),
-        ended.stdout + &ended.stderr,
-    )
+    let report = std::fs::read_to_string(world.path("once.html")).unwrap();
+    let examples =
+        report.split_once("[\"exchanges\",").unwrap().1.split_once("[\"texts\",").unwrap().0;
+    (summary["steps"].as_array().unwrap().iter().map(outcome).collect(), examples.to_owned())
 }
 
 /// Runs an example for two iterations of two VUs, with `usual` replaced by the address of a server.
@@ -110,4 +113,20 @@ fn fails_at_bad_servers(world: &World, step: &str) {
     assert_eq!(outcomes[0], "timeout", "{shown}");
     let is_quick = |outcome: &String| ["reset", "protocol", "http_4xx"].contains(&outcome.as_str());
     assert!(outcomes.len() == 4 && outcomes[1..].iter().all(is_quick), "{outcomes:?}\n{shown}");
+}
+
+/// Runs a script of `tests/scripts/stack`, whose thresholds must pass.
+#[track_caller]
+fn script_passes(world: &World, name: &str, variable: &str) {
+    let script = format!("{}/tests/scripts/stack/{name}", env!("CARGO_MANIFEST_DIR"));
+    let ended = world.run(["run", "-e", variable, &script]);
+    ended.expect(0);
+    assert!(!ended.stderr.contains("error: "), "{ended}");
+}
+
+/// A program of `tests/servers`.
+fn python(world: &World, name: &str) -> std::process::Command {
+    let mut command = world.of("python3");
+    command.arg(format!("{}/tests/servers/{name}", env!("CARGO_MANIFEST_DIR")));
+    command
 }

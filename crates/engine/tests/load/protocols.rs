@@ -337,7 +337,8 @@ fn example_works(name: &str, example: &str) {
     let outcomes = seen.figures.outcomes();
     assert!(outcomes.total() >= 50, "{name}: {outcomes:?}");
     assert_eq!(outcomes[Outcome::Ok], outcomes.total(), "{name}: {:?}", errors(&seen));
-    let messages = world.target.stats().messages;
+    let stats = world.target.stats();
+    let messages = if name == "llm" { stats.requests } else { stats.messages };
     // Opening and closing a connection are requests too.
     let others = if name == "websocket" { 2 * 50 } else { 0 };
     assert_eq!(messages, outcomes.total() - others, "{name}");

@@ -75,6 +75,10 @@ pub struct EventLimit {
     pub until: Option<String>,
     /// Until there were so many.
     pub count: Option<u64>,
+    /// Only events with a value at this JSON pointer count. In a plan it is a key of its own, which
+    /// earlier releases refuse instead of ignoring it.
+    #[serde(skip)]
+    pub having: Option<String>,
 }
 
 /// A request's body.
@@ -189,6 +193,7 @@ impl HttpCall {
             auth.as_ref().map(Auth::to_key),
             Some(("redirects", constant(redirects))),
             events.as_ref().map(|events| ("events", constant(events))),
+            events.as_ref().and_then(|events| Some(("having", constant(events.having.as_ref()?)))),
             page.as_ref().map(OfPage::to_key),
         ]);
         Call { protocol: NAME.to_owned(), keys, files: body.files() }
@@ -257,6 +262,7 @@ impl HttpCall {
             "resources" => self.page = Some(OfPage::Resources(read_constant(value)?)),
             "redirects" => self.redirects = read_constant(value)?,
             "events" => self.events = read_constant(value)?,
+            "having" => self.events.as_mut()?.having = Some(read_constant(value)?),
             _ => return None,
         }
         Some(())
@@ -440,7 +446,7 @@ mod tests {
             query in pairs(), body in body(), auth in option::of(auth()), redirects in 0..=REDIRECTS_MAX,
             events in any::<Option<(Option<String>, Option<u64>)>>(),
         ) {
-            let events = events.map(|(until, count)| EventLimit { until, count });
+            let events = events.map(|(until, count)| EventLimit { having: until.clone(), until, count });
             let base = base.map(Base::of_text);
             let call = HttpCall { method, url, base, headers, query, body, auth, redirects, events, page: None };
 

@@ -45,6 +45,8 @@ pub struct PreparedRequest {
     is_strict: bool,
     /// Whether it has `connection: close`.
     pub(super) closes: bool,
+    /// Whether it changes nothing, whatever its method.
+    pub(crate) is_repeatable: bool,
     /// Whether a script sends it: then it has the headers and the redirects of k6.
     is_of_script: bool,
     /// Whether it is always the same.
@@ -199,6 +201,7 @@ impl PreparedRequest {
             events: step.events.clone().map(Rc::new),
             replaced_cookies: Box::default(),
             closes: false,
+            is_repeatable: false,
             is_of_script: false,
             is_strict: false,
             is_constant: false,
@@ -266,6 +269,7 @@ impl PreparedRequest {
             events: None,
             replaced_cookies: replaced_cookies.into(),
             closes,
+            is_repeatable: false,
             is_of_script: true,
             is_strict,
             is_constant: false,
@@ -301,7 +305,7 @@ impl PreparedRequest {
 
     /// Whether it changes nothing at the server, so that it may go out twice.
     pub(crate) fn is_safe(&self) -> bool {
-        matches!(&*self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE")
+        self.is_repeatable || matches!(&*self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE")
     }
 
     /// The head as it is sent, and the body up to a length.

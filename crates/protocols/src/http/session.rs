@@ -131,18 +131,28 @@ impl Session {
     /// # Errors
     ///
     /// If there is no whole response.
-    pub(crate) async fn send(
+    pub(crate) fn send(
+        &mut self,
+        http: &Http,
+        prepared: &PreparedRequest,
+        answer: &mut Answer<'_>,
+    ) -> impl Future<Output = Result<Response, Failure>> {
+        let events = prepared.events.as_ref().map(|limit| Events::new(limit));
+        answer.kept.events = events.map(|events| Rc::new(RefCell::new(events)));
+        self.send_as_set(http, prepared, answer)
+    }
+
+    /// The same, with the reader of events that the answer has.
+    pub(crate) async fn send_as_set(
         &mut self,
         http: &Http,
         prepared: &PreparedRequest,
         answer: &mut Answer<'_>,
     ) -> Result<Response, Failure> {
-        let events = prepared.events.as_ref().map(|limit| Events::new(limit));
-        answer.kept.events = events.map(|events| Rc::new(RefCell::new(events)));
         // The head says whether the body is a stream of events.
         answer.keep = match answer.keep {
-            Keep::Nothing if prepared.events.is_some() => Keep::All(0),
-            Keep::Failed(limit) if prepared.events.is_some() => Keep::All(limit),
+            Keep::Nothing if answer.kept.events.is_some() => Keep::All(0),
+            Keep::Failed(limit) if answer.kept.events.is_some() => Keep::All(limit),
             keep => keep,
         };
         let mut response = exchange(http, self, prepared, answer).await?;

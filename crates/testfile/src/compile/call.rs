@@ -24,11 +24,23 @@ impl<'n> Compiler<'n> {
         let spec = ALL[protocol].spec;
         let name = |_: &mut Self| {
             let given = Fields::of(value);
-            let title = spec.title.and_then(|title| given.get(title));
+            let action = spec.actions.iter().copied().find(|name| given.get(name).is_some());
+            let title = action.or(spec.title).and_then(|title| given.get(title));
             let title = title.and_then(|node| items_or_one(node).first()?.as_text());
             let title = title.filter(|title| !title.contains("${"));
             let first = || given.iter().next().map(|(name, ..)| name);
-            Some(format!("{} {}", spec.key.name, title.or_else(first).unwrap_or_default()))
+            let title = title.or_else(|| first().filter(|_| action.is_none())).unwrap_or_default();
+            let title = if title.contains('\n') {
+                title.split_whitespace().collect::<Vec<_>>().join(" ")
+            } else {
+                title.to_owned()
+            };
+            let words = [spec.key.name, action.unwrap_or_default()].join(" ");
+            Some(if action.is_some() && title.is_empty() {
+                words
+            } else {
+                format!("{} {title}", words.trim_end())
+            })
         };
         let step = self.step_index(name, key, fields, place);
         let timeout =

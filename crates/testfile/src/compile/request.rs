@@ -22,7 +22,7 @@ use hyperscale_plan::{Check, JsonTemplate, RequestStep, Retry, StepIndex, StepNa
 use hyperscale_protocols::Base;
 use hyperscale_protocols::http::{
     Auth, Body, EventLimit, HttpCall, OfPage, Part, PartContent, REDIRECTS_MAX,
-    is_connection_header, is_header_name, is_method,
+    is_connection_header, is_header_name, is_method, pointer_of,
 };
 
 const BACKOFF_DEFAULT: Duration = Duration::from_millis(100);
@@ -120,7 +120,17 @@ impl<'n> Compiler<'n> {
         let until = self.read(fields.get("until"), Consts::text).filter(|text| !text.is_empty());
         let count =
             self.read(fields.get("count"), |consts, node| consts.count_u32(node, 1, u32::MAX));
-        EventLimit { until, count: count.map(u64::from) }
+        let having = fields.get("having").and_then(|node| {
+            let pointer = pointer_of(&self.read(Some(node), Consts::text)?);
+            if pointer.is_none() {
+                self.error(
+                    node.span,
+                    "`having` takes names and indexes, such as `$.choices[0].text`",
+                );
+            }
+            pointer
+        });
+        EventLimit { until, count: count.map(u64::from), having }
     }
 
     fn method(&mut self, node: &Node) -> Option<String> {

@@ -1,0 +1,110 @@
+//! Language models, against a server whose delays are known.
+
+use std::collections::BTreeSet;
+use std::io::{Read as _, Write as _};
+
+use hyperscale_needs::needs;
+
+use super::{fails_at_bad_servers, metric, on_one_and_three_workers, python, run_once};
+use crate::system::{Process, World, get_json};
+
+fn model(world: &World) -> (Process, String) {
+    let server = Process::start(&mut python(world, "language_model.py"));
+    let address = format!("127.0.0.1:{}", server.announced("listening on"));
+    (server, address)
+}
+
+#[needs("python:fastapi", "python:sse_starlette", "python:uvicorn")]
+#[test]
+fn the_first_token_has_the_delay_of_the_server_and_tokens_are_those_it_counted() {
+    let world = World::new();
+    let (_server, address) = model(&world);
+    let test = format!(
+        "target: http://{address}\nworkflows: {{ main: {{ load: {{ vus: 6, iterations: 2 }}, steps: [ {{ llm: {{ url: /v1, model: m, \
+         api_key: sk-test, prompt_tokens: 50, extra: {{ delay: 1 }}, goodput: {{ first_token: 900ms }} }} }} ] }} }}\n\
+         thresholds: [ llm_first_token.p95 < 900ms ]"
+    );
+
+    on_one_and_three_workers(&world, &test, |summary| {
+        // The fastest one had the least of a busy machine.
+        let first = metric(summary, "llm_first_token", "min").unwrap();
+        assert!((1.0..1.05).contains(&first), "{first} s");
+        let counts = ["llm_input_tokens", "llm_output_tokens", "llm_chunk_gap", "llm_goodput"];
+        assert_eq!(
+            counts.map(|name| metric(summary, name, "count")),
+            [600.0, 72.0, 24.0, 0.0].map(Some)
+        );
+        assert_eq!(summary["verdict"], "broken");
+    });
+
+    let seen = get_json(&address, "/seen").unwrap();
+    let beginnings: BTreeSet<_> =
+        seen.as_array().unwrap().iter().map(|it| &it.as_str().unwrap()[..40]).collect();
+    assert_eq!(beginnings.len(), 24);
+}
+
+#[needs("python:fastapi", "python:sse_starlette", "python:uvicorn")]
+#[test]
+fn replies_of_a_model_are_read_and_its_failures_have_its_words() {
+    let world = World::new();
+    let (_server, address) = model(&world);
+    let ask = |path: &str, more: &str| {
+        format!(
+            "llm: {{ url: 'http://{address}/v1/{path}', prompt: hi, {more} }}, check: 'json(\"$.text\") == \"a b a b a b \"'"
+        )
+    };
+    let steps = [
+        ask("completions", "model: m, api_key: sk-test"),
+        ask("", "model: m, api_key: sk-test, stream: false"),
+        ask("", "model: m, api_key: sk-test, usage: false"),
+        ask("", "model: m, api_key: sk-wrong"),
+        ask("", "model: crashes, api_key: sk-test"),
+        format!(
+            "post: 'http://{address}/v1/completions', auth: {{ bearer: sk-test }}, json: {{ model: m, prompt: hi, stream: true }}, \
+             events: {{ having: '$.choices[0].text', count: 3 }}, check: 'json(\"$[3].choices[0].text\") == \"a b \"'"
+        ),
+    ];
+
+    let (outcomes, shown) = run_once(&world, &steps.each_ref().map(String::as_str));
+
+    assert_eq!(outcomes, ["ok", "ok", "ok", "http_4xx", "reset", "ok"], "{shown}");
+    assert!(shown.contains("Incorrect API key") && !shown.contains("sk-wrong"), "{shown}");
+    fails_at_bad_servers(&world, "llm: { url: 'http://ADDRESS', model: m, prompt: hi }");
+}
+
+#[test]
+fn a_report_draws_the_metrics_of_a_model() {
+    let world = World::new();
+    let target = world.target();
+    let example = include_str!("../../../../../examples/llm.yaml");
+    let test = example
+        .replace("127.0.0.1:8080", &target.address)
+        .replace("vus: 50, duration: 1m", "vus: 1, iterations: 3");
+
+    world.run_test(&world.write("test.yaml", test), &["--out", "html=report.html"]);
+
+    let report = std::fs::read_to_string(world.path("report.html")).unwrap();
+    for title in ["llm_first_token p95 in ms", "llm_output_tokens per second", "llm_good in %"] {
+        assert!(report.contains(&format!("\"{title}\":[")), "{title}");
+    }
+}
+
+#[test]
+fn a_request_goes_out_again_if_its_server_closes_the_connection_after_each_reply() {
+    let world = World::new();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let step = format!(
+        "llm: {{ url: 'http://{}', model: m, prompt: hi, usage: false }}",
+        listener.local_addr().unwrap()
+    );
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let reply = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ncontent-length: 14\r\n\r\ndata: [DONE]\n\n";
+            assert!(stream.read(&mut [0; 4096]).unwrap() > 0);
+            stream.write_all(reply.as_bytes()).unwrap();
+            let _next_request_or_end = stream.read(&mut [0; 4096]);
+        }
+    });
+
+    assert_eq!(run_once(&world, &[&step, &step]).0, ["ok", "ok"]);
+}
