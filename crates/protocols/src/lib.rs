@@ -20,6 +20,7 @@ mod scrape;
 mod script;
 mod server_url;
 pub mod spec;
+mod sql;
 mod step;
 mod tcp;
 mod udp;

@@ -42,6 +42,7 @@ pub static ALL: &[Registered] = &[
     of::<crate::tcp::Tcp>(),
     of::<crate::udp::Udp>(),
     of::<crate::llm::Llm>(),
+    crate::sql::PROTOCOL,
     of::<crate::plugin::Plugin>(),
 ];
 

@@ -766,7 +766,7 @@ else:
 const ADDED_UP: &str = "SELECT sum(requests) FROM hyperscale_steps";
 
 /// What a program prints, if it succeeds.
-fn printed(mut command: Command) -> Option<String> {
+pub(crate) fn printed(mut command: Command) -> Option<String> {
     let output = command.output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -839,22 +839,32 @@ fn port(address: &str) -> &str {
     address.rsplit_once(':').unwrap().1
 }
 
-#[needs("postgresql:initdb", "psql")]
-#[test]
-fn postgresql_has_the_figures_of_the_summary_even_in_changed_tables() {
-    let world = World::new();
+/// PostgreSQL with the user `me`, and its address. `prepare` gets its directory before it starts.
+pub(crate) fn postgresql(
+    world: &World,
+    settings: &[&str],
+    prepare: impl FnOnce(&std::path::Path),
+) -> (Process, String) {
     let (address, place) = (free_addresses(1).remove(0), world.path("postgres"));
     std::fs::create_dir(&place).unwrap();
     if rustix::process::geteuid().is_root() {
         assert!(world.of("chown").arg("postgres").arg(&place).status().unwrap().success());
         assert!(world.of("chmod").arg("755").arg(world.path("")).status().unwrap().success());
     }
-    let mut command = postgres(&world, "initdb");
+    let mut command = postgres(world, "initdb");
     command.args(["--auth=trust", "--username=me", "--encoding=UTF8", "--no-sync", "-D"]);
     Process::start(command.arg(&place)).end(WITHIN).expect(0);
-    let mut command = postgres(&world, "postgres");
+    prepare(&place);
+    let mut command = postgres(world, "postgres");
     command.arg("-D").arg(&place).args(["-h", "127.0.0.1", "-p", port(&address), "-k", ""]);
-    let _server = Process::start(&mut command);
+    (Process::start(command.args(settings)), address)
+}
+
+#[needs("postgresql:initdb", "psql")]
+#[test]
+fn postgresql_has_the_figures_of_the_summary_even_in_changed_tables() {
+    let world = World::new();
+    let (_server, address) = postgresql(&world, &[], |_| {});
     let url = format!("postgres://me@{address}/postgres");
     let sql = |statement: &str| {
         let mut command = world.of("psql");

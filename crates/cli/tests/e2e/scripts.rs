@@ -474,8 +474,8 @@ fn what_a_script_cannot_have_is_said_before_any_load() {
     let world = World::new();
     let rows = [
         (
-            "import sql from 'k6/x/sql';\nexport default () => {}",
-            "x.js:1:17: cannot import \"k6/x/sql\"",
+            "import sql from 'k6/x/ssh';\nexport default () => {}",
+            "x.js:1:17: cannot import \"k6/x/ssh\"",
         ),
         ("import { a } from './none.js';\nexport default () => a", "there is no such file"),
         ("export default function () { let a = ; }", "x.js:1:38"),

@@ -1,6 +1,7 @@
 //! Databases, brokers, and the other protocols of a stack, each against a server that was not written here.
 
 mod llm;
+mod sql;
 
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};

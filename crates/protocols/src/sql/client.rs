@@ -1,0 +1,406 @@
+//! A VU's connections to databases, and the transactions on them.
+
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, clock};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use url::Url;
+
+use super::rows::Rows;
+use super::{mysql, postgres};
+use crate::answer::{Answer, Trace};
+use crate::protocol::{Files, Keys, Protocol, Shared, Vu};
+use crate::script::Counts;
+use crate::server_url::{Scheme, ServerUrl};
+use crate::spec::Spec;
+use crate::wire::{Wire, refused};
+
+pub(super) const PREPARED_MAX: usize = 256;
+/// No server closes a connection that was idle for less.
+const IDLE_MIN: Duration = Duration::from_millis(900);
+const SCHEMES: [Scheme; 4] = [
+    ("postgres", 5432, false),
+    ("postgresql", 5432, false),
+    ("mysql", 3306, false),
+    ("mariadb", 3306, false),
+];
+
+pub(crate) struct Sql;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TlsMode {
+    Disable,
+    Prefer,
+    Require,
+    Verify,
+}
+
+impl TlsMode {
+    /// Whether TLS begins, if the server offers it or does not.
+    pub(super) fn begins(self, is_offered: bool) -> Result<bool, Failure> {
+        if !is_offered && matches!(self, Self::Require | Self::Verify) {
+            return Err(Failure::new(Outcome::Tls, "the server does not offer TLS"));
+        }
+        Ok(is_offered && self != Self::Disable)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Server {
+    pub(super) url: ServerUrl,
+    pub(super) tls: TlsMode,
+    /// Tells the databases of a script apart.
+    handle: Option<u64>,
+}
+
+/// A value to bind.
+#[derive(Debug)]
+pub(super) enum Param {
+    Null,
+    Bool(bool),
+    /// With the digits that were written.
+    Number(String),
+    Text(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Query {
+    pub(super) text: String,
+    /// Without them, the text is sent as it is.
+    pub(super) params: Option<Vec<Param>>,
+    pub(super) is_kept: bool,
+}
+
+/// What a statement does to a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verb {
+    Begin,
+    Commit,
+    Rollback,
+    Other,
+}
+
+impl Verb {
+    fn of(query: &str) -> Self {
+        let mut rest = query.trim_start();
+        while let Some(end) = [("--", "\n"), ("/*", "*/")].iter().find(|it| rest.starts_with(it.0))
+        {
+            rest = rest.split_once(end.1).map_or("", |(_, after)| after.trim_start());
+        }
+        let mut words = rest.split(|c: char| !c.is_ascii_alphabetic()).filter(|it| !it.is_empty());
+        let [first, second, third] = [(); 3].map(|()| words.next().unwrap_or_default());
+        let is = |word: &str, known: &[&str]| known.iter().any(|it| it.eq_ignore_ascii_case(word));
+        match () {
+            // `BEGIN NOT ATOMIC` is a block of MariaDB.
+            () if is(first, &["begin"]) && !is(third, &["atomic"]) => Self::Begin,
+            () if is(first, &["start"]) && is(second, &["transaction"]) => Self::Begin,
+            () if is(first, &["commit", "end"]) => Self::Commit,
+            () if is(first, &["rollback", "abort"])
+                && !is(second, &["to"])
+                && !is(third, &["to"]) =>
+            {
+                Self::Rollback
+            }
+            () => Self::Other,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Transaction {
+    #[default]
+    None,
+    Open,
+    /// PostgreSQL takes only its end.
+    Failed,
+    /// It is gone, and its next statement would take effect by itself.
+    Lost,
+}
+
+/// How the server ended a query.
+#[derive(Debug, Default)]
+pub(super) struct Ended {
+    pub(super) transaction: Transaction,
+    /// Its number and its words.
+    pub(super) error: Option<(u16, String)>,
+}
+
+pub(crate) struct Call {
+    server: Server,
+    /// `None` closes the connection.
+    query: Option<(Query, Verb)>,
+}
+
+enum Connection {
+    Postgres(postgres::Connection),
+    MySql(mysql::Connection),
+}
+
+impl Connection {
+    async fn open(
+        shared: &Shared,
+        server: &Server,
+        vu: Vu<'_>,
+        trace: &Trace,
+    ) -> Result<Self, Failure> {
+        let start = clock::now();
+        let wire = Wire::open(shared, &server.url.origin, Some(vu), trace).await?;
+        let connection = match server.url.scheme.starts_with("postgres") {
+            true => Self::Postgres(postgres::Connection::log_in(wire, server, trace).await?),
+            false => Self::MySql(mysql::Connection::log_in(wire, server, trace).await?),
+        };
+        trace.logged_in(start);
+        Ok(connection)
+    }
+
+    async fn run(
+        &mut self,
+        query: &Query,
+        rows: &mut Rows<'_>,
+        trace: &Trace,
+    ) -> Result<Ended, Failure> {
+        match self {
+            Self::Postgres(connection) => connection.run(query, rows, trace).await,
+            Self::MySql(connection) => connection.run(query, rows, trace).await,
+        }
+    }
+
+    /// The wire, and the message that ends the connection.
+    const fn wire(&mut self) -> (&mut Wire, &'static [u8]) {
+        match self {
+            Self::Postgres(connection) => (&mut connection.wire, b"X\0\0\0\x04"),
+            Self::MySql(connection) => (&mut connection.wire, b"\x01\0\0\0\x01"),
+        }
+    }
+}
+
+struct Database {
+    server: Server,
+    connection: Option<Box<Connection>>,
+    transaction: Transaction,
+    last_reply: Instant,
+}
+
+impl Database {
+    async fn close(&mut self) {
+        if let Some(mut connection) = self.connection.take() {
+            let (wire, goodbye) = connection.wire();
+            // A server that is gone needs none.
+            let _gone = wire.stream.write(goodbye).await;
+        }
+    }
+
+    async fn run(
+        &mut self,
+        (query, verb): &(Query, Verb),
+        (shared, vu): (&Shared, Vu<'_>),
+        rows: &mut Rows<'_>,
+        trace: &Trace,
+    ) -> Result<Ended, Failure> {
+        let is_idle = self.last_reply.elapsed() > IDLE_MIN;
+        if self.connection.take_if(|it| is_idle && it.wire().0.stream.is_closed()).is_some()
+            && self.transaction != Transaction::None
+        {
+            self.transaction = Transaction::Lost;
+        }
+        let before = self.transaction;
+        if before == Transaction::Lost && matches!(verb, Verb::Commit | Verb::Other) {
+            self.transaction = if *verb == Verb::Commit { Transaction::None } else { before };
+            return Err(refused("not sent: its transaction was lost in an earlier step"));
+        }
+        // So it stays if this call fails or is cut.
+        self.transaction = match (verb, before) {
+            (Verb::Commit | Verb::Rollback, _) | (Verb::Other, Transaction::None) => {
+                Transaction::None
+            }
+            (Verb::Begin | Verb::Other, _) => Transaction::Lost,
+        };
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => Box::new(Box::pin(Connection::open(shared, &self.server, vu, trace)).await?),
+        };
+        // MySQL would commit the open one, and PostgreSQL would go on with it.
+        if *verb == Verb::Begin && matches!(before, Transaction::Open | Transaction::Failed) {
+            let rollback = Query { text: "ROLLBACK".to_owned(), params: None, is_kept: false };
+            Box::pin(connection.run(&rollback, &mut Rows::new(None), trace)).await?;
+        }
+        let mut ended = connection.run(query, rows, trace).await?;
+        if *verb == Verb::Commit && before == Transaction::Failed {
+            let why = "the transaction was rolled back, because one of its statements had failed";
+            ended.error.get_or_insert((1, why.to_owned()));
+        }
+        if ended.error.is_none() || ended.transaction != Transaction::None {
+            self.transaction = ended.transaction;
+        }
+        (self.connection, self.last_reply) = (Some(connection), clock::now());
+        Ok(ended)
+    }
+}
+
+pub(crate) struct Session {
+    shared: Shared,
+    databases: Vec<Database>,
+}
+
+fn params(text: &str) -> Result<Vec<Param>, String> {
+    let values = serde_json::from_str::<Vec<&RawValue>>(text);
+    let values = values.map_err(|_other| "`params` is a list, such as `[ 7, ann ]`")?;
+    let param = |text: &str| match text.as_bytes().first() {
+        Some(b'n') => Ok(Param::Null),
+        Some(b't' | b'f') => Ok(Param::Bool(text == "true")),
+        Some(b'"') => {
+            serde_json::from_str(text).map(Param::Text).map_err(|error| error.to_string())
+        }
+        Some(b'[' | b'{') => Ok(Param::Text(text.to_owned())),
+        _ => Ok(Param::Number(text.to_owned())),
+    };
+    values.into_iter().map(|value| param(value.get())).collect()
+}
+
+impl Server {
+    fn read(keys: &Keys<'_>) -> Result<Self, String> {
+        let mut url = ServerUrl::read(keys, &SCHEMES)?;
+        let mut tls = TlsMode::Prefer;
+        for (name, value) in
+            url.query.extract_if(.., |(name, _)| matches!(&**name, "sslmode" | "ssl-mode"))
+        {
+            tls = match &*value.to_ascii_lowercase().replace('_', "-") {
+                "disable" | "disabled" => TlsMode::Disable,
+                "allow" | "prefer" | "preferred" => TlsMode::Prefer,
+                "require" | "required" => TlsMode::Require,
+                "verify-ca" | "verify-full" | "verify-identity" => TlsMode::Verify,
+                _ => return Err(format!("`{name}` is disable, prefer, require, or verify-full")),
+            };
+        }
+        if let Some((name, _)) = url.query.first().filter(|_| !url.scheme.starts_with("postgres")) {
+            return Err(format!(
+                "the URL has the unknown parameter `{name}`; there is only `sslmode`"
+            ));
+        }
+        if url.user.is_none() {
+            return Err(format!("the URL has no user; write {}://USER@HOST/DATABASE", url.scheme));
+        }
+        Ok(Self { url, tls, handle: keys.number("handle")? })
+    }
+}
+
+impl Protocol for Sql {
+    const SPEC: Spec = super::SPEC;
+    type Core = Shared;
+    type Session = Session;
+    type Call = Call;
+
+    fn core(shared: &Shared) -> Shared {
+        shared.clone()
+    }
+
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+        let named = Keys(keys);
+        let server = Server::read(&named)?;
+        if named.is_set("close") {
+            return Ok(Call { server, query: None });
+        }
+        let text =
+            named.text("query").filter(|text| !text.trim().is_empty() && !text.contains('\0'));
+        let text = text.ok_or("`query` is empty, or has a zero byte")?;
+        let (verb, params) = (Verb::of(&text), keys["params"].as_str().map(params).transpose()?);
+        Ok(Call {
+            server,
+            query: Some((Query { text, params, is_kept: named.is_on("prepare") }, verb)),
+        })
+    }
+
+    fn ping(url: &Url) -> Option<Value> {
+        Some(json!({ "url": url.as_str(), "query": "SELECT version() AS version" }))
+    }
+
+    /// By its first word: scripts may paste values into their queries.
+    fn counts(keys: &Value) -> Counts {
+        let word = keys["query"]
+            .as_str()
+            .and_then(|query| query.split([' ', '\n', '\t', ';']).find(|it| !it.is_empty()));
+        word.map_or(Counts::Message, |word| Counts::Request(word.to_ascii_uppercase()))
+    }
+
+    fn session(core: &Rc<Shared>) -> Session {
+        Session { shared: Shared::clone(core), databases: Vec::new() }
+    }
+
+    async fn call(
+        session: &mut Session,
+        call: &Call,
+        vu: Vu<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<Outcome, Failure> {
+        let Session { shared, databases } = session;
+        let found = databases.iter().position(|known| known.server == call.server);
+        let Some(query) = &call.query else {
+            if let Some(mut database) = found.map(|at| databases.swap_remove(at)) {
+                database.close().await;
+            }
+            return Ok(Outcome::Ok);
+        };
+        let database = match found {
+            Some(at) => &mut databases[at],
+            None => databases.push_mut(Database {
+                server: call.server.clone(),
+                connection: None,
+                transaction: Transaction::None,
+                last_reply: clock::now(),
+            }),
+        };
+        let (trace, looks) = (answer.trace, answer.looks());
+        answer.keep_message("", b"");
+        let mut rows = Rows::new(looks.then_some(&mut *answer.kept));
+        let ended = database.run(query, (shared, vu), &mut rows, trace).await?;
+        let count = rows.finish();
+        trace.status.set(Some(ended.error.as_ref().map_or(0, |(number, _)| *number)));
+        let Some((_, why)) = ended.error else {
+            #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+            answer.values.push((0, count as f64));
+            return Ok(Outcome::Ok);
+        };
+        answer.reason = why;
+        Ok(Outcome::Rejected)
+    }
+
+    fn end_iteration(session: &mut Session, is_whole: bool) {
+        // Without its connection, the server rolls a transaction back.
+        session.databases.retain(|it| is_whole || it.transaction == Transaction::None);
+    }
+
+    async fn close(session: &mut Session) {
+        for database in &mut session.databases {
+            database.close().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_that_begin_and_end_transactions_are_known() {
+        for (verb, queries) in [
+            (Verb::Begin, &[" begin;", "/* a */ -- b\nSTART TRANSACTION READ ONLY"][..]),
+            (Verb::Commit, &["COMMIT", "end"]),
+            (Verb::Rollback, &["ROLLBACK WORK"]),
+            (
+                Verb::Other,
+                &[
+                    "ROLLBACK TO a",
+                    "rollback work to a",
+                    "BEGIN NOT ATOMIC",
+                    "SELECT 'begin'",
+                    "/*",
+                ],
+            ),
+        ] {
+            queries.iter().for_each(|query| assert_eq!(Verb::of(query), verb, "{query}"));
+        }
+    }
+}
