@@ -23,6 +23,7 @@ mod process;
 mod protocols;
 mod reading;
 mod scripts;
+mod stack;
 mod start;
 
 use std::process::{Command, ExitCode};
@@ -62,6 +63,10 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("http2", "CPU of an HTTP/2 request over TLS, beside h2load", protocols::http2),
     ("grpc", "CPU of a unary gRPC call, beside k6", protocols::grpc),
     ("websocket", "CPU of a WebSocket round trip, beside k6", protocols::websocket),
+    ("postgres", "CPU of a prepared query, beside pgbench", stack::postgres),
+    ("mysql", "the same against MariaDB, beside sysbench", stack::mysql),
+    ("mqtt", "CPU of publishing with QoS 1, beside mosquitto_pub", stack::mqtt),
+    ("kafka", "CPU of producing one message at a time, beside kcat", stack::kafka),
     ("start", "from exec to the first request", start::start),
     ("memory", "memory of users", memory::users),
     ("growth", "memory after ten times as many requests", memory::growth),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use hyperscale_plan::{MetricKind, Unit};
-use hyperscale_protocols::spec::Kind;
+use hyperscale_protocols::spec::{Kind, Spec};
 use hyperscale_script::{Bundle, Module, ModuleKind, is_built_in};
 use oxc::allocator::{Allocator, CloneIn as _};
 use oxc::ast::ast::{ImportDeclarationSpecifier, Program, Statement};
@@ -236,6 +236,17 @@ fn protocol(name: &str) -> Result<String, String> {
         keys.map(|key| key.name).collect::<Vec<_>>()
     };
     let required = spec.section.required;
+    let spec = json!({
+        "name": name, "keys": names(false), "required": required, "files": names(true),
+        "metrics": metrics_of(spec),
+    });
+    Ok(format!(
+        "((open, require) => (exports, module) => {{ module.exports = require('hyperscale:protocol').of({spec}) }})"
+    ))
+}
+
+/// The metrics of a protocol as `protocol.js` declares them.
+fn metrics_of(spec: &Spec) -> serde_json::Value {
     let metrics = spec.metrics.iter().map(|metric| {
         let kind = match metric.kind {
             MetricKind::Counter => 0,
@@ -245,13 +256,22 @@ fn protocol(name: &str) -> Result<String, String> {
         };
         json!([metric.name, kind, metric.unit == Unit::SECONDS])
     });
-    let spec = json!({
-        "name": name, "keys": names(false), "required": required, "files": names(true),
-        "metrics": metrics.collect::<Vec<_>>(),
-    });
-    Ok(format!(
-        "((open, require) => (exports, module) => {{ module.exports = require('hyperscale:protocol').of({spec}) }})"
-    ))
+    metrics.collect()
+}
+
+/// The module of an extension that declares metrics, or exports no object. Built-in ones can do neither.
+fn extension(name: &str) -> Option<String> {
+    let exports = match name.strip_prefix("k6/x/")? {
+        "sql/driver/mysql" | "sql/driver/postgres" => {
+            format!("{{ __esModule: true, default: Symbol.for('{name}') }}")
+        }
+        broker @ ("kafka" | "mqtt") => {
+            let spec = hyperscale_protocols::ALL[hyperscale_protocols::find(broker)?].spec;
+            format!("require('hyperscale:{broker}').of({})", metrics_of(spec))
+        }
+        _ => return None,
+    };
+    Some(format!("((open, require) => (exports, module) => {{ module.exports = {exports} }})"))
 }
 
 fn is_file(kind: &Kind) -> bool {
@@ -263,6 +283,9 @@ fn is_file(kind: &Kind) -> bool {
 }
 
 fn target(want: &str, from: &Place, resolver: &Resolver) -> Result<Target, String> {
+    if let Some(code) = extension(want) {
+        return Ok(Target::Generated(code));
+    }
     if want == "k6" || want.starts_with("k6/") {
         return match is_built_in(want) {
             true => Ok(Target::Known(want.to_owned())),
@@ -310,7 +333,7 @@ fn unsupported(name: &str) -> String {
         "k6/experimental/grpc" => "it has become k6/net/grpc",
         "k6/experimental/tracing" => "use the jslib http-instrumentation-tempo",
         _ if name.starts_with("k6/x/") => {
-            "of the extensions of k6, only redis, sse, and tcp are here; a plug-in can replace others"
+            "of the extensions of k6, only kafka, mqtt, redis, sql (for PostgreSQL and MySQL), sse, and tcp are here; a plug-in can replace others"
         }
         _ => "it is not supported yet",
     };

@@ -1,6 +1,8 @@
 //! What load is made of: one module for each protocol.
 
+mod amqp;
 mod answer;
+mod broker;
 mod charset;
 mod context;
 mod decode;
@@ -10,7 +12,10 @@ pub mod http;
 mod http2;
 #[cfg(feature = "http3")]
 mod http3;
+mod kafka;
 mod llm;
+mod mqtt;
+mod nats;
 mod notes;
 mod payload;
 mod plugin;

@@ -43,6 +43,10 @@ pub static ALL: &[Registered] = &[
     of::<crate::udp::Udp>(),
     of::<crate::llm::Llm>(),
     crate::sql::PROTOCOL,
+    crate::kafka::PROTOCOL,
+    of::<crate::broker::Brokered<crate::mqtt::Mqtt>>(),
+    of::<crate::broker::Brokered<crate::nats::Nats>>(),
+    crate::amqp::PROTOCOL,
     of::<crate::plugin::Plugin>(),
 ];
 

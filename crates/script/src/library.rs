@@ -29,6 +29,7 @@ const MODULES: &[(&str, &str)] = &[
     ("k6/websockets", "k6/websockets.js"),
     ("k6/ws", "k6/ws.js"),
     ("k6/x/redis", "k6/x/redis.js"),
+    ("k6/x/sql", "k6/x/sql.js"),
     ("k6/x/sse", "k6/x/sse.js"),
     ("k6/x/tcp", "k6/x/tcp.js"),
     ("jslib/formdata", "jslib/formdata.js"),
@@ -44,6 +45,9 @@ const MODULES: &[(&str, &str)] = &[
     ("jslib/url", "jslib/url.js"),
     // From which the bundler makes `hyperscale/NAME` for each protocol.
     ("hyperscale:protocol", "protocol.js"),
+    // And these extensions, with the metrics of their protocols.
+    ("hyperscale:kafka", "k6/x/kafka/index.js"),
+    ("hyperscale:mqtt", "k6/x/mqtt.js"),
 ];
 
 macro_rules! files {
@@ -137,7 +141,13 @@ const FILES: &[(&str, &str)] = &files![
     "k6/timers.js",
     "k6/websockets.js",
     "k6/ws.js",
+    "k6/x/kafka/connection.js",
+    "k6/x/kafka/index.js",
+    "k6/x/kafka/serdes.js",
+    "k6/x/messages.js",
+    "k6/x/mqtt.js",
     "k6/x/redis.js",
+    "k6/x/sql.js",
     "k6/x/sse.js",
     "k6/x/tcp.js",
     "loop.js",

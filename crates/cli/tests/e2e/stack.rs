@@ -1,5 +1,7 @@
 //! Databases, brokers, and the other protocols of a stack, each against a server that was not written here.
 
+mod brokers;
+mod kafka;
 mod llm;
 mod sql;
 

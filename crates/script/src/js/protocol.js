@@ -5,7 +5,7 @@ const { promised } = require('./loop.js');
 const { milliseconds } = require('./values.js');
 
 /** @typedef {[name: string, kind: 0 | 1 | 2 | 3, isTime: boolean]} Metric As `host.metric()` takes it. */
-/** @typedef {(answer: HostAnswer, tags?: HostTags) => void} Measure */
+/** @typedef {(answer: Pick<HostAnswer, 'values'>, tags?: HostTags) => void} Measure */
 /** @typedef {{ name: string, keys: string[], required: string[], files: string[], metrics: Metric[] }} Spec */
 /** @typedef {Spec & { duration: number, failed: number, measure: Measure }} Metered */
 /** @typedef {{ timeout?: unknown, tags?: HostTags }} Params */

@@ -1,0 +1,110 @@
+//! Kafka, against the mock cluster of librdkafka: no registry has a broker. That library's client is the judge.
+
+use std::collections::BTreeSet;
+
+use hyperscale_needs::needs;
+use serde_json::Value;
+
+use super::brokers::{counts, round_trips, steps_end_as};
+use super::{example_works, python, script_passes};
+use crate::system::{Process, WITHIN, World};
+
+fn cluster(world: &World) -> (Process, String) {
+    let cluster = Process::start(&mut python(world, "kafka.py"));
+    let address = cluster.announced("broker on");
+    (cluster, address)
+}
+
+#[track_caller]
+fn judge(world: &World, words: &[&str]) -> Vec<Value> {
+    let ended = Process::start(python(world, "kafka.py").args(words)).end(WITHIN);
+    ended.expect(0);
+    ended.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[needs("python:confluent_kafka")]
+#[test]
+fn kafka_has_what_was_sent() {
+    let world = World::new();
+    let (_cluster, address) = cluster(&world);
+    let (url, mut published) = (format!("kafka://{address}"), 0);
+
+    let keys =
+        format!("url: '{url}', create: true, publish: TOPIC, subscribe: TOPIC, partition: 0");
+    round_trips(&world, "kafka", &keys, || {
+        published += 20;
+        assert_eq!(judge(&world, &["read", &address, "t3"]).len(), published);
+    });
+
+    steps_end_as(
+        &world,
+        "kafka",
+        &url,
+        &[
+            (
+                "create: true, subscribe: a, publish: a, key: k, send: hi, headers: { id: 7 }",
+                "check: [ 'header(\"key\") == \"k\"', 'header(\"id\") == \"7\"' ]",
+                "ok",
+            ),
+            ("publish: a, send: hi, acks: none", "", "ok"),
+            ("publish: a, send: hi, partition: 99", "", "rejected"),
+        ],
+    );
+    example_works(
+        &world,
+        include_str!("../../../../../examples/kafka.yaml"),
+        "127.0.0.1:9092",
+        &address,
+    );
+    script_passes(&world, "kafka.js", &format!("BROKER={address}"));
+}
+
+#[needs("python:confluent_kafka")]
+#[test]
+fn keys_and_compression_are_those_of_librdkafka() {
+    let world = World::new();
+    let (_cluster, address) = cluster(&world);
+    let (mut steps, url) = (Vec::new(), format!("url: 'kafka://{address}'"));
+    for (number, codec) in ["none", "gzip", "snappy", "lz4", "zstd"].into_iter().enumerate() {
+        judge(&world, &["write", &address, "mixed", codec]);
+        let key = format!("k{number}").repeat(number + 1);
+        steps.push(format!("kafka: {{ {url}, publish: mixed, key: {key}, compression: {codec}, copies: 4, send: {} }}", codec.repeat(100)));
+    }
+    steps.push(format!("{{ kafka: {{ {url}, subscribe: mixed, from: earliest, receive: 70 }}, check: 'body.contains(\"lz4lz4\")' }}"));
+    let test = format!("workflows: {{ main: {{ load: once, steps: [ {} ] }} }}", steps.join(", "));
+
+    let (ended, summary) = world.run_test(&world.write("test.yaml", test), &[]);
+
+    ended.expect(0);
+    assert_eq!(counts(&summary), [20.0, 70.0, 0.0, 0.0, 20.0].map(Some));
+    let messages = judge(&world, &["read", &address, "mixed"]);
+    let distinct = |a: usize, b: usize| {
+        messages.iter().map(|it| format!("{} {}", it[a], it[b])).collect::<BTreeSet<_>>().len()
+    };
+    assert_eq!(
+        (messages.len(), distinct(0, 1), distinct(2, 2)),
+        (70, 10, 5),
+        "each key has one partition"
+    );
+}
+
+#[needs("python:confluent_kafka")]
+#[test]
+fn the_members_of_a_group_receive_each_message_and_commit_it() {
+    let world = World::new();
+    let (_cluster, address) = cluster(&world);
+    let url = format!("url: 'kafka://{address}', create: true");
+    let test = format!(
+        "workflows: {{ main: {{ load: {{ vus: 2, iterations: 20 }}, steps: [ kafka: {{ {url}, publish: work, send: a, receivers: 2 }} ] }}, \
+         take: {{ after: main, load: {{ vus: 2, iterations: 1 }}, steps: [ \
+         kafka: {{ {url}, subscribe: work, group: g, from: earliest, receive: 20 }} ] }}, \
+         alone: {{ after: main, load: once, steps: [ kafka: {{ {url}, subscribe: work, group: h, from: earliest, receive: 40 }} ] }} }}"
+    );
+
+    let (ended, summary) = world.run_test(&world.write("test.yaml", test), &[]);
+
+    ended.expect(0);
+    assert_eq!(counts(&summary), [40.0, 80.0, 0.0, 0.0, 80.0].map(Some));
+    // Unlike Kafka, the mock refuses a member's last commit once another has left.
+    assert_eq!(judge(&world, &["left", &address, "work", "h"]), [0]);
+}

@@ -1,0 +1,57 @@
+//! AMQP 0.9.1, as RabbitMQ speaks it.
+
+#[cfg(feature = "amqp")]
+mod client;
+#[cfg(feature = "amqp")]
+mod frames;
+
+use crate::broker;
+use crate::spec::Kind::{Bool, Count, Template};
+use crate::spec::{Section, Spec, key, sub};
+
+crate::protocol::optional!("amqp", broker::Brokered<client::Amqp>);
+
+static SECTION: Section = Section {
+    name: "amqp",
+    heading: "AMQP",
+    anchor: "amqp",
+    doc: "`amqp: { url: \"amqp://ann:secret@broker\", publish: orders, send: hello }`. For AMQP 0.9.1, as in RabbitMQ; it needs the feature `amqp`. [Steps of all brokers](guides/brokers.md) work alike. Publishing ends with the broker's confirmation, and fails if no queue takes the message. A message is acknowledged when a step receives it.",
+    required: &["url"],
+    keys: broker::keys![
+        "`amqp://USER:PASSWORD@HOST:5672/VHOST`, or `amqps://` for TLS",
+        "Routing key to publish with; without `exchange`, the name of a queue",
+        "Queue to receive from, whose consumers divide its messages. With `exchange`, a binding key: the VU gets a temporary queue of its own",
+        key("exchange", Template, "", "Exchange to publish or bind to"),
+        key("create", Bool, "`false`", "Declare the queue as durable first"),
+        key("persistent", Bool, "`false`", "Have the broker store the message on its disk"),
+        key(
+            "mandatory",
+            Bool,
+            "`true`",
+            "With `false`, a message that reaches no queue does not fail the step"
+        ),
+        key(
+            "confirm",
+            Bool,
+            "`true`",
+            "With `false`, publishing ends when the message is written. Steps that differ in this have their own connections"
+        ),
+        key(
+            "prefetch",
+            Count,
+            "`20`",
+            "Number of messages that the broker may send before a step receives them"
+        ),
+    ],
+};
+
+const SPEC: Spec = Spec {
+    key: key("amqp", sub("amqp"), "", "Publish and receive messages of AMQP"),
+    actions: &["publish", "subscribe"],
+    section: &SECTION,
+    example: include_str!("../../../examples/amqp.yaml"),
+    metrics: broker::METRICS,
+    schemes: &["amqp", "amqps"],
+    verbatim: &["json"],
+    ..Spec::USUAL
+};
