@@ -40,6 +40,7 @@ impl Answers {
         let why =
             format!("the receiver answered {status}{}", detail(&String::from_utf8_lossy(body)));
         let is_passing = match self {
+            Self::Usual if status == StatusCode::BAD_REQUEST => is_throttled(body),
             Self::Usual => status.is_server_error() || matches!(status.as_u16(), 408 | 429),
             Self::Otlp | Self::OtlpProtobuf => matches!(status.as_u16(), 429 | 502 | 503 | 504),
         };
@@ -86,6 +87,12 @@ impl Answers {
             Self::Usual => None,
         }
     }
+}
+
+/// Services of AWS say so with the status 400.
+fn is_throttled(body: &[u8]) -> bool {
+    let json: Value = serde_json::from_slice(body).unwrap_or_default();
+    json["__type"].as_str().is_some_and(|kind| kind.contains("Throttling"))
 }
 
 pub(crate) fn detail(text: &str) -> String {
@@ -153,6 +160,13 @@ mod tests {
             [400, 408, 429, 500, 503].map(|it| is_repeated(Answers::Usual, it)),
             [false, true, true, true, true]
         );
+    }
+
+    #[test]
+    fn throttling_of_aws_is_repeated() {
+        let judged = judged(Answers::Usual, 400, &[], r#"{"__type":"ThrottlingException"}"#);
+
+        assert!(matches!(judged, Err(Failure::Busy { .. })), "{judged:?}");
     }
 
     #[test]

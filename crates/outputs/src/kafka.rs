@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use hyperscale_net::connector;
+use hyperscale_net::{Dialer, connector};
 use hyperscale_plan::{Secrets, Tls};
 use percent_encoding::percent_decode_str;
 use rskafka::client::partition::{Compression, PartitionClient, UnknownTopicHandling};
@@ -123,7 +123,7 @@ impl Kafka {
 }
 
 impl Receiver for Kafka {
-    fn send<'a>(&'a mut self, lines: &'a [u8]) -> Sending<'a> {
+    fn send<'a>(&'a mut self, lines: &'a [u8], _: &'a Dialer) -> Sending<'a> {
         Box::pin(async {
             let (mut requests, mut left, mut of) = (Vec::new(), 0, None);
             for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {

@@ -9,6 +9,7 @@
 //! Outputs of single samples, in the formats of k6, begin at [`SampleOutput`].
 
 mod answer;
+mod aws;
 mod csv;
 mod figures;
 mod grpc;
@@ -18,16 +19,21 @@ mod json;
 mod kafka;
 mod lines;
 mod metrics;
+#[cfg(feature = "mongodb")]
+mod mongodb;
 mod names;
 mod otlp;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod prometheus;
 mod protobuf;
+mod redis;
+mod rows;
 mod samples;
 mod send;
 #[cfg(feature = "sql")]
 mod sql;
+mod sqlite;
 mod template;
 
 use std::sync::Arc;
@@ -56,6 +62,12 @@ static ALL: &[Registered] = &[
     csv::OUTPUT,
     template::HTTP,
     template::WEBHOOK,
+    sqlite::OUTPUT,
+    redis::OUTPUT,
+    #[cfg(feature = "mongodb")]
+    mongodb::OUTPUT,
+    #[cfg(not(feature = "mongodb"))]
+    Registered { name: "mongodb", open: |_| built_without("mongodb") },
     #[cfg(feature = "kafka")]
     kafka::OUTPUT,
     #[cfg(not(feature = "kafka"))]
@@ -108,7 +120,7 @@ struct Registered {
     open: fn(&str) -> Result<Opened, String>,
 }
 
-#[cfg(not(all(feature = "kafka", feature = "parquet", feature = "sql")))]
+#[cfg(not(all(feature = "kafka", feature = "mongodb", feature = "parquet", feature = "sql")))]
 fn built_without(feature: &str) -> Result<Opened, String> {
     Err(format!(
         "this build cannot do that; build one with `cargo install --locked --path crates/cli \
@@ -144,8 +156,11 @@ impl Output {
 
     /// Whether it writes to a file.
     #[must_use]
-    pub const fn is_file(&self) -> bool {
-        matches!(self.way, Way::File(_) | Way::Stdout)
+    pub fn is_file(&self) -> bool {
+        match &self.way {
+            Way::Own(receiver) => receiver.is_file(),
+            way => matches!(way, Way::File(_) | Way::Stdout),
+        }
     }
 
     /// Reads `KIND=PLACE`; `None` if no output here has this name.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arrow_json::ReaderBuilder;
 use arrow_schema::{DataType, Field, Schema, TimeUnit};
+use hyperscale_net::Dialer;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, parse_url_opts};
 use parquet::arrow::ArrowWriter;
@@ -106,7 +107,7 @@ impl Receiver for Storage {
         AT_ONCE
     }
 
-    fn send<'a>(&'a mut self, lines: &'a [u8]) -> Sending<'a> {
+    fn send<'a>(&'a mut self, lines: &'a [u8], _: &'a Dialer) -> Sending<'a> {
         Box::pin(async {
             let mut changed = BTreeSet::new();
             for line in String::from_utf8_lossy(lines).lines() {

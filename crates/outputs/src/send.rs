@@ -28,6 +28,7 @@ use url::Url;
 
 use crate::Format;
 use crate::answer::Answers;
+use crate::aws::Signer;
 use crate::figures::{Batch, Sent};
 
 /// How long a receiver may take for an answer.
@@ -51,6 +52,7 @@ pub(crate) enum Way {
         url: Url,
         headers: HeaderMap,
         answers: Answers,
+        signer: Option<Box<Signer>>,
     },
     Grpc {
         url: Url,
@@ -60,10 +62,6 @@ pub(crate) enum Way {
     Tcp(String),
     File(PathBuf),
     Stdout,
-    #[cfg_attr(
-        not(any(feature = "kafka", feature = "parquet", feature = "sql")),
-        expect(dead_code, reason = "only optional outputs use it")
-    )]
     Own(Box<dyn Receiver>),
 }
 
@@ -76,8 +74,13 @@ pub(crate) trait Receiver: Send {
         1
     }
 
+    /// Whether its place is the path of a file.
+    fn is_file(&self) -> bool {
+        false
+    }
+
     /// Sends lines, perhaps not for the first time.
-    fn send<'a>(&'a mut self, lines: &'a [u8]) -> Sending<'a>;
+    fn send<'a>(&'a mut self, lines: &'a [u8], dialer: &'a Dialer) -> Sending<'a>;
 }
 
 impl Way {
@@ -121,7 +124,7 @@ impl Way {
                 .map_err(|error| format!("{AUTHORIZATION_VARIABLE}: {error}"))?;
             headers.insert(AUTHORIZATION, value);
         }
-        Ok(Self::Http { method: Method::POST, url, headers, answers: Answers::Usual })
+        Ok(Self::Http { method: Method::POST, url, headers, answers: Answers::Usual, signer: None })
     }
 
     /// The same way, to a receiver with these conventions.
@@ -388,7 +391,11 @@ impl Line {
     async fn send(&mut self, message: &[u8]) -> Result<(), Failure> {
         let passing = |error: std::io::Error| Failure::Passing(error.to_string());
         match &mut self.way {
-            Way::Http { method, url, headers, answers } => {
+            Way::Http { method, url, headers, answers, signer } => {
+                let mut headers = headers.clone();
+                if let Some(signer) = signer {
+                    signer.sign(method, url, &mut headers, message).map_err(Failure::Lasting)?;
+                }
                 request(&self.dialer, method, url, headers, *answers, message).await
             }
             Way::Grpc { url, headers } => {
@@ -425,7 +432,7 @@ impl Line {
                 stdout.write_all(message).await.map_err(passing)?;
                 stdout.flush().await.map_err(passing)
             }
-            Way::Own(receiver) => receiver.send(message).await,
+            Way::Own(receiver) => receiver.send(message, &self.dialer).await,
         }
     }
 }
@@ -443,7 +450,7 @@ async fn request(
     dialer: &Dialer,
     method: &Method,
     url: &Url,
-    headers: &HeaderMap,
+    headers: HeaderMap,
     answers: Answers,
     message: &[u8],
 ) -> Result<(), Failure> {
@@ -459,7 +466,7 @@ async fn request(
         .header(HOST, &url[url::Position::BeforeHost..url::Position::AfterPort])
         .body(Full::new(Bytes::copy_from_slice(message)));
     let mut request = request.map_err(|error| Failure::Lasting(error.to_string()))?;
-    request.headers_mut().extend(headers.clone());
+    request.headers_mut().extend(headers);
     let answer = sender.send_request(request).await.map_err(|error| passing(&error))?;
     let (head, body) = answer.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;

@@ -1,13 +1,13 @@
 //! Databases with SQL. They get the rows as one value in JSON, which they take apart themselves.
 
-use std::collections::BTreeMap;
-
-use serde_json::{Value, json};
+use hyperscale_net::Dialer;
+use serde_json::Value;
 use sqlx::any::{AnyConnectOptions, install_default_drivers};
 use sqlx::{AnyConnection, ConnectOptions as _, Connection as _, Error};
 use url::Url;
 
 use crate::json::Json;
+use crate::rows::{self, Details};
 use crate::send::{Failure, Receiver, Sending, Way};
 use crate::{Opened, Registered};
 
@@ -218,8 +218,9 @@ fn open(place: &str, schemes: &[&str], dialect: &'static Dialect) -> Result<Open
 }
 
 impl Receiver for Database {
-    fn send<'a>(&'a mut self, lines: &'a [u8]) -> Sending<'a> {
+    fn send<'a>(&'a mut self, lines: &'a [u8], _: &'a Dialer) -> Sending<'a> {
         Box::pin(async {
+            let details = Details::of(&rows::parse(lines)?);
             let lines = String::from_utf8_lossy(lines);
             let rows = format!("[{}]", lines.trim_end().replace('\n', ","));
             // What fails, or takes too long, leaves a connection that nobody uses again.
@@ -229,8 +230,6 @@ impl Receiver for Database {
             };
             let Dialect { create, insert, tags, checks, metrics } = self.dialect;
             store_or_create(&mut connection, create, insert, &rows).await.map_err(failure)?;
-            let details =
-                Details::of(&rows).map_err(|error| Failure::Lasting(error.to_string()))?;
             for (table, rows) in
                 [(tags, details.tags), (checks, details.checks), (metrics, details.metrics)]
             {
@@ -244,42 +243,6 @@ impl Receiver for Database {
             self.connection = Some(connection);
             Ok(())
         })
-    }
-}
-
-/// Rows of the further tables, by their keys. A second may be there twice: the later row replaces the first.
-#[derive(Default)]
-struct Details {
-    tags: BTreeMap<String, Value>,
-    checks: BTreeMap<String, Value>,
-    metrics: BTreeMap<String, Value>,
-}
-
-impl Details {
-    fn of(rows: &str) -> serde_json::Result<Self> {
-        let mut all = Self::default();
-        for row in serde_json::from_str::<Vec<Value>>(rows)? {
-            let [at, run, test, step, datacenter] =
-                ["at", "run", "test", "step", "datacenter"].map(|name| &row[name]);
-            if step.is_null() {
-                if let Some(metric) = row.get("metric") {
-                    all.metrics.insert(json!([at, metric, row["tags"]]).to_string(), row.clone());
-                }
-                continue;
-            }
-            for (name, value) in row["tags"].as_object().into_iter().flatten() {
-                let tag = json!({ "run": run, "step": step, "name": name, "value": value });
-                all.tags.insert(json!([step, name]).to_string(), tag);
-            }
-            for (name, counts) in row["checks"].as_object().into_iter().flatten() {
-                let check = json!({
-                    "at": at, "run": run, "test": test, "step": step, "datacenter": datacenter,
-                    "name": name, "passed": counts["passed"], "failed": counts["failed"],
-                });
-                all.checks.insert(json!([at, step, datacenter, name]).to_string(), check);
-            }
-        }
-        Ok(all)
     }
 }
 

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use hyper::Method;
-use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
 use serde_json::{Value, json};
 
-use crate::figures::Batch;
+use crate::aws::Signer;
+use crate::figures::{Batch, Counts, Sent};
 use crate::json::{STEP_FIELDS, rows};
+use crate::rows::id;
 use crate::send::Way;
 use crate::{Format, Opened, Registered};
 
@@ -22,6 +24,9 @@ const EXAMPLE: &str = "write `POST https://HOST/PATH`, headers, an empty line, a
 /// Names that a row of a metric has, too.
 const OF_ALL_ROWS: [&str; 8] = ["at", "run", "test", "labels", "tags", "id", "row", "seconds"];
 
+/// Names beside the fields of rows.
+const ADDED: [&str; 6] = ["new_requests", "new_failed", "id", "row", "rows", "seconds"];
+
 struct Template {
     body: String,
     /// Whether values stand in JSON.
@@ -29,6 +34,8 @@ struct Template {
     is_for_end: bool,
     /// Set if the body has fields that rows of metrics lack.
     is_for_steps: bool,
+    /// Whether the receiver takes one document in a request.
+    is_single: bool,
 }
 
 /// The lines of a request before its body, without comments, and the body.
@@ -70,7 +77,8 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
     let url = Way::url(url.trim()).map_err(|_why| wrong("the URL is invalid"))?;
     // A credential for other receivers is none for this one.
     let mut way = Way::http_as(None, url, &[("content-type", "application/json")])?;
-    if let Way::Http { method: known, headers, .. } = &mut way {
+    let mut kind = String::new();
+    if let Way::Http { method: known, headers, signer, .. } = &mut way {
         *known = method;
         let mut given = HeaderMap::new();
         for line in lines {
@@ -85,9 +93,13 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
         // A copied request has the length of another body.
         given.remove(CONTENT_LENGTH);
         headers.extend(given);
+        let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let asked = authorization.and_then(Signer::asked_by).transpose();
+        *signer = asked.map_err(|why| format!("{place}: {why}"))?.map(Box::new);
+        kind = headers["content-type"].to_str().unwrap_or_default().to_owned();
     }
-    let is_json = matches!(&way, Way::Http { headers, .. }
-        if headers["content-type"].to_str().is_ok_and(|kind| kind.contains("json")));
+    let is_json = kind.contains("json");
+    let is_single = kind.starts_with("application/x-amz-json-");
     let (mut body, also_unset) = with_environment(body, is_json);
     // It is repeated, and each begins a line.
     if !is_for_end && !body.ends_with('\n') {
@@ -103,19 +115,17 @@ fn open(place: &str, is_for_end: bool) -> Result<Opened, String> {
         fill(&body, is_json, |name| {
             let first = name.split('.').next().unwrap_or_default();
             is_for_steps |= !OF_ALL_ROWS.contains(&first);
-            if !STEP_FIELDS.contains(&first) && !["id", "row", "rows", "seconds"].contains(&name) {
+            if !STEP_FIELDS.contains(&first) && !ADDED.contains(&name) {
                 unknown = Some(name.to_owned());
             }
             None
         });
     }
     if let Some(name) = unknown {
-        let known = STEP_FIELDS.join(", ");
-        return Err(format!(
-            "{place}: unknown name `{name}`; there are {known}, id, row, rows, and seconds"
-        ));
+        let known = [&STEP_FIELDS[..], &ADDED[..ADDED.len() - 1]].concat().join(", ");
+        return Err(format!("{place}: unknown name `{name}`; there are {known}, and seconds"));
     }
-    Ok((Box::new(Template { body, is_json, is_for_end, is_for_steps }), way))
+    Ok((Box::new(Template { body, is_json, is_for_end, is_for_steps, is_single }), way))
 }
 
 /// A text with the values of `${env.NAME}`, and the names that have none that can be used.
@@ -170,13 +180,6 @@ fn find(value: &Value, name: &str) -> Option<Value> {
     })
 }
 
-/// What a row has in common with the one that replaces it, and with no other.
-fn id(row: &Value) -> String {
-    let text = |name: &str| row[name].as_str().map_or_else(|| row[name].to_string(), str::to_owned);
-    let names = if row.get("step").is_some() { ["step", "datacenter"] } else { ["metric", "tags"] };
-    ["run", "at", names[0], names[1]].map(text).join("-")
-}
-
 impl Format for Template {
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         if self.is_for_end {
@@ -190,14 +193,22 @@ impl Format for Template {
         let is_wanted = |row: &Value| {
             row.get("step").is_some() || !self.is_for_steps && row.get("metric").is_some()
         };
-        let bodies = rows(batch).filter(is_wanted).map(|row| {
+        let bodies = rows(batch).enumerate().filter(|(_, row)| is_wanted(row)).map(|(at, row)| {
+            // The rows of steps come first. Nothing is new in what another gate has sent.
+            let new =
+                batch.steps.get(at).map(|step| &step.more).filter(|_| batch.sent == Sent::Nothing);
             fill(&self.body, self.is_json, |name| match name {
+                "new_requests" => Some(new.map_or(0, |new| new.requests).into()),
+                "new_failed" => Some(new.map_or(0, Counts::all_failed).into()),
                 "id" => Some(id(&row).into()),
                 "row" => Some(row.clone()),
                 "seconds" => Some(json!(batch.at / 1_000)),
                 _ => find(&row, name),
             })
         });
+        if self.is_single {
+            return bodies.map(String::into_bytes).collect();
+        }
         vec![bodies.collect::<String>().into_bytes()]
     }
 

@@ -41,6 +41,14 @@ pub(crate) static OUTPUT: Section = Section {
         key("webhook", Template, "", "File with a request that is sent when the test has ended"),
         key("postgres", Template, "", "PostgreSQL, as `postgres://USER:PASSWORD@HOST/DATABASE`"),
         key("mysql", Template, "", "MySQL or MariaDB, as `mysql://USER:PASSWORD@HOST/DATABASE`"),
+        key("sqlite", Template, "", "SQLite, as the path of its file"),
+        key("mongodb", Template, "", "MongoDB, as `mongodb://USER:PASSWORD@HOST/DATABASE`"),
+        key(
+            "redis",
+            Template,
+            "",
+            "A stream of Redis, as `redis://USER:PASSWORD@HOST/0?stream=NAME`",
+        ),
         key("kafka", Template, "", "Kafka, as `HOST:9092/TOPIC`"),
         key(
             "parquet",

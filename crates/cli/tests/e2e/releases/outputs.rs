@@ -99,7 +99,7 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
     for (kind, place) in outs.iter().filter(|(kind, _)| known.contains(kind)) {
         run.arg(format!("--out={kind}={place}"));
     }
-    let others = ["http", "webhook", "kafka", "postgres", "mysql"];
+    let others = ["http", "webhook", "kafka", "postgres", "mysql", "sqlite", "mongodb", "redis"];
     let kinds = outs.iter().map(|(kind, _)| *kind).chain(others);
     found.extend(kinds.filter(|kind| known.contains(kind)).map(|kind| format!("output {kind}")));
     Process::start(&mut run).end(WITHIN).expect(99);
