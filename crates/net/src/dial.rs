@@ -50,12 +50,27 @@ impl fmt::Debug for OwnTls {
     }
 }
 
+/// A key that client and server of DTLS share.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Psk {
+    /// The name by which the server finds it.
+    pub identity: Vec<u8>,
+    /// The secret.
+    pub key: Vec<u8>,
+}
+
+impl fmt::Debug for Psk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Psk").finish_non_exhaustive()
+    }
+}
+
 /// Opens the connections of an attempt on a core.
 pub struct Dialer {
     /// For whom, as logs call it.
     owner: String,
     pub(crate) settings: NetSettings,
-    secrets: Secrets,
+    pub(crate) secrets: Secrets,
     proxy: Option<Configured>,
     environment: OnceCell<Environment>,
     pub(crate) resolver: Resolver,
@@ -67,6 +82,8 @@ pub struct Dialer {
     /// The sockets of QUIC, by their local addresses.
     #[cfg(feature = "http3")]
     pub(crate) endpoints: RefCell<Vec<(IpAddr, quinn::Endpoint)>>,
+    #[cfg(feature = "dtls")]
+    pub(crate) dtls: OnceCell<Result<crate::dtls::Setup, String>>,
 }
 
 impl fmt::Debug for Dialer {
@@ -96,6 +113,8 @@ impl Dialer {
             tls: RefCell::default(),
             #[cfg(feature = "http3")]
             endpoints: RefCell::default(),
+            #[cfg(feature = "dtls")]
+            dtls: OnceCell::new(),
         }
     }
 
@@ -184,6 +203,31 @@ impl Dialer {
         }
         let name = tls.server_name.as_deref().unwrap_or(&origin.host);
         Stream::secure(stream, start, connector.as_ref(), name, *tls_timeout).await
+    }
+
+    /// Opens a connection in clear text to another port of a host, between the same addresses as an earlier
+    /// one: a name may lead to several servers, and a test may send from several addresses.
+    ///
+    /// # Errors
+    ///
+    /// With the outcome `dns` or `connect`.
+    pub async fn dial_beside(
+        &self,
+        host: &str,
+        port: u16,
+        local: IpAddr,
+        peer: IpAddr,
+    ) -> Result<Stream, Failure> {
+        let origin = Origin { is_tls: false, host: host.to_owned(), port };
+        if self.proxy_for(&origin, Traffic::Other).is_some() {
+            return Ok(self.dial(&origin, &[]).await?.0);
+        }
+        let address = SocketAddr::new(peer, port);
+        self.check_blocked(&origin, Some(peer))?;
+        self.targets.check(host, address).map_err(|why| self.refused(why))?;
+        let source = Some(local).filter(|_| !self.settings.source_ips.is_empty());
+        let connect = |address| stream::connect(address, source);
+        race::first(&[address], self.settings.connect_timeout, connect).await.map(Stream::Tcp)
     }
 
     /// Begins TLS on a connection that has spoken clear text, and returns how long that took. With

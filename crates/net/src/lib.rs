@@ -3,6 +3,8 @@
 
 pub mod clock;
 mod dial;
+#[cfg(feature = "dtls")]
+mod dtls;
 mod proxy;
 #[cfg(feature = "http3")]
 mod quic;
@@ -13,8 +15,12 @@ mod targets;
 mod tls;
 mod tunnel;
 
-pub use dial::{Dialer, Offer, OwnTls, Traffic};
+pub use dial::{Dialer, Offer, OwnTls, Psk, Traffic};
+#[cfg(feature = "dtls")]
+pub use dtls::Dtls;
 pub use proxy::{ParseProxyError, ProxyServer};
-pub use stream::{Failure, FailureKind, Opened, Origin, Peer, SCRATCH_BYTES, Session, Stream};
+pub use stream::{
+    Failure, FailureKind, Opened, Origin, Peer, SCRATCH_BYTES, Session, Stream, read_datagram,
+};
 pub use targets::{Addresses, Targets};
 pub use tls::{Tickets, check_client_certificate, connector, probe_connector};

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -126,6 +126,16 @@ pub(crate) async fn connect(
     })?;
     stream.set_nodelay(true).map_err(|error| failed(error.to_string()))?;
     Ok(stream)
+}
+
+/// Reads the next datagram into a buffer that the users of a core share.
+///
+/// # Errors
+///
+/// If the port is closed, which `poll_recv` would not notice.
+pub async fn read_datagram(socket: &UdpSocket, scratch: &RefCell<Box<[u8]>>) -> io::Result<usize> {
+    let read = || Ok(recv(socket, &mut scratch.borrow_mut()[..], RecvFlags::empty())?.0);
+    socket.async_io(Interest::READABLE | Interest::ERROR, read).await
 }
 
 /// A connection.

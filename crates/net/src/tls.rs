@@ -121,7 +121,7 @@ fn client_identity(settings: &Tls, secrets: &Secrets) -> Result<Option<SingleCer
     Ok(Some(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
 }
 
-fn roots(settings: &Tls) -> Result<RootCertStore, String> {
+pub(crate) fn roots(settings: &Tls) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     match &settings.ca {
         Some(pem) => {
@@ -147,7 +147,9 @@ pub(crate) fn in_words(error: &io::Error) -> String {
     match cause {
         // The signature is bad if a trusted authority only has the same name, such as `localhost`.
         Some(rustls::Error::InvalidCertificate(
-            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            CertificateError::UnknownIssuer
+            | CertificateError::BadSignature
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
         )) => "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE"
             .to_owned(),
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(why))) => {

@@ -1,15 +1,20 @@
 //! UDP: a datagram out and, if one is expected, a datagram in.
 
+#[cfg(feature = "dtls")]
+mod dtls;
+
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin};
+use hyperscale_net::{Failure, Origin, Psk};
 use serde_json::{Value, json};
 use tokio::net::UdpSocket;
 use url::Url;
 
 use crate::answer::Answer;
-use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of, host_and_port};
+use crate::protocol::{
+    Files, Keys, Protocol, Shared, Vu, address_of, built_without, host_and_port,
+};
 use crate::spec::Kind::{Bool, Template, Text};
 use crate::spec::{Section, Spec, key, sub};
 
@@ -18,18 +23,32 @@ pub(crate) struct Udp;
 
 /// The largest datagram.
 const DATAGRAM_BYTES_MAX: usize = 65_507;
+/// The largest message in a record of DTLS.
+const RECORD_BYTES_MAX: usize = 16_384;
 
 static SECTION: Section = Section {
     name: "udp",
     heading: "UDP",
     anchor: "udp",
-    doc: "`udp: { to: \"metrics.example.com:8125\", send: \"hits:1|c\" }`. Lost datagrams are noticed only with `reply`, as timeouts. Checks and captures read the reply as `body`.",
+    doc: "`udp: { to: \"metrics.example.com:8125\", send: \"hits:1|c\" }`. Lost datagrams are noticed only with `reply`, as timeouts. Checks and captures read the reply as `body`. With DTLS, each VU keeps a session of DTLS 1.2 or 1.3, by the test's TLS settings. Certificates must have keys of P-256 or P-384, `tls.ca` must have the direct issuer of the server's, and no server name is sent. Without `tls.cert`, a server that asks for a certificate gets a self-signed one.",
     required: &["to"],
     keys: &[
-        key("to", Template, "", "Address to send to, as `host:port`"),
+        key(
+            "to",
+            Template,
+            "",
+            "Address to send to, as `host:port`, or `dtls://host:port` for DTLS, which needs the feature `dtls`",
+        ),
         key("send", Template, "", "Text to send"),
         key("base64", Text, "", "Binary data to send, as base64"),
         key("reply", Bool, "`false`", "Wait for a datagram in return"),
+        key(
+            "psk",
+            Template,
+            "",
+            "Pre-shared key in hexadecimal, instead of certificates. It uses DTLS 1.2 with `PSK_AES128_CCM_8`, as CoAP does",
+        ),
+        key("psk_identity", Template, "", "Identity that goes with `psk`"),
     ],
 };
 
@@ -39,12 +58,16 @@ pub(crate) struct Call {
     origin: Origin,
     send: Vec<u8>,
     has_reply: bool,
+    is_dtls: bool,
+    psk: Option<Psk>,
 }
 
 /// Sockets of a VU.
 pub(crate) struct Session {
     shared: Shared,
     open: Vec<(Origin, UdpSocket)>,
+    #[cfg(feature = "dtls")]
+    secured: dtls::Sessions,
 }
 
 impl Protocol for Udp {
@@ -52,7 +75,7 @@ impl Protocol for Udp {
         key: key("udp", sub("udp"), "", "Send a UDP datagram"),
         section: &SECTION,
         example: include_str!("../../../examples/udp.yaml"),
-        schemes: &["udp"],
+        schemes: &["udp", "dtls"],
         ..Spec::USUAL
     };
     type Core = Shared;
@@ -65,21 +88,46 @@ impl Protocol for Udp {
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
         let keys = Keys(keys);
-        let (host, port) = host_and_port(&keys.text("to").unwrap_or_default())?;
+        let to = keys.text("to").unwrap_or_default();
+        // In the address, because a worker that does not know DTLS would ignore a key and send clear text.
+        let secured = to.strip_prefix("dtls://");
+        let (host, port) = host_and_port(secured.unwrap_or(&to))?;
         let send = keys.message()?.ok_or("use `send` or `base64`")?;
         if send.len() > DATAGRAM_BYTES_MAX {
             return Err(format!("a datagram has at most {DATAGRAM_BYTES_MAX} bytes"));
         }
         let origin = Origin { is_tls: false, host, port };
-        Ok(Call { origin, send, has_reply: keys.is_set("reply") })
+        let (has_reply, is_dtls) = (keys.is_set("reply"), secured.is_some());
+        let call = Call { origin, send, has_reply, is_dtls, psk: psk(&keys)? };
+        match call.is_dtls {
+            false if call.psk.is_some() => Err("`psk` needs an address with `dtls://`".to_owned()),
+            true if !cfg!(feature = "dtls") => Err(built_without("dtls")),
+            true if !(1..=RECORD_BYTES_MAX).contains(&call.send.len()) => {
+                Err(format!("a message of DTLS has 1 to {RECORD_BYTES_MAX} bytes"))
+            }
+            _ => Ok(call),
+        }
     }
 
     fn ping(url: &Url) -> Option<Value> {
-        Some(json!({ "to": address_of(url, 0), "send": "ping", "reply": true }))
+        let scheme = if url.scheme() == "dtls" { "dtls://" } else { "" };
+        Some(
+            json!({ "to": format!("{scheme}{}", address_of(url, 0)), "send": "ping", "reply": true }),
+        )
     }
 
     fn session(core: &Rc<Shared>) -> Session {
-        Session { shared: Shared::clone(core), open: Vec::new() }
+        Session {
+            shared: Shared::clone(core),
+            open: Vec::new(),
+            #[cfg(feature = "dtls")]
+            secured: dtls::Sessions::default(),
+        }
+    }
+
+    #[cfg(feature = "dtls")]
+    async fn close(session: &mut Session) {
+        session.secured.close_beyond(0, &session.shared).await;
     }
 
     async fn call(
@@ -88,6 +136,10 @@ impl Protocol for Udp {
         _vu: Vu<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
+        #[cfg(feature = "dtls")]
+        if call.is_dtls {
+            return Box::pin(session.secured.call(&session.shared, call, answer)).await;
+        }
         // A closed port answers the next datagram that is sent or awaited.
         let lost = |error: std::io::Error| Failure::new(Outcome::Connect, error.to_string());
         // Taken out: a reply that comes after its call was cut belongs to no other call.
@@ -110,5 +162,22 @@ impl Protocol for Udp {
         }
         session.open.push((call.origin.clone(), socket));
         Ok(Outcome::Ok)
+    }
+}
+
+fn psk(keys: &Keys<'_>) -> Result<Option<Psk>, String> {
+    let (key, identity) = match (keys.text("psk"), keys.text("psk_identity")) {
+        (None, None) => return Ok(None),
+        (Some(key), Some(identity)) => (key, identity.into_bytes()),
+        _ => return Err("use `psk` and `psk_identity` together".to_owned()),
+    };
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let bytes = key
+        .as_bytes()
+        .chunks(2)
+        .map(|pair| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok());
+    match bytes.collect::<Option<Vec<u8>>>() {
+        Some(key) if (1..=512).contains(&key.len()) && identity.len() <= 256 => Ok(Some(Psk { identity, key })),
+        _ => Err("`psk` must be up to 512 pairs of hexadecimal digits, and `psk_identity` up to 256 bytes".to_owned()),
     }
 }

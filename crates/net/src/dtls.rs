@@ -1,0 +1,294 @@
+//! DTLS towards the target.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use dimpl::{Config, DtlsCertificate, Output, PskResolver};
+use hyperscale_model::Outcome;
+use hyperscale_plan::{Secrets, Tls, TlsVersion};
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio::net::UdpSocket;
+
+use crate::{Dialer, Failure, Origin, Psk, clock, read_datagram, tls};
+
+/// The buffer that the users of a core share.
+type Scratch = RefCell<Box<[u8]>>;
+
+impl PskResolver for Psk {
+    fn resolve(&self, _identity: &[u8]) -> Option<Vec<u8>> {
+        Some(self.key.clone())
+    }
+}
+
+/// What all sessions of a dialer share.
+pub(crate) struct Setup {
+    certificate: DtlsCertificate,
+    /// There is none if the test is insecure.
+    verifier: Option<Arc<WebPkiServerVerifier>>,
+}
+
+impl Setup {
+    fn new(settings: &Tls, secrets: &Secrets) -> Result<Self, String> {
+        let certificate =
+            match (&settings.cert, settings.key_secret.as_ref().and_then(|key| secrets.0.get(key)))
+            {
+                (Some(cert), Some(key)) => DtlsCertificate {
+                    certificate: CertificateDer::from_pem_slice(cert.as_bytes())
+                        .map_err(|error| format!("cannot read `tls.cert`: {error}"))?
+                        .to_vec(),
+                    private_key: PrivateKeyDer::from_pem_slice(key.as_bytes())
+                        .map_err(|error| format!("cannot read `tls.key`: {error}"))?
+                        .secret_der()
+                        .to_vec(),
+                },
+                // The library needs one even if the server asks for none.
+                _ => {
+                    let made = rcgen::generate_simple_self_signed(["hyperscale".to_owned()]);
+                    let made =
+                        made.map_err(|error| format!("cannot create a certificate: {error}"))?;
+                    DtlsCertificate {
+                        certificate: made.cert.der().to_vec(),
+                        private_key: made.signing_key.serialize_der(),
+                    }
+                }
+            };
+        // The library would panic.
+        (dimpl::crypto::rust_crypto::default_provider().key_provider)
+            .load_private_key(&certificate.private_key)
+            .map_err(|error| format!("DTLS needs a `tls.key` of P-256 or P-384: {error}"))?;
+        let verifier = (!settings.insecure).then(|| {
+            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let builder = WebPkiServerVerifier::builder_with_provider(
+                Arc::new(tls::roots(settings)?),
+                provider,
+            );
+            builder.build().map_err(|error| format!("cannot verify certificates: {error}"))
+        });
+        Ok(Self { certificate, verifier: verifier.transpose()? })
+    }
+
+    fn verify(&self, certificate: &[u8], name: &str) -> Result<(), Failure> {
+        let Some(verifier) = &self.verifier else { return Ok(()) };
+        let name = ServerName::try_from(name).map_err(failed)?;
+        let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::wall_millis()));
+        let verified = verifier.verify_server_cert(&certificate.into(), &[], &name, &[], now);
+        verified.map(drop).map_err(|error| failed(tls::in_words(&io::Error::other(error))))
+    }
+}
+
+fn failed(why: impl fmt::Display) -> Failure {
+    Failure::new(Outcome::Tls, why.to_string())
+}
+
+/// A closed port answers the next datagram that is sent or awaited.
+fn lost(error: io::Error) -> Failure {
+    Failure::new(Outcome::Connect, error.to_string())
+}
+
+/// A session of DTLS. After an error, or a call that was dropped, it cannot be used again.
+pub struct Dtls {
+    socket: UdpSocket,
+    engine: dimpl::Dtls,
+    /// When the engine wants to repeat a part of the handshake.
+    wake: Instant,
+    peer_certificate: Option<Vec<u8>>,
+    received: VecDeque<Vec<u8>>,
+    is_connected: bool,
+    is_closed: bool,
+}
+
+impl fmt::Debug for Dtls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dtls").field("socket", &self.socket).finish_non_exhaustive()
+    }
+}
+
+impl Dialer {
+    /// Opens a session of DTLS, and returns how long its handshake took.
+    ///
+    /// # Errors
+    ///
+    /// With the outcome `dns`, `connect` or `tls`.
+    pub async fn dtls(
+        &self,
+        origin: &Origin,
+        psk: Option<&Psk>,
+        scratch: &Scratch,
+    ) -> Result<(Box<Dtls>, Duration), Failure> {
+        let (settings, timeout) = (&self.settings.tls, self.settings.tls_timeout);
+        let setup = || {
+            self.dtls.get_or_init(|| Setup::new(settings, &self.secrets)).as_ref().map_err(failed)
+        };
+        let (socket, config) = (self.udp(origin).await?, Config::builder());
+        let mut engine = match psk {
+            Some(_) if settings.min == Some(TlsVersion::V1_3) => {
+                return Err(failed("`psk` needs DTLS 1.2, which `tls.min` excludes"));
+            }
+            Some(psk) => {
+                let config = config.with_psk_client(psk.identity.clone(), Arc::new(psk.clone()));
+                dimpl::Dtls::new_12_psk(Arc::new(config.build().map_err(failed)?), clock::now())
+            }
+            None => {
+                let new = match (settings.min, settings.max) {
+                    (Some(TlsVersion::V1_3), _) => dimpl::Dtls::new_13,
+                    (_, Some(TlsVersion::V1_2)) => dimpl::Dtls::new_12,
+                    _ => dimpl::Dtls::new_auto,
+                };
+                new(
+                    Arc::new(config.build().map_err(failed)?),
+                    setup()?.certificate.clone(),
+                    clock::now(),
+                )
+            }
+        };
+        engine.set_active(true);
+        let start = clock::now();
+        let mut session = Box::new(Dtls {
+            socket,
+            engine,
+            wake: start,
+            peer_certificate: None,
+            received: VecDeque::new(),
+            is_connected: false,
+            is_closed: false,
+        });
+        let handshake = async {
+            while !session.is_connected {
+                session.advance(scratch).await?;
+            }
+            Ok(())
+        };
+        let late = |_elapsed| failed(format!("no DTLS session within {timeout:?}"));
+        tokio::time::timeout(timeout, handshake).await.map_err(late)??;
+        if psk.is_none() {
+            let certificate = session
+                .peer_certificate
+                .take()
+                .ok_or_else(|| failed("the server has no certificate"))?;
+            setup()?
+                .verify(&certificate, settings.server_name.as_deref().unwrap_or(&origin.host))?;
+        }
+        Ok((session, clock::now() - start))
+    }
+}
+
+impl Dtls {
+    /// Drops the messages that have arrived; false if the server has ended the session.
+    pub async fn is_open(&mut self, scratch: &Scratch) -> bool {
+        while !self.is_closed {
+            let read = self.socket.try_recv(&mut scratch.borrow_mut());
+            let is_fine = match read {
+                Err(error) => return error.kind() == ErrorKind::WouldBlock,
+                Ok(read) => self.handle(Some(read), scratch).await.is_ok(),
+            };
+            self.is_closed |= !is_fine;
+            self.received.clear();
+            // A flood must not hold the core.
+            tokio::task::coop::consume_budget().await;
+        }
+        false
+    }
+
+    /// Sends a message.
+    ///
+    /// # Errors
+    ///
+    /// If the session is lost.
+    pub async fn send(&mut self, message: &[u8], scratch: &Scratch) -> Result<(), Failure> {
+        self.received.clear();
+        if self.engine.send_application_data(message).map_err(|error| self.failure(&error))?
+            < message.len()
+        {
+            return Err(failed("the DTLS session does not take the message"));
+        }
+        self.flush(scratch).await
+    }
+
+    /// Waits for a message.
+    ///
+    /// # Errors
+    ///
+    /// If the session is lost.
+    pub async fn receive(&mut self, scratch: &Scratch) -> Result<Vec<u8>, Failure> {
+        loop {
+            match self.received.pop_front() {
+                Some(message) => return Ok(message),
+                None => self.advance(scratch).await?,
+            }
+        }
+    }
+
+    /// Tells the server that the session ends: it has no other way to know.
+    ///
+    /// # Errors
+    ///
+    /// If the session is lost.
+    pub async fn close(&mut self, scratch: &Scratch) -> Result<(), Failure> {
+        self.engine.close().map_err(|error| self.failure(&error))?;
+        self.flush(scratch).await
+    }
+
+    /// Handles the next datagram or timer.
+    async fn advance(&mut self, scratch: &Scratch) -> Result<(), Failure> {
+        if self.is_closed {
+            return Err(Failure::new(Outcome::Reset, "the server ended the DTLS session"));
+        }
+        let read = match self.wake.checked_duration_since(clock::now()) {
+            Some(wait) if !wait.is_zero() => {
+                tokio::time::timeout(wait, read_datagram(&self.socket, scratch)).await.ok()
+            }
+            _ => None,
+        };
+        self.handle(read.transpose().map_err(lost)?, scratch).await
+    }
+
+    /// Gives the engine the time, and the datagram that was just read.
+    async fn handle(&mut self, read: Option<usize>, scratch: &Scratch) -> Result<(), Failure> {
+        self.engine.handle_timeout(clock::now()).map_err(|error| self.failure(&error))?;
+        if let Some(read) = read {
+            self.engine
+                .handle_packet(&scratch.borrow()[..read])
+                .map_err(|error| self.failure(&error))?;
+        }
+        self.flush(scratch).await
+    }
+
+    async fn flush(&mut self, scratch: &Scratch) -> Result<(), Failure> {
+        let mut packets = Vec::new();
+        self.wake = loop {
+            match self.engine.poll_output(&mut scratch.borrow_mut()) {
+                Output::Packet(packet) => packets.push(packet.to_vec()),
+                Output::ApplicationData(message) => self.received.push_back(message.to_vec()),
+                Output::PeerCert(certificate) => self.peer_certificate = Some(certificate.to_vec()),
+                Output::Connected => self.is_connected = true,
+                Output::CloseNotify => self.is_closed = true,
+                Output::BufferTooSmall { needed } => {
+                    return Err(failed(format!("a DTLS record has {needed} bytes")));
+                }
+                Output::Timeout(wake) => break wake,
+                _ => {}
+            }
+        };
+        for packet in packets {
+            self.socket.send(&packet).await.map_err(lost)?;
+        }
+        Ok(())
+    }
+
+    fn failure(&self, error: &dimpl::Error) -> Failure {
+        match self.is_connected {
+            true => Failure::new(Outcome::Reset, format!("the DTLS session failed: {error}")),
+            false => failed(format!(
+                "the DTLS handshake failed: {error}; Hyperscale takes certificates of P-256 and P-384, and \
+                 with `psk` the cipher PSK_AES128_CCM_8"
+            )),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! FTP, in clear text or with TLS.
+
+#[cfg(feature = "ftp")]
+mod client;
+#[cfg(feature = "ftp")]
+mod dialing;
+
+use crate::dialog::KEEP_OPEN;
+use crate::protocol::optional;
+use crate::spec::Kind::Template;
+use crate::spec::{Section, Spec, key, sub};
+use crate::transfer::{BASE64, DELETE, FILE, GET, LIST, PASSWORD, PUT, SEND, SIZE};
+
+optional!("ftp", crate::dialog::Dialog<client::Ftp>);
+
+static SECTION: Section = Section {
+    name: "ftp",
+    heading: "FTP",
+    anchor: "ftp",
+    doc: "`ftp: { url: \"ftp://files.example.com\", get: /pub/report.pdf }`. Needs the feature `ftp`. Each VU keeps its control connection; its login counts as connecting. Transfers are binary and passive. Each opens a connection to another port of the same host, which `--allow-target` must allow. `status` is the code of a refusal, 226 after a transfer, and 250 after `delete`. Bytes count paths and contents. A step without a path only connects and logs in.",
+    required: &["url"],
+    keys: &[
+        key(
+            "url",
+            Template,
+            "",
+            "`ftp://HOST:21`; `ftpes://HOST:21` for explicit TLS (`AUTH TLS`); or `ftps://HOST:990` for TLS from the start",
+        ),
+        key("user", Template, "that of the URL, or `anonymous`", "User name"),
+        PASSWORD,
+        GET,
+        PUT,
+        LIST,
+        DELETE,
+        SEND,
+        BASE64,
+        FILE,
+        SIZE,
+        KEEP_OPEN,
+    ],
+};
+
+const SPEC: Spec = Spec {
+    key: key("ftp", sub("ftp"), "", "Transfer a file with FTP or FTPS"),
+    section: &SECTION,
+    example: include_str!("../../../examples/ftp.yaml"),
+    schemes: &["ftp", "ftpes", "ftps"],
+    ..Spec::USUAL
+};

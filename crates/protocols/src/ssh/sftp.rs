@@ -1,0 +1,45 @@
+//! The step `sftp`.
+
+#[cfg(feature = "ssh")]
+mod client;
+
+use super::{HOST_KEY, KEY, USER};
+use crate::dialog::KEEP_OPEN;
+use crate::protocol::optional;
+use crate::spec::Kind::Template;
+use crate::spec::{Section, Spec, key, sub};
+use crate::transfer::{BASE64, DELETE, FILE, GET, LIST, PASSWORD, PUT, SEND, SIZE};
+
+optional!("ssh", crate::dialog::Dialog<client::Sftp>);
+
+static SECTION: Section = Section {
+    name: "sftp",
+    heading: "SFTP",
+    anchor: "sftp",
+    doc: "`sftp: { url: \"sftp://ann@files.example.com\", key: \"${secrets.KEY}\", host_key: any, get: report.pdf }`. Needs the feature `ssh`. Each VU keeps its connection; key exchange and login count as connecting. `status` is 0, or the code of a refusal, such as 2 for a missing file. Bytes count paths and contents. A step without a path only connects and logs in. OpenSSH drops some connections when more than 10 log in at once (`MaxStartups`).",
+    required: &["url"],
+    keys: &[
+        key("url", Template, "", "`sftp://USER@HOST:22`"),
+        USER,
+        PASSWORD,
+        KEY,
+        HOST_KEY,
+        GET,
+        PUT,
+        LIST,
+        DELETE,
+        SEND,
+        BASE64,
+        FILE,
+        SIZE,
+        KEEP_OPEN,
+    ],
+};
+
+const SPEC: Spec = Spec {
+    key: key("sftp", sub("sftp"), "", "Transfer a file with SFTP"),
+    section: &SECTION,
+    example: include_str!("../../../../examples/sftp.yaml"),
+    schemes: &["sftp"],
+    ..Spec::USUAL
+};

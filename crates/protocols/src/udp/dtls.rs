@@ -1,0 +1,65 @@
+//! Datagrams in sessions of DTLS.
+
+use std::time::Duration;
+
+use hyperscale_model::Outcome;
+use hyperscale_net::{Dtls, Failure, Opened, Origin, Psk};
+
+use super::Call;
+use crate::answer::Answer;
+use crate::protocol::Shared;
+
+/// The sessions of a VU.
+#[derive(Default)]
+pub(super) struct Sessions(Vec<(Origin, Option<Psk>, Box<Dtls>)>);
+
+/// Sessions that a VU keeps; it may have another key in each iteration.
+const OPEN_MAX: usize = 8;
+
+impl Sessions {
+    pub(super) async fn call(
+        &mut self,
+        shared: &Shared,
+        call: &Call,
+        answer: &mut Answer<'_>,
+    ) -> Result<Outcome, Failure> {
+        let scratch = &*shared.scratch;
+        // Taken out: a reply that comes after its call was cut belongs to no other call.
+        let found =
+            self.0.iter().position(|(origin, psk, _)| *origin == call.origin && *psk == call.psk);
+        let mut found = found.map(|found| self.0.remove(found).2);
+        if let Some(session) = &mut found
+            && !session.is_open(scratch).await
+        {
+            found = None;
+        }
+        let mut session = match found {
+            Some(session) => session,
+            None => {
+                let (session, took) =
+                    shared.dialer.dtls(&call.origin, call.psk.as_ref(), scratch).await?;
+                answer.trace.opened(Opened { connect: Duration::ZERO, tls: Some(took) });
+                session
+            }
+        };
+        session.send(&call.send, scratch).await?;
+        answer.trace.sent(call.send.len());
+        if call.has_reply {
+            let reply = session.receive(scratch).await?;
+            answer.trace.received(reply.len());
+            answer.keep_message("", &reply);
+        }
+        self.0.push((call.origin.clone(), call.psk.clone(), session));
+        self.close_beyond(OPEN_MAX, shared).await;
+        Ok(Outcome::Ok)
+    }
+
+    /// Ends the sessions that were not used for the longest time.
+    pub(super) async fn close_beyond(&mut self, kept: usize, shared: &Shared) {
+        while self.0.len() > kept {
+            if let Err(failure) = self.0.remove(0).2.close(&shared.scratch).await {
+                tracing::debug!(why = failure.message, "a DTLS session ended without a farewell");
+            }
+        }
+    }
+}
