@@ -25,6 +25,7 @@ mod reading;
 mod scripts;
 mod stack;
 mod start;
+mod transfers;
 
 use std::process::{Command, ExitCode};
 
@@ -67,6 +68,10 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("mysql", "the same against MariaDB, beside sysbench", stack::mysql),
     ("mqtt", "CPU of publishing with QoS 1, beside mosquitto_pub", stack::mqtt),
     ("kafka", "CPU of producing one message at a time, beside kcat", stack::kafka),
+    ("dns", "CPU of a DNS question, beside dnsperf", transfers::dns),
+    ("smtp", "CPU of a mail, beside curl", transfers::smtp),
+    ("ftp", "CPU of a download of 10 KB with FTP, beside curl", transfers::ftp),
+    ("ssh", "the same with SFTP and SCP, beside sftp and scp", transfers::ssh),
     ("start", "from exec to the first request", start::start),
     ("memory", "memory of users", memory::users),
     ("growth", "memory after ten times as many requests", memory::growth),

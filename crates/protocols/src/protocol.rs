@@ -47,6 +47,11 @@ pub static ALL: &[Registered] = &[
     of::<crate::broker::Brokered<crate::mqtt::Mqtt>>(),
     of::<crate::broker::Brokered<crate::nats::Nats>>(),
     crate::amqp::PROTOCOL,
+    of::<crate::dialog::Dialog<crate::smtp::Smtp>>(),
+    crate::ftp::PROTOCOL,
+    crate::ssh::sftp::PROTOCOL,
+    crate::ssh::scp::PROTOCOL,
+    of::<crate::dns::Dns>(),
     of::<crate::plugin::Plugin>(),
 ];
 

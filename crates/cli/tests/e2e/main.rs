@@ -55,6 +55,7 @@ mod sharing;
 mod small_cluster;
 mod soak;
 mod stack;
+mod stores;
 mod system;
 mod together;
 mod traces;

@@ -1,8 +1,12 @@
 //! Databases, brokers, and the other protocols of a stack, each against a server that was not written here.
 
 mod brokers;
+mod dns;
+mod dtls;
+mod files;
 mod kafka;
 mod llm;
+mod smtp;
 mod sql;
 
 use std::io::Write as _;
@@ -46,13 +50,19 @@ fn metric(summary: &Value, name: &str, aggregate: &str) -> Option<f64> {
     found["values"][aggregate].as_f64()
 }
 
-/// Runs steps once, each a YAML mapping in one line. Returns the outcome of each, and the examples of failures.
+/// Runs steps once, each a YAML mapping in one line. Returns the outcome of each, and the output with the examples of failures.
 #[track_caller]
 fn run_once(world: &World, steps: &[&str]) -> (Vec<String>, String) {
+    run_once_with(world, "", steps)
+}
+
+/// The same, with lines for the top of the test file.
+#[track_caller]
+fn run_once_with(world: &World, top: &str, steps: &[&str]) -> (Vec<String>, String) {
     let named =
         steps.iter().enumerate().map(|(at, step)| format!("      - {{ name: s{at}, {step} }}\n"));
     let test = format!(
-        "workflows:\n  main:\n    load: once\n    on_error: continue\n    steps:\n{}",
+        "{top}\nworkflows:\n  main:\n    load: once\n    on_error: continue\n    steps:\n{}",
         named.collect::<String>()
     );
     let (ended, summary) =
@@ -65,7 +75,7 @@ fn run_once(world: &World, steps: &[&str]) -> (Vec<String>, String) {
     let report = std::fs::read_to_string(world.path("once.html")).unwrap();
     let examples =
         report.split_once("[\"exchanges\",").unwrap().1.split_once("[\"texts\",").unwrap().0;
-    (summary["steps"].as_array().unwrap().iter().map(outcome).collect(), examples.to_owned())
+    (summary["steps"].as_array().unwrap().iter().map(outcome).collect(), ended.stdout + examples)
 }
 
 /// Runs an example for two iterations of two VUs, with `usual` replaced by the address of a server.
