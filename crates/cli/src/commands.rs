@@ -1,6 +1,7 @@
 //! All commands. Each has a file with its flags, and none uses another.
 
 mod baseline;
+mod browser;
 mod cancel;
 mod capacity;
 mod cert;
@@ -125,6 +126,9 @@ pub(crate) enum Command {
     Import(import::ImportArgs),
     /// Create a test file from what you do in a browser
     Record(record::RecordArgs),
+    /// Prepare this machine for tests with browsers
+    #[command(subcommand)]
+    Browser(browser::BrowserCommand),
     /// Show what a test would do, without running it
     Plan(Box<plan::PlanArgs>),
     /// Send one request and show its response and timings
@@ -171,6 +175,7 @@ impl Command {
             Self::Schema => schema::schema(),
             Self::Reference(args) => reference::reference(&args),
             Self::New(args) => new::new(&args),
+            Self::Browser(command) => block_on(browser::browser(command)),
             Self::Record(args) => block_on(record::record(args)),
             Self::Import(args) => block_on(import::import(args)),
             Self::Plan(args) => plan::plan(&args),

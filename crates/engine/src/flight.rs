@@ -113,7 +113,9 @@ impl Flight {
         kept: &KeptResponse,
     ) {
         let Self { run, step, start, .. } = self;
-        if !run.wants_sample(*step, outcome) {
+        let screenshot = self.trace.take_screenshot();
+        let screenshot = screenshot.filter(|_| run.wants_screenshot(*step, outcome));
+        if screenshot.is_none() && !run.wants_sample(*step, outcome) {
             return;
         }
         let secrets = &run.work.secrets;
@@ -138,6 +140,7 @@ impl Flight {
             request: text(&request),
             answer: response,
             error: text(message.as_bytes()),
+            screenshot: screenshot.unwrap_or_default(),
         };
         run.keep_sample(example, *start);
     }

@@ -99,7 +99,7 @@ impl User {
                 self.intended = None;
                 self.steps(&run.program.finally).await;
             }
-            self.net.sessions.end_iteration(ended == Some(Flow::Next));
+            self.end_iteration(ended == Some(Flow::Next));
             if ended? == Flow::EndVu {
                 cause = Some(self.end_cause());
             } else if quota == Quota::Assigned {

@@ -137,6 +137,8 @@ pub(crate) struct Stopping {
 struct Samples {
     kept: BTreeMap<(StepIndex, Outcome), u32>,
     waiting: Vec<Exchange>,
+    /// Those that have had one with a screenshot.
+    pictured: Vec<(StepIndex, Outcome)>,
 }
 
 impl Run {
@@ -560,12 +562,21 @@ impl Run {
             && samples.kept.get(&(step, outcome)).copied().unwrap_or(0) < self.plan().run.samples
     }
 
+    /// Taking a screenshot delays a failure, so later ones may have filled the places for examples.
+    pub(crate) fn wants_screenshot(&self, step: StepIndex, outcome: Outcome) -> bool {
+        self.plan().run.samples > 0 && !self.samples.borrow().pictured.contains(&(step, outcome))
+    }
+
     pub(crate) fn keep_sample(&self, mut exchange: Exchange, start: Instant) {
         let zero = self.zeros.get().map_or(start, |(job_zero, _)| job_zero);
         exchange.at = start.duration_since(zero);
         let mut samples = self.samples.borrow_mut();
         *samples.kept.entry((exchange.step, exchange.outcome)).or_default() += 1;
+        if !exchange.screenshot.is_empty() {
+            samples.pictured.push((exchange.step, exchange.outcome));
+        }
         samples.waiting.push(exchange);
+        Exchange::thin_out(&mut samples.waiting);
     }
 
     /// Runs the attempt to its end, telling each window.

@@ -41,6 +41,8 @@ struct Spent {
     init: Duration,
     waiting: Duration,
     throttled: Duration,
+    /// In thousandths.
+    browsers: u16,
 }
 
 impl StrainMeter {
@@ -60,6 +62,7 @@ impl StrainMeter {
             init: to.init.saturating_sub(from.init),
             waiting: waiting.unwrap_or_default(),
             throttled: self.quota.throttled(&from.throttling, &to.throttling),
+            browsers: hyperscale_protocols::browser::cpu_share(self.quota.cores()),
         };
         spent.shares(self.quota.cores())
     }
@@ -96,6 +99,7 @@ impl Spent {
             throttled: share(self.throttled),
             waiting: share(self.waiting),
             runnable: share(self.busy + self.waiting),
+            browsers: self.browsers,
             quota: quota.map_or(0, |cores| (cores * 1_000.0).round() as u32),
             over_ms: u32::try_from(self.wall.as_millis()).unwrap_or(u32::MAX),
         };

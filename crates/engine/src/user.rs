@@ -211,6 +211,12 @@ impl User {
         helpers
     }
 
+    /// Tells the protocols, also those of the helpers that take parallel steps.
+    pub(crate) fn end_iteration(&mut self, is_whole: bool) {
+        self.net.sessions.end_iteration(is_whole);
+        self.helpers.iter_mut().for_each(|helper| helper.end_iteration(is_whole));
+    }
+
     /// The first ones of them have worked.
     pub(crate) fn take_helpers(&mut self, mut helpers: Vec<Self>, count: usize) {
         helpers[..count].iter_mut().for_each(|helper| self.debrief(helper));

@@ -153,12 +153,18 @@ impl Statistics {
     }
 
     fn keep(&mut self, exchange: &Exchange) {
-        let is_alike =
-            |known: &Exchange| known.step == exchange.step && known.outcome == exchange.outcome;
-        if self.exchanges.iter().filter(|known| is_alike(known)).count() < EXCHANGES_KEPT {
-            self.exchanges.push(exchange.clone());
-        } else if let Some(last) = self.exchanges.iter_mut().rev().find(|known| is_alike(known)) {
-            last.clone_from(exchange);
+        let mut exchange = exchange.clone();
+        if !exchange.adds_screenshot(&self.exchanges) {
+            exchange.screenshot = String::new();
+        }
+        let is_replaceable =
+            |known: &Exchange| known.is_like(&exchange) && known.screenshot.is_empty();
+        if self.exchanges.iter().filter(|known| known.is_like(&exchange)).count() >= EXCHANGES_KEPT
+            && let Some(last) = self.exchanges.iter().rposition(is_replaceable)
+        {
+            self.exchanges[last] = exchange;
+        } else {
+            self.exchanges.push(exchange);
         }
     }
 

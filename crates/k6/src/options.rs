@@ -127,9 +127,10 @@ pub fn compile(
     for (name, scenario) in
         options.get("scenarios").and_then(Value::as_object).into_iter().flatten()
     {
-        if !scenario["options"]["browser"].is_null() {
+        let browser = &scenario["options"]["browser"];
+        if !browser.is_null() && browser["type"] != "chromium" {
             notices.push(Notice::Refusal(format!(
-                "scenario {name} needs `k6/browser`, which does not run here"
+                "the `type` of the browser of scenario {name} must be `chromium`"
             )));
         }
     }

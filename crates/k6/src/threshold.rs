@@ -13,6 +13,15 @@ use crate::load::time;
 
 /// Metrics that k6 records by itself: kind, and whether the values are times.
 const KNOWN: &[(&str, MetricKind, bool)] = &[
+    ("browser_data_received", MetricKind::Counter, false),
+    ("browser_data_sent", MetricKind::Counter, false),
+    ("browser_http_req_duration", MetricKind::Distribution, true),
+    ("browser_http_req_failed", MetricKind::Rate, false),
+    ("browser_web_vital_cls", MetricKind::Distribution, false),
+    ("browser_web_vital_fcp", MetricKind::Distribution, true),
+    ("browser_web_vital_inp", MetricKind::Distribution, true),
+    ("browser_web_vital_lcp", MetricKind::Distribution, true),
+    ("browser_web_vital_ttfb", MetricKind::Distribution, true),
     ("checks", MetricKind::Rate, false),
     ("data_received", MetricKind::Counter, false),
     ("data_sent", MetricKind::Counter, false),

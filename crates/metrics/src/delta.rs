@@ -84,7 +84,7 @@ impl WindowFigures {
             false => (later.in_flight, later.oldest, later.is_last),
         };
         self.exchanges.extend(later.exchanges);
-        self.exchanges.truncate(Exchange::PER_DELTA_MAX);
+        Exchange::thin_out(&mut self.exchanges);
         self.slowest.extend(later.slowest);
         SlowRequest::thin_out(&mut self.slowest, SlowRequest::PER_DELTA_MAX);
         self.readings.extend(later.readings);
@@ -110,6 +110,9 @@ pub struct Exchange {
     pub answer: String,
     /// The failure in words.
     pub error: String,
+    /// What the browser showed, as a JPEG in base64.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub screenshot: String,
 }
 
 impl Exchange {
@@ -117,4 +120,66 @@ impl Exchange {
     pub const PER_DELTA_MAX: usize = 32;
     /// Most bytes of a request or an answer that are kept.
     pub const TEXT_BYTES_MAX: usize = 4_096;
+    /// Most bytes of a screenshot.
+    pub const SCREENSHOT_BYTES_MAX: usize = 48_000;
+    /// Most screenshots of a delta or a result: with all texts, they must fit into one frame.
+    pub const SCREENSHOTS_MAX: usize = 8;
+
+    /// Whether both are failures of one step with one outcome.
+    #[must_use]
+    pub fn is_like(&self, other: &Self) -> bool {
+        (self.step, self.outcome) == (other.step, other.outcome)
+    }
+
+    /// Whether its screenshot adds something to those of others, and there is room for it. The
+    /// last places are for outcomes that have none.
+    #[must_use]
+    pub fn adds_screenshot(&self, others: &[Self]) -> bool {
+        let shown = || others.iter().filter(|other| !other.screenshot.is_empty());
+        let is_new = shown().all(|other| other.outcome != self.outcome);
+        let room = if is_new { Self::SCREENSHOTS_MAX } else { Self::SCREENSHOTS_MAX / 2 };
+        !self.screenshot.is_empty()
+            && shown().count() < room
+            && !shown().any(|other| other.is_like(self))
+    }
+
+    /// Leaves what one delta can carry: the first ones, and those with the screenshots that count.
+    pub fn thin_out(all: &mut Vec<Self>) {
+        for at in 0..all.len() {
+            if !all[at].screenshot.is_empty() && !all[at].adds_screenshot(&all[..at]) {
+                all[at].screenshot = String::new();
+            }
+        }
+        while all.len() > Self::PER_DELTA_MAX {
+            let last = all.iter().rposition(|exchange| exchange.screenshot.is_empty());
+            all.remove(last.unwrap_or_default());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delta_keeps_few_screenshots_and_one_of_each_outcome() {
+        let example = |step, outcome, screenshot: &str| Exchange {
+            step: StepIndex(step),
+            outcome,
+            at: Duration::ZERO,
+            latency: Duration::ZERO,
+            request: String::new(),
+            answer: String::new(),
+            error: String::new(),
+            screenshot: screenshot.to_owned(),
+        };
+        let mut all = vec![example(0, Outcome::Timeout, ""); Exchange::PER_DELTA_MAX];
+        all.extend([0, 0, 1, 2, 3, 4].map(|step| example(step, Outcome::Timeout, "t")));
+        all.push(example(0, Outcome::Reset, "r"));
+
+        Exchange::thin_out(&mut all);
+
+        let shown: String = all.iter().map(|it| &*it.screenshot).collect();
+        assert_eq!((all.len(), &*shown), (Exchange::PER_DELTA_MAX, "ttttr"));
+    }
 }

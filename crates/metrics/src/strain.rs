@@ -14,6 +14,8 @@ pub struct Strain {
     pub waiting: u16,
     /// It ran or waited for a core; in the rest of the time, it had nothing to do.
     pub runnable: u16,
+    /// Of the CPU time that they could have had, the browsers of its process used this much.
+    pub browsers: u16,
     /// The CPU quota in thousandths of a core; 0 without one.
     pub quota: u32,
     /// The time that the shares refer to. It exceeds a window if the thread was held up for longer.
@@ -28,6 +30,7 @@ impl Strain {
             throttled: self.throttled.max(other.throttled),
             waiting: self.waiting.max(other.waiting),
             runnable: self.runnable.max(other.runnable),
+            browsers: self.browsers.max(other.browsers),
             quota: self.tighter_quota(other),
             over_ms: self.over_ms.max(other.over_ms),
         };
@@ -47,6 +50,7 @@ impl Strain {
             throttled: mean(self.throttled, later.throttled),
             waiting: mean(self.waiting, later.waiting),
             runnable: mean(self.runnable, later.runnable),
+            browsers: mean(self.browsers, later.browsers),
             quota: self.tighter_quota(later),
             over_ms: self.over_ms.saturating_add(later.over_ms),
         };

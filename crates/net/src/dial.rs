@@ -126,6 +126,12 @@ impl Dialer {
         self.proxy.as_ref().or_else(|| environment()?.proxy_for(origin))
     }
 
+    /// Whether the test accepts any certificate.
+    #[must_use]
+    pub const fn is_insecure(&self) -> bool {
+        self.settings.tls.insecure
+    }
+
     /// The proxy that forwards requests of HTTP/1.1 to an origin, so that they need their whole URL.
     #[must_use]
     pub fn forwarder(&self, origin: &Origin) -> Option<&ProxyServer> {

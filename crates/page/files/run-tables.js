@@ -134,13 +134,15 @@ export function drawFailures(run) {
   ], causes, ({ cause }) => ({ key: cause, "aria-current": cause === chosen && "true" })));
   show("failures-say", h("b", share(total / requests)), ` of ${about(requests)} requests failed.`,
     causes.length > 1 && [" Most frequent: ", h("b", causes[0].name), "."]);
-  const found = total > 0 && view.examples.find(({ cause }) => cause === chosen);
-  show("example", found && example(plan, found));
+  const alike = total > 0 ? view.examples.filter(({ cause }) => cause === chosen) : [],
+    pictured = alike.filter(({ screenshot }) => screenshot);
+  show("example", (pictured.length ? pictured : alike.slice(0, 1)).map(found => example(plan, found)));
 }
 
-const example = (plan, { step, at, request, answer, error }) => [
+const example = (plan, { step, at, request, answer, error, screenshot }) => [
   h("h3", "Example ", h("span.quiet", `${plan.steps[step].name}, ${moment(at)}`)),
   h("pre", request && request.trimEnd() + "\n\n", h("b.bad", error), answer && "\n" + answer),
+  screenshot && h("img", { src: "data:image/jpeg;base64," + screenshot, alt: "What the browser showed" }),
 ];
 
 // ---- Datacenters ----

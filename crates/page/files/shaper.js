@@ -158,8 +158,8 @@ export class Shaper {
   exchanges(list) {
     const time = ({ secs, nanos }) => secs * 1000 + nanos / 1e6,
       name = step => this.known.steps[step]?.name;
-    this.examples = list.map(({ step, outcome, at, request, answer, error }) =>
-      this.#example(name(step), outcome, time(at), { request, answer, error }));
+    this.examples = list.map(({ step, outcome, at, request, answer, error, screenshot }) =>
+      this.#example(name(step), outcome, time(at), { request, answer, error, screenshot }));
     return [];
   }
   /** What is left of a run that has ended, in the form of a view. */

@@ -75,7 +75,7 @@ pub fn html(result: &JobResult) -> String {
     let title = escape(&format!("{}: {}", summary.name, headline(summary)));
     // Should a text ever become markup in spite of all, it still cannot load, send, or run anything.
     let policy = format!(
-        "default-src 'none'; script-src {} {}; style-src {}; base-uri 'none'; form-action 'none'",
+        "default-src 'none'; script-src {} {}; style-src {}; img-src data:; base-uri 'none'; form-action 'none'",
         hash(theme),
         hash(&script),
         hash(&style),

@@ -50,6 +50,7 @@ pub(crate) struct Rare {
     /// The `server-timing` headers of its responses, a line each.
     pub(crate) server_timing: RefCell<Vec<u8>>,
     pub(crate) id: Cell<Option<TraceId>>,
+    pub(crate) screenshot: RefCell<Option<String>>,
 }
 
 /// The ID of a distributed trace.
@@ -76,6 +77,11 @@ impl Trace {
         self.rare.get().map(|rare| rare.server_timing.borrow())
     }
 
+    /// What a browser showed when the exchange failed, as a JPEG in base64.
+    pub fn take_screenshot(&self) -> Option<String> {
+        self.rare.get()?.screenshot.take()
+    }
+
     /// The distributed trace that it has started.
     pub fn id(&self) -> Option<TraceId> {
         self.rare.get()?.id.get()
@@ -95,6 +101,7 @@ impl Trace {
     pub fn restart(&self) {
         self.set_first_byte(None);
         self.status.set(None);
+        self.take_screenshot();
         self.rare.get().iter().for_each(|rare| rare.server_timing.borrow_mut().clear());
     }
 

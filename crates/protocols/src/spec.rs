@@ -101,6 +101,8 @@ pub struct Spec {
     pub title: Option<&'static str>,
     /// The keys below it.
     pub section: &'static Section,
+    /// Those of mappings further below.
+    pub subsections: &'static [&'static Section],
     /// A whole test file. If it names port 8080, it works with `hyperscale target`.
     pub example: &'static str,
     /// Metrics beside those of all requests.
@@ -119,6 +121,7 @@ impl Spec {
         key: key("", Kind::Json, "", ""),
         title: None,
         section: &Section { name: "", heading: "", anchor: "", doc: "", required: &[], keys: &[] },
+        subsections: &[],
         example: "",
         metrics: &[],
         schemes: &[],

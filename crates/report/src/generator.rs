@@ -22,6 +22,8 @@ const LIMITED_FOR: Duration = Duration::from_secs(1);
 /// Share of a window, in thousandths, for which one cause may hold a thread back before the generator
 /// is at its limit.
 const HELD_LIMIT: u16 = 250;
+/// Share of the free CPU, in thousandths, from which on browsers slow each other down.
+const BROWSERS_LIMIT: u16 = 800;
 /// Delays for this share of the time reach the 99th percentile.
 const DELAYS_SHOWN: f64 = 0.01;
 /// Every thread waits a little whenever it wakes up. Below this share of the time, waiting counts only
@@ -57,6 +59,7 @@ pub struct Limited {
     throttled: Held,
     waiting: Held,
     init: Held,
+    browsers: Held,
     /// The quota that throttled most, in thousandths of a core.
     quota: u32,
 }
@@ -93,10 +96,13 @@ impl Limited {
             if max.duration() > LAG_LIMIT && lag.to_dense().percentile(LAG_PERCENTILE) > LAG_LIMIT {
                 limited.late += length;
             }
-            let Strain { init, throttled, waiting, runnable, over_ms, .. } = point.strain;
+            let Strain { init, throttled, waiting, runnable, browsers, over_ms, .. } = point.strain;
             let over = Duration::from_millis(over_ms.into());
             limited.throttled.add(throttled, over, throttled >= HELD_LIMIT);
             limited.init.add(init, over, init >= HELD_LIMIT);
+            if browsers >= BROWSERS_LIMIT {
+                limited.browsers.add(1_000, over, true);
+            }
             // A thread that still has time to sleep keeps up, however busy the machine is.
             limited.waiting.add(waiting, over, waiting >= HELD_LIMIT && runnable >= BUSY_LIMIT);
             worst.join(point.strain);
@@ -116,14 +122,16 @@ impl Limited {
     }
 
     fn longest(self) -> Duration {
-        let held = [self.throttled, self.init, self.waiting].map(|held| held.at_limit);
+        let held =
+            [self.browsers, self.throttled, self.init, self.waiting].map(|held| held.at_limit);
         held.into_iter().fold(self.busy.max(self.late), Duration::max)
     }
 
     /// Each cause in words. One can look like those after it: a throttled thread also waits.
-    fn causes(self) -> [(Held, String); 3] {
+    fn causes(self) -> [(Held, String); 4] {
         let quota = f64::from(self.quota) / 1e3;
         [
+            (self.browsers, "its browsers used up the free CPU".to_owned()),
             (self.throttled, format!("its quota of {quota} CPU stopped it")),
             (self.init, "it ran the init code of new VUs".to_owned()),
             (self.waiting, "it waited for a core of a busy machine".to_owned()),
@@ -159,7 +167,7 @@ impl Limited {
         let per_request = self.waiting.lost.div_f64(latency.len() as f64);
         let is_waiting_long = share(self.waiting) >= WAITING_SHOWN
             || per_request >= latency.percentile(50.0).mul_f64(DELAYS_SHOWN);
-        let causes = self.causes().into_iter().zip([true, true, is_waiting_long]);
+        let causes = self.causes().into_iter().zip([true, true, true, is_waiting_long]);
         let mut causes =
             causes.filter(|((held, _), counts)| *counts && share(*held) >= DELAYS_SHOWN);
         if let Some(((held, cause), _)) = causes.next() {
@@ -264,6 +272,8 @@ mod tests {
             (1_000, 25, Strain { throttled: 880, quota: 100, ..starved }, "quota of 0.1 CPU stop"),
             (300, 0, Strain { throttled: 400, quota: 2_000, ..none }, "quota of 2 CPU stopped"),
             (990, 0, Strain { throttled: 20, quota: 900, ..none }, "quota of 0.9 CPU was used up"),
+            (50, 25, Strain { browsers: 850, ..starved }, "browsers used up the free CPU for 10"),
+            (100, 25, Strain { browsers: 700, ..none }, "started late"),
             (390, 25, starved, "waited for a core"),
             (1_000, 25, Strain { init: 900, ..none }, "init code"),
             (1_000, 0, Strain { quota: 4_000, ..none }, "a core had no time left"),

@@ -147,6 +147,7 @@ pub(crate) fn result() -> JobResult {
         started: Some(WallTime(1_795_486_185_000)),
         series,
         exchanges: vec![Exchange {
+            screenshot: String::new(),
             step: StepIndex(1),
             outcome: Outcome::Http5xx,
             at: Duration::from_millis(1_200),

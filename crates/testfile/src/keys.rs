@@ -949,7 +949,9 @@ pub(crate) static LIMITS: Section = Section {
 pub(crate) fn sections() -> impl Iterator<Item = &'static Section> {
     let after = SECTIONS.iter().position(|section| section.name == "step").unwrap_or(0) + 1;
     let (first, rest) = SECTIONS.split_at(after);
-    let protocols = ALL.iter().map(|known| known.spec.section);
+    let protocols = ALL.iter().flat_map(|known| {
+        std::iter::once(known.spec.section).chain(known.spec.subsections.iter().copied())
+    });
     first.iter().copied().chain(protocols).chain(rest.iter().copied())
 }
 

@@ -843,7 +843,7 @@ fn series_point() -> Named {
 }
 
 fn exchange() -> Named {
-    named(
+    let exchange = named(
         "Exchange",
         "Failed request with its response. Secrets are masked.",
         [
@@ -859,8 +859,10 @@ fn exchange() -> Named {
             ("request", text("Request, as sent.")),
             ("answer", text("Response, as far as it was received.")),
             ("error", text("Error message.")),
+            ("screenshot", text("What the browser showed, as a JPEG in base64.")),
         ],
-    )
+    );
+    optional(exchange, &["screenshot"])
 }
 
 fn event_record() -> Named {

@@ -7,20 +7,11 @@ use std::time::SystemTime;
 
 use hyperscale_import::Recorder;
 
+use crate::browser::installed;
 use crate::console::say;
 use crate::exit::{Exit, Failure};
 use crate::importing::{ImportFlags, Input, import_to_file, is_web_url};
 use crate::signals::Signals;
-
-const BROWSERS: [&str; 7] = [
-    "chromium",
-    "chromium-browser",
-    "google-chrome",
-    "google-chrome-stable",
-    "microsoft-edge",
-    "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
-    "/Applications/Chromium.app/Contents/MacOS/Chromium",
-];
 
 /// Flags of `record`.
 #[derive(Debug, clap::Args)]
@@ -72,12 +63,6 @@ pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
     let bytes = recorder.into_har();
     let input = Input { name: "the recording", bytes, environment: None, directory: None };
     import_to_file(input, &args.flags).await
-}
-
-fn installed() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let places = |name| std::env::split_paths(&path).map(move |directory| directory.join(name));
-    BROWSERS.into_iter().flat_map(places).find(|program| program.is_file())
 }
 
 /// The browser talks on the descriptors 3 and 4, so it opens no port. The shell only sets those up.

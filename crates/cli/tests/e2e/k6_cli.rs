@@ -88,9 +88,9 @@ fn what_is_not_applied_is_reported_or_refused() {
     warned.refuses(0, &named.split(' ').collect::<Vec<_>>());
     own(&world, "$K6 run --paused a.js").refuses(104, &["--paused"]);
     let browser =
-        "{ ui: { executor: 'shared-iterations', options: { browser: { type: 'chromium' } } } }";
+        "{ ui: { executor: 'shared-iterations', options: { browser: { type: 'firefox' } } } }";
     world.write("d.js", format!("export const options = {{ scenarios: {browser} }}; {EMPTY}"));
-    own(&world, "$K6 run d.js").refuses(104, &["scenario ui needs `k6/browser`"]);
+    own(&world, "$K6 run d.js").refuses(104, &["scenario ui must be `chromium`"]);
     own(&world, "$K6 run --once a.js").refuses(104, &["--once"]);
     own(&world, "$K6 run b.js").refuses(104, &["`noCookiesReset` is invalid"]);
     own(&world, "$K6 cloud run a.js").refuses(255, &["k6 cloud", "--gate"]);

@@ -107,6 +107,7 @@ impl World {
         }
         command
             .env("XDG_STATE_HOME", self.path("state"))
+            .env("XDG_DATA_HOME", self.path("share"))
             .env("NO_COLOR", "1")
             .env("K6_NO_USAGE_REPORT", "true")
             .current_dir(self.directory.path());

@@ -1,4 +1,4 @@
-"""Django's admin with the user `ann` and a model of notes, on a free port. `/groups` tells what its database has."""
+"""Django's admin with the user `ann` and a model of notes, on a free port. `/groups` and `/logins` show its data."""
 
 import socket
 import sys
@@ -53,6 +53,7 @@ def routes():
     from django.contrib import admin
     from django.contrib.admin.models import LogEntry
     from django.contrib.auth.models import Group
+    from django.contrib.sessions.models import Session
     from django.db import connection, models
     from django.http import JsonResponse
     from django.urls import path
@@ -72,7 +73,10 @@ def routes():
         changes = list(LogEntry.objects.values_list("action_flag", "object_id"))
         return JsonResponse({"names": names, "changes": changes, "notes": Note.objects.count()})
 
-    return [path("admin/", admin.site.urls), path("groups", groups)]
+    def logins(_request):
+        return JsonResponse({"sessions": Session.objects.count()})
+
+    return [path("admin/", admin.site.urls), path("groups", groups), path("logins", logins)]
 
 
 def serve():

@@ -57,7 +57,8 @@ impl Caller for Talk {
             error: error.clone(),
             is_late,
             status: flight.trace.status.get(),
-            body: (outcome == Outcome::Ok).then(|| kept.body.clone()),
+            body: matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx)
+                .then(|| kept.body.clone()),
             is_binary: match event {
                 Some(event) => event.kind == EventKind::Binary,
                 None => str::from_utf8(&kept.body).is_err(),

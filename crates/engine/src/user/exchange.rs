@@ -269,6 +269,7 @@ impl User {
                 request: String::new(),
                 answer: String::new(),
                 error: run.work.secrets.mask(&format!("request not sent: {error}")),
+                screenshot: String::new(),
             };
             run.keep_sample(example, start);
         }

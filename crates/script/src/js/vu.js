@@ -9,6 +9,7 @@
  * @property {import('./loop.js').Loop} [loop] Since it first started something.
  * @property {any} [http] Its copy of `k6/http`, for libraries that change it.
  * @property {any} [chai]
+ * @property {boolean} [hasScreenshotPath] Whether it was told that screenshots are not written.
  * @property {any} [options]
  * @property {Record<string, string>} [metadata]
  */

@@ -124,6 +124,14 @@ impl<'n> Compiler<'n> {
                 });
                 entries.collect::<Option<_>>().map(JsonTemplate::Object)
             }
+            (Kind::Section(section), yaml::Kind::Map(_)) => {
+                let known = crate::shape::section(section).keys;
+                let entries = Fields::of(node).iter().map(|(name, _, value)| {
+                    let key = known.iter().find(|key| key.name == name)?;
+                    Some((name.to_owned(), self.key_value(&key.kind, value)?))
+                });
+                entries.collect::<Option<_>>().map(JsonTemplate::Object)
+            }
             (Kind::OneOf(kinds), _) => {
                 let kind = kinds.iter().find(|kind| has_form(kind, node));
                 self.key_value(kind.unwrap_or(&Kind::Json), node)

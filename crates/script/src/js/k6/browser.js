@@ -1,16 +1,38 @@
-// `k6/browser`. Scripts can import it and run their other scenarios; using it throws.
+// `k6/browser`.
 'use strict';
+const { ask, now, define, refuse } = require('./browser/link.js');
+require('./browser/objects.js');
 
-/** @param {string} name */
-const refusing = (name) =>
-  new Proxy({}, {
-    get(_, member) {
-      if (typeof member === 'symbol' || member === 'then' || member === 'toJSON') return undefined;
-      throw new Error(
-        `cannot use ${name}.${member} of k6/browser: browsers are driven by a plug-in ` +
-          '(`hyperscale reference plug-ins`)',
-      );
-    },
-  });
+const browser = {
+  /** @param {object} [options] */
+  newContext: (options) => ask({}, 'newContext', [options]),
+  /** @param {object} [options] */
+  newPage: (options) => ask({}, 'newPage', [options]),
+  context: () => now({}, 'context', []),
+  async closeContext() {
+    const context = browser.context();
+    if (!context) throw new Error('cannot close context as none is active in browser');
+    await context.close();
+  },
+  isConnected: () => Boolean(browser.version()),
+  version: () => now({}, 'version', []),
+  userAgent: () =>
+    `Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) HeadlessChrome/${browser.version().split('.')[0]}.0.0.0 Safari/537.36`,
+};
+define(browser, 'on close', refuse('browser'));
+const chromium = {};
+define(chromium, 'launch connect connectOverCDP', refuse('chromium'));
 
-module.exports = { browser: refusing('browser'), chromium: refusing('chromium'), devices: {}, networkProfiles: {} };
+/** Only the browser's driver knows them. */
+const devices = new Proxy({}, {
+  get: (_, name) => (typeof name === 'string' && name !== 'then' && name !== 'toJSON' ? now({}, 'device', [name]) : undefined),
+});
+
+/** Milliseconds, and bytes per second. */
+const networkProfiles = {
+  'No Throttling': { latency: 0, download: -1, upload: -1 },
+  'Slow 3G': { latency: 2_000, download: 50_000, upload: 50_000 },
+  'Fast 3G': { latency: 562.5, download: 180_000, upload: 84_375 },
+};
+
+module.exports = { browser, chromium, devices, networkProfiles };

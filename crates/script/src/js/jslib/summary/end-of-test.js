@@ -13,6 +13,8 @@ const SECTIONS = [
   ['GRPC', /^grpc_/],
   ['EXECUTION', /^(iteration|vus|dropped_iterations)/],
   ['NETWORK', /^data_/],
+  ['BROWSER', /^browser_(data|http)_/],
+  ['WEB_VITALS', /^browser_web_vital_/],
 ];
 const IN_FULL_ONLY = /^(http_req_(blocked|connecting|receiving|sending|tls_handshaking|waiting)|group_duration)$/;
 

@@ -1,0 +1,136 @@
+// Measures the requests and the Web Vitals of pages.
+'use strict';
+const { setTimeout: sleep } = require('node:timers/promises');
+const { within } = require('./failure.cjs');
+
+/** @typedef {[metric: string, value: number, tags: Record<string, string>]} Sample Times are in seconds. */
+/** @typedef {{ id: unknown, url: string, latest: Map<string, Sample>, told: Set<string>, isSettled: boolean }} Loaded */
+
+const VITALS = ['TTFB', 'FCP', 'LCP', 'CLS', 'INP'];
+/** These do not change after their first value. */
+const EARLY = ['TTFB', 'FCP'];
+/** Samples that wait for the next call. Only a page that floods its server has more. */
+const SAMPLES_MAX = 20_000;
+/** Time for a loaded page to be painted. */
+const PAINT_MS = 1_000;
+const IDLE = 'new Promise((go) => requestAnimationFrame(() => requestAnimationFrame(() => requestIdleCallback(go, { timeout: 100 }))))';
+
+/** @param {string} library */
+const reporter = (library) => `if (window === top && location.protocol.startsWith('http')) (() => {
+  ${library}
+  const [id, url] = [performance.timeOrigin, location.href];
+  const tell = ({ name, value, rating }) => __hyperscaleVital({ id, url, name, value, rating });
+  for (const name of ${JSON.stringify(VITALS)}) webVitals['on' + name](tell, { reportAllChanges: true, durationThreshold: 16 });
+})();`;
+
+class Meter {
+  /** @type {Sample[]} */
+  #samples = [];
+  /** @type {Map<any, Loaded>} The document of each page. */
+  #documents = new Map();
+  #library;
+  /** @type {any} The last response to a navigation. */
+  navigation;
+
+  /** @param {string} library The source of `web-vitals`. */
+  constructor(library) {
+    this.#library = library;
+  }
+
+  /** @param {any} context */
+  async watch(context) {
+    /** @type {WeakMap<object, number>} */
+    const statuses = new WeakMap();
+    context.on('response', (/** @type {any} */ response) => {
+      statuses.set(response.request(), response.status());
+      if (response.request().isNavigationRequest()) this.navigation = response;
+    });
+    context.on('requestfinished', (/** @type {any} */ request) => this.#request(request, statuses.get(request) ?? 0));
+    context.on('requestfailed', (/** @type {any} */ request) => isBroken(request) && this.#request(request, statuses.get(request) ?? 0, true));
+    await context.exposeBinding('__hyperscaleVital', (/** @type {any} */ { page }, /** @type {any} */ vital) => this.#vital(page, vital));
+    await context.addInitScript(reporter(this.#library));
+  }
+
+  /** @param {Sample} sample */
+  #add(sample) {
+    if (this.#samples.length < SAMPLES_MAX) this.#samples.push(sample);
+  }
+
+  /**
+   * @param {any} request
+   * @param {number} status 0 without a response.
+   */
+  #request(request, status, hasFailed = false) {
+    if (!request.url().startsWith('http')) return;
+    const tags = { url: request.url(), method: request.method(), status: String(status) };
+    const { requestStart, responseEnd } = request.timing();
+    if (status && responseEnd >= 0) this.#add(['browser_http_req_duration', Math.max(0, responseEnd - Math.max(0, requestStart)) / 1e3, tags]);
+    this.#add(['browser_http_req_failed', Number(hasFailed || status >= 400), tags]);
+  }
+
+  /**
+   * @param {any} page
+   * @param {any} vital Any script of the page can send one.
+   */
+  #vital(page, { id, url, name, value, rating }) {
+    if (!VITALS.includes(name) || !Number.isFinite(value) || value < 0) return;
+    let loaded = this.#documents.get(page);
+    if (!loaded || loaded.id !== id) {
+      if (loaded) this.#tell(loaded, VITALS);
+      loaded = { id, url: String(url), latest: new Map(), told: new Set(), isSettled: false };
+      this.#documents.set(page, loaded);
+    }
+    const tags = { url: loaded.url, rating: String(rating) };
+    loaded.latest.set(name, [`browser_web_vital_${name.toLowerCase()}`, name === 'CLS' ? value : value / 1e3, tags]);
+  }
+
+  /**
+   * @param {Loaded} loaded
+   * @param {string[]} names
+   */
+  #tell({ latest, told }, names) {
+    for (const name of names) {
+      const sample = latest.get(name);
+      if (!sample || told.has(name)) continue;
+      told.add(name);
+      this.#add(sample);
+    }
+  }
+
+  /**
+   * Waits for the vitals of what a page shows, which come a few frames after its `load` event.
+   * @param {any} page
+   */
+  async settle(page) {
+    if (!page.url().startsWith('http')) return;
+    const end = performance.now() + PAINT_MS;
+    const isKnown = () => {
+      const loaded = this.#documents.get(page);
+      return loaded && (loaded.isSettled || (loaded.latest.has('LCP') && loaded.latest.has('CLS')));
+    };
+    await within(PAINT_MS, page.evaluate(IDLE));
+    while (!isKnown() && !page.isClosed() && performance.now() < end) await sleep(20);
+    const loaded = this.#documents.get(page);
+    if (loaded) loaded.isSettled = true;
+  }
+
+  /**
+   * What is new. Each vital of a document comes once.
+   * @param {boolean} isEarly Whether to wait with those that can still change.
+   */
+  take(isEarly) {
+    for (const [page, loaded] of this.#documents) {
+      this.#tell(loaded, isEarly && !page.isClosed() ? EARLY : VITALS);
+      if (page.isClosed()) this.#documents.delete(page);
+    }
+    return this.#samples.splice(0);
+  }
+}
+
+/**
+ * Whether a request failed, and was not just dropped by a page that went on.
+ * @param {any} request
+ */
+const isBroken = (request) => request.failure()?.errorText !== 'net::ERR_ABORTED';
+
+module.exports = { Meter, isBroken };

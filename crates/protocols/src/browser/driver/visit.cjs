@@ -1,0 +1,56 @@
+// What one iteration of a VU has of the browser.
+'use strict';
+const { Meter } = require('./meter.cjs');
+
+/** @typedef {{ browser: any, devices: any, vitals: string, port: number, insecure: boolean }} Means */
+
+class Visit {
+  /** @type {any[]} Those that are open. */
+  contexts = [];
+  /** @type {Map<number, any>} The objects that a script has, by number. */
+  objects = new Map();
+  /** @type {any} The page of steps. */
+  page;
+  /** @type {Promise<unknown>} The last step, which may go on after Hyperscale has given it up. */
+  turn = Promise.resolve();
+  #hasEnded = false;
+
+  /** @param {Means} means */
+  constructor(means) {
+    this.means = means;
+    this.meter = new Meter(means.vitals);
+  }
+
+  /** @param {object} [options] */
+  async newContext(options) {
+    const { browser, port, insecure } = this.means;
+    const proxy = { server: `socks5://127.0.0.1:${port}`, bypass: '<-loopback>' };
+    const context = await browser.newContext({ ignoreHTTPSErrors: insecure, ...options, proxy, acceptDownloads: false });
+    if (this.#hasEnded) {
+      await context.close();
+      throw new Error('the iteration has ended');
+    }
+    this.contexts.push(context);
+    context.on('close', () => (this.contexts = this.contexts.filter((open) => open !== context)));
+    await this.meter.watch(context);
+    return context;
+  }
+
+  async end() {
+    this.#hasEnded = true;
+    await Promise.all(this.contexts.map((context) => context.close()));
+  }
+}
+
+/**
+ * The worker's files and Chromium's own pages are not for tests.
+ * @param {unknown} url
+ * @param {string} base
+ */
+function webUrl(url, base) {
+  const whole = URL.canParse(String(url), base) ? new URL(String(url), base) : undefined;
+  if (whole && (['http:', 'https:', 'data:'].includes(whole.protocol) || whole.href === 'about:blank')) return whole.href;
+  throw new Error(`cannot open \`${url}\`: use a URL that begins with http:// or https://`);
+}
+
+module.exports = { Visit, webUrl };
