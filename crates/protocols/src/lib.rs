@@ -3,6 +3,7 @@
 mod amqp;
 mod answer;
 mod broker;
+pub mod browser;
 mod charset;
 mod context;
 mod decode;
@@ -22,6 +23,7 @@ mod nats;
 mod notes;
 mod payload;
 mod plugin;
+mod process;
 mod protocol;
 mod redis;
 mod scrape;

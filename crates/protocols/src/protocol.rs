@@ -52,6 +52,7 @@ pub static ALL: &[Registered] = &[
     crate::ssh::sftp::PROTOCOL,
     crate::ssh::scp::PROTOCOL,
     of::<crate::dns::Dns>(),
+    of::<crate::browser::Browser>(),
     of::<crate::plugin::Plugin>(),
 ];
 

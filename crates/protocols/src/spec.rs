@@ -103,6 +103,8 @@ pub struct Spec {
     pub actions: &'static [&'static str],
     /// The keys below it.
     pub section: &'static Section,
+    /// Those of mappings further below.
+    pub subsections: &'static [&'static Section],
     /// A whole test file. If it names port 8080, it works with `hyperscale target`.
     pub example: &'static str,
     /// Metrics beside those of all requests.
@@ -122,6 +124,7 @@ impl Spec {
         title: None,
         actions: &[],
         section: &Section { name: "", heading: "", anchor: "", doc: "", required: &[], keys: &[] },
+        subsections: &[],
         example: "",
         metrics: &[],
         schemes: &[],

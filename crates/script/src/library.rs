@@ -101,6 +101,8 @@ const FILES: &[(&str, &str)] = &files![
     "jslib/url/search-params.js",
     "jslib/utils/stages.js",
     "k6/browser.js",
+    "k6/browser/link.js",
+    "k6/browser/objects.js",
     "k6/crypto.js",
     "k6/data.js",
     "k6/encoding.js",

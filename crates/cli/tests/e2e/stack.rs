@@ -1,6 +1,7 @@
 //! Databases, brokers, and the other protocols of a stack, each against a server that was not written here.
 
 mod brokers;
+mod browser;
 mod dns;
 mod dtls;
 mod files;
