@@ -42,6 +42,7 @@ static SECTION: Section = Section {
 
 const SPEC: Spec = Spec {
     key: key("ftp", sub("ftp"), "", "Transfer a file with FTP or FTPS"),
+    actions: &["get", "put", "list", "delete"],
     section: &SECTION,
     example: include_str!("../../../examples/ftp.yaml"),
     schemes: &["ftp", "ftpes", "ftps"],

@@ -90,6 +90,7 @@ impl Reply {
 impl Client for Smtp {
     const SPEC: Spec = Spec {
         key: key("smtp", sub("smtp"), "", "Send a mail"),
+        actions: &["to"],
         section: &SECTION,
         example: include_str!("../../../examples/smtp.yaml"),
         schemes: &["smtp", "smtps"],

@@ -36,6 +36,7 @@ static SECTION: Section = Section {
 
 const SPEC: Spec = Spec {
     key: key("scp", sub("scp"), "", "Transfer a file with SCP"),
+    actions: &["get", "put"],
     section: &SECTION,
     example: include_str!("../../../../examples/scp.yaml"),
     schemes: &["scp"],

@@ -38,6 +38,7 @@ static SECTION: Section = Section {
 
 const SPEC: Spec = Spec {
     key: key("sftp", sub("sftp"), "", "Transfer a file with SFTP"),
+    actions: &["get", "put", "list", "delete"],
     section: &SECTION,
     example: include_str!("../../../../examples/sftp.yaml"),
     schemes: &["sftp"],

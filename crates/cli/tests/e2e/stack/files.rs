@@ -369,3 +369,20 @@ fn bad_servers_fail_a_transfer() {
         );
     }
 }
+
+#[test]
+fn a_step_without_a_name_is_called_by_what_it_does() {
+    let world = World::new();
+    let address = free_addresses(1).remove(0);
+    let steps = format!(
+        "{{ ftp: {{ url: 'ftp://{address}', put: a, send: a }} }}, \
+         {{ sftp: {{ url: 'sftp://a:b@{address}', host_key: any, get: 'f${{vu.id}}' }} }}"
+    );
+    let test =
+        format!("workflows: {{ main: {{ load: once, on_error: continue, steps: [ {steps} ] }} }}");
+
+    let (_, summary) = world.run_test(&world.write("test.yaml", test), &[]);
+
+    let names = [0, 1].map(|at| summary["steps"][at]["name"].as_str().unwrap());
+    assert_eq!(names, ["ftp put a", "sftp get"]);
+}
