@@ -2,7 +2,7 @@
 // listed here is passed on: nothing that reads or writes a file, avoids the proxy, or runs their code in Node.js.
 'use strict';
 const { badStatus, describe, screenshot } = require('./failure.cjs');
-const { webUrl } = require('./visit.cjs');
+const { navigate } = require('./visit.cjs');
 
 /** @typedef {import('./visit.cjs').Visit} Visit */
 /** @typedef {{ object?: number, path: [name: string, values: unknown[]][] }} Place Without an object: the browser. */
@@ -123,7 +123,7 @@ const SPECIAL = {
   throttleCPU: (page, [{ rate }]) => emulate(page, 'Emulation.setCPUThrottlingRate', { rate }),
   throttleNetwork: (page, [{ latency = 0, download = -1, upload = -1 }]) =>
     emulate(page, 'Network.emulateNetworkConditions', { offline: false, latency, downloadThroughput: download, uploadThroughput: upload }),
-  goto: (page, [url, ...rest], visit) => page.goto(webUrl(url, page.url()), ...checked(visit, 'goto', rest)),
+  goto: (page, [url, ...rest], visit) => navigate(page, url, checked(visit, 'goto', rest)[0]),
   setInputFiles(target, values, visit) {
     const selector = ['Page', 'Frame'].includes(target._type) ? [String(values.shift())] : [];
     const files = [values.shift()].flat().map(({ name, mimeType, buffer }) => {

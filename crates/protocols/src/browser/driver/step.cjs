@@ -2,7 +2,7 @@
 'use strict';
 const { badStatus, describe, screenshot, within } = require('./failure.cjs');
 const { isBroken } = require('./meter.cjs');
-const { webUrl } = require('./visit.cjs');
+const { navigate } = require('./visit.cjs');
 
 /** @typedef {import('./visit.cjs').Visit} Visit */
 /** @typedef {[name: string, subject: string, text: string]} Action */
@@ -12,7 +12,7 @@ const READ_MS = 5_000;
 
 /** @type {Record<string, (page: any, subject: string, text: string) => Promise<unknown>>} */
 const ACTIONS = {
-  open: (page, url) => page.goto(webUrl(url, page.url())),
+  open: (page, url) => navigate(page, url),
   click: (page, selector) => page.click(selector),
   hover: (page, selector) => page.hover(selector),
   tick: (page, selector) => page.check(selector),

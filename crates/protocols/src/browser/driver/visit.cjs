@@ -1,8 +1,11 @@
 // What one iteration of a VU has of the browser.
 'use strict';
+const { within } = require('./failure.cjs');
 const { Meter } = require('./meter.cjs');
 
 /** @typedef {{ browser: any, devices: any, vitals: string, port: number, insecure: boolean }} Means */
+
+const ERROR_PAGE_MS = 2_000;
 
 class Visit {
   /** @type {any[]} Those that are open. */
@@ -53,4 +56,26 @@ function webUrl(url, base) {
   throw new Error(`cannot open \`${url}\`: use a URL that begins with http:// or https://`);
 }
 
-module.exports = { Visit, webUrl };
+/**
+ * Opens a URL. If that fails, it waits for Chromium's page of the error, which would interrupt the next navigation.
+ * @param {any} target A page or a frame.
+ * @param {unknown} url
+ * @param {object} [options]
+ */
+async function navigate(target, url, options) {
+  const page = target.page?.() ?? target;
+  /** @type {(frame: any) => void} */
+  let listener = () => {};
+  const shown = new Promise((resolve) => (listener = (frame) => frame.url().startsWith('chrome-error:') && resolve(true)));
+  page.on('framenavigated', listener);
+  try {
+    return await target.goto(webUrl(url, target.url()), options);
+  } catch (error) {
+    if (/net::ERR_(?!ABORTED)/.test(String(error))) await within(ERROR_PAGE_MS, shown);
+    throw error;
+  } finally {
+    page.off('framenavigated', listener);
+  }
+}
+
+module.exports = { Visit, navigate };

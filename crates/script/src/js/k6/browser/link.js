@@ -66,8 +66,8 @@ function record(name, value, tags) {
 /** @type {(answer: HostAnswer, group: string) => any} */
 function bodyOf({ error, body, values = [] }, group) {
   for (const [name, value] of values) record(name, value, { group });
-  // A page with the status of an error counts as a failure, but has a body.
-  if (typeof body !== 'string') throw new Error(error);
+  // A page with the status of an error counts as a failure, but has a body if it was loaded.
+  if (typeof body !== 'string' || body === '') throw new Error(error);
   return JSON.parse(body);
 }
 
