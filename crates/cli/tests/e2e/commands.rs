@@ -10,8 +10,9 @@ use crate::system::{Process, WITHIN, World, free_addresses, http, until};
 
 /// The commands whose happy path some test of this binary takes: the ones below, and those of the
 /// other modules.
-const CALLED: [&str; 32] = [
+const CALLED: [&str; 33] = [
     "baseline",
+    "browser",
     "capacity",
     "run",
     "demo",

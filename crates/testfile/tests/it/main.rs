@@ -19,7 +19,7 @@ fn compile_file(path: &Path) -> Result<Compiled, Diagnostics> {
         name,
         sets: &[],
         environment: &|name| match name {
-            "API_TOKEN" => Some("a token of tests".to_owned()),
+            "API_TOKEN" | "FTP_PASSWORD" | "SSH_KEY" => Some("a token of tests".to_owned()),
             _ => None,
         },
         read_file: &|file, max| {

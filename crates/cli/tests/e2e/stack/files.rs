@@ -384,5 +384,5 @@ fn a_step_without_a_name_is_called_by_what_it_does() {
     let (_, summary) = world.run_test(&world.write("test.yaml", test), &[]);
 
     let names = [0, 1].map(|at| summary["steps"][at]["name"].as_str().unwrap());
-    assert_eq!(names, ["ftp put a", "sftp get"]);
+    assert_eq!(names, ["main/ftp put a", "main/sftp get"]);
 }
