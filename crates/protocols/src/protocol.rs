@@ -95,13 +95,17 @@ pub trait Protocol: 'static {
     /// Starts on a core.
     fn core(shared: &Shared) -> Self::Core;
 
-    /// Makes a step ready from the values of its keys: once if it has no placeholders, else for each
-    /// call.
+    /// Makes a step ready from the values of its keys: again whenever placeholders have changed them.
     ///
     /// # Errors
     ///
     /// What is wrong with the values, in words.
     fn prepare(keys: &Value, files: &Files) -> Result<Self::Call, String>;
+
+    /// The same step with another value, in JSON, of the key [`Spec::varying`]. With `None`, it is prepared anew.
+    fn vary(_call: &Self::Call, _value: &str) -> Option<Self::Call> {
+        None
+    }
 
     /// Begins for a VU, at its first call.
     fn session(core: &Rc<Self::Core>) -> Self::Session;
@@ -157,7 +161,7 @@ impl Drop for Pump {
 /// A future that does not make the task of a VU larger.
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
-type Prepare = fn(usize, &Value, &Files) -> Result<Box<dyn AnyCall>, String>;
+type Prepare = fn(usize, &Value, &Files) -> Result<Rc<dyn AnyCall>, String>;
 
 /// A protocol as it is registered: by its name, without its types.
 #[derive(Debug)]
@@ -178,7 +182,7 @@ pub(crate) const fn of<P: Protocol>() -> Registered {
         spec: &P::SPEC,
         lacks: None,
         prepare: |slot, keys, files| {
-            Ok(Box::new(Typed::<P> { slot, call: P::prepare(keys, files)? }))
+            Ok(Rc::new(Typed::<P> { slot, call: P::prepare(keys, files)? }))
         },
         ping: P::ping,
         counts: P::counts,
@@ -273,7 +277,7 @@ pub fn metrics() -> impl Iterator<Item = &'static MetricSpec> {
 /// # Errors
 ///
 /// What is wrong with its values, in words.
-pub fn prepare(slot: usize, keys: &Value, files: &Files) -> Result<Box<dyn AnyCall>, String> {
+pub fn prepare(slot: usize, keys: &Value, files: &Files) -> Result<Rc<dyn AnyCall>, String> {
     let known = ALL.get(slot).ok_or("unknown protocol")?;
     (known.prepare)(slot, keys, files)
 }
@@ -283,7 +287,7 @@ pub fn prepare(slot: usize, keys: &Value, files: &Files) -> Result<Box<dyn AnyCa
 /// # Errors
 ///
 /// What the URL lacks, in words.
-pub fn ping(url: &Url) -> Option<Result<Box<dyn AnyCall>, String>> {
+pub fn ping(url: &Url) -> Option<Result<Rc<dyn AnyCall>, String>> {
     let mut known =
         ALL.iter().enumerate().filter(|(_, it)| it.spec.schemes.contains(&url.scheme()));
     let (slot, keys) = known.find_map(|(slot, known)| Some((slot, (known.ping)(url)?)))?;
@@ -482,6 +486,9 @@ impl<P: Protocol> AnySession for Session<P> {
 
 /// A step of any protocol but HTTP.
 pub trait AnyCall {
+    /// See [`Protocol::vary`].
+    fn vary(&self, value: &str) -> Option<Rc<dyn AnyCall>>;
+
     /// Carries it out.
     fn call<'a>(
         &'a self,
@@ -504,6 +511,10 @@ struct Typed<P: Protocol> {
 }
 
 impl<P: Protocol> AnyCall for Typed<P> {
+    fn vary(&self, value: &str) -> Option<Rc<dyn AnyCall>> {
+        Some(Rc::new(Self { slot: self.slot, call: P::vary(&self.call, value)? }))
+    }
+
     fn call<'a>(
         &'a self,
         protocols: &'a Protocols,

@@ -115,6 +115,8 @@ pub struct Spec {
     pub verbatim: &'static [&'static str],
     /// Keys that cannot have placeholders, each with what to do instead.
     pub fixed: &'static [(&'static str, &'static str)],
+    /// The key that often is the only one to differ from call to call.
+    pub varying: Option<&'static str>,
 }
 
 impl Spec {
@@ -130,6 +132,7 @@ impl Spec {
         schemes: &[],
         verbatim: &[],
         fixed: &[],
+        varying: None,
     };
 }
 

@@ -53,6 +53,7 @@ const SPEC: Spec = Spec {
     metrics: &[MetricSpec::counter("sql_rows", "Rows that queries returned or changed")],
     schemes: &["postgres", "postgresql", "mysql", "mariadb"],
     verbatim: &["params"],
+    varying: Some("params"),
     fixed: &[("query", "write `$1` (PostgreSQL) or `?` (MySQL), and give the values in `params`")],
     ..Spec::USUAL
 };

@@ -1,9 +1,12 @@
 //! A step on its way from the plan to its protocol.
 
-use hyperscale_expr::{EvalError, Render as _, Scope};
+mod templated;
+
+use std::rc::Rc;
+
+use hyperscale_expr::{EvalError, Scope};
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_net::Failure;
-use hyperscale_plan::expr::quote;
 use hyperscale_plan::{Action, Call, JsonTemplate, Plan, Secrets, walk};
 
 use crate::answer::{Answer, KeptResponse};
@@ -12,9 +15,9 @@ use crate::http::{
     HttpCall, HttpSettings, PageCall, PlainRequest, PreparedRequest, Redirect, outcome_of,
 };
 use crate::notes::without_passwords;
+use crate::plugin;
 use crate::protocol::{ALL, AnyCall, Protocols, Sessions, find, prepare, read_keys};
-use crate::spec::Kind;
-use crate::{plugin, url_template};
+use templated::Templated;
 
 /// Refuses programs that no rule allows with all their files.
 pub(crate) fn check_plugin(files: &[BlobHash], rules: &[PluginRule]) -> Result<(), EvalError> {
@@ -89,8 +92,10 @@ impl Planned {
             check_plugin(&call.files, context.plugins)?;
         }
         Ok(match &call.keys {
-            JsonTemplate::Constant(keys) => Self::Constant(ready(call, keys.clone(), context)?),
-            _ => Self::Variable(VariableCall::Other(call.clone())),
+            JsonTemplate::Constant(keys) => {
+                Self::Constant(Ready::Other(prepared(call, keys, context)?, keys.clone()))
+            }
+            _ => Self::Variable(VariableCall::Other(Box::new(Templated::new(call)))),
         })
     }
 }
@@ -101,7 +106,7 @@ pub enum VariableCall {
     /// An HTTP request, which is rendered straight to bytes.
     Http(Box<HttpCall>),
     /// A call of another protocol, whose keys are rendered to JSON.
-    Other(Call),
+    Other(Box<Templated>),
 }
 
 impl VariableCall {
@@ -113,33 +118,9 @@ impl VariableCall {
     pub fn render(&self, context: Context<'_>, scope: &mut dyn Scope) -> Result<Ready, EvalError> {
         match self {
             Self::Http(http) => Ready::of_http(http, context, scope),
-            Self::Other(call) => ready(call, render_keys(call, scope)?, context),
+            Self::Other(call) => call.render(context, scope),
         }
     }
-}
-
-/// The keys of a call as JSON. Its URLs are rendered as those of HTTP are.
-fn render_keys(call: &Call, scope: &mut dyn Scope) -> Result<String, EvalError> {
-    let mut text = String::new();
-    let (JsonTemplate::Object(keys), Some(slot)) = (&call.keys, find(&call.protocol)) else {
-        return call.keys.render(scope, &mut text).map(|()| text);
-    };
-    let known = ALL[slot].spec.section.keys;
-    let is_url =
-        |name: &str| known.iter().any(|key| key.name == name && matches!(key.kind, Kind::Url(_)));
-    text.push('{');
-    for (at, (name, value)) in keys.iter().enumerate() {
-        text.push_str(if at > 0 { "," } else { "" });
-        quote(name, &mut text);
-        text.push(':');
-        match value {
-            JsonTemplate::Text(url) if is_url(name) => {
-                quote(url_template::render(url, None, scope)?.as_str(), &mut text);
-            }
-            _ => value.render(scope, &mut text)?,
-        }
-    }
-    Ok(text + "}")
 }
 
 /// A step, ready to be carried out.
@@ -149,7 +130,7 @@ pub enum Ready {
     /// A request of HTTP, which is bytes already.
     Http(PreparedRequest),
     /// A call of another protocol, with its keys for people.
-    Other(Box<dyn AnyCall>, String),
+    Other(Rc<dyn AnyCall>, String),
 }
 
 impl Ready {
@@ -244,18 +225,17 @@ impl Ready {
 }
 
 /// A call whose keys have their values.
-fn ready(call: &Call, keys: String, context: Context<'_>) -> Result<Ready, EvalError> {
+fn prepared(call: &Call, keys: &str, context: Context<'_>) -> Result<Rc<dyn AnyCall>, EvalError> {
     let protocol = &call.protocol;
     let slot = find(protocol)
         .ok_or_else(|| EvalError(format!("this worker does not support `{protocol}`")))?;
     let invalid = |error: serde_json::Error| EvalError(error.to_string());
-    let values = read_keys(slot, &keys).map_err(invalid)?;
+    let values = read_keys(slot, keys).map_err(invalid)?;
     // Only its own: a plan that somebody made up must not name others in its keys, and run them.
     let own = |hash: &BlobHash| Some((*hash, context.blobs.get(hash)?.clone()));
     let files = call.files.iter().filter_map(own).collect();
-    let ready = prepare(slot, &values, &files)
-        .map_err(|why| EvalError(format!("invalid `{protocol}` step: {why}")))?;
-    Ok(Ready::Other(ready, keys))
+    prepare(slot, &values, &files)
+        .map_err(|why| EvalError(format!("invalid `{protocol}` step: {why}")))
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ impl TlsMode {
     }
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Server {
     pub(super) url: ServerUrl,
     pub(super) tls: TlsMode,
@@ -68,7 +68,7 @@ pub(super) enum Param {
 
 #[derive(Debug)]
 pub(super) struct Query {
-    pub(super) text: String,
+    pub(super) text: Rc<str>,
     /// Without them, the text is sent as it is.
     pub(super) params: Option<Vec<Param>>,
     pub(super) is_kept: bool,
@@ -129,7 +129,7 @@ pub(super) struct Ended {
 }
 
 pub(crate) struct Call {
-    server: Server,
+    server: Rc<Server>,
     /// `None` closes the connection.
     query: Option<(Query, Verb)>,
 }
@@ -178,7 +178,7 @@ impl Connection {
 }
 
 struct Database {
-    server: Server,
+    server: Rc<Server>,
     connection: Option<Box<Connection>>,
     transaction: Transaction,
     last_reply: Instant,
@@ -224,7 +224,7 @@ impl Database {
         };
         // MySQL would commit the open one, and PostgreSQL would go on with it.
         if *verb == Verb::Begin && matches!(before, Transaction::Open | Transaction::Failed) {
-            let rollback = Query { text: "ROLLBACK".to_owned(), params: None, is_kept: false };
+            let rollback = Query { text: "ROLLBACK".into(), params: None, is_kept: false };
             Box::pin(connection.run(&rollback, &mut Rows::new(None), trace)).await?;
         }
         let mut ended = connection.run(query, rows, trace).await?;
@@ -299,7 +299,7 @@ impl Protocol for Sql {
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
         let named = Keys(keys);
-        let server = Server::read(&named)?;
+        let server = Rc::new(Server::read(&named)?);
         if named.is_set("close") {
             return Ok(Call { server, query: None });
         }
@@ -309,8 +309,19 @@ impl Protocol for Sql {
         let (verb, params) = (Verb::of(&text), keys["params"].as_str().map(params).transpose()?);
         Ok(Call {
             server,
-            query: Some((Query { text, params, is_kept: named.is_on("prepare") }, verb)),
+            query: Some((
+                Query { text: text.into(), params, is_kept: named.is_on("prepare") },
+                verb,
+            )),
         })
+    }
+
+    fn vary(call: &Call, value: &str) -> Option<Call> {
+        let (Query { text, is_kept, .. }, verb) = call.query.as_ref()?;
+        // `prepare` says what is wrong with them.
+        let params = Some(params(value).ok()?);
+        let query = Query { text: Rc::clone(text), params, is_kept: *is_kept };
+        Some(Call { server: Rc::clone(&call.server), query: Some((query, *verb)) })
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -346,7 +357,7 @@ impl Protocol for Sql {
         let database = match found {
             Some(at) => &mut databases[at],
             None => databases.push_mut(Database {
-                server: call.server.clone(),
+                server: Rc::clone(&call.server),
                 connection: None,
                 transaction: Transaction::None,
                 last_reply: clock::now(),

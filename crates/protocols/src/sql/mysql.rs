@@ -1,5 +1,6 @@
 //! The conversation with MySQL and MariaDB.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -43,7 +44,7 @@ pub(super) struct Connection {
     codec: PacketCodec,
     packet: Vec<u8>,
     out: BytesMut,
-    prepared: Vec<(String, StmtPacket)>,
+    prepared: Vec<(Rc<str>, StmtPacket)>,
     is_in_transaction: bool,
 }
 

@@ -1,5 +1,7 @@
 //! The conversation with PostgreSQL. Values travel as text, so the server decides their types.
 
+use std::rc::Rc;
+
 use bytes::{Buf as _, BytesMut};
 use fallible_iterator::FallibleIterator as _;
 use hyperscale_net::Failure;
@@ -25,7 +27,7 @@ pub(super) struct Connection {
 }
 
 struct Statement {
-    query: String,
+    query: Rc<str>,
     name: String,
     columns: Columns,
 }

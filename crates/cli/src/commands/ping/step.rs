@@ -13,7 +13,7 @@ use super::{Broken, Hop, PingArgs, now, plain_text};
 /// How much of a response is shown.
 const SHOWN_BYTES: usize = 1 << 10;
 
-pub(super) async fn ping(url: &Url, call: Box<dyn AnyCall>, args: &PingArgs) -> Hop {
+pub(super) async fn ping(url: &Url, call: std::rc::Rc<dyn AnyCall>, args: &PingArgs) -> Hop {
     let shown = match url.password() {
         Some(password) => url.as_str().replacen(&format!(":{password}@"), ":********@", 1),
         None => url.to_string(),

@@ -39,6 +39,19 @@ fn keeps_what_is_sent(world: &World, url: &str, sql: impl Fn(&str) -> Option<Str
         sql("DELETE FROM t").unwrap();
     });
 
+    // First only the values differ from the call before, then also the login.
+    let test = format!(
+        "workflows: {{ main: {{ load: {{ vus: 1, iterations: 5 }}, steps: [ {} ] }} }}",
+        step(
+            url,
+            "INSERT INTO t VALUES ('a', $1)",
+            "[ '${vu.iteration}' ], password: '${vu.iteration == 3 ? \"wrong\" : \"secret\"}'"
+        )
+    );
+    world.run_test(&world.write("test.yaml", test), &[]);
+    assert_eq!(sql("SELECT round(amount) FROM t ORDER BY 1").as_deref(), Some("0\n1\n2\n4"));
+    sql("DELETE FROM t").unwrap();
+
     let injection = "ü'); DROP TABLE t; --";
     let rows = [
         (
