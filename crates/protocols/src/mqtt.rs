@@ -28,7 +28,7 @@ static SECTION: Section = Section {
     keys: broker::keys![
         "`mqtt://USER:PASSWORD@HOST:1883`, or `mqtts://` for TLS",
         "Topic to publish to",
-        "Topic filter to receive from; consumers of `$share/GROUP/FILTER` divide its messages",
+        "Topic filter to receive from; consumers of `$share/GROUP/FILTER` divide its messages. The filters of one connection cannot overlap",
         key("version", Count, "`5`", "`5`, or `3` for 3.1.1"),
         key("qos", Count, "`1`", "Quality of service: 0, 1, or 2"),
         key("retain", Bool, "`false`", "Have the broker keep the message for later subscribers"),
@@ -52,6 +52,8 @@ pub(crate) struct Mqtt {
     link: Link,
     version: Version,
     last_id: u16,
+    /// A script takes the messages of all its subscriptions together.
+    is_of_script: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -86,6 +88,18 @@ fn fits(filter: &str, topic: &str) -> bool {
         }
     }
     levels.next().is_none()
+}
+
+/// Whether a topic can fit both filters.
+fn overlap(one: &str, other: &str) -> bool {
+    let [mut one, mut other] = [one, other].map(|filter| unshared(filter).split('/'));
+    loop {
+        match (one.next(), other.next()) {
+            (Some("#"), _) | (_, Some("#")) | (None, None) => return true,
+            (Some(a), Some(b)) if a == b || a == "+" || b == "+" => {}
+            _ => return false,
+        }
+    }
 }
 
 /// Takes a stamp from the end of a payload.
@@ -244,15 +258,25 @@ impl Broker for Mqtt {
         let beat = (keep_alive > 0).then(|| (Duration::from_secs(keep_alive.into()) * 3 / 4, PING));
         let link =
             Link::new(wire, (shared, mail), beat, move |input, mail| read(version, input, mail));
-        Ok(Self { link, version, last_id: 0 })
+        Ok(Self { link, version, last_id: 0, is_of_script: server.socket.is_some() })
     }
 
     async fn subscribe(
         &mut self,
         topic: &str,
-        _inbox: usize,
+        inbox: usize,
         options: &Options,
     ) -> Result<(), Failure> {
+        // A broker may send such a message once or twice, so no count of losses and duplicates would be right.
+        if !self.is_of_script
+            && let Some(other) =
+                self.link.mail.borrow().inboxes[..inbox].iter().find(|it| overlap(&it.topic, topic))
+        {
+            return Err(broken(format!(
+                "the filters `{}` and `{topic}` overlap; give one of the steps another `client_id`",
+                other.topic
+            )));
+        }
         let id = self.next_id();
         self.send(Out::Subscribe { id, filter: topic, qos: options.qos }, true).await
     }
@@ -314,6 +338,8 @@ mod tests {
             assert!(fits(filter, topic), "{filter}");
         }
         assert!(!fits("a/+", "a") && !fits("a", "a/b"));
+        assert!(overlap("a/+", "$share/g/+/b") && overlap("a", "a/#"));
+        assert!(!overlap("a/+", "a") && !overlap("a/#", "b/#"));
     }
 
     proptest! {

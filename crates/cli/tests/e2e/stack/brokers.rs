@@ -111,6 +111,7 @@ fn mosquitto_has_what_was_sent_in_both_versions() {
                 "check: 'json(\"$[0]\") == \"one\"'",
                 "ok",
             ),
+            ("subscribe: a/b, publish: a/b, send: twice", "timeout: 5s", "protocol"),
             ("subscribe: silent", "timeout: 200ms", "timeout"),
             ("publish: closed, send: a", "", "rejected"),
             ("user: ann, password: wrong", "", "rejected"),
