@@ -1,16 +1,17 @@
-"""librdkafka's mock cluster with three brokers, and its client as a judge.
+"""librdkafka's mock cluster with three brokers (or `$BROKERS`), and its client as a judge.
 
 Without an argument it runs the cluster. `read BROKER TOPIC` prints each message, `write BROKER TOPIC CODEC` sends
 ten keys, and `left BROKER TOPIC GROUP` prints how many messages the group has not committed.
 """
 
 import json
+import os
 import sys
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 if len(sys.argv) == 1:
-    cluster = Producer({"test.mock.num.brokers": 3, "bootstrap.servers": "none"})
+    cluster = Producer({"test.mock.num.brokers": os.environ.get("BROKERS", "3"), "bootstrap.servers": "none"})
     broker = next(iter(cluster.list_topics(timeout=30).brokers.values()))
     print(f"broker on {broker.host}:{broker.port}", flush=True)
     while True:

@@ -34,6 +34,8 @@ pub(crate) struct Kafka {
     consumers: Vec<(Rc<Consumer>, Pump)>,
     /// Chooses the partition of the next batch without a key.
     turn: u32,
+    /// The last batch failed or timed out, so its partition may have a new leader.
+    has_failed: bool,
 }
 
 pub(crate) struct Options {
@@ -282,7 +284,13 @@ impl Broker for Kafka {
     ) -> Result<Self, Failure> {
         let mut cluster = Cluster::new(shared, Rc::new(server.clone()));
         cluster.metadata(Some(&[]), false, trace).await?;
-        Ok(Self { cluster, mail: Rc::clone(mail), consumers: Vec::new(), turn: fastrand::u32(..) })
+        Ok(Self {
+            cluster,
+            mail: Rc::clone(mail),
+            consumers: Vec::new(),
+            turn: fastrand::u32(..),
+            has_failed: false,
+        })
     }
 
     async fn subscribe(
@@ -311,8 +319,12 @@ impl Broker for Kafka {
         stamper: &mut Stamper,
         trace: &Trace,
     ) -> Result<Option<Delivery>, Failure> {
-        let produced = self.produce(message, options, stamper, trace).await;
-        produced.map(|()| None).inspect_err(|_| self.cluster.forget_leaders())
+        if std::mem::replace(&mut self.has_failed, true) {
+            self.cluster.forget_leaders();
+        }
+        self.produce(message, options, stamper, trace).await?;
+        self.has_failed = false;
+        Ok(None)
     }
 
     async fn manage(&mut self, options: &Options, trace: &Trace) -> Result<Option<Value>, Failure> {

@@ -6,7 +6,8 @@ use hyperscale_needs::needs;
 use serde_json::Value;
 
 use super::brokers::{counts, round_trips, steps_end_as};
-use super::{example_works, python, script_passes};
+use super::{example_works, python, run_once_with, script_passes};
+use crate::others::certify;
 use crate::system::{Process, WITHIN, World};
 
 fn cluster(world: &World) -> (Process, String) {
@@ -107,4 +108,41 @@ fn the_members_of_a_group_receive_each_message_and_commit_it() {
     assert_eq!(counts(&summary), [40.0, 80.0, 0.0, 0.0, 80.0].map(Some));
     // Unlike Kafka, the mock refuses a member's last commit once another has left.
     assert_eq!(judge(&world, &["left", &address, "work", "h"]), [0]);
+}
+
+#[needs("openssl", "python:confluent_kafka", "python:scramp")]
+#[test]
+fn a_producer_logs_in_over_tls_and_looks_for_leaders_after_a_timeout() {
+    let world = World::new();
+    certify(&world);
+    let cluster = Process::start(python(&world, "kafka.py").env("BROKERS", "1"));
+    let broker = cluster.announced("broker on");
+    let front = Process::start(python(&world, "kafka_front.py").arg(&broker));
+    let address = front.announced("broker on");
+    let step = |sasl: &str, password: &str, text: &str| {
+        format!(
+            "kafka: {{ url: 'kafkas://ann@{address}', password: '{password}', sasl: {sasl}, \
+             create: true, publish: a, send: {text} }}"
+        )
+    };
+    let steps = [
+        step("scram-sha-256", "s,e=cret", "a"),
+        step("scram-sha-512", "s,e=cret", "a"),
+        step("scram-sha-256", "other", "a"),
+        step("plain", "other", "a"),
+        step("plain", "s,e=cret", "a"),
+        step("plain", "s,e=cret", "stall") + ", timeout: 500ms",
+        step("plain", "s,e=cret", "a"),
+    ];
+
+    let (outcomes, shown) = run_once_with(
+        &world,
+        "defaults: { tls: { insecure: true } }",
+        &steps.each_ref().map(String::as_str),
+    );
+
+    assert_eq!(outcomes, ["ok", "ok", "rejected", "rejected", "ok", "timeout", "ok"], "{shown}");
+    assert_eq!(judge(&world, &["read", &broker, "a"]).len(), 4);
+    let requests = std::fs::read_to_string(world.path("requests")).unwrap();
+    assert!(requests.ends_with(" 3 0"), "Metadata precedes the last Produce: {requests}");
 }
