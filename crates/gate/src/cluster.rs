@@ -33,6 +33,18 @@ pub struct ClusterView {
     pub names: BTreeMap<NodeId, String>,
 }
 
+impl ClusterView {
+    /// Whether a node is a gate or manager without a vote.
+    #[must_use]
+    pub fn is_spare(&self, node: NodeId) -> bool {
+        self.gates.iter().any(|gate| gate.node == node && !gate.votes)
+            || self
+                .datacenters
+                .iter()
+                .any(|it| it.reached.contains(&node) && !it.voters.contains(&node))
+    }
+}
+
 /// A gate, as seen by the responding one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "most fields are explained by their names")]

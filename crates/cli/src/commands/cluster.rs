@@ -91,6 +91,7 @@ async fn status(args: ListArgs) -> Result<Exit, Failure> {
 /// What matters first: whether anything can be decided, then who is there, then who does what.
 fn text(view: &ClusterView) -> String {
     let quorum = &view.quorum;
+    let is_spare = view.is_spare(view.gate);
     let mut lines = vec![match &quorum.why {
         None => format!(
             "quorum: {} of {} gates reachable, {} needed{}",
@@ -98,6 +99,10 @@ fn text(view: &ClusterView) -> String {
             quorum.voters,
             quorum.needed,
             if_other(quorum.wanted, quorum.voters)
+        ),
+        Some(why) if is_spare && quorum.voters > 0 && quorum.reached >= quorum.needed => format!(
+            "quorum: {} of {} gates reachable, {} needed; {why}",
+            quorum.reached, quorum.voters, quorum.needed
         ),
         Some(why) => format!("NO QUORUM at {}: {why}", named(view, view.gate)),
     }];
@@ -293,5 +298,24 @@ mod tests {
         let first = "NO QUORUM at node_0000000000000001 (gate-0): 2 of 3 gates are out of reach\n";
         assert!(text.starts_with(first), "{text}");
         assert!(text.contains("unreachable   active") && text.contains("NO NEW WORK"), "{text}");
+    }
+
+    #[test]
+    fn a_spare_that_reaches_enough_voters_sees_a_quorum() {
+        let mut view = view(Some("this gate is a spare"));
+        view.gates[0].votes = false;
+        view.datacenters[0].reached.insert(NodeId(8));
+        assert!(text(&view).starts_with("NO QUORUM"));
+
+        view.quorum.reached = 3;
+
+        assert!(
+            text(&view)
+                .starts_with("quorum: 3 of 3 gates reachable, 2 needed; this gate is a spare")
+        );
+        assert_eq!(
+            [1, 2, 8, 9].map(|node| view.is_spare(NodeId(node))),
+            [true, false, true, false]
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! `hyperscale nodes`: the nodes of a cluster.
 
-use hyperscale_gate::NodeView;
+use hyperscale_gate::{ClusterView, NodeView};
 use hyperscale_report::plain;
 use hyperscale_wire::NodeState;
 
@@ -17,6 +17,8 @@ pub(crate) async fn nodes(args: ListArgs) -> Result<Exit, Failure> {
         print_json(&nodes)?;
         return Ok(Exit::Passed);
     }
+    let cluster: ClusterView =
+        gate::api(&args.gate).get("/cluster").await.map_err(|error| refused(&error))?;
     for view in &nodes {
         let place = view.datacenter.as_ref().map_or("-", |datacenter| datacenter.as_str());
         let cores = match view.cores {
@@ -30,6 +32,7 @@ pub(crate) async fn nodes(args: ListArgs) -> Result<Exit, Failure> {
         let signals = view.load.signals;
         let stale = match signals {
             _ if !view.is_fresh => " (stale)",
+            _ if cluster.is_spare(view.node) => " (spare)",
             _ if !signals.alive || view.state == NodeState::Draining => "",
             _ if !signals.progress => " (no progress)",
             _ if !signals.ready => " (not ready)",
