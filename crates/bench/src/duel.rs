@@ -32,11 +32,12 @@ pub(crate) fn duel(
     mut ours: Side,
     mut theirs: Side,
 ) -> anyhow::Result<()> {
-    let peer = theirs.command.get_program().display().to_string();
+    let program = theirs.command.get_program().display().to_string();
+    let peer = program.rsplit('/').next().unwrap_or_default();
     let (mut our_costs, mut their_costs) = (Vec::new(), Vec::new());
     for _ in 0..effort.choose(1, 5) {
         our_costs.push(ours.round()?);
-        if is_installed(&peer) {
+        if is_installed(&program) {
             their_costs.push(theirs.round()?);
         }
     }
@@ -47,7 +48,7 @@ pub(crate) fn duel(
         println!("figure {name}.{tool}.user {user:.2} us");
         Some(total)
     };
-    match median("hyperscale", our_costs).zip(median(&peer, their_costs)) {
+    match median("hyperscale", our_costs).zip(median(peer, their_costs)) {
         Some((ours, theirs)) => println!("ratio {name}.cpu_{peer} {:.2}", theirs / ours),
         None => println!("# {peer} is not installed"),
     }

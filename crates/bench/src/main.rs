@@ -10,6 +10,7 @@
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
+mod browser;
 mod clock;
 mod duel;
 mod failover;
@@ -68,6 +69,11 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("mysql", "the same against MariaDB, beside sysbench", stack::mysql),
     ("mqtt", "CPU of publishing with QoS 1, beside mosquitto_pub", stack::mqtt),
     ("kafka", "CPU of producing one message at a time, beside kcat", stack::kafka),
+    ("nats", "the same with NATS, beside its C client", stack::nats),
+    ("amqp", "CPU of publishing without confirmations, beside amqp-publish", stack::amqp),
+    ("dtls", "CPU of a round trip, beside OpenSSL", stack::dtls),
+    ("llm", "CPU of a model's reply, beside k6", stack::llm),
+    ("browser", "CPU of a page in Chromium, beside k6", browser::browser),
     ("dns", "CPU of a DNS question, beside dnsperf", transfers::dns),
     ("smtp", "CPU of a mail, beside curl", transfers::smtp),
     ("ftp", "CPU of a download of 10 KB with FTP, beside curl", transfers::ftp),

@@ -10,12 +10,13 @@ use anyhow::Context as _;
 use tempfile::TempDir;
 
 use crate::duel::{Side, duel};
-use crate::process::{Core, Running, is_installed, run, spawn};
-use crate::protocols::ours;
+use crate::process::{Core, Running, Target, is_installed, run, spawn};
+use crate::protocols::{k6, ours};
 use crate::{Effort, clock};
 
 const MESSAGE: &str = "0123456789abcdef0123456789abcdef";
 const KAFKA: &str = include_str!("../../cli/tests/servers/kafka.py");
+const DTLS: &str = include_str!("../../cli/tests/servers/dtls_echo.py");
 
 /// A directory and a free port, unless a program is missing.
 fn place(programs: &[&str]) -> anyhow::Result<Option<(TempDir, u16)>> {
@@ -23,7 +24,11 @@ fn place(programs: &[&str]) -> anyhow::Result<Option<(TempDir, u16)>> {
         println!("# {program} is not installed");
         return Ok(None);
     }
-    Ok(Some((tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())))
+    Ok(Some((tempfile::tempdir()?, free_port()?)))
+}
+
+fn free_port() -> std::io::Result<u16> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
 /// A command of words without blanks, which runs in a directory.
@@ -40,6 +45,32 @@ fn serve(mut command: Command, port: u16) -> anyhow::Result<Running> {
         Ok(TcpStream::connect(("127.0.0.1", port)).is_ok())
     })?;
     Ok(server)
+}
+
+/// Starts a server, and returns the last word of its first line.
+fn python(directory: &Path, source: &str) -> anyhow::Result<(Running, String)> {
+    let mut server = Running(spawn(
+        command(directory, "python3 -c").arg(source).stdout(Stdio::piped()).stderr(Stdio::null()),
+        Core::First,
+    )?);
+    let mut line = String::new();
+    BufReader::new(server.0.stdout.take().context("the output of a server")?)
+        .read_line(&mut line)?;
+    let word =
+        line.split_whitespace().last().context("Python lacks a module of .ci/requirements.txt")?;
+    Ok((server, word.to_owned()))
+}
+
+/// A loop in C around a library, for a protocol without a packaged load tool. It is missing if the library is.
+fn loop_of(directory: &Path, library: &str, source: &str, count: u32) -> anyhow::Result<Side> {
+    std::fs::write(directory.join("loop.c"), source)?;
+    if let Err(error) = run(
+        &mut command(directory, &format!("cc -O2 -o lib{library} loop.c -l{library}")),
+        Core::Any,
+    ) {
+        println!("# {error}");
+    }
+    Ok(Side { command: Command::new(directory.join(format!("lib{library}"))), count: Some(count) })
 }
 
 fn test(directory: &Path, vus: u32, each: u32, step: &str) -> anyhow::Result<Side> {
@@ -131,14 +162,7 @@ pub(crate) fn mqtt(effort: Effort) -> anyhow::Result<()> {
 pub(crate) fn kafka(effort: Effort) -> anyhow::Result<()> {
     let Some((directory, _)) = place(&["python3"])? else { return Ok(()) };
     let (path, count) = (directory.path(), effort.choose(200, 30_000));
-    let mut cluster = Running(spawn(
-        command(path, "python3 -c").arg(KAFKA).stdout(Stdio::piped()).stderr(Stdio::null()),
-        Core::First,
-    )?);
-    let mut line = String::new();
-    BufReader::new(cluster.0.stdout.take().context("the output of the cluster")?)
-        .read_line(&mut line)?;
-    let address = line.trim().strip_prefix("broker on ").context("Python lacks confluent_kafka")?;
+    let (_cluster, address) = python(path, KAFKA)?;
     std::fs::write(path.join("messages"), format!("{MESSAGE}\n").repeat(count as usize))?;
     let step = format!(
         "kafka: {{ url: 'kafka://{address}', create: true, partition: 0, stamp: false, publish: a, send: {MESSAGE} }}"
@@ -150,4 +174,109 @@ pub(crate) fn kafka(effort: Effort) -> anyhow::Result<()> {
         ),
     );
     duel("kafka", effort, test(path, 1, count, &step)?, Side { command, count: Some(count) })
+}
+
+/// The same with NATS, where a ping confirms each message.
+pub(crate) fn nats(effort: Effort) -> anyhow::Result<()> {
+    let Some((directory, port)) = place(&["nats-server"])? else { return Ok(()) };
+    let (path, count) = (directory.path(), effort.choose(200, 30_000));
+    let _server = serve(command(path, &format!("nats-server -a 127.0.0.1 -p {port}")), port)?;
+    let url = format!("nats://127.0.0.1:{port}");
+    let step = format!("nats: {{ url: '{url}', stamp: false, publish: a, send: {MESSAGE} }}");
+    let source = format!(
+        r#"#include <nats/nats.h>
+        int main(void) {{
+            natsConnection *to;
+            if (natsConnection_ConnectTo(&to, "{url}")) return 1;
+            for (int left = {count}; left > 0; left--)
+                if (natsConnection_PublishString(to, "a", "{MESSAGE}") || natsConnection_Flush(to)) return 1;
+        }}"#
+    );
+    duel("nats", effort, test(path, 1, count, &step)?, loop_of(path, "nats", &source, count)?)
+}
+
+/// Messages to an exchange of RabbitMQ, without confirmations: `amqp-publish` has none.
+pub(crate) fn amqp(effort: Effort) -> anyhow::Result<()> {
+    // The program in PATH would become the user of the system's server.
+    const SERVER: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
+    let Some((directory, port)) = place(&[SERVER, "epmd"])? else { return Ok(()) };
+    let (path, count, names, nodes) =
+        (directory.path(), effort.choose(200, 100_000), free_port()?, free_port()?);
+    let _names = serve(command(path, &format!("epmd -address 127.0.0.1 -port {names}")), names)?;
+    std::fs::write(path.join("plugins"), "[].")?;
+    let mut server = command(
+        path,
+        &format!(
+            "env HOME={0} ERL_EPMD_PORT={names} RABBITMQ_NODENAME=bench@localhost RABBITMQ_ALLOW_INPUT=1 \
+         RABBITMQ_NODE_IP_ADDRESS=127.0.0.1 RABBITMQ_NODE_PORT={port} RABBITMQ_DIST_PORT={nodes} \
+         RABBITMQ_MNESIA_BASE={0} RABBITMQ_LOG_BASE={0} RABBITMQ_ENABLED_PLUGINS_FILE={0}/plugins {SERVER}",
+            path.display()
+        ),
+    );
+    server.env(
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
+        "-noinput -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
+    );
+    let _server = serve(server, port)?;
+    let url = format!("amqp://127.0.0.1:{port}");
+    let step = format!(
+        "amqp: {{ url: '{url}', stamp: false, confirm: false, mandatory: false, publish: a, send: {MESSAGE} }}"
+    );
+    std::fs::write(path.join("messages"), format!("{MESSAGE}\n").repeat(count as usize))?;
+    let peer = path.join("amqp-publish");
+    if is_installed("amqp-publish") {
+        std::fs::write(
+            &peer,
+            format!("#!/bin/sh\nexec amqp-publish -u {url} -r a -l < messages\n"),
+        )?;
+        run(&mut command(path, "chmod +x amqp-publish"), Core::Any)?;
+    }
+    let theirs = Side { command: command(path, &peer.to_string_lossy()), count: Some(count) };
+    duel("amqp", effort, test(path, 1, count, &step)?, theirs)
+}
+
+/// Round trips of 32 bytes in one session.
+pub(crate) fn dtls(effort: Effort) -> anyhow::Result<()> {
+    let Some((directory, _)) = place(&["openssl", "python3"])? else { return Ok(()) };
+    let (path, count) = (directory.path(), effort.choose(200, 20_000));
+    let certify = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+                   -keyout ec.key -out ec.pem -subj /CN=localhost";
+    run(&mut command(path, certify), Core::Any)?;
+    let (_server, port) = python(path, DTLS)?;
+    let step = format!("udp: {{ to: 'dtls://127.0.0.1:{port}', send: {MESSAGE}, reply: true }}");
+    let mut ours = test(path, 1, count, &step)?;
+    ours.command.args(["--set", "defaults.tls.insecure=true"]);
+    let source = format!(
+        r#"#include <arpa/inet.h>
+        #include <openssl/ssl.h>
+        int main(void) {{
+            struct sockaddr_in to = {{AF_INET, htons({port}), {{htonl(INADDR_LOOPBACK)}}}};
+            int udp = socket(AF_INET, SOCK_DGRAM, 0);
+            SSL *session = SSL_new(SSL_CTX_new(DTLS_client_method()));
+            char reply[64];
+            if (connect(udp, (void *)&to, sizeof to) || !SSL_set_fd(session, udp) || SSL_connect(session) != 1) return 1;
+            for (int left = {count}; left > 0; left--)
+                if (SSL_write(session, "{MESSAGE}", 32) != 32 || SSL_read(session, reply, 64) != 32) return 1;
+        }}"#
+    );
+    duel("dtls", effort, ours, loop_of(path, "ssl", &source, count)?)
+}
+
+/// Replies of five events. k6 cannot time them, but parses each.
+pub(crate) fn llm(effort: Effort) -> anyhow::Result<()> {
+    let (directory, target, each) =
+        (tempfile::tempdir()?, Target::start(false)?, effort.choose(20, 1_000));
+    let step = format!("llm: {{ url: '{}/v1', model: m, prompt: hi }}", target.url);
+    let script = format!(
+        "import http from 'k6/http';
+        export const options = {{ vus: 16, iterations: {}, thresholds: {{ http_req_failed: ['rate==0'] }} }};
+        const asked = JSON.stringify({{ model: 'm', stream: true, messages: [{{ role: 'user', content: 'hi' }}] }});
+        export default function () {{
+          const reply = http.post(`${{__ENV.ADDRESS}}/v1/chat/completions`, asked);
+          reply.body.split('data: ').slice(1, -1).forEach((event) => JSON.parse(event));
+        }}", 16 * each
+    );
+    let theirs =
+        Side { command: k6(directory.path(), &script, &target.url)?, count: Some(16 * each) };
+    duel("llm", effort, test(directory.path(), 16, each, &step)?, theirs)
 }

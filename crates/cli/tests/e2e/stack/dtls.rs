@@ -4,40 +4,9 @@ use std::net::UdpSocket;
 
 use hyperscale_needs::needs;
 
-use super::{example_works, on_one_and_three_workers, requests, run_once, run_once_with};
+use super::{example_works, on_one_and_three_workers, python, requests, run_once, run_once_with};
 use crate::others::certify;
 use crate::system::{Process, WITHIN, World, free_addresses, until};
-
-/// Echoes for many clients at once, which `openssl s_server` cannot.
-const SERVER: &str = r#"
-import socket
-from OpenSSL import SSL
-context = SSL.Context(SSL.DTLS_SERVER_METHOD)
-context.use_certificate_file("ec.pem")
-context.use_privatekey_file("ec.key")
-server = socket.socket(type=socket.SOCK_DGRAM)
-server.bind(("127.0.0.1", 0))
-print("port", server.getsockname()[1], flush=True)
-sessions, log = {}, open("log", "a", buffering=1)
-while True:
-    datagram, client = server.recvfrom(65536)
-    if client not in sessions:
-        sessions[client] = SSL.Connection(context)
-        sessions[client].set_accept_state()
-    session = sessions[client]
-    session.bio_write(datagram)
-    try:
-        while True:
-            message = session.recv(65536)
-            log.write("message\n")
-            session.shutdown() if message == b"bye" else session.send(message)
-    except SSL.WantReadError: pass
-    except SSL.Error:
-        log.write("closed\n")
-        del sessions[client]
-    try: server.sendto(session.bio_read(65536), client)
-    except SSL.Error: pass
-"#;
 
 fn certify_ec(world: &World) {
     let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ec.key -out ec.pem \
@@ -47,7 +16,7 @@ fn certify_ec(world: &World) {
 
 fn start(world: &World) -> (Process, String) {
     certify_ec(world);
-    let server = Process::start(world.of("python3").args(["-c", SERVER]));
+    let server = Process::start(&mut python(world, "dtls_echo.py"));
     let address = format!("127.0.0.1:{}", server.announced("port"));
     (server, address)
 }
