@@ -30,7 +30,10 @@ impl ServerUrl {
             format!("invalid `url`: {why}; begin it with {}://", names.join(":// or "))
         };
         let text = keys.0.get("url").and_then(|url| url.as_str()).unwrap_or_default();
-        let url = Url::parse(text).map_err(|error| invalid(&error.to_string()))?;
+        let url = Url::parse(text).map_err(|error| match text.contains('@') {
+            true => format!("invalid `url`: {error}; give a password with special characters in the key `password`"),
+            false => invalid(&error.to_string()),
+        })?;
         let known = schemes.iter().find(|(name, ..)| *name == url.scheme());
         let &(scheme, port, is_tls) = known.ok_or_else(|| invalid("unknown scheme"))?;
         let host = url.host_str().filter(|host| !host.is_empty());

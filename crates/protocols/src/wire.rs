@@ -85,7 +85,10 @@ impl Wire {
 }
 
 pub(crate) fn lost(error: std::io::Error) -> Failure {
-    Failure::new(Outcome::Reset, error.to_string())
+    match error.kind() {
+        std::io::ErrorKind::UnexpectedEof => closed(),
+        _ => Failure::new(Outcome::Reset, error.to_string()),
+    }
 }
 
 pub(crate) fn closed() -> Failure {

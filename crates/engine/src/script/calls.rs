@@ -51,14 +51,16 @@ impl Caller for Talk {
             && flight.trace.bytes_out.get() == 0;
         let kept = &mut user.net.kept;
         let event = kept.event.take();
+        let is_whole = kept.size <= KEPT_BYTES_MAX as u64;
         let head = String::from_utf8_lossy(&kept.head);
         let (headers, trailers) = head.split_once("\r\n\r\n").unwrap_or((&head, ""));
         let answer = CallAnswer {
             error: error.clone(),
             is_late,
             status: flight.trace.status.get(),
-            body: matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx)
-                .then(|| kept.body.clone()),
+            body: (is_whole
+                && matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx))
+            .then(|| kept.body.clone()),
             is_binary: match event {
                 Some(event) => event.kind == EventKind::Binary,
                 None => str::from_utf8(&kept.body).is_err(),

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 use super::rows::Rows;
+use super::verb::Verb;
 use super::{mysql, postgres};
 use crate::answer::{Answer, Trace};
 use crate::protocol::{Files, Keys, Protocol, Shared, Vu};
@@ -19,6 +20,8 @@ use crate::spec::Spec;
 use crate::wire::{Wire, refused};
 
 pub(super) const PREPARED_MAX: usize = 256;
+/// Beyond this number, a new connection lacks the oldest.
+const SETTINGS_MAX: usize = 256;
 /// No server closes a connection that was idle for less.
 const IDLE_MIN: Duration = Duration::from_millis(900);
 const SCHEMES: [Scheme; 4] = [
@@ -57,7 +60,7 @@ pub(super) struct Server {
 }
 
 /// A value to bind.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Param {
     Null,
     Bool(bool),
@@ -66,47 +69,12 @@ pub(super) enum Param {
     Text(String),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Query {
     pub(super) text: Rc<str>,
     /// Without them, the text is sent as it is.
     pub(super) params: Option<Vec<Param>>,
     pub(super) is_kept: bool,
-}
-
-/// What a statement does to a transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verb {
-    Begin,
-    Commit,
-    Rollback,
-    Other,
-}
-
-impl Verb {
-    fn of(query: &str) -> Self {
-        let mut rest = query.trim_start();
-        while let Some(end) = [("--", "\n"), ("/*", "*/")].iter().find(|it| rest.starts_with(it.0))
-        {
-            rest = rest.split_once(end.1).map_or("", |(_, after)| after.trim_start());
-        }
-        let mut words = rest.split(|c: char| !c.is_ascii_alphabetic()).filter(|it| !it.is_empty());
-        let [first, second, third] = [(); 3].map(|()| words.next().unwrap_or_default());
-        let is = |word: &str, known: &[&str]| known.iter().any(|it| it.eq_ignore_ascii_case(word));
-        match () {
-            // `BEGIN NOT ATOMIC` is a block of MariaDB.
-            () if is(first, &["begin"]) && !is(third, &["atomic"]) => Self::Begin,
-            () if is(first, &["start"]) && is(second, &["transaction"]) => Self::Begin,
-            () if is(first, &["commit", "end"]) => Self::Commit,
-            () if is(first, &["rollback", "abort"])
-                && !is(second, &["to"])
-                && !is(third, &["to"]) =>
-            {
-                Self::Rollback
-            }
-            () => Self::Other,
-        }
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -146,14 +114,11 @@ impl Connection {
         vu: Vu<'_>,
         trace: &Trace,
     ) -> Result<Self, Failure> {
-        let start = clock::now();
         let wire = Wire::open(shared, &server.url.origin, Some(vu), trace).await?;
-        let connection = match server.url.scheme.starts_with("postgres") {
+        Ok(match server.url.scheme.starts_with("postgres") {
             true => Self::Postgres(postgres::Connection::log_in(wire, server, trace).await?),
             false => Self::MySql(mysql::Connection::log_in(wire, server, trace).await?),
-        };
-        trace.logged_in(start);
-        Ok(connection)
+        })
     }
 
     async fn run(
@@ -182,9 +147,33 @@ struct Database {
     connection: Option<Box<Connection>>,
     transaction: Transaction,
     last_reply: Instant,
+    /// What a new connection repeats.
+    settings: Vec<Query>,
 }
 
 impl Database {
+    async fn connect(
+        &self,
+        shared: &Shared,
+        vu: Vu<'_>,
+        trace: &Trace,
+    ) -> Result<Box<Connection>, Failure> {
+        let start = clock::now();
+        let mut connection = Box::new(Connection::open(shared, &self.server, vu, trace).await?);
+        for setting in &self.settings {
+            if let Some((_, why)) =
+                connection.run(setting, &mut Rows::new(None), trace).await?.error
+            {
+                return Err(refused(format!(
+                    "a new connection cannot repeat `{}`: {why}",
+                    setting.text
+                )));
+            }
+        }
+        trace.logged_in(start);
+        Ok(connection)
+    }
+
     async fn close(&mut self) {
         if let Some(mut connection) = self.connection.take() {
             let (wire, goodbye) = connection.wire();
@@ -207,20 +196,20 @@ impl Database {
             self.transaction = Transaction::Lost;
         }
         let before = self.transaction;
-        if before == Transaction::Lost && matches!(verb, Verb::Commit | Verb::Other) {
+        if before == Transaction::Lost && !matches!(verb, Verb::Begin | Verb::Rollback) {
             self.transaction = if *verb == Verb::Commit { Transaction::None } else { before };
             return Err(refused("not sent: its transaction was lost in an earlier step"));
         }
         // So it stays if this call fails or is cut.
         self.transaction = match (verb, before) {
-            (Verb::Commit | Verb::Rollback, _) | (Verb::Other, Transaction::None) => {
+            (Verb::Commit | Verb::Rollback, _) | (Verb::Set | Verb::Other, Transaction::None) => {
                 Transaction::None
             }
-            (Verb::Begin | Verb::Other, _) => Transaction::Lost,
+            (Verb::Begin | Verb::Set | Verb::Other, _) => Transaction::Lost,
         };
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => Box::new(Box::pin(Connection::open(shared, &self.server, vu, trace)).await?),
+            None => Box::pin(self.connect(shared, vu, trace)).await?,
         };
         // MySQL would commit the open one, and PostgreSQL would go on with it.
         if *verb == Verb::Begin && matches!(before, Transaction::Open | Transaction::Failed) {
@@ -234,6 +223,14 @@ impl Database {
         }
         if ended.error.is_none() || ended.transaction != Transaction::None {
             self.transaction = ended.transaction;
+        }
+        // PostgreSQL can roll a setting back.
+        let lasts =
+            ended.transaction == Transaction::None || matches!(*connection, Connection::MySql(_));
+        if *verb == Verb::Set && ended.error.is_none() && lasts {
+            self.settings.retain(|known| known.text != query.text);
+            self.settings.push(query.clone());
+            self.settings.drain(..self.settings.len().saturating_sub(SETTINGS_MAX));
         }
         (self.connection, self.last_reply) = (Some(connection), clock::now());
         Ok(ended)
@@ -274,6 +271,11 @@ impl Server {
                 "verify-ca" | "verify-full" | "verify-identity" => TlsMode::Verify,
                 _ => return Err(format!("`{name}` is disable, prefer, require, or verify-full")),
             };
+        }
+        for (name, known) in [("user", &mut url.user), ("password", &mut url.password)] {
+            for (_, value) in url.query.extract_if(.., |(given, _)| given == name) {
+                known.get_or_insert(value);
+            }
         }
         if let Some((name, _)) = url.query.first().filter(|_| !url.scheme.starts_with("postgres")) {
             return Err(format!(
@@ -361,13 +363,15 @@ impl Protocol for Sql {
                 connection: None,
                 transaction: Transaction::None,
                 last_reply: clock::now(),
+                settings: Vec::new(),
             }),
         };
         let (trace, looks) = (answer.trace, answer.looks());
         answer.keep_message("", b"");
         let mut rows = Rows::new(looks.then_some(&mut *answer.kept));
-        let ended = database.run(query, (shared, vu), &mut rows, trace).await?;
+        let ended = database.run(query, (shared, vu), &mut rows, trace).await;
         let count = rows.finish();
+        let ended = ended.inspect_err(|_| answer.keep_message("", b""))?;
         trace.status.set(Some(ended.error.as_ref().map_or(0, |(number, _)| *number)));
         let Some((_, why)) = ended.error else {
             #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
@@ -380,38 +384,16 @@ impl Protocol for Sql {
 
     fn end_iteration(session: &mut Session, is_whole: bool) {
         // Without its connection, the server rolls a transaction back.
-        session.databases.retain(|it| is_whole || it.transaction == Transaction::None);
+        for database in &mut session.databases {
+            if !is_whole && std::mem::take(&mut database.transaction) != Transaction::None {
+                database.connection = None;
+            }
+        }
     }
 
     async fn close(session: &mut Session) {
         for database in &mut session.databases {
             database.close().await;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn statements_that_begin_and_end_transactions_are_known() {
-        for (verb, queries) in [
-            (Verb::Begin, &[" begin;", "/* a */ -- b\nSTART TRANSACTION READ ONLY"][..]),
-            (Verb::Commit, &["COMMIT", "end"]),
-            (Verb::Rollback, &["ROLLBACK WORK"]),
-            (
-                Verb::Other,
-                &[
-                    "ROLLBACK TO a",
-                    "rollback work to a",
-                    "BEGIN NOT ATOMIC",
-                    "SELECT 'begin'",
-                    "/*",
-                ],
-            ),
-        ] {
-            queries.iter().for_each(|query| assert_eq!(Verb::of(query), verb, "{query}"));
         }
     }
 }

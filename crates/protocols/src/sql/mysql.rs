@@ -96,12 +96,26 @@ fn bound(param: &Param) -> Value {
     match param {
         Param::Null => Value::NULL,
         Param::Bool(is_true) => Value::Int((*is_true).into()),
-        // A fraction keeps its digits as text.
+        Param::Number(text) if text.contains(['e', 'E']) => {
+            text.parse().map_or_else(|_| text.into(), Value::Double)
+        }
+        // A decimal travels as its digits.
         Param::Number(text) => {
             (text.parse().map(Value::Int).or_else(|_| text.parse().map(Value::UInt)))
                 .unwrap_or_else(|_| Value::Bytes(text.clone().into_bytes()))
         }
         Param::Text(text) => Value::Bytes(text.clone().into_bytes()),
+    }
+}
+
+/// The library has no value for a decimal. As text, 10.5 would be less than 9.5.
+fn mark_decimals(execute: &mut [u8], params: &[Param]) {
+    // Two bytes for each type follow the head, the bitmap of nulls, and a flag.
+    let types = execute.iter_mut().skip(11 + params.len().div_ceil(8)).step_by(2);
+    for (kind, param) in types.zip(params) {
+        if matches!(param, Param::Number(_)) && *kind == ColumnType::MYSQL_TYPE_VAR_STRING as u8 {
+            *kind = ColumnType::MYSQL_TYPE_NEWDECIMAL as u8;
+        }
     }
 }
 
@@ -340,7 +354,10 @@ impl Connection {
             Some((1, format!("`params` has more than {PACKET_BYTES} bytes")))
         } else {
             self.codec.reset_seq_id();
-            self.queue(&request)?;
+            self.packet.clear();
+            request.serialize(&mut self.packet);
+            mark_decimals(&mut self.packet, params);
+            self.codec.encode(&mut &self.packet[..], &mut self.out).map_err(broken)?;
             self.flush(trace).await?;
             self.results(true, rows, trace).await?
         };

@@ -53,7 +53,12 @@ fn keeps_what_is_sent(world: &World, url: &str, sql: impl Fn(&str) -> Option<Str
     sql("DELETE FROM t").unwrap();
 
     let injection = "ü'); DROP TABLE t; --";
+    let (set, setting) = match url.starts_with("mysql") {
+        true => ("SET @own = 'kept'", "SELECT @own"),
+        false => ("SET application_name = kept", "SHOW application_name"),
+    };
     let rows = [
+        (step(url, set, ""), "ok"),
         (
             step(
                 url,
@@ -93,6 +98,8 @@ fn keeps_what_is_sent(world: &World, url: &str, sql: impl Fn(&str) -> Option<Str
         (insert("alone"), "rejected"),
         (commit.clone(), "rejected"),
         (step(url, "SELECT 1 AS own", " => json(\"$.rows[0].own\") == 1"), "ok"),
+        (step(url, setting, " => body.contains(\"kept\")"), "ok"),
+        (step(&(url.replace(":secret", "") + "?password=secret"), "SELECT 1", ""), "ok"),
         (step(&url.replace("secret", "wrong-one"), "SELECT 1", ""), "rejected"),
         (step(&format!("{url}?sslmode=require"), "SELECT 1", ""), "ok"),
         (step(&format!("{url}?sslmode=disable"), "SELECT 1", ""), "ok"),
@@ -231,6 +238,12 @@ fn mariadb_has_what_was_sent() {
         sql(&format!("USE shop; {statement}"))
     });
 
+    let compared = step(
+        &format!("mysql://shop:secret@{address}"),
+        "SELECT $1 > $2 AS a",
+        "[ 10.5, 9.5 ] => json(\"$.rows[0].a\") == 1",
+    );
+    assert_eq!(run_once(&world, &[&compared]).0, ["ok"]);
     script_passes(&world, "sql.js", &format!("SOURCE=shop:secret@tcp({address})/shop"));
     assert_eq!(sql("SELECT count(*) FROM shop.people").as_deref(), Some("6"));
 }

@@ -26,10 +26,20 @@ export default function () {
   check(null, {
     added: () => added.rowsAffected() === 1 && (!isMysql || added.lastInsertId() === rows[0].id),
     read: () => rows.length === 1 && rows[0].name === name,
+    exact: () => JSON.stringify(db.query('SELECT 1234567890123456789 AS a, 1.50 AS b')) === '[{"a":"1234567890123456789","b":1.5}]',
     refused: () => error.includes('nothing'),
   });
 }
 
 export function teardown() {
+  db.exec('CREATE TABLE times (at timestamp)');
+  db.exec(`INSERT INTO times VALUES (${mark})`, new Date());
+  let error = '';
+  try {
+    db.query("SELECT repeat('a', 3000000) FROM people");
+  } catch ({ message }) {
+    error = message;
+  }
+  check(error, { large: () => error.includes('too large') });
   db.close();
 }

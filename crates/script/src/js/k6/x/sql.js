@@ -42,8 +42,19 @@ function mysql(source) {
   return { url: `mysql://${address || '127.0.0.1'}/${database}?sslmode=${mode}`, user, password };
 }
 
-/** @param {unknown} value */
-function bound(value) {
+/** @type {(key: string, value: unknown, context?: { source: string }) => unknown} What a number would round stays text. */
+function exact(_, value, context) {
+  if (typeof value !== 'number' || !context) return value;
+  const digits = (/** @type {string} */ text) => text.replace(/e.*|\D/gi, '').replace(/^0+|0+$/g, '');
+  return digits(context.source) === digits(String(value)) ? value : context.source;
+}
+
+/**
+ * @param {unknown} value
+ * @param {boolean} isMysql
+ */
+function bound(value, isMysql) {
+  if (isMysql && value instanceof Date) return value.toISOString().replace('T', ' ').slice(0, -1);
   if (isBytes(value) || (typeof value === 'number' && !Number.isFinite(value)))
     throw new TypeError('bytes, NaN, and Infinity cannot be bound; pass them as text');
   return typeof value === 'bigint' ? String(value) : value;
@@ -65,10 +76,12 @@ class Database {
    */
   #run(timeout, query, values) {
     inRun('a query');
-    const keys = { ...this.#keys, query: String(query), params: values.length ? values.map(bound) : undefined };
+    const params = values.map((value) => bound(value, this.#keys.url.startsWith('mysql')));
+    const keys = { ...this.#keys, query: String(query), params: params.length ? params : undefined };
     const { error, body } = host.call({ protocol: 'sql', keys, timeout });
     if (error) throw new Error(error);
-    return JSON.parse(String(body));
+    if (typeof body !== 'string') throw new Error('the result is too large: scripts read up to 16 MiB');
+    return JSON.parse(body, /[\d.]{16}/.test(body) ? exact : undefined);
   }
 
   /** @param {{ count: number, last_id: number | null }} done */
