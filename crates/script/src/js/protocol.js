@@ -2,7 +2,7 @@
 'use strict';
 const { my, inInit, inRun } = require('./vu.js');
 const { promised } = require('./loop.js');
-const { milliseconds } = require('./values.js');
+const { isBytes, milliseconds } = require('./values.js');
 
 /** @typedef {[name: string, kind: 0 | 1 | 2 | 3, isTime: boolean]} Metric As `host.metric()` takes it. */
 /** @typedef {(answer: Pick<HostAnswer, 'values'>, tags?: HostTags) => void} Measure */
@@ -48,6 +48,13 @@ function response(spec, tags, answer) {
   };
 }
 
+/** @type {(value: any, name: string) => void} Keys travel as JSON, which would turn these into `{}` and `null`. */
+function refuseLossy(value, name) {
+  if (isBytes(value)) throw new TypeError(`\`${name}\` cannot have bytes; pass them as text, such as base64`);
+  if (name === 'params' && typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`\`${name}\` cannot have ${value}`);
+  if (typeof value === 'object' && value && !value.toJSON) for (const part of Object.values(value)) refuseLossy(part, name);
+}
+
 /**
  * @param {Metered} spec
  * @param {Record<string, unknown>} fixed
@@ -58,7 +65,12 @@ function client(spec, fixed, files) {
   const step = (keys, params) => {
     inRun(`a call of ${spec.name}`);
     const all = { ...fixed, ...keys };
+    if (isBytes(all.send) && spec.keys.includes('base64') && all.base64 === undefined) {
+      all.base64 = host.b64encode(all.send, 'std');
+      delete all.send;
+    }
     for (const name of Object.keys(all)) {
+      refuseLossy(all[name], name);
       if (spec.files.includes(name)) throw new Error(`\`${name}\` names files: pass it to with() in the init context`);
       if (!spec.keys.includes(name))
         throw new Error(`${spec.name} has no key \`${name}\`: use ${spec.keys.join(', ')}`);

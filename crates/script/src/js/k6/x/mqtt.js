@@ -2,11 +2,11 @@
 'use strict';
 const { inRun } = require('../../vu.js');
 const { nextId, addTimer, listen, forget } = require('../../loop.js');
-const { data, warnOfOthers } = require('../../values.js');
+const { data, warnOnce, warnOfOthers } = require('../../values.js');
 const { declare, record, count } = require('./messages.js');
 
 /** @typedef {{ tags?: object, qos?: number, retain?: boolean }} Params */
-/** @typedef {{ tags?: object, keepalive?: number, connect_timeout?: number, servers?: string[] }} Connecting */
+/** @typedef {{ tags?: object, keepalive?: number, clean_session?: boolean, connect_timeout?: number, servers?: string[] }} Connecting */
 
 const QoS = { AtMostOnce: 0, AtLeastOnce: 1, ExactlyOnce: 2 };
 
@@ -92,6 +92,7 @@ class Client {
     inRun('connecting');
     const given = (typeof url === 'string' ? options : url) ?? {};
     warnOfOthers(given, ['keepalive', 'connect_timeout', 'clean_session', 'servers', 'tags'], 'MQTT option');
+    if (given.clean_session === false) warnOnce('`clean_session: false` is not supported: each connection begins a new session');
     this.#drop();
     this.#last = [[...(typeof url === 'string' ? [url] : []), ...(given.servers ?? [])], given];
     const { client_id, will, credentials_provider: provide } = this.#options;

@@ -1,10 +1,11 @@
 // `SchemaRegistry` of `k6/x/kafka`, for the formats that need no registry.
 'use strict';
+const values = require('../../../values.js');
 
 /** @typedef {{ data: any, schemaType: string, schema?: object }} Container */
 
 /** @param {any} data Text, bytes, or a list of numbers. */
-const bytesOf = (data) => new Uint8Array(host.bytes(Array.isArray(data) ? Uint8Array.from(data) : data));
+const bytesOf = (data) => new Uint8Array(host.bytes(Array.isArray(data) ? Uint8Array.from(data) : values.data(data, 'a message')));
 
 /** @param {Container} container */
 function typeOf({ schemaType, schema }) {
