@@ -16,6 +16,7 @@
 //! assert_eq!(shares, [4, 3, 3]);
 //! ```
 
+mod address;
 mod context;
 mod data;
 mod due;
@@ -40,6 +41,7 @@ mod validate;
 mod vu_rows;
 pub mod walk;
 
+pub use address::without_login;
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
 pub use ir::*;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Stage};

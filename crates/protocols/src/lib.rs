@@ -49,7 +49,7 @@ pub use decode::encode;
 pub use html::page_text;
 pub use http::{Address, Cache, OAuth2, Page, PageCall, PlainRequest, Token, server_times};
 pub use hyperscale_expr::Unreadable;
-pub use notes::{Notes, as_spoken, without_credentials};
+pub use notes::{Notes, as_spoken, hidden, without_credentials};
 pub use protocol::{
     ALL, AnyCall, Files, Protocol, Protocols, Pump, Registered, Sessions, Shared, Vu, find,
     metrics, metrics_of, ping, prepare, read_keys,

@@ -112,21 +112,23 @@ fn without_value(header: &[u8], value: &[u8]) -> Vec<u8> {
 
 /// The JSON of a step's keys as it may be shown: without its credentials, also those in URLs.
 pub(crate) fn without_passwords(keys: &str) -> String {
-    const HIDDEN: [&str; 5] = ["password", "api_key", "token", "key", "psk"];
     let Ok(Value::Object(mut values)) = serde_json::from_str(keys) else { return keys.to_owned() };
     let mut has_any = false;
     for (name, value) in &mut values {
-        let hidden = match value.as_str() {
-            Some(_) if HIDDEN.contains(&name.as_str()) => "***".to_owned(),
-            Some(url) if name == "url" && url.contains('@') => without_login(url),
-            _ => continue,
-        };
+        let Some(hidden) = value.as_str().and_then(|text| hidden(name, text)) else { continue };
         (*value, has_any) = (hidden.into(), true);
     }
     if has_any { Value::Object(values).to_string() } else { keys.to_owned() }
 }
 
-fn without_login(url: &str) -> String {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    format!("{scheme}://***@{}", rest.rsplit('@').next().unwrap_or_default())
+/// What is shown instead of the value of a step's key, if that has a credential.
+#[must_use]
+pub fn hidden(key: &str, value: &str) -> Option<String> {
+    match key {
+        "password" | "api_key" | "token" | "psk" => Some("***".to_owned()),
+        // Messages have keys too.
+        "key" if value.to_ascii_lowercase().contains("private") => Some("***".to_owned()),
+        "url" => Some(hyperscale_plan::without_login(value)).filter(|shown| shown != value),
+        _ => None,
+    }
 }

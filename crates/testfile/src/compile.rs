@@ -256,6 +256,8 @@ struct Compiler<'n> {
     target: Option<String>,
     defaults: RequestDefaults<'n>,
     secret_names: Vec<String>,
+    /// Ranges of the file with credentials of steps, and what results keep instead.
+    hidden: BTreeMap<(u32, u32), String>,
     secrets: Secrets,
     data: Vec<DataSource>,
     metrics: Vec<Metric>,
@@ -295,6 +297,7 @@ impl<'n> Compiler<'n> {
         Self {
             options,
             collector,
+            hidden: BTreeMap::new(),
             consts,
             target: None,
             defaults: RequestDefaults::default(),
@@ -510,7 +513,7 @@ impl<'n> Compiler<'n> {
             );
             return;
         }
-        let text = self.secrets.mask(&without_passwords(text));
+        let text = self.secrets.mask(&without_passwords(&self.without_credentials(text)));
         // A character of the text takes at most six bytes in JSON.
         if counter.0 + 6 * text.len() + 64 <= PLAN_BYTES_MAX {
             plan.source = Some(text);

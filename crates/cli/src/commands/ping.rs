@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure as Lost, Origin, SCRATCH_BYTES, Session, Stream, probe_connector};
-use hyperscale_plan::Tls;
+use hyperscale_plan::{Tls, without_login};
 use hyperscale_protocols::http::{Connection, Redirect};
 use hyperscale_protocols::{Answer, Keep, KeptResponse, Trace};
 use hyperscale_report::{bytes, duration, plain};
@@ -180,7 +180,11 @@ fn url_of(args: &PingArgs) -> Result<Url, Failure> {
     let text =
         if args.url.contains("://") { args.url.clone() } else { format!("http://{}", args.url) };
     let url = Url::parse(&text).map_err(|error| {
-        Failure::caused(Exit::Invalid, &format!("invalid URL `{}`", args.url), &error)
+        Failure::caused(
+            Exit::Invalid,
+            &format!("invalid URL `{}`", without_login(&args.url)),
+            &error,
+        )
     })?;
     if url.host_str().is_none_or(str::is_empty) {
         return Err(Failure::new(Exit::Invalid, format!("the URL `{}` has no host", args.url)));
@@ -505,7 +509,9 @@ fn shown(hop: &Hop) -> String {
         lines.push(format!("{:<9} {sizes}", "response"));
     }
     lines.extend(hop.answer.iter().map(|line| format!("  < {line}")));
-    if hop.total_us.is_some() {
+    if hop.total_us.is_some() && hop.first_byte_us.is_none() {
+        lines.push(format!("times     total {}", us(hop.total_us)));
+    } else if hop.total_us.is_some() {
         lines.push(format!(
             "times     first byte {}, body {}, total {}",
             us(hop.first_byte_us),

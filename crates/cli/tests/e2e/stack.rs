@@ -15,7 +15,7 @@ use std::net::{TcpListener, TcpStream};
 
 use serde_json::Value;
 
-use crate::system::{WITHIN, World, outcomes, sums_up, until};
+use crate::system::{WITHIN, World, free_addresses, outcomes, sums_up, until};
 
 fn port(address: &str) -> &str {
     address.rsplit_once(':').unwrap().1
@@ -143,4 +143,30 @@ fn python(world: &World, name: &str) -> std::process::Command {
     let mut command = world.of("python3");
     command.arg(format!("{}/tests/servers/{name}", env!("CARGO_MANIFEST_DIR")));
     command
+}
+
+#[test]
+fn credentials_of_steps_are_in_no_report_and_no_ping() {
+    let world = World::new();
+    let address = free_addresses(1).remove(0);
+    let urls = [
+        format!("nats://hunter2@{address}"),
+        format!("postgres://ann@{address}/a?password=hunter2"),
+        format!("ftp://ann:a/hunter2@{address}"),
+    ];
+    let steps = [
+        format!("nats: {{ url: '{}' }}", urls[0]),
+        format!("sql: {{ url: '{}', query: SELECT 1 }}", urls[1]),
+        format!("mqtt: {{ url: 'mqtt://{address}', user: änn, password: hunter2, qos: 2 }}"),
+    ];
+
+    run_once(&world, &steps.each_ref().map(String::as_str));
+
+    let report = std::fs::read_to_string(world.path("once.html")).unwrap();
+    assert!(!report.contains("hunter2") && report.contains(r#"password: \"***\", qos: 2"#));
+    for url in &urls {
+        let ping = world.run(["ping", url]);
+        let shown = ping.stdout + &ping.stderr;
+        assert!(shown.contains(&address) && !shown.contains("hunter2"), "{shown}");
+    }
 }

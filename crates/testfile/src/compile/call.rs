@@ -3,7 +3,7 @@
 use hyperscale_plan::expr::Piece;
 use hyperscale_plan::{Call, JsonTemplate, Metric, RequestStep, StepIndex};
 use hyperscale_protocols::spec::{Kind, Section};
-use hyperscale_protocols::{ALL, Files, metrics_of, prepare, read_keys};
+use hyperscale_protocols::{ALL, Files, hidden, metrics_of, prepare, read_keys};
 
 use super::steps::Place;
 use super::values::{BODY_DEPTH_MAX, constant_text};
@@ -86,10 +86,26 @@ impl<'n> Compiler<'n> {
         }
     }
 
+    /// The text of the file without the credentials that its calls have.
+    pub(super) fn without_credentials(&self, text: &str) -> String {
+        let (mut kept, mut done) = (String::new(), 0);
+        for (&(start, end), shown) in &self.hidden {
+            kept += text.get(done..start as usize).unwrap_or_default();
+            hyperscale_plan::expr::quote(shown, &mut kept);
+            done = end as usize;
+        }
+        kept + text.get(done..).unwrap_or_default()
+    }
+
     /// The values of a call's keys, and the files among them.
     fn given(&mut self, section: &Section, node: &'n Node) -> Option<(JsonTemplate, Files)> {
         let (mut values, mut files) = (Vec::new(), Files::new());
         for (name, _, node) in Fields::of(node).iter() {
+            let written =
+                node.as_text().filter(|text| node.span.source == 0 && !text.contains("${"));
+            if let Some(shown) = written.and_then(|text| hidden(name, text)) {
+                self.hidden.insert((node.span.start, node.span.end), shown);
+            }
             let is_file = section.keys.iter().any(|key| key.name == name && names_files(&key.kind));
             let value = if is_file {
                 let mut named = Vec::new();

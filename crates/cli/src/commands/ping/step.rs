@@ -1,7 +1,9 @@
 //! `ping` for servers of other protocols than HTTP: one step, as a test would send it.
 
+use std::rc::Rc;
+
 use hyperscale_model::Outcome;
-use hyperscale_plan::{NetSettings, Secrets, Tls};
+use hyperscale_plan::{NetSettings, Secrets, Tls, without_login};
 use hyperscale_protocols::http::HttpSettings;
 use hyperscale_protocols::{Answer, AnyCall, Keep, KeptResponse, Protocols, Sessions, Trace};
 use hyperscale_report::duration;
@@ -13,10 +15,10 @@ use super::{Broken, Hop, PingArgs, now, plain_text};
 /// How much of a response is shown.
 const SHOWN_BYTES: usize = 1 << 10;
 
-pub(super) async fn ping(url: &Url, call: std::rc::Rc<dyn AnyCall>, args: &PingArgs) -> Hop {
+pub(super) async fn ping(url: &Url, call: Rc<dyn AnyCall>, args: &PingArgs) -> Hop {
     let shown = match url.password() {
         Some(password) => url.as_str().replacen(&format!(":{password}@"), ":********@", 1),
-        None => url.to_string(),
+        None => without_login(url.as_str()),
     };
     let mut hop = Hop { method: "PING".to_owned(), url: shown, ..Hop::default() };
     let port = url.port().map_or(String::new(), |port| format!(":{port}"));
@@ -59,7 +61,7 @@ async fn exchange(
     hop.body_bytes = trace.bytes_in.get();
     hop.status = trace.status.get();
     let body = String::from_utf8_lossy(&kept.body);
-    let lines = body.lines().chain([reason.as_str()]);
+    let lines = body.lines().chain((!body.contains(&reason)).then_some(reason.as_str()));
     hop.answer = lines.filter(|line| !line.is_empty()).map(plain_text).collect();
     match result {
         // A server that refuses a request has answered it.
