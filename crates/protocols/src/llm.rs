@@ -54,7 +54,7 @@ static SECTION: Section = Section {
             "ignore_eos",
             Bool,
             "`false`",
-            "Ask for exactly `max_tokens`; vLLM, SGLang, and llama.cpp know this field",
+            "Ask for exactly `max_tokens`, and fail a shorter reply; vLLM, SGLang, and llama.cpp know this field",
         ),
         key("extra", Json, "", "Further fields of the request, such as `{ temperature: 0 }`"),
         key("headers", Pairs(&Template), "", "Further headers"),
@@ -105,7 +105,7 @@ const METRICS: &[MetricSpec] = &[
     ),
     MetricSpec::counter(
         "llm_goodput",
-        "Whole replies within all limits of `goodput`; `llm_goodput.rate` is their number per second",
+        "Whole replies with output, within all limits of `goodput`; `llm_goodput.rate` is their number per second",
     ),
     MetricSpec::new(
         "llm_good",
@@ -150,6 +150,8 @@ struct Limits {
     first_token: Option<Duration>,
     per_token: Option<Duration>,
     latency: Option<Duration>,
+    /// A shorter reply fails: it was less load than the test has asked for.
+    tokens_min: u32,
 }
 
 impl Limits {
@@ -162,7 +164,12 @@ impl Limits {
         }
         let [first_token, per_token, latency] =
             names.map(|name| Keys(&keys["goodput"]).duration(name));
-        Ok(Self { first_token: first_token?, per_token: per_token?, latency: latency? })
+        Ok(Self {
+            first_token: first_token?,
+            per_token: per_token?,
+            latency: latency?,
+            tokens_min: 0,
+        })
     }
 }
 
@@ -225,7 +232,7 @@ impl Protocol for Llm {
         let named = Keys(keys);
         let (address, is_chat) = endpoint(&named.text("url").unwrap_or_default())?;
         let (is_stream, needs_usage) = (named.is_on("stream"), named.is_on("usage"));
-        let (prompt, limits) = (named.text("prompt"), Limits::read(keys)?);
+        let (prompt, mut limits) = (named.text("prompt"), Limits::read(keys)?);
         let prompt_tokens = named.number("prompt_tokens")?.unwrap_or(0);
         let system = named.text("system").map(|text| json!({ "role": "system", "content": text }));
         let mut messages = Vec::from_iter(system);
@@ -268,6 +275,14 @@ impl Protocol for Llm {
                     "`extra` takes fields other than `stream`, `messages`, and `prompt`".to_owned()
                 );
             }
+        }
+        if fields.get("n").is_some_and(|count| *count != 1) {
+            return Err(
+                "`n` must be 1: the tokens of several choices have no common pace".to_owned()
+            );
+        }
+        if named.is_set("ignore_eos") && needs_usage {
+            limits.tokens_min = named.number("max_tokens")?.unwrap_or(0);
         }
         let mut headers: Vec<_> =
             named.pairs("headers").map(|(name, value)| (name.to_lowercase(), value)).collect();

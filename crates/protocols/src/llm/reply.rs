@@ -136,6 +136,12 @@ impl Reply {
         let tokens =
             self.output_tokens.or((!needs_usage).then_some(self.chunks)).ok_or_else(no_usage)?;
         self.output_tokens = Some(tokens);
+        if tokens < limits.tokens_min {
+            return Err(broken(format!(
+                "the reply has {tokens} of {} tokens, despite `ignore_eos`",
+                limits.tokens_min
+            )));
+        }
         let latency = end - self.start;
         let first_token = self.output.map(|(first, _)| first - self.start);
         // One chunk with all tokens says nothing about their pace.
@@ -144,7 +150,10 @@ impl Reply {
         let is_within = |time: Option<Duration>, limit: Option<Duration>| {
             time.zip(limit).is_none_or(|(time, limit)| time <= limit)
         };
-        let is_good = is_within(first_token.or(Some(latency)), limits.first_token)
+        let is_good = tokens > 0
+            && first_token.map_or(limits.first_token.is_none(), |time| {
+                is_within(Some(time), limits.first_token)
+            })
             && is_within(per_token, limits.per_token)
             && is_within(Some(latency), limits.latency);
         let own = [
@@ -231,6 +240,13 @@ mod tests {
                 .unwrap()
                 .contains(" output_tokens=2 goodput=1")
         );
+    }
+
+    #[test]
+    fn an_empty_reply_is_not_good_and_one_below_its_exact_length_fails() {
+        assert!(figures(&[ROLE, "[DONE]"], false, Limits::default()).unwrap().contains("good=0"));
+        let exact = Limits { tokens_min: 6, ..Limits::default() };
+        assert!(figures(&[WORD, USAGE, "[DONE]"], true, exact).unwrap_err().contains("5 of 6"));
     }
 
     #[test]

@@ -1,12 +1,12 @@
-//! Language models, against a server whose delays are known.
+//! Language models, against llama.cpp and a server whose delays are known.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 
 use hyperscale_needs::needs;
 
-use super::{fails_at_bad_servers, metric, on_one_and_three_workers, python, run_once};
-use crate::system::{Process, World, get_json};
+use super::{fails_at_bad_servers, metric, on_one_and_three_workers, port, python, run_once};
+use crate::system::{Process, WITHIN, World, free_addresses, get_json, until};
 
 fn model(world: &World) -> (Process, String) {
     let server = Process::start(&mut python(world, "language_model.py"));
@@ -107,4 +107,39 @@ fn a_request_goes_out_again_if_its_server_closes_the_connection_after_each_reply
     });
 
     assert_eq!(run_once(&world, &[&step, &step]).0, ["ok", "ok"]);
+}
+
+#[needs("curl", "llama-server", "python:gguf")]
+#[test]
+fn tokens_are_those_that_llama_cpp_has_counted() {
+    let world = World::new();
+    Process::start(&mut python(&world, "tiny_model.py")).end(WITHIN).expect(0);
+    let address = free_addresses(1).remove(0);
+    let flags = "-m tiny.gguf --chat-template chatml --metrics --threads 1 --host 127.0.0.1 --port";
+    let _server =
+        Process::start(world.of("llama-server").args(flags.split(' ')).arg(port(&address)));
+    let counted = |name: &str| {
+        let mut curl = world.of("curl");
+        curl.args(["-sf", "--noproxy", "*", &format!("http://{address}/metrics")]);
+        let start = format!("llamacpp:{name}_total ");
+        crate::others::printed(curl)?
+            .lines()
+            .find_map(|line| line.strip_prefix(&start)?.parse::<f64>().ok())
+    };
+    until("the model is loaded", WITHIN, || counted("prompt_tokens"));
+    let test = format!(
+        "workflows: {{ main: {{ load: {{ vus: 3, iterations: 2 }}, steps: [ llm: {{ url: 'http://{address}', model: m, \
+         prompt_tokens: 10, max_tokens: 8, ignore_eos: true, extra: {{ cache_prompt: false }} }} ] }} }}"
+    );
+    let mut sums = [0.0; 2];
+
+    on_one_and_three_workers(&world, &test, |summary| {
+        sums[0] += metric(summary, "llm_input_tokens", "count").unwrap();
+        sums[1] += metric(summary, "llm_output_tokens", "count").unwrap();
+        assert_eq!(["prompt_tokens", "tokens_predicted"].map(counted), sums.map(Some));
+        assert_eq!(metric(summary, "llm_first_token", "count"), Some(6.0));
+    });
+
+    world.write("two.yaml", test.replace("cache_prompt: false", "n: 2"));
+    world.run(["validate", "two.yaml"]).refuses(104, &["`n` must be 1"]);
 }
