@@ -4,9 +4,11 @@
 mod client;
 #[cfg(feature = "amqp")]
 mod frames;
+#[cfg(feature = "amqp")]
+mod properties;
 
 use crate::broker;
-use crate::spec::Kind::{Bool, Count, Template};
+use crate::spec::Kind::{Bool, Count, Map, Template};
 use crate::spec::{Section, Spec, key, sub};
 
 crate::protocol::optional!("amqp", broker::Brokered<client::Amqp>);
@@ -22,6 +24,12 @@ static SECTION: Section = Section {
         "Routing key to publish with; without `exchange`, the name of a queue",
         "Queue to receive from, whose consumers divide its messages. With `exchange`, a binding key: the VU gets a temporary queue of its own",
         key("exchange", Template, "", "Exchange to publish or bind to"),
+        key(
+            "properties",
+            Map(&Template),
+            "",
+            "Properties of the message, such as `content_type`, `correlation_id`, `reply_to`, `expiration`, or `priority`. Consumers read them as headers"
+        ),
         key("create", Bool, "`false`", "Declare the queue as durable first"),
         key("persistent", Bool, "`false`", "Have the broker store the message on its disk"),
         key(

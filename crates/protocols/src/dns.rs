@@ -39,7 +39,7 @@ static SECTION: Section = Section {
             "url",
             Template,
             "",
-            "`dns://HOST:53` for UDP, with TCP after a truncated response; `dns+tcp://HOST:53`; or `dns+tls://HOST:853`",
+            "`dns://HOST:53` for UDP, with TCP after a truncated response; `dns+tcp://HOST:53`; or `dns+tls://HOST:853`. With the last two, a VU keeps its connection",
         ),
         key("name", Template, "", "Name to ask for. For `PTR`, it can be an IP address"),
         key("type", Template, "`A`", "Type of the records, such as `AAAA`, `MX`, `SRV`, or `TXT`"),
@@ -242,7 +242,8 @@ impl Session {
             wire.fill(trace).await?;
         };
         let message = response(&wire.input.split_to(end)[2..], &framed[2..], call)?;
-        if wire.input.is_empty() {
+        // Like a resolver, it keeps none after a truncated response: servers take only a few connections.
+        if wire.input.is_empty() && !call.is_udp {
             self.connections.push((call.origin.clone(), wire));
         }
         Ok(message)

@@ -35,9 +35,8 @@ pub(crate) struct Amqp {
 pub(crate) struct Options {
     exchange: String,
     creates: bool,
-    is_persistent: bool,
+    properties: basic::AMQPProperties,
     is_mandatory: bool,
-    is_json: bool,
     prefetch: u16,
 }
 
@@ -117,9 +116,8 @@ impl Broker for Amqp {
         let options = Options {
             exchange,
             creates,
-            is_persistent: keys.is_set("persistent"),
+            properties: super::properties::read(keys)?,
             is_mandatory: keys.is_on("mandatory"),
-            is_json: keys.0.get("json").is_some(),
             prefetch: keys.number("prefetch")?.unwrap_or(20),
         };
         Ok((keys.is_on("confirm"), options))
@@ -248,12 +246,7 @@ impl Broker for Amqp {
             for (name, value) in message.headers.iter().cloned().chain(stamp) {
                 headers.insert(name.into(), AMQPValue::LongString(value.into()));
             }
-            let mut properties = basic::AMQPProperties::default()
-                .with_headers(headers)
-                .with_delivery_mode(1 + u8::from(options.is_persistent));
-            if options.is_json {
-                properties = properties.with_content_type("application/json".into());
-            }
+            let properties = options.properties.clone().with_headers(headers);
             let (exchange, routing_key) =
                 (options.exchange.as_str().into(), message.topic.as_str().into());
             let publish = basic::Publish {

@@ -82,13 +82,14 @@ impl Reader {
                     self.missing =
                         Some(size).filter(|size| *size <= KEPT_BYTES_MAX).ok_or_else(too_large)?;
                     self.body.clear();
-                    if let Some(((_, delivery), headers)) =
-                        self.arriving.as_mut().zip(header.properties.headers().as_ref())
-                    {
-                        delivery.headers = headers
-                            .inner()
+                    if let Some((_, delivery)) = &mut self.arriving {
+                        delivery.headers = header
+                            .properties
+                            .headers()
                             .iter()
+                            .flat_map(|all| all.inner())
                             .map(|(name, value)| (name.to_string(), text(value)))
+                            .chain(super::properties::as_headers(&header.properties))
                             .collect();
                     }
                 }

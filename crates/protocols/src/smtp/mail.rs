@@ -37,7 +37,11 @@ impl Mailbox {
         let named = text.trim().strip_suffix('>').and_then(|text| text.rsplit_once('<'));
         let (name, address) = named.unwrap_or(("", text.trim()));
         let is_odd = |c: char| c.is_whitespace() || c.is_control() || "<>,;".contains(c);
-        match address.split_once('@') {
+        let quoted = name.trim().strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+        let has_another = name.contains('@')
+            && name.trim() != address
+            && quoted.is_none_or(|it| it.contains('"'));
+        match address.split_once('@').filter(|_| !has_another) {
             Some((local, host))
                 if !local.is_empty() && !host.is_empty() && !address.contains(is_odd) =>
             {
@@ -59,6 +63,7 @@ impl Mailbox {
         };
         items
             .iter()
+            .filter(|item| key == "to" || **item != "")
             .map(|item| Self::parse(key, item.as_str().unwrap_or_default().to_owned()))
             .collect()
     }
@@ -73,6 +78,8 @@ pub(crate) struct Mail {
     /// Those of `to`, `cc`, and `bcc`.
     recipients: [Vec<Mailbox>; 3],
     headers: Vec<(String, String)>,
+    /// Headers of which only the name of a person may be encoded.
+    addresses: Vec<(String, Mailbox)>,
     text: Option<String>,
     html: Option<String>,
     attachments: Vec<(String, Bytes)>,
@@ -89,7 +96,7 @@ impl Mail {
         if recipients.iter().all(Vec::is_empty) {
             return Err("a mail needs `to`, `cc`, or `bcc`".to_owned());
         }
-        let mut headers = Vec::new();
+        let (mut headers, mut addresses) = (Vec::new(), Vec::new());
         if let Some(subject) = keys.text("subject") {
             headers.push(("Subject".to_owned(), one_line("subject", subject)?));
         }
@@ -103,6 +110,10 @@ impl Mail {
                     "the header `{name}` follows from other keys; remove it from `headers`"
                 ));
             }
+            if !value.is_ascii() && value.contains('@') && value.ends_with('>') {
+                addresses.push((name.clone(), Mailbox::parse(name, value)?));
+                continue;
+            }
             let spelled =
                 [MESSAGE_ID, DATE].into_iter().find(|known| name.eq_ignore_ascii_case(known));
             headers.push((spelled.unwrap_or(name).to_owned(), one_line(name, value)?));
@@ -115,6 +126,7 @@ impl Mail {
             from,
             recipients,
             headers,
+            addresses,
             text: keys.text("text"),
             html: keys.text("html"),
             attachments,
@@ -147,6 +159,9 @@ impl Mail {
         }
         for (name, value) in &self.headers {
             message = message.header(name, Text::new(value));
+        }
+        for (name, mailbox) in &self.addresses {
+            message = message.header(name, mailbox.header());
         }
         if self.headers.iter().all(|(name, _)| name != MESSAGE_ID) {
             let host = self.from.address.rsplit('@').next().unwrap_or_default();
@@ -216,6 +231,8 @@ mod tests {
             ("to", json!("a@b>\r\nRCPT TO:<c@d"), "line break"),
             ("to", json!("a@b> NOTIFY=NEVER"), "invalid address"),
             ("to", json!("a@b, c@d"), "invalid address"),
+            ("to", json!("Ann <a@b>, Bob <c@d>"), "invalid address"),
+            ("to", json!(r#""Ann" <a@b>, "Bob" <c@d>"#), "invalid address"),
             ("to", json!([]), "needs `to`"),
             ("subject", json!("a\nBcc: c@d"), "line break"),
             ("headers", json!({ "a: b": "c" }), "invalid name"),
@@ -228,5 +245,16 @@ mod tests {
 
             assert!(error.contains(why), "{keys}: {error}");
         }
+    }
+
+    #[test]
+    fn an_empty_copy_is_none_and_an_address_in_a_header_is_not_encoded() {
+        let keys =
+            json!({ "from": "a@b", "to": "a@b", "cc": "", "headers": { "Reply-To": "Zoë <r@x>" } });
+
+        let mail = Mail::read(&Keys(&keys), &Files::new()).unwrap().unwrap();
+
+        assert_eq!(mail.envelope().len(), 2);
+        assert!(String::from_utf8(mail.data()).unwrap().contains(" <r@x>\r\n"));
     }
 }

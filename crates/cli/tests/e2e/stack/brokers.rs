@@ -305,6 +305,11 @@ fn rabbitmq_has_what_was_sent() {
         &url,
         &[
             (&large, "check: [ size == 200000B, 'header(\"id\") == \"7\"' ]", "ok"),
+            (
+                "publish: work, subscribe: work, json: 1, properties: { content_type: a/b, priority: 3 }",
+                "check: 'header(\"content_type\") + header(\"priority\") == \"a/b3\"'",
+                "ok",
+            ),
             ("publish: absent, send: a", "", "rejected"),
             ("subscribe: absent", "", "rejected"),
             ("publish: kept, send: '', confirm: false", "", "ok"),

@@ -133,3 +133,23 @@ fn bad_servers_fail_a_question() {
     let closed = format!("dns: {{ url: 'dns://{}', name: shop.test }}", free_addresses(1)[0]);
     assert_eq!(run_once(&world, &[&closed]).0, ["connect"]);
 }
+
+#[needs("dnsmasq")]
+#[test]
+fn truncated_responses_do_not_use_up_the_connections_of_the_server() {
+    let world = World::new();
+    let (_server, address) = start(&world);
+    // dnsmasq takes 20.
+    let test = format!(
+        "workflows: {{ main: {{ load: {{ rate: 15/s, duration: 2s, max_vus: 30 }}, steps: [ \
+         {{ dns: {{ url: 'dns://{address}', name: large.test, type: TXT }}, timeout: 5s }}, pause: 8s ] }} }}"
+    );
+
+    let (ended, summary) = world.run_test(&world.write("test.yaml", test), &[]);
+
+    assert_eq!(
+        crate::system::outcomes(&summary).into_keys().collect::<Vec<_>>(),
+        ["ok"],
+        "{ended}"
+    );
+}
