@@ -112,6 +112,7 @@ impl User {
         if !run.program.teardown.is_empty() {
             self.intended = None;
             control.until_cut(pin!(self.teardown(&run))).await;
+            self.end_iteration(true);
         }
         if let Some(close) = self.net.sessions.close() {
             let close = Box::pin(tokio::time::timeout(CLOSE_MAX, close));

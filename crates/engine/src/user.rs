@@ -50,6 +50,9 @@ pub(crate) struct Net {
     pub(crate) kept: KeptResponse,
     /// For a transcript with requests.
     pub(crate) notes: Option<Box<Notes>>,
+    /// See [`hyperscale_protocols::Provisional`].
+    #[expect(clippy::box_collection, reason = "most VUs have none, and there are millions")]
+    pub(crate) provisional: Option<Box<BTreeMap<u64, (hyperscale_metrics::SeriesIndex, f64)>>>,
 }
 
 /// A user's own state.
@@ -214,6 +217,9 @@ impl User {
     /// Tells the protocols, also those of the helpers that take parallel steps.
     pub(crate) fn end_iteration(&mut self, is_whole: bool) {
         self.net.sessions.end_iteration(is_whole);
+        if let Some(values) = self.net.provisional.take() {
+            values.values().for_each(|&(series, value)| self.run.record_now(series, value));
+        }
         self.helpers.iter_mut().for_each(|helper| helper.end_iteration(is_whole));
     }
 

@@ -109,6 +109,8 @@ pub(crate) fn data(result: &JobResult, script: Option<&Script>) -> Value {
         let base = name.split('{').next().unwrap_or(name);
         if script.is_some_and(|script| script.times.contains(base)) {
             metric["contains"] = json!("time");
+        } else if ["browser_data_received", "browser_data_sent"].contains(&base) {
+            metric["contains"] = json!("data");
         }
     }
     let renamed = |(name, metric): (String, Value)| (shown_name(&name, script), metric);

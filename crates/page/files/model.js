@@ -167,7 +167,7 @@ function sentLoad({ plan, view: { account = [], iterations, dropped }, total: { 
     causes.filter(({ side }) => side !== "user").map(({ amount, text }) => ({ workflow, part: amount / planned, text })));
   const [most] = missing.toSorted((a, b) => b.part - a.part);
   if (most) return ours(`${share(most.part)} of ${most.workflow} is missing`, `: ${most.text}`);
-  if (isCounted(plan)) {
+  if (isCounted(plan) && planned >= 1) {
     return [h("b", share(sent / Math.round(planned))), ` of the planned load was sent: ${about(sent)} of ${about(planned)} requests`];
   }
   if (!dropped) return `✓ ${many(iterations, "iteration")} completed, none dropped`;

@@ -51,7 +51,11 @@ pub(crate) struct Rare {
     pub(crate) server_timing: RefCell<Vec<u8>>,
     pub(crate) id: Cell<Option<TraceId>>,
     pub(crate) screenshot: RefCell<Option<String>>,
+    pub(crate) provisional: RefCell<Vec<Provisional>>,
 }
+
+/// A value that a later step of its iteration can replace: a number that stands for it, its metric, and the value.
+pub type Provisional = (u64, usize, f64);
 
 /// The ID of a distributed trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,6 +84,11 @@ impl Trace {
     /// What a browser showed when the exchange failed, as a JPEG in base64.
     pub fn take_screenshot(&self) -> Option<String> {
         self.rare.get()?.screenshot.take()
+    }
+
+    /// Values of the protocol's own metrics that count once the iteration has ended.
+    pub fn take_provisional(&self) -> Vec<Provisional> {
+        self.rare.get().map(|rare| rare.provisional.take()).unwrap_or_default()
     }
 
     /// The distributed trace that it has started.

@@ -115,6 +115,7 @@ struct Report<'a> {
     #[serde(borrow)]
     body: Option<&'a RawValue>,
     values: Vec<(&'a str, f64)>,
+    provisional: Vec<(u64, &'a str, f64)>,
 }
 
 impl Session {
@@ -156,9 +157,15 @@ impl Visit {
         answer.trace.received(received);
         let traffic = traffic.into_iter().enumerate().filter(|(_, bytes)| *bytes > 0);
         answer.values.extend(traffic.map(|(metric, bytes)| (metric, bytes as f64)));
-        answer.values.extend(report.values.iter().filter_map(|(name, value)| {
-            Some((METRICS.iter().position(|metric| metric.name == *name)?, *value))
-        }));
+        let metric = |name| METRICS.iter().position(|metric| metric.name == name);
+        answer
+            .values
+            .extend(report.values.iter().filter_map(|&(name, value)| Some((metric(name)?, value))));
+        let provisional = report
+            .provisional
+            .iter()
+            .filter_map(|&(number, name, value)| Some((number, metric(name)?, value)));
+        answer.trace.rare().provisional.borrow_mut().extend(provisional);
         answer.keep_message("", report.body.map_or("", RawValue::get).as_bytes());
         let (Some(outcome), Some(error)) = (head.outcome, head.error) else {
             return Ok(Outcome::Ok);

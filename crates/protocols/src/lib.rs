@@ -42,7 +42,9 @@ mod view;
 mod websocket;
 mod wire;
 
-pub use answer::{Answer, BodyBudget, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Trace, TraceId};
+pub use answer::{
+    Answer, BodyBudget, KEPT_BYTES_MAX, Keep, KeptResponse, Loan, Provisional, Trace, TraceId,
+};
 pub use charset::{BodyText, body_text};
 pub use context::{Context, ParsePluginRuleError, PluginRule};
 pub use decode::encode;

@@ -70,6 +70,13 @@ impl Caller for Talk {
             trailers: fields(trailers),
             traffic: [flight.trace.bytes_out.get(), flight.trace.bytes_in.get()],
             values: (values.into_iter())
+                .chain(
+                    flight
+                        .trace
+                        .take_provisional()
+                        .into_iter()
+                        .map(|(_, metric, value)| (metric, value)),
+                )
                 .filter_map(|(metric, value)| Some((self.1.get(metric)?.name, value)))
                 .collect(),
             event: event.map(for_script),

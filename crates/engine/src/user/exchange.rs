@@ -110,7 +110,7 @@ impl User {
             let mut flight = self.begin(caller.terms(), start);
             let (mut tries, mut is_renewed) = (0, false);
             loop {
-                let Self { net: Net { sessions, kept, notes }, watchdog, .. } = self;
+                let Self { net: Net { sessions, kept, notes, .. }, watchdog, .. } = self;
                 // The example of a request without a response must not show an earlier one.
                 kept.clear();
                 let keep = kept_of(caller.terms().keep, notes.is_some());

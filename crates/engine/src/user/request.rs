@@ -107,6 +107,10 @@ impl Caller for Request {
                 user.run.record_now(*series, value);
             }
         }
+        for (number, metric, value) in flight.trace.take_provisional() {
+            let values = user.net.provisional.get_or_insert_default();
+            values.extend(self.series.get(metric).map(|series| (number, (*series, value))));
+        }
         let has_response = tried.result.is_ok();
         let (outcome, message) =
             tried.result.unwrap_or_else(|failure| (failure.outcome, failure.message));

@@ -257,6 +257,8 @@ fn a_machine_without_browsers_names_the_command() {
         world.run(["run", "--debug", world.write("t.yaml", test.to_string()).to_str().unwrap()]);
 
     assert!(ended.to_string().contains("run `hyperscale browser setup`"), "{ended}");
+    world.write("t.js", "import { browser } from 'k6/browser'; export default async () => { await browser.newPage() }");
+    world.run(["run", "t.js"]).expect(108);
     world.run(["browser", "setup", "--browser", "none"]).refuses(104, &["`none` is not a file"]);
 }
 
@@ -310,4 +312,42 @@ fn the_example_plug_in_in_python_handles_calls_at_once() {
 
     assert_eq!((requests(&summary), outcomes(&summary)["ok"]), (8, 8), "{ended}");
     server.join().unwrap();
+}
+
+#[needs("chromium", "node", "python3")]
+#[test]
+fn steps_see_what_a_person_sees() {
+    let world = set_up(World::new());
+    world.write(
+        "index.html",
+        "<p>Cart <span hidden>Order placed</span></p><a href=absent target=_blank>Tab</a>
+         <button id=ask onclick='this.innerText = confirm()'>Ask</button>
+         <button id=grow onclick=\"setTimeout(() => document.body.insertAdjacentHTML('afterbegin',
+           '<h1 style=height:600px>Late</h1>'), 1500)\">Grow</button>",
+    );
+    let address = crate::system::free_addresses(1).remove(0);
+    let _server = Process::start(world.of("python3").args([
+        "-m",
+        "http.server",
+        "-b",
+        "127.0.0.1",
+        super::port(&address),
+    ]));
+    super::until_listening(&address);
+    let top = format!("target: http://{address}\ndefaults: {{ timeout: 40s }}");
+    let steps = [
+        "browser: { open: /, do: [ click: '#ask', expect: { '#ask': 'true' } ], wait: 20s }",
+        "browser: { do: [ expect: { p: Order placed } ], wait: 200ms }",
+        "browser: { do: [ click: a ], wait: 20s }",
+    ];
+    let (outcomes, shown) = super::run_once_with(&world, &top, &steps);
+    assert_eq!(outcomes, ["ok", "check_failed", "http_4xx"], "{shown}");
+
+    let test = format!(
+        "{top}\nworkflows: {{ main: {{ load: once, steps: [ browser: {{ open: /, wait: 20s }}, \
+         browser: {{ do: [ click: '#grow', wait_for: h1, hover: a ], wait: 20s }} ] }} }}"
+    );
+    let (ended, summary) = world.run_test(&world.write("shift.yaml", test), &[]);
+    let [count, shift] = ["count", "max"].map(|it| metric(&summary, "browser_web_vital_cls", it));
+    assert!(count == Some(1.0) && shift > Some(0.005), "{count:?} {shift:?} {ended}");
 }

@@ -4,7 +4,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { within } = require('./failure.cjs');
 
 /** @typedef {[metric: string, value: number, tags: Record<string, string>]} Sample Times are in seconds. */
-/** @typedef {{ id: unknown, url: string, latest: Map<string, Sample>, told: Set<string>, isSettled: boolean }} Loaded */
+/** @typedef {{ id: unknown, number: number, url: string, latest: Map<string, Sample>, told: Set<string>, isSettled: boolean }} Loaded */
 
 const VITALS = ['TTFB', 'FCP', 'LCP', 'CLS', 'INP'];
 /** These do not change after their first value. */
@@ -23,6 +23,8 @@ const reporter = (library) => `if (window === top && location.protocol.startsWit
   for (const name of ${JSON.stringify(VITALS)}) webVitals['on' + name](tell, { reportAllChanges: true, durationThreshold: 16 });
 })();`;
 
+let documents = 0;
+
 class Meter {
   /** @type {Sample[]} */
   #samples = [];
@@ -31,6 +33,8 @@ class Meter {
   #library;
   /** @type {any} The last response to a navigation. */
   navigation;
+  /** @type {Map<number, [number, string, number]> | undefined} For steps: new values of vitals that can still change. */
+  changes;
 
   /** @param {string} library The source of `web-vitals`. */
   constructor(library) {
@@ -77,11 +81,16 @@ class Meter {
     let loaded = this.#documents.get(page);
     if (!loaded || loaded.id !== id) {
       if (loaded) this.#tell(loaded, VITALS);
-      loaded = { id, url: String(url), latest: new Map(), told: new Set(), isSettled: false };
+      loaded = { id, number: ++documents, url: String(url), latest: new Map(), told: new Set(), isSettled: false };
       this.#documents.set(page, loaded);
     }
     const tags = { url: loaded.url, rating: String(rating) };
-    loaded.latest.set(name, [`browser_web_vital_${name.toLowerCase()}`, name === 'CLS' ? value : value / 1e3, tags]);
+    const [metric, amount] = [`browser_web_vital_${name.toLowerCase()}`, name === 'CLS' ? value : value / 1e3];
+    loaded.latest.set(name, [metric, amount, tags]);
+    if (!this.changes || EARLY.includes(name)) return;
+    const number = loaded.number * VITALS.length + VITALS.indexOf(name);
+    loaded.told.add(name);
+    if (this.changes.size < SAMPLES_MAX) this.changes.set(number, [number, metric, amount]);
   }
 
   /**
@@ -114,13 +123,16 @@ class Meter {
     if (loaded) loaded.isSettled = true;
   }
 
-  /**
-   * What is new. Each vital of a document comes once.
-   * @param {boolean} isEarly Whether to wait with those that can still change.
-   */
-  take(isEarly) {
+  takeChanges() {
+    const all = [...(this.changes?.values() ?? [])];
+    this.changes?.clear();
+    return all;
+  }
+
+  /** What is new. Each vital of a document comes once, when it can no longer change. */
+  take() {
     for (const [page, loaded] of this.#documents) {
-      this.#tell(loaded, isEarly && !page.isClosed() ? EARLY : VITALS);
+      this.#tell(loaded, page.isClosed() ? VITALS : EARLY);
       if (page.isClosed()) this.#documents.delete(page);
     }
     return this.#samples.splice(0);

@@ -18,6 +18,8 @@ const WITH_CODE = words('evaluate evaluateHandle evaluateAll waitForFunction add
 /** Their objects are data. */
 const WITH_DATA = words(`evaluate evaluateHandle evaluateAll waitForFunction dispatchEvent setExtraHTTPHeaders addCookies
   selectOption`);
+/** k6 turns their numbers into text. */
+const WITH_TEXT = words('fill type press pressSequentially insertText');
 const NAVIGATIONS = words('goto reload goBack goForward waitForNavigation');
 const METHODS = new Set([...WITH_CODE, ...WITH_DATA, ...NAVIGATIONS, ...words(`$ $$ allHeaders allInnerTexts
   allTextContents blur body boundingBox bringToFront check childFrames clear clearCookies clearPermissions click close
@@ -83,6 +85,7 @@ function checked(visit, name, values) {
   return values.map((given, at) => {
     // Playwright sends the text of a function to the page, and never calls it.
     if (at === 0 && WITH_CODE.has(name) && given?.[TAG] === 'function') return Object.assign(() => {}, { toString: () => String(given.source) });
+    if (WITH_TEXT.has(name) && ['number', 'boolean'].includes(typeof given)) return String(given);
     const value = decode(visit, given);
     const unknown = isPlain(value) && !WITH_DATA.has(name) && Object.keys(value).find((key) => !OPTIONS.has(key));
     if (unknown) throw new Error(`the option \`${unknown}\` of ${name}() is not supported`);
@@ -171,7 +174,7 @@ async function operate(visit, { name, values, title, ...place }) {
     is_whole: !hasThrown,
     status: result?._type === 'Response' && !isPlain(result) ? result.status() : undefined,
     screenshot: failed && title ? await screenshot(page, failed, name === 'goto' ? name : title) : undefined,
-    body: hasThrown ? undefined : { value: encode(visit, result), samples: failed ? [] : visit.meter.take(true) },
+    body: hasThrown ? undefined : { value: encode(visit, result), samples: failed ? [] : visit.meter.take() },
   };
 }
 

@@ -1,5 +1,6 @@
 // The actions of a `browser` step.
 'use strict';
+const { setTimeout: sleep } = require('node:timers/promises');
 const { badStatus, describe, screenshot, within } = require('./failure.cjs');
 const { isBroken } = require('./meter.cjs');
 const { navigate } = require('./visit.cjs');
@@ -9,8 +10,12 @@ const { navigate } = require('./visit.cjs');
 /** @typedef {{ actions: Action[], wait: number, reads: boolean }} Step */
 
 const READ_MS = 5_000;
+const LOOK_MS = 25;
+/** Steps have one page, and would not see what a new tab shows. */
+const SAME_TAB = `for (const [type, tag] of [['click', 'a'], ['submit', 'form']])
+  addEventListener(type, (event) => event.target.closest?.(tag + '[target=_blank]')?.setAttribute('target', '_top'), true)`;
 
-/** @type {Record<string, (page: any, subject: string, text: string) => Promise<unknown>>} */
+/** @type {Record<string, (page: any, subject: string, text: string, wait: number) => Promise<unknown>>} */
 const ACTIONS = {
   open: (page, url) => navigate(page, url),
   click: (page, selector) => page.click(selector),
@@ -21,18 +26,34 @@ const ACTIONS = {
   fill: (page, selector, text) => page.fill(selector, text),
   select: (page, selector, option) => page.selectOption(selector, option),
   press: (page, selector, key) => page.press(selector, key),
-  async expect(page, selector, text) {
-    const elements = page.locator(selector).filter({ visible: true });
-    try {
-      await elements.filter({ hasText: text }).first().waitFor();
-    } catch (error) {
-      if (describe(error).outcome !== 'timeout') throw error;
-      const [found] = (await within(READ_MS, elements.allInnerTexts())) ?? [];
-      const instead = found === undefined ? 'no such element is visible' : `it has \`${found.trim().slice(0, 200)}\``;
+  expect,
+};
+
+/** @type {(element: any) => string} Runs in the page. Playwright's own search also finds hidden text. */
+const shownText = (element) => [element, ...(element.shadowRoot?.children ?? [])]
+  .filter((part) => part === element || part.checkVisibility())
+  .map((part) => (part.matches('input:not([type=password]), textarea') ? part.value : (part.innerText ?? part.textContent)))
+  .join(' ');
+
+/** @type {(page: any, selector: string, text: string, wait: number) => Promise<void>} */
+async function expect(page, selector, text, wait) {
+  const [elements, end] = [page.locator(selector).filter({ visible: true }), performance.now() + wait];
+  const plain = (/** @type {string} */ words) => words.replace(/\s+/g, ' ').trim().toLowerCase();
+  const read = Object.assign(() => {}, { toString: () => `(all) => all.map(${shownText})` });
+  await elements.first().waitFor().catch((/** @type {unknown} */ error) => {
+    if (describe(error).outcome !== 'timeout') throw error;
+  });
+  for (;;) {
+    /** @type {string[]} */
+    const found = (await within(READ_MS, elements.evaluateAll(read))) ?? [];
+    if (found.some((shown) => plain(shown).includes(plain(text)))) return;
+    if (performance.now() >= end || page.isClosed()) {
+      const instead = found.length ? `it has \`${found[0].trim().slice(0, 200)}\`` : 'no such element is visible';
       throw Object.assign(new Error(`expected \`${text}\` in \`${selector}\`, but ${instead}`), { outcome: 'check_failed' });
     }
-  },
-};
+    await sleep(LOOK_MS);
+  }
+}
 
 /** @type {WeakMap<object, { response?: any, broken?: string }>} The last navigation of each page. */
 const navigations = new WeakMap();
@@ -40,6 +61,9 @@ const navigations = new WeakMap();
 /** @param {Visit} visit */
 async function newPage(visit) {
   const page = await (await visit.newContext()).newPage();
+  visit.meter.changes = new Map();
+  page.on('dialog', (/** @type {any} */ dialog) => within(READ_MS, dialog.accept(dialog.defaultValue())));
+  await page.addInitScript(SAME_TAB);
   const isOwn = (/** @type {any} */ request) => request.isNavigationRequest() && request.frame() === page.mainFrame();
   page.on('response', (/** @type {any} */ response) => isOwn(response.request()) && navigations.set(page, { response }));
   page.on('requestfailed', (/** @type {any} */ request) => {
@@ -66,7 +90,7 @@ async function perform(visit, { actions, wait, reads }, stop) {
     stop.throwIfAborted();
     if (name === 'open') await visit.meter.settle(page);
     const start = performance.now();
-    const thrown = await ACTIONS[name](page, subject, text).then(() => page.waitForLoadState()).then(() => undefined, describe);
+    const thrown = await ACTIONS[name](page, subject, text, wait).then(() => page.waitForLoadState()).then(() => undefined, describe);
     ms += performance.now() - start;
     // A page that did not load explains why an action on it failed.
     const { response, broken } = (navigations.get(page) !== judged && navigations.get(page)) || {};
@@ -86,7 +110,8 @@ async function perform(visit, { actions, wait, reads }, stop) {
     status: judged?.response?.status(),
     screenshot: failed && (await screenshot(page, failed, kind)),
     body: { url: page.url(), ...(reads && isWhole && (await within(READ_MS, readable()))) },
-    values: visit.meter.take(false).map(([metric, value]) => [metric, value]),
+    values: visit.meter.take().map(([metric, value]) => [metric, value]),
+    provisional: visit.meter.takeChanges(),
   };
 }
 

@@ -71,6 +71,13 @@ function bodyOf({ error, body, values = [] }, group) {
   return JSON.parse(body);
 }
 
+/** @type {(group: string) => number} As in k6, a browser that does not start ends the test. */
+function begin(group) {
+  const answer = host.call({ protocol: 'browser', keys: { begin: true }, timeout: TIMEOUT_MS });
+  if (answer.error) host.abort(`test aborted: ${answer.error}`);
+  return bodyOf(answer, group);
+}
+
 /**
  * Calls that run beside the script are made by helpers, so the VU's own session first tells whose they are.
  * @param {Place} place
@@ -81,7 +88,7 @@ function bodyOf({ error, body, values = [] }, group) {
 function prepare({ owner, object, path = [] }, name, values, subject) {
   inRun('k6/browser');
   const { group } = my();
-  const known = owner ?? bodyOf(host.call({ protocol: 'browser', keys: { begin: true }, timeout: TIMEOUT_MS }), group);
+  const known = owner ?? begin(group);
   const title = subject === undefined ? undefined : `${name} ${subject}`;
   const operation = { object, path, name, values: values.map(encode), title };
   const timeout = TIMEOUT_MS + (Number(values.at(-1)?.timeout) || 0);
