@@ -1,4 +1,4 @@
-# A language model: prompts of 500 tokens, and replies of 100.
+# A language model: prompts of 500 tokens, and replies of up to 100.
 workflows:
   chat:
     load: { vus: 50, duration: 1m }
@@ -10,7 +10,7 @@ workflows:
           model: my-model
           prompt_tokens: 500
           max_tokens: 100
-          ignore_eos: true
+          # ignore_eos: true asks vLLM or llama.cpp for exactly that many.
           goodput: { first_token: 500ms, per_token: 50ms }
         check: [ 'json("$.text") != ""' ]
       - pause: 100ms

@@ -56,7 +56,11 @@ pub(crate) fn show(
 
 /// Logs what only our summary would show: why the figures may mislead, and why the test did not pass.
 fn tell_doubts(result: &JobResult, exit: Exit) {
-    for doubt in summary_text(result).lines().filter_map(|line| line.strip_prefix(" ! ")) {
+    for doubt in summary_text(result)
+        .replace(":\n   ", ": ")
+        .lines()
+        .filter_map(|line| line.strip_prefix(" ! "))
+    {
         say(&format!("warning: {doubt}"));
     }
     let failed = result.summary.thresholds.iter().filter(|threshold| !threshold.passed);

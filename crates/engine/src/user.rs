@@ -101,7 +101,7 @@ impl User {
         let kept = KeptResponse::new(&run.bodies);
         let is_noted = run.transcript.as_ref().is_some_and(|transcript| transcript.has_requests);
         let notes = is_noted.then(Box::default);
-        let net = Net { sessions: Sessions::default(), kept, notes };
+        let net = Net { sessions: Sessions::default(), kept, notes, provisional: None };
         Self {
             captured: CapturedMemory::new(&run.bodies),
             run,

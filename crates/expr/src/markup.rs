@@ -4,6 +4,7 @@ mod css;
 mod form;
 mod nodes;
 mod page;
+mod sink;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ mod xpath;
 use std::cell::OnceCell;
 
 use html5ever::tendril::TendrilSink as _;
-use scraper::{Html, HtmlTreeSink};
+use scraper::Html;
 
 use crate::{EvalError, ResponseFields, Unreadable};
 use nodes::Nodes;
@@ -82,8 +83,12 @@ impl Trees {
     }
 }
 
-fn parse_html(mut text: &str) -> Result<Html, Refusal> {
-    let sink = HtmlTreeSink::new(Html::new_document());
+fn parse_html(text: &str) -> Result<Html, Refusal> {
+    parse_with_owners(text).map(|(page, _)| page)
+}
+
+fn parse_with_owners(mut text: &str) -> Result<(Html, sink::Owners), Refusal> {
+    let sink = sink::Sink::new();
     let mut parser = html5ever::parse_document(sink, html5ever::ParseOpts::default());
     // Pages ask for single rows, whose tags count only within a table.
     let first = text
@@ -97,7 +102,7 @@ fn parse_html(mut text: &str) -> Result<Html, Refusal> {
         let chunk;
         (chunk, text) = text.split_at(text.ceil_char_boundary(CHUNK_BYTES));
         parser.process(chunk.into());
-        let page = parser.tokenizer.sink.sink.0.borrow();
+        let page = parser.tokenizer.sink.sink.tree.0.borrow();
         let mut nodes = page.tree.nodes();
         let count = nodes.len();
         let is_deep =

@@ -261,8 +261,13 @@ impl OwnedJob {
 
 /// Whether some part waits for cores and none sends load, as these reports have it.
 fn are_queued<'a>(reports: impl Iterator<Item = &'a PartReport>) -> bool {
-    let states: Vec<&WorkflowState> =
-        reports.flat_map(|report| &report.workflows).map(|workflow| &workflow.state).collect();
+    let states = reports.flat_map(|report| {
+        report.workflows.iter().map(|workflow| match &workflow.state {
+            WorkflowState::Running if report.share.is_resuming => &WorkflowState::Ready,
+            state => state,
+        })
+    });
+    let states: Vec<&WorkflowState> = states.collect();
     states.contains(&&WorkflowState::Ready) && !states.contains(&&WorkflowState::Running)
 }
 

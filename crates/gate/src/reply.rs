@@ -243,7 +243,9 @@ impl Gate {
                 true => NodeState::Leading,
                 false => NodeState::Following,
             },
-            is_fresh: self.state.sessions.contains_key(&node),
+            // A spare has no session.
+            is_fresh: self.state.sessions.contains_key(&node)
+                || (!self.peers.votes(node) && self.peers.is_linked(node)),
             cores: 0,
             free_cores: 0,
             software: status.software.clone(),

@@ -151,9 +151,14 @@ impl Recorder {
             (Some(Asked::Setup | Asked::Session), Some(error)) => return Err(error.to_owned()),
             (Some(Asked::Session), None) => {
                 let Some(url) = self.url.take() else { return Ok(()) };
-                self.ask("Page.navigate", &json!({ "url": url }), Asked::Nothing);
-                if let Some(command) = self.commands.last_mut() {
-                    command["sessionId"] = result["sessionId"].clone();
+                // A blank page leaves the focus in the address bar, where a password would become a search.
+                for (method, params) in
+                    [("Page.bringToFront", json!({})), ("Page.navigate", json!({ "url": url }))]
+                {
+                    self.ask(method, &params, Asked::Nothing);
+                    if let Some(command) = self.commands.last_mut() {
+                        command["sessionId"] = result["sessionId"].clone();
+                    }
                 }
             }
             (Some(Asked::Body(at, request)), _) => {

@@ -233,7 +233,7 @@ export function byLoad(parts, size) {
   for (const part of parts.filter(part => part.seconds)) {
     const load = part.load / part.seconds,
       i = Math.max(0, Math.ceil(load / size) - 1);
-    if (load >= before) {
+    if (load > 0 && load >= before) {
       loads[i] ??= Object.assign(new Figures(part.plan), { from: i * size, to: (i + 1) * size, x: (i + 0.5) * size });
       loads[i].join(part);
     }

@@ -24,8 +24,11 @@ two &lt;</textarea><input type="file" name="file"><input type="hidden" name="_ch
 </form>
 <input name="outside" form="all" value="o">
 <form id="search" action="/sent?dropped=1"><input name="q" value="a b*~"><button id="find">Find</button></form>
-<table><form method="post" action="../sent"><tr><td><input name="cell" value="1"><button id="row">-</button></td></tr></form></table>`;
-const BUTTONS = ["save", "more", "elsewhere", "parts", "find", "row"];
+<table><form method="post" action="../sent"><tr><td><input name="cell" value="1"><button id="row">-</button></td></tr></form></table>
+<div><form action="/sent"><input type="hidden" name="ok" value="0"><input type="checkbox" name="ok" value="1" checked></div>
+  <input type="range" name="r" max="5"><input type="color" name="c"><input type="email" name="e" value=" a@b ">
+  <input type="submit" name="go" id="torn"></form><input name="after">`;
+const BUTTONS = ["save", "more", "elsewhere", "parts", "find", "row", "torn"];
 
 let seen = [];
 const server = http.createServer(async (request, response) => {

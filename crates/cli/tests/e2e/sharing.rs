@@ -178,7 +178,18 @@ fn a_paused_job_lends_its_cores_and_then_sends_all_its_load() {
         .refuses(112, &["--max-priority"]);
 
     let (second, _) = shared.result(&shared.submit("cy", &test, &["--workers=2"]));
+    let idle = "workflows: { w: { load: { vus: 2, duration: 5m }, steps: [ pause: 1s ] } }";
+    let third = shared.submit("cy", &world.write("idle.yaml", idle), &["--cores=2"]);
+    let until_it_is = |job: &str, state: &str| {
+        until(state, WITHIN, || {
+            let jobs = shared.run("ann", &["jobs"]).stdout + &shared.run("cy", &["jobs"]).stdout;
+            jobs.lines().any(|line| line.contains(job) && line.contains(state)).then_some(())
+        })
+    };
+    until_it_is(&third, "running");
     shared.run("ann", &["jobs", "resume", &first]).expect(0);
+    until_it_is(&first, "queued");
+    shared.run("cy", &["cancel", &third, "--now"]).expect(0);
 
     assert_eq!((&second["datacenters"][0]["cores"], requests(&second)), (&json!(2), 10));
     let (summary, events) = shared.result(&first);

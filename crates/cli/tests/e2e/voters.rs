@@ -250,6 +250,9 @@ fn two_commands_that_add_gates_at_once_both_get_theirs() {
     cluster.until_active("g0");
     let spare = format!("--start-as spare --gates {}", cluster.list("g0"));
     ["g1", "g2"].into_iter().for_each(|name| cluster.start(name, &spare));
+    until("`nodes` names the spares", WITHIN, || {
+        (cluster.run("g0", "nodes").stdout.matches("(spare)").count() == 2).then_some(())
+    });
     cluster.until_known("g0", "g1 g2");
 
     let adds = ["g1", "g2"].map(|name| cluster.command("g0", &format!("cluster add {name}")));

@@ -33,15 +33,23 @@ fn forms_are_submitted_as_chromium_submits_them() {
     let of_browser = get_json(&address, "/seen").unwrap();
     let submit = |css| format!("{{ get: '/page?n=1' }}, {{ submit: '#{css}' }}");
 
-    let steps = ["all", "more", "elsewhere", "parts", "search", "row"].map(submit).join(", ");
+    let steps =
+        ["all", "more", "elsewhere", "parts", "search", "row", "torn"].map(submit).join(", ");
     run(&world, &address, &once(&steps)).0.expect(0);
 
-    assert_eq!(of_browser.as_array().unwrap().len(), 6);
+    assert_eq!(of_browser.as_array().unwrap().len(), 7);
     assert_eq!(get_json(&address, "/seen").unwrap(), of_browser);
 
     let filled = "{ get: /page }, { submit: { css: '#search', add: { page: 2 } }, form: { q: [ a, 'b&' ], foreign: [] } }";
     run(&world, &address, &once(filled)).0.expect(0);
     assert_eq!(get_json(&address, "/seen").unwrap()[0]["url"], "/sent?q=a&q=b%26&page=2");
+
+    for (value, query) in [("[]", "?ok=0&r"), ("1", "?ok=0&ok=1&r"), ("0", "?ok=0&r")] {
+        let steps = format!("{{ get: /page }}, {{ submit: '#torn', form: {{ ok: {value} }} }}");
+        run(&world, &address, &once(&steps)).0.expect(0);
+        let seen = get_json(&address, "/seen").unwrap();
+        assert!(seen[0]["url"].as_str().unwrap().contains(query), "{seen}");
+    }
 
     for (steps, words) in [
         (
@@ -189,4 +197,29 @@ workflows:
     let counts =
         json!({ "client_credentials": 1, "served": 10, "refresh_token": 1, "authorization": "" });
     assert_eq!(notes.get("/counts"), counts);
+}
+
+#[test]
+fn the_wait_for_a_shared_token_is_in_the_latency_of_no_other_step() {
+    use std::io::{Read as _, Write as _};
+    let world = World::new();
+    let (target, listener) = (world.target(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let test = format!(
+        "defaults: {{ auth: {{ oauth2: {{ token_url: 'http://{}/', client_id: a, shared: true }} }} }}\n\
+         workflows: {{ w: {{ load: {{ rate: 4/s, duration: 1s, max_vus: 9 }}, cores: 1, steps: [ {{ name: api, get: / }} ] }} }}\n\
+         thresholds: [ latency.p50 < 2s, latency.max > 3s, failed == 0% ]",
+        listener.local_addr().unwrap()
+    );
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let (mut request, slow) = ([0; 4096], Some(std::time::Duration::from_secs(4)));
+            if stream.read(&mut request).unwrap() > 0 && request.starts_with(b"POST") {
+                stream.set_read_timeout(slow).unwrap();
+                stream.read_to_end(&mut Vec::new()).unwrap_err();
+            }
+            let _gone = stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n{\"access_token\":\"a\"}");
+        }
+    });
+
+    run(&world, &target.address, &test).0.expect(0);
 }

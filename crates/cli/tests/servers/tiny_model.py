@@ -21,7 +21,8 @@ model.add_token_scores([0.0] * len(tokens))
 model.add_token_types([2, 3, 3] + [6] * 256 + [1] * 26)
 
 random = np.random.default_rng(1)
-rows = {f"blk.0.{name}": WIDTH for name in ["attn_q", "attn_k", "attn_v", "attn_output", "ffn_gate", "ffn_up", "ffn_down"]}
+layers = ["attn_q", "attn_k", "attn_v", "attn_output", "ffn_gate", "ffn_up", "ffn_down"]
+rows = {f"blk.0.{name}": WIDTH for name in layers}
 rows |= {"token_embd": len(tokens), "output": len(tokens)}
 weights = {name: random.normal(0, 0.02, (count, WIDTH)) for name, count in rows.items()}
 weights |= {name: np.ones(WIDTH) for name in ["output_norm", "blk.0.attn_norm", "blk.0.ffn_norm"]}

@@ -111,7 +111,10 @@ impl User {
         let refused = self.net.sessions.authorization().clone().filter(|_| is_refused);
         let mut token = slot.usable(refused.as_ref());
         if token.is_none() {
+            let since = clock::now();
             let _fetching = slot.fetching.lock().await;
+            // That time is in the latency of the other VU's request for the token.
+            self.intended = self.intended.map(|intended| intended + (clock::now() - since));
             token = slot.usable(refused.as_ref());
             if token.is_none() {
                 let refresh = slot.token.borrow().as_ref().and_then(|old| old.refresh.clone());

@@ -3,12 +3,15 @@
 use scraper::{ElementRef, Html};
 
 use super::page::{base_of, elements};
+use super::sink::Owners;
 
 /// Why a field is sent, or not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FieldValue {
     /// It is sent with this text.
     Text(String),
+    /// A hidden field. It stays if a visible one of its name is filled in: so an unchecked box can say "no".
+    Hidden(String),
     /// It asks for a file, and has none.
     NoFile,
     /// It is not sent unless it gets a value: an unchecked box, or a button that was not pressed.
@@ -55,26 +58,29 @@ fn is_disabled(control: ElementRef<'_>) -> bool {
 }
 
 /// All controls of a page, each with its form.
-fn controls(page: &Html) -> Vec<(ElementRef<'_>, ElementRef<'_>)> {
+fn controls<'p>(page: &'p Html, owners: &Owners) -> Vec<(ElementRef<'p>, ElementRef<'p>)> {
     let is_form = |element: &ElementRef<'_>| element.value().name() == "form";
     let forms: Vec<ElementRef<'_>> = elements(page).filter(is_form).collect();
-    // A form that opens between the rows of a table stays empty, and owns what follows in the table.
-    let mut open = None;
-    let mut found = Vec::new();
-    for element in elements(page) {
-        if is_form(&element) {
-            let table = ancestors(element).find(|it| it.value().name() == "table");
-            open = table.filter(|_| !element.has_children()).map(|table| (element, table));
-        } else if ["input", "button", "select", "textarea"].contains(&element.value().name()) {
-            let in_table = || open.filter(|(_, table)| ancestors(element).any(|it| it == *table));
-            let form = match element.attr("form") {
-                Some(id) => forms.iter().copied().find(|form| form.attr("id") == Some(id)),
-                None => ancestors(element).find(is_form).or_else(|| Some(in_table()?.0)),
-            };
-            found.extend(form.map(|form| (element, form)));
-        }
-    }
-    found
+    let form_of = |control: ElementRef<'p>| match (control.attr("form"), owners.get(&control.id()))
+    {
+        (Some(id), _) => forms.iter().copied().find(|form| form.attr("id") == Some(id)),
+        (None, Some(owner)) => page.tree.get(*owner).and_then(ElementRef::wrap),
+        (None, None) => ancestors(control).find(is_form),
+    };
+    let all = elements(page)
+        .filter(|it| ["input", "button", "select", "textarea"].contains(&it.value().name()));
+    all.filter_map(|control| Some((control, form_of(control)?))).collect()
+}
+
+/// A slider without a value stands at the step that is nearest to its middle.
+fn middle(range: ElementRef<'_>) -> String {
+    let [min, max, step] = [("min", 0.0), ("max", 100.0), ("step", 1.0)].map(|(name, usual)| {
+        range.attr(name).and_then(|it| it.parse::<f64>().ok()).unwrap_or(usual)
+    });
+    let half = (max - min).max(0.0) / 2.0;
+    let has_steps = step > 0.0 && range.attr("step") != Some("any");
+    let value = min + if has_steps { (half / step).round() * step } else { half };
+    ((value * 1e9).round() / 1e9).to_string()
 }
 
 fn chosen(select: ElementRef<'_>) -> Vec<String> {
@@ -111,14 +117,18 @@ fn add_fields(control: ElementRef<'_>, is_pressed: bool, fields: &mut Vec<(Strin
         "select" => chosen(control),
         "textarea" => vec![control.text().collect()],
         "checkbox" | "radio" if control.attr("checked").is_some() => vec![value("on")],
+        "submit" if is_pressed && control.value().name() == "input" => vec![value("Submit")],
         "submit" if is_pressed => vec![value("")],
         "checkbox" | "radio" | "submit" | "image" | "button" | "reset" => Vec::new(),
         "hidden" if name.eq_ignore_ascii_case("_charset_") => vec!["UTF-8".to_owned()],
-        "hidden" => vec![value("")],
+        "hidden" => return fields.push((name.to_owned(), FieldValue::Hidden(value("")))),
+        "range" => vec![value(&middle(control))],
+        "color" => vec![value("#000000").to_ascii_lowercase()],
+        "email" | "url" => vec![value("").replace(['\r', '\n'], "").trim_ascii().to_owned()],
         _ => vec![value("").replace(['\r', '\n'], "")],
     };
     if kind == "radio" && !texts.is_empty() {
-        fields.retain(|(known, _)| known != name);
+        fields.retain(|(known, value)| known != name || matches!(value, FieldValue::Hidden(_)));
     }
     if texts.is_empty() {
         fields.push((name.to_owned(), FieldValue::Unset));
@@ -128,8 +138,12 @@ fn add_fields(control: ElementRef<'_>, is_pressed: bool, fields: &mut Vec<(Strin
 
 /// The form that an element is, or that it submits. A form is submitted by its first button, as the
 /// Enter key does it.
-pub(super) fn form_of(page: &Html, element: ElementRef<'_>) -> Result<Form, String> {
-    let all = controls(page);
+pub(super) fn form_of(
+    page: &Html,
+    owners: &Owners,
+    element: ElementRef<'_>,
+) -> Result<Form, String> {
+    let all = controls(page, owners);
     let (form, button) = if element.value().name() == "form" {
         let first = all.iter().find(|(control, form)| *form == element && is_button(*control));
         (element, first.map(|(button, _)| *button))

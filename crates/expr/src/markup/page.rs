@@ -4,13 +4,14 @@ use ego_tree::iter::Edge;
 use scraper::{ElementRef, Html};
 
 use super::form::{Form, form_of};
-use super::parse_html;
+use super::parse_with_owners;
+use super::sink::Owners;
 use crate::EvalError;
 use crate::pattern::kept_css;
 
 /// A page, parsed.
 #[derive(Debug)]
-pub struct Document(Html);
+pub struct Document(Html, Owners);
 
 /// The elements of a page, without those in templates.
 pub(super) fn elements(page: &Html) -> impl Iterator<Item = ElementRef<'_>> {
@@ -61,7 +62,9 @@ impl Document {
     ///
     /// If it has too many nodes or levels.
     pub fn parse(text: &str) -> Result<Self, EvalError> {
-        parse_html(text).map(Self).map_err(|(_, why)| EvalError(why))
+        parse_with_owners(text)
+            .map(|(page, owners)| Self(page, owners))
+            .map_err(|(_, why)| EvalError(why))
     }
 
     /// The form that a CSS selector finds first, or whose button it finds.
@@ -72,8 +75,9 @@ impl Document {
     pub fn form(&self, selector: &str) -> Result<Form, EvalError> {
         let css = kept_css(selector).map_err(EvalError)?;
         let found = elements(&self.0).find(|element| css.matches(element));
-        let form =
-            found.ok_or_else(|| "it finds nothing".to_owned()).and_then(|it| form_of(&self.0, it));
+        let form = found
+            .ok_or_else(|| "it finds nothing".to_owned())
+            .and_then(|it| form_of(&self.0, &self.1, it));
         form.map_err(EvalError)
     }
 

@@ -250,14 +250,21 @@ fn filled(
         return Err(EvalError(format!("the form has no field `{unknown}`, only {known}")));
     }
     let mut parts: Vec<Part> = Vec::new();
+    let is_visible = |name| {
+        form.fields.iter().any(|(known, it)| known == name && !matches!(it, FieldValue::Hidden(_)))
+    };
+    let mut filled = std::collections::BTreeSet::new();
     for (name, value) in &form.fields {
         match value {
+            FieldValue::Hidden(text) if named().any(|it| it == name) && is_visible(name) => {
+                parts.extend(Some(text_part(name, text)).filter(|part| !given.contains(part)));
+            }
             _ if named().any(|it| it == name) => {
-                if parts.iter().all(|part| part.name != *name) {
+                if filled.insert(name) {
                     parts.extend(given.iter().filter(|part| part.name == *name).cloned());
                 }
             }
-            FieldValue::Text(text) => parts.push(text_part(name, text)),
+            FieldValue::Text(text) | FieldValue::Hidden(text) => parts.push(text_part(name, text)),
             FieldValue::NoFile => parts.push(Part {
                 file_name: Some(Template::default()),
                 content_type: Some(Template::literal("application/octet-stream")),
