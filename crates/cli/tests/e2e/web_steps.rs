@@ -205,7 +205,7 @@ fn the_wait_for_a_shared_token_is_in_the_latency_of_no_other_step() {
     let world = World::new();
     let (target, listener) = (world.target(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     let test = format!(
-        "defaults: {{ auth: {{ oauth2: {{ token_url: 'http://{}/', client_id: a, shared: true }} }} }}\n\
+        "defaults: {{ auth: {{ oauth2: {{ token_url: 'http://{}/', client_id: a, client_secret: b, shared: true }} }} }}\n\
          workflows: {{ w: {{ load: {{ rate: 4/s, duration: 1s, max_vus: 9 }}, cores: 1, steps: [ {{ name: api, get: / }} ] }} }}\n\
          thresholds: [ latency.p50 < 2s, latency.max > 3s, failed == 0% ]",
         listener.local_addr().unwrap()
