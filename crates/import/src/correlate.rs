@@ -143,6 +143,11 @@ fn numbered_ids<'a>(exchanges: &'a [Exchange<'_>]) -> BTreeMap<&'a str, usize> {
 
 /// `requests` are those of `exchanges`, in the same order.
 pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], test: &mut Test<'_>) {
+    let names = hyperscale_plan::CaptureFrom::Xpath("//input[@type='password']/@name".to_owned());
+    let pages = exchanges
+        .iter()
+        .filter(|it| it.media_type().contains("html") && it.text.contains("password"));
+    test.password_fields.extend(pages.flat_map(|page| Replay::new(page).matches(&names)));
     let mut all = Vec::new();
     for request in requests.iter_mut() {
         each_value(request, &mut |wanted| {
@@ -158,8 +163,8 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
         let place = request.place.clone();
         each_value(request, &mut |wanted| {
             let expr = correlator.expression(wanted, at);
-            let is_password =
-                is_secret(&wanted.name) && wanted.name.to_lowercase().contains("pass");
+            let is_password = test.password_fields.contains(&wanted.name)
+                || (is_secret(&wanted.name) && wanted.name.to_lowercase().contains("pass"));
             if expr.is_some() || (looks_random(&wanted.value) && !is_password) {
                 let why = match correlator.captures.len() {
                     CAPTURES_MAX.. => {

@@ -1,6 +1,6 @@
 //! A test between the reader of its format and the file that is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_expr::CompiledCapture;
 use hyperscale_plan::CaptureFrom;
@@ -162,6 +162,8 @@ pub(crate) struct Test<'a> {
     pub(crate) vars: Vec<(String, String)>,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) secrets: Vec<(String, String)>,
+    /// Names of the fields in which recorded pages ask for a password.
+    pub(crate) password_fields: BTreeSet<String>,
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     /// Names of variables, data sources, and workflows.
     pub(crate) names: Taken,
@@ -184,6 +186,7 @@ impl<'a> Test<'a> {
             vars: Vec::new(),
             env: Vec::new(),
             secrets: Vec::new(),
+            password_fields: BTreeSet::new(),
             files: BTreeMap::new(),
             names: Taken::default(),
             secret_names: Taken::default(),

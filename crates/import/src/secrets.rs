@@ -69,6 +69,10 @@ fn within(test: &mut Test<'_>, text: &str) -> Text {
 }
 
 fn of_field(test: &mut Test<'_>, slot: Slot, name: &str, text: &Text) -> Text {
+    // In a query, a short name such as `p` is more often a page.
+    let is_typed =
+        matches!(slot, Slot::Form | Slot::JsonText) && test.password_fields.contains(name);
+    let name = if is_typed && !is_secret(name) { "password" } else { name };
     // A file loses the line breaks at its end.
     let whole = text.as_fixed().filter(|value| !value.is_empty() && !value.ends_with(['\n', '\r']));
     let is_switch = |value: &str| ["true", "false", "on", "off"].contains(&value);

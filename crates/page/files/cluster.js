@@ -138,7 +138,7 @@ function drawGates({ gates, quorum: { voters, needed, reached } }, run) {
     ...ifKnown("heard", ["last heard", "w2", heard]),
     ["version", "w2", gate => gate.version || "–"],
     ...ifKnown("certificate", ["certificate", "", certificate]),
-  ], gates));
+  ], gates.toSorted((a, b) => a.name.localeCompare(b.name))));
 }
 
 function drawWaiting({ waiting }, run, source) {

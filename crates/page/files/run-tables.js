@@ -187,7 +187,14 @@ export function drawChecks({ view: { checks = [] } }) {
 
 export function drawWords({ view: { metrics = [] } }) {
   $("words-part").hidden = !metrics.length;
-  show("words", metrics.map(text => h("li", text)));
+  // They come as the lines of the terminal.
+  const row = text => {
+    const [, name, values] = /^metric (.*): (.*)$/.exec(text) ?? [];
+    if (!name) return h("tr", h("td", { colspan: 6 }, text));
+    const cells = values.split("   ");
+    return h("tr", longHead(name.replace("{}", "")), Array.from({ length: 5 }, (_, at) => h("td", cells[at])));
+  };
+  show("words", h("tbody", metrics.map(row)));
 }
 
 // ---- What happened ----

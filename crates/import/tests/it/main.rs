@@ -64,6 +64,21 @@ fn values_of_a_recording_become_captures_and_its_password_a_secret() {
 }
 
 #[test]
+fn what_is_typed_into_a_password_field_is_a_secret_under_any_name() {
+    let page = r#""response": { "status": 200, "headers": [{ "name": "content-type", "value": "text/html" }],
+        "content": { "mimeType": "text/html", "text": "<form><input type=password name=p></form>" } }"#;
+    let har = format!(
+        r#"{{ "log": {{ "entries": [ {{ "request": {{ "method": "GET", "url": "http://shop.test/?p=2" }}, {page} }},
+        {{ "request": {{ "method": "POST", "url": "http://shop.test/", "postData": {{
+        "mimeType": "application/x-www-form-urlencoded", "text": "u=ann&p=hunter22" }} }}, {page} }} ] }} }}"#
+    );
+
+    let found = check(&har, &["secrets.password"], &["hunter22"]);
+
+    assert_eq!(found.secrets.values().collect::<Vec<_>>(), ["hunter22"]);
+}
+
+#[test]
 fn an_option_of_curl_that_is_not_translated_is_listed() {
     check(CURL, &["`proxy` is not translated (line 1)", "/ab", "$${x}"], &["hunter22"]);
 }
