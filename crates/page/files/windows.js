@@ -133,9 +133,12 @@ export class Windows {
   #cells({ seconds, users, cells }) {
     const columns = users.length,
       packed = Array(columns * (this.plan.steps.length + 1)).fill(null);
+    // More than the steps have: users also think, or wait for longer than a window.
+    users.forEach((count, datacenter) => {
+      if (count) packed[datacenter] = Object.assign(new Figures(this.plan), { userSeconds: count * seconds });
+    });
     for (const cell of cells) {
       const all = (packed[cell.datacenter] ??= new Figures(this.plan));
-      all.userSeconds = users[cell.datacenter] * seconds; // More than its steps have: users also think.
       all.planned += cell.planned;
       all.sent += cell.sent;
       all.longest = Math.max(all.longest, cell.longest);

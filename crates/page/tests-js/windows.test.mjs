@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ALL, Figures, Windows } from "../files/windows.js";
+import { ALL, Figures, Windows, byLoad } from "../files/windows.js";
 
 const PLAN = {
   causes: [{ name: "timeout" }, { name: "http_5xx", isAnswered: true }],
@@ -64,4 +64,13 @@ test("memory is bounded: old windows become longer, and nothing is lost", () => 
   assert.equal(windows.end, 260);
   assertSame(windows.merge(0, 260), sum(0, 260, ALL, ALL));
   assertSame(windows.merge(0, 260, 2), sum(0, 260, 2, ALL));
+});
+
+test("VUs are active also in a window in which no request starts or ends", () => {
+  assert.equal(filled([all[0], { ...all[1], cells: [] }]).merge(0, 2).users, 5);
+});
+
+test("responses after the end of the load belong to no load", () => {
+  const windows = filled([10, 20, 0, 0].map((load, at) => ({ ...all[at], load })));
+  assert.deepEqual(byLoad(windows.parts(0, 4, 1), 5).map(({ to }) => to), [10, 20]);
 });
