@@ -262,9 +262,9 @@ impl OwnedJob {
 /// Whether some part waits for cores and none sends load, as these reports have it.
 fn are_queued<'a>(reports: impl Iterator<Item = &'a PartReport>) -> bool {
     let states = reports.flat_map(|report| {
-        report.workflows.iter().map(|workflow| match &workflow.state {
-            WorkflowState::Running if report.share.is_resuming => &WorkflowState::Ready,
-            state => state,
+        report.workflows.iter().map(|workflow| {
+            let waits = report.share.is_resuming && workflow.state == WorkflowState::Running;
+            if waits { &WorkflowState::Ready } else { &workflow.state }
         })
     });
     let states: Vec<&WorkflowState> = states.collect();

@@ -9,6 +9,8 @@ mod cluster;
 #[cfg(feature = "kafka")]
 mod consumer;
 #[cfg(feature = "kafka")]
+mod decode;
+#[cfg(feature = "kafka")]
 mod group;
 
 use crate::broker;

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, StrBytes};
 use rsasl::prelude::{Mechname, SASLClient, SASLConfig};
 
+use super::decode::decode;
 use crate::answer::{KEPT_BYTES_MAX, Trace};
 use crate::broker::Server;
 use crate::protocol::Shared;
@@ -191,7 +192,7 @@ impl Connection {
                     let mut bytes = self.wire.input.split_to(length).freeze().split_off(4);
                     ResponseHeader::decode(&mut bytes, R::Response::header_version(version))
                         .map_err(broken)?;
-                    return R::Response::decode(&mut bytes, version).map_err(broken);
+                    return decode(bytes, version);
                 }
             }
             self.wire.fill(trace).await?;

@@ -21,6 +21,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::cluster::{Cluster, check, text, topic_name};
+use super::decode::decode;
 use crate::answer::Trace;
 use crate::wire::broken;
 
@@ -64,7 +65,7 @@ fn pack(value: &impl Encodable) -> Result<Bytes, Failure> {
 
 fn unpack<T: Decodable + Default>(mut bytes: Bytes) -> Result<T, Failure> {
     match bytes.try_get_i16() {
-        Ok(_version) => T::decode(&mut bytes, 0).map_err(broken),
+        Ok(_version) => decode(bytes, 0),
         Err(_empty) => Ok(T::default()),
     }
 }
