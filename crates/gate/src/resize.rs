@@ -86,10 +86,15 @@ impl Gate {
             return Err(RequestError { kind: RequestErrorKind::NotFound, message });
         };
         check(asked, &voters, &members.keys().copied().collect()).map_err(refusal)?;
-        if let Some((node, release)) = members.iter().find(|(_, release)| !is_current(release)) {
+        let mut releases = members
+            .into_iter()
+            .chain(self.peers.versions().filter(|(gate, _)| self.peers.is_linked(*gate)));
+        if let Some((node, release)) = releases.find(|(_, release)| !is_current(release)) {
             return Err(refusal(format!("{node} runs Hyperscale {release}; upgrade it first")));
         }
-        self.why_not_upgraded().map_or(Ok(()), |message| Err(refusal(message)))
+        // A gate that has just joined tells its version in a moment, so clients try again.
+        let kind = RequestErrorKind::NotReady;
+        self.why_not_upgraded().map_or(Ok(()), |message| Err(RequestError { kind, message }))
     }
 
     /// Why an entry that only releases from 0.2.0 on can read must not be proposed, if so.

@@ -126,6 +126,7 @@ impl Tally {
 }
 
 #[cfg(test)]
+#[expect(clippy::float_cmp, reason = "counts are whole numbers")]
 mod tests {
     use std::collections::BTreeSet;
 
