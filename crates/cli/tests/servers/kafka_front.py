@@ -1,9 +1,14 @@
-"""What the mock cluster of librdkafka lacks, in front of one of its brokers: TLS, SASL, and a stall.
+"""What the mock cluster of librdkafka lacks, in front of one of its brokers: TLS, SASL, a stall, and late members.
 
 `kafka_front.py BROKER` takes the user ann with the password `s,e=cret`, and poses as that broker. It never answers a
 request with the word `stall`. The file `requests` gets the API key of each request.
+
+The mock refuses a member that asks for its partitions after the group's leader has assigned them. Kafka answers it,
+and so does this.
 """
 
+import io
+import queue
 import socket
 import socketserver
 import ssl
@@ -16,6 +21,7 @@ PASSWORD = "s,e=cret"
 host, port = sys.argv[1].split(":")
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain("cert.pem", "key.pem")
+shares = {}
 
 
 def framed(data):
@@ -44,6 +50,17 @@ def log_in(name):
     yield scram.get_server_final(), True
 
 
+def assignments(body):
+    """Reads SyncGroup 3 without an instance ID: the sender, and the share of each member if that is the leader."""
+    stream = io.BytesIO(body)
+
+    def field(width):
+        return stream.read(max(0, int.from_bytes(stream.read(width), signed=True)))
+
+    generation, sender, _instance = field(2) + stream.read(4), field(2), field(2)
+    return generation + sender, {generation + field(2): field(4) for _ in range(int.from_bytes(stream.read(4)))}
+
+
 class Front(socketserver.BaseRequestHandler):
     def handle(self):
         client, broker = tls.wrap_socket(self.request, server_side=True), socket.create_connection((host, port))
@@ -55,7 +72,10 @@ class Front(socketserver.BaseRequestHandler):
                 log.write(f" {key}")
             if b"stall" in body:
                 continue
-            if key == 17:
+            sender, assigned = assignments(body) if key == 14 else (None, {})
+            if sender and not assigned:
+                answer = number + bytes(6) + framed(shares.setdefault(sender, queue.Queue()).get())
+            elif key == 17:
                 login = log_in(body[2:].decode())
                 next(login)
                 answer = number + bytes(6)
@@ -69,6 +89,8 @@ class Front(socketserver.BaseRequestHandler):
                 broker.sendall(framed(request))
                 real, own = (host.encode() + int(it).to_bytes(4) for it in (port, server.server_address[1]))
                 answer = next(answers).replace(real, own)
+                for member, share in assigned.items():
+                    shares.setdefault(member, queue.Queue()).put(share)
             else:
                 return
             if key == 18:

@@ -16,6 +16,16 @@ fn cluster(world: &World) -> (Process, String) {
     (cluster, address)
 }
 
+/// One broker behind `kafka_front.py`: both processes, the broker's address, and that of the front.
+fn behind_front(world: &World) -> ([Process; 2], String, String) {
+    certify(world);
+    let cluster = Process::start(python(world, "kafka.py").env("BROKERS", "1"));
+    let broker = cluster.announced("broker on");
+    let front = Process::start(python(world, "kafka_front.py").arg(&broker));
+    let address = front.announced("broker on");
+    ([cluster, front], broker, address)
+}
+
 #[track_caller]
 fn judge(world: &World, words: &[&str]) -> Vec<Value> {
     let ended = Process::start(python(world, "kafka.py").args(words)).end(WITHIN);
@@ -89,14 +99,15 @@ fn keys_and_compression_are_those_of_librdkafka() {
     );
 }
 
-#[needs("python:confluent_kafka")]
+#[needs("openssl", "python:confluent_kafka", "python:scramp")]
 #[test]
 fn the_members_of_a_group_receive_each_message_and_commit_it() {
     let world = World::new();
-    let (_cluster, address) = cluster(&world);
-    let url = format!("url: 'kafka://{address}', create: true");
+    let (_servers, broker, address) = behind_front(&world);
+    let url = format!("url: 'kafkas://ann@{address}', password: 's,e=cret', create: true");
     let test = format!(
-        "workflows: {{ main: {{ load: {{ vus: 2, iterations: 20 }}, steps: [ kafka: {{ {url}, publish: work, send: a, receivers: 2 }} ] }}, \
+        "defaults: {{ tls: {{ insecure: true }} }}\n\
+         workflows: {{ main: {{ load: {{ vus: 2, iterations: 20 }}, steps: [ kafka: {{ {url}, publish: work, send: a, receivers: 2 }} ] }}, \
          take: {{ after: main, load: {{ vus: 2, iterations: 1 }}, steps: [ \
          kafka: {{ {url}, subscribe: work, group: g, from: earliest, receive: 20 }} ] }}, \
          alone: {{ after: main, load: once, steps: [ kafka: {{ {url}, subscribe: work, group: h, from: earliest, receive: 40 }} ] }} }}"
@@ -105,20 +116,16 @@ fn the_members_of_a_group_receive_each_message_and_commit_it() {
     let (ended, summary) = world.run_test(&world.write("test.yaml", test), &[]);
 
     ended.expect(0);
-    assert_eq!(counts(&summary), [40.0, 80.0, 0.0, 0.0, 80.0].map(Some));
+    assert_eq!(counts(&summary), [40.0, 80.0, 0.0, 0.0, 80.0].map(Some), "{ended}");
     // Unlike Kafka, the mock refuses a member's last commit once another has left.
-    assert_eq!(judge(&world, &["left", &address, "work", "h"]), [0]);
+    assert_eq!(judge(&world, &["left", &broker, "work", "h"]), [0]);
 }
 
 #[needs("openssl", "python:confluent_kafka", "python:scramp")]
 #[test]
 fn a_producer_logs_in_over_tls_and_looks_for_leaders_after_a_timeout() {
     let world = World::new();
-    certify(&world);
-    let cluster = Process::start(python(&world, "kafka.py").env("BROKERS", "1"));
-    let broker = cluster.announced("broker on");
-    let front = Process::start(python(&world, "kafka_front.py").arg(&broker));
-    let address = front.announced("broker on");
+    let (_servers, broker, address) = behind_front(&world);
     let step = |sasl: &str, password: &str, text: &str| {
         format!(
             "kafka: {{ url: 'kafkas://ann@{address}', password: '{password}', sasl: {sasl}, \
