@@ -105,8 +105,9 @@ fn the_members_of_a_group_receive_each_message_and_commit_it() {
     let world = World::new();
     let (_servers, broker, address) = behind_front(&world);
     let url = format!("url: 'kafkas://ann@{address}', password: 's,e=cret', create: true");
+    // If one member leaves before the other has its messages, the mock takes 9 s to rebalance.
     let test = format!(
-        "defaults: {{ tls: {{ insecure: true }} }}\n\
+        "defaults: {{ timeout: 45s, tls: {{ insecure: true }} }}\n\
          workflows: {{ main: {{ load: {{ vus: 2, iterations: 20 }}, steps: [ kafka: {{ {url}, publish: work, send: a, receivers: 2 }} ] }}, \
          take: {{ after: main, load: {{ vus: 2, iterations: 1 }}, steps: [ \
          kafka: {{ {url}, subscribe: work, group: g, from: earliest, receive: 20 }} ] }}, \
