@@ -9,6 +9,8 @@ mod postgres;
 #[cfg(feature = "sql")]
 mod rows;
 #[cfg(feature = "sql")]
+mod settings;
+#[cfg(feature = "sql")]
 mod verb;
 
 use crate::spec::Kind::{Bool, Json, Template, Text};
@@ -20,7 +22,7 @@ static SECTION: Section = Section {
     name: "sql",
     heading: "SQL",
     anchor: "sql",
-    doc: "`sql: { url: \"postgres://ann@db/shop\", query: \"SELECT name FROM users WHERE id = $1\", params: [ \"${vu.id}\" ] }`. For PostgreSQL, MySQL, and MariaDB; it needs the feature `sql`. Values are always bound, as `$1` in PostgreSQL and `?` in MySQL. Without `params`, a query can have several statements. Checks and captures read JSON: `rows` is a list of objects (give columns distinct names), `count` the number of rows that were returned or changed, and `last_id` the ID that MySQL generated. `status` is 0, or after an error its number in MySQL and 1 in PostgreSQL.\n\nEach VU keeps a connection for each URL, so the steps from `BEGIN` to `COMMIT` are one transaction. If a transaction is lost with its connection or in a deadlock, its later steps fail and are not sent. A `COMMIT` that the server turns into a rollback fails. A transaction that a failed iteration leaves open is rolled back, and so is one that is still open at the next `BEGIN`. A new connection first repeats the queries that were a single `SET` or `USE`, in PostgreSQL those outside transactions; other state, such as temporary tables, is gone. Branches of `parallel` have their own connections.",
+    doc: "`sql: { url: \"postgres://ann@db/shop\", query: \"SELECT name FROM users WHERE id = $1\", params: [ \"${vu.id}\" ] }`. For PostgreSQL, MySQL, and MariaDB; it needs the feature `sql`. Values are always bound, as `$1` in PostgreSQL and `?` in MySQL. Without `params`, a query can have several statements. Checks and captures read JSON: `rows` is a list of objects (give columns distinct names), `count` the number of rows that were returned or changed, and `last_id` the ID that MySQL generated. `status` is 0, or after an error its number in MySQL and 1 in PostgreSQL.\n\nEach VU keeps a connection for each URL, so the steps from `BEGIN` to `COMMIT` are one transaction. If a transaction is lost with its connection or in a deadlock, its later steps fail and are not sent. A `COMMIT` that the server turns into a rollback fails. A transaction that a failed iteration leaves open is rolled back, and so is one that is still open at the next `BEGIN`. A new connection first repeats the queries that were a single `SET` or `USE`, in PostgreSQL those outside transactions; other state, such as temporary tables, is gone. A variable of MySQL that a `SET` has computed is gone too, and queries that read it fail until it is set again. Branches of `parallel` have their own connections.",
     required: &["url", "query"],
     keys: &[
         key(

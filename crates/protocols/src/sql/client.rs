@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 use super::rows::Rows;
+use super::settings::Settings;
 use super::verb::Verb;
 use super::{mysql, postgres};
 use crate::answer::{Answer, Trace};
@@ -20,8 +21,6 @@ use crate::spec::Spec;
 use crate::wire::{Wire, refused};
 
 pub(super) const PREPARED_MAX: usize = 256;
-/// Beyond this number, a new connection lacks the oldest.
-const SETTINGS_MAX: usize = 256;
 /// No server closes a connection that was idle for less.
 const IDLE_MIN: Duration = Duration::from_millis(900);
 const SCHEMES: [Scheme; 4] = [
@@ -147,20 +146,21 @@ struct Database {
     connection: Option<Box<Connection>>,
     transaction: Transaction,
     last_reply: Instant,
-    /// What a new connection repeats.
-    settings: Vec<Query>,
+    settings: Settings,
+    /// Whether any statement begins a transaction, as in MySQL without `autocommit`.
+    is_manual: bool,
 }
 
 impl Database {
     async fn connect(
-        &self,
+        &mut self,
         shared: &Shared,
         vu: Vu<'_>,
         trace: &Trace,
     ) -> Result<Box<Connection>, Failure> {
         let start = clock::now();
         let mut connection = Box::new(Connection::open(shared, &self.server, vu, trace).await?);
-        for setting in &self.settings {
+        for setting in self.settings.renew().map_err(refused)? {
             if let Some((_, why)) =
                 connection.run(setting, &mut Rows::new(None), trace).await?.error
             {
@@ -202,6 +202,7 @@ impl Database {
         }
         // So it stays if this call fails or is cut.
         self.transaction = match (verb, before) {
+            (Verb::Other, _) if self.is_manual => Transaction::Lost,
             (Verb::Commit | Verb::Rollback, _) | (Verb::Set | Verb::Other, Transaction::None) => {
                 Transaction::None
             }
@@ -211,6 +212,10 @@ impl Database {
             Some(connection) => connection,
             None => Box::pin(self.connect(shared, vu, trace)).await?,
         };
+        if let Err(why) = self.settings.admit(&query.text, *verb == Verb::Set) {
+            (self.connection, self.transaction) = (Some(connection), before);
+            return Err(refused(why));
+        }
         // MySQL would commit the open one, and PostgreSQL would go on with it.
         if *verb == Verb::Begin && matches!(before, Transaction::Open | Transaction::Failed) {
             let rollback = Query { text: "ROLLBACK".into(), params: None, is_kept: false };
@@ -221,16 +226,16 @@ impl Database {
             let why = "the transaction was rolled back, because one of its statements had failed";
             ended.error.get_or_insert((1, why.to_owned()));
         }
-        if ended.error.is_none() || ended.transaction != Transaction::None {
+        let was_outside = before == Transaction::None && *verb != Verb::Begin;
+        if ended.error.is_none() || ended.transaction != Transaction::None || was_outside {
             self.transaction = ended.transaction;
         }
+        self.is_manual = matches!(&*connection, Connection::MySql(it) if it.is_manual);
         // PostgreSQL can roll a setting back.
         let lasts =
             ended.transaction == Transaction::None || matches!(*connection, Connection::MySql(_));
         if *verb == Verb::Set && ended.error.is_none() && lasts {
-            self.settings.retain(|known| known.text != query.text);
-            self.settings.push(query.clone());
-            self.settings.drain(..self.settings.len().saturating_sub(SETTINGS_MAX));
+            self.settings.add(query);
         }
         (self.connection, self.last_reply) = (Some(connection), clock::now());
         Ok(ended)
@@ -363,7 +368,8 @@ impl Protocol for Sql {
                 connection: None,
                 transaction: Transaction::None,
                 last_reply: clock::now(),
-                settings: Vec::new(),
+                settings: Settings::default(),
+                is_manual: false,
             }),
         };
         let (trace, looks) = (answer.trace, answer.looks());
@@ -385,7 +391,11 @@ impl Protocol for Sql {
     fn end_iteration(session: &mut Session, is_whole: bool) {
         // Without its connection, the server rolls a transaction back.
         for database in &mut session.databases {
-            if !is_whole && std::mem::take(&mut database.transaction) != Transaction::None {
+            // No `BEGIN` will end a lost one, and a script that has thrown does not reach its `COMMIT`.
+            let is_over = database.is_manual && database.transaction == Transaction::Lost;
+            if (!is_whole || is_over)
+                && std::mem::take(&mut database.transaction) != Transaction::None
+            {
                 database.connection = None;
             }
         }

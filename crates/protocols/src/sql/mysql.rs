@@ -46,6 +46,8 @@ pub(super) struct Connection {
     out: BytesMut,
     prepared: Vec<(Rc<str>, StmtPacket)>,
     is_in_transaction: bool,
+    /// Whether `autocommit` is off.
+    pub(super) is_manual: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -179,6 +181,7 @@ impl Connection {
             out: BytesMut::new(),
             prepared: Vec::new(),
             is_in_transaction: false,
+            is_manual: false,
         };
         own.next(trace).await?.map_err(|(_, why)| refused(why))?;
         let greeting = own.parse::<HandshakePacket<'_>>(())?.into_owned();
@@ -406,6 +409,7 @@ impl Connection {
                 }
             };
             self.is_in_transaction = status.contains(StatusFlags::SERVER_STATUS_IN_TRANS);
+            self.is_manual = !status.contains(StatusFlags::SERVER_STATUS_AUTOCOMMIT);
             if !status.contains(StatusFlags::SERVER_MORE_RESULTS_EXISTS) {
                 return Ok(None);
             }

@@ -244,6 +244,20 @@ fn mariadb_has_what_was_sent() {
         "[ 10.5, 9.5 ] => json(\"$.rows[0].a\") == 1",
     );
     assert_eq!(run_once(&world, &[&compared]).0, ["ok"]);
+    let ask = |query| step(&format!("mysql://shop:secret@{address}/shop"), query, "");
+    let rows = [
+        (ask("SET autocommit = 0"), "ok"),
+        (ask("SET @n = rand()"), "ok"),
+        (ask("SELEC 1"), "rejected"),
+        (format!("timeout: 200ms, {}", ask("SELECT sleep(3)")), "timeout"),
+        (ask("INSERT INTO t VALUES ('half', 1)"), "rejected"),
+        (ask("COMMIT"), "rejected"),
+        (ask("SELECT @n"), "rejected"),
+        (ask("SET @n = rand()"), "ok"),
+        (ask("SELECT @n"), "ok"),
+    ];
+    let (outcomes, shown) = run_once(&world, &rows.each_ref().map(|(step, _)| step.as_str()));
+    assert_eq!(outcomes, rows.each_ref().map(|(_, outcome)| *outcome), "{shown}");
     script_passes(&world, "sql.js", &format!("SOURCE=shop:secret@tcp({address})/shop"));
     assert_eq!(sql("SELECT count(*) FROM shop.people").as_deref(), Some("6"));
 }
