@@ -54,7 +54,7 @@ static SECTION: Section = Section {
             "ignore_eos",
             Bool,
             "`false`",
-            "Ask for exactly `max_tokens`, and fail a shorter reply; vLLM, SGLang, and llama.cpp know this field",
+            "Ask for exactly `max_tokens`, and fail a shorter reply unless `usage` is off; vLLM, SGLang, and llama.cpp know this field",
         ),
         key("extra", Json, "", "Further fields of the request, such as `{ temperature: 0 }`"),
         key("headers", Pairs(&Template), "", "Further headers"),
@@ -281,8 +281,11 @@ impl Protocol for Llm {
                 "`n` must be 1: the tokens of several choices have no common pace".to_owned()
             );
         }
-        if named.is_set("ignore_eos") && needs_usage {
-            limits.tokens_min = named.number("max_tokens")?.unwrap_or(0);
+        if needs_usage && fields.get("ignore_eos") == Some(&Value::Bool(true)) {
+            // `extra` can have replaced the keys.
+            let asked = fields.get("max_completion_tokens").or_else(|| fields.get("max_tokens"));
+            let asked = asked.and_then(Value::as_u64).unwrap_or(0);
+            limits.tokens_min = asked.try_into().unwrap_or(u32::MAX);
         }
         let mut headers: Vec<_> =
             named.pairs("headers").map(|(name, value)| (name.to_lowercase(), value)).collect();

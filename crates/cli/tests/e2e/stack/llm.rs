@@ -57,6 +57,10 @@ fn replies_of_a_model_are_read_and_its_failures_have_its_words() {
         ask("completions", "model: m, api_key: sk-test"),
         ask("", "model: m, api_key: sk-test, stream: false"),
         ask("", "model: m, api_key: sk-test, usage: false"),
+        ask(
+            "",
+            "model: m, api_key: sk-test, extra: { ignore_eos: true, max_completion_tokens: 99 }",
+        ),
         ask("", "model: m, api_key: sk-wrong"),
         ask("", "model: crashes, api_key: sk-test"),
         format!(
@@ -67,7 +71,7 @@ fn replies_of_a_model_are_read_and_its_failures_have_its_words() {
 
     let (outcomes, shown) = run_once(&world, &steps.each_ref().map(String::as_str));
 
-    assert_eq!(outcomes, ["ok", "ok", "ok", "http_4xx", "reset", "ok"], "{shown}");
+    assert_eq!(outcomes, ["ok", "ok", "ok", "protocol", "http_4xx", "reset", "ok"], "{shown}");
     assert!(shown.contains("Incorrect API key") && !shown.contains("sk-wrong"), "{shown}");
     fails_at_bad_servers(&world, "llm: { url: 'http://ADDRESS', model: m, prompt: hi }");
 }
