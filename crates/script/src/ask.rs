@@ -124,6 +124,10 @@ pub struct CallAnswer {
     pub traffic: [u64; 2],
     /// Values of the protocol's own metrics, by name. Times are in seconds.
     pub values: Vec<(&'static str, f64)>,
+    /// Values that a later one with the same number replaces.
+    pub provisional: Vec<(u64, &'static str, f64)>,
+    /// Why the body cannot be read.
+    pub unreadable: Option<String>,
     /// What a listen has heard.
     pub event: Option<ProtocolEvent>,
     /// How long the step took.

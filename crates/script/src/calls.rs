@@ -1,6 +1,7 @@
 //! Steps of other protocols than HTTP, and their answers: `HostCall` and `HostAnswer` of `host.d.ts`.
 
 use rquickjs::convert::List;
+use rquickjs::object::Accessor;
 use rquickjs::{ArrayBuffer, Ctx, Object, Result, Value};
 
 use crate::api::{Maker, refused, seconds};
@@ -60,6 +61,11 @@ pub(crate) fn answer<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'js>> {
     object.set("error", (!answer.error.is_empty()).then_some(answer.error))?;
     object.set("status", answer.status)?;
     match answer.body {
+        Some(_) if let Some(why) = answer.unreadable => {
+            let throw = move |ctx: Ctx<'js>| refused(&ctx, Err::<(), _>(why.clone()));
+            object.prop("body", Accessor::new_get(throw))?;
+            object.set("isUnreadable", true)?;
+        }
         Some(bytes) if answer.is_binary => {
             object.set("body", ArrayBuffer::new_copy(ctx.clone(), bytes)?)?;
         }
@@ -71,6 +77,9 @@ pub(crate) fn answer<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'js>> {
     }
     if !answer.values.is_empty() {
         object.set("values", answer.values.into_iter().map(List).collect::<Vec<_>>())?;
+    }
+    if !answer.provisional.is_empty() {
+        object.set("provisional", answer.provisional.into_iter().map(List).collect::<Vec<_>>())?;
     }
     if let Some(heard) = answer.event {
         let event = Object::new(ctx.clone())?;

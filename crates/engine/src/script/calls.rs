@@ -1,8 +1,11 @@
 //! Steps of other protocols than HTTP that scripts take.
 
+use hyperscale_metrics::OwnLimit;
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_protocols::spec::MetricSpec;
-use hyperscale_protocols::{Counts, Event, EventKind, KEPT_BYTES_MAX, Keep, Ready, ScriptCall};
+use hyperscale_protocols::{
+    Counts, Event, EventKind, KEPT_BYTES_MAX, Keep, KeptResponse, Ready, ScriptCall,
+};
 use hyperscale_script::{CallAnswer, ProtocolAsk, ProtocolEvent};
 
 use crate::flight::Flight;
@@ -51,16 +54,15 @@ impl Caller for Talk {
             && flight.trace.bytes_out.get() == 0;
         let kept = &mut user.net.kept;
         let event = kept.event.take();
-        let is_whole = kept.size <= KEPT_BYTES_MAX as u64;
+        let (limit, unreadable) = unreadable(kept).unzip();
         let head = String::from_utf8_lossy(&kept.head);
         let (headers, trailers) = head.split_once("\r\n\r\n").unwrap_or((&head, ""));
         let answer = CallAnswer {
             error: error.clone(),
             is_late,
             status: flight.trace.status.get(),
-            body: (is_whole
-                && matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx))
-            .then(|| kept.body.clone()),
+            body: matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx)
+                .then(|| kept.body.clone()),
             is_binary: match event {
                 Some(event) => event.kind == EventKind::Binary,
                 None => str::from_utf8(&kept.body).is_err(),
@@ -70,20 +72,33 @@ impl Caller for Talk {
             trailers: fields(trailers),
             traffic: [flight.trace.bytes_out.get(), flight.trace.bytes_in.get()],
             values: (values.into_iter())
-                .chain(
-                    flight
-                        .trace
-                        .take_provisional()
-                        .into_iter()
-                        .map(|(_, metric, value)| (metric, value)),
-                )
                 .filter_map(|(metric, value)| Some((self.1.get(metric)?.name, value)))
                 .collect(),
+            provisional: (flight.trace.take_provisional().into_iter())
+                .filter_map(|(number, metric, value)| {
+                    Some((number, self.1.get(metric)?.name, value))
+                })
+                .collect(),
+            unreadable,
             event: event.map(for_script),
             took: end.saturating_duration_since(flight.start),
         };
-        Judged::new(outcome, error, answer)
+        Judged { limit, ..Judged::new(outcome, error, answer) }
     }
+}
+
+/// The limit that has kept a body from the script, also in words.
+fn unreadable(kept: &KeptResponse) -> Option<(OwnLimit, String)> {
+    let (limit, why) = match kept.size {
+        size if size > KEPT_BYTES_MAX as u64 => {
+            (OwnLimit::BodySize, format!("is too large: scripts read up to {KEPT_BYTES_MAX}"))
+        }
+        _ if kept.is_dropped => {
+            (OwnLimit::WorkerMemory, "was dropped: the worker has no memory left".to_owned())
+        }
+        _ => return None,
+    };
+    Some((limit, format!("the response of {} bytes {why}", kept.size)))
 }
 
 fn fields(lines: &str) -> Vec<(String, String)> {
@@ -130,4 +145,23 @@ fn prepared(
         Counts::Message => Role::Message,
     };
     Ok((ready, role, metrics))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use hyperscale_protocols::{Answer, BodyBudget, Trace};
+
+    use super::*;
+
+    #[test]
+    fn a_message_that_found_no_memory_does_not_pass_for_an_empty_one() {
+        for (budget, limit) in [(0, Some(OwnLimit::WorkerMemory)), (1 << 20, None)] {
+            let mut kept = KeptResponse::new(&Arc::new(BodyBudget::new(budget)));
+            Answer::new(&Trace::default(), Keep::All(KEPT_BYTES_MAX), &mut kept, None)
+                .keep_message("", &vec![0; 100_000]);
+            assert_eq!(unreadable(&kept).unzip().0, limit);
+        }
+    }
 }

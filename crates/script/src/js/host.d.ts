@@ -31,10 +31,14 @@ interface HostAnswer {
   error?: string;
   status?: number;
   body?: string | ArrayBuffer;
+  /** Reading `body` throws, and says why it was not kept. */
+  isUnreadable?: true;
   headers: HostField[];
   trailers: HostField[];
   /** Of the protocol's own metrics. Times are in seconds. */
   values?: [name: string, value: number][];
+  /** Values that a later one with the same ID replaces. */
+  provisional?: [id: number, name: string, value: number][];
   /** For a step with `listen`. */
   event?: HostProtocolEvent;
   isLate: boolean;

@@ -20,6 +20,7 @@ const { my } = require('./vu.js');
  * @property {Map<number, Connection>} connections
  * @property {boolean} hasHeard Whether the last event was one of a connection.
  * @property {number} turns
+ * @property {Map<number, () => void>} [last] What is done when the iteration ends.
  */
 
 /** @returns {Loop} */
@@ -107,6 +108,18 @@ function dispatch(loop, event) {
   else operation?.reject(new Error(event.error));
 }
 
+/**
+ * Does something when the iteration ends, also if it fails. Later work with the same ID replaces it.
+ * @type {(id: number, work: () => void) => void}
+ */
+const atEnd = (id, work) => void (own().last ??= new Map()).set(id, work);
+
+/** @param {Loop | undefined} loop */
+function finish(loop) {
+  loop?.last?.forEach((work) => work());
+  loop?.last?.clear();
+}
+
 /** Handles one event of the VU; false if there is nothing left to wait for. */
 function pump() {
   const { loop } = my();
@@ -124,6 +137,7 @@ function pump() {
   } else if (next) {
     host.sleep((next.at - host.time()) / 1e3);
   } else {
+    finish(loop);
     return false;
   }
   if (next.every) next.at = Math.max(next.at + next.every, host.time()); // No burst after a stall.
@@ -137,7 +151,8 @@ function reset() {
   const vu = my();
   const { loop } = vu;
   vu.loop = undefined;
+  finish(loop);
   loop?.connections.forEach((connection) => connection.drop());
 }
 
-module.exports = { nextId, addTimer, clearTimer, begin, promised, listen, forget, pump, reset };
+module.exports = { nextId, addTimer, clearTimer, begin, promised, listen, forget, atEnd, pump, reset };

@@ -1,7 +1,7 @@
 // The module `hyperscale/NAME` of each protocol of test files. A call takes the keys of a step.
 'use strict';
 const { my, inInit, inRun } = require('./vu.js');
-const { promised } = require('./loop.js');
+const { atEnd, promised } = require('./loop.js');
 const { isBytes, milliseconds } = require('./values.js');
 
 /** @typedef {[name: string, kind: 0 | 1 | 2 | 3, isTime: boolean]} Metric As `host.metric()` takes it. */
@@ -31,21 +31,26 @@ function measure(metrics) {
  * @param {HostAnswer} answer
  */
 function response(spec, tags, answer) {
-  const { error = '', isMistake, status = 0, body, headers, took } = answer;
+  const { error = '', isMistake, isUnreadable, status = 0, headers, took } = answer;
   if (isMistake) throw new Error(error);
   spec.measure(answer, tags);
+  for (const [id, name, value] of answer.provisional ?? []) {
+    const own = { group: my().group, ...tags };
+    atEnd(id, () => spec.measure({ values: [[name, value]] }, own));
+  }
   host.record(spec.duration, took, tags);
   host.record(spec.failed, Number(error !== ''), tags);
-  const json = () => JSON.parse(typeof body === 'string' ? body : host.text(body));
-  return {
+  const json = () => JSON.parse(typeof answer.body === 'string' ? answer.body : host.text(answer.body));
+  const made = {
     ok: error === '',
     error,
     status,
-    body: body ?? null,
+    body: isUnreadable ? null : (answer.body ?? null),
     headers: host.headers(headers),
     timings: { duration: took },
     json,
   };
+  return isUnreadable ? Object.defineProperty(made, 'body', { get: () => answer.body, enumerable: false }) : made;
 }
 
 /** @type {(value: any, name: string) => void} Keys travel as JSON, which would turn these into `{}` and `null`. */

@@ -347,7 +347,17 @@ fn steps_see_what_a_person_sees() {
         "{top}\nworkflows: {{ main: {{ load: once, steps: [ browser: {{ open: /, wait: 20s }}, \
          browser: {{ do: [ click: '#grow', wait_for: h1, hover: a ], wait: 20s }} ] }} }}"
     );
-    let (ended, summary) = world.run_test(&world.write("shift.yaml", test), &[]);
-    let [count, shift] = ["count", "max"].map(|it| metric(&summary, "browser_web_vital_cls", it));
-    assert!(count == Some(1.0) && shift > Some(0.005), "{count:?} {shift:?} {ended}");
+    let script = format!(
+        "import browser from 'hyperscale/browser';
+        export default function () {{
+          browser.call({{ open: 'http://{address}', wait: '20s' }});
+          browser.call({{ do: [{{ click: '#grow' }}, {{ wait_for: 'h1' }}, {{ hover: 'a' }}], wait: '20s' }});
+        }}"
+    );
+    for file in [world.write("shift.yaml", test), world.write("shift.js", script)] {
+        let (ended, summary) = world.run_test(&file, &[]);
+        let [count, shift] =
+            ["count", "max"].map(|it| metric(&summary, "browser_web_vital_cls", it));
+        assert!(count == Some(1.0) && shift > Some(0.005), "{count:?} {shift:?} {ended}");
+    }
 }

@@ -1,3 +1,4 @@
+import step from 'hyperscale/sql';
 import { check } from 'k6';
 import sql from 'k6/x/sql';
 import mysql from 'k6/x/sql/driver/mysql';
@@ -41,5 +42,14 @@ export function teardown() {
     error = message;
   }
   check(error, { large: () => error.includes('too large') });
+  if (isMysql) {
+    const large = step.call({ url: `mysql://${__ENV.SOURCE.replace(/tcp\((.*)\)/, '$1')}`, query: "SELECT repeat('a', 3000000) FROM people" });
+    try {
+      error = String(large.body);
+    } catch ({ message }) {
+      error = message;
+    }
+    check(error, { 'only reading fails': () => large.ok && error.includes('too large') });
+  }
   db.close();
 }

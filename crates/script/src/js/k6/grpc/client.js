@@ -132,13 +132,14 @@ class Client {
     const { step, tags } = Client.step(this, method, { ...params, timeout }, { message, deadline });
     const discards = params?.discardResponseMessage;
     /** @param {HostAnswer} answer */
-    const respond = ({ error, status, body, isLate, isMistake, headers, trailers, took }) => {
+    const respond = (answer) => {
+      const { error, status, isLate, isMistake, headers, trailers, took } = answer;
       if (isMistake) throw new Error(error);
       const code = isLate ? DEADLINE_EXCEEDED : (status ?? UNAVAILABLE);
       host.record(host.metric('grpc_req_duration', 3, true), took, { status: code, ...tags });
       return {
         status: code,
-        message: code === 0 && body && !discards ? JSON.parse(String(body)) : null,
+        message: code === 0 && !discards && answer.body ? JSON.parse(String(answer.body)) : null,
         error: problem(code, error),
         headers: listsOf(headers),
         trailers: listsOf(trailers),

@@ -80,8 +80,8 @@ class Database {
     const keys = { ...this.#keys, query: String(query), params: params.length ? params : undefined };
     const { error, body } = host.call({ protocol: 'sql', keys, timeout });
     if (error) throw new Error(error);
-    if (typeof body !== 'string') throw new Error('the result is too large: scripts read up to 16 MiB');
-    return JSON.parse(body, /[\d.]{16}/.test(body) ? exact : undefined);
+    const text = String(body);
+    return JSON.parse(text, /[\d.]{16}/.test(text) ? exact : undefined);
   }
 
   /** @param {{ count: number, last_id: number | null }} done */
