@@ -100,7 +100,7 @@ fn step(test: &mut Test<'_>, (method, shape): (&str, &str), kind: &Kind<'_>) -> 
     request.name =
         if shape == OTHERS { format!("{method} {OTHERS}") } else { format!("{method} {shape}") };
     match kind.sample.split_first().filter(|(first, rest)| rest.iter().all(|it| it == *first)) {
-        Some((only, _)) => request.set_url(&(*only).into(), true),
+        Some((only, _)) => request.set_url(&(*only).into()),
         None => {
             let name = test.names.unique(&identifier(&subject(shape)), '_');
             let rows: String =

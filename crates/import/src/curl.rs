@@ -3,11 +3,10 @@
 mod words;
 
 use self::words::commands;
-use crate::har::is_of_browser;
 use crate::model::{Step, Test, Workflow};
 use crate::multipart;
 use crate::names::subject;
-use crate::request::{Auth, Body, Part, Request};
+use crate::request::{Auth, Body, Part, Request, media_type};
 use crate::text::{Piece, Text};
 use crate::yaml::Yaml;
 
@@ -94,6 +93,10 @@ const HARMLESS: [&str; 18] = [
     "no-progress-meter",
 ];
 
+/// The only files whose media type curl knows.
+const EXTENSIONS: [&str; 10] =
+    [".gif", ".jpg", ".jpeg", ".png", ".svg", ".txt", ".htm", ".html", ".pdf", ".xml"];
+
 /// Whether a line starts a command.
 pub(crate) fn is_command(line: &str) -> bool {
     matches!(
@@ -144,9 +147,7 @@ fn encoded(value: &Text) -> Text {
         (name, Some(content)) if !name.is_empty() => (name.and("="), content),
         (whole, content) => (Text::default(), content.unwrap_or(whole)),
     };
-    name.and(content.map_fixed(|it| {
-        url::form_urlencoded::byte_serialize(it.as_bytes()).collect::<String>().as_str().into()
-    }))
+    name.and(content.encoded())
 }
 
 /// A command while its options are read.
@@ -189,10 +190,16 @@ impl Command {
                     |name| file.split(';').find_map(|it| it.strip_prefix(name)).map(unquoted);
                 let filename = setting("filename=")
                     .unwrap_or_else(|| path.rsplit('/').next().unwrap_or_default().to_owned());
+                let is_known =
+                    |name: &&String| EXTENSIONS.iter().any(|it| name.to_lowercase().ends_with(it));
+                let guessed = [&filename, &path]
+                    .into_iter()
+                    .find(is_known)
+                    .map(|it| media_type(it).to_owned());
                 Part::File {
                     path: Some(test.copy_file(&self.request.place, &path)),
                     filename,
-                    content_type: setting("type="),
+                    content_type: setting("type=").or(guessed),
                 }
             }
             Some(text) if text.starts_with('<') => {
@@ -200,8 +207,9 @@ impl Command {
             }
             Some(text) => Part::Text(
                 unquoted(text.split(";type=").next().unwrap_or_default()).as_str().into(),
+                text.split_once(";type=").map(|(_, kind)| kind.to_owned()),
             ),
-            None => Part::Text(content),
+            None => Part::Text(content, None),
         };
         self.parts.push((name.to_owned(), part));
         Ok(())
@@ -235,7 +243,6 @@ impl Command {
                 let (name, content) = value.split_once(':');
                 let name = name.as_fixed().ok_or("a header has no fixed name")?;
                 match content.map(|it| it.after(it.start().len() - it.start().trim_start().len())) {
-                    _ if is_of_browser(name) && !name.eq_ignore_ascii_case("host") => {}
                     Some(content)
                         if content.is_empty() && name.eq_ignore_ascii_case("content-type") =>
                     {
@@ -251,6 +258,12 @@ impl Command {
                 self.request.add_header(name, value)?
             }
             "cookie" => {} // A jar of curl: the VU has its own.
+            "referer" if let Some(page) = fixed.strip_suffix(";auto") => {
+                if !page.is_empty() {
+                    self.request.add_header(name, page.into())?;
+                }
+                return Err("the `referer` does not follow redirects".to_owned());
+            }
             "user-agent" | "referer" => self.request.add_header(name, value)?,
             "range" => self.request.add_header(name, Text::from("bytes=").and(value))?,
             "oauth2-bearer" => self.request.auth = Some(Auth::Bearer(value)),
@@ -287,6 +300,13 @@ impl Command {
         let mut request = self.request;
         let has_body =
             !self.data.is_empty() || !self.parts.is_empty() || request.body != Body::None;
+        let is_forced = self.method.as_ref().is_some_and(|it| it != "GET" && it != "HEAD");
+        if is_forced && request.redirects.is_some() {
+            test.report.note(
+                &request.place,
+                "after a redirect, the method and the body are those that a browser sends",
+            );
+        }
         request.method =
             self.method.unwrap_or_else(|| if has_body { "POST" } else { "GET" }.to_owned());
         if self.is_json && request.header("accept").is_none() {
@@ -294,6 +314,9 @@ impl Command {
         }
         let default =
             if self.is_json { "application/json" } else { "application/x-www-form-urlencoded" };
+        if has_body && self.parts.is_empty() && self.upload.is_none() {
+            request.set_default_type(default);
+        }
         let data = joined(self.data, if self.is_json { "" } else { "&" }).unwrap_or_default();
         let kind = request.header("content-type").map_or("", Text::start).to_owned();
         let copied =
@@ -302,7 +325,10 @@ impl Command {
             Some(parts) => request.body = Body::Multipart(parts),
             None => request.set_body(data, default),
         }
-        if let Some((user, password)) = self.user.map(|user| user.split_once(':')) {
+        let has_own = request.auth.is_some() || request.header("authorization").is_some();
+        if let Some((user, password)) =
+            self.user.filter(|_| !has_own).map(|user| user.split_once(':'))
+        {
             let password = password.unwrap_or_else(|| Text::value(test.secret("password", None)));
             request.auth = Some(Auth::password(
                 if self.is_digest { "digest" } else { "basic" },
@@ -319,10 +345,8 @@ impl Command {
             }
             let mut request = request.clone();
             let between = if url.split_once('?').1.is_some() { "&" } else { "?" };
-            request.set_url(
-                &query.iter().fold(url, |url, query| url.and(between).and(query.clone())),
-                false,
-            );
+            request
+                .set_url(&query.iter().fold(url, |url, query| url.and(between).and(query.clone())));
             let path: String = request
                 .url
                 .pieces()

@@ -95,7 +95,10 @@ fn auth(auth: &Auth) -> Yaml {
 
 fn part(part: &Part) -> Yaml {
     match part {
-        Part::Text(text) => template(text),
+        Part::Text(text, None) => template(text),
+        Part::Text(text, Some(kind)) => {
+            key("text", template(text)).with("content_type", Yaml::fixed(&label(kind))).map()
+        }
         Part::File { path, filename, content_type } => {
             let content = path
                 .as_ref()
@@ -281,12 +284,21 @@ fn workflow(it: &Workflow, all: &[Workflow], is_replay: bool) -> Yaml {
 /// Moves what all requests have to the defaults, and drops what the engine sends anyway.
 fn take_defaults(test: &mut Test<'_>) -> Keys {
     let mut all: Vec<(Fields, Option<Auth>)> = Vec::new();
-    test.each_step(|_, step| {
+    test.each_step(|test, step| {
         let Step::Request(request) = step else { return };
         let implied = match request.body {
             Body::Json(_) => "application/json",
             Body::Form(_) => "application/x-www-form-urlencoded",
-            Body::Multipart(_) => return request.remove_header("content-type"),
+            Body::Multipart(_) => {
+                let kind = request.header("content-type").map(Text::start);
+                if kind.is_some_and(|it| !it.starts_with("multipart/form-data")) {
+                    test.report.note(
+                        &request.place,
+                        "parts are sent as `multipart/form-data`, whatever the header says",
+                    );
+                }
+                return request.remove_header("content-type");
+            }
             _ => return,
         };
         request

@@ -21,7 +21,7 @@ use crate::{correlate, multipart};
 const PAUSES_MS: std::ops::RangeInclusive<u64> = 500..=60_000;
 
 /// Whether a header says something about the browser's state, and not about the request.
-pub(crate) fn is_of_browser(name: &str) -> bool {
+fn is_of_browser(name: &str) -> bool {
     const NAMES: [&str; 12] = [
         "host",
         "cache-control",
@@ -64,7 +64,7 @@ fn set_body(test: &mut Test<'_>, request: &mut Request, data: &PostData<'_>) {
                 Some(name) => {
                     multipart::file(test, place, (name, it.content_type.as_deref()), &it.value)
                 }
-                None => Part::Text((*it.value).into()),
+                None => Part::Text((*it.value).into(), None),
             };
             (it.name.to_string(), part)
         });
@@ -156,7 +156,7 @@ fn request_of(
         .url
         .strip_prefix("ws")
         .map_or(entry.request.url.to_string(), |rest| format!("http{rest}"));
-    request.set_url(&url.as_str().into(), true);
+    request.set_url(&url.as_str().into());
     // Servers check where a change comes from by `origin`, or else by `referer`.
     let needs_referer = request.method != "GET" && entry.request.header("origin").is_none();
     for header in entry.request.headers.iter().filter(|it| !is_of_browser(&it.name)) {

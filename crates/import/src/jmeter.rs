@@ -7,7 +7,7 @@ mod template;
 mod tree;
 
 use self::tree::Element;
-use crate::model::{Step, Test, UNKNOWN, Workflow};
+use crate::model::{ONCE, Step, Test, UNKNOWN, Workflow};
 use crate::names::identifier;
 use crate::text::{Text, as_text, quoted, variable};
 use crate::yaml::Yaml;
@@ -43,6 +43,7 @@ struct Reader<'t, 'o> {
 struct Scope<'e> {
     elements: Vec<&'e Element>,
     nested: usize,
+    is_in_loop: bool,
 }
 
 impl Reader<'_, '_> {
@@ -90,6 +91,22 @@ impl Reader<'_, '_> {
         }
         let skip =
             usize::from(content.is_some() && (named.is_empty() || element.is("ignoreFirstLine")));
+        let has_quotes = content.as_ref().is_some_and(|it| it.contains(&b'"'));
+        for (differs, what) in [
+            (has_quotes && !element.is("quotedData"), "quotes around a field of data are removed"),
+            (
+                element.text("shareMode") == "shareMode.thread",
+                "VUs share the rows of data, and do not each read all",
+            ),
+            (
+                element.text("recycle") == "false" && !element.is("stopThread"),
+                "rows of data begin again at their end",
+            ),
+        ] {
+            if differs {
+                self.test.report.note(&element.place(), what);
+            }
+        }
         let is_missing = content.is_none();
         let path = self.test.add_file(
             &file,
@@ -148,6 +165,13 @@ impl Reader<'_, '_> {
         element: &'e Element,
         scope: &mut Scope<'e>,
     ) -> Option<Result<(), String>> {
+        const OF_PASSES: [&str; 4] =
+            ["CSVDataSet", "RandomCSVDataSetConfig", "RandomVariableConfig", "OnceOnlyController"];
+        if scope.is_in_loop && OF_PASSES.contains(&element.kind()) {
+            let what =
+                format!("a {} follows iterations, and not the passes of its loop", element.kind());
+            self.test.report.note(&element.place(), &what);
+        }
         match element.kind() {
             "Arguments" => self.add_variables(Some(element), &element.place()),
             "CSVDataSet" | "RandomCSVDataSetConfig" => {
@@ -233,7 +257,11 @@ impl Reader<'_, '_> {
         let kind = element.kind();
         let is_plain =
             matches!(kind, "TransactionController" | "GenericController" | "RecordingController");
-        let deeper = Scope { nested: scope.nested + usize::from(!is_plain), ..scope.clone() };
+        let deeper = Scope {
+            nested: scope.nested + usize::from(!is_plain),
+            is_in_loop: scope.is_in_loop || kind == "LoopController",
+            ..scope.clone()
+        };
         if !kind.ends_with("Controller") || deeper.nested > NESTED_MAX {
             let why = if kind.ends_with("Controller") {
                 "is nested too deeply"
@@ -329,9 +357,6 @@ impl Reader<'_, '_> {
     }
 }
 
-/// The condition of a Once Only Controller.
-const ONCE: &str = "vu.iteration == 0";
-
 pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     if let Some(at) = text.lines().position(|line| line.contains("${__counter(")) {
         let what = "`__counter` counts iterations, and not the passes of a loop";
@@ -339,6 +364,8 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     }
     let root = tree::parse(text)?;
     let plan = root.iter().find(|it| it.kind() == "TestPlan").ok_or("it has no test plan")?;
+    // Unless there is a Cookie Manager.
+    test.http = vec![("cookies", Yaml::plain(false))];
     let mut reader = Reader { test, first: Vec::new(), keeps_switched_off: !plan.sends_http() };
     reader.add_variables(plan.property("TestPlan.user_defined_variables"), &plan.place());
     let (scope, groups) = reader.scope(&plan.children, &Scope::default());

@@ -7,8 +7,8 @@ use hyperscale_plan::CaptureFrom;
 
 use crate::names::{Taken, identifier};
 use crate::report::Report;
-use crate::request::{Request, Slot};
-use crate::text::Text;
+use crate::request::{Body, Request, Slot};
+use crate::text::{CLOSE, OPEN, Piece, Text};
 use crate::yaml::Yaml;
 use crate::{Format, Options};
 
@@ -16,6 +16,9 @@ use crate::{Format, Options};
 pub(crate) const REQUESTS_MAX: usize = 1_000;
 /// The value of what the input leaves open.
 pub(crate) const UNKNOWN: &str = "CHANGE-ME";
+
+/// The condition of steps that each VU runs once.
+pub(crate) const ONCE: &str = "vu.iteration == 0";
 
 /// A value that a step takes from its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -149,8 +152,8 @@ pub(crate) struct Test<'a> {
     pub(crate) workflows: Vec<Workflow>,
     /// The first values of the input's variables.
     pub(crate) variables: BTreeMap<String, Text>,
-    /// The function with which a script has last set each variable.
-    pub(crate) setters: BTreeMap<String, String>,
+    /// The scopes of Postman that have each variable so far, by their rank.
+    pub(crate) scopes: BTreeMap<String, BTreeSet<usize>>,
     /// Expressions for variables of the input that are columns of data.
     pub(crate) columns: BTreeMap<String, String>,
     /// Keys of `defaults.http`.
@@ -177,7 +180,7 @@ impl<'a> Test<'a> {
             report: Report::new(format),
             workflows: Vec::new(),
             variables: BTreeMap::new(),
-            setters: BTreeMap::new(),
+            scopes: BTreeMap::new(),
             columns: BTreeMap::new(),
             http: Vec::new(),
             is_insecure: false,
@@ -213,6 +216,20 @@ impl<'a> Test<'a> {
         let mut workflows = std::mem::take(&mut self.workflows);
         workflows.iter_mut().for_each(|workflow| workflow.each_step(&mut |step| visit(self, step)));
         self.workflows = workflows;
+    }
+
+    /// Sets a body into which variables are pasted. As `json`, it would escape their escapes again.
+    pub(crate) fn set_raw_body(&self, request: &mut Request, body: Text, default: &str) {
+        let has_escapes = |piece: &Piece| {
+            let Piece::Value(expr) = piece else { return false };
+            let value = self.variables.get(expr.trim_matches([OPEN, CLOSE]));
+            value.is_some_and(|it| it.has_any_of(&['\\', '"']))
+        };
+        if !body.pieces().iter().any(has_escapes) {
+            return request.set_body(body, default);
+        }
+        request.set_default_type(default);
+        request.body = Body::Text(body);
     }
 
     /// The expression for a secret value. Without one, the user has to fill it in.

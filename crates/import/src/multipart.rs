@@ -51,7 +51,7 @@ pub(crate) fn parts(
         let disposition = header("content-disposition")?;
         let part = match parameter(disposition, "filename") {
             Some(filename) => file(test, place, (filename, header("content-type")), content),
-            None => Part::Text(content.into()),
+            None => Part::Text(content.into(), header("content-type").map(str::to_owned)),
         };
         parts.push((parameter(disposition, "name")?.to_owned(), part));
     }

@@ -225,7 +225,7 @@ impl Reader<'_, '_, '_> {
                     let path = Some(self.test.copy_file(&request.place, &name));
                     (name.clone(), Part::File { path, filename: name, content_type: None })
                 }
-                text => (name, Part::Text(text.into())),
+                text => (name, Part::Text(text.into(), None)),
             };
             request.body = Body::Multipart(fields().map(part).collect());
         } else if kind.contains("urlencoded") {
@@ -261,7 +261,7 @@ impl Reader<'_, '_, '_> {
             .or(description["summary"].as_str())
             .unwrap_or(&place)
             .to_owned();
-        request.set_url(&self.url(operation, &place), false);
+        request.set_url(&self.url(operation, &place));
         let mut form = serde_json::Map::new();
         for parameter in operation
             .parameters

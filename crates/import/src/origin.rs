@@ -85,7 +85,7 @@ pub(crate) fn find_target(test: &mut Test<'_>) {
         let origin = known.unwrap_or_else(|| FALLBACK.to_owned());
         // A variable may have brought a query along.
         let query = std::mem::take(&mut request.query);
-        request.set_url(&Text::from(origin.as_str()).and(path), true);
+        request.set_url(&Text::from(origin.as_str()).and(path));
         request.query.extend(query);
         *counts.entry(origin).or_default() += 1;
     });

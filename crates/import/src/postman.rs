@@ -1,16 +1,20 @@
 //! Postman collections of version 2: folders become groups, and scripts checks and captures.
 
+mod assertion;
+mod body;
+mod scope;
 mod script;
 mod template;
 mod value;
+
+use std::collections::BTreeMap;
 
 use serde_json::Value;
 
 use self::script::Script;
 use self::template::template;
-use crate::data::Data;
 use crate::model::{Step, Test, Workflow};
-use crate::request::{Auth, Body, Part, Request};
+use crate::request::{Auth, Request};
 use crate::text::Text;
 
 fn items(value: &Value) -> impl Iterator<Item = &Value> {
@@ -38,6 +42,7 @@ struct Around<'a> {
     path: String,
     auth: Option<&'a Value>,
     events: Vec<&'a Value>,
+    settings: BTreeMap<&'a str, &'a Value>,
 }
 
 struct Reader<'t, 'o> {
@@ -77,7 +82,13 @@ impl Reader<'_, '_> {
             let path =
                 url.get("path").map(|it| format!("/{}", joined(it, "/"))).unwrap_or_default();
             let pair = |(key, it): (String, &Value)| {
-                if it["value"].is_null() { key } else { format!("{key}={}", text_of(&it["value"])) }
+                let key = key.replace('=', "%3D");
+                let pair = if it["value"].is_null() {
+                    key
+                } else {
+                    format!("{key}={}", text_of(&it["value"]))
+                };
+                pair.replace('&', "%26").replace('#', "%23")
             };
             let query: Vec<String> = entries(&url["query"]).map(pair).collect();
             raw = format!("{scheme}{}{port}{path}?{}", joined(&url["host"], "."), query.join("&"));
@@ -86,12 +97,14 @@ impl Reader<'_, '_> {
         let segments = path.split('/').map(|segment| {
             match segment.strip_prefix(':').filter(|it| !it.is_empty()) {
                 Some(name) => {
+                    let (name, extension) = name.split_at(name.find('.').unwrap_or(name.len()));
                     let given = entries(&url["variable"])
                         .find(|(key, _)| key == name)
                         .map(|(_, it)| text_of(&it["value"]));
                     given
                         .filter(|it| !it.is_empty() && !it.starts_with('<'))
                         .unwrap_or_else(|| format!("{{{{{name}}}}}"))
+                        + extension
                 }
                 None => segment.to_owned(),
             }
@@ -106,6 +119,12 @@ impl Reader<'_, '_> {
                 .find(|(known, _)| known == key)
                 .map_or(&auth[kind][key], |(_, it)| &it["value"])
         };
+        let prefix = given("headerPrefix").as_str().unwrap_or("Bearer").trim();
+        let is_in_query = given("addTokenTo") == "queryParams" || given("in") == "query";
+        let is_usual = prefix == "Bearer" && !is_in_query;
+        if ["bearer", "basic", "digest", "oauth2"].contains(&kind) {
+            request.remove_header("authorization");
+        }
         let mut setting = |key: &str| self.text(given(key));
         request.auth = Some(match (kind, given("grant_type").as_str()) {
             ("noauth", _) => return Ok(()),
@@ -131,23 +150,36 @@ impl Reader<'_, '_> {
                     (given("client_authentication") == "body")
                         .then(|| ("client_auth", "body".into())),
                 );
+                if !is_usual {
+                    self.test
+                        .report
+                        .note(&self.place, "a token of OAuth 2 is sent as `authorization: Bearer`");
+                }
                 Auth::Keys("oauth2", keys)
             }
-            ("oauth2", _) => Auth::Bearer(
+            ("oauth2", _) if is_usual => Auth::Bearer(
                 Some(setting("accessToken"))
                     .filter(|it| !it.is_empty())
                     .unwrap_or(crate::model::UNKNOWN.into()),
             ),
-            ("apikey", _) => {
-                let (name, mut value) = (text_of(given("key")), setting("value"));
+            ("apikey" | "oauth2", _) => {
+                let (name, prefix, mut value) = match kind {
+                    "apikey" => (text_of(given("key")), String::new(), setting("value")),
+                    _ if is_in_query => {
+                        ("access_token".to_owned(), String::new(), setting("accessToken"))
+                    }
+                    _ => ("authorization".to_owned(), format!("{prefix} "), setting("accessToken")),
+                };
                 if let Some(fixed) = value.as_fixed() {
                     value = Text::value(
                         self.test.secret(&name, Some(fixed).filter(|it| !it.is_empty())),
                     );
                 }
-                if given("in") != "query" {
-                    return request.add_header(&name, value);
+                if !is_in_query {
+                    request.remove_header(&name);
+                    return request.add_header(&name, Text::from(prefix.trim_start()).and(value));
                 }
+                request.query.retain(|(known, _)| *known != name);
                 request.query.push((name, value));
                 return Ok(());
             }
@@ -156,62 +188,11 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    fn set_body(&mut self, request: &mut Request, body: &Value) {
-        match body["mode"].as_str().filter(|_| body["disabled"] != true).unwrap_or_default() {
-            "raw" => {
-                let default = match body["options"]["raw"]["language"].as_str() {
-                    Some("json") => "application/json",
-                    Some("xml") => "application/xml",
-                    _ => "text/plain",
-                };
-                request.set_body(self.text(&body["raw"]), default);
-            }
-            "urlencoded" => {
-                request.body = Body::Form(
-                    entries(&body["urlencoded"])
-                        .filter_map(|(key, it)| self.field(key, it))
-                        .collect(),
-                )
-            }
-            "formdata" => {
-                let parts = entries(&body["formdata"]).filter_map(|(key, it)| {
-                    let (name, text) = self.field(key, it)?;
-                    let source = text_of(it["src"].get(0).unwrap_or(&it["src"]));
-                    let mut file = || Part::File {
-                        path: Some(self.test.copy_file(&self.place, &source)),
-                        filename: source.rsplit(['/', '\\']).next().unwrap_or_default().to_owned(),
-                        content_type: it["contentType"].as_str().map(str::to_owned),
-                    };
-                    Some((name, if it["type"] == "file" { file() } else { Part::Text(text) }))
-                });
-                request.body = Body::Multipart(parts.collect());
-            }
-            "file" => {
-                request.body =
-                    Body::File(self.test.copy_file(&self.place, &text_of(&body["file"]["src"])))
-            }
-            "graphql" => {
-                let variables =
-                    Some(self.text(&body["graphql"]["variables"])).filter(|it| !it.is_empty());
-                let query = self.text(&body["graphql"]["query"].to_string().into());
-                let json = Text::from("{\"query\":")
-                    .and(query)
-                    .and(",\"variables\":")
-                    .and(variables.unwrap_or("{}".into()))
-                    .and("}");
-                request.body = Data::parse(&json).map_or(Body::Text(json), Body::Json);
-                request.remove_header("content-type");
-                request.headers.push(("content-type".to_owned(), "application/json".into()));
-            }
-            _ => {}
-        }
-    }
-
     fn request(&mut self, item: &Value, around: &Around<'_>) -> Vec<Step> {
         let described = &item["request"];
         let mut request = Request::new(&self.place, described["method"].as_str().unwrap_or("GET"));
         request.name = item["name"].as_str().unwrap_or("request").to_owned();
-        request.set_url(&self.url(described.get("url").unwrap_or(described)), false);
+        request.set_url(&self.url(described.get("url").unwrap_or(described)));
         for (name, value) in entries(&described["header"])
             .filter_map(|(key, it)| self.field(key, it))
             .collect::<Vec<_>>()
@@ -224,14 +205,22 @@ impl Reader<'_, '_> {
             let result = self.authorize(&mut request, auth);
             self.test.report.element(&self.place, result);
         }
-        // Postman sends no body with these, unless it is told to.
-        if !["GET", "HEAD"].contains(&&*request.method)
-            || item["protocolProfileBehavior"]["disableBodyPruning"] == true
-        {
+        let mut has_body = !["GET", "HEAD"].contains(&&*request.method);
+        for (&name, &value) in &around.settings {
+            match (name, value) {
+                ("disableBodyPruning", _) => has_body |= value == true,
+                ("followRedirects", _) => request.redirects = (value == false).then_some(0),
+                (_, Value::Bool(is_on)) if *is_on == (name == "strictSSL") => {}
+                (_, Value::Object(all)) if all.is_empty() => {}
+                _ => self
+                    .test
+                    .report
+                    .element(&self.place, Err(format!("the setting `{name}` is not translated"))),
+            }
+        }
+        if has_body {
             self.set_body(&mut request, &described["body"]);
         }
-        request.redirects =
-            (item["protocolProfileBehavior"]["followRedirects"] == false).then_some(0);
         let Some(mut request) = self.test.admit(request) else { return Vec::new() };
         let (mut before, mut after) = (Vec::new(), Vec::new());
         for event in &around.events {
@@ -260,7 +249,10 @@ impl Reader<'_, '_> {
                 .into_iter()
                 .filter(|it| it["disabled"] != true),
         );
-        for (name, entry) in entries(&item["variable"]) {
+        let settings = item["protocolProfileBehavior"].as_object().into_iter().flatten();
+        around.settings.extend(settings.map(|(name, value)| (name.as_str(), value)));
+        for (name, entry) in entries(&item["variable"]).collect::<BTreeMap<_, _>>() {
+            self.test.scopes.entry(name.clone()).or_default().insert(scope::COLLECTION);
             let value = self.text(&entry["value"]);
             self.test.variables.entry(name).or_insert(value);
         }
@@ -309,6 +301,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
             {
                 value = Text::value(reader.test.secret(&name, Some(fixed)));
             }
+            reader.test.scopes.entry(name.clone()).or_default().insert(scope::ENVIRONMENT);
             reader.test.variables.insert(name, value);
         }
     }

@@ -39,13 +39,10 @@ impl Auth {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Part {
-    Text(Text),
+    /// With its media type, if it names one.
+    Text(Text, Option<String>),
     /// Without a path, the file is empty.
-    File {
-        path: Option<String>,
-        filename: String,
-        content_type: Option<String>,
-    },
+    File { path: Option<String>, filename: String, content_type: Option<String> },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -83,26 +80,36 @@ pub(crate) struct Request {
 }
 
 /// The decoded fields of a query or a form, if a mapping sends the same again.
-pub(crate) fn fields_of(encoded: &Text) -> Option<Fields> {
-    let mut is_exact = true;
-    let mut decoded = |text: Text| {
-        text.map_fixed(|fixed| {
-            let plain = percent_decoded(&fixed.replace('+', " "));
-            is_exact &= plain.is_some();
-            plain.unwrap_or_default().as_str().into()
-        })
-    };
+fn fields_of(encoded: &Text) -> Option<Fields> {
     let mut fields = Fields::new();
     for pair in encoded.split('&', usize::MAX).into_iter().filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=');
-        let name = decoded(name).as_fixed().filter(|name| is_key(name))?.to_owned();
-        fields.push((name, decoded(value?)));
+        let name = name.decoded()?.as_fixed().filter(|name| is_key(name))?.to_owned();
+        fields.push((name, value?.decoded()?));
     }
     // A mapping has all values of a name together.
     let mut names: Vec<&String> = fields.iter().map(|(name, _)| name).collect();
     names.dedup();
     let is_grouped = names.iter().collect::<std::collections::BTreeSet<_>>().len() == names.len();
-    (is_exact && is_grouped).then_some(fields)
+    is_grouped.then_some(fields)
+}
+
+/// Whether a body looks like a form. curl sends any text under the media type of forms.
+fn is_form(body: &Text) -> bool {
+    let is_field = |pair: &Text| {
+        let (name, value) = pair.split_once('=');
+        let is_plain = |c: char| c.is_alphanumeric() || "_.-[]%+$:*".contains(c);
+        name.start().chars().all(is_plain) && value.is_none_or(|it| it.as_fixed() != Some("="))
+    };
+    !body.has_any_of(&['\r', '\n']) && body.split('&', usize::MAX).iter().all(is_field)
+}
+
+/// The media type that the name of a file suggests.
+pub(crate) fn media_type(file: &str) -> &'static str {
+    match mime_guess::from_path(file).first_raw() {
+        Some("text/xml") => "application/xml",
+        other => other.unwrap_or("application/octet-stream"),
+    }
 }
 
 /// Encodes what a test file refuses in a URL.
@@ -126,9 +133,8 @@ impl Request {
         Self { place: place.to_owned(), method: method.trim().to_uppercase(), ..Self::default() }
     }
 
-    /// Takes its URL, query, and credentials from a whole URL. A value in the query is text, unless it
-    /// `is_encoded` already.
-    pub(crate) fn set_url(&mut self, url: &Text, is_encoded: bool) {
+    /// Takes its URL, query, and credentials from a whole URL. Values are pasted in, unless they are [`Text::encoded`].
+    pub(crate) fn set_url(&mut self, url: &Text) {
         let (mut url, query) = url.split_once('#').0.split_once('?');
         let start = url.start().to_owned();
         if let Some((scheme, rest)) = start.split_once("://")
@@ -142,13 +148,25 @@ impl Request {
             url =
                 Text::from(scheme).and("://").and(url.after(scheme.len() + 4 + credentials.len()));
         }
-        if let Some(query) = query.filter(|query| !query.is_empty()) {
-            match fields_of(&query).filter(|_| !is_encoded || query.as_fixed().is_some()) {
-                Some(fields) => self.query = fields,
-                None => url = url.and("?").and(query),
-            }
-        }
         self.url = url.map_fixed(url_text);
+        query.iter().for_each(|query| self.add_query(query));
+    }
+
+    /// Adds encoded parameters.
+    pub(crate) fn add_query(&mut self, query: &Text) {
+        if let Some(fields) = fields_of(query) {
+            return self.query.extend(fields);
+        }
+        let between = if self.url.has_any_of(&['?']) { "&" } else { "?" };
+        self.url = std::mem::take(&mut self.url).and(between).and(query.map_fixed(url_text));
+    }
+
+    /// Adds the header `content-type`, unless it has one.
+    pub(crate) fn set_default_type(&mut self, default: &str) {
+        let is_type = !default.is_empty() && !default.contains(char::is_control);
+        if self.header("content-type").is_none() && is_type {
+            self.headers.push(("content-type".to_owned(), default.into()));
+        }
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&Text> {
@@ -163,6 +181,10 @@ impl Request {
     pub(crate) fn add_header(&mut self, name: &str, value: Text) -> Result<(), String> {
         let name = name.trim().to_ascii_lowercase();
         let is_broken = |piece: &Piece| matches!(piece, Piece::Fixed(it) if it.contains(|c: char| c.is_control() && c != '\t'));
+        let closes = name == "connection" && value.start().eq_ignore_ascii_case("close");
+        if closes || name == "transfer-encoding" {
+            return Err(format!("left out: the header `{name}`, which a step cannot set"));
+        }
         if name.is_empty()
             || name.starts_with(':')
             || name == "accept-encoding"
@@ -192,14 +214,14 @@ impl Request {
         if body.is_empty() {
             return;
         }
-        let is_type = !default.is_empty() && !default.contains(char::is_control);
-        if self.header("content-type").is_none() && is_type {
-            self.headers.push(("content-type".to_owned(), default.into()));
-        }
+        self.set_default_type(default);
         let kind = self.header("content-type").map_or("", Text::start).to_ascii_lowercase();
         let json = || Data::parse(&body).filter(|_| kind.contains("json")).map(Body::Json);
-        let form =
-            || fields_of(&body).filter(|_| kind.contains("x-www-form-urlencoded")).map(Body::Form);
+        let form = || {
+            fields_of(&body)
+                .filter(|_| kind.contains("x-www-form-urlencoded") && is_form(&body))
+                .map(Body::Form)
+        };
         self.body = json().or_else(form).unwrap_or(Body::Text(body));
     }
 
@@ -251,7 +273,7 @@ impl Request {
             }
             Body::Multipart(parts) => {
                 for (name, part) in parts {
-                    if let Part::Text(text) = part {
+                    if let Part::Text(text, _) = part {
                         visit(Slot::Form, name, text);
                     }
                 }

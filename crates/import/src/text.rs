@@ -128,6 +128,32 @@ impl Text {
         pieces.collect()
     }
 
+    /// Encoded for a query or a form.
+    pub(crate) fn encoded(&self) -> Self {
+        let pieces = self.0.iter().map(|piece| match piece {
+            Piece::Fixed(text) => {
+                Piece::Fixed(url::form_urlencoded::byte_serialize(text.as_bytes()).collect())
+            }
+            Piece::Value(expr) => Piece::Value(format!("url_encode({expr})")),
+        });
+        pieces.collect()
+    }
+
+    /// The opposite. `None` if it has a value that is pasted in as it is.
+    pub(crate) fn decoded(&self) -> Option<Self> {
+        let pieces = self.0.iter().map(|piece| match piece {
+            Piece::Fixed(text) => percent_decoded(&text.replace('+', " ")).map(Piece::Fixed),
+            Piece::Value(expr) => {
+                Some(Piece::Value(expr.strip_prefix("url_encode(")?.strip_suffix(')')?.to_owned()))
+            }
+        });
+        pieces.collect()
+    }
+
+    pub(crate) fn has_any_of(&self, characters: &[char]) -> bool {
+        self.0.iter().any(|piece| matches!(piece, Piece::Fixed(it) if it.contains(characters)))
+    }
+
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut String> {
         self.0.iter_mut().filter_map(|piece| match piece {
             Piece::Value(expr) => Some(expr),

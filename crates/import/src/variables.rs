@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::{Step, Test, Workflow, each_step};
+use crate::model::{ONCE, Step, Test, Workflow, each_step};
 use crate::names::{identifier, is_jwt, is_secret};
 use crate::text::{CLOSE, OPEN, quoted};
 
@@ -19,6 +19,8 @@ struct Resolver<'t, 'a> {
     set: BTreeSet<String>,
     /// Steps that set variables which are read before that.
     first: Vec<Step>,
+    /// The same for constants, which a VU sets once: its variables last from one iteration to the next.
+    once: Vec<Step>,
     nested: usize,
 }
 
@@ -63,11 +65,16 @@ impl Resolver<'_, '_> {
         if self.set.insert(name.to_owned()) {
             let first = self.initial(name).unwrap_or_else(|| {
                 if default.is_none() {
-                    self.test.report.note(name, "a variable is read before it is set; it is empty at the start of each iteration");
+                    self.test
+                        .report
+                        .note(name, "a variable is read before it is set; it is empty until then");
                 }
                 quoted("")
             });
-            self.first.push(Step::Set(own.clone(), first));
+            let varies = self.test.columns.contains_key(name)
+                || self.test.variables.get(name).is_some_and(|it| it.as_fixed().is_none());
+            let steps = if varies { &mut self.first } else { &mut self.once };
+            steps.push(Step::Set(own.clone(), first));
         }
         own
     }
@@ -91,6 +98,17 @@ impl Resolver<'_, '_> {
 
     fn steps(&mut self, steps: &mut Vec<Step>) {
         each_step(steps, &mut |step| {
+            // Where these steps are skipped, their variables keep the values that they had.
+            if let Step::If(condition, inner) = step {
+                each_step(inner, &mut |step| {
+                    step.assigned(&mut |name| {
+                        if condition == ONCE || self.test.variables.contains_key(name) {
+                            self.nested = 0;
+                            self.variable(&format!("?{name}"));
+                        }
+                    })
+                });
+            }
             step.expressions(&mut |expr| {
                 self.nested = 0;
                 *expr = self.expression(expr);
@@ -111,10 +129,18 @@ fn resolve_workflow(
 ) {
     let mut locals = BTreeSet::new();
     workflow.each_step(&mut |step| step.assigned(&mut |name| _ = locals.insert(name.clone())));
-    let mut resolver =
-        Resolver { test, names, locals, set: BTreeSet::new(), first: Vec::new(), nested: 0 };
+    let mut resolver = Resolver {
+        test,
+        names,
+        locals,
+        set: BTreeSet::new(),
+        first: Vec::new(),
+        once: Vec::new(),
+        nested: 0,
+    };
     resolver.steps(&mut workflow.setup);
     resolver.steps(&mut workflow.steps);
+    workflow.setup.splice(..0, resolver.once);
 }
 
 pub(crate) fn resolve(test: &mut Test<'_>) {

@@ -1,5 +1,7 @@
 //! `import` and `record`, judged by curl, by a browser, and by real applications.
 
+mod postman;
+
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
@@ -126,13 +128,20 @@ fn a_browser_that_does_not_start_is_told_with_its_words() {
     assert!(ended.stderr.contains("./none did not start"), "{ended}");
 }
 
+const ANSWER: &str = r#"{"id":7,"digit":"7","text":"ab","none":null,"zero":0,"empty":"","list":["ab",2],"map":{"a-b":1}}"#;
+
 /// Answers 200, and tells each request: its line, some headers, and its body.
 fn listener(requests: usize) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, (sender, seen)) =
         (listener.local_addr().unwrap().to_string(), sync_channel(requests));
     std::thread::spawn(move || {
-        for mut stream in listener.incoming().take(requests).map(Result::unwrap) {
+        // A run first tries whether it can connect.
+        let asking = listener
+            .incoming()
+            .map(Result::unwrap)
+            .filter(|it| it.peek(&mut [0]).is_ok_and(|read| read > 0));
+        for mut stream in asking.take(requests) {
             let (mut head, mut byte) = (String::new(), [0]);
             while !head.ends_with("\r\n\r\n") {
                 stream.read_exact(&mut byte).unwrap();
@@ -144,13 +153,27 @@ fn listener(requests: usize) -> (String, Receiver<String>) {
             };
             let mut body = vec![0; value("content-length").map_or(0, |it| it.parse().unwrap())];
             stream.read_exact(&mut body).unwrap();
-            let headers =
-                ["accept-encoding", "authorization", "content-type", "cookie", "range", "x-a"]
-                    .map(value);
+            let headers = [
+                "accept-encoding",
+                "authorization",
+                "content-type",
+                "cookie",
+                "if-none-match",
+                "range",
+                "x-a",
+            ]
+            .map(value);
             let (line, body) = (head.lines().next().unwrap(), String::from_utf8(body).unwrap());
-            sender.send(format!("{line} {headers:?} {body}")).unwrap();
+            let mut seen = format!("{line} {headers:?} {body}");
+            if let Some((_, boundary)) =
+                value("content-type").and_then(|it| it.split_once("boundary="))
+            {
+                seen = seen.replace(boundary, "").to_lowercase();
+            }
+            sender.send(seen).unwrap();
+            let head = "HTTP/1.1 200 OK\r\nconnection: close\r\nset-cookie: s=1\r\ncontent-length";
             stream
-                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\nset-cookie: s=1\r\ncontent-length: 0\r\n\r\n")
+                .write_all(format!("{head}: {}\r\n\r\n{ANSWER}", ANSWER.len()).as_bytes())
                 .unwrap();
         }
     });
@@ -171,6 +194,10 @@ fn imported_commands_send_what_curl_sends() {
         "curl URL/f -d @lines.txt",
         "curl URL/g -H 'content-type: text/plain' --data-binary @lines.txt",
         "curl URL/h -H 'content-type: text/plain' --data-raw '@yes: no'",
+        "curl URL/i --data-binary 'cpu,host=a value=1'",
+        "curl URL/j --data-binary @lines.txt",
+        "curl URL/k -u a:b -H 'Authorization: X y' -H 'If-None-Match: x' -d ''",
+        "curl URL/l -F f=@lines.txt -F 'j={};type=application/json'",
     ];
     let (address, seen) = listener(commands.len() * 2);
     let text = commands.join("\n").replace("URL", &format!("http://{address}"));

@@ -3,8 +3,8 @@
 use super::tree::Element;
 use super::{Reader, Scope};
 use crate::model::Step;
-use crate::request::{Body, Part, Request, fields_of};
-use crate::text::Text;
+use crate::request::{Body, Part, Request};
+use crate::text::{Text, as_text};
 use crate::yaml::Yaml;
 
 impl Reader<'_, '_> {
@@ -50,16 +50,28 @@ impl Reader<'_, '_> {
     }
 
     /// The parameters as they are encoded.
-    fn encoded(&mut self, arguments: &[(&str, &Element)], place: &str) -> Text {
+    fn encoded(&mut self, arguments: &[(&str, &Element)], place: &str, is_form: bool) -> Text {
         let mut all = Text::default();
         for (name, argument) in arguments {
             let mut part = |written: &str| match self.text(written, place) {
-                text if argument.is("HTTPArgument.always_encode") => text.map_fixed(|it| {
-                    url::form_urlencoded::byte_serialize(it.as_bytes())
-                        .collect::<String>()
-                        .as_str()
-                        .into()
-                }),
+                text if argument.is("HTTPArgument.always_encode") => text.encoded(),
+                // JMeter decodes the fields of a form, and encodes them again.
+                mut text if is_form => {
+                    for expr in text.values_mut() {
+                        let is_plain = ["vu.id", "now", "uuid(", "random_"]
+                            .iter()
+                            .any(|it| expr.starts_with(it));
+                        *expr = if is_plain {
+                            format!("url_encode({expr})")
+                        } else {
+                            format!(
+                                "url_encode(url_decode({}.replace(\"+\", \" \")))",
+                                as_text(expr)
+                            )
+                        };
+                    }
+                    text.map_fixed(|it| it.replace('&', "%26").replace(' ', "+").as_str().into())
+                }
                 text => text,
             };
             let between = if all.is_empty() { "" } else { "&" };
@@ -91,25 +103,24 @@ impl Reader<'_, '_> {
             let body = arguments.iter().fold(Text::default(), |all, (_, it)| {
                 all.and(self.text(it.text("Argument.value"), &place))
             });
-            request.set_body(body, "text/plain");
+            self.test.set_raw_body(request, body, "text/plain");
         } else if !["POST", "PUT", "PATCH"].contains(&&*request.method) {
-            let query = self.encoded(&arguments, &place);
-            match fields_of(&query) {
-                Some(fields) => request.query.extend(fields),
-                None => self.test.report.note(
-                    &place,
-                    "parameters whose names vary or repeat out of order are left out",
-                ),
-            }
+            request.add_query(&self.encoded(&arguments, &place, false));
         } else if let [only] = files[..]
             && only.text("File.paramname").is_empty()
         {
             request.body = Body::File(self.test.copy_file(&place, only.text("File.path")));
+            request.set_default_type(only.text("File.mimetype"));
         } else if sampler.is("HTTPSampler.DO_MULTIPART_POST") || !files.is_empty() {
             let mut parts: Vec<_> = arguments
                 .iter()
                 .map(|(name, it)| {
-                    ((*name).to_owned(), Part::Text(self.text(it.text("Argument.value"), &place)))
+                    let kind = Some(it.text("HTTPArgument.content_type").to_owned())
+                        .filter(|it| !it.is_empty());
+                    (
+                        (*name).to_owned(),
+                        Part::Text(self.text(it.text("Argument.value"), &place), kind),
+                    )
                 })
                 .collect();
             for file in files {
@@ -128,7 +139,7 @@ impl Reader<'_, '_> {
             }
             request.body = Body::Multipart(parts);
         } else {
-            let form = self.encoded(&arguments, &place);
+            let form = self.encoded(&arguments, &place, true);
             request.set_body(form, "application/x-www-form-urlencoded");
         }
     }
@@ -151,14 +162,15 @@ impl Reader<'_, '_> {
             .map(|it| if it.is_empty() { "GET".to_owned() } else { it });
         let mut request = Request::new(&place, &method.unwrap_or_default());
         sampler.attribute("testname").clone_into(&mut request.name);
-        request.set_url(&self.url(sampler, &scope), true);
+        request.set_url(&self.url(sampler, &scope));
         for header in scope.elements.iter().flat_map(|it| it.list("HeaderManager.headers")) {
             let name = header.text("Header.name");
             let value = self.text(header.text("Header.value"), &place);
             request.remove_header(name);
-            if !crate::har::is_of_browser(name)
-                && let Err(why) = request.add_header(name, value)
-            {
+            // So that it follows the target.
+            let is_own_host = name.eq_ignore_ascii_case("host")
+                && request.url.written().contains(&format!("://{}", value.written()));
+            if !is_own_host && let Err(why) = request.add_header(name, value) {
                 self.test.report.note(&place, &why);
             }
         }

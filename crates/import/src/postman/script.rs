@@ -12,11 +12,12 @@ use oxc::ast::ast::{
 use oxc::parser::{ParseOptions, Parser};
 use oxc::span::{GetSpan as _, SourceType};
 
-use super::value::{SCOPES, Value, argument, compared, negated, pattern};
-use crate::model::{Capture, Step, Test};
+use super::scope::{Access, scope_of};
+use super::value::{Value, argument, negated};
+use crate::model::{Capture, Step, Test, each_step};
 use crate::names::{is_jwt, is_secret};
 use crate::request::Request;
-use crate::text::{Text, as_text, quoted, variable};
+use crate::text::{Text, quoted, variable};
 
 /// The parser follows brackets and chains by recursion; see [`crate::STACK_BYTES`].
 const CODE_BYTES_MAX: usize = 64 << 10;
@@ -42,6 +43,11 @@ fn reads_response(expr: &str) -> bool {
     let code: String = code.split([crate::text::OPEN, crate::text::CLOSE]).step_by(2).collect();
     code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
         .any(|word| ["json", "header", "status", "body", "latency"].contains(&word))
+}
+
+/// Whether an expression looks at a variable.
+fn reads(expr: &str, name: &str) -> bool {
+    expr.contains(&variable(name)) || expr.contains(&variable(&format!("?{name}")))
 }
 
 pub(super) fn bare(expr: &str) -> &str {
@@ -107,12 +113,11 @@ impl<'s, 'o> Script<'s, 'o> {
         } else {
             format!("{unless}{condition}")
         };
-        // Checks run before the captures of their request.
-        let is_early = self
-            .request
-            .captures
-            .iter()
-            .any(|it| check.contains(&variable(&format!("?{}", it.name))));
+        // Checks run before the captures of their request, and before the steps after it.
+        let mut is_early = self.request.captures.iter().any(|it| reads(&check, &it.name));
+        each_step(self.steps, &mut |step| {
+            step.assigned(&mut |name| is_early |= reads(&check, name))
+        });
         (!self.is_before && !is_early).then(|| {
             self.request.checks.push((name.or(self.name.as_deref()).map(str::to_owned), check))
         })
@@ -133,7 +138,16 @@ impl<'s, 'o> Script<'s, 'o> {
                 );
                 self.test.report.note(&self.request.place, &what);
             }
-            self.request.captures.push(Capture { default, ..Capture::new(name, from).ok()? });
+            // A capture would overtake the steps of earlier statements.
+            let mut waits = false;
+            each_step(self.steps, &mut |step| {
+                step.assigned(&mut |it| waits |= it == name);
+                step.expressions(&mut |it| waits |= reads(it, name));
+            });
+            let into = if waits { format!("new {name} ") } else { name.to_owned() };
+            self.request.captures.push(Capture { default, ..Capture::new(&into, from).ok()? });
+            self.steps.extend(waits.then(|| Step::Set(name.to_owned(), variable(&into))));
+            self.forget(name);
             self.bound.insert(format!("?{name}"), Some(value.clone()));
             return Some(());
         }
@@ -145,10 +159,19 @@ impl<'s, 'o> Script<'s, 'o> {
         self.add_set(name, expr)
     }
 
+    /// A variable changes, so what the script has read from it can no longer be expressed.
+    fn forget(&mut self, name: &str) {
+        self.bound.remove(&format!("?{name}"));
+        for value in self.bound.values_mut() {
+            value.take_if(|it| it.expr().is_some_and(|expr| reads(&expr, name)));
+        }
+    }
+
     fn add_set(&mut self, name: &str, expr: String) -> Option<()> {
         if self.conditions.iter().chain([&expr]).any(|it| reads_response(it)) {
             return None;
         }
+        self.forget(name);
         let set = Step::Set(name.to_owned(), expr);
         self.steps.push(if self.conditions.is_empty() {
             set
@@ -190,93 +213,6 @@ impl<'s, 'o> Script<'s, 'o> {
         value.map(drop)
     }
 
-    /// The condition of `pm.expect(…).to.…` or `pm.response.to.…`.
-    fn assertion(&mut self, whole: &Expression<'_>) -> Option<String> {
-        let (call, mut link) = if let Expression::CallExpression(call) = whole {
-            (Some(&**call), &call.callee)
-        } else {
-            (None, whole)
-        };
-        let mut words = Vec::new();
-        while let Expression::StaticMemberExpression(member) = link {
-            words.insert(0, member.property.name.as_str());
-            link = &member.object;
-        }
-        let (first, second) =
-            (call.and_then(|it| self.argument(it, 0)), call.and_then(|it| self.argument(it, 1)));
-        let count = call.map_or(0, |call| call.arguments.len());
-        let condition = match link {
-            Expression::CallExpression(expect)
-                if self.value(&expect.callee)? == Value::Builtin("pm.expect".to_owned()) =>
-            {
-                let of = self.argument(expect, 0)?;
-                let expr = of.expr()?;
-                match (*words.last()?, first) {
-                    ("eql" | "equal" | "eq" | "equals", Some(wanted)) => {
-                        compared(&of, "==", &wanted)?
-                    }
-                    ("above" | "gt" | "greaterThan", Some(limit)) if !words.contains(&"length") => {
-                        compared(&of, ">", &limit)?
-                    }
-                    ("below" | "lt" | "lessThan", Some(limit)) if !words.contains(&"length") => {
-                        compared(&of, "<", &limit)?
-                    }
-                    ("least" | "gte", Some(limit)) if !words.contains(&"length") => {
-                        compared(&of, ">=", &limit)?
-                    }
-                    ("most" | "lte", Some(limit)) if !words.contains(&"length") => {
-                        compared(&of, "<=", &limit)?
-                    }
-                    ("oneOf", Some(all)) => format!("({expr} in {})", all.expr()?),
-                    ("a" | "an", Some(kind)) => of.is_of_type(&kind.fixed()?.to_lowercase())?,
-                    ("include" | "includes" | "contain" | "contains", Some(Value::Text(part))) => {
-                        format!("{}.contains({})", as_text(&expr), Value::Text(part).expr()?)
-                    }
-                    ("lengthOf" | "length", Some(size)) => {
-                        format!("(size({expr}) == {})", size.expr()?)
-                    }
-                    ("property", Some(name)) if count == 1 => {
-                        format!("({} in {expr})", name.expr()?)
-                    }
-                    ("property", Some(name)) => {
-                        compared(&of.member(name.fixed()?)?, "==", &second?)?
-                    }
-                    ("match", _) => format!(
-                        "{}.matches({})",
-                        as_text(&expr),
-                        quoted(&pattern(argument(call?, 0)?)?)
-                    ),
-                    (word @ ("true" | "false" | "null"), None) => format!("({expr} == {word})"),
-                    ("undefined", None) => format!("({expr} == null)"),
-                    ("exist", None) => format!("({expr} != null)"),
-                    ("empty", None) => format!("(size({expr}) == 0)"),
-                    ("ok", None) => of.truth()?,
-                    _ => return None,
-                }
-            }
-            Expression::Identifier(pm)
-                if pm.name == "pm" && words.starts_with(&["response", "to"]) =>
-            {
-                match (*words.last()?, first) {
-                    ("status", Some(Value::Number(status))) => format!("(status == {status})"),
-                    ("ok", None) => "(status == 200)".to_owned(),
-                    ("success", None) => "(status in 200..299)".to_owned(),
-                    ("json", None) => "(json(\"$\") != null)".to_owned(),
-                    ("header", Some(name)) if count == 1 => {
-                        format!("(header({}) != null)", name.expr()?)
-                    }
-                    ("header", Some(name)) => {
-                        format!("(header({}) == {})", name.expr()?, second?.expr()?)
-                    }
-                    ("body", Some(body @ Value::Text(_))) => format!("(body == {})", body.expr()?),
-                    _ => return None,
-                }
-            }
-            _ => return None,
-        };
-        Some(if words.contains(&"not") { negated(&condition) } else { condition })
-    }
-
     /// The name and the value in `pm.request.headers.add({ key, value })`.
     fn header(&mut self, call: &CallExpression<'_>) -> Option<(String, Text)> {
         let Expression::ObjectExpression(object) = argument(call, 0)? else { return None };
@@ -292,23 +228,17 @@ impl<'s, 'o> Script<'s, 'o> {
     }
 
     fn act(&mut self, name: &str, call: &CallExpression<'_>) -> Option<()> {
-        let is_set = name.strip_suffix(".set").is_some_and(|scope| SCOPES.contains(&scope))
-            || ["postman.setEnvironmentVariable", "postman.setGlobalVariable"].contains(&name);
         let changes_request = self.is_before && self.conditions.is_empty();
         match name {
-            _ if is_set => {
+            _ if let Some(scope) = scope_of(name, Access::Set) => {
                 let (variable, value) = (self.argument(call, 0)?, self.argument(call, 1)?);
                 let variable = variable.fixed()?;
-                let earlier = self.test.setters.insert(variable.to_owned(), name.to_owned());
-                if earlier.is_some_and(|earlier| earlier != name) {
-                    let what =
-                        format!("`{variable}` is set in several scopes, and the last value counts");
-                    self.test.report.note(&self.request.place, &what);
-                }
+                self.note_access(variable, Access::Set, scope);
                 self.set(variable, &value)
             }
-            _ if name.strip_suffix(".unset").is_some_and(|scope| SCOPES.contains(&scope)) => {
+            _ if let Some(scope) = scope_of(name, Access::Unset) => {
                 let name = self.argument(call, 0)?;
+                self.note_access(name.fixed()?, Access::Unset, scope);
                 self.add_set(name.fixed()?, quoted(""))
             }
             "pm.request.headers.remove" if changes_request => {
@@ -410,10 +340,8 @@ impl<'s, 'o> Script<'s, 'o> {
             Statement::ExpressionStatement(it) => self.expression(&it.expression),
             Statement::VariableDeclaration(all) => {
                 let results = all.declarations.iter().map(|it| {
-                    let value = it
-                        .init
-                        .as_ref()
-                        .map_or(Some(Value::Other("null".to_owned())), |init| self.value(init));
+                    let value =
+                        it.init.as_ref().map_or(Some(Value::Undefined), |init| self.value(init));
                     match &it.id {
                         BindingPattern::BindingIdentifier(name) => {
                             self.bound.remove(name.name.as_str());

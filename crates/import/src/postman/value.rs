@@ -4,14 +4,12 @@ use oxc::ast::ast::{
     Argument, BinaryOperator, CallExpression, Expression, LogicalOperator, UnaryOperator,
 };
 
+use super::scope::{Access, scope_of};
 use super::script::{Script, bare};
 use super::template::template;
 use crate::data::member_path;
 use crate::text::{Piece, Text, as_text, quoted, variable};
 
-/// Objects of Postman that hold variables.
-pub(super) const SCOPES: [&str; 5] =
-    ["pm.environment", "pm.globals", "pm.collectionVariables", "pm.variables", "pm.iterationData"];
 /// The longest expression that a script's variables may add up to.
 const EXPR_BYTES_MAX: usize = 2_000;
 
@@ -26,6 +24,8 @@ pub(super) enum Value {
     /// A condition.
     Truth(String),
     Number(String),
+    Null,
+    Undefined,
     /// A value of a type that is not known here.
     Other(String),
     /// An object or function of Postman or JavaScript, by its dotted name.
@@ -42,6 +42,7 @@ impl Value {
                 _ => text.expression(),
             },
             Self::Truth(expr) | Self::Number(expr) | Self::Other(expr) => expr.clone(),
+            Self::Null | Self::Undefined => "null".to_owned(),
             Self::Builtin(_) => return None,
         };
         (expr.len() <= EXPR_BYTES_MAX).then_some(expr)
@@ -77,10 +78,44 @@ impl Value {
             "integer" => "^-?[0-9]+$",
             "boolean" => "^(true|false)$",
             "array" => "^\\[",
+            "string or array" => "^[\"\\[]",
             "object" => "^\\{",
             _ => return None,
         };
         Some(format!("json_encode({}).matches({})", self.expr()?, quoted(pattern)))
+    }
+
+    fn is_variable(&self) -> bool {
+        matches!(self, Self::Other(expr) if expr.starts_with(crate::text::OPEN))
+    }
+
+    /// A condition that it is `null` or `undefined`. A variable without a value is empty.
+    pub(super) fn is_nullish(&self) -> Option<String> {
+        let expr = self.expr()?;
+        Some(if self.is_variable() {
+            format!("({} == \"\")", as_text(&expr))
+        } else if let Some((_, is_there)) = self.holder().filter(|it| it.0 != "$") {
+            // Without its holder it fails, as JavaScript throws.
+            format!("(!{is_there} || {expr} == null)")
+        } else {
+            format!("({expr} == null)")
+        })
+    }
+
+    /// For a part of JSON: the path of what holds it, and a condition that it is there.
+    pub(super) fn holder(&self) -> Option<(&str, String)> {
+        let Self::Json(path) = self else { return None };
+        let (holder, key) = match path.strip_suffix(']') {
+            Some(open) if open.ends_with('"') => {
+                open.rsplit_once("[\"").map(|(of, key)| (of, format!("\"{key}")))?
+            }
+            Some(open) => {
+                let (of, at) = open.rsplit_once('[')?;
+                return Some((of, format!("(size(json({})) > {at})", quoted(of))));
+            }
+            None => path.rsplit_once('.').map(|(of, key)| (of, quoted(key)))?,
+        };
+        Some((holder, format!("({key} in json({}))", quoted(holder))))
     }
 
     pub(super) fn member(self, name: &str) -> Option<Self> {
@@ -126,12 +161,9 @@ impl Script<'_, '_> {
 
     fn builtin_call(&mut self, name: &str, call: &CallExpression<'_>) -> Option<Value> {
         let first = self.argument(call, 0);
-        let is_get = name.strip_suffix(".get").is_some_and(|scope| SCOPES.contains(&scope));
         Some(match name {
-            _ if is_get
-                || ["postman.getEnvironmentVariable", "postman.getGlobalVariable"]
-                    .contains(&name) =>
-            {
+            _ if let Some(scope) = scope_of(name, Access::Get) => {
+                self.note_access(first.as_ref()?.fixed()?, Access::Get, scope);
                 let name = format!("?{}", first?.fixed()?);
                 // What this script has just captured is still in the response.
                 self.bound.get(&name).cloned().flatten().unwrap_or(Value::Other(variable(&name)))
@@ -224,6 +256,12 @@ impl Script<'_, '_> {
             BinaryOperator::StrictEquality | BinaryOperator::StrictInequality => {
                 Value::Truth(compared(left, &sign[..2], right)?)
             }
+            BinaryOperator::Equality | BinaryOperator::Inequality
+                if matches!(right, Value::Null | Value::Undefined) =>
+            {
+                let is = left.is_nullish()?;
+                Value::Truth(if sign == "==" { is } else { negated(&is) })
+            }
             BinaryOperator::Equality | BinaryOperator::Inequality => {
                 Value::Truth(format!("({} {sign} {})", as_text(&a), as_text(&b)))
             }
@@ -240,7 +278,7 @@ impl Script<'_, '_> {
                 Value::Number(it.value.to_string())
             }
             Expression::BooleanLiteral(it) => Value::Truth(it.value.to_string()),
-            Expression::NullLiteral(_) => Value::Other("null".to_owned()),
+            Expression::NullLiteral(_) => Value::Null,
             Expression::TemplateLiteral(it) => {
                 let mut text = Text::default();
                 for (at, fixed) in it.quasis.iter().enumerate() {
@@ -258,7 +296,7 @@ impl Script<'_, '_> {
             }
             Expression::Identifier(it) => match it.name.as_str() {
                 name if self.bound.contains_key(name) => self.bound[name].clone()?,
-                "undefined" => Value::Other("null".to_owned()),
+                "undefined" => Value::Undefined,
                 "responseBody" => Value::Other("body".to_owned()),
                 "responseTime" => {
                     Value::Builtin("pm.response".to_owned()).member("responseTime")?
@@ -310,12 +348,22 @@ impl Script<'_, '_> {
 
 /// A comparison. A variable of Postman may hold a number as text, so it is compared as text, or as a number.
 pub(super) fn compared(left: &Value, sign: &str, right: &Value) -> Option<String> {
-    let is_variable =
-        |it: &Value| matches!(it, Value::Other(expr) if expr.starts_with(crate::text::OPEN));
+    // Our `null` is both of JavaScript's.
+    if let (of, none @ (Value::Null | Value::Undefined))
+    | (none @ (Value::Null | Value::Undefined), of) = (left, right)
+        && let Some((_, is_there)) = of.holder().filter(|_| !sign.contains(['<', '>']))
+    {
+        let is = if *none == Value::Null {
+            format!("({is_there} && {} == null)", of.expr()?)
+        } else {
+            negated(&is_there)
+        };
+        return Some(if sign == "==" { is } else { negated(&is) });
+    }
     let side = |it: &Value| match it {
         Value::Number(expr) if sign.contains(['<', '>']) => Some(expr.clone()),
         _ if sign.contains(['<', '>']) => Some(format!("double({})", it.expr()?)),
-        _ if is_variable(left) || is_variable(right) => Some(as_text(&it.expr()?)),
+        _ if left.is_variable() || right.is_variable() => Some(as_text(&it.expr()?)),
         _ => it.expr(),
     };
     Some(format!("({} {sign} {})", side(left)?, side(right)?))

@@ -146,6 +146,43 @@ fn what_would_be_sent_differently_is_translated_or_listed() {
 }
 
 #[test]
+fn what_postman_does_in_another_order_or_scope_is_listed() {
+    let with = |script| POSTMAN.replace("pm.sendRequest('http://other.example');", script);
+    let set = "pm.environment.set('v', body.id);";
+    let stale = format!("var old = pm.environment.get('v'); {set} pm.environment.set('w', old);");
+    check(&with(&stale), &["(log in, line 4)"], &[]);
+    let other = format!("{set} pm.expect(pm.globals.get('v')).to.exist;");
+    check(&with(&other), &["several scopes"], &[]);
+
+    let settings =
+        r#"{ "protocolProfileBehavior": { "followRedirects": false, "disableCookies": true },"#;
+    check(&POSTMAN.replacen('{', settings, 1), &["redirects: 0", "`disableCookies`"], &[]);
+}
+
+#[test]
+fn a_plan_keeps_cookies_and_encodes_values_only_if_it_says_so() {
+    let argument = |name: &str, encodes: bool| {
+        format!(
+            r#"<elementProp name="{name}"><stringProp name="Argument.name">{name}</stringProp>
+            <stringProp name="Argument.value">${{cart}}</stringProp>
+            <boolProp name="HTTPArgument.always_encode">{encodes}</boolProp></elementProp>"#
+        )
+    };
+    let arguments = format!(
+        r#"testname="read"><elementProp name="HTTPsampler.Arguments"><collectionProp name="Arguments.arguments">
+        {}{}</collectionProp></elementProp>"#,
+        argument("a", false),
+        argument("b", true)
+    );
+    let plan = JMETER.replace(r#"testname="read">"#, &arguments);
+    check(&plan, &["cookies: false", "?a=${cart}&b=${url_encode(cart)}"], &[]);
+
+    let looped =
+        "<LoopController/><hashTree><OnceOnlyController/><hashTree/></hashTree><HTTPSamplerProxy";
+    check(&JMETER.replace("<HTTPSamplerProxy", looped), &["not the passes of its loop"], &[]);
+}
+
+#[test]
 fn a_file_gives_the_same_test_however_it_was_saved() {
     for input in ALL {
         let utf16 = format!("\u{feff}{input}").encode_utf16().flat_map(u16::to_le_bytes).collect();

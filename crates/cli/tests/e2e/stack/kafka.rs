@@ -1,4 +1,4 @@
-//! Kafka, against the mock cluster of librdkafka: no registry has a broker. That library's client is the judge.
+//! Kafka, against the mock cluster of librdkafka. That library's client is the judge.
 
 use std::collections::BTreeSet;
 
