@@ -139,6 +139,15 @@ impl Pool {
         ranked.min_by_key(|(rank, _)| *rank).map(|(_, seat)| seat)
     }
 
+    /// Lets no further job onto the emptiest shared core, so that it comes free for one that needs all of it.
+    pub(crate) fn close_shared_seat(&mut self) {
+        let open = self.seats.values().filter(|it| it.is_calm && self.is_candidate(&it.seat));
+        let emptiest = open.filter_map(|it| Some((it.portions()?, it.seat.id))).min();
+        if let Some(taken) = emptiest.and_then(|(_, id)| self.seats.get_mut(&id)) {
+            taken.is_calm = false;
+        }
+    }
+
     /// A placement beside its own part. Where other jobs run too, it must count for something.
     pub(crate) fn counted(&self, part: PartId, placement: Placement) -> Placement {
         let mut holders =

@@ -689,7 +689,10 @@ fn wrk_03_workflows_of_a_job_share_its_cores_and_another_job_waits() {
     assert_eq!(open(&desk), [0, 1, 2, 3].map(|workflow| (part(), workflow)));
     assert_eq!(desk.manager.given_away(WORKER), 2, "shared cores count once");
 
-    desk.wait(Duration::from_secs(3));
+    desk.open().into_iter().for_each(|(attempt, worker)| desk.accept(worker, attempt));
+    desk.wait(Duration::from_secs(2));
+    desk.renew(WORKER, desk.open().into_iter().map(|(attempt, _)| running(attempt)).collect());
+    desk.wait(Duration::from_secs(1));
 
     assert_eq!(open(&desk), [0, 1, 2, 3, 4].map(|workflow| (part(), workflow)));
 }

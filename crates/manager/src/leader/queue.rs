@@ -181,6 +181,9 @@ impl Manager {
                 }
                 Err(_) if next.part.steering.is_paused => {}
                 Err(lack) => {
+                    if lack == Lack::Cores && wish.portion.is_none() {
+                        seating.pool(self, now).close_shared_seat();
+                    }
                     wish.lack = lack;
                     seating.unserved.push(wish);
                 }

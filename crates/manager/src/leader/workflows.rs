@@ -468,7 +468,25 @@ pub(super) fn is_ready(subject: &Subject<'_>, plan: &Plan) -> bool {
             None => return false,
         }
     }
-    subject.elapsed >= ready_at + subject.planned.start_after && !awaits_values(subject, plan)
+    let delay = subject.part.pauses.load_time(ready_at, subject.elapsed);
+    subject.elapsed >= ready_at
+        && delay >= subject.planned.start_after
+        && keeps_distance(subject, plan)
+        && !awaits_values(subject, plan)
+}
+
+/// Whether the workflows that are to start before the subject have their lead, even if they waited for cores.
+fn keeps_distance(Subject { part, planned, elapsed, .. }: &Subject<'_>, plan: &Plan) -> bool {
+    let earlier = plan.workflows.iter().zip(&part.workflows).filter(|(other, state)| {
+        other.start_after < planned.start_after
+            && other.after == planned.after
+            && (state.started.is_some() || state.ended.is_none())
+    });
+    let leads = earlier.map(|(other, state)| {
+        other.start_after
+            + state.started.map_or(Duration::ZERO, |at| part.pauses.load_time(at, *elapsed))
+    });
+    leads.max().is_none_or(|lead| lead >= planned.start_after)
 }
 
 /// Whether a workflow whose values the subject can read has yet to end. A skipped or cancelled

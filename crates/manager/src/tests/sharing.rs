@@ -229,3 +229,41 @@ fn mem_07_a_worker_loses_only_the_attempt_that_stands_still() {
         [NodeId(11), WORKER]
     );
 }
+
+#[test]
+fn small_jobs_do_not_keep_a_core_from_one_that_has_waited_longer() {
+    let mut desk = Desk::with_workers(1);
+    for (number, cores) in (1..).zip([Some(1), None, Some(1), None]) {
+        desk.submit(number, ANN, &asking(cores, None));
+    }
+
+    let (small, worker) = desk.open()[1];
+    desk.attempt_ended(worker, small, AttemptEnd::Finished);
+
+    assert_eq!([3, 4].map(|number| desk.cores_of(number)), [vec![1], vec![]]);
+}
+
+#[test]
+fn neither_a_wait_for_cores_nor_a_pause_uses_up_the_delay_of_a_workflow() {
+    let mut desk = Desk::with_workers(0);
+    let late = Workflow { start_after: 4 * SECOND, ..workflow("b", After::default()) };
+    desk.offer(&plan(vec![workflow("a", After::default()), late]));
+    desk.start();
+    desk.wait(9 * SECOND);
+    desk.connect_worker(WORKER);
+    let first = desk.open()[0].0;
+    desk.accept(WORKER, first);
+
+    let placed = [(1, false, 2), (2, true, 5), (3, false, 1), (4, false, 2)].map(
+        |(version, is_paused, seconds)| {
+            desk.steer(steering(version, is_paused));
+            for _ in 0..seconds {
+                desk.renew(WORKER, vec![running(first)]);
+                desk.wait(SECOND);
+            }
+            desk.open().len()
+        },
+    );
+
+    assert_eq!(placed, [1, 1, 1, 2]);
+}
