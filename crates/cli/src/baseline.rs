@@ -155,7 +155,10 @@ impl Compared {
             if self.is_stdout_taken { say(&line) } else { print(&line)? }
         }
         if comparison.is_worse && !self.is_of_file {
-            say("if this is how it is to be from now on: hyperscale baseline last");
+            say(&format!(
+                "if this is how it is to be from now on: hyperscale baseline {}",
+                comparison.after
+            ));
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod account;
 mod changes;
+mod clock;
 mod decide;
 mod ending;
 mod news;

@@ -40,7 +40,8 @@ impl Quota {
         #[expect(clippy::cast_precision_loss, reason = "limits of VUs are small")]
         if let Some(max) = self.vus.filter(|max| vus > *max as f64) {
             return Err(format!(
-                "the job has {vus:.0} VUs, but this gate allows {max} (--max-vus)"
+                "the job has {vus:.0} VUs, but this gate allows {max} (--max-vus); an arrival rate \
+                 counts with its `max_vus`"
             ));
         }
         if let Some(max) = self.rate.filter(|max| rate > *max) {

@@ -331,13 +331,12 @@ impl Statistics {
         self.busiest_core
     }
 
-    /// Judges a threshold at `elapsed` of the job's time; rates are over the time that its load has `run`.
     pub(crate) fn judge(
         &self,
         threshold: &Threshold,
         plan: &Plan,
         names: &[&str],
-        (elapsed, run): (Duration, Duration),
+        Times { elapsed, run, during }: Times,
         is_final: bool,
     ) -> hyperscale_metrics::Judged {
         let vus = match is_final {
@@ -346,11 +345,10 @@ impl Statistics {
             false => Some(self.vus(elapsed)),
         };
         let vus = vus.unwrap_or(0);
-        if let Some((from, to)) = threshold.during {
+        if let Some((from, to)) = during {
             let figures = self.series.between(from, to);
             let scopes = [Scoped { datacenter: "", figures: &figures, vus }];
-            let span = elapsed.min(to).saturating_sub(from);
-            return judge(threshold, plan.names(), &scopes, span, is_final);
+            return judge(threshold, plan.names(), &scopes, run, is_final);
         }
         let empty = Figures::default();
         let mut scopes: Vec<Scoped<'_, Histogram>> = (names.iter().zip(0..))
@@ -387,6 +385,17 @@ impl Statistics {
             })
             .collect()
     }
+}
+
+/// When a threshold is judged.
+#[derive(Clone, Copy)]
+pub(crate) struct Times {
+    /// The job's time.
+    pub(crate) elapsed: Duration,
+    /// What rates are divided by.
+    pub(crate) run: Duration,
+    /// The threshold's `during`, in the job's time.
+    pub(crate) during: Option<(Duration, Duration)>,
 }
 
 /// A threshold as it stands.

@@ -91,6 +91,8 @@ struct Desk {
     workflows: usize,
     /// When workflows start, in the job's time.
     starts: Duration,
+    ends: Duration,
+    pauses: hyperscale_plan::Pauses,
     /// How requests end.
     outcome: Outcome,
     /// Proposals are not committed, but end up in `refused`.
@@ -121,6 +123,8 @@ impl Desk {
             requests: 0,
             workflows: 1,
             starts: Duration::ZERO,
+            ends: Duration::from_secs(2),
+            pauses: Default::default(),
             outcome: Outcome::Ok,
             is_cut_off: false,
             refused: Vec::new(),
@@ -272,7 +276,7 @@ impl Desk {
         let workflow = WorkflowReport {
             state,
             started: Some(self.starts),
-            ended: is_ended.then_some(Duration::from_secs(2)),
+            ended: is_ended.then_some(self.ends),
         };
         let report = PartReport {
             part,
@@ -289,7 +293,7 @@ impl Desk {
             published: Default::default(),
             settled: Default::default(),
             steered: 0,
-            pauses: Default::default(),
+            pauses: self.pauses.clone(),
             job_time: None,
             wait: None,
             share: Default::default(),
@@ -306,6 +310,10 @@ impl Desk {
     }
 
     fn delta(&mut self, part: PartId, seq: u64) -> AttemptId {
+        self.delta_in(part, seq, seq - 1)
+    }
+
+    fn delta_in(&mut self, part: PartId, seq: u64, window: u64) -> AttemptId {
         let (job, part) = (part.job, part.part);
         let shard = ShardId { job, part, workflow: Default::default(), shard: Default::default() };
         let attempt = AttemptId { shard, number: AttemptNumber(1) };
@@ -325,7 +333,7 @@ impl Desk {
         recorder.request(StepIndex(0), &sample);
         recorder.iteration(false);
         let figures = WindowFigures { figures: recorder.take(), vus: 1, ..Default::default() };
-        let (seq, window) = (DeltaSeq(seq), seq - 1);
+        let seq = DeltaSeq(seq);
         self.message(Message::Delta(Box::new(Delta { attempt, seq, window, span: 1, figures })));
         attempt
     }
@@ -427,6 +435,34 @@ fn a_lost_worker_is_called_by_its_name() {
 }
 
 #[test]
+fn a_move_that_costs_each_vu_a_millisecond_is_no_gap() {
+    for (vu_seconds, gaps) in [(0.004, 0), (0.4, 1)] {
+        let mut desk = Desk::new();
+        let part = desk.submit(&plan(vec![workflow("a")]));
+        let status = EndStatus::Completed;
+        let mut report = desk.report(part, 1, 1, WorkflowState::Ended(status.clone()));
+        let attempt = desk.delta(part, 1);
+        report.gaps = vec![Gap {
+            worker_name: String::new(),
+            stretch: None,
+            shard: attempt.shard,
+            from: Duration::from_secs(1),
+            to: Duration::from_secs(2),
+            starts: 0,
+            vu_seconds,
+            cause: hyperscale_wire::LoadCause::Moved,
+            worker: NodeId(7),
+        }];
+        let result =
+            hyperscale_wire::PartResult { report, status, attempts: vec![(attempt, DeltaSeq(1))] };
+
+        desk.message(Message::ManagerToGate(ManagerToGate::PartEnded(Box::new(result))));
+
+        assert_eq!(desk.gate.results[&part.job].summary.gaps.len(), gaps);
+    }
+}
+
+#[test]
 fn a_threshold_that_broke_after_the_load_had_ended_does_not_stop_the_gate() {
     let mut desk = Desk::new();
     let mut plan = plan(vec![workflow("a")]);
@@ -502,6 +538,34 @@ fn rates_are_over_the_time_in_which_the_load_ran() {
 
     let ended = desk.gate.state().jobs[&part.job].ended.as_ref();
     assert_eq!(ended.map(|end| end.verdict), Some(Verdict::Passed), "one request within a second");
+}
+
+#[test]
+fn the_time_of_thresholds_stands_during_a_wait_and_a_pause() {
+    let (mut desk, seconds) = (Desk::new(), Duration::from_secs);
+    let mut plan = plan(vec![workflow("a")]);
+    let rate = Threshold::of(BuiltIn::Requests, Aggregate::Rate, Comparison::Greater, 0.9, "rate");
+    let failed = Threshold::of(BuiltIn::Failed, Aggregate::Share, Comparison::Less, 0.01, "failed");
+    plan.thresholds = vec![
+        Threshold { after: seconds(1), abort: true, ..rate },
+        Threshold { during: Some((seconds(1), seconds(2))), ..failed },
+    ];
+    let part = desk.submit(&plan);
+    (desk.starts, desk.ends) = (seconds(4), seconds(8));
+    desk.report(part, 1, 1, WorkflowState::Running);
+    desk.wait(seconds(3));
+    assert!(!desk.gate.state().jobs[&part.job].is_stopping());
+    desk.pauses.pause(seconds(5));
+    desk.pauses.resume(seconds(7));
+    desk.delta_in(part, 1, 4);
+    desk.outcome = Outcome::Timeout;
+    let attempts = vec![(desk.delta_in(part, 2, 7), DeltaSeq(2))];
+
+    desk.end(part, 2, attempts);
+
+    let summary = &desk.gate.results[&part.job].summary;
+    assert_eq!([summary.waited_ms, summary.paused_ms, summary.duration_ms], [4_000, 2_000, 2_000]);
+    assert_eq!(summary.thresholds.iter().map(|it| it.value).collect::<Vec<_>>(), [Some(1.0); 2]);
 }
 
 #[test]

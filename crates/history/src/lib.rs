@@ -302,7 +302,12 @@ fn remove(change: &Transaction<'_>, job: &str) -> Result<()> {
 
 fn end_of(result: &JobResult) -> WallTime {
     let started = result.started.unwrap_or(result.summary.job.created());
-    WallTime(started.as_millis().saturating_add(result.summary.duration_ms))
+    let Summary { waited_ms, duration_ms, paused_ms, .. } = result.summary;
+    WallTime(
+        [waited_ms, duration_ms, paused_ms]
+            .into_iter()
+            .fold(started.as_millis(), u64::saturating_add),
+    )
 }
 
 fn insert(change: &Transaction<'_>, result: &JobResult, test: &str, json: &str) -> Result<()> {

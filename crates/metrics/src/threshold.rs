@@ -29,7 +29,7 @@ pub struct Threshold {
     /// Stop the job if the threshold fails.
     #[serde(default)]
     pub abort: bool,
-    /// Time from the start of the job before the threshold is evaluated.
+    /// Time from the start of the test before the threshold is evaluated.
     #[serde(default)]
     pub after: Duration,
     /// The only time of the job that counts.

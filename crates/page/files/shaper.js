@@ -180,7 +180,7 @@ export class Shaper {
       late: d.generator.limited ? { why: d.generator.reason } : null,
       lacks: missing.length ? `no results from ${missing.join(" and ")}` : isIncomplete ? "some metrics are missing" : null,
       lag: d.lag_us.p99 / 1000,
-      elapsed: seconds(d.duration_ms),
+      elapsed: seconds((d.waited_ms ?? 0) + d.duration_ms + (d.paused_ms ?? 0)),
       whole: {
         seconds: seconds(d.duration_ms),
         isCut: d.status !== "completed",

@@ -187,7 +187,8 @@ fn judged<'a>(
     use hyperscale_plan::Aggregate::{Count, Rate};
     result.plan.thresholds.iter().filter_map(move |threshold| {
         let is_amount = matches!(threshold.aggregate, Count | Rate) && threshold.value > 0.0;
-        let at = Duration::from_millis(stretch.start_ms());
+        let waited = Duration::from_secs(result.summary.waited_ms.saturating_add(500) / 1_000);
+        let at = Duration::from_millis(stretch.start_ms()).saturating_sub(waited);
         let applies =
             !is_amount && threshold.during.is_none_or(|(from, to)| (from..to).contains(&at));
         Some((threshold, stretch.judge(result, threshold).filter(|_| applies)?.holds))

@@ -62,8 +62,14 @@ pub struct Summary {
     pub rows: Vec<RowsView>,
     /// Requests that reached the gate too late to count.
     pub late_requests: u64,
-    /// Duration of the job.
+    /// Duration of the load.
     pub duration_ms: u64,
+    /// Time before it, in which the job waited for cores and prepared.
+    #[serde(default)]
+    pub waited_ms: u64,
+    /// Time in which the job was paused.
+    #[serde(default)]
+    pub paused_ms: u64,
     /// All steps together.
     pub totals: Totals,
     /// Time from the planned start of requests to their end.
@@ -630,6 +636,8 @@ impl Summary {
             rows: rows_views(plan, input.rows),
             late_requests: input.late_requests,
             duration_ms: millis(input.duration),
+            waited_ms: 0,
+            paused_ms: 0,
             generator: generator(&input),
             totals,
             latency_us: Latency::of(&latency),

@@ -19,6 +19,8 @@ use crate::{
 const STEP_WIDTH: usize = 25;
 /// Maximum number of lines about custom metrics.
 const METRICS_SHOWN: usize = 20;
+/// A shorter time without load is not mentioned.
+const IDLE_SHOWN_MS: u64 = 2_000;
 
 /// A duration in the unit that gives three digits: `812 µs`, `43.1 ms`, `1.24 s`.
 #[must_use]
@@ -390,9 +392,18 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
     for metric in own.take(if result.plan.is_script() { 0 } else { METRICS_SHOWN }) {
         writeln!(text, " {}", metric_text(metric))?;
     }
+    for (what, ms) in
+        [("waited for cores or prepared", summary.waited_ms), ("was paused", summary.paused_ms)]
+    {
+        if ms >= IDLE_SHOWN_MS {
+            writeln!(text, " the job {what} for {}, which no rate includes", length(ms))?;
+        }
+    }
     for gap in &summary.gaps {
         let length = duration(Duration::from_millis(gap.to_ms.saturating_sub(gap.from_ms)));
-        writeln!(text, " ! gap at {} for {length} in {}", job_time(gap.from_ms), gap_text(gap))?;
+        // At a handover, VUs end one by one while the next attempt starts.
+        let length = if gap.from_ms < gap.to_ms { format!(" for {length}") } else { String::new() };
+        writeln!(text, " ! gap at {}{length} in {}", job_time(gap.from_ms), gap_text(gap))?;
     }
     for rows in &summary.rows {
         writeln!(text, " {}", rows_text(rows))?;
@@ -730,6 +741,18 @@ mod tests {
 
         assert!(text.contains("(partial: see datacenters)"), "{text}");
         assert!(text.contains("\n eu ") && text.contains("cancelled, missing"), "{text}");
+    }
+
+    #[test]
+    fn a_long_wait_is_told_and_a_gap_of_no_length_has_none() {
+        let mut result = crate::sample::result();
+        (result.summary.waited_ms, result.summary.paused_ms) = (14_000, 10);
+        result.summary.gaps[0].to_ms = result.summary.gaps[0].from_ms;
+
+        let text = summary_text(&result);
+
+        assert!(text.contains("prepared for 14.0 s") && !text.contains("paused"), "{text}");
+        assert!(text.contains("gap at") && !text.contains(" for 0"), "{text}");
     }
 
     #[test]

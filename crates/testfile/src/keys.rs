@@ -242,7 +242,12 @@ pub(crate) static WORKFLOW: Section = Section {
             "",
             "Variables that dependent workflows can read as `${workflow.name}`: the value of the last finished iteration, or a list of values",
         ),
-        key("start_after", Duration, "0s", "Delay before the workflow starts"),
+        key(
+            "start_after",
+            Duration,
+            "0s",
+            "Delay before the workflow starts, in [the time of the test](results.md#the-time-of-a-test)",
+        ),
         key(
             "graceful_stop",
             Duration,
@@ -820,9 +825,9 @@ pub(crate) static THRESHOLD: Section = Section {
             "after",
             Duration,
             "0s",
-            "Time from the start of the job before the threshold is evaluated",
+            "[Time of the test](results.md#the-time-of-a-test) before the threshold is evaluated",
         ),
-        key("during", Text, "", "Part of the job to evaluate, such as `3m..7m`"),
+        key("during", Text, "", "Part of the test's time to evaluate, such as `3m..7m`"),
         key("for", Duration, "0s", "Time that the threshold must fail before it stops the job"),
     ],
 };

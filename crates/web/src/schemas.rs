@@ -518,7 +518,12 @@ fn summary() -> Named {
                 "late_requests",
                 count("Number of requests that were reported too late to be counted."),
             ),
-            ("duration_ms", count("Duration of the job in milliseconds.")),
+            ("duration_ms", count("Duration of the load in milliseconds.")),
+            (
+                "waited_ms",
+                count("Time before the load, in which the job waited for cores and prepared."),
+            ),
+            ("paused_ms", count("Time in which the job was paused.")),
             ("totals", reference("Totals")),
             ("latency_us", reference("Latency")),
             ("service_time_us", reference("Latency")),

@@ -15,7 +15,7 @@ use crate::{gate, history};
   hyperscale baseline last
   hyperscale run test.yaml --baseline")]
 pub(crate) struct BaselineArgs {
-    /// Job ID, or `last` for the last run on this machine
+    /// Job ID, or `last` for the last run on this machine; with a gate, for the last run of any client there
     pub(crate) job: String,
     #[command(flatten)]
     pub(crate) gate: GateArgs,

@@ -406,6 +406,7 @@ fn two_runs_are_compared_and_what_got_slower_ends_a_pipeline() {
     world.run(["baseline", &fast]).expect(0);
     let judged = world.run(["results", "last", "--baseline"]);
 
+    assert!(judged.stderr.contains(&format!("hyperscale baseline {slow}")), "{judged}");
     worse.expect(99);
     assert!(
         worse.stdout.starts_with("WORSE: p") && worse.stdout.contains("of main/get rose"),

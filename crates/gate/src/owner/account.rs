@@ -11,6 +11,9 @@ use hyperscale_wire::{Gap, WorkflowState};
 use super::OwnedJob;
 use crate::state::{Job, PartEnd};
 
+/// What a VU loses around a pause in which it moves, because nodes' clocks differ. Only the account has it.
+const BLUR_SECONDS: f64 = 0.01;
+
 impl OwnedJob {
     /// The account of each workflow of a job whose parts have all ended, and its gaps with exact amounts.
     pub(super) fn account(
@@ -62,7 +65,10 @@ impl OwnedJob {
 
     /// A handover that lost nothing is no gap, nor is a loss after the load's end.
     fn shown(&self, gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> Option<GapView> {
-        let has_load = gap.starts > 0 || gap.vu_seconds > 0.0;
+        let vus = self.plan.workflow(gap.shard.workflow).map_or(0, |it| it.load.vus_max());
+        let is_blur =
+            gap.cause == LoadCause::Moved && gap.vu_seconds < f64::from(vus) * BLUR_SECONDS;
+        let has_load = gap.starts > 0 || (gap.vu_seconds > 0.0 && !is_blur);
         let stood_still =
             gap.from < gap.to && !matches!(gap.cause, LoadCause::WorkerDrained | LoadCause::Moved);
         (has_load || stood_still).then(|| gap_view(&self.plan, gap, worker_of(gap, name_of)))

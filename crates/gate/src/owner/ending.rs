@@ -15,11 +15,12 @@ use hyperscale_report::{
 };
 use hyperscale_wire::{GateToManager, RowsUsed, WorkflowState};
 
+use super::clock::{Clock, length_of};
 use super::{Ending, OwnedJob, millis};
 use crate::copies::as_blob;
 use crate::spread::Spread;
 use crate::state::{Entry, Job, LeftOut, PartEnd};
-use crate::statistics::threshold_view;
+use crate::statistics::{Times, threshold_view};
 use crate::{Gate, JobChange, Output, ProposalSubject};
 
 /// Figures of steps that thresholds look at in one interval; more take about a fifth of a core.
@@ -184,13 +185,8 @@ impl Gate {
         let Some(live) = self.live.get_mut(&job) else { return };
         let length = live.load_time().unwrap_or(elapsed);
         live.judge(&names, length, true);
-        let running = live.running(length);
-        let load = length_of(running.iter().flatten().copied()).unwrap_or(length);
-        let load = if live.plan.is_script() {
-            length.saturating_sub(live.preparation(length))
-        } else {
-            load
-        };
+        let Clock { running, waited, paused, now: whole, .. } = live.clock(length);
+        let load = length_of(running.iter().flatten().copied()).filter(|_| !live.plan.is_script());
         if status == EndStatus::Completed {
             live.judge_load(&names, length);
         }
@@ -213,7 +209,7 @@ impl Gate {
             rows: &rows,
             late_requests,
             is_incomplete: is_partial,
-            duration: load,
+            duration: load.unwrap_or(whole),
             running: &running,
             figures: &live.statistics.merged(),
             datacenters: &datacenters,
@@ -233,7 +229,11 @@ impl Gate {
             format: RESULT_FORMAT.version,
             written_by: Some(RELEASE.to_owned()),
             workflow_starts_ms,
-            summary: Summary::build(input),
+            summary: Summary {
+                waited_ms: millis(waited),
+                paused_ms: millis(paused),
+                ..Summary::build(input)
+            },
             client: Some(state.key.client.clone()),
             plan: live.plan.as_ref().clone(),
             started,
@@ -328,18 +328,25 @@ impl OwnedJob {
         let mut stops = None;
         let mut views = Vec::with_capacity(self.plan.thresholds.len());
         let mut news = Vec::new();
-        let running = self.running(elapsed);
-        let whole = elapsed.saturating_sub(self.preparation(elapsed));
+        let clock = self.clock(elapsed);
         for (threshold, broken_since) in self.plan.thresholds.iter().zip(&mut self.broken_since) {
             // k6 divides by the time of the whole test.
             let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.as_counted;
             let steps = self.plan.steps.iter();
             let steps = steps.filter(|step| is_rate && threshold.filter.chooses(step));
-            let run =
-                length_of(steps.filter_map(|step| *running.get(usize::from(step.workflow.0))?));
-            let times = (elapsed, run.unwrap_or(whole));
+            let run = length_of(
+                steps.filter_map(|step| *clock.running.get(usize::from(step.workflow.0))?),
+            );
+            let times = match threshold.during {
+                Some((from, to)) => Times {
+                    elapsed,
+                    run: clock.now.min(to).saturating_sub(from),
+                    during: Some((clock.in_job(from), clock.in_job(to))),
+                },
+                None => Times { elapsed, run: run.unwrap_or(clock.now), during: None },
+            };
             let judged = self.statistics.judge(threshold, &self.plan, &names, times, is_final);
-            let counts = is_final || (elapsed >= threshold.after && !judged.is_tentative);
+            let counts = is_final || (clock.has_reached(threshold.after) && !judged.is_tentative);
             let is_broken = !judged.holds && counts;
             if is_broken && broken_since.is_none() {
                 *broken_since = Some(elapsed);
@@ -374,7 +381,7 @@ impl OwnedJob {
         let failed = BuiltIn::Failed.definition().name;
         let judges_failures = self.plan.thresholds.iter().any(|known| known.metric == failed);
         let holds = |threshold: Threshold| {
-            let times = (elapsed, elapsed);
+            let times = Times { elapsed, run: elapsed, during: None };
             self.statistics.judge(&threshold, &self.plan, &names, times, true).holds
         };
         let figures = self.statistics.merged();
@@ -404,13 +411,6 @@ impl OwnedJob {
         known.all(|known| known.state == WorkflowState::Ended(EndStatus::Completed))
     }
 
-    /// The job's time before its first workflows were prepared, which is no part of the test's.
-    fn preparation(&self, now: Duration) -> Duration {
-        let workflows = self.plan.workflows.iter().zip(self.running(now));
-        let delays = workflows.filter_map(|(it, ran)| Some(ran?.0.saturating_sub(it.start_after)));
-        delays.min().unwrap_or_default()
-    }
-
     /// From the job's start to the end of its last workflow, as the datacenters report it.
     fn load_time(&self) -> Option<Duration> {
         (self.parts.iter().filter_map(|part| part.report.as_ref()))
@@ -418,29 +418,4 @@ impl OwnedJob {
             .filter_map(|workflow| workflow.ended)
             .max()
     }
-
-    /// From when to when each workflow has run until now, in any datacenter.
-    fn running(&self, now: Duration) -> Vec<Option<(Duration, Duration)>> {
-        let of = |index: usize| {
-            let reports = self.parts.iter().filter_map(|part| part.report.as_ref());
-            let known = reports.filter_map(|report| report.workflows.get(index));
-            let times =
-                known.filter_map(|known| Some((known.started?, known.ended.unwrap_or(now))));
-            times.reduce(joined)
-        };
-        (0..self.plan.workflows.len()).map(of).collect()
-    }
-}
-
-/// The time from the first start to the last end.
-fn joined(one: (Duration, Duration), other: (Duration, Duration)) -> (Duration, Duration) {
-    (one.0.min(other.0), one.1.max(other.1))
-}
-
-/// How long it was from the first start to the last end; `None` if there were none.
-fn length_of(times: impl Iterator<Item = (Duration, Duration)>) -> Option<Duration> {
-    times
-        .reduce(joined)
-        .map(|(start, end)| end.saturating_sub(start))
-        .filter(|time| !time.is_zero())
 }
