@@ -90,7 +90,8 @@ def serve():
     listener = socket.create_server(("127.0.0.1", 0), backlog=200)
     print("listening on", listener.getsockname()[1], flush=True)
     app = ASGIStaticFilesHandler(get_asgi_application())
-    uvicorn.Server(uvicorn.Config(app, lifespan="off")).run(sockets=[listener])
+    # A recorded pause can end just when the default of 5 s closes its connection.
+    uvicorn.Server(uvicorn.Config(app, timeout_keep_alive=600, lifespan="off")).run(sockets=[listener])
 
 
 urlpatterns = routes()

@@ -104,4 +104,5 @@ async def read_counts(authorization: Annotated[str, Header()] = ""):
 
 listener = socket.create_server(("127.0.0.1", 0), backlog=200)
 print("listening on", listener.getsockname()[1], flush=True)
-uvicorn.Server(uvicorn.Config(app, log_level="critical")).run(sockets=[listener])
+# A recorded pause can end just when the default of 5 s closes its connection.
+uvicorn.Server(uvicorn.Config(app, timeout_keep_alive=600, log_level="critical")).run(sockets=[listener])
