@@ -123,7 +123,7 @@ impl Data {
             Self::Map(members) => {
                 // In `{ "name": "password", "value": "…" }`, the name is the value's key.
                 let named = members.iter().find_map(|(key, name)| match name {
-                    Self::Text(name) if ["name", "key"].contains(&&*key.to_lowercase()) => {
+                    Self::Text(name) if ["name", "key", "type"].contains(&&*key.to_lowercase()) => {
                         name.as_fixed().filter(|name| is_secret(name)).map(str::to_owned)
                     }
                     _ => None,

@@ -135,7 +135,10 @@ struct Writer {
 
 impl Writer {
     fn name(&mut self, request: &Request) -> Keys {
-        key("name", Yaml::fixed(&self.names.unique(&label(&request.name), ' ')))
+        key(
+            "name",
+            Yaml::fixed(&self.names.unique(&label(&crate::secrets::masked(&request.name)), ' ')),
+        )
     }
 
     fn request(&mut self, request: &Request) -> Yaml {

@@ -36,8 +36,10 @@ impl<'a> Api<'a> {
     }
 
     /// The URL of its first server; only a path if it names no host.
-    fn base(self) -> String {
-        let (root, server) = (self.0, &self.0["servers"][0]);
+    fn base(self, operation: &Operation<'_>) -> String {
+        let root = self.0;
+        let holders = [operation.description, self.resolve(&root["paths"][operation.path]), root];
+        let server = holders.iter().find_map(|it| it["servers"].get(0)).unwrap_or(&Value::Null);
         let mut url = match root["host"].as_str() {
             Some(host) => format!("{}://{host}", root["schemes"][0].as_str().unwrap_or("https")),
             None => server["url"].as_str().unwrap_or_default().to_owned(),
@@ -190,7 +192,8 @@ impl Reader<'_, '_, '_> {
 
     fn url(&mut self, operation: &Operation<'_>, place: &str) -> Text {
         let mut parts = operation.path.split('{');
-        let mut url = Text::from(self.api.base().as_str()).and(parts.next().unwrap_or_default());
+        let mut url =
+            Text::from(self.api.base(operation).as_str()).and(parts.next().unwrap_or_default());
         for (name, rest) in parts.map(|part| part.split_once('}').unwrap_or((part, ""))) {
             let produced = self.produced(operation, name);
             let why =
@@ -225,7 +228,10 @@ impl Reader<'_, '_, '_> {
                     let path = Some(self.test.copy_file(&request.place, &name));
                     (name.clone(), Part::File { path, filename: name, content_type: None })
                 }
-                text => (name, Part::Text(text.into(), None)),
+                text => {
+                    let kind = example[&name].is_object().then(|| "application/json".to_owned());
+                    (name, Part::Text(text.into(), kind))
+                }
             };
             request.body = Body::Multipart(fields().map(part).collect());
         } else if kind.contains("urlencoded") {
@@ -274,6 +280,11 @@ impl Reader<'_, '_, '_> {
                 .as_array()
                 .map_or_else(|| vec![as_text(&value)], |all| all.iter().map(as_text).collect());
             let mut result = Ok(());
+            if has_other_style(parameter, &value) {
+                let what =
+                    format!("the parameter `{name}` is not sent in its style; check its value");
+                self.test.report.note(&place, &what);
+            }
             match parameter["in"].as_str().unwrap_or_default() {
                 "path" => continue,
                 "query" => {
@@ -296,13 +307,21 @@ impl Reader<'_, '_, '_> {
         }
         if !form.is_empty() {
             let has_file = form.values().any(|it| it == sample::FILE);
+            let consumes = description.get("consumes").unwrap_or(&api.0["consumes"]);
+            let is_multipart = has_file || consumes[0] == "multipart/form-data";
             self.set_body(
                 &mut request,
-                if has_file { "multipart" } else { "urlencoded" },
+                if is_multipart { "multipart" } else { "urlencoded" },
                 &form.into(),
             );
         }
         if description.get("requestBody").is_some() {
+            if api
+                .content(&description["requestBody"])
+                .is_some_and(|(_, it)| it.get("encoding").is_some())
+            {
+                self.test.report.note(&place, "the `encoding` of a body is not applied");
+            }
             let found = api
                 .content(&description["requestBody"])
                 .map(|(kind, it)| (kind, sample(api, it, true)));
@@ -332,6 +351,21 @@ impl Reader<'_, '_, '_> {
         }
         request
     }
+}
+
+/// Whether a parameter is described in a way that its request does not follow.
+fn has_other_style(parameter: &Value, value: &Value) -> bool {
+    parameter.get("content").is_some()
+        || match parameter["in"].as_str() {
+            Some("path") => {
+                value.is_array()
+                    || value.is_object()
+                    || parameter.get("style").is_some_and(|it| it != "simple")
+            }
+            Some("header" | "cookie") => value.is_object(),
+            Some("formData") => value.is_array() && parameter["collectionFormat"] != "multi",
+            _ => false,
+        }
 }
 
 fn operations(api: Api<'_>) -> Vec<Operation<'_>> {

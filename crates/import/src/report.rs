@@ -73,8 +73,11 @@ impl Report {
         let Some(note) = self.notes.iter_mut().find(|note| note.what == what) else { return };
         if note.places.len() == PLACES_MAX {
             note.more += 1;
-        } else if !place.is_empty() && !note.places.contains(&shown(place)) {
-            note.places.push(shown(place));
+            return;
+        }
+        let place = shown(&crate::secrets::masked(place));
+        if !place.is_empty() && !note.places.contains(&place) {
+            note.places.push(place);
         }
     }
 

@@ -183,6 +183,30 @@ fn a_plan_keeps_cookies_and_encodes_values_only_if_it_says_so() {
 }
 
 #[test]
+fn a_credential_is_a_secret_in_a_variable_a_name_and_among_cookies() {
+    let postman = POSTMAN
+        .replace("hunter22", "{{p}}{{q}}")
+        .replace(
+            r#""variable":["#,
+            r#""variable":[{"key":"p","value":"{{r}}"},{"key":"r","value":"hunter22"},"#,
+        )
+        .replace("const body", "pm.variables.set('q', 'hunter23'); const body")
+        .replace("log in", "/login?api_key=hunter24");
+    for postman in [postman.replace(r#":"json""#, r#":"text""#), postman] {
+        check(&postman, &["secrets.r", "secrets.q"], &["hunter"]);
+    }
+    check(r#"curl http://a.example -H "Cookie: s=hunter22; l=$L""#, &["secrets.s"], &["hunter"]);
+}
+
+#[test]
+fn an_operation_goes_to_its_own_server_and_an_unknown_style_is_listed() {
+    let api = OPENAPI
+        .replace("    post:", "    servers: [ { url: 'http://shop.example/v2' } ]\n    post:")
+        .replace("in: path,", "in: path, style: matrix,");
+    check(&api, &["post: /v2/carts", "get: /v1/carts", "not sent in its style"], &[]);
+}
+
+#[test]
 fn a_file_gives_the_same_test_however_it_was_saved() {
     for input in ALL {
         let utf16 = format!("\u{feff}{input}").encode_utf16().flat_map(u16::to_le_bytes).collect();
