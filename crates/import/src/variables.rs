@@ -71,8 +71,9 @@ impl Resolver<'_, '_> {
                 }
                 quoted("")
             });
-            let varies = self.test.columns.contains_key(name)
+            let has_values = self.test.columns.contains_key(name)
                 || self.test.variables.get(name).is_some_and(|it| it.as_fixed().is_none());
+            let varies = has_values && !first.starts_with("secrets.");
             let steps = if varies { &mut self.first } else { &mut self.once };
             steps.push(Step::Set(own.clone(), first));
         }

@@ -73,6 +73,7 @@ fn a_collection_sends_what_newman_sends() {
         get("/{{last}}", "pm.environment.unset('v'); pm.environment.set('v', j.text)"),
         get("/{{v}}", "if (pm.variables.get('v') === 'no') pm.environment.set('kept', 'new')"),
         get("/{{kept}}", ""),
+        get("/?token={{renewed}}", "pm.environment.set('renewed', j.text)"),
     ];
     let variables = pairs(&[
         ("base", "http://ADDRESS"),
@@ -83,6 +84,7 @@ fn a_collection_sends_what_newman_sends() {
         ("escaped", r"a\nb"),
         ("page", "0"),
         ("kept", "old"),
+        ("renewed", "first"),
     ]);
     let (address, seen) = listener(items.len() * 4);
     let sent = || -> Vec<_> { seen.try_iter().map(|it| it.replace(", zstd", "")).collect() };
