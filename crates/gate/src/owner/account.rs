@@ -11,7 +11,7 @@ use hyperscale_wire::{Gap, WorkflowState};
 use super::OwnedJob;
 use crate::state::{Job, PartEnd};
 
-/// What a VU loses around a pause in which it moves, because nodes' clocks differ. Only the account has it.
+/// A move that costs each VU less than this, as one during a pause, is in the account but is no gap.
 const BLUR_SECONDS: f64 = 0.01;
 
 impl OwnedJob {
