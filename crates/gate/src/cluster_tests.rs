@@ -1264,3 +1264,33 @@ fn orp_01_the_next_owner_asks_for_the_statistics_of_parts_that_had_ended() {
     cluster.wait(10);
     assert_eq!(asks(&cluster), 0, "it knows by now");
 }
+
+#[test]
+fn a_period_of_a_threshold_stays_exact_for_each_datacenter_under_the_next_owner() {
+    use hyperscale_plan::{Aggregate, BuiltIn, Comparison, DatacenterFilter, Threshold};
+    let mut all =
+        Threshold::of(BuiltIn::Iterations, Aggregate::Count, Comparison::Greater, 0.0, "");
+    all.during = Some((Duration::from_secs(1), Duration::from_secs(4)));
+    let mut each = all.clone();
+    each.filter.datacenter = DatacenterFilter::Each;
+    let mut cluster = Cluster::new();
+    let id = cluster.submit(A, "k", &Plan { thresholds: vec![all, each], ..both() });
+    let job = cluster.accepted(id);
+    cluster.accept_all(job);
+    // After ten minutes, windows are merged.
+    let attempts = [(0, 620), (1, 3)].map(|(index, last)| {
+        cluster.report(part(job, index), 1, WorkflowState::Running);
+        let deltas: Vec<_> = (1..=last).map(|seq| cluster.delta(part(job, index), seq)).collect();
+        (deltas[0], DeltaSeq(last))
+    });
+    cluster.wait(2);
+
+    cluster.kill(cluster.owner(job));
+    cluster.wait(4);
+    cluster.accept_all(job);
+    attempts.into_iter().for_each(|last| cluster.end(last.0.shard.part_id(), 2, vec![last]));
+    cluster.wait(2);
+
+    let result = cluster.result(cluster.owner(job), job);
+    assert_eq!([0, 1].map(|index| result.summary.thresholds[index].value), [Some(15.0), Some(6.0)]);
+}

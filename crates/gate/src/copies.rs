@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyperscale_blobs::hash_of;
-use hyperscale_metrics::Delta;
+use hyperscale_metrics::{Delta, Period};
 use hyperscale_model::{AttemptId, BlobHash, DeltaSeq, Fence, JobId, NodeId, Pressure, Time};
 use hyperscale_report::EventRecord;
 use hyperscale_resilience::{PressureConfig, PressureGauge};
@@ -74,6 +74,9 @@ impl Checkpoint<'static> {
                     keep_event(self.events.to_mut(), event);
                 }
             }
+            Change::Periods { periods, is_by_part } => {
+                self.statistics.to_mut().keep_periods(&periods, is_by_part);
+            }
             Change::Steers(steers) => self.steers = steers,
             Change::Report(report) => {
                 let index = usize::from(report.part.part.0);
@@ -119,6 +122,11 @@ pub(crate) enum Change {
     /// The events tell of so many changes of the job's steering.
     Steers(usize),
     Report(Box<PartReport>),
+    /// The periods that thresholds judge. Gates before 0.2.0 do not know it.
+    Periods {
+        periods: Vec<Period>,
+        is_by_part: bool,
+    },
 }
 
 /// What a manager is told is counted for good: attempt, last delta, iterations, time reached.

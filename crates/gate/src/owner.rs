@@ -175,7 +175,9 @@ impl OwnedJob {
     fn change_report(&mut self, report: &PartReport) {
         self.changes.retain(|change| match change {
             Change::Report(known) => known.part != report.part,
-            Change::Delta(_) | Change::Event(_) | Change::Steers(_) => true,
+            Change::Delta(_) | Change::Event(_) | Change::Steers(_) | Change::Periods { .. } => {
+                true
+            }
         });
         self.changes.push(Change::Report(Box::new(report.clone())));
     }

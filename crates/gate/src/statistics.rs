@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Arrival, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, Reported, Scoped, Scraped,
-    SlowRequest, Timeline, Watermark, judge,
+    Arrival, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, Period, Reported, Scoped,
+    Scraped, SlowRequest, Timeline, Watermark, judge,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex, Threshold};
@@ -76,6 +76,9 @@ pub(crate) struct Statistics {
     sources: BTreeMap<AttemptId, Source>,
     totals: BTreeMap<PartIndex, Figures<Histogram>>,
     series: Timeline,
+    /// The same for each datacenter, if thresholds need that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    series_by_part: Option<BTreeMap<PartIndex, Timeline>>,
     #[serde(default = "no_charts")]
     charts: Timeline<ChartPoint>,
     exchanges: Vec<Exchange>,
@@ -100,6 +103,7 @@ impl Statistics {
             sources: BTreeMap::new(),
             totals: BTreeMap::new(),
             series: Timeline::new(window),
+            series_by_part: None,
             charts: Timeline::new(window),
             exchanges: Vec::new(),
             slowest: Vec::new(),
@@ -139,6 +143,14 @@ impl Statistics {
         }
         self.totals.entry(delta.attempt.shard.part).or_default().merge(&delta.figures.figures);
         self.series.add(delta);
+        if let Some(by_part) = &mut self.series_by_part {
+            let series = by_part.entry(delta.attempt.shard.part).or_insert_with(|| {
+                let mut series = Timeline::new(self.series.window());
+                series.keep(&self.series.periods());
+                series
+            });
+            series.add(delta);
+        }
         self.charts.add(delta);
         self.busiest_core = self.busiest_core.max(delta.figures.busiest_core);
         for exchange in &delta.figures.exchanges {
@@ -149,6 +161,19 @@ impl Statistics {
             SlowRequest::thin_out(&mut self.slowest, SlowRequest::PER_JOB_MAX);
         }
         delta.figures.readings.iter().for_each(|reading| self.scraped.add(reading));
+        true
+    }
+
+    /// Keeps the figures of the periods that thresholds judge; true if these have changed.
+    pub(crate) fn keep_periods(&mut self, periods: &[Period], is_by_part: bool) -> bool {
+        if self.series.periods() == periods {
+            return false;
+        }
+        if is_by_part && self.totals.is_empty() {
+            self.series_by_part = Some(BTreeMap::new());
+        }
+        let by_part = self.series_by_part.iter_mut().flat_map(BTreeMap::values_mut);
+        by_part.chain([&mut self.series]).for_each(|series| series.keep(periods));
         true
     }
 
@@ -339,16 +364,27 @@ impl Statistics {
         Times { elapsed, run, during }: Times,
         is_final: bool,
     ) -> hyperscale_metrics::Judged {
-        let vus = match is_final {
-            // Nobody is left: the last ones count.
-            true => self.series.iter().map(|(.., point)| point.vus).filter(|vus| *vus > 0).last(),
+        let (from, to) = during.unwrap_or((Duration::ZERO, Duration::MAX));
+        let vus = match is_final || elapsed >= to {
+            // The last ones of that time count.
+            true => self.series.within(from, to).map(|it| it.vus).filter(|vus| *vus > 0).last(),
             false => Some(self.vus(elapsed)),
         };
         let vus = vus.unwrap_or(0);
-        if let Some((from, to)) = during {
-            let figures = self.series.between(from, to);
-            let scopes = [Scoped { datacenter: "", figures: &figures, vus }];
-            return judge(threshold, plan.names(), &scopes, run, is_final);
+        if during.is_some() {
+            let figures: Vec<_> = match &self.series_by_part {
+                Some(by_part) => {
+                    let of = |part| by_part.get(&PartIndex(part)).map(|it| it.between(from, to));
+                    names.iter().copied().zip((0..).map(|it| of(it).unwrap_or_default())).collect()
+                }
+                None => vec![("", self.series.between(from, to))],
+            };
+            let scopes = figures.iter().enumerate().map(|(index, (datacenter, figures))| Scoped {
+                datacenter,
+                figures,
+                vus: if index == 0 { vus } else { 0 },
+            });
+            return judge(threshold, plan.names(), &scopes.collect::<Vec<_>>(), run, is_final);
         }
         let empty = Figures::default();
         let mut scopes: Vec<Scoped<'_, Histogram>> = (names.iter().zip(0..))
@@ -395,7 +431,7 @@ pub(crate) struct Times {
     /// What rates are divided by.
     pub(crate) run: Duration,
     /// The threshold's `during`, in the job's time.
-    pub(crate) during: Option<(Duration, Duration)>,
+    pub(crate) during: Option<Period>,
 }
 
 /// A threshold as it stands.

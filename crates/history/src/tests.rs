@@ -60,6 +60,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         events: Vec::new(),
         charts: hyperscale_report::Charts::default(),
         target_metrics: None,
+        idle: Vec::new(),
     }
 }
 

@@ -482,6 +482,7 @@ mod tests {
             events: Vec::new(),
             charts: Charts::default(),
             target_metrics: None,
+            idle: Vec::new(),
         };
         (result, script)
     }

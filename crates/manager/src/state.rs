@@ -11,7 +11,9 @@ use hyperscale_model::{
     ShardId, ShardIndex, SlowWork, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Context, Load, LoadKind, LoadSteering, Pauses, Slice, Steering};
+use hyperscale_plan::{
+    Context, Load, LoadKind, LoadSteering, Pauses, Plan, Slice, Steering, TestClock, WorkflowTimes,
+};
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, Tenant};
 use serde::{Deserialize, Serialize};
 
@@ -240,6 +242,27 @@ impl Part {
     pub fn end_of(&self, workflow: WorkflowIndex) -> Option<&(EndStatus, Duration)> {
         let workflow = self.workflows.get(usize::from(workflow.0))?;
         if self.is_shared { workflow.settled.as_ref() } else { workflow.ended.as_ref() }
+    }
+
+    /// The time of its test.
+    pub(crate) fn clock(&self, plan: &Plan) -> TestClock {
+        let times = self.workflows.iter().zip(0..).map(|(workflow, index)| WorkflowTimes {
+            started: workflow.started,
+            ended: workflow.ended.as_ref().map(|(_, at)| *at),
+            settled: self.end_of(WorkflowIndex(index)).map(|(_, at)| *at),
+        });
+        TestClock::of(plan, &times.collect::<Vec<_>>(), &self.pauses)
+    }
+
+    /// When load that could begin or go on at `at` does. Thresholds with `during` see whole windows, so a longer
+    /// wait or a pause is rounded up to those. Several datacenters could round differently.
+    pub(crate) fn goes_on_at(&self, plan: &Plan, at: Duration) -> Duration {
+        if self.is_shared || plan.thresholds.iter().all(|threshold| threshold.during.is_none()) {
+            return at;
+        }
+        let clock = self.clock(plan);
+        let has_stood = at.checked_sub(self.window).is_some_and(|it| clock.at(it) == clock.at(at));
+        if has_stood { clock.next_in_step(at, self.window) } else { at }
     }
 
     /// How the load of a workflow is steered.

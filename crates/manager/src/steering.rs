@@ -48,6 +48,7 @@ impl Manager {
         } else if !self.lacks_cores_to_resume(id, plan) {
             // Loads go on together, and so a little later.
             let at = self.elapsed(now, id).unwrap_or_default() + self.config.start_margin;
+            let at = part.goes_on_at(plan, at);
             self.propose(Entry::PartSteered { part: id, steering, at });
         }
     }

@@ -66,5 +66,5 @@ pub use strain::Strain;
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,
 };
-pub use timeline::{Point, Stretch, Timeline};
+pub use timeline::{Period, Point, Stretch, Timeline};
 pub use watermark::{Arrival, Watermark};

@@ -63,13 +63,19 @@ pub struct Timeline<P = Point> {
     window: Duration,
     tiers: [BTreeMap<u64, P>; 4],
     newest: Duration,
+    /// The sums of the periods that [`Timeline::keep`] was given.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    periods: Vec<(Period, P)>,
 }
+
+/// From and to, in the job's time.
+pub type Period = (Duration, Duration);
 
 impl<P: Stretch> Timeline<P> {
     /// A timeline of windows of this length.
     #[must_use]
     pub fn new(window: Duration) -> Self {
-        Self { window, tiers: Default::default(), newest: Duration::ZERO }
+        Self { window, tiers: Default::default(), newest: Duration::ZERO, periods: Vec::new() }
     }
 
     /// The length of a window.
@@ -90,7 +96,37 @@ impl<P: Stretch> Timeline<P> {
         let number = number(at, self.length(tier));
         self.newest = self.newest.max(at + self.window * delta.span);
         self.tiers[tier].entry(number).or_default().count(delta, self.newest);
+        for (_, sum) in self.periods.iter_mut().filter(|((from, to), _)| (*from..*to).contains(&at))
+        {
+            sum.count(delta, self.newest);
+        }
         self.age();
+    }
+
+    /// Keeps the sums of these periods exact to a window, however old they get. A period may move while the ends
+    /// that move are recent or yet to come.
+    pub fn keep(&mut self, periods: &[Period]) {
+        let mut known = std::mem::take(&mut self.periods).into_iter();
+        let sums = periods.iter().map(|&(from, to)| {
+            let is_part =
+                |((start, end), _): &(Period, P)| *start == from && to >= self.newest.min(*end);
+            let known = known.next().filter(is_part).map(|((_, end), sum)| (end, sum));
+            let (counted, mut sum) = known.unwrap_or_else(|| (from, P::default()));
+            self.within(counted, to).for_each(|point| sum.join(point));
+            ((from, to), sum)
+        });
+        self.periods = sums.collect();
+    }
+
+    /// The periods that are kept.
+    #[must_use]
+    pub fn periods(&self) -> Vec<Period> {
+        self.periods.iter().map(|(period, _)| *period).collect()
+    }
+
+    /// The points that begin in `from..to`.
+    pub fn within(&self, from: Duration, to: Duration) -> impl Iterator<Item = &P> {
+        self.iter().filter(move |(at, ..)| (from..to).contains(at)).map(|(.., point)| point)
     }
 
     /// What starts before this is not kept in `tier`.
@@ -154,11 +190,11 @@ impl Timeline {
     /// All figures between two times of the job, exact to the kept resolution.
     #[must_use]
     pub fn between(&self, from: Duration, to: Duration) -> Figures<SparseHistogram> {
-        let mut sum = Figures::default();
-        for (at, _, point) in self.iter().filter(|(at, ..)| *at >= from && *at < to) {
-            debug_assert!(at >= from);
-            sum.merge(&point.figures);
+        if let Some((_, sum)) = self.periods.iter().find(|(period, _)| *period == (from, to)) {
+            return sum.figures.clone();
         }
+        let mut sum = Figures::default();
+        self.within(from, to).for_each(|point| sum.merge(&point.figures));
         sum
     }
 }
@@ -236,5 +272,23 @@ mod tests {
 
         let first = timeline.between(Duration::ZERO, Duration::from_secs(1));
         assert_eq!(first.requests(), 4 + 5);
+    }
+
+    #[test]
+    fn a_kept_period_stays_exact_while_it_moves_and_its_windows_are_merged() {
+        let second = Duration::from_secs(1);
+        let mut timeline = Timeline::<Point>::new(second);
+        // Its start becomes known late, its end moves both ways, and then past what was counted.
+        let moves = [(0, 3, 900), (9, 7, 904), (800, 7, 915), (850, 7, 911), (912, 7, 913)];
+
+        for window in 0..5_000 {
+            for (_, from, to) in moves.into_iter().filter(|(at, ..)| *at == window) {
+                timeline.keep(&[(second * from, second * to)]);
+            }
+            timeline.add(&delta(window, 1));
+        }
+        timeline.add(&delta(8, 5));
+
+        assert_eq!(timeline.between(second * 7, second * 913).requests(), 906 + 5);
     }
 }

@@ -6,6 +6,7 @@ import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
 import { clock, count, day, duration, moment, rate, share } from "./format.js";
 import { copy, failed, query } from "./frame.js";
+import { chapters } from "./idle.js";
 import { drawLanes } from "./lanes.js";
 import { changeOf, comparison, isSteady, knee, peakRate, saidLoad, shownLoad } from "./model.js";
 import { coded, keys, latency, line, rowHead, rules, table, unseen } from "./parts.js";
@@ -48,23 +49,26 @@ const VERDICT_SIGNS = { passed: "✓", failed: "✗", finished: "–", stopped: 
   runSays = run => [VERDICT_SIGNS[run.verdict], day(run.ended, Date.now()), clock(run.ended), ...Object.values(run.labels),
     run.isBaseline && "baseline"].filter(Boolean).join(" ");
 
-/** A whole run: its `view` comes behind all that happened. */
+/** A whole run: its `view` comes behind all that happened. Its times count from `start`, where its load began. */
 async function load(source, id) {
   const events = new Map();
-  let plan, windows;
+  let plan, windows, start, stages = [];
   for await (const [kind, data] of source.run(id)) {
     if (kind === "plan") [plan, windows] = [data, new Windows(data)];
-    if (kind === "window") windows.add(data);
+    if (kind === "window") windows.add({ ...data, at: data.at - (start ??= data.at) });
     if (kind === "event") events.set(data.id, data);
     if (kind !== "view" || data.hasEnded) continue;
     windows.whole = data.whole;
+    stages = chapters(data.idle, plan.stages);
     break;
   }
+  start ??= 0;
   const { end } = windows,
     parts = (size, step) => windows.parts(0, end, size, step);
   return {
-    plan, windows, end,
-    events: [...events.values()],
+    plan, windows, end, start,
+    turns: stages.map(([at]) => Math.round(at - start)).filter(at => at > 0),
+    events: [...events.values()].map(event => ({ ...event, at: event.at - start })),
     bySteps: plan.steps.map((_, step) => windows.merge(0, end, step)),
     climbsAt: knee(byLoad(parts(roundTime([0, end], 600)), peakRate(plan) / 30)),
     over: step => parts(roundTime([0, end], 300), step),
@@ -164,7 +168,7 @@ function dots({ a, b, noise, isReal }, tone) {
 const indexIn = (run, runs, step) => run.plan.steps.findIndex(({ name }) => name === runs[1].plan.steps[step].name);
 
 function drawCharts(runs, step) {
-  const [, { plan, events }] = runs,
+  const [, { plan, events, turns, start }] = runs,
     peak = Math.max(...runs.map(run => peakRate(run.plan))),
     end = Math.max(...runs.map(run => run.end)),
     span = () => [0, end],
@@ -181,7 +185,7 @@ function drawCharts(runs, step) {
       ticks: () => (isLog ? logTicks(range) : [0, 0.5, 1].map(part => part * roundUp(top))),
       under(c, isTime) {
         if (!isTime) return;
-        for (const [at] of plan.stages) if (at) c.upright(at, { tone: "rule" });
+        for (const at of turns) c.upright(at, { tone: "rule" });
         for (const { at, fault } of events)
           if (fault) c.upright(at, { tone: fault === "did" ? "ink" : fault, dash: fault === "bad" ? [] : [3, 2] });
       },
@@ -196,8 +200,8 @@ function drawCharts(runs, step) {
     row("Requests per second", 80, all, m => m.sent / m.seconds, count),
   ];
   const charts = new ChartRows($("charts"), rows, { span, peak, load: load => shownLoad(plan, load), onPoint: read }),
-    around = at => (location.href = `run.html?run=${plan.id}&from=${Math.max(0, at - 20)}&to=${at + 40}`),
-    run = { plan: { ...plan, stages: [] }, events, peak, span: span(), around },
+    around = at => (location.href = `run.html?run=${plan.id}&from=${Math.max(0, start + at - 20)}&to=${start + at + 40}`),
+    run = { plan, stages: [], events, peak, span: span(), around },
     lanes = () => drawLanes(run, { rows: charts }, "Over time");
 
   /** The values under the cursor, or those of the whole runs: merged, not averaged. */

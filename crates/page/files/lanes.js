@@ -14,7 +14,7 @@ export function drawLanes(run, { rows, climbs }, title) {
     [from, to] = run.span,
     { width } = rows.time[0],
     x = second => Math.round(clamp((second - from) / (to - from), 0, 1) * width);
-  const stages = plan.stages.filter(([start, end]) => end > from && start < to).map(([start, end, text]) => {
+  const stages = run.stages.filter(([start, end]) => end > from && start < to).map(([start, end, text]) => {
     const room = x(end) - x(start);
     return h("span.stage", { style: `left:${x(start)}px;width:${room}px` }, room > 30 && text);
   });

@@ -4,7 +4,7 @@ import { ChartRows } from "./chart-rows.js";
 import { $, h, show } from "./dom.js";
 import { clock, moment } from "./format.js";
 import { drawMarks, measuresOf } from "./measures.js";
-import { isOver, knee, plannedRate, shownLoad } from "./model.js";
+import { isOver, knee, shownLoad } from "./model.js";
 import { keys } from "./parts.js";
 import { logRange, logTicks, roundTime, roundUp, timeTicks } from "./scale.js";
 import { ALL, Figures } from "./windows.js";
@@ -57,9 +57,9 @@ export class RunCharts {
   }
 
   #underTime(c, isLog) {
-    const { plan, span } = this.run;
+    const { plan, span, stages } = this.run;
     if (isLog) c.heat(this.#columns(c.width), plan.buckets);
-    for (const [at] of plan.stages) if (at > span[0]) c.upright(at, { tone: "rule" });
+    for (const [at] of stages) if (at > span[0]) c.upright(at, { tone: "rule" });
   }
   #underLoad(c, isLog) {
     const { plan, range, peak } = this.run,
@@ -96,10 +96,10 @@ export class RunCharts {
 
   /** What is planned from now on, as points like the others. */
   #future() {
-    const { plan, view, windows, step, datacenter, span } = this.run;
+    const { view, windows, step, datacenter, span } = this.run;
     if (isOver(view)) return [];
     return timeTicks([windows.end, span[1]], 200).map(x => {
-      const planned = plannedRate(plan, x, step, datacenter, view.scale);
+      const planned = this.run.plannedAt(x, step, datacenter, view.scale);
       return { x, seconds: 1, planned, load: planned };
     });
   }

@@ -2,6 +2,7 @@
 
 import { $, h, show } from "./dom.js";
 import { clock, day, moment, span } from "./format.js";
+import { idleTotals, inJob } from "./idle.js";
 import { because, distance, isBroken, isOver, isSentence, isSilent, shown, thresholdsSay, trust, used, verdict } from "./model.js";
 import { coded, facts, line, rowHead, svg, table, unseen } from "./parts.js";
 import { ALL } from "./windows.js";
@@ -26,11 +27,12 @@ export function drawHead(run) {
   show("because", link && h("span.ours", `As of ${at(windows.end)} UTC. `), coded(because(plan, view, run.climbsAt)));
 }
 
-function progress({ plan, view, windows: { end } }, at) {
+function progress({ plan, view, stages, windows: { end } }, at) {
   if (view.state === "waiting") return "";
   const [from, to] = [at(0), at(end)].map(time => time.slice(0, 5));
-  if (isOver(view)) return `after ${span(end)}, ${day(plan.started, Date.now())} ${from} to ${to} UTC`;
-  const [, , stage] = plan.stages.find(([, until]) => until > end - 1) ?? [],
+  const idle = idleTotals(view.idle).map(([cause, time]) => `${span(Math.round(time))} ${cause}`).join(", ");
+  if (isOver(view)) return `after ${span(end)}${idle && ` (${idle})`}, ${day(plan.started, Date.now())} ${from} to ${to} UTC`;
+  const [, , stage] = stages.findLast(([since, until]) => since < end && until > end - 1) ?? [],
     until = view.ends && ` of ${span(view.ends)}`;
   return [moment(end), until, stage && ", " + stage.replace(/^to/, "ramp to")];
 }
@@ -43,9 +45,14 @@ export function drawThresholds(run) {
     const onclick = () => run.narrow([since - 30, since + 30]);
     return h("button.plain", { title: "Show this time", onclick }, "since " + moment(since));
   };
+  const inCharts = ({ during }) => {
+    const range = inJob(view.idle, ...during).map(Math.round),
+      text = `in the charts ${moment(range[0])} to ${moment(range[1])}`;
+    return range[1] - during[1] >= 1 && [", ", h("button.plain", { title: "Show this time", onclick: () => run.narrow(range) }, text)];
+  };
   const rule = t => rowHead(h("span", { class: "sign " + tone(t, "") }, isBroken(t) ? "✗" : isSilent(t) ? "…" : "✓"),
     isSentence(t) ? t.expect : t.line ? h("a", { href: "#line-" + t.line }, h("code", t.expect)) : h("code", t.expect),
-    h("span.quiet", " " + t.where));
+    h("span.quiet", " " + t.where, t.during && inCharts(t)));
   show("thresholds-say", thresholdsSay(view));
   show("thresholds", view.thresholds.length > 0 && table([
     ["threshold", "", rule],

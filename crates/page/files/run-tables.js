@@ -130,7 +130,7 @@ export function drawFailures(run) {
     ["requests", "n", ({ n }) => count(n)],
     ["share", "n w2", ({ n }) => share(n / total)],
     ["where", "", where],
-    ["over time", "w2", ({ cause }) => spark(parts.map(m => m.failed[cause]), { tone: "bad" })],
+    ["over time", "w2", ({ cause }) => spark(parts.map(m => m.failed[cause] / (m.to - m.from)), { tone: "bad" })],
   ], causes, ({ cause }) => ({ key: cause, "aria-current": cause === chosen && "true" })));
   show("failures-say", h("b", share(total / requests)), ` of ${about(requests)} requests failed.`,
     causes.length > 1 && [" Most frequent: ", h("b", causes[0].name), "."]);

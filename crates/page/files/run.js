@@ -3,8 +3,9 @@
 import { paintUnseen, painter } from "./chart.js";
 import { $, h, show } from "./dom.js";
 import { failed, onKeys, query, remember, report } from "./frame.js";
+import { chapters, inJob, testTime } from "./idle.js";
 import { drawLanes } from "./lanes.js";
-import { isOver, isSteady, knee, peakRate } from "./model.js";
+import { isOver, isSteady, knee, peakRate, plannedRate } from "./model.js";
 import { facts } from "./parts.js";
 import { drawActions, note, pause } from "./run-actions.js";
 import { drawCapacity } from "./run-capacity.js";
@@ -63,7 +64,17 @@ class Run {
     return this.lost && { ...this.lost, age: Math.round((Date.now() - this.lost.since) / 1000) };
   }
   get end() {
-    return isOver(this.view) ? this.windows.end : Math.max(this.plan.seconds, this.windows.end);
+    const [, planned] = inJob(this.view.idle, 0, this.plan.seconds);
+    return isOver(this.view) ? this.windows.end : Math.max(Math.round(planned), this.windows.end);
+  }
+  /** The plan's stages, with waits and pauses, in the job's time. */
+  get stages() {
+    return (this.#known.stages ??= chapters(this.view.idle, this.plan.stages));
+  }
+  /** `plannedRate` at a time of the job. */
+  plannedAt(at, ...selection) {
+    const time = testTime(this.view.idle, at);
+    return time == null ? 0 : plannedRate(this.plan, time, ...selection);
   }
   /** The time that the charts span, and the part of it that has figures. */
   get span() {

@@ -31,7 +31,7 @@ export class Shaper {
     this.limits = new Map(d.thresholds.map(limit => [labelOf(limit), this.#limit(limit)]));
     return [["plan", this.known]];
   }
-  #limit({ expression: expect, scope: where, value, unit, is_least: isLeast }) {
+  #limit({ expression: expect, scope: where, value, unit, is_least: isLeast, during_ms: during }) {
     const [figure] = expect.split(/[\s<>=]/),
       step = this.known.steps.findIndex(({ name }) => where && (name === where || name.endsWith("/" + where))),
       line = (this.known.file ?? "").split("\n").findIndex(line => line.includes(expect)) + 1,
@@ -41,6 +41,7 @@ export class Shaper {
       shown = unit === "seconds" ? "ms" : unit === "share" ? "share" : "number";
     return {
       expect, where, figure, line, isLeast,
+      during: during?.map(seconds),
       name: name + (where && ` of ${where}`),
       step: step < 0 ? null : step,
       unit: shown,
@@ -121,6 +122,7 @@ export class Shaper {
       late: d.generator_limited ? {} : null,
       lag: d.lag_p99_us / 1000,
       elapsed: seconds(d.elapsed_ms),
+      idle: idleOf(d),
       ends: d.planned_ms == null ? null : seconds(d.planned_ms),
       iterations: d.iterations,
       dropped: d.dropped,
@@ -200,6 +202,7 @@ export class Shaper {
       findings: d.findings,
       times: d.steps,
       ...this.words,
+      idle: idleOf(this.words),
     };
     return [...this.#gaps(d.gaps), ["view", this.last]];
   }
@@ -211,6 +214,7 @@ export class Shaper {
   }
 }
 
+const idleOf = ({ idle = [] } = {}) => idle.map(({ from_ms, to_ms, cause }) => ({ from: seconds(from_ms), to: seconds(to_ms), cause }));
 const labelOf = ({ expression, scope }) => `${expression} (${scope})`;
 
 /** Percentiles by their share, in ms; null if nothing was measured. */

@@ -2,25 +2,23 @@
 
 import { Chart } from "./chart.js";
 import { $ } from "./dom.js";
-import { plannedRate } from "./model.js";
 import { clamp } from "./scale.js";
 
 export function strip(run) {
-  const { plan, peak } = run,
-    end = run.end,
-    point = x => ({ x, rate: plannedRate(plan, x) }),
-    shape = Array.from({ length: 241 }, (_, i) => point((i / 240) * end));
+  const { peak } = run,
+    point = x => ({ x, rate: run.plannedAt(x) });
   const fill = (c, from, to, style) => {
-    const within = shape.filter(({ x }) => x > from && x < to);
+    const { end } = run,
+      within = Array.from({ length: 241 }, (_, i) => point((i / 240) * end)).filter(({ x }) => x > from && x < to);
     c.area([point(from), ...within, point(to)], () => 0, ({ rate }) => rate, style);
   };
   const chart = new Chart($("strip"), {
     height: 28,
     head: 0,
-    span: () => [0, end],
+    span: () => [0, run.end],
     range: () => [0, (peak * 28) / 24],
     draw(c) {
-      const { range, events } = run,
+      const { range, events, end } = run,
         now = Math.min(run.windows.end, end);
       fill(c, 0, end, { tone: "well" });
       fill(c, 0, now, { tone: "data", alpha: range ? 0.25 : 0.45 });
@@ -31,18 +29,18 @@ export function strip(run) {
       c.across(0, { tone: "rule" });
     },
   });
-  brush(chart, run, end);
+  brush(chart, run);
   return chart;
 }
 
 /** A drag makes a range, a drag inside the range moves it; arrow keys do the same. */
-function brush(chart, run, end) {
+function brush(chart, run) {
   const { host } = chart,
     secondAt = ({ clientX }) => chart.x.value(clamp(clientX - host.getBoundingClientRect().left, 0, chart.width));
   let start = null,
     moved = null;
   const move = ([from, to], by) => {
-    const shift = clamp(by, -from, end - to);
+    const shift = clamp(by, -from, run.end - to);
     run.narrow([from + shift, to + shift]);
   };
   host.onpointerdown = event => {
@@ -52,14 +50,15 @@ function brush(chart, run, end) {
   };
   host.onpointermove = event => {
     const at = secondAt(event);
-    if (start == null || Math.abs(at - start) < end / 150) return;
+    if (start == null || Math.abs(at - start) < run.end / 150) return;
     if (moved) move(moved, at - start);
     else run.narrow([Math.min(start, at), Math.max(start, at)]);
   };
   host.onpointerup = host.onpointercancel = () => (start = null);
   host.ondblclick = () => run.narrow(null);
   host.onkeydown = event => {
-    const by = ({ ArrowLeft: -1, ArrowRight: 1 }[event.key] * end) / 60,
+    const { end } = run,
+      by = ({ ArrowLeft: -1, ArrowRight: 1 }[event.key] * end) / 60,
       [from, to] = run.range ?? [];
     if (!by) return;
     event.preventDefault();

@@ -213,19 +213,21 @@ export class Windows {
     return low;
   }
 
-  /** The same in parts of `size` seconds, each with `from`, `to`, and `x` in its middle. */
-  parts(from, to, size, step, datacenter) {
-    const first = Math.max(0, Math.floor(from / size)),
-      count = Math.ceil(Math.min(to, this.end) / size) - first;
+  /** The same in parts of `size` seconds, or of a longer window, each with `from`, `to`, and `x` in its middle. */
+  parts(start, end, size, step, datacenter) {
+    const parts = [],
+      across = at => [this.list[this.#first(at) - 1]].find(window => window?.end > at);
     if (this.#parts.size > 5000) this.#parts.clear();
-    return Array.from({ length: Math.max(0, count) }, (_, i) => {
-      const from = (first + i) * size,
-        to = Math.min(from + size, this.end),
+    let from = Math.max(0, Math.floor(start / size)) * size;
+    for (from = across(from)?.at ?? from; from < Math.min(end, this.end); from = parts.at(-1).to) {
+      const whole = across(from + size)?.end ?? from + size,
+        to = Math.min(whole, this.end),
         name = [from, to, step, datacenter].join(" ");
       if (!this.#parts.has(name))
-        this.#parts.set(name, Object.assign(this.merge(from, to, step, datacenter), { from, to, x: from + size / 2 }));
-      return this.#parts.get(name);
-    });
+        this.#parts.set(name, Object.assign(this.merge(from, to, step, datacenter), { from, to, x: (from + whole) / 2 }));
+      parts.push(this.#parts.get(name));
+    }
+    return parts;
   }
 }
 

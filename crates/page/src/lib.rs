@@ -16,17 +16,18 @@ macro_rules! files {
 pub const FILES: &[(&str, &str)] = files!(
     "index.html" "run.html" "compare.html" "cluster.html" "new.html" "icon.svg" "tokens.css" "style.css" "theme.js"
     "main.js" "chart-rows.js" "chart.js" "cluster-model.js" "cluster.js" "compare.js" "cursor.js" "dom.js"
-    "format.js" "frame.js" "histogram.js" "lanes.js" "measures.js" "model.js" "new.js" "parts.js"
+    "format.js" "frame.js" "histogram.js" "idle.js" "lanes.js" "measures.js" "model.js" "new.js" "parts.js"
     "run-actions.js" "run-capacity.js" "run-causes.js" "run-charts.js" "run-head.js" "run-tables.js" "run.js" "runs.js" "scale.js" "shaper.js"
     "source.js" "strip.js" "uploads.js" "windows.js"
 );
 
 /// What the page of a run consists of, each behind what it needs. In a report they are one script, so no two of
 /// them may have the same name at their top level.
-const MODULES: [&str; 23] = [
+const MODULES: [&str; 24] = [
     "format.js",
     "scale.js",
     "histogram.js",
+    "idle.js",
     "windows.js",
     "dom.js",
     "model.js",

@@ -74,3 +74,9 @@ test("responses after the end of the load belong to no load", () => {
   const windows = filled([10, 20, 0, 0].map((load, at) => ({ ...all[at], load })));
   assert.deepEqual(byLoad(windows.parts(0, 4, 1), 5).map(({ to }) => to), [10, 20]);
 });
+
+test("long windows leave no empty parts, and a time without load does", () => {
+  const store = filled([{ ...window(0), seconds: 10 }, { ...window(10), seconds: 10 }, window(20), window(21), window(24)]),
+    parts = store.parts(4, 30, 2).map(({ from, to, seconds }) => [from, to, seconds]);
+  assert.deepEqual(parts, [[0, 10, 10], [10, 20, 10], [20, 22, 2], [22, 24, 0], [24, 25, 1]]);
+});

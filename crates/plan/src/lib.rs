@@ -17,6 +17,7 @@
 //! ```
 
 mod address;
+mod clock;
 mod context;
 mod data;
 mod due;
@@ -42,6 +43,7 @@ mod vu_rows;
 pub mod walk;
 
 pub use address::without_login;
+pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
 pub use ir::*;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Stage};

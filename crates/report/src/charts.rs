@@ -119,6 +119,9 @@ pub struct Limit {
     pub unit: Unit,
     /// Set if values must be above it.
     pub is_least: bool,
+    /// The part of the test's time that it judges, unless that is all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub during_ms: Option<(u64, u64)>,
 }
 
 /// What was counted in a stretch of time.
@@ -280,6 +283,7 @@ impl ChartPlan {
                     scope: threshold_scope(threshold),
                     value: threshold.value,
                     unit: threshold.unit.clone(),
+                    during_ms: threshold.during.map(|(from, to)| (millis(from), millis(to))),
                     is_least: matches!(
                         threshold.op,
                         Comparison::Greater | Comparison::GreaterEqual

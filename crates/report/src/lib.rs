@@ -12,6 +12,7 @@ mod csv;
 mod failures;
 mod findings;
 mod generator;
+mod idle;
 mod junit;
 mod live;
 mod messages;
@@ -40,6 +41,7 @@ pub use csv::{csv, csv_field};
 pub use failures::flow_lines;
 pub use generator::{GeneratorView, Limited};
 pub use hyperscale_metrics::{LoadCause, OwnLimit};
+pub use idle::{Apart, IdleView};
 pub use junit::junit;
 pub use live::{
     ExampleView, LiveStep, LiveView, ScaleView, ThresholdView, in_flight, live_rate,

@@ -5,7 +5,8 @@ use hyperscale_plan::{Amount, DatacenterFilter, Load, LoadKind, Threshold, Unit,
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DatacenterFigures, GapView, Latency, MetricSummary, RowsView, count, duration, job_time, rate,
+    DatacenterFigures, GapView, IdleView, Latency, MetricSummary, RowsView, count, duration,
+    job_time, rate,
 };
 
 /// Snapshot of a running job, with everything that a display needs.
@@ -81,6 +82,9 @@ pub struct LiveView {
     /// Set if the generator was at its limit for more than a second lately.
     #[serde(default)]
     pub generator_limited: bool,
+    /// When the test's time stood.
+    #[serde(default)]
+    pub idle: Vec<IdleView>,
     /// Set while the job is paused.
     #[serde(default)]
     pub paused: bool,

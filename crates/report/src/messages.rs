@@ -32,7 +32,7 @@ pub fn messages_with<'r>(
             ("exchanges", json!(exchanges)),
             (
                 "texts",
-                json!({ "metrics": own, "notes": notes(result), "target": result.target_metrics, "own": own_charts(result) }),
+                json!({ "metrics": own, "notes": notes(result), "target": result.target_metrics, "own": own_charts(result), "idle": result.idle }),
             ),
             ("summary", json!(summary)),
         ])
@@ -44,6 +44,7 @@ fn notes(result: &JobResult) -> Vec<String> {
     let mut notes: Vec<String> = sentences(&summary.account).map(|text| text + ".").collect();
     notes.extend(flow_lines(result).into_iter().map(|(_, line)| line + "."));
     notes.extend(summary.scrape_problems.iter().map(|problem| format!("{problem}.")));
+    notes.extend(summary.apart.iter().map(|apart| format!("{apart}.")));
     if summary.late_requests > 0 {
         let late = many(summary.late_requests, "request");
         notes.push(format!("Reported too late to be counted: {late}."));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::stretch::{Stretch, figure_of, iteration_seconds};
 use crate::summary::millis;
-use crate::{JobResult, many, rate};
+use crate::{IdleView, JobResult, many, rate};
 
 /// A ramp is judged in at most this many stretches, each with at least this many requests.
 const STRETCHES: (u64, u64) = (30, 50);
@@ -54,7 +54,8 @@ impl<'a> Course<'a> {
         });
         let unit = units.next()?;
         let is_steered = result.events.iter().any(|it| matches!(&*it.kind, "paused" | "scaled"));
-        (!is_steered && units.all(|other| other == unit)).then_some(Self { result, unit })
+        let is_planned = !is_steered && result.summary.apart.is_none();
+        (is_planned && units.all(|other| other == unit)).then_some(Self { result, unit })
     }
 
     /// The load of all workflows that have its unit, at a time of the job.
@@ -185,10 +186,11 @@ fn judged<'a>(
     stretch: &'a Stretch<'_>,
 ) -> impl Iterator<Item = (&'a hyperscale_plan::Threshold, bool)> {
     use hyperscale_plan::Aggregate::{Count, Rate};
+    let first =
+        Duration::from_millis(stretch.points.first().map_or(0, |it| it.at_ms + it.length_ms / 2));
+    let at = IdleView::clock(&result.idle).at(first);
     result.plan.thresholds.iter().filter_map(move |threshold| {
         let is_amount = matches!(threshold.aggregate, Count | Rate) && threshold.value > 0.0;
-        let waited = Duration::from_secs(result.summary.waited_ms.saturating_add(500) / 1_000);
-        let at = Duration::from_millis(stretch.start_ms()).saturating_sub(waited);
         let applies =
             !is_amount && threshold.during.is_none_or(|(from, to)| (from..to).contains(&at));
         Some((threshold, stretch.judge(result, threshold).filter(|_| applies)?.holds))

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::summary::{millis, nine_digits};
 use crate::{
-    ChartWindow, Charts, MetricSummary, Ramp, SlowView, Summary, conclude_trial, metrics_over_time,
+    ChartWindow, Charts, IdleView, MetricSummary, Ramp, SlowView, Summary, conclude_trial,
+    metrics_over_time,
 };
 
 /// The format of [`JobResult`]. `hyperscale-migrate` reads earlier ones.
@@ -44,6 +45,9 @@ pub struct JobResult {
     /// Job time at which each of the plan's workflows started first.
     #[serde(default)]
     pub workflow_starts_ms: Vec<Option<u64>>,
+    /// When the test's time stood.
+    #[serde(default)]
+    pub idle: Vec<IdleView>,
     /// Metrics over time.
     pub series: Vec<SeriesPoint>,
     /// Some of the exchanges that failed.

@@ -164,5 +164,6 @@ pub(crate) fn result() -> JobResult {
         }],
         charts: crate::Charts::default(),
         target_metrics: None,
+        idle: Vec::new(),
     }
 }

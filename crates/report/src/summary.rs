@@ -64,12 +64,15 @@ pub struct Summary {
     pub late_requests: u64,
     /// Duration of the load.
     pub duration_ms: u64,
-    /// Time before it, in which the job waited for cores and prepared.
+    /// Time before and between workflows, in which the job waited for cores and prepared.
     #[serde(default)]
     pub waited_ms: u64,
     /// Time in which the job was paused.
     #[serde(default)]
     pub paused_ms: u64,
+    /// Which datacenter sent its share later than the others, if one did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apart: Option<String>,
     /// All steps together.
     pub totals: Totals,
     /// Time from the planned start of requests to their end.
@@ -638,6 +641,7 @@ impl Summary {
             duration_ms: millis(input.duration),
             waited_ms: 0,
             paused_ms: 0,
+            apart: None,
             generator: generator(&input),
             totals,
             latency_us: Latency::of(&latency),

@@ -399,6 +399,9 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
             writeln!(text, " the job {what} for {}, which no rate includes", length(ms))?;
         }
     }
+    if let Some(apart) = summary.apart.as_ref().filter(|_| summary.apart != summary.inconclusive) {
+        writeln!(text, " ! {apart}")?;
+    }
     for gap in &summary.gaps {
         let length = duration(Duration::from_millis(gap.to_ms.saturating_sub(gap.from_ms)));
         // At a handover, VUs end one by one while the next attempt starts.
@@ -785,7 +788,7 @@ mod tests {
             ..view
         }];
         summary.account[0].causes[0].amount = 120.0;
-        (summary.verdict, summary.inconclusive) = crate::verdict(&[], &summary.account, 0.1);
+        (summary.verdict, summary.inconclusive) = crate::verdict(&[], &summary.account, None, 0.1);
 
         let (text, junit) = (summary_text(&result), crate::junit(&result));
 

@@ -3,16 +3,17 @@
 use hyperscale_model::Verdict;
 
 use crate::account::percent;
-use crate::{AccountView, ThresholdView, share};
+use crate::{AccountView, Apart, ThresholdView, share};
 
 /// The verdict, with its reason if it is inconclusive.
 ///
 /// A job has failed if a threshold has. Otherwise it is inconclusive if more than `max_missing` of a
-/// workflow's load is missing, or if limits of Hyperscale ended more than that share of its iterations.
+/// workflow's load is missing or was sent [`Apart`], or if limits of Hyperscale ended more than that share of its iterations.
 #[must_use]
 pub fn verdict(
     thresholds: &[ThresholdView],
     accounts: &[AccountView],
+    apart: Option<&Apart>,
     max_missing: f64,
 ) -> (Verdict, Option<String>) {
     if thresholds.iter().any(|threshold| !threshold.passed) {
@@ -25,7 +26,8 @@ pub fn verdict(
     let doubts = accounts
         .iter()
         .flat_map(|it| [idle(it, &name(it)), missing(it, &name(it)), limited(it, &name(it))]);
-    let worst = doubts.flatten().max_by(|(one, _), (other, _)| one.total_cmp(other));
+    let apart = apart.map(|apart| (apart.share, apart.to_string()));
+    let worst = doubts.flatten().chain(apart).max_by(|(one, _), (other, _)| one.total_cmp(other));
     match worst {
         // A share that equals the limit must not exceed it by rounding.
         Some((part, reason)) if part > max_missing + 1e-12 => (Verdict::Inconclusive, Some(reason)),
@@ -122,7 +124,7 @@ mod tests {
         for &(passed, missing, limited, max_missing, expected) in rows {
             let accounts = [account(&[], 0), account(missing, limited)];
 
-            let (found, reason) = verdict(&thresholds(passed), &accounts, max_missing);
+            let (found, reason) = verdict(&thresholds(passed), &accounts, None, max_missing);
 
             assert_eq!(found, expected, "{passed:?} {missing:?} {limited} {max_missing}");
             assert_eq!(reason.is_some(), expected == Inconclusive);
@@ -133,7 +135,7 @@ mod tests {
     fn the_reason_has_the_share_and_the_largest_cause() {
         let accounts = [account(&[(NoFreeVu, 10), (WorkerLost, 945)], 0)];
 
-        let (_, reason) = verdict(&[], &accounts, 0.1);
+        let (_, reason) = verdict(&[], &accounts, None, 0.1);
 
         assert_eq!(reason.unwrap(), "95.5 % of the load is missing: mostly, a worker was lost");
     }

@@ -52,6 +52,7 @@ pub(crate) fn schemas() -> Map<String, Value> {
         live_view(),
         live_step(),
         scale_view(),
+        idle_view(),
         example_view(),
         chart_plan(),
         chart_window(),
@@ -473,6 +474,7 @@ fn job_result() -> Named {
                     "Start of each workflow, relative to the start of the job.",
                 ),
             ),
+            ("idle", list(reference("IdleView"), "Times in which the job waited or was paused.")),
             ("series", list(reference("SeriesPoint"), "Metrics over time.")),
             ("exchanges", list(reference("Exchange"), "Examples of failed requests.")),
             ("events", list(reference("EventRecord"), "Events of the job, in order.")),
@@ -519,11 +521,9 @@ fn summary() -> Named {
                 count("Number of requests that were reported too late to be counted."),
             ),
             ("duration_ms", count("Duration of the load in milliseconds.")),
-            (
-                "waited_ms",
-                count("Time before the load, in which the job waited for cores and prepared."),
-            ),
+            ("waited_ms", count("Time in which the job only waited for cores and prepared.")),
             ("paused_ms", count("Time in which the job was paused.")),
+            ("apart", text("Which datacenter sent its share later than the others, if one did.")),
             ("totals", reference("Totals")),
             ("latency_us", reference("Latency")),
             ("service_time_us", reference("Latency")),
@@ -544,7 +544,7 @@ fn summary() -> Named {
         ],
     );
     let summary = optional(summary, &["capacity", "ramp", "findings", "scrape_problems"]);
-    optional(summary, &["abort", "inconclusive", "not_compared"])
+    optional(summary, &["abort", "inconclusive", "not_compared", "apart"])
 }
 
 const ABORTS: [&str; 7] = [
@@ -941,7 +941,23 @@ fn live_view() -> Named {
                 flag("The load generator was recently at its limit for at least a second."),
             ),
             ("paused", flag("The load is paused.")),
+            ("idle", list(reference("IdleView"), "Times in which the job waited or was paused.")),
             ("scales", list(reference("ScaleView"), "Current scale of each workflow.")),
+        ],
+    )
+}
+
+fn idle_view() -> Named {
+    named(
+        "IdleView",
+        "A part of the job's time in which the test's time stood.",
+        [
+            ("from_ms", count("Its beginning.")),
+            ("to_ms", count("Its end, or the present.")),
+            (
+                "cause",
+                one_of("Waiting includes the preparation of a workflow.", &["waiting", "paused"]),
+            ),
         ],
     )
 }

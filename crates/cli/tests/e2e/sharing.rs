@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use hyperscale_needs::needs;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -196,6 +197,44 @@ fn a_paused_job_lends_its_cores_and_then_sends_all_its_load() {
     assert!(events.contains("gave its cores on w0 to another job"), "{events}");
     assert!(missing(&summary["account"][0], "moved") < 0.5, "{summary:#}");
     assert_eq!(requests(&summary) + 10, shared.target.counted().requests);
+}
+
+#[needs("chromium", "node", "npm:playwright-core")]
+#[test]
+fn a_wait_for_cores_between_workflows_changes_neither_load_nor_verdict() {
+    let world = World::new();
+    let mut shared = Shared::start(&world, &[]);
+    shared.add_worker(&["--cores=1"]);
+    let test = format!(
+        "target: {}
+workflows:
+  first: {{ load: {{ vus: 1, duration: 5m }}, steps: [ get: /, pause: 1s ] }}
+  main: {{ after: {{ any: [ first ] }}, load: {{ rate: 2/s, duration: 2s }}, steps: [ get: / ] }}
+  late: {{ start_after: 20s, load: {{ rate: 1/s, duration: 3s }}, steps: [ get: / ] }}
+thresholds:
+  - {{ expect: requests == 3, workflow: late, during: 19s..25s }}
+  - {{ expect: requests == 4, workflow: main, during: 0s..19s }}
+",
+        shared.target.url("")
+    );
+    let job = shared.submit("ann", &world.write("test.yaml", test), &["--cores=1"]);
+    shared.target.until_counted(1);
+    let idle = "workflows: { w: { load: { vus: 1, duration: 22s }, steps: [ pause: 1s ] } }";
+    let other = shared.submit("bob", &world.write("idle.yaml", idle), &["--set=run.priority=high"]);
+    until("the other job to wait", WITHIN, || {
+        (shared.datacenter()["cores_wanted"] == 2).then_some(())
+    });
+
+    shared.run("ann", &["cancel", &job, "--workflow=first"]).expect(0);
+
+    shared.until_state(&other, "ended");
+    let (summary, events) = shared.result(&job);
+    assert_eq!(summary["verdict"], "passed", "{summary:#}");
+    assert!(summary["waited_ms"].as_u64() >= Some(22_000), "{events}");
+    assert!(summary["duration_ms"].as_u64() < Some(30_000), "{events}");
+    shared.run("ann", &["results", &job, "--out=html=report.html"]).expect_no_panic();
+    let page = format!("file://{}", world.path("report.html").display());
+    crate::pages::expect_shown(&world, &page, &[" waiting), ", "in the charts +00:"]);
 }
 
 #[test]

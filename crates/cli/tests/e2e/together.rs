@@ -298,3 +298,32 @@ fn test_of_one(world: &World, target: &Recorder) -> String {
     let file = world.write("one.yaml", format!("target: {}\n{rest}", target.url));
     file.display().to_string()
 }
+
+#[test]
+fn datacenters_that_send_their_shares_one_after_the_other_pass_no_test() {
+    let (world, target, playground) = ready();
+    let run = |words: &[&str]| {
+        let ended = world.run([words, &["--gate", &playground.gates()]].concat());
+        ended.expect(0);
+        ended.stdout.trim().to_owned()
+    };
+    let other = format!(
+        "run: {{ datacenters: [ dc-1 ], cores: 64 }}
+workflows: {{ w: {{ load: {{ vus: 64, duration: 5m }}, steps: [ get: '{}/other', pause: 5m ] }} }}",
+        target.url
+    );
+    world.write("other.yaml", other);
+    let other = run(&["submit", "other.yaml"]);
+    until("the other job", WITHIN, || target.paths().pop());
+    let rest = "workflows: { w: { load: { rate: 2/s, duration: 6s }, steps: [ get: /w ] } }";
+    let client = submit(&world, &playground, &test(&world, &target, rest));
+    let sent = || target.paths().iter().filter(|path| *path == "/w").count();
+    until("the share of dc-0", WITHIN, || (sent() >= 5).then_some(()));
+
+    run(&["cancel", &other, "--now"]);
+
+    let ended = client.end(WITHIN);
+    ended.expect(115);
+    let reason = summary(&world, &ended)["inconclusive"].to_string();
+    assert!(reason.contains("of w did not run in all datacenters at once: dc-1 was"), "{ended}");
+}

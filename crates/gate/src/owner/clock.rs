@@ -1,23 +1,28 @@
-//! The time of a test. The job's time also runs while the job waits for cores, prepares, or is paused.
+//! The time of a test over all its datacenters.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_plan::Pauses;
+use hyperscale_metrics::Period;
+use hyperscale_plan::{DatacenterFilter, IdleCause, TestClock, WorkflowTimes};
+use hyperscale_report::Apart;
+use hyperscale_wire::PartReport;
 
 use super::OwnedJob;
+use crate::copies::Change;
 
 type Span = (Duration, Duration);
 
+/// Datacenters prepare, and hear of a pause, at different times. Less than this is usual.
+const APART_MIN: Duration = Duration::from_secs(3);
+
 /// A test's time, at one time of its job.
 pub(super) struct Clock {
-    pauses: Pauses,
-    /// From when to when each workflow has run in any datacenter, in the job's time without its pauses.
+    pub(super) test: TestClock,
+    /// From when to when each workflow has run in any datacenter, in the test's time.
     pub(super) running: Vec<Option<Span>>,
-    /// Before the first workflows were prepared.
-    pub(super) waited: Duration,
-    pub(super) paused: Duration,
-    /// The rest of the job's time.
     pub(super) now: Duration,
+    window: Duration,
 }
 
 impl Clock {
@@ -26,48 +31,104 @@ impl Clock {
         time.is_zero() || (self.now >= time && self.running.iter().any(Option::is_some))
     }
 
-    /// The job's time at a time of the test. They differ by whole seconds, as the windows of metrics do.
-    pub(super) fn in_job(&self, time: Duration) -> Duration {
-        let Some(at) = self.pauses.job_time(Duration::ZERO, self.waited + time) else {
-            return Duration::MAX;
-        };
-        time + Duration::from_secs((at.saturating_sub(time) + Duration::from_millis(500)).as_secs())
+    /// The windows of metrics for a range of the test's time.
+    pub(super) fn in_job(&self, (from, to): Span) -> Period {
+        [from, to].map(|time| self.test.in_job(time, self.window)).into()
+    }
+
+    /// How long it has stood for one cause.
+    pub(super) fn stood(&self, cause: IdleCause) -> Duration {
+        let idle = self.test.idle().iter().filter(|idle| idle.cause == cause);
+        idle.map(|idle| idle.to.saturating_sub(idle.from)).sum()
     }
 }
 
 impl OwnedJob {
+    fn reports(&self) -> impl Iterator<Item = &PartReport> {
+        self.parts.iter().filter_map(|part| part.report.as_ref())
+    }
+
     pub(super) fn clock(&self, elapsed: Duration) -> Clock {
-        let reports = || self.parts.iter().filter_map(|part| part.report.as_ref());
         let of = |index: usize| {
-            let times = reports().filter_map(|report| {
-                let known = report.workflows.get(index)?;
-                let times = [known.started?, known.ended.unwrap_or(elapsed)];
-                Some(times.map(|at| report.pauses.load_time(Duration::ZERO, at)).into())
-            });
-            times.reduce(joined)
+            let all = || self.reports().filter_map(|report| report.workflows.get(index));
+            let started = all().filter_map(|it| it.started).min();
+            // A datacenter that is lost before the start never reports an end.
+            let mut deciding = all().filter(|it| it.started.is_some() == started.is_some());
+            let ended = deciding.try_fold(Duration::ZERO, |last, it| Some(last.max(it.ended?)));
+            WorkflowTimes { started, ended, settled: ended }
         };
-        let running: Vec<_> = (0..self.plan.workflows.len()).map(of).collect();
-        let workflows = self.plan.workflows.iter().zip(&running);
-        let delays =
-            workflows.filter_map(|(it, ran)| Some((*ran)?.0.saturating_sub(it.start_after)));
-        let waited = delays.min().unwrap_or_default();
+        let times: Vec<_> = (0..self.plan.workflows.len()).map(of).collect();
         // A datacenter that has ended, or is lost, has missed later changes.
-        let latest = reports().max_by_key(|report| report.steered);
-        let pauses = latest.map(|report| report.pauses.clone()).unwrap_or_default();
-        let paused = pauses.between(Duration::ZERO, elapsed);
-        Clock { pauses, running, waited, paused, now: elapsed.saturating_sub(waited + paused) }
+        let latest = self.reports().max_by_key(|report| report.steered);
+        let test = latest.map(|report| TestClock::of(&self.plan, &times, &report.pauses));
+        let test = test.unwrap_or_default().until(elapsed);
+        let span = |it: &WorkflowTimes| {
+            Some([it.started?, it.ended.unwrap_or(elapsed)].map(|at| test.at(at)).into())
+        };
+        let window = self.statistics.series().window();
+        Clock { running: times.iter().map(span).collect(), now: test.at(elapsed), test, window }
+    }
+
+    /// Has the statistics keep the periods that thresholds judge, and their copies too if all gates can.
+    pub(super) fn keep_periods(&mut self, elapsed: Duration, gates_are_current: bool) {
+        let timed = || self.plan.thresholds.iter().filter(|it| it.during.is_some());
+        let ranges: BTreeSet<Span> = timed().filter_map(|it| it.during).collect();
+        let is_by_part = timed().any(|it| it.filter.datacenter != DatacenterFilter::All);
+        let clock = self.clock(elapsed);
+        let periods: Vec<Period> = ranges.into_iter().map(|range| clock.in_job(range)).collect();
+        if self.statistics.keep_periods(&periods, is_by_part) && gates_are_current {
+            // They move each second of a wait, in which nothing asks for a checkpoint.
+            if !self.statistics.is_dirty {
+                self.changes.retain(|change| !matches!(change, Change::Periods { .. }));
+            }
+            self.changes.push(Change::Periods { periods, is_by_part });
+        }
+    }
+
+    /// The workflow of which the largest share did not run in all its datacenters at the same time.
+    pub(super) fn apart(&self, names: &[String]) -> Option<Apart> {
+        let all = self.plan.workflows.iter().enumerate().filter_map(|(index, workflow)| {
+            let runs = self.reports().filter_map(|report| {
+                let known = report.workflows.get(index)?;
+                Some((report, (known.started?, known.ended?)))
+            });
+            let runs: Vec<_> = runs.collect();
+            let lags = runs.iter().map(|(report, (from, to))| {
+                (*from + report.pauses.between(*from, *to), report.part.part)
+            });
+            let ((first, _), (last, part)) = (lags.clone().min()?, lags.max()?);
+            let by = Some(last.saturating_sub(first)).filter(|by| *by >= APART_MIN)?;
+            let lengths = runs.iter().map(|(it, (from, to))| it.pauses.load_time(*from, *to));
+            let shortest = lengths.min().filter(|length| !length.is_zero())?;
+            Some(Apart {
+                workflow: workflow.name.clone(),
+                datacenter: names.get(usize::from(part.0))?.clone(),
+                by,
+                share: shortest.saturating_sub(together(&runs)).div_duration_f64(shortest),
+            })
+        });
+        all.filter(|it| it.share > 0.0).max_by(|one, other| one.share.total_cmp(&other.share))
     }
 }
 
-/// The time from the first start to the last end.
-fn joined(one: Span, other: Span) -> Span {
-    (one.0.min(other.0), one.1.max(other.1))
+/// How long all datacenters sent their load at once.
+fn together(runs: &[(&PartReport, Span)]) -> Duration {
+    let turns = runs.iter().flat_map(|(report, (from, to))| {
+        let pauses = report.pauses.iter().flat_map(|(from, to)| [Some(from), to]);
+        pauses.flatten().chain([*from, *to])
+    });
+    let turns: BTreeSet<Duration> = turns.collect();
+    let all_send = |at: &Duration| {
+        runs.iter().all(|(it, (from, to))| (from..to).contains(&at) && !it.pauses.is_paused(*at))
+    };
+    let spans = turns.iter().zip(turns.iter().skip(1)).filter(|(from, _)| all_send(from));
+    spans.map(|(from, to)| to.saturating_sub(*from)).sum()
 }
 
 /// How long it was from the first start to the last end; `None` if there were none.
 pub(super) fn length_of(times: impl Iterator<Item = Span>) -> Option<Duration> {
     times
-        .reduce(joined)
+        .reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
         .map(|(start, end)| end.saturating_sub(start))
         .filter(|time| !time.is_zero())
 }

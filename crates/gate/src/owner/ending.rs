@@ -8,14 +8,14 @@ use bytes::Bytes;
 use hyperscale_model::{
     EndStatus, JobId, Outcome, PartId, PartIndex, RELEASE, Time, Verdict, WorkflowIndex,
 };
-use hyperscale_plan::{Aggregate, BuiltIn, MAX_MISSING_DEFAULT, Threshold};
+use hyperscale_plan::{Aggregate, BuiltIn, IdleCause, MAX_MISSING_DEFAULT, Threshold};
 use hyperscale_report::{
-    DatacenterFigures, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary, SummaryInput,
-    ThresholdView, threshold_label, verdict, workflows_without_requests,
+    DatacenterFigures, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
+    SummaryInput, ThresholdView, threshold_label, verdict, workflows_without_requests,
 };
 use hyperscale_wire::{GateToManager, RowsUsed, WorkflowState};
 
-use super::clock::{Clock, length_of};
+use super::clock::length_of;
 use super::{Ending, OwnedJob, millis};
 use crate::copies::as_blob;
 use crate::spread::Spread;
@@ -97,6 +97,7 @@ impl Gate {
         let every = self.config.judge * self.judging_turns();
         let Some(live) = self.live.get_mut(&job) else { return };
         live.next_judge = now + every;
+        live.keep_periods(elapsed, self.peers.are_current());
         let broken = live.judge(&names, elapsed, false);
         if let Some(expression) = broken.filter(|_| !is_stopping) {
             let (fence, at) = (live.fence, self.wall(now));
@@ -184,15 +185,18 @@ impl Gate {
         let Some(state) = self.state.jobs.get(&job) else { return };
         let Some(live) = self.live.get_mut(&job) else { return };
         let length = live.load_time().unwrap_or(elapsed);
+        live.keep_periods(length, self.peers.are_current());
         live.judge(&names, length, true);
-        let Clock { running, waited, paused, now: whole, .. } = live.clock(length);
-        let load = length_of(running.iter().flatten().copied()).filter(|_| !live.plan.is_script());
+        let (clock, apart) = (live.clock(length), live.apart(&names));
+        let load = length_of(clock.running.iter().flatten().copied());
+        let load = load.filter(|_| !live.plan.is_script());
         if status == EndStatus::Completed {
             live.judge_load(&names, length);
         }
         let max_missing = live.plan.run.max_missing.unwrap_or(MAX_MISSING_DEFAULT);
+        let doubt = apart.as_ref().filter(|_| live.plan.run.best_effort.is_none());
         let (verdict, inconclusive) = match started {
-            Some(_) => verdict(&live.thresholds, &account, max_missing),
+            Some(_) => verdict(&live.thresholds, &account, doubt, max_missing),
             None => (Verdict::NotJudged, None),
         };
         live.note(elapsed, "ended", format!("the job ended: {}", status.as_str()));
@@ -209,8 +213,8 @@ impl Gate {
             rows: &rows,
             late_requests,
             is_incomplete: is_partial,
-            duration: load.unwrap_or(whole),
-            running: &running,
+            duration: load.unwrap_or(clock.now),
+            running: &clock.running,
             figures: &live.statistics.merged(),
             datacenters: &datacenters,
             busiest_core: live.statistics.busiest_core(),
@@ -229,9 +233,11 @@ impl Gate {
             format: RESULT_FORMAT.version,
             written_by: Some(RELEASE.to_owned()),
             workflow_starts_ms,
+            idle: IdleView::all(&clock.test),
             summary: Summary {
-                waited_ms: millis(waited),
-                paused_ms: millis(paused),
+                waited_ms: millis(clock.stood(IdleCause::Waiting)),
+                paused_ms: millis(clock.stood(IdleCause::Paused)),
+                apart: apart.map(|apart| apart.to_string()),
                 ..Summary::build(input)
             },
             client: Some(state.key.client.clone()),
@@ -341,7 +347,7 @@ impl OwnedJob {
                 Some((from, to)) => Times {
                     elapsed,
                     run: clock.now.min(to).saturating_sub(from),
-                    during: Some((clock.in_job(from), clock.in_job(to))),
+                    during: Some(clock.in_job((from, to))),
                 },
                 None => Times { elapsed, run: run.unwrap_or(clock.now), during: None },
             };

@@ -6,8 +6,8 @@ use hyperscale_metrics::Histogram;
 use hyperscale_metrics::{SparseHistogram, Values};
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
 use hyperscale_report::{
-    ChartPlan, ChartWindow, Charts, DatacenterFigures, Latency, Limited, LiveView, MetricSummary,
-    ScaleView, Schedule, Share, metrics_over_time,
+    ChartPlan, ChartWindow, Charts, DatacenterFigures, IdleView, Latency, Limited, LiveView,
+    MetricSummary, ScaleView, Schedule, Share, metrics_over_time,
 };
 use hyperscale_wire::WorkflowState;
 
@@ -116,15 +116,16 @@ impl Gate {
             let share = if steering.is_paused { 0.0 } else { share };
             Some(workflow.load.arrivals()?.rate_at(pauses.load_time(started, elapsed)) * share)
         });
+        let clock = live.clock(elapsed);
         // Where a workflow runs in several datacenters, the last decides.
         let expected_end = plan.expected_end(|index| {
             let all = || reports().flatten().filter_map(|report| report.workflows.get(index));
             let is_over = all().all(|workflow| workflow.ended.is_some());
             let ended = all().filter_map(|workflow| workflow.ended).max();
             let started = all().filter_map(|workflow| workflow.started).max();
-            let started = started.map(|started| started + pauses.between(started, elapsed));
-            (started, ended.filter(|_| is_over))
+            [started, ended.filter(|_| is_over)].map(|at| Some(clock.test.at(at?))).into()
         });
+        let expected_end = expected_end.map(|end| end + elapsed.saturating_sub(clock.now));
         let outcomes = merged.outcomes();
         Some(LiveView {
             job,
@@ -151,7 +152,7 @@ impl Gate {
             latency_us: Latency::of(&latency),
             recent,
             steps: Statistics::live_steps(plan, &merged, &present),
-            metrics: MetricSummary::recorded(plan, &merged, elapsed),
+            metrics: MetricSummary::recorded(plan, &merged, clock.now),
             thresholds: live.thresholds.clone(),
             gaps: live.live_gaps(state, &|worker| self.places.name_of(worker)),
             rows: hyperscale_report::rows_views(plan, &live.rows(state)),
@@ -166,6 +167,7 @@ impl Gate {
             busy_share: f64::from(busiest) / 1e3,
             generator_limited: limited.is_bottleneck(Duration::ZERO),
             examples: statistics.live_examples(plan),
+            idle: IdleView::all(&clock.test),
             paused: steering.is_paused,
             scales: (plan.workflows.iter().zip(0..))
                 .map(|(workflow, index)| {

@@ -10,7 +10,7 @@ use hyperscale_model::{
 use hyperscale_plan::{Need, Plan, Slice, UniqueRows, Workflow};
 use hyperscale_wire::{Demand, Lack, WaitingJob, is_current};
 
-use super::workflows::{Subject, is_ready};
+use super::workflows::Subject;
 use crate::placement::{CoreRequest, Seat, has_work, place, share};
 use crate::pool::{Claimant, Holder, Pool, SHARED_MAX, Taken};
 use crate::rows::first_rows;
@@ -127,11 +127,12 @@ impl Manager {
         let live = self.state.parts.iter().filter(|(_, part)| part.ended.is_none());
         let ready = live.filter_map(|(&id, part)| {
             let (plan, elapsed) = (self.plans.get(&part.plan)?, self.elapsed(now, id)?);
+            let clock = &part.clock(plan);
             let all = part.workflows.iter().zip(&plan.workflows).zip((0..).map(WorkflowIndex));
             let ready = all.filter_map(|((workflow, planned), index)| {
                 let subject = Subject { part_id: id, part, index, workflow, planned, elapsed };
                 let is_waiting = workflow.shards.is_empty() && workflow.ended.is_none();
-                let is_ready = is_waiting && subject.stop().is_none() && is_ready(&subject, plan);
+                let is_ready = is_waiting && subject.stop().is_none() && subject.is_ready(clock);
                 (is_ready && has_work(&planned.load, &part.slice)).then_some((index, planned))
             });
             let workflows: Vec<_> = ready.collect();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, Time};
+use hyperscale_model::{AttemptId, PartId, Time, WorkflowIndex};
 use hyperscale_wire::{AttemptReport, Message, WorkerToManager};
 
 use super::Leading;
@@ -45,11 +45,22 @@ impl Manager {
             resends.into_iter().flatten().for_each(|sent| consider(Some(sent + resend)));
             consider(self.safe_at(leading, known));
         }
+        self.state.parts.keys().for_each(|id| consider(self.next_start(leading.reviewed, *id)));
         leading.told.values().for_each(|(at, _)| consider(Some(*at)));
         if self.unheard(leading).next().is_some() {
             consider(Some(leading.next_call));
         }
         next
+    }
+
+    /// When the next delay of a part's workflows ends, while its test's time runs.
+    fn next_start(&self, now: Time, id: PartId) -> Option<Time> {
+        let part = self.state.parts.get(&id).filter(|part| part.ended.is_none())?;
+        let (plan, elapsed) = (self.plans.get(&part.plan)?, self.elapsed(now, id)?);
+        let clock = Some(part.clock(plan)).filter(|clock| !clock.stands(elapsed))?;
+        let all = (0..).map(WorkflowIndex).take(part.workflows.len());
+        let left = all.filter_map(|index| clock.due_in(index, elapsed));
+        Some(now + self.until_start(now, id) + left.filter(|left| !left.is_zero()).min()?)
     }
 
     /// Whether an input is one of the many that change nothing beyond what they are answered with: a

@@ -11,7 +11,7 @@ use hyperscale_wire::{
     Lack, ManagerToGate, Message, PartReport, PartResult, PartShare, WorkflowReport, WorkflowState,
 };
 
-use super::workflows::{Subject, is_ready};
+use super::workflows::Subject;
 use super::{AttemptState, TELLINGS_MAX};
 use crate::forecast::{Ahead, Stage, Wait, waits};
 use crate::gap::gaps;
@@ -192,7 +192,7 @@ impl Manager {
             |id| leading.unserved.iter().any(|it| it.part == id && it.lack != Lack::Cores);
         let ahead = started().filter_map(|(&id, part)| {
             let plan = self.plans.get(&part.plan)?;
-            let elapsed = self.elapsed(now, id)?;
+            let (elapsed, clock) = (self.elapsed(now, id)?, &part.clock(plan));
             let subjects = (part.workflows.iter().zip(&plan.workflows).zip(0..))
                 .map(|((workflow, planned), index)| Subject {
                     part_id: id,
@@ -206,7 +206,7 @@ impl Manager {
             let is_ready = |subject: &Subject<'_>| {
                 subject.workflow.ended.is_none()
                     && subject.stop().is_none()
-                    && is_ready(subject, plan)
+                    && subject.is_ready(clock)
             };
             Some(Ahead {
                 part: id,
@@ -262,7 +262,7 @@ impl Manager {
         let plan = plan.unwrap_or_else(|| Arc::new(Plan::lost("", workflows)));
         let part = self.state.parts.get(&id)?;
         let elapsed = self.elapsed(now, id).unwrap_or_default();
-        let job_time = self.job_time(now, id);
+        let (job_time, clock) = (self.job_time(now, id), &part.clock(&plan));
         let workflows = (part.workflows.iter().zip(&plan.workflows).zip(0..))
             .map(|((workflow, planned), index)| {
                 let index = WorkflowIndex(index);
@@ -272,7 +272,7 @@ impl Manager {
                     (None, Some(_)) => WorkflowState::Running,
                     (None, None) if !workflow.shards.is_empty() => WorkflowState::Placed,
                     (None, None)
-                        if is_known && part.started.is_some() && is_ready(&subject, &plan) =>
+                        if is_known && part.started.is_some() && subject.is_ready(clock) =>
                     {
                         WorkflowState::Ready
                     }

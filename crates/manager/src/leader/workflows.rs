@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Abort, AttemptId, EndStatus, FailureCause, PartId, Time, WorkflowIndex};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Action, Context, Plan, Step};
+use hyperscale_plan::{Action, Context, Plan, Step, TestClock};
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, end_publishing};
 
 use super::dispatch::Dispatch;
@@ -49,6 +49,11 @@ impl Subject<'_> {
         let runs_anyway =
             has_started && self.planned.after.any_end && !self.planned.after.is_nothing();
         (*mode >= StopMode::Now || !runs_anyway).then(|| (reason.end_status(), *mode))
+    }
+
+    /// Whether everything that it waits for has ended, long enough ago.
+    pub(super) fn is_ready(&self, clock: &TestClock) -> bool {
+        clock.due_in(self.index, self.elapsed) == Some(Duration::ZERO)
     }
 
     /// Whether the load's time is over.
@@ -213,12 +218,17 @@ impl Manager {
         let mut entries = Vec::new();
         let mut dispatches = Vec::new();
         if elapsed.is_some() || stop.is_some() {
-            let elapsed = elapsed.unwrap_or_default();
+            let (elapsed, clock) = (elapsed.unwrap_or_default(), &part.clock(&plan));
             for ((workflow, planned), index) in part.workflows.iter().zip(&plan.workflows).zip(0..)
             {
                 let index = WorkflowIndex(index);
                 let subject = Subject { part_id, part, index, workflow, planned, elapsed };
-                if workflow.ended.is_none() {
+                if workflow.ended.is_none() && workflow.shards.is_empty() {
+                    entries.extend(end_before_start(&subject, &plan, clock).map(|status| {
+                        let (part, workflow, published) = (part_id, index, BTreeMap::new());
+                        Entry::WorkflowEnded { part, workflow, status, at: elapsed, published }
+                    }));
+                } else if workflow.ended.is_none() {
                     self.review_workflow(
                         (now, seating.as_deref_mut()),
                         &subject,
@@ -258,12 +268,6 @@ impl Manager {
             let (mode, ends_by) = (StopMode::Graceful, at + self.config.stop_limit);
             Entry::StopAsked { part, reason, mode, ends_by }
         };
-        if subject.workflow.shards.is_empty() {
-            if let Some(status) = end_before_start(subject, plan) {
-                entries.push(end(status, BTreeMap::new()));
-            }
-            return;
-        }
         let failure = subject.failure(self);
         let stop = subject.stop();
         let shards = || subject.workflow.shards();
@@ -381,7 +385,7 @@ impl Manager {
         let is_due = all_accepted && stop.is_none() && subject.workflow.started.is_none();
         if is_due && !self.prepares_others(subject) {
             let margin = self.config.start_margin.saturating_sub(self.until_start(now, part));
-            let at = subject.elapsed + margin;
+            let at = subject.part.goes_on_at(plan, subject.elapsed + margin);
             entries.push(Entry::WorkflowStarted { part, workflow, at });
         }
     }
@@ -420,7 +424,7 @@ impl Manager {
 }
 
 /// How a workflow that has no shards yet ends without them, if it does.
-fn end_before_start(subject: &Subject<'_>, plan: &Plan) -> Option<EndStatus> {
+fn end_before_start(subject: &Subject<'_>, plan: &Plan, clock: &TestClock) -> Option<EndStatus> {
     if let Some((status, _)) = subject.stop() {
         return Some(status);
     }
@@ -439,7 +443,7 @@ fn end_before_start(subject: &Subject<'_>, plan: &Plan) -> Option<EndStatus> {
             }
         }
     }
-    if !is_ready(subject, plan) {
+    if !subject.is_ready(clock) {
         return None;
     }
     for (planned, index, workflow) in predecessors() {
@@ -457,46 +461,6 @@ fn end_before_start(subject: &Subject<'_>, plan: &Plan) -> Option<EndStatus> {
         }
     }
     (!has_work(&subject.planned.load, &subject.part.slice)).then_some(EndStatus::Completed)
-}
-
-/// Whether everything that a workflow waits for has ended, long enough ago.
-pub(super) fn is_ready(subject: &Subject<'_>, plan: &Plan) -> bool {
-    let mut ready_at = Duration::ZERO;
-    for index in &subject.planned.after.workflows {
-        match subject.part.end_of(*index) {
-            Some((_, at)) => ready_at = ready_at.max(*at),
-            None => return false,
-        }
-    }
-    let delay = subject.part.pauses.load_time(ready_at, subject.elapsed);
-    subject.elapsed >= ready_at
-        && delay >= subject.planned.start_after
-        && keeps_distance(subject, plan)
-        && !awaits_values(subject, plan)
-}
-
-/// Whether the workflows that are to start before the subject have their lead, even if they waited for cores.
-fn keeps_distance(Subject { part, planned, elapsed, .. }: &Subject<'_>, plan: &Plan) -> bool {
-    let earlier = plan.workflows.iter().zip(&part.workflows).filter(|(other, state)| {
-        other.start_after < planned.start_after
-            && other.after == planned.after
-            && (state.started.is_some() || state.ended.is_none())
-    });
-    let leads = earlier.map(|(other, state)| {
-        other.start_after
-            + state.started.map_or(Duration::ZERO, |at| part.pauses.load_time(at, *elapsed))
-    });
-    leads.max().is_none_or(|lead| lead >= planned.start_after)
-}
-
-/// Whether a workflow whose values the subject can read has yet to end. A skipped or cancelled
-/// workflow ends before its own dependencies do, so the direct ones do not tell.
-fn awaits_values(subject: &Subject<'_>, plan: &Plan) -> bool {
-    let is_open = |index: WorkflowIndex| {
-        subject.part.end_of(index).is_none()
-            && plan.workflow(index).is_some_and(|planned| !planned.publish.is_empty())
-    };
-    subject.planned.after.any_end && plan.before(subject.index).into_iter().any(is_open)
 }
 
 /// What a workflow gives to its dependents, from what its attempts published.

@@ -267,3 +267,20 @@ fn neither_a_wait_for_cores_nor_a_pause_uses_up_the_delay_of_a_workflow() {
 
     assert_eq!(placed, [1, 1, 1, 2]);
 }
+
+#[test]
+fn a_workflow_is_placed_when_its_delay_ends() {
+    let mut desk = Desk::with_workers(1);
+    desk.offer(&plan(vec![Workflow {
+        start_after: SECOND / 2,
+        ..workflow("a", After::default())
+    }]));
+    desk.start();
+
+    let placed = [450, 100].map(|ms| {
+        desk.wait(Duration::from_millis(ms));
+        desk.open().len()
+    });
+
+    assert_eq!(placed, [0, 1]);
+}

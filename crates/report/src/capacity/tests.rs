@@ -258,8 +258,12 @@ fn a_trial_without_data_fails_no_rate() {
     (result.summary.thresholds[0].passed, result.summary.thresholds[0].value) = (false, None);
     let mut stopped = JobResult { series: Vec::new(), ..result.clone() };
     stopped.summary.status = "cancelled".to_owned();
+    let mut apart = result.clone();
+    apart.summary.apart = Some("us was late".to_owned());
 
-    for (mut result, reason) in [(result, "has no data; raise --trial"), (stopped, "was stopped")] {
+    for (mut result, reason) in
+        [(result, "has no data; raise --trial"), (apart, "us was late"), (stopped, "was stopped")]
+    {
         let trial = conclude_trial(&mut result).unwrap().trials.pop().unwrap();
 
         assert!(

@@ -138,7 +138,11 @@ fn disturbance(result: &JobResult) -> Option<String> {
     let partial = || summary.partial.then(|| "load or metrics are missing".to_owned());
     let limit =
         || summary.account.iter().flat_map(|it| &it.limits).next().map(|it| it.text.clone());
-    missing.map(|missing| missing.text.clone()).or_else(partial).or_else(limit)
+    missing
+        .map(|missing| missing.text.clone())
+        .or_else(partial)
+        .or_else(limit)
+        .or_else(|| summary.apart.clone())
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]

@@ -158,3 +158,15 @@ fn a_slow_step_that_begins_later_is_a_change_of_the_mix() {
 fn a_steady_rise_is_a_rise() {
     assert!(findings(&run(|second| 30 + second * 15))[0].starts_with("Latency rose"));
 }
+
+#[test]
+fn a_ramp_that_waited_is_judged_in_the_time_of_its_test() {
+    let mut result = run(|second| if second < 12 { 0 } else { 490 });
+    result.plan.thresholds[0].during = Some((Duration::from_secs(14), Duration::from_secs(20)));
+    result.series.iter_mut().for_each(|point| point.at_ms += 30_000);
+    result.workflow_starts_ms = vec![Some(30_000)];
+    let cause = hyperscale_plan::IdleCause::Waiting;
+    result.idle = vec![crate::IdleView { from_ms: 0, to_ms: 30_000, cause }];
+
+    assert_eq!(Ramp::of(&result).unwrap().fails, Some(145.0));
+}

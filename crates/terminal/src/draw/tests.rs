@@ -119,6 +119,7 @@ fn view() -> LiveView {
         generator_limited: false,
         paused: false,
         scales: Vec::new(),
+        idle: Vec::new(),
     }
 }
 
