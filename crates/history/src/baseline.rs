@@ -90,11 +90,11 @@ impl Line {
     /// Makes `next` the baseline unless it may be worse: else what got slower would be normal with the
     /// next run. A run that failed stands in only until there is a better one.
     fn offer(&mut self, next: JobResult, tolerance: Option<Tolerance>) -> Result<()> {
-        let rank = Rank::of(&next.summary);
+        let rank = Rank::of(&next);
         let is_taken = match &self.last {
             _ if rank == Rank::Never => false,
             None => true,
-            Some(last) if Rank::of(&last.summary) != rank => rank > Rank::of(&last.summary),
+            Some(last) if Rank::of(last) != rank => rank > Rank::of(last),
             Some(_) if rank == Rank::Flawed => true,
             Some(last) => {
                 let comparison = self.compare(last, &next, tolerance)?;
@@ -117,17 +117,18 @@ enum Rank {
     Never,
     /// A comparison with it says why it cannot tell.
     Flawed,
-    /// A threshold failed.
+    /// A threshold failed, or the load was scaled by hand.
     Failed,
     Sound,
 }
 
 impl Rank {
-    fn of(summary: &Summary) -> Self {
+    fn of(JobResult { summary, events, .. }: &JobResult) -> Self {
         match Flaw::of(summary) {
             Some(Flaw::Incomplete(_) | Flaw::Inconclusive) => Self::Never,
             Some(Flaw::Limited | Flaw::OnlyFailures) => Self::Flawed,
             None if RunOutcome::of(summary) == RunOutcome::Failed => Self::Failed,
+            None if events.iter().any(|event| event.kind == "scaled") => Self::Failed,
             None => Self::Sound,
         }
     }

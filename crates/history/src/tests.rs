@@ -144,6 +144,9 @@ fn only_a_sound_run_replaces_the_implicit_baseline() {
     let like = |minutes, verdict| timed_run(minutes, Duration::from_millis(40), 40, verdict);
     let mut limited = like(5, Verdict::Passed);
     limited.summary.generator.limited = true;
+    let mut scaled = like(3, Verdict::Passed);
+    let (kind, text) = ("scaled".to_owned(), String::new());
+    scaled.events.push(hyperscale_report::EventRecord { id: 1, at_ms: 0, kind, text });
     let mut few = like(4, Verdict::Passed);
     (few.summary.totals.requests, few.summary.steps[0].latency_us.count) = (3, 3);
     let history = History::in_memory().unwrap();
@@ -151,7 +154,7 @@ fn only_a_sound_run_replaces_the_implicit_baseline() {
     add(&history, &like(9, Verdict::Inconclusive));
     let good = like(8, Verdict::Passed);
     assert_eq!(add(&history, &good), None, "an inconclusive run is not even a stand-in");
-    for run in [like(7, Verdict::Inconclusive), like(6, Verdict::Broken), limited, few] {
+    for run in [like(7, Verdict::Inconclusive), like(6, Verdict::Broken), limited, few, scaled] {
         add(&history, &run);
     }
 
