@@ -20,7 +20,7 @@ pub(crate) struct ImportFlags {
     /// Test file to create; its bodies and secrets go into directories beside it
     #[arg(short = 'o', long = "out", value_name = "FILE")]
     pub(crate) test_file: PathBuf,
-    /// Base URL to test, in place of the one in the input
+    /// Origin to test, in place of the one that most requests go to
     #[arg(long, value_name = "URL")]
     pub(crate) target: Option<String>,
     /// Further host whose recorded requests are kept; repeatable

@@ -7,6 +7,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::names::is_secret;
+use crate::secrets::is_distinct;
 use crate::text::{Piece, Text, as_text, quoted};
 
 /// Deepest nesting of a `json` body in a test file.
@@ -119,7 +120,15 @@ impl Data {
     pub(crate) fn visit(&mut self, key: &str, visit: &mut dyn FnMut(&str, &mut Text, bool)) {
         match self {
             Self::Text(text) => visit(key, text, false),
-            Self::List(items) => items.iter_mut().for_each(|item| item.visit(key, visit)),
+            Self::List(items) => {
+                // Each of `tokens` is a token, unless it is a number or a word, as for a language model.
+                let one = key.strip_suffix('s').filter(|one| is_secret(one));
+                for item in items {
+                    let is_one =
+                        matches!(item, Self::Text(it) if it.as_fixed().is_none_or(is_distinct));
+                    item.visit(one.filter(|_| is_one).unwrap_or(key), visit);
+                }
+            }
             Self::Map(members) => {
                 // In `{ "name": "password", "value": "…" }`, the name is the value's key.
                 let named = members.iter().find_map(|(key, name)| match name {

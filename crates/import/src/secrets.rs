@@ -49,7 +49,7 @@ fn of_check(test: &mut Test<'_>, check: &str) -> String {
         .map_or_else(|| check.to_owned(), |it| it.replace_all(check, hidden).into_owned())
 }
 
-fn is_distinct(value: &str) -> bool {
+pub(crate) fn is_distinct(value: &str) -> bool {
     value.len() >= DISTINCT_BYTES && value.contains(|c: char| !c.is_alphabetic())
 }
 

@@ -115,6 +115,8 @@ fn a_log_gives_its_mix_at_its_rate() {
 fn secrets_in_pairs_and_in_checks_leave_the_test() {
     let curl = r#"curl http://a.example --json '[{"name":"user","value":"ann"},{"value":"hunter22","name":"password"}]'"#;
     check(curl, &["ann", "secrets.password"], &["hunter22"]);
+    let curl = r#"curl http://a.example --json '{"tokens":["hunter22","word",4711]}'"#;
+    check(curl, &["word", "4711", "secrets.token"], &["hunter22"]);
 
     let expected =
         "pm.expect(body.token).to.eql('t0ps3cret'); pm.expect(body.state).to.eql('open');";
