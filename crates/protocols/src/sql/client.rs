@@ -213,7 +213,9 @@ impl Database {
             None => Box::pin(self.connect(shared, vu, trace)).await?,
         };
         if let Err(why) = self.settings.admit(&query.text, *verb == Verb::Set) {
-            (self.connection, self.transaction) = (Some(connection), before);
+            // A transaction ends with its connection, so that the rest of it cannot commit.
+            let is_outside = [before, self.transaction] == [Transaction::None; 2];
+            self.connection = is_outside.then_some(connection);
             return Err(refused(why));
         }
         // MySQL would commit the open one, and PostgreSQL would go on with it.

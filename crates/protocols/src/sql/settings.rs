@@ -17,7 +17,8 @@ pub(super) struct Settings {
 
 /// A query in lower case, with empty strings.
 fn bare(query: &str) -> String {
-    query.to_ascii_lowercase().split('\'').step_by(2).collect::<Vec<_>>().join("''")
+    let unescaped = query.to_ascii_lowercase().replace(r"\\", "").replace(r"\'", "");
+    unescaped.split('\'').step_by(2).collect::<Vec<_>>().join("''")
 }
 
 /// The variables in a bare query, and whether it assigns to them.
@@ -138,6 +139,7 @@ mod tests {
         assert_eq!(repeated(&mut settings).unwrap(), [mode]);
         for (query, is_sent) in [
             ("SELECT '@n', @name, @@n", true),
+            (r"SELECT 'it\'s', '\\', @n", false),
             ("SELECT 1, @N = 1", false),
             ("SET @n = @n + 1", false),
             ("SELECT @id", false),

@@ -253,6 +253,7 @@ fn mariadb_has_what_was_sent() {
         (ask("INSERT INTO t VALUES ('half', 1)"), "rejected"),
         (ask("COMMIT"), "rejected"),
         (ask("SELECT @n"), "rejected"),
+        (ask("COMMIT"), "rejected"),
         (ask("SET @n = rand()"), "ok"),
         (ask("SELECT @n"), "ok"),
     ];
