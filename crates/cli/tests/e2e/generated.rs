@@ -265,7 +265,12 @@ fn judge_account(case: &Case, seen: &Seen, account: &Value) -> f64 {
     if account["unit"] == "vu_seconds" {
         let logged = seen.vu_seconds();
         // VUs finish their iteration after the end, a pause, or a drain; short holes are not seen.
-        assert!((logged - done).abs() < 6.0, "the target saw {logged:.1} VU-seconds");
+        // Workers that a stalled machine has cut off sent load that they could not report.
+        let unreported = if seen.has_lost_lease && case.fault != Fault::Kill { lost } else { 0.0 };
+        assert!(
+            (-6.0..6.0 + unreported).contains(&(logged - done)),
+            "the target saw {logged:.1} VU-seconds"
+        );
         return 1.0 - logged / planned;
     }
     assert!(begun <= planned, "{begun} iterations began");
