@@ -308,15 +308,17 @@ fn datacenters_that_send_their_shares_one_after_the_other_pass_no_test() {
         ended.stdout.trim().to_owned()
     };
     let other = format!(
-        "run: {{ datacenters: [ dc-1 ], cores: 64 }}
+        "run: {{ datacenters: [ dc-1 ] }}
 workflows: {{ w: {{ load: {{ vus: 64, duration: 5m }}, steps: [ get: '{}/other', pause: 5m ] }} }}",
         target.url
     );
     world.write("other.yaml", other);
-    let other = run(&["submit", "other.yaml"]);
+    let other = run(&["submit", "other.yaml", "--cores=64"]);
     until("the other job", WITHIN, || target.paths().pop());
     let rest = "workflows: { w: { load: { rate: 2/s, duration: 6s }, steps: [ get: /w ] } }";
-    let client = submit(&world, &playground, &test(&world, &target, rest));
+    let (file, gates) = (test(&world, &target, rest), playground.gates());
+    let flags = ["--watch", "--max-missing=10%", "--out=json=summary.json"];
+    let client = world.start([&["submit", &file, "--gate", &gates], &flags[..]].concat());
     let sent = || target.paths().iter().filter(|path| *path == "/w").count();
     until("the share of dc-0", WITHIN, || (sent() >= 5).then_some(()));
 

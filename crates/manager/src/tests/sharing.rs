@@ -284,3 +284,26 @@ fn a_workflow_is_placed_when_its_delay_ends() {
 
     assert_eq!(placed, [0, 1]);
 }
+
+#[test]
+fn waits_and_pauses_take_whole_windows_if_a_threshold_judges_a_period() {
+    use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Threshold};
+    let threshold = Threshold::of(BuiltIn::Requests, Aggregate::Count, Comparison::Less, 1.0, "");
+    let thresholds = vec![Threshold { during: Some((SECOND, 2 * SECOND)), ..threshold }];
+    let mut desk = Desk::with_workers(0);
+    desk.offer(&Plan { thresholds, ..rate(5.0) });
+    desk.start();
+    desk.wait(SECOND * 3 / 2);
+    desk.connect_worker(WORKER);
+    let attempt = desk.open()[0].0;
+    desk.accept(WORKER, attempt);
+
+    for (version, is_paused) in [(1, true), (2, false)] {
+        desk.wait(SECOND * 5 / 4);
+        desk.renew(WORKER, vec![running(attempt)]);
+        desk.steer(steering(version, is_paused));
+    }
+
+    assert_eq!(desk.part().workflows[0].started, Some(2 * SECOND));
+    assert_eq!(desk.part().pauses.between(Duration::ZERO, 9 * SECOND), 2 * SECOND);
+}
