@@ -406,6 +406,7 @@ impl Cluster {
         let attempt = AttemptId { shard, number: AttemptNumber(1) };
         let figures = WindowFigures {
             figures: Figures { iterations: 3, ..Figures::default() },
+            vus: 1,
             ..WindowFigures::default()
         };
         let (window, span) = (seq - 1, 1);
@@ -1273,8 +1274,14 @@ fn a_period_of_a_threshold_stays_exact_for_each_datacenter_under_the_next_owner(
     all.during = Some((Duration::from_secs(1), Duration::from_secs(4)));
     let mut each = all.clone();
     each.filter.datacenter = DatacenterFilter::Each;
+    let vus = Threshold {
+        metric: "vus".into(),
+        aggregate: Aggregate::Last,
+        during: Some((Duration::from_secs(1), Duration::from_secs(3))),
+        ..each.clone()
+    };
     let mut cluster = Cluster::new();
-    let id = cluster.submit(A, "k", &Plan { thresholds: vec![all, each], ..both() });
+    let id = cluster.submit(A, "k", &Plan { thresholds: vec![all, each, vus], ..both() });
     let job = cluster.accepted(id);
     cluster.accept_all(job);
     // After ten minutes, windows are merged.
@@ -1292,5 +1299,33 @@ fn a_period_of_a_threshold_stays_exact_for_each_datacenter_under_the_next_owner(
     cluster.wait(2);
 
     let result = cluster.result(cluster.owner(job), job);
-    assert_eq!([0, 1].map(|index| result.summary.thresholds[index].value), [Some(15.0), Some(6.0)]);
+    assert_eq!(
+        [0, 1, 2].map(|index| result.summary.thresholds[index].value),
+        [15.0, 6.0, 1.0].map(Some)
+    );
+}
+
+#[test]
+fn a_pause_ends_with_the_first_datacenter_that_goes_on() {
+    for resumes in [[5, 12], [12, 5]] {
+        let (mut cluster, seconds) = (Cluster::new(), Duration::from_secs);
+        let id = cluster.submit(A, "k", &both());
+        let job = cluster.accepted(id);
+        cluster.accept_all(job);
+
+        for ((manager, resume), index) in [EU, US].into_iter().zip(resumes).zip(0..) {
+            let status = EndStatus::Completed;
+            let mut report = report(part(job, index), 1, WorkflowState::Ended(status.clone()));
+            report.pauses.pause(seconds(2));
+            report.pauses.resume(seconds(resume));
+            report.workflows[0].ended = Some(seconds(resume + 18));
+            let result = Box::new(PartResult { report, status, attempts: Vec::new() });
+            cluster.manager_says(manager, Message::ManagerToGate(ManagerToGate::PartEnded(result)));
+        }
+        cluster.wait(3);
+
+        let summary = &cluster.result(cluster.owner(job), job).summary;
+        assert_eq!((summary.paused_ms, summary.duration_ms), (3_000, 27_000));
+        assert!(summary.apart.as_ref().unwrap().starts_with("35.0 % of a "), "{:?}", summary.apart);
+    }
 }

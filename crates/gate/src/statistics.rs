@@ -8,7 +8,7 @@ use hyperscale_metrics::{
     Scraped, SlowRequest, Timeline, Watermark, judge,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
-use hyperscale_plan::{Plan, StepIndex, Threshold};
+use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, StepIndex, Threshold};
 use hyperscale_report::{ExampleView, Latency, LiveStep, ThresholdView, threshold_scope};
 use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
@@ -174,7 +174,14 @@ impl Statistics {
         }
         let by_part = self.series_by_part.iter_mut().flat_map(BTreeMap::values_mut);
         by_part.chain([&mut self.series]).for_each(|series| series.keep(periods));
+        // For the number of VUs at their ends.
+        let ends: Vec<Period> = periods.iter().map(|(_, to)| self.window_before(*to)).collect();
+        self.charts.keep(&ends);
         true
+    }
+
+    fn window_before(&self, end: Duration) -> Period {
+        (end.saturating_sub(self.series.window()), end)
     }
 
     fn keep(&mut self, exchange: &Exchange) {
@@ -246,8 +253,14 @@ impl Statistics {
 
     /// Active users, in the newest window of each attempt that told something lately.
     pub(crate) fn vus(&self, elapsed: Duration) -> u32 {
+        self.vus_of(elapsed, |_| true)
+    }
+
+    fn vus_of(&self, elapsed: Duration, is_chosen: impl Fn(PartIndex) -> bool) -> u32 {
         let oldest = elapsed.saturating_sub(Duration::from_secs(5));
-        self.sources.values().filter(|source| source.until >= oldest).map(|source| source.vus).sum()
+        let own =
+            self.sources.iter().filter(|(id, it)| is_chosen(id.shard.part) && it.until >= oldest);
+        own.map(|(_, source)| source.vus).sum()
     }
 
     /// What each attempt of a workflow in a datacenter has reported for the account of load.
@@ -365,12 +378,31 @@ impl Statistics {
         is_final: bool,
     ) -> hyperscale_metrics::Judged {
         let (from, to) = during.unwrap_or((Duration::ZERO, Duration::MAX));
-        let vus = match is_final || elapsed >= to {
-            // The last ones of that time count.
-            true => self.series.within(from, to).map(|it| it.vus).filter(|vus| *vus > 0).last(),
-            false => Some(self.vus(elapsed)),
+        let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
+        let vus = |part: Option<PartIndex>| {
+            let is_chosen = |other| part.is_none_or(|part| part == other);
+            let of = |point: &ChartPoint| -> u32 {
+                point.sources.iter().filter(|it| is_chosen(it.datacenter)).map(|it| it.vus).sum()
+            };
+            match is_final || elapsed >= to {
+                _ if !is_of_vus => 0,
+                // The last ones of that time count.
+                true => {
+                    let points = self
+                        .charts
+                        .within(from, to)
+                        .chain(self.charts.kept(self.window_before(to)));
+                    points.map(of).filter(|vus| *vus > 0).last().unwrap_or(0)
+                }
+                false => self.vus_of(elapsed, is_chosen),
+            }
         };
-        let vus = vus.unwrap_or(0);
+        // Datacenters need not have had their last VUs at the same time.
+        let vus = |part: u16| match threshold.filter.datacenter {
+            DatacenterFilter::All if part > 0 => 0,
+            DatacenterFilter::All => vus(None),
+            DatacenterFilter::Each | DatacenterFilter::Named(_) => vus(Some(PartIndex(part))),
+        };
         if during.is_some() {
             let figures: Vec<_> = match &self.series_by_part {
                 Some(by_part) => {
@@ -379,24 +411,21 @@ impl Statistics {
                 }
                 None => vec![("", self.series.between(from, to))],
             };
-            let scopes = figures.iter().enumerate().map(|(index, (datacenter, figures))| Scoped {
+            let scopes = figures.iter().zip(0..).map(|((datacenter, figures), part)| Scoped {
                 datacenter,
                 figures,
-                vus: if index == 0 { vus } else { 0 },
+                vus: vus(part),
             });
             return judge(threshold, plan.names(), &scopes.collect::<Vec<_>>(), run, is_final);
         }
         let empty = Figures::default();
-        let mut scopes: Vec<Scoped<'_, Histogram>> = (names.iter().zip(0..))
+        let scopes: Vec<Scoped<'_, Histogram>> = (names.iter().zip(0..))
             .map(|(&datacenter, part)| Scoped {
                 datacenter,
                 figures: self.totals.get(&PartIndex(part)).unwrap_or(&empty),
-                vus: 0,
+                vus: vus(part),
             })
             .collect();
-        if let Some(first) = scopes.first_mut() {
-            first.vus = vus;
-        }
         judge(threshold, plan.names(), &scopes, run, is_final)
     }
 

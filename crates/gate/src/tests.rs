@@ -1197,3 +1197,48 @@ fn a_gate_halts_at_an_entry_or_snapshot_that_it_cannot_read() {
         assert!(matches!(&outputs[..], [Output::Halt(data)] if data.index == index), "{outputs:?}");
     }
 }
+
+#[test]
+fn a_pause_does_not_bring_an_abort_closer_and_a_recovery_does_not_take_it_back() {
+    let (mut desk, seconds) = (Desk::new(), Duration::from_secs);
+    let few = Threshold::of(BuiltIn::Failed, Aggregate::Share, Comparison::Less, 0.6, "failed");
+    let thresholds =
+        vec![Threshold { abort: true, after: seconds(1), for_at_least: seconds(4), ..few }];
+    let part = desk.submit(&Plan { thresholds, ..plan(vec![workflow("a")]) });
+    desk.outcome = Outcome::Timeout;
+    desk.pauses.pause(seconds(2));
+    desk.pauses.resume(seconds(9));
+    desk.report(part, 1, 1, WorkflowState::Running);
+    desk.delta(part, 1);
+
+    let is_stopping = [9, 5].map(|time| {
+        desk.wait(seconds(time));
+        desk.gate.state().jobs[&part.job].is_stopping()
+    });
+    desk.outcome = Outcome::Ok;
+    let attempts = vec![(desk.delta(part, 2), DeltaSeq(2))];
+    desk.end(part, 2, attempts);
+
+    assert_eq!(is_stopping, [false, true]);
+    let summary = &desk.gate.results[&part.job].summary;
+    assert_eq!((summary.verdict, summary.thresholds[0].value), (Verdict::Broken, Some(1.0)));
+}
+
+#[test]
+fn a_threshold_on_vus_stops_a_job_only_once_its_vus_are_known() {
+    let (mut desk, seconds) = (Desk::new(), Duration::from_secs);
+    let two = Threshold::of(BuiltIn::Vus, Aggregate::Last, Comparison::GreaterEqual, 2.0, "vus");
+    let thresholds = vec![Threshold { abort: true, ..two }];
+    let part = desk.submit(&Plan { thresholds, ..plan(vec![workflow("a")]) });
+    desk.pauses.pause(seconds(2));
+    desk.pauses.resume(seconds(6));
+    desk.report(part, 1, 1, WorkflowState::Running);
+
+    let is_stopping = [1, 2, 3].map(|seq| {
+        desk.wait(seconds(4));
+        desk.delta_in(part, seq, seq * 4);
+        desk.gate.state().jobs[&part.job].is_stopping()
+    });
+
+    assert_eq!(is_stopping, [false, false, true]);
+}

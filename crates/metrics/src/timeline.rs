@@ -124,6 +124,12 @@ impl<P: Stretch> Timeline<P> {
         self.periods.iter().map(|(period, _)| *period).collect()
     }
 
+    /// The sum of a period that is kept.
+    #[must_use]
+    pub fn kept(&self, period: Period) -> Option<&P> {
+        self.periods.iter().find(|(known, _)| *known == period).map(|(_, sum)| sum)
+    }
+
     /// The points that begin in `from..to`.
     pub fn within(&self, from: Duration, to: Duration) -> impl Iterator<Item = &P> {
         self.iter().filter(move |(at, ..)| (from..to).contains(at)).map(|(.., point)| point)
@@ -190,7 +196,7 @@ impl Timeline {
     /// All figures between two times of the job, exact to the kept resolution.
     #[must_use]
     pub fn between(&self, from: Duration, to: Duration) -> Figures<SparseHistogram> {
-        if let Some((_, sum)) = self.periods.iter().find(|(period, _)| *period == (from, to)) {
+        if let Some(sum) = self.kept((from, to)) {
             return sum.figures.clone();
         }
         let mut sum = Figures::default();

@@ -72,6 +72,7 @@ export function distance(threshold) {
   const part = used(threshold);
   if (isSilent(threshold)) return "no data ";
   if (!Number.isFinite(part)) return isBroken(threshold) ? "over " : "within";
+  if (/[=!]=/.test(threshold.expect) || (isBroken(threshold) && part <= 1)) return isBroken(threshold) ? "not met " : "met";
   if (part >= 2) return digits(part) + "× over ";
   return part > 1 ? `${Math.round(part * 100 - 100)} % over ` : `${Math.round(100 - part * 100)} % left`;
 }

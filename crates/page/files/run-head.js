@@ -9,6 +9,7 @@ import { ALL } from "./windows.js";
 
 const STATES = {
   waiting: "… waiting",
+  queued: "… waiting for cores",
   running: "● running",
   paused: "❚❚ paused",
   stopped: "■ stopped",

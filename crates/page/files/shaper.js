@@ -42,7 +42,7 @@ export class Shaper {
     return {
       expect, where, figure, line, isLeast,
       during: during?.map(seconds),
-      name: name + (where && ` of ${where}`),
+      name: name + (where && `${/^(from|after) \+/.test(where) ? "" : " of"} ${where}`),
       step: step < 0 ? null : step,
       unit: shown,
       limit: shown === "ms" ? value * 1000 : value,
@@ -109,12 +109,12 @@ export class Shaper {
 
   view(d) {
     const { state } = d.state,
-      isWaiting = state === "accepted" || state === "queued";
+      isWaiting = state === "accepted" || (state === "queued" && !d.requests && !d.iterations);
     if (!isWaiting) this.known.started ??= Date.now() - d.elapsed_ms;
     const scales = d.scales.map(({ workflow, amount, most, is_users: isUsers }) => ({ workflow, amount, most, isUsers })),
       scale = scales.map(one => [one.workflow, this.#factor(one)]);
     return [...this.#gaps(d.gaps), ["view", {
-      state: isWaiting ? "waiting" : d.paused ? "paused" : "running",
+      state: isWaiting ? "waiting" : d.paused ? "paused" : state === "queued" ? "queued" : "running",
       hasEnded: state === "ended", // Its summary follows.
       starts: "Not started yet",
       waits: state === "queued" ? "Waiting for free cores." : "The gate is looking for workers.",

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { because, isSteady, thresholdsSay, trust, verdict } from "../files/model.js";
+import { because, distance, isSteady, thresholdsSay, trust, verdict } from "../files/model.js";
 import { Shaper } from "../files/shaper.js";
 import { Windows } from "../files/windows.js";
 
@@ -110,4 +110,15 @@ test("the share of the plan does not depend on how far a load may be raised", ()
   const scales = [{ workflow: "a", amount: 150, most: 300, is_users: false }],
     live = { state: { state: "running" }, scales, gaps: [], thresholds: [], datacenters: [], examples: [] };
   assert.deepEqual(ended({}).shaper.view(live).at(-1)[1].scale, { a: 1.5 });
+});
+
+test("a job that waits between its workflows keeps its figures", () => {
+  const queued = { state: { state: "queued" }, scales: [], gaps: [], thresholds: [], datacenters: [], examples: [] },
+    states = [0, 8].map(requests => ended().shaper.view({ ...queued, requests }).at(-1)[1].state);
+  assert.deepEqual(states, ["waiting", "queued"]);
+});
+
+test("a failed threshold has nothing left", () => {
+  const failed = [["failed.count < 1", 1], ["failed.count == 6", 6]].map(([expect, limit]) => ({ expect, limit, value: 1, since: 3 }));
+  assert.deepEqual(failed.map(distance), ["not met ", "not met "]);
 });

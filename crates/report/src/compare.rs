@@ -382,6 +382,10 @@ fn conditions(before: Side<'_>, after: Side<'_>, [a, b]: &[Measured<'_>; 2]) -> 
             };
             differ.push(format!("only the {which} run has latencies of {steps}"));
         }
+        let idle = run.summary.waited_ms.saturating_add(run.summary.paused_ms);
+        if idle >= crate::terminal::IDLE_SHOWN_MS {
+            differ.push(format!("the {which} run waited or was paused for {} s", idle / 1_000));
+        }
         if run.summary.partial {
             differ.push(format!("the result of the {which} run is partial"));
         }

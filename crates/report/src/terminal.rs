@@ -20,7 +20,7 @@ const STEP_WIDTH: usize = 25;
 /// Maximum number of lines about custom metrics.
 const METRICS_SHOWN: usize = 20;
 /// A shorter time without load is not mentioned.
-const IDLE_SHOWN_MS: u64 = 2_000;
+pub(crate) const IDLE_SHOWN_MS: u64 = 2_000;
 
 /// A duration in the unit that gives three digits: `812 µs`, `43.1 ms`, `1.24 s`.
 #[must_use]

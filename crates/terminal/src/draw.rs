@@ -141,11 +141,13 @@ fn headline(view: &LiveView, state: &State, width: usize) -> Line<'static> {
     Line::from(spans)
 }
 
-/// The workflows that run; the first one if none does.
+/// The workflows that run; if none does, the one that is due, or else the first.
 fn stage(view: &LiveView) -> String {
     let running = view.workflows.iter().filter(|(_, state)| state == "running");
     let running: Vec<String> = running.map(|(name, _)| plain(name)).collect();
-    match (running.is_empty(), view.workflows.first()) {
+    let due =
+        view.workflows.iter().find(|(_, it)| matches!(&**it, "waiting for cores" | "preparing"));
+    match (running.is_empty(), due.or(view.workflows.first())) {
         (false, _) => format!("   {} ▸ running", running.join(", ")),
         (true, Some((name, state))) => format!("   {} ▸ {state}", plain(name)),
         (true, None) => String::new(),
@@ -501,7 +503,7 @@ fn generator(view: &LiveView) -> Line<'static> {
     if view.generator_limited {
         text(&format!(" ! generator limited: {figures}"), BAD)
     } else if matches!(view.state, JobState::Accepted | JobState::Queued) {
-        text(" no load yet", SOFT)
+        text(if view.requests > 0 { " no load for now" } else { " no load yet" }, SOFT)
     } else {
         text(&format!(" generator ok: {figures}"), PLAIN)
     }

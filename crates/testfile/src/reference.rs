@@ -278,6 +278,8 @@ fn metrics(out: &mut String) {
         let mut aggregates = names.collect::<Vec<_>>().join(", ");
         if definition.kind == MetricKind::Distribution {
             aggregates.push_str(", any percentile up to `p99.999`");
+        } else if *metric == BuiltIn::Vus {
+            "none: it is their latest number".clone_into(&mut aggregates);
         }
         let (name, meaning) = (definition.name, definition.meaning);
         writeln!(out, "| `{name}` | {aggregates} | {meaning} |").unwrap_or_default();

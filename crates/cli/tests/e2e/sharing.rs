@@ -327,3 +327,16 @@ fn the_default_limit_of_setup_is_extended_while_it_sends_requests() {
         began.elapsed()
     );
 }
+
+#[test]
+fn a_job_that_never_gets_cores_fails_no_threshold() {
+    let world = World::new();
+    let shared = Shared::start(&world, &[]);
+    let test = shared.test("late", "load: { rate: 1/s, duration: 1s }");
+    let flags = ["--set=run.deadline=2s", "--set=thresholds=[ requests > 0, latency.p95 < 1s ]"];
+
+    let job = shared.submit("ann", &test, &flags);
+
+    shared.run("ann", &["watch", &job]).expect(102);
+    assert_eq!(shared.result(&job).0["verdict"], "not_judged");
+}

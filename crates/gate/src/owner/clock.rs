@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_metrics::Period;
-use hyperscale_plan::{DatacenterFilter, IdleCause, TestClock, WorkflowTimes};
+use hyperscale_plan::{DatacenterFilter, IdleCause, Pauses, TestClock, WorkflowTimes};
 use hyperscale_report::Apart;
 use hyperscale_wire::PartReport;
 
@@ -23,12 +23,13 @@ pub(super) struct Clock {
     pub(super) running: Vec<Option<Span>>,
     pub(super) now: Duration,
     window: Duration,
+    /// Whether any load has started. Its metrics can arrive before its report.
+    has_begun: bool,
 }
 
 impl Clock {
-    /// Whether the test has come this far.
-    pub(super) fn has_reached(&self, time: Duration) -> bool {
-        time.is_zero() || (self.now >= time && self.running.iter().any(Option::is_some))
+    pub(super) const fn has_begun(&self) -> bool {
+        self.has_begun
     }
 
     /// The windows of metrics for a range of the test's time.
@@ -58,15 +59,22 @@ impl OwnedJob {
             WorkflowTimes { started, ended, settled: ended }
         };
         let times: Vec<_> = (0..self.plan.workflows.len()).map(of).collect();
-        // A datacenter that has ended, or is lost, has missed later changes.
-        let latest = self.reports().max_by_key(|report| report.steered);
-        let test = latest.map(|report| TestClock::of(&self.plan, &times, &report.pauses));
+        let reports: Vec<_> = self.reports().collect();
+        let test = reports.first().map(|_| TestClock::of(&self.plan, &times, &pauses(&reports)));
         let test = test.unwrap_or_default().until(elapsed);
         let span = |it: &WorkflowTimes| {
             Some([it.started?, it.ended.unwrap_or(elapsed)].map(|at| test.at(at)).into())
         };
         let window = self.statistics.series().window();
-        Clock { running: times.iter().map(span).collect(), now: test.at(elapsed), test, window }
+        let has_begun = times.iter().any(|it| it.started.is_some())
+            || !self.statistics.series().newest().is_zero();
+        Clock {
+            has_begun,
+            running: times.iter().map(span).collect(),
+            now: test.at(elapsed),
+            test,
+            window,
+        }
     }
 
     /// Has the statistics keep the periods that thresholds judge, and their copies too if all gates can.
@@ -109,6 +117,34 @@ impl OwnedJob {
         });
         all.filter(|it| it.share > 0.0).max_by(|one, other| one.share.total_cmp(&other.share))
     }
+}
+
+/// When the job was paused, and no datacenter sent load. One that lacks cores goes on later than the others.
+pub(super) fn pauses(reports: &[&PartReport]) -> Pauses {
+    let latest = reports.iter().map(|report| report.steered).max();
+    // One that has ended, or is lost, has missed later changes.
+    let heard = |report: &PartReport| report.job_time.filter(|_| Some(report.steered) != latest);
+    let turns = reports.iter().flat_map(|report| {
+        let pauses = report.pauses.iter().flat_map(|(from, to)| [Some(from), to]);
+        pauses
+            .chain(report.workflows.iter().flat_map(|it| [it.started, it.ended]))
+            .chain([heard(report)])
+    });
+    let mut pauses = Pauses::default();
+    for at in turns.flatten().collect::<BTreeSet<_>>() {
+        let is_past = |time: Option<Duration>| time.is_some_and(|time| time <= at);
+        let known =
+            || reports.iter().filter(|it| Some(it.steered) == latest || heard(it) > Some(at));
+        let sends = |report: &&PartReport| {
+            !report.pauses.is_paused(at)
+                && report.workflows.iter().any(|it| is_past(it.started) && !is_past(it.ended))
+        };
+        match known().any(|report| report.pauses.is_paused(at)) && !known().any(sends) {
+            true => pauses.pause(at),
+            false => pauses.resume(at),
+        }
+    }
+    pauses
 }
 
 /// How long all datacenters sent their load at once.

@@ -5,22 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_model::{
-    EndStatus, JobId, Outcome, PartId, PartIndex, RELEASE, Time, Verdict, WorkflowIndex,
-};
-use hyperscale_plan::{Aggregate, BuiltIn, IdleCause, MAX_MISSING_DEFAULT, Threshold};
+use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, RELEASE, Time, Verdict};
+use hyperscale_plan::{IdleCause, MAX_MISSING_DEFAULT};
 use hyperscale_report::{
     DatacenterFigures, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
-    SummaryInput, ThresholdView, threshold_label, verdict, workflows_without_requests,
+    SummaryInput, verdict,
 };
-use hyperscale_wire::{GateToManager, RowsUsed, WorkflowState};
+use hyperscale_wire::{GateToManager, RowsUsed};
 
 use super::clock::length_of;
+use super::judging::is_cut;
 use super::{Ending, OwnedJob, millis};
 use crate::copies::as_blob;
 use crate::spread::Spread;
 use crate::state::{Entry, Job, LeftOut, PartEnd};
-use crate::statistics::{Times, threshold_view};
 use crate::{Gate, JobChange, Output, ProposalSubject};
 
 /// Figures of steps that thresholds look at in one interval; more take about a fifth of a core.
@@ -98,7 +96,7 @@ impl Gate {
         let Some(live) = self.live.get_mut(&job) else { return };
         live.next_judge = now + every;
         live.keep_periods(elapsed, self.peers.are_current());
-        let broken = live.judge(&names, elapsed, false);
+        let broken = live.judge(state, &names, elapsed, None);
         if let Some(expression) = broken.filter(|_| !is_stopping) {
             let (fence, at) = (live.fence, self.wall(now));
             let entry = Entry::ThresholdBroken { job, fence, expression, at };
@@ -186,7 +184,7 @@ impl Gate {
         let Some(live) = self.live.get_mut(&job) else { return };
         let length = live.load_time().unwrap_or(elapsed);
         live.keep_periods(length, self.peers.are_current());
-        live.judge(&names, length, true);
+        live.judge(state, &names, length, Some(&status));
         let (clock, apart) = (live.clock(length), live.apart(&names));
         let load = length_of(clock.running.iter().flatten().copied());
         let load = load.filter(|_| !live.plan.is_script());
@@ -195,10 +193,11 @@ impl Gate {
         }
         let max_missing = live.plan.run.max_missing.unwrap_or(MAX_MISSING_DEFAULT);
         let doubt = apart.as_ref().filter(|_| live.plan.run.best_effort.is_none());
-        let (verdict, inconclusive) = match started {
-            Some(_) => verdict(&live.thresholds, &account, doubt, max_missing),
-            None => (Verdict::NotJudged, None),
-        };
+        let (verdict, inconclusive) =
+            match started.filter(|_| clock.has_begun() || !is_cut(&status)) {
+                Some(_) => verdict(&live.thresholds, &account, doubt, max_missing),
+                None => (Verdict::NotJudged, None),
+            };
         live.note(elapsed, "ended", format!("the job ended: {}", status.as_str()));
         let datacenters = live.datacenters(state);
         let input = SummaryInput {
@@ -326,95 +325,6 @@ impl OwnedJob {
             DatacenterFigures::left_out(datacenter.as_str(), why.clone())
         });
         state.parts_kept().filter_map(figures).chain(left_out).collect()
-    }
-
-    /// Judges all thresholds; returns one that must stop the job.
-    fn judge(&mut self, names: &[String], elapsed: Duration, is_final: bool) -> Option<String> {
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let mut stops = None;
-        let mut views = Vec::with_capacity(self.plan.thresholds.len());
-        let mut news = Vec::new();
-        let clock = self.clock(elapsed);
-        for (threshold, broken_since) in self.plan.thresholds.iter().zip(&mut self.broken_since) {
-            // k6 divides by the time of the whole test.
-            let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.as_counted;
-            let steps = self.plan.steps.iter();
-            let steps = steps.filter(|step| is_rate && threshold.filter.chooses(step));
-            let run = length_of(
-                steps.filter_map(|step| *clock.running.get(usize::from(step.workflow.0))?),
-            );
-            let times = match threshold.during {
-                Some((from, to)) => Times {
-                    elapsed,
-                    run: clock.now.min(to).saturating_sub(from),
-                    during: Some(clock.in_job((from, to))),
-                },
-                None => Times { elapsed, run: run.unwrap_or(clock.now), during: None },
-            };
-            let judged = self.statistics.judge(threshold, &self.plan, &names, times, is_final);
-            let counts = is_final || (clock.has_reached(threshold.after) && !judged.is_tentative);
-            let is_broken = !judged.holds && counts;
-            if is_broken && broken_since.is_none() {
-                *broken_since = Some(elapsed);
-                news.push(format!("threshold `{}` failed", threshold_label(threshold)));
-            } else if !is_broken {
-                *broken_since = None;
-            }
-            // At the end the time is that of the load, which may lie before the last judgement.
-            let lasts = broken_since.map_or(Duration::ZERO, |since| elapsed.saturating_sub(since));
-            if is_broken && threshold.abort && lasts >= threshold.for_at_least {
-                stops.get_or_insert_with(|| threshold_label(threshold));
-            }
-            let mut view = threshold_view(threshold, &judged, *broken_since);
-            view.passed |= !counts;
-            views.push(view);
-        }
-        self.thresholds = views;
-        for text in news {
-            self.note(elapsed, "threshold", text);
-        }
-        stops
-    }
-
-    /// Adds a failure if a test with requests has sent none, if all of them have failed, or if a workflow
-    /// has sent none although its load ran to its end.
-    fn judge_load(&mut self, names: &[String], elapsed: Duration) {
-        // Whoever writes a script says alone what must hold.
-        if self.plan.steps.is_empty() || self.plan.is_script() {
-            return;
-        }
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let failed = BuiltIn::Failed.definition().name;
-        let judges_failures = self.plan.thresholds.iter().any(|known| known.metric == failed);
-        let holds = |threshold: Threshold| {
-            let times = Times { elapsed, run: elapsed, during: None };
-            self.statistics.judge(&threshold, &self.plan, &names, times, true).holds
-        };
-        let figures = self.statistics.merged();
-        let mut failures = Vec::new();
-        let outcomes = figures.outcomes();
-        if figures.requests() == 0 {
-            failures.push("no request was sent".to_owned());
-        } else if outcomes.total() == outcomes[Outcome::Cancelled] {
-            failures.push("no request was answered before the load ended".to_owned());
-        } else {
-            let is_judged = judges_failures && holds(Threshold::sends_load());
-            if !is_judged && !holds(Threshold::has_successes()) {
-                failures.push("all requests failed".to_owned());
-            }
-            let idle = workflows_without_requests(&self.plan, &figures);
-            let idle = idle.filter(|&workflow| self.has_completed(workflow));
-            let names = idle.filter_map(|workflow| Some(&self.plan.workflow(workflow)?.name));
-            failures.extend(names.map(|name| format!("workflow {name} sent no requests")));
-        }
-        self.thresholds.extend(failures.into_iter().map(ThresholdView::of_load));
-    }
-
-    /// Whether a workflow has run to its end wherever it has started.
-    fn has_completed(&self, workflow: WorkflowIndex) -> bool {
-        let reports = self.parts.iter().filter_map(|part| part.report.as_ref());
-        let mut known = reports.filter_map(|report| report.workflows.get(usize::from(workflow.0)));
-        known.all(|known| known.state == WorkflowState::Ended(EndStatus::Completed))
     }
 
     /// From the job's start to the end of its last workflow, as the datacenters report it.

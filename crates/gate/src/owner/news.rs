@@ -11,6 +11,7 @@ use hyperscale_report::{
 };
 use hyperscale_wire::WorkflowState;
 
+use super::clock::pauses;
 use super::{OwnedJob, RECENT_WINDOWS, millis};
 use crate::Gate;
 use crate::state::Job;
@@ -98,9 +99,7 @@ impl Gate {
         let limited = Limited::of(lately.map(|(_, point)| (self.config.window, point)));
         let reports = || live.parts.iter().map(|part| part.report.as_ref());
         let steering = state.steering();
-        // Datacenters pause a few milliseconds apart: for showing, any of them will do.
-        let pauses = reports().flatten().next().map(|report| report.pauses.clone());
-        let pauses = pauses.unwrap_or_default();
+        let pauses = pauses(&reports().flatten().collect::<Vec<_>>());
         let workflows = plan.workflows.iter().enumerate().map(|(index, workflow)| {
             let state = reports().flatten().find_map(|report| report.workflows.get(index));
             (
@@ -203,8 +202,7 @@ impl OwnedJob {
             reports().filter_map(|report| report.workflows.get(index)?.started).min()
         };
         let starts = (0..self.plan.workflows.len()).map(started).collect();
-        // Datacenters pause a few milliseconds apart: for showing, any of them will do.
-        let pauses = reports().next().map(|report| report.pauses.clone()).unwrap_or_default();
+        let pauses = pauses(&reports().collect::<Vec<_>>());
         let turns = state.steers.iter().flat_map(|(_, steer)| {
             let from = state.started.unwrap_or(steer.at);
             let at = Duration::from_millis(steer.at.0.saturating_sub(from.0));

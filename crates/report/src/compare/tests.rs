@@ -228,3 +228,14 @@ fn a_run_whose_own_comparison_could_not_tell_is_sound() {
 
     assert_eq!(Flaw::of(&summary), None);
 }
+
+#[test]
+fn a_long_wait_is_a_known_difference() {
+    let (first, mut second) = (crate::sample::result(), crate::sample::result());
+    second.summary.waited_ms = 20_000;
+
+    let conditions = compare(Side::Result(&first), Side::Result(&second), None, &[]).conditions;
+
+    let named: Vec<_> = conditions.iter().filter(|it| it.contains("waited")).collect();
+    assert_eq!(named, ["the second run waited or was paused for 20 s"]);
+}
