@@ -167,6 +167,8 @@ pub(crate) struct Test<'a> {
     pub(crate) secrets: Vec<(String, String)>,
     /// Names of the fields in which recorded pages ask for a password.
     pub(crate) password_fields: BTreeSet<String>,
+    /// Names of the headers and parameters that carry an API key, in lower case.
+    pub(crate) key_fields: BTreeSet<String>,
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     /// Names of variables, data sources, and workflows.
     pub(crate) names: Taken,
@@ -189,6 +191,7 @@ impl<'a> Test<'a> {
             vars: Vec::new(),
             env: Vec::new(),
             secrets: Vec::new(),
+            key_fields: BTreeSet::new(),
             password_fields: BTreeSet::new(),
             files: BTreeMap::new(),
             names: Taken::default(),

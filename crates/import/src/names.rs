@@ -20,7 +20,7 @@ pub(crate) fn words(name: &str) -> Vec<String> {
 
 /// Whether a field of this name holds a password, a key, or a token.
 pub(crate) fn is_secret(name: &str) -> bool {
-    const ENDS: [&str; 14] = [
+    const ENDS: [&str; 20] = [
         "password",
         "passwd",
         "passphrase",
@@ -29,6 +29,12 @@ pub(crate) fn is_secret(name: &str) -> bool {
         "token",
         "apikey",
         "accesskey",
+        "authkey",
+        "appkey",
+        "clientkey",
+        "consumerkey",
+        "functionskey",
+        "licensekey",
         "secretkey",
         "privatekey",
         "subscriptionkey",
@@ -36,7 +42,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
         "authorization",
         "sessionid",
     ];
-    const WORDS: [&str; 8] = ["pass", "pwd", "pw", "pin", "otp", "jwt", "auth", "cookie"];
+    const WORDS: [&str; 9] = ["bearer", "pass", "pwd", "pw", "pin", "otp", "jwt", "auth", "cookie"];
     let words = words(name);
     let joined = words.concat();
     let joined = joined.trim_end_matches(|c: char| c.is_ascii_digit());

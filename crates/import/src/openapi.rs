@@ -40,26 +40,38 @@ impl<'a> Api<'a> {
         let root = self.0;
         let holders = [operation.description, self.resolve(&root["paths"][operation.path]), root];
         let server = holders.iter().find_map(|it| it["servers"].get(0)).unwrap_or(&Value::Null);
-        let mut url = match root["host"].as_str() {
-            Some(host) => format!("{}://{host}", root["schemes"][0].as_str().unwrap_or("https")),
-            None => server["url"].as_str().unwrap_or_default().to_owned(),
+        let url_of = |server: &Value| {
+            let url = server["url"].as_str().unwrap_or_default().to_owned();
+            members(&server["variables"]).fold(url, |url, (name, it)| {
+                url.replace(&format!("{{{name}}}"), &as_text(&it["default"]))
+            })
         };
-        url.push_str(root["basePath"].as_str().unwrap_or_default());
-        for (name, it) in members(&server["variables"]) {
-            url = url.replace(&format!("{{{name}}}"), &as_text(&it["default"]));
+        let scheme = operation.description.get("schemes").unwrap_or(&root["schemes"])[0].as_str();
+        let mut url = match root["host"].as_str() {
+            Some(host) => format!("{}://{host}", scheme.unwrap_or("https")),
+            None => url_of(server),
+        };
+        // A path is relative to where the document is served, which is taken to be its first server.
+        if url.starts_with('/')
+            && let Ok(whole) =
+                url::Url::parse(&url_of(&root["servers"][0])).and_then(|it| it.join(&url))
+        {
+            url = whole.into();
         }
+        url.push_str(root["basePath"].as_str().unwrap_or_default());
         url.trim_end_matches('/').to_owned()
     }
 
     /// The media type that suits a test best, with its description.
     fn content(self, of: &'a Value) -> Option<(&'a str, &'a Value)> {
-        let rank = |kind: &str| {
-            ["json", "urlencoded", "multipart"].iter().position(|it| kind.contains(it)).unwrap_or(3)
-        };
         members(&self.resolve(of)["content"])
             .map(|(kind, it)| (kind.as_str(), it))
-            .min_by_key(|(kind, _)| rank(kind))
+            .min_by_key(|(kind, _)| rank_of_type(kind))
     }
+}
+
+fn rank_of_type(kind: &str) -> usize {
+    ["json", "urlencoded", "multipart"].iter().position(|it| kind.contains(it)).unwrap_or(3)
 }
 
 fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -268,6 +280,7 @@ impl Reader<'_, '_, '_> {
             .unwrap_or(&place)
             .to_owned();
         request.set_url(&self.url(operation, &place));
+        let consumes = description.get("consumes").unwrap_or(&api.0["consumes"]);
         let mut form = serde_json::Map::new();
         for parameter in operation
             .parameters
@@ -296,7 +309,11 @@ impl Reader<'_, '_, '_> {
                     result = request
                         .add_header("cookie", format!("{name}={}", texts.join(",")).as_str().into())
                 }
-                "body" => self.set_body(&mut request, "application/json", &value),
+                "body" => {
+                    let kind =
+                        items(consumes).filter_map(Value::as_str).min_by_key(|it| rank_of_type(it));
+                    self.set_body(&mut request, kind.unwrap_or("application/json"), &value);
+                }
                 "formData" => drop(form.insert(name.to_owned(), value)),
                 _ => {
                     result =
@@ -307,7 +324,6 @@ impl Reader<'_, '_, '_> {
         }
         if !form.is_empty() {
             let has_file = form.values().any(|it| it == sample::FILE);
-            let consumes = description.get("consumes").unwrap_or(&api.0["consumes"]);
             let is_multipart = has_file || consumes[0] == "multipart/form-data";
             self.set_body(
                 &mut request,
@@ -362,7 +378,10 @@ fn has_other_style(parameter: &Value, value: &Value) -> bool {
                     || value.is_object()
                     || parameter.get("style").is_some_and(|it| it != "simple")
             }
-            Some("header" | "cookie") => value.is_object(),
+            Some("header" | "cookie") => {
+                value.is_object() || parameter.get("collectionFormat").is_some_and(|it| it != "csv")
+            }
+            Some("query") => parameter["allowReserved"] == true,
             Some("formData") => value.is_array() && parameter["collectionFormat"] != "multi",
             _ => false,
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Step, Test};
+use crate::request::Auth;
 use crate::text::{CLOSE, OPEN, Piece, Text};
 
 /// The target of an input that names none: that of `hyperscale target`.
@@ -98,7 +99,7 @@ pub(crate) fn find_target(test: &mut Test<'_>) {
     for other in counts.keys().filter(|origin| *origin != main) {
         test.report.note(other, "requests also go to another origin than the target");
     }
-    test.each_step(|_, step| {
+    test.each_step(|test, step| {
         let is_socket = matches!(step, Step::Socket(..));
         let Some(request) = step.request() else { return };
         let is_below = |text: &Text| {
@@ -108,6 +109,16 @@ pub(crate) fn find_target(test: &mut Test<'_>) {
             request.url = request.url.after(main.len());
         } else if is_socket && request.url.start().starts_with("http") {
             request.url = Text::from("ws").and(request.url.after("http".len()));
+        }
+        if let Some(Auth::Keys(_, keys)) = &mut request.auth
+            && let Some((_, url)) = keys.iter_mut().find(|(name, _)| *name == "token_url")
+        {
+            let whole = test.with_origin(url.clone(), &assigned);
+            if is_below(&whole) {
+                *url = whole.after(main.len());
+            } else if let Some(other) = at_path(&whole).0.as_fixed().and_then(origin_of) {
+                test.report.note(&other, "tokens come from another origin than the target");
+            }
         }
         let links =
             request.headers.iter_mut().filter(|(name, _)| name == "origin" || name == "referer");

@@ -170,6 +170,7 @@ impl Reader<'_, '_> {
                     }
                     _ => ("authorization".to_owned(), format!("{prefix} "), setting("accessToken")),
                 };
+                self.test.key_fields.insert(name.to_lowercase());
                 if let Some(fixed) = value.as_fixed() {
                     value = Text::value(
                         self.test.secret(&name, Some(fixed).filter(|it| !it.is_empty())),

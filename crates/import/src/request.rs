@@ -260,7 +260,9 @@ impl Request {
         match &mut self.auth {
             Some(Auth::Bearer(token)) => visit(Slot::Header, "token", token),
             Some(Auth::Keys(_, keys)) => {
-                keys.iter_mut().for_each(|(name, value)| visit(Slot::Header, name, value))
+                // That one is a setting, and is not sent.
+                let sent = keys.iter_mut().filter(|(name, _)| *name != "client_auth");
+                sent.for_each(|(name, value)| visit(Slot::Header, name, value));
             }
             None => {}
         }

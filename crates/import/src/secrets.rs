@@ -1,6 +1,6 @@
 //! Moves passwords and tokens out of the test file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use regex::Regex;
@@ -54,7 +54,7 @@ pub(crate) fn is_distinct(value: &str) -> bool {
 }
 
 /// Text without the secrets in it. Of cookies, all values are.
-fn within(test: &mut Test<'_>, text: &str, are_cookies: bool) -> Text {
+pub(crate) fn within(test: &mut Test<'_>, text: &str, are_cookies: bool) -> Text {
     let (mut out, mut done) = (Text::default(), 0);
     for found in NAMED.iter().flat_map(|named| named.captures_iter(text)) {
         let mut groups = found.iter().skip(1).flatten();
@@ -90,47 +90,62 @@ fn of_field(test: &mut Test<'_>, slot: Slot, name: &str, text: &Text) -> Text {
     }
 }
 
-/// A variable that is sent as a credential is a secret, whatever its name. So is the default of a property, and the
-/// argument of a function.
+fn variables_in(expr: &str) -> impl Iterator<Item = String> {
+    expr.split([OPEN, CLOSE]).skip(1).step_by(2).map(|it| it.trim_start_matches('?').to_owned())
+}
+
+/// Takes the default of a property, or the argument of a function, out of the expression for a credential.
+fn of_expression(test: &mut Test<'_>, name: &str, expr: &mut String) {
+    let is_own = |it: &&(String, String)| {
+        expr.contains(&format!("env.{}", it.0)) && ![UNKNOWN, ""].contains(&&*it.1)
+    };
+    if let Some((known, default)) =
+        test.env.iter().filter(is_own).max_by_key(|it| it.0.len()).cloned()
+    {
+        *expr = expr.replace(&format!("env.{known}"), &test.secret(name, Some(&default)));
+    } else if let Some((start, value, end)) = sole_literal(expr) {
+        *expr = format!("{start}{}{end}", test.secret(name, Some(&value)));
+    }
+}
+
+/// A variable that is sent as a credential is a secret, whatever its name. So are those that it is made of.
 fn of_values(test: &mut Test<'_>) {
-    let mut variables = BTreeSet::new();
+    let (mut variables, mut sources) = (BTreeSet::new(), BTreeMap::<String, Vec<String>>::new());
     test.each_step(|test, step| {
-        step.texts(&mut |_, name, text| {
-            let names = names_of_values(name, text);
-            for (expr, name) in text.values_mut().zip(&names).filter(|it| is_secret(it.1)) {
-                let named = expr.split([OPEN, CLOSE]).skip(1).step_by(2);
-                variables.extend(named.map(|it| it.trim_start_matches('?').to_owned()));
-                let is_own = |it: &&(String, String)| {
-                    expr.contains(&format!("env.{}", it.0)) && ![UNKNOWN, ""].contains(&&*it.1)
-                };
-                if let Some((known, default)) =
-                    test.env.iter().filter(is_own).max_by_key(|it| it.0.len()).cloned()
-                {
-                    *expr =
-                        expr.replace(&format!("env.{known}"), &test.secret(name, Some(&default)));
-                } else if let Some((start, value, end)) = sole_literal(expr) {
-                    *expr = format!("{start}{}{end}", test.secret(name, Some(&value)));
+        if let Step::Set(name, expr) = step {
+            sources.entry(name.clone()).or_default().extend(variables_in(expr));
+        }
+        step.texts(&mut |slot, name, text| {
+            let is_key = matches!(slot, Slot::Header | Slot::Query)
+                && test.key_fields.contains(&name.to_lowercase());
+            let names =
+                names_of_values(if is_key && !is_secret(name) { "api_key" } else { name }, text);
+            for (expr, name) in text.values_mut().zip(&names) {
+                variables.extend(variables_in(expr).filter(|it| is_secret(name) || is_secret(it)));
+                if is_secret(name) {
+                    of_expression(test, name, expr);
                 }
             }
         });
     });
     let mut open: Vec<String> = variables.iter().cloned().collect();
     while let Some(name) = &open.pop() {
-        let written = test.variables.get(name).map(Text::expression).unwrap_or_default();
-        let inner = written.split([OPEN, CLOSE]).skip(1).step_by(2).map(str::to_owned);
-        open.extend(inner.filter(|it| variables.insert(it.clone())));
-        let value = test.variables.get(name).and_then(Text::as_fixed).filter(|it| !it.is_empty());
-        if let Some(value) = value.map(str::to_owned) {
-            let secret = Text::value(test.secret(name, Some(&value)));
-            test.variables.insert(name.clone(), secret);
+        let mut inner = sources.remove(name).unwrap_or_default();
+        if let Some(mut value) = test.variables.remove(name) {
+            inner.extend(variables_in(&value.expression()));
+            match value.as_fixed().filter(|it| !it.is_empty()) {
+                Some(fixed) => value = Text::value(test.secret(name, Some(fixed))),
+                None => value.values_mut().for_each(|expr| of_expression(test, name, expr)),
+            }
+            test.variables.insert(name.clone(), value);
         }
+        open.extend(inner.into_iter().filter(|it| variables.insert(it.clone())));
     }
     test.each_step(|test, step| {
         if let Step::Set(name, expr) = step
-            && let Some((start, value, end)) =
-                sole_literal(expr).filter(|_| variables.contains(name))
+            && variables.contains(name)
         {
-            *expr = format!("{start}{}{end}", test.secret(name, Some(&value)));
+            of_expression(test, name, expr);
         }
     });
 }
@@ -141,11 +156,13 @@ fn names_of_values(field: &str, text: &Text) -> Vec<String> {
     for piece in text.pieces() {
         match piece {
             Piece::Fixed(fixed) => {
-                let key =
-                    fixed.trim_end_matches(['"', ' ']).strip_suffix([':', '=']).unwrap_or_default();
+                let key = fixed
+                    .trim_end_matches(['"', ' '])
+                    .strip_suffix([':', '=', '>'])
+                    .unwrap_or_default();
                 before = key
                     .trim_end_matches(['"', ' '])
-                    .rsplit(['"', ' ', '?', '&', '/'])
+                    .rsplit(['"', ' ', '?', '&', '/', '<'])
                     .next()
                     .unwrap_or_default();
             }

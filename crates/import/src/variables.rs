@@ -45,6 +45,10 @@ impl Resolver<'_, '_> {
         Some(match value.as_fixed() {
             Some(fixed) if is_secret(name) || is_jwt(fixed) => self.test.secret(name, Some(fixed)),
             Some(fixed) => {
+                let hidden = crate::secrets::within(self.test, fixed, false);
+                if hidden.as_fixed().is_none() {
+                    return Some(hidden.expression());
+                }
                 let own = self.name(name);
                 if self.test.vars.iter().all(|(known, _)| *known != own) {
                     self.test.vars.push((own.clone(), fixed.to_owned()));

@@ -67,11 +67,17 @@ impl Reader<'_, '_, '_> {
             "apikey" => {
                 let key = Text::value(self.test.secret(name, None));
                 match scheme["in"].as_str() {
-                    Some("query") => request.query.push((field.to_owned(), key)),
+                    Some("query") => {
+                        request.query.retain(|(known, _)| known != field);
+                        request.query.push((field.to_owned(), key));
+                    }
                     Some("cookie") => {
                         request.add_header("cookie", Text::from(field).and("=").and(key))?
                     }
-                    _ => request.add_header(field, key)?,
+                    _ => {
+                        request.remove_header(field);
+                        request.add_header(field, key)?;
+                    }
                 }
             }
             "bearer" | "oauth2" | "openidconnect" => {

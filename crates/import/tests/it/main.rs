@@ -126,6 +126,51 @@ fn secrets_in_pairs_and_in_checks_leave_the_test() {
 }
 
 #[test]
+fn credentials_leave_the_test_through_whichever_variables_they_come() {
+    let postman = r#"{ "info": { "name": "a", "schema": "https://schema.getpostman.com/json/collection/v2.1.0/collection.json" },
+      "variable": [ { "key": "a", "value": "ZZ1" }, { "key": "b", "value": "ZZ2" }, { "key": "c", "value": "ZZ3" },
+        { "key": "d", "value": "{\"user\":\"ann\",\"password\":\"ZZ4\"}" }, { "key": "e", "value": "ZZ5" },
+        { "key": "api_token", "value": "{{e}}" }, { "key": "base", "value": "http://a.example" } ],
+      "item": [
+        { "request": { "method": "POST", "url": "{{base}}/{{api_token}}", "body": { "mode": "raw", "raw": "<Password>{{b}}</Password>" },
+          "auth": { "type": "apikey", "apikey": [ { "key": "key", "value": "X-Acme" }, { "key": "value", "value": "{{a}}" } ] } } },
+        { "event": [ { "listen": "prerequest", "script": { "exec": [ "pm.variables.set('t', pm.variables.get('c'));" ] } } ],
+          "request": { "method": "POST", "url": "{{base}}/", "header": [ { "key": "X-Auth-Key", "value": "{{t}}" } ],
+          "body": { "mode": "raw", "raw": "{{d}}" } } },
+        { "request": { "url": "{{base}}/", "auth": { "type": "oauth2", "oauth2": [
+          { "key": "grant_type", "value": "client_credentials" }, { "key": "accessTokenUrl", "value": "{{base}}/t" },
+          { "key": "clientId", "value": "me" }, { "key": "clientSecret", "value": "ZZ6" },
+          { "key": "client_authentication", "value": "body" } ] } } } ] }"#;
+
+    let found = check(postman, &["ann", "client_auth: body", "token_url: /t"], &["ZZ"]);
+
+    assert_eq!(found.secrets.len(), 6, "{:?}", found.secrets);
+}
+
+#[test]
+fn an_operation_has_its_own_media_type_and_server_and_sends_its_key_once() {
+    let old = "swagger: '2.0'
+host: a.example
+schemes: [ http ]
+consumes: [ application/vnd.x+json ]
+securityDefinitions: { k: { type: apiKey, in: header, name: X-Acme } }
+security: [ k: [] ]
+paths:
+  /a:
+    post:
+      schemes: [ https ]
+      parameters:
+        - { in: body, name: b, schema: { example: { n: 1 } } }
+        - { in: header, name: X-Acme, required: true, type: string, default: ZZ }";
+    check(old, &["https://a.example", "application/vnd.x+json"], &["ZZ"]);
+
+    let new = "openapi: 3.0.0
+servers: [ url: 'http://a.example/v1' ]
+paths: { /a: { get: { servers: [ url: /v2 ] } } }";
+    check(new, &["http://a.example", "/v2/a"], &["127.0.0.1"]);
+}
+
+#[test]
 fn what_would_be_sent_differently_is_translated_or_listed() {
     let har = HAR.replace("/cart/4711", "/pay?basket=4711");
     check(&har, &["equals an ID of another name"], &[]);
