@@ -19,6 +19,8 @@ use crate::pace::Present;
 const EXCHANGES_KEPT: usize = 4;
 /// Windows that live figures wait for an attempt that is behind.
 const WINDOWS_LATE: u32 = 2;
+/// From the end of a load on its workers to the time that its manager states.
+const END_REPORTED_WITHIN: Duration = Duration::from_millis(250);
 /// Times without a lease that are kept apart for each attempt; later ones prolong the last.
 const STALLS_MAX: usize = 100;
 
@@ -253,14 +255,19 @@ impl Statistics {
 
     /// Active users, in the newest window of each attempt that told something lately.
     pub(crate) fn vus(&self, elapsed: Duration) -> u32 {
-        self.vus_of(elapsed, |_| true)
+        self.vus_of(elapsed, |_| true).unwrap_or(0)
     }
 
-    fn vus_of(&self, elapsed: Duration, is_chosen: impl Fn(PartIndex) -> bool) -> u32 {
+    fn vus_of(&self, elapsed: Duration, is_chosen: impl Fn(PartIndex) -> bool) -> Option<u32> {
         let oldest = elapsed.saturating_sub(Duration::from_secs(5));
         let own =
             self.sources.iter().filter(|(id, it)| is_chosen(id.shard.part) && it.until >= oldest);
-        own.map(|(_, source)| source.vus).sum()
+        own.map(|(_, source)| source.vus).reduce(u32::saturating_add)
+    }
+
+    /// Whether an attempt had its last window after a time of the job.
+    pub(crate) fn has_end_after(&self, since: Duration) -> bool {
+        self.sources.values().any(|source| source.has_ended && source.until > since)
     }
 
     /// What each attempt of a workflow in a datacenter has reported for the account of load.
@@ -374,7 +381,7 @@ impl Statistics {
         threshold: &Threshold,
         plan: &Plan,
         names: &[&str],
-        Times { elapsed, run, during }: Times,
+        Times { elapsed, run, during, load_end }: Times,
         is_final: bool,
     ) -> hyperscale_metrics::Judged {
         let (from, to) = during.unwrap_or((Duration::ZERO, Duration::MAX));
@@ -384,18 +391,22 @@ impl Statistics {
             let of = |point: &ChartPoint| -> u32 {
                 point.sources.iter().filter(|it| is_chosen(it.datacenter)).map(|it| it.vus).sum()
             };
-            match is_final || elapsed >= to {
-                _ if !is_of_vus => 0,
-                // The last ones of that time count.
-                true => {
-                    let points = self
-                        .charts
-                        .within(from, to)
-                        .chain(self.charts.kept(self.window_before(to)));
-                    points.map(of).filter(|vus| *vus > 0).last().unwrap_or(0)
-                }
-                false => self.vus_of(elapsed, is_chosen),
-            }
+            let last_before = |to: Duration| {
+                let kept = self.charts.kept(self.window_before(to));
+                self.charts.within(from, to).chain(kept).map(of).filter(|vus| *vus > 0).last()
+            };
+            let vus = match is_final || elapsed >= to {
+                _ if !is_of_vus => None,
+                // Later windows have the VUs of only some datacenters, or that of a clean-up.
+                true => (load_end
+                    .map(|end| end.saturating_sub(self.series.window() + END_REPORTED_WITHIN)))
+                .and_then(|end| last_before(end.min(to)))
+                .or_else(|| last_before(to)),
+                // Between the starts of a low rate, none is active.
+                false => (self.vus_of(elapsed, is_chosen))
+                    .and_then(|vus| if vus > 0 { Some(vus) } else { last_before(to) }),
+            };
+            vus.unwrap_or(0)
         };
         // Datacenters need not have had their last VUs at the same time.
         let vus = |part: u16| match threshold.filter.datacenter {
@@ -457,6 +468,8 @@ impl Statistics {
 pub(crate) struct Times {
     /// The job's time.
     pub(crate) elapsed: Duration,
+    /// The end of the load, if the job is over.
+    pub(crate) load_end: Option<Duration>,
     /// What rates are divided by.
     pub(crate) run: Duration,
     /// The threshold's `during`, in the job's time.

@@ -33,9 +33,10 @@ function progress({ plan, view, stages, windows: { end } }, at) {
   const [from, to] = [at(0), at(end)].map(time => time.slice(0, 5));
   const idle = idleTotals(view.idle).map(([cause, time]) => `${span(Math.round(time))} ${cause}`).join(", ");
   if (isOver(view)) return `after ${span(end)}${idle && ` (${idle})`}, ${day(plan.started, Date.now())} ${from} to ${to} UTC`;
-  const [, , stage] = stages.findLast(([since, until]) => since < end && until > end - 1) ?? [],
+  const now = view.state === "running" ? end : view.elapsed, // Without cores, no window arrives.
+    [, , stage] = stages.findLast(([since, until]) => since < now && until > now - 1) ?? [],
     until = view.ends && ` of ${span(view.ends)}`;
-  return [moment(end), until, stage && ", " + stage.replace(/^to/, "ramp to")];
+  return [moment(now), until, stage && ", " + stage.replace(/^to/, "ramp to")];
 }
 
 export function drawThresholds(run) {

@@ -340,3 +340,24 @@ fn a_job_that_never_gets_cores_fails_no_threshold() {
     shared.run("ann", &["watch", &job]).expect(102);
     assert_eq!(shared.result(&job).0["verdict"], "not_judged");
 }
+
+#[test]
+fn a_workflow_that_is_cancelled_before_its_start_fails_no_threshold() {
+    let world = World::new();
+    let mut shared = Shared::start(&world, &[]);
+    shared.add_worker(&["--cores=1"]);
+    let test = format!(
+        "target: {}
+workflows:
+  first: {{ load: {{ rate: 2/s, duration: 5m }}, steps: [ get: / ] }}
+  next: {{ after: [ first ], load: {{ rate: 2/s, duration: 5m }}, steps: [ get: / ] }}
+thresholds: [ 'latency.p95{{workflow=next}} < 1s', 'requests{{workflow=next}} > 9' ]",
+        shared.target.url("")
+    );
+    let job = shared.submit("ann", &world.write("test.yaml", test), &[]);
+    shared.target.until_counted(1);
+
+    shared.run("ann", &["cancel", &job]).expect(0);
+
+    shared.run("ann", &["watch", &job]).expect(105);
+}

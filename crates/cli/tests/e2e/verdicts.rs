@@ -362,3 +362,15 @@ fn init_code_runs_before_the_clock_and_that_of_later_vus_is_lag() {
     let us = |name: &str, figure: &str| summary[name][figure].as_f64().unwrap();
     assert!(us("lag_us", "max") > 390e3 && us("latency_us", "p50") < 390e3, "{summary:#}");
 }
+
+#[test]
+fn setup_and_teardown_are_not_the_vus_of_a_test() {
+    let world = World::new();
+    let script = "import { sleep } from 'k6';
+export const options = { vus: 4, duration: '2s', thresholds: { vus: [{ threshold: 'value==4', abortOnFail: true }] } };
+export function setup() { sleep(4); }
+export function teardown() { sleep(1); }
+export default function () { sleep(2); }";
+
+    world.run_test(&world.write("test.js", script), &[]).0.expect(0);
+}

@@ -45,7 +45,7 @@ impl Clock {
 }
 
 impl OwnedJob {
-    fn reports(&self) -> impl Iterator<Item = &PartReport> {
+    pub(super) fn reports(&self) -> impl Iterator<Item = &PartReport> {
         self.parts.iter().filter_map(|part| part.report.as_ref())
     }
 

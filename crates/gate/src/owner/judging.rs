@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use hyperscale_model::{EndStatus, Outcome, WorkflowIndex};
-use hyperscale_plan::{Aggregate, BuiltIn, Threshold};
+use hyperscale_plan::{Aggregate, BuiltIn, Load, Threshold};
 use hyperscale_report::{ThresholdView, threshold_label, workflows_without_requests};
-use hyperscale_wire::WorkflowState;
+use hyperscale_wire::{WorkflowReport, WorkflowState};
 
 use super::OwnedJob;
 use super::clock::{Clock, length_of};
 use crate::state::Job;
 use crate::statistics::{Times, threshold_view};
 
-/// Within this time after a wait or a pause, all workers have reported their VUs.
+/// Within this time after a start or a pause, all workers have reported their VUs.
 const VUS_KNOWN_AFTER: Duration = Duration::from_secs(3);
 
 /// Whether a job was ended from outside. Load that it never came to says nothing about the target.
@@ -32,16 +32,19 @@ impl OwnedJob {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let (mut stops, mut views, mut news) = (None, Vec::new(), Vec::new());
         let clock = self.clock(elapsed);
-        let knows_vus = self.statistics.unfinished().next().is_some()
-            && clock.test.idle().last().is_none_or(|idle| idle.to + VUS_KNOWN_AFTER <= elapsed);
+        let (knows_vus, load_end) = (self.knows_vus(elapsed), end.and_then(|_| self.load_end()));
         for (index, threshold) in self.plan.thresholds.iter().enumerate() {
-            let times = self.times(threshold, &clock, elapsed);
+            let times = Times { load_end, ..self.times(threshold, &clock, elapsed) };
             let judged = self.statistics.judge(threshold, &self.plan, &names, times, end.is_some());
+            let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
             let has_begun =
                 clock.has_begun() && threshold.during.is_none_or(|(from, _)| from < clock.now);
             let counts = match end {
-                Some(status) => has_begun || !is_cut(status),
-                None if threshold.metric == BuiltIn::Vus.definition().name && !knows_vus => false,
+                Some(status) if is_cut(status) => {
+                    has_begun && !self.lacks_load(threshold, judged.value)
+                }
+                Some(_) => true,
+                None if is_of_vus && !knows_vus => false,
                 None => has_begun && clock.now >= threshold.after && !judged.is_tentative,
             };
             let is_broken = !judged.holds && counts;
@@ -64,7 +67,9 @@ impl OwnedJob {
                 stops.get_or_insert_with(|| threshold_label(threshold));
             }
             let view = threshold_view(threshold, &judged, *since);
-            let value = view.value.filter(|_| counts || has_begun);
+            let value = view
+                .value
+                .filter(|_| counts || judged.holds || (has_begun && end.is_none() && !is_of_vus));
             views.push(ThresholdView { passed: !is_broken, value, ..view });
         }
         self.thresholds = views;
@@ -74,17 +79,59 @@ impl OwnedJob {
         stops
     }
 
+    /// For each workflow that does more than set up or clean up, its reports from the datacenters with a share of it.
+    fn loads(&self) -> impl Iterator<Item = Vec<&WorkflowReport>> {
+        let is_load = |load: &Load| !matches!(load, Load::Once { .. });
+        let workflows = self.plan.workflows.iter().enumerate();
+        workflows.filter(move |(_, it)| is_load(&it.load)).map(|(index, _)| {
+            let all = self.reports().filter_map(|report| report.workflows.get(index));
+            let done = WorkflowState::Ended(EndStatus::Completed);
+            all.filter(|it| it.started.is_some() || it.state != done).collect()
+        })
+    }
+
+    /// Whether the number of VUs is that of the test: not while a load starts, rests, or ends in only some places.
+    fn knows_vus(&self, elapsed: Duration) -> bool {
+        let since = elapsed.saturating_sub(VUS_KNOWN_AFTER);
+        let runs =
+            |it: &WorkflowReport, at| it.ended.is_none() && it.started.is_some_and(|it| it < at);
+        let running = || self.loads().filter(|all| all.iter().any(|it| runs(it, Duration::MAX)));
+        running().next().is_some()
+            && running().flatten().all(|it| runs(it, since))
+            && self.reports().all(|report| report.pauses.between(since, elapsed).is_zero())
+            && !self.statistics.has_end_after(since)
+    }
+
+    /// When the last load ended in its first datacenter.
+    fn load_end(&self) -> Option<Duration> {
+        let first =
+            |all: Vec<&WorkflowReport>| all.iter().filter_map(|it| it.started.and(it.ended)).min();
+        self.loads().filter_map(first).max()
+    }
+
+    /// Whether load that never began explains a value: there is none, or only what set up the test was counted.
+    fn lacks_load(&self, threshold: &Threshold, value: Option<f64>) -> bool {
+        let begun = || self.loads().flatten().map(|it| it.started.is_some());
+        let is_amount = matches!(threshold.aggregate, Aggregate::Count | Aggregate::Rate);
+        let is_short = |value: f64| {
+            is_amount
+                && threshold.op.may_hold_above(value, threshold.value)
+                && (value <= 0.0 || !begun().any(|it| it))
+        };
+        !begun().all(|it| it) && value.is_none_or(is_short)
+    }
+
     fn times(&self, threshold: &Threshold, clock: &Clock, elapsed: Duration) -> Times {
         if let Some((from, to)) = threshold.during {
             let run = clock.now.min(to).saturating_sub(from);
-            return Times { elapsed, run, during: Some(clock.in_job((from, to))) };
+            return Times { elapsed, load_end: None, run, during: Some(clock.in_job((from, to))) };
         }
         // k6 divides by the time of the whole test.
         let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.as_counted;
         let steps = self.plan.steps.iter().filter(|step| is_rate && threshold.filter.chooses(step));
         let run =
             length_of(steps.filter_map(|step| *clock.running.get(usize::from(step.workflow.0))?));
-        Times { elapsed, run: run.unwrap_or(clock.now), during: None }
+        Times { elapsed, load_end: None, run: run.unwrap_or(clock.now), during: None }
     }
 
     /// Adds a failure if a test with requests has sent none, if all of them have failed, or if a workflow
@@ -98,7 +145,7 @@ impl OwnedJob {
         let failed = BuiltIn::Failed.definition().name;
         let judges_failures = self.plan.thresholds.iter().any(|known| known.metric == failed);
         let holds = |threshold: Threshold| {
-            let times = Times { elapsed, run: elapsed, during: None };
+            let times = Times { elapsed, load_end: None, run: elapsed, during: None };
             self.statistics.judge(&threshold, &self.plan, &names, times, true).holds
         };
         let figures = self.statistics.merged();
