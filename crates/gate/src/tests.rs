@@ -1242,3 +1242,31 @@ fn a_threshold_on_vus_stops_a_job_only_once_its_vus_are_known() {
 
     assert_eq!(is_stopping, [false, false, true]);
 }
+
+#[test]
+fn a_loss_during_the_last_iterations_is_no_gap_but_makes_the_result_partial() {
+    let mut desk = Desk::new();
+    let part = desk.submit(&plan(vec![workflow("a")]));
+    let (status, attempt) = (EndStatus::Completed, desk.delta(part, 1));
+    let mut report = desk.report(part, 1, 1, WorkflowState::Ended(status.clone()));
+    let stretch =
+        hyperscale_wire::GapStretch { attempt: attempt.number, begins_at: 0, until: 0, scale: 1.0 };
+    report.gaps.push(Gap {
+        shard: attempt.shard,
+        from: desk.ends,
+        to: desk.ends,
+        starts: 0,
+        vu_seconds: 0.0,
+        cause: hyperscale_wire::LoadCause::CoreLost,
+        worker: NodeId(7),
+        worker_name: String::new(),
+        stretch: Some(stretch),
+    });
+    let result =
+        hyperscale_wire::PartResult { report, status, attempts: vec![(attempt, DeltaSeq(1))] };
+
+    desk.message(Message::ManagerToGate(ManagerToGate::PartEnded(Box::new(result))));
+
+    let summary = &desk.gate.results[&part.job].summary;
+    assert_eq!((summary.partial, summary.gaps.len()), (true, 0));
+}

@@ -356,4 +356,9 @@ impl Decided {
             |it| matches!(&it.why, CloseReason::Ended(end) if *end != AttemptEnd::Stalled),
         )
     }
+
+    pub(crate) fn has_lost_core(&self, attempt: AttemptId) -> bool {
+        let closed = self.closed.get(&attempt);
+        closed.is_some_and(|it| matches!(it.why, CloseReason::Ended(AttemptEnd::CoreLost { .. })))
+    }
 }

@@ -973,7 +973,7 @@ impl Oracle {
     }
 
     /// An attempt that its worker ended has told everything that it sent, unless its job was over
-    /// before, without its datacenter: then it ends at once.
+    /// before, without its datacenter: then it ends at once. A lost core may have told less, if the result says so.
     fn check_told(&self) -> Checked {
         let counts = |id: &AttemptId| {
             let result = self.jobs.get(&id.shard.job).and_then(|truth| truth.result.as_ref());
@@ -983,7 +983,11 @@ impl Oracle {
         for (id, truth) in self.attempts.iter().filter(|(id, _)| has_ended(id) && counts(id)) {
             let told: u64 = truth.told.values().map(|told| told.requests).sum();
             let iterations: u64 = truth.told.values().map(|told| told.iterations).sum();
-            if told != truth.requests || iterations > truth.iterations {
+            let result = self.jobs.get(&id.shard.job).and_then(|truth| truth.result.as_ref());
+            let is_stated = told < truth.requests
+                && result.is_none_or(|result| result.summary.partial)
+                && self.decided.iter().any(|at| at.has_lost_core(*id));
+            if (told != truth.requests && !is_stated) || iterations > truth.iterations {
                 let sent = truth.requests;
                 return Err(format!("INV-16: {id} sent {sent} requests and told of {told}"));
             }

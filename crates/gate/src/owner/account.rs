@@ -82,6 +82,18 @@ impl OwnedJob {
         gaps
     }
 
+    /// Whether an attempt was lost before its last window. While only its last iterations ran, that is no gap.
+    pub(super) fn has_lost_metrics(&self, job: &Job) -> bool {
+        use LoadCause::{CoreLost, NoProgress, WorkerLost};
+        let mut gaps = self.gaps(job);
+        gaps.retain(|gap| matches!(gap.cause, WorkerLost | CoreLost | NoProgress));
+        self.statistics.unfinished().any(|id| {
+            gaps.iter().any(|gap| {
+                gap.shard == id.shard && gap.stretch.is_some_and(|it| it.attempt == id.number)
+            })
+        })
+    }
+
     /// The attempts that have reported and are not known to be over.
     pub(super) fn running_attempts(&self, job: &Job) -> Vec<AttemptId> {
         let gaps = self.gaps(job);

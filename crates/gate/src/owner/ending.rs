@@ -174,6 +174,7 @@ impl Gate {
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
             || !gaps.is_empty()
+            || live.has_lost_metrics(state)
             || ends().any(|end| end.is_missing);
         let names: Vec<String> =
             state.parts.iter().map(|(target, _)| target.datacenter.to_string()).collect();
