@@ -87,6 +87,7 @@ fn an_output_that_takes_nothing_never_holds_the_load_and_its_loss_is_counted_exa
     let target = world.target();
     let script = "
 import http from 'k6/http'; import { Counter } from 'k6/metrics';
+export const options = { ext: { hyperscale: { stretch: 30 } } };
 const big = new Counter('big'), text = 'x'.repeat(100000);
 export default function () { for (let i = 0; i < 800; i++) big.add(1, { text: text + i }); }
 export function teardown() { http.get('TARGET/'); }";
@@ -106,8 +107,12 @@ export function teardown() { http.get('TARGET/'); }";
     // An iteration has 4 more samples, and the teardown 11. The number of those of VUs is unknown.
     let others = names.iter().filter(|name| !name.starts_with("vus")).count() - 1;
     let lost = lacking(&ended.stderr);
-    let of_vus = (lost + others).checked_sub(800 + 4 + 11).unwrap();
-    assert!(of_vus.is_multiple_of(2) && of_vus < 60, "{lost} lost, {others} written");
+    let of_vus = (lost + others).checked_sub(800 + 4 + 11);
+    let small: Vec<_> = names.iter().filter(|name| *name != "big").collect();
+    assert!(
+        of_vus.is_some_and(|it| it.is_multiple_of(2) && it < 60),
+        "{lost} lost; {written} written, and {small:?}\n{ended}"
+    );
 }
 
 #[test]
