@@ -57,6 +57,12 @@ pub(crate) fn is_secret(name: &str) -> bool {
         })
 }
 
+/// Whether a value is a credential by its name or its look. A short or readable `key` names something.
+pub(crate) fn is_credential(name: &str, value: &str) -> bool {
+    let is_key = name.eq_ignore_ascii_case("key") && value.len() >= 16 && looks_random(value);
+    is_secret(name) || is_jwt(value) || is_key
+}
+
 /// Whether a field of this name identifies something.
 pub(crate) fn is_id(name: &str) -> bool {
     words(name)

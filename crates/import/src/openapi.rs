@@ -11,8 +11,9 @@ use serde_json::Value;
 use self::sample::{as_text, sample};
 use crate::data::{Data, member_path};
 use crate::model::{Capture, Step, Test, Workflow};
-use crate::names::words;
+use crate::names::{is_credential, words};
 use crate::request::{Body, Part, Request};
+use crate::secrets::is_distinct;
 use crate::text::{Text, variable};
 
 /// In the order in which they run for one path.
@@ -216,6 +217,10 @@ impl Reader<'_, '_, '_> {
             let example = || {
                 let value = described
                     .map_or_else(|| "1".to_owned(), |it| as_text(&sample(self.api, it, true)));
+                if is_credential(name, &value) && is_distinct(&value) {
+                    let secret = self.test.secret(name, Some(&value));
+                    return Text::value(format!("url_encode({secret})"));
+                }
                 url::form_urlencoded::byte_serialize(value.as_bytes())
                     .collect::<String>()
                     .replace('+', "%20")

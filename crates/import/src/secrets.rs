@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use crate::model::{Step, Test, UNKNOWN};
-use crate::names::{is_jwt, is_secret};
+use crate::names::{is_credential, is_jwt, is_secret};
 use crate::request::Slot;
 use crate::text::{CLOSE, OPEN, Piece, Text};
 
@@ -60,7 +60,7 @@ pub(crate) fn within(test: &mut Test<'_>, text: &str, are_cookies: bool) -> Text
         let mut groups = found.iter().skip(1).flatten();
         let (Some(name), Some(value)) = (groups.next(), groups.next()) else { continue };
         let name = if name.as_str() == ":" { "password" } else { name.as_str() };
-        if are_cookies || is_secret(name) || is_jwt(value.as_str()) {
+        if are_cookies || is_credential(name, value.as_str()) {
             let name = if name.is_empty() { "token" } else { name };
             out.push_str(&text[done..value.start()]);
             out.push(Piece::Value(test.secret(name, Some(value.as_str()))));
@@ -78,9 +78,9 @@ fn of_field(test: &mut Test<'_>, slot: Slot, name: &str, text: &Text) -> Text {
     // A file loses the line breaks at its end.
     let whole = text.as_fixed().filter(|value| !value.is_empty() && !value.ends_with(['\n', '\r']));
     let is_switch = |value: &str| ["true", "false", "on", "off"].contains(&value);
-    match whole.filter(|value| (is_secret(name) && !is_switch(value)) || is_jwt(value)) {
+    match whole.filter(|value| is_credential(name, value) && !is_switch(value)) {
         Some(value) if slot != Slot::JsonNumber => {
-            let name = if is_secret(name) { name } else { "token" };
+            let name = if is_jwt(value) && !is_secret(name) { "token" } else { name };
             Text::value(test.secret(name, Some(value).filter(|value| *value != UNKNOWN)))
         }
         Some(value) if value.parse::<i64>().is_ok() => {
@@ -189,7 +189,7 @@ pub(crate) fn masked(text: &str) -> String {
     let mask = |found: &regex::Captures<'_>| {
         let mut groups = found.iter().skip(1).flatten().map(|it| it.as_str());
         match groups.next().zip(groups.next()) {
-            Some((name, value)) if name == ":" || is_secret(name) || is_jwt(value) => {
+            Some((name, value)) if name == ":" || is_credential(name, value) => {
                 found[0].replace(value, "…")
             }
             _ => found[0].to_owned(),

@@ -312,3 +312,19 @@ fn a_damaged_input_is_refused_or_gives_a_test_that_compiles() {
     }
     assert!(failures.is_empty(), "{}", failures.into_values().collect::<Vec<_>>().join("\n\n"));
 }
+
+#[test]
+fn keys_in_a_query_and_tokens_in_a_path_are_secrets() {
+    let key = "Zq7Lm2Xv9Rt4Kp8Wd3Hs";
+    let curl = format!("curl 'http://a.example/map?key={key}'\ncurl 'http://a.example/?key=color'");
+    check(&curl, &["secrets.key", "color"], &[key]);
+    check(&format!("curl http://a.example -e 'http://a.example/?key={key}'"), &[], &[key]);
+
+    let api = format!(
+        "openapi: 3.0.0
+servers: [ url: 'http://a.example' ]
+paths:
+  /hooks/{{token}}: {{ get: {{ parameters: [ {{ in: path, name: token, example: {key} }} ] }} }}"
+    );
+    check(&api, &["url_encode(secrets.token)"], &[key]);
+}
