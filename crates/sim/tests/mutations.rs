@@ -44,20 +44,16 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::IgnoreLeadershipLoss
         | Mutation::StretchLease
         | Mutation::OutliveStops => 3,
-        Mutation::AcceptLowerFence
-        | Mutation::LoseWrites
-        | Mutation::SentProbeIsLife
-        | Mutation::WaitAlone => 5,
-        Mutation::LoseCheckpoints | Mutation::LoseChanges => 6,
+        Mutation::AcceptLowerFence | Mutation::SentProbeIsLife | Mutation::WaitAlone => 5,
+        Mutation::LoseWrites | Mutation::LoseCheckpoints | Mutation::LoseChanges => 7,
         Mutation::ServeUnconfirmed
         | Mutation::ForgetAbort
         | Mutation::DrawAgain
         | Mutation::RelieveEarly => 8,
         Mutation::StartEmpty => 9,
-        Mutation::ForgetLostRows | Mutation::RecomputeContext => 11,
-        Mutation::DropResult => 14,
-        Mutation::IgnoreLease => 17,
+        Mutation::ForgetLostRows | Mutation::RecomputeContext | Mutation::IgnoreLease => 17,
         Mutation::RepeatIterations => 32,
+        Mutation::DropResult => 65,
     })
 }
 
