@@ -27,7 +27,7 @@ use hyperscale_resilience::{PressureConfig, PressureGauge};
 use hyperscale_wire::{
     CopyMark, EncodeError, GateToGate, Message, PartReport, Subject, decode_value, encode_value,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::owner::EVENTS_MAX;
 use crate::statistics::Statistics;
@@ -43,12 +43,19 @@ const KEPT: usize = 64;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Checkpoint<'a> {
     pub(crate) mark: CopyMark,
+    #[serde(deserialize_with = "of_any_release")]
     pub(crate) statistics: Cow<'a, Statistics>,
     pub(crate) events: Cow<'a, VecDeque<EventRecord>>,
     pub(crate) last_event: u64,
     /// Changes of the job's steering that the events tell of.
     pub(crate) steers: usize,
     pub(crate) reports: Vec<Option<PartReport>>,
+}
+
+fn of_any_release<'a, 'de, D: Deserializer<'de>>(from: D) -> Result<Cow<'a, Statistics>, D::Error> {
+    let mut statistics = Statistics::deserialize(from)?;
+    statistics.account_for_totals();
+    Ok(Cow::Owned(statistics))
 }
 
 impl Checkpoint<'static> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{
     Arrival, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, Period, Reported, Scoped,
-    Scraped, SlowRequest, Timeline, Watermark, judge,
+    Scraped, SlowRequest, Timeline, Watermark, WindowFigures, judge,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, StepIndex, Threshold};
@@ -112,6 +112,30 @@ impl Statistics {
             scraped: Scraped::default(),
             busiest_core: 0,
             is_dirty: false,
+        }
+    }
+
+    /// Gates before 0.2.0 count cut and dropped iterations only for each datacenter. Where one workflow
+    /// has reported, they are its own, and enter its account. Among several, they cannot be told apart.
+    pub(crate) fn account_for_totals(&mut self) {
+        for (part, &Figures { iterations_cut, dropped, dropped_late, .. }) in &self.totals {
+            let mut own = self.sources.iter_mut().filter(|(id, source)| {
+                id.shard.part == *part && source.watermark.contiguous() > DeltaSeq::NONE
+            });
+            let Some((first, source)) = own.next() else { continue };
+            let has_no_account = |source: &Source| source.reported == Reported::default();
+            if has_no_account(source)
+                && own
+                    .all(|(id, it)| id.shard.workflow == first.shard.workflow && has_no_account(it))
+            {
+                let figures =
+                    Figures { iterations_cut, dropped, dropped_late, ..Figures::default() };
+                source.reported.add(
+                    &WindowFigures { figures, ..WindowFigures::default() },
+                    false,
+                    0,
+                );
+            }
         }
     }
 
@@ -496,11 +520,12 @@ pub(crate) fn threshold_view(
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_metrics::WindowFigures;
+    use hyperscale_metrics::{Account, Counting, Evidence};
     use hyperscale_model::{AttemptNumber, JobId, ShardId};
     use hyperscale_wire::{decode_value, encode_value};
 
     use super::*;
+    use crate::copies::Checkpoint;
 
     fn delta(seq: u64) -> Delta {
         let shard = ShardId {
@@ -583,5 +608,44 @@ mod tests {
         let acknowledged = statistics.take_acknowledgements();
         assert_eq!(acknowledged, [(attempt, DeltaSeq(1), 2, Duration::from_secs(1))]);
         assert_eq!(statistics.merged().iterations, 2);
+    }
+
+    /// The account of the first workflow, after two restarts from a checkpoint without accounts.
+    fn account_after_upgrade(second: WorkflowIndex) -> Account {
+        let mut checkpoint = Checkpoint::empty(Duration::from_secs(1));
+        let statistics = checkpoint.statistics.to_mut();
+        let (mut drained, mut next) = (delta(1), delta(1));
+        let figures = &mut drained.figures.figures;
+        (figures.iterations_cut, figures.dropped, figures.dropped_late) = (3, 5, 1);
+        (next.attempt.number, next.attempt.shard.workflow) = (AttemptNumber(2), second);
+        assert!(statistics.add(&drained) && statistics.add(&next));
+        statistics.sources.values_mut().for_each(|it| it.reported = Reported::default());
+        for _ in 0..2 {
+            checkpoint = decode_value(&encode_value(&checkpoint).unwrap()).unwrap();
+        }
+        let all: Vec<_> = checkpoint.statistics.reported(PartIndex(0), WorkflowIndex(0)).collect();
+        let evidence = Evidence {
+            counting: Counting::Iterations,
+            planned: 12,
+            attempts: all.iter().map(|(id, it)| ((0, id.number.0), it)).collect(),
+            interruptions: Vec::new(),
+            rest: LoadCause::Unexplained,
+        };
+        Account::of(&evidence).0
+    }
+
+    #[test]
+    fn what_a_gate_of_an_earlier_release_saw_cut_or_dropped_is_accounted_for_once() {
+        let account = account_after_upgrade(WorkflowIndex(0));
+
+        assert_eq!((account.done, account.cut, account.iterations), (4, 3, 7));
+        assert_eq!(account.missing, [(LoadCause::NoFreeVu, 4), (LoadCause::GeneratorLate, 1)]);
+    }
+
+    #[test]
+    fn totals_of_several_workflows_go_to_none_of_them() {
+        let account = account_after_upgrade(WorkflowIndex(1));
+
+        assert_eq!((account.cut, account.missing), (0, vec![(LoadCause::EarlierRelease, 10)]));
     }
 }

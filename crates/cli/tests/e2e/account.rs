@@ -37,7 +37,12 @@ fn histories(directory: &Path) -> Vec<PathBuf> {
 #[track_caller]
 pub(crate) fn adds_up(summary: &Value) {
     let accounts = summary["account"].as_array().unwrap();
-    let told = || format!("{:#} with the gaps {}", summary["account"], summary["gaps"]);
+    let told = || {
+        format!(
+            "{:#} with the gaps {} and the totals {}",
+            summary["account"], summary["gaps"], summary["totals"]
+        )
+    };
     for account in accounts {
         let of = |name: &str| account[name].as_f64().unwrap();
         let causes = account["causes"].as_array().unwrap();

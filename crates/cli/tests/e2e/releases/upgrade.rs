@@ -7,6 +7,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::account::adds_up;
 use crate::system::{Process, WITHIN, World, free_addresses, get_json, read_json, sums_up, until};
 
 const RATE: u64 = 50;
@@ -82,9 +83,10 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// With the pause, each handover finds iterations that are running.
     fn submit(&self, binary: &Path, name: &str, url: &str, load: &str) -> String {
         let test = format!(
-            "target: {url}\nworkflows: {{ {name}: {{ load: {{ {load} }}, cores: 1, steps: [ {{ get: / }} ] }} }}"
+            "target: {url}\nworkflows: {{ {name}: {{ load: {{ {load} }}, cores: 1, steps: [ {{ get: / }}, {{ pause: 100ms }} ] }} }}"
         );
         self.world.write(&format!("{name}.yaml"), test);
         run(self.world, binary, &format!("submit {name}.yaml --gate {}", self.apis.join(",")))
@@ -153,6 +155,7 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
         summary["totals"]["dropped"], counted.requests
     );
     sums_up(&summary);
+    adds_up(&summary);
     assert_eq!(reported, counted.requests, "{summary:#}");
     assert_eq!(
         (&summary["status"], &summary["totals"]["failed"]),
