@@ -1245,6 +1245,14 @@ fn a_threshold_on_vus_stops_a_job_only_once_its_vus_are_known() {
 
 #[test]
 fn a_loss_during_the_last_iterations_is_no_gap_but_makes_the_result_partial() {
+    use hyperscale_wire::LoadCause::{CoreLost, Moved, NoProgress, WorkerLost};
+
+    let found = [CoreLost, WorkerLost, NoProgress, Moved].map(partial_and_gaps_after);
+
+    assert_eq!(found, [(true, 0), (true, 0), (true, 0), (false, 0)]);
+}
+
+fn partial_and_gaps_after(cause: hyperscale_wire::LoadCause) -> (bool, usize) {
     let mut desk = Desk::new();
     let part = desk.submit(&plan(vec![workflow("a")]));
     let (status, attempt) = (EndStatus::Completed, desk.delta(part, 1));
@@ -1257,7 +1265,7 @@ fn a_loss_during_the_last_iterations_is_no_gap_but_makes_the_result_partial() {
         to: desk.ends,
         starts: 0,
         vu_seconds: 0.0,
-        cause: hyperscale_wire::LoadCause::CoreLost,
+        cause,
         worker: NodeId(7),
         worker_name: String::new(),
         stretch: Some(stretch),
@@ -1268,5 +1276,5 @@ fn a_loss_during_the_last_iterations_is_no_gap_but_makes_the_result_partial() {
     desk.message(Message::ManagerToGate(ManagerToGate::PartEnded(Box::new(result))));
 
     let summary = &desk.gate.results[&part.job].summary;
-    assert_eq!((summary.partial, summary.gaps.len()), (true, 0));
+    (summary.partial, summary.gaps.len())
 }
