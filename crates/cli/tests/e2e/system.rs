@@ -276,7 +276,8 @@ pub(crate) fn get_json(api: &str, path: &str) -> Option<Value> {
 /// 32768 on), and no two tests of this process get the same.
 pub(crate) fn free_addresses(count: usize) -> Vec<String> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    let from = 21_000 + std::process::id() % 5_000;
+    // Processes that start together have neighboring IDs.
+    let from = 21_000 + std::process::id() % 5_000 * 307 % 5_000;
     let next = || format!("127.0.0.1:{}", from + NEXT.fetch_add(1, Ordering::Relaxed) % 6_000);
     let free = std::iter::repeat_with(next).filter(|address| TcpListener::bind(address).is_ok());
     free.take(count).collect()

@@ -104,6 +104,15 @@ impl<'a> Cluster<'a> {
     }
 }
 
+impl Drop for Cluster<'_> {
+    fn drop(&mut self) {
+        for (role, _, process) in self.nodes.iter().filter(|_| std::thread::panicking()) {
+            let log = process.as_ref().map(|it| it.stderr.text()).unwrap_or_default();
+            println!("{role}: {}", log.lines().last().unwrap_or_default());
+        }
+    }
+}
+
 #[track_caller]
 fn run(world: &World, binary: &Path, words: &str) -> String {
     let ended = Process::start(world.of(binary).args(words.split(' '))).end(WITHIN);
