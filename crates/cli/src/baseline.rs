@@ -5,7 +5,8 @@ use std::path::Path;
 use hyperscale_client::Api;
 use hyperscale_model::{JobId, Verdict};
 use hyperscale_plan::Plan;
-use hyperscale_report::{Comparison, Flaw, JobResult, Side, ThresholdView, Tolerance, plain};
+use hyperscale_report::{Comparison, Flaw, Side, Tolerance};
+use hyperscale_results::{JobResult, ThresholdView, plain};
 
 use crate::console::{print, say};
 use crate::exit::{Exit, Failure};

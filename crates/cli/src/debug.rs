@@ -11,7 +11,8 @@ use std::time::Duration;
 use hyperscale_model::{Outcome, WorkflowIndex};
 use hyperscale_node::{RequestEntry, Transcript, TranscriptEntry};
 use hyperscale_plan::{Action, After, DEADLINE_DEFAULT, Load, Plan, ScriptPart};
-use hyperscale_report::{duration, flow_lines, many, plain};
+use hyperscale_report::flow_lines;
+use hyperscale_results::{duration, many, plain};
 use hyperscale_testfile::{Compiled, nearest};
 
 use crate::console::{Display, say};

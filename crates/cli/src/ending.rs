@@ -1,7 +1,8 @@
 //! The end of a test on the command line: its summaries, its files, and its exit code.
 
 use hyperscale_k6::{Dialect, Script};
-use hyperscale_report::{JobResult, headline, summary_text};
+use hyperscale_report::{headline, summary_text};
+use hyperscale_results::JobResult;
 
 use crate::console::{Display, say};
 use crate::exit::{Exit, Failure};

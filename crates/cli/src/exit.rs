@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use hyperscale_report::plain;
+use hyperscale_results::plain;
 
 use crate::k6_log::{K6Log, Level};
 

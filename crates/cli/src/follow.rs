@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_client::{Api, ApiError, Follower, Progress};
 use hyperscale_gate::JobView;
 use hyperscale_model::JobId;
-use hyperscale_report::{LiveView, count, duration, in_flight, job_time, live_rate, plain, share};
+use hyperscale_results::{LiveView, count, duration, in_flight, job_time, live_rate, plain, share};
 use hyperscale_terminal::{Act, Command, Interrupt, Screen, State};
 use hyperscale_web::{Cancellation, Steering};
 

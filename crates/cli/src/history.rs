@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_client::Api;
 use hyperscale_history::{History, HistoryError, Query, Retention};
 use hyperscale_model::{JobId, WallTime};
-use hyperscale_report::{JobResult, notes_as_events};
+use hyperscale_results::{JobResult, notes_as_events};
 
 use crate::console::say;
 use crate::exit::{Exit, Failure};

@@ -7,7 +7,7 @@ use hyperscale_import::{
     INPUT_BYTES_MAX, Imported, Options, PLACEHOLDER, Report, SCHEMA_FILE, STACK_BYTES,
 };
 use hyperscale_plan::Plan;
-use hyperscale_report::{many, plain};
+use hyperscale_results::{many, plain};
 use hyperscale_testfile::Compiled;
 
 use crate::console::say;
@@ -195,7 +195,7 @@ fn tell(imported: &Imported, shown: &str) {
     let of = |count: &hyperscale_import::Count, what| {
         format!(
             "{} of {}",
-            hyperscale_report::count(count.translated as u64),
+            hyperscale_results::count(count.translated as u64),
             many(count.found as u64, what)
         )
     };

@@ -2,7 +2,7 @@
 
 use hyperscale_gate::JobView;
 use hyperscale_model::JobState;
-use hyperscale_report::plain;
+use hyperscale_results::plain;
 
 use crate::console::{print, print_json};
 use crate::exit::{Exit, Failure};

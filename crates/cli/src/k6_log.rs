@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::sync::OnceLock;
 
-use hyperscale_report::{plain, utc};
+use hyperscale_results::{plain, utc};
 use serde_json::{Map, json};
 
 static LOG: OnceLock<K6Log> = OnceLock::new();

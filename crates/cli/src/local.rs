@@ -10,7 +10,7 @@ use hyperscale_gate::{DatacenterView, Reply, Request};
 use hyperscale_history::History;
 use hyperscale_model::{ClientId, JobId};
 use hyperscale_node::{GateHandle, Node, NodeConfig, Sampling, Transcript};
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 use hyperscale_terminal::Interrupt;
 use hyperscale_testfile::Compiled;
 use hyperscale_web::{Access, Limits, Problem, Token, Tokens};

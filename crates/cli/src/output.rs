@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use hyperscale_model::{Abort, Verdict};
 use hyperscale_outputs::{Output, SampleOutput, Variables, without_login};
 use hyperscale_page::html;
-use hyperscale_report::{JobResult, Summary, csv, junit, summary_text};
+use hyperscale_report::{csv, junit, summary_text};
+use hyperscale_results::{JobResult, Summary};
 use hyperscale_testfile::Compiled;
 
 use crate::console::say;

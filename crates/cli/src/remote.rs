@@ -7,7 +7,7 @@ use hyperscale_client::{Api, HEARD_WITHIN};
 use hyperscale_gate::NodeView;
 use hyperscale_launch::{Engine, Wanted, until_lost, until_ready};
 use hyperscale_model::JobId;
-use hyperscale_report::{JobResult, duration, many};
+use hyperscale_results::{JobResult, duration, many};
 use hyperscale_terminal::{Interrupt, Log};
 use hyperscale_testfile::Compiled;
 use hyperscale_web::Submission;

@@ -7,7 +7,8 @@ use std::path::Path;
 
 use hyperscale_migrate::ReadError;
 use hyperscale_model::Outcome;
-use hyperscale_report::{JobResult, Latency, SUMMARY_SCHEMA, Side, Summary};
+use hyperscale_report::Side;
+use hyperscale_results::{JobResult, Latency, SUMMARY_SCHEMA, Summary};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 

@@ -10,7 +10,7 @@ use hyperscale_loader::Test;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_node::{Transcript, TranscriptEntry};
 use hyperscale_plan::Plan;
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 use hyperscale_testfile::Compiled;
 use serde_json::Value;
 

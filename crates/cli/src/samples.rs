@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_metrics::Values;
 use hyperscale_node::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING};
 use hyperscale_outputs::{SampleOutput, SampleWriter, Site};
-use hyperscale_report::{JobResult, many};
+use hyperscale_results::{JobResult, many};
 use hyperscale_testfile::Compiled;
 use tokio::time::{sleep, timeout};
 

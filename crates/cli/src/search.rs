@@ -6,7 +6,7 @@ use hyperscale_client::{Api, Follower, HEARD_WITHIN, Progress};
 use hyperscale_gate::JobView;
 use hyperscale_model::JobId;
 use hyperscale_plan::{Order, Search, SearchEnd, Template, TrialKind};
-use hyperscale_report::{
+use hyperscale_results::{
     JobResult, Overload, conclude_trial, end_search, exact_rate, job_time, plain, trial_text,
 };
 use hyperscale_testfile::Compiled;

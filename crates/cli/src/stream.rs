@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_client::{Api, News};
 use hyperscale_model::JobId;
 use hyperscale_outputs::{Exporter, Output};
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 use hyperscale_web::Note;
 use tokio::task::JoinHandle;
 

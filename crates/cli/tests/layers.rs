@@ -74,3 +74,14 @@ fn no_command_uses_another_and_no_modules_of_cli_form_a_circle() {
 
     assert!(graph.is_empty(), "these are in a circle, or import one: {graph:#?}");
 }
+
+#[test]
+fn no_role_depends_on_rendering() {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+
+    for name in ["results", "gate", "manager", "worker", "sim"] {
+        let manifest = fs::read_to_string(crates.join(name).join("Cargo.toml")).unwrap();
+
+        assert!(!manifest.contains("hyperscale-report"), "`{name}` must use only `results`");
+    }
+}

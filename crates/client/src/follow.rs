@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_model::JobId;
-use hyperscale_report::{EventRecord, LiveView};
+use hyperscale_results::{EventRecord, LiveView};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};

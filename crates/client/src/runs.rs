@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use hyperscale_history::{Page, Query};
 use hyperscale_model::JobId;
-use hyperscale_report::{Comparison, JobResult, Tolerance};
+use hyperscale_report::{Comparison, Tolerance};
+use hyperscale_results::JobResult;
 use url::form_urlencoded::Serializer;
 
 use crate::{Api, ApiError};

@@ -1,7 +1,7 @@
 //! Audit trail entries for the decisions of the gates.
 
 use hyperscale_model::{Decision, JobId};
-use hyperscale_report::{Mark, Remark};
+use hyperscale_results::{Mark, Remark};
 
 use crate::state::Entry;
 

@@ -426,7 +426,7 @@ impl Cluster {
         offers.collect()
     }
 
-    fn result(&mut self, gate: NodeId, job: JobId) -> Arc<hyperscale_report::JobResult> {
+    fn result(&mut self, gate: NodeId, job: JobId) -> Arc<hyperscale_results::JobResult> {
         let id = self.ask(gate, Request::Results { job });
         match self.replies.remove(&id) {
             Some(Reply::Results(result)) => result,

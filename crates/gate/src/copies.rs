@@ -22,8 +22,8 @@ use bytes::Bytes;
 use hyperscale_blobs::hash_of;
 use hyperscale_metrics::{Delta, Period};
 use hyperscale_model::{AttemptId, BlobHash, DeltaSeq, Fence, JobId, NodeId, Pressure, Time};
-use hyperscale_report::EventRecord;
 use hyperscale_resilience::{PressureConfig, PressureGauge};
+use hyperscale_results::EventRecord;
 use hyperscale_wire::{
     CopyMark, EncodeError, GateToGate, Message, PartReport, Subject, decode_value, encode_value,
 };

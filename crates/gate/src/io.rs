@@ -8,7 +8,7 @@ use hyperscale_model::{
     BlobHash, ClientId, DatacenterHealth, DatacenterId, Decision, Electorate, ElectorateChange,
     EndStatus, Fence, JobId, NodeId, ProposalId, WallTime,
 };
-use hyperscale_report::{JobResult, Mark};
+use hyperscale_results::{JobResult, Mark};
 use hyperscale_wire::{CopyMark, Message, Subject};
 
 use crate::DatacenterChange as Change;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{ClientId, JobId, Time, WallTime};
-use hyperscale_report::{Mark, Remark};
+use hyperscale_results::{Mark, Remark};
 
 use crate::reply::{Reply, RequestErrorKind, RequestId};
 use crate::waiting::Awaited;

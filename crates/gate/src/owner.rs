@@ -18,7 +18,7 @@ use hyperscale_model::{
     BlobHash, Fence, JobClock, JobId, NodeId, PartId, PartIndex, ProgressSeq, Time, WorkflowIndex,
 };
 use hyperscale_plan::{DecodePlanError, Plan, Secrets};
-use hyperscale_report::{EventRecord, ThresholdView};
+use hyperscale_results::{EventRecord, ThresholdView};
 use hyperscale_wire::{CopyMark, Gap, Message, PartReport, PartResult, RowsUsed, WorkflowState};
 
 use crate::copies::{Acknowledgement, Change, Checkpoint, Copies, keep_event};

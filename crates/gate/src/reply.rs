@@ -6,7 +6,7 @@ use hyperscale_model::{
     ClientId, DatacenterHealth, DatacenterId, EndStatus, JobId, JobState, NodeId, Role, Time,
     Verdict, WallTime,
 };
-use hyperscale_report::{EventRecord, JobResult, LiveView, stopped_by};
+use hyperscale_results::{EventRecord, JobResult, LiveView, stopped_by};
 use hyperscale_wire::{Demand, NodeLoad, NodeState, SOFTWARE};
 use serde::{Deserialize, Serialize};
 

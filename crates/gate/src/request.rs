@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hyperscale_model::{ClientId, JobId, NodeId, Time, WorkflowIndex};
 use hyperscale_plan::Secrets;
-use hyperscale_report::Remark;
+use hyperscale_results::Remark;
 use hyperscale_wire::{GateToGate, StopMode};
 
 use crate::reply::{Reply, RequestError, RequestErrorKind, RequestId};

@@ -9,7 +9,7 @@ use hyperscale_model::{
     NodeId, PartIndex, Verdict, WallTime, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::{Slice, Steering};
-use hyperscale_report::Mark;
+use hyperscale_results::Mark;
 use hyperscale_wire::{Gap, RowsUsed, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 

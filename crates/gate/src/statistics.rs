@@ -9,7 +9,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, StepIndex, Threshold};
-use hyperscale_report::{ExampleView, Latency, LiveStep, ThresholdView, threshold_scope};
+use hyperscale_results::{ExampleView, Latency, LiveStep, ThresholdView, threshold_scope};
 use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
 

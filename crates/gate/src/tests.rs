@@ -12,7 +12,7 @@ use hyperscale_plan::{
     After, Aggregate, BuiltIn, Comparison, Load, NetSettings, PLAN_FORMAT, Plan, RunSettings,
     Secrets, StepIndex, StepName, Threshold, Workflow,
 };
-use hyperscale_report::{EventRecord, Remark};
+use hyperscale_results::{EventRecord, Remark};
 use hyperscale_wire::{
     DatacenterStatus, Gap, GateToManager, ManagerToGate, Message, NodeState, NodeStatus,
     PartReport, WorkflowReport, WorkflowState,

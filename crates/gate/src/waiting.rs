@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{ClientId, JobId, NodeId, ProposalId, Time, WallTime, WorkflowIndex};
-use hyperscale_report::Mark;
+use hyperscale_results::Mark;
 use hyperscale_wire::StopMode;
 
 use crate::history::NO_JOB;

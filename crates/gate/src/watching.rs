@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{JobId, NodeId, Time};
-use hyperscale_report::{ChartPlan, ChartWindow, EventRecord, LiveView};
+use hyperscale_results::{ChartPlan, ChartWindow, EventRecord, LiveView};
 use hyperscale_wire::{GateToGate, decode_value, encode_value};
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_blobs::hash_of;
 use hyperscale_model::{Format, JobId, WallTime};
-use hyperscale_report::{Mark, Remark};
+use hyperscale_results::{Mark, Remark};
 use rusqlite::{Connection, TransactionBehavior};
 use serde::{Deserialize, Serialize};
 

@@ -1,9 +1,8 @@
 //! The choice of the run with which another is compared.
 
 use hyperscale_model::JobId;
-use hyperscale_report::{
-    Comparison, Flaw, JobResult, RunOutcome, Side, Summary, Tolerance, compare,
-};
+use hyperscale_report::{Comparison, Flaw, Side, Tolerance, compare};
+use hyperscale_results::{JobResult, RunOutcome, Summary};
 use rusqlite::params;
 
 use crate::{History, Result, job_at, test_of};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use hyperscale_model::{Format, JobId, RELEASE};
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior};
 
 use crate::{History, HistoryError, Result, insert, test_of};

@@ -21,7 +21,7 @@ use hyperscale_blobs::hash_of;
 use hyperscale_metrics::Histogram;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::{JobId, NewerFormat, WallTime};
-use hyperscale_report::{JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary};
+use hyperscale_results::{JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary};
 use rusqlite::{
     Connection, ErrorCode, OpenFlags, OptionalExtension as _, Transaction, TransactionBehavior,
     params,

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use hyperscale_model::{ClientId, JobId, WallTime};
-use hyperscale_report::{RunOutcome, usual_change};
+use hyperscale_report::usual_change;
+use hyperscale_results::RunOutcome;
 use rusqlite::{Connection, OptionalExtension as _, Row, params, params_from_iter};
 use serde::{Deserialize, Serialize};
 

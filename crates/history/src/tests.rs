@@ -1,6 +1,7 @@
 use hyperscale_metrics::{Figures, Recorder, Sample, StepIndex};
 use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
-use hyperscale_report::{Comparison, Limited, SeriesPoint, SummaryInput};
+use hyperscale_report::Comparison;
+use hyperscale_results::{Limited, SeriesPoint, SummaryInput};
 use hyperscale_testfile::{CompileOptions, compile};
 
 use super::*;
@@ -58,7 +59,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         series,
         exchanges: Vec::new(),
         events: Vec::new(),
-        charts: hyperscale_report::Charts::default(),
+        charts: hyperscale_results::Charts::default(),
         target_metrics: None,
         idle: Vec::new(),
     }
@@ -146,7 +147,7 @@ fn only_a_sound_run_replaces_the_implicit_baseline() {
     limited.summary.generator.limited = true;
     let mut scaled = like(3, Verdict::Passed);
     let (kind, text) = ("scaled".to_owned(), String::new());
-    scaled.events.push(hyperscale_report::EventRecord { id: 1, at_ms: 0, kind, text });
+    scaled.events.push(hyperscale_results::EventRecord { id: 1, at_ms: 0, kind, text });
     let mut few = like(4, Verdict::Passed);
     (few.summary.totals.requests, few.summary.steps[0].latency_us.count) = (3, 3);
     let history = History::in_memory().unwrap();

@@ -9,7 +9,7 @@ use hyperscale_metrics::{
     Aggregate, BuiltIn, Figures, Filter, Histogram, MetricKind, Scoped, Unit, Values, read,
 };
 use hyperscale_model::Abort;
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 use hyperscale_script::{Bundle, Module, ModuleKind};
 use serde_json::{Map, Value, json};
 
@@ -407,7 +407,7 @@ mod tests {
 
     use hyperscale_metrics::{Recorder, SeriesKey, Tags};
     use hyperscale_model::{EndStatus, JobId, Verdict};
-    use hyperscale_report::{Charts, Limited, SeriesPoint, Summary, SummaryInput, ThresholdView};
+    use hyperscale_results::{Charts, Limited, SeriesPoint, Summary, SummaryInput, ThresholdView};
 
     use super::*;
     use crate::{Loaded, Settings, compile};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyperscale_client::Api;
 use hyperscale_gate::DatacenterView;
-use hyperscale_report::many;
+use hyperscale_results::many;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{Cause, Engine, Error, NodeKind, Wait, Wanted};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use hyperscale_report::many;
+use hyperscale_results::many;
 
 /// The processes of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,7 +9,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::Plan;
-use hyperscale_report::SeriesPoint;
+use hyperscale_results::SeriesPoint;
 use serde::Deserialize;
 
 use crate::ReadError;

@@ -11,7 +11,7 @@ mod untyped;
 
 use hyperscale_model::NewerFormat;
 use hyperscale_plan::{PLAN_BYTES_MAX, Plan};
-use hyperscale_report::{JobResult, RESULT_FORMAT};
+use hyperscale_results::{JobResult, RESULT_FORMAT};
 use hyperscale_wire::{DecodeError, decode_value};
 use serde::Deserialize;
 use serde_json::Value;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_metrics::{BuiltIn, ChartPoint, Figures, Histogram, StepFigures};
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Pauses, Unit};
-use hyperscale_report::{
+use hyperscale_results::{
     Charts, JobResult, Latency, MetricSummary, Schedule, Share, Totals, threshold_scope,
 };
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_gate::{ChartsSeen, Reply, Request};
 use hyperscale_model::{ClientId, JobId};
 use hyperscale_outputs::{Exporter, Output};
-use hyperscale_report::Remark;
+use hyperscale_results::Remark;
 use tokio::task::JoinHandle;
 
 use crate::GateHandle;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyperscale_gate::{Reply, Request, RequestError};
 use hyperscale_history::{Archive, Catalog, History, HistoryError, Merged, Question};
 use hyperscale_model::{ClientId, JobId, NodeId};
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 use hyperscale_wire::{BLOB_CHUNK_BYTES, GateToGate, HistoryTransfer, Message};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, oneshot};

@@ -97,7 +97,7 @@ fn is_throttled(body: &[u8]) -> bool {
 
 pub(crate) fn detail(text: &str) -> String {
     let text: String = text.trim().chars().take(SHOWN_CHARS_MAX).collect();
-    if text.is_empty() { text } else { format!(": {}", hyperscale_report::plain(&text)) }
+    if text.is_empty() { text } else { format!(": {}", hyperscale_results::plain(&text)) }
 }
 
 /// Seconds or a date (RFC 9110, 10.2.3). A date counts from the receiver's own clock, if it tells it.

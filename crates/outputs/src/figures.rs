@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{CheckCounts, CoarseHistogram};
-use hyperscale_report::{ChartPlan, ChartStep, ChartWindow, PlannedStep};
+use hyperscale_results::{ChartPlan, ChartStep, ChartWindow, PlannedStep};
 
 use crate::metrics::{MetricFigures, Told};
 

@@ -42,7 +42,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 pub use hyperscale_plan::without_login;
-use hyperscale_report::{ChartPlan, ChartWindow, Summary};
+use hyperscale_results::{ChartPlan, ChartWindow, Summary};
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 

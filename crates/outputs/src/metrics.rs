@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_metrics::{Aggregate, Fixed, Histogram, MetricKind, SeriesKey, Values};
-use hyperscale_report::ChartWindow;
+use hyperscale_results::ChartWindow;
 
 use crate::figures::Tags;
 

@@ -2,7 +2,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 
 use hyperscale_model::{JobId, WallTime};
-use hyperscale_report::{ChartPlace, ChartStep, LoadUnit, Share};
+use hyperscale_results::{ChartPlace, ChartStep, LoadUnit, Share};
 
 use super::*;
 

@@ -3,7 +3,8 @@
 //! The report of a run is the page of that run, with its modules and all that it is told inside one file.
 
 use base64::Engine as _;
-use hyperscale_report::{JobResult, headline, messages, summary_text};
+use hyperscale_report::{headline, messages, summary_text};
+use hyperscale_results::JobResult;
 use sha2::{Digest as _, Sha256};
 
 macro_rules! files {

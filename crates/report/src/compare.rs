@@ -21,8 +21,8 @@ pub use self::measured::Side;
 use self::noise::{Percentile, REQUESTS_MIN, Step};
 pub use self::tolerance::{Tolerance, usual_change};
 use self::tolerance::{USUAL_MAX, USUAL_MIN};
-use crate::terminal::amount;
-use crate::{Summary, count, many};
+use hyperscale_results::amount;
+use hyperscale_results::{Summary, count, many};
 
 /// The noise of a figure with too few requests.
 const NOISE_UNKNOWN: f64 = 9.99;

@@ -9,9 +9,11 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::Plan;
 use serde_json::json;
 
-use crate::charts::script_tags;
-use crate::summary::nine_digits;
-use crate::{ChartPlace, ChartStep, JobResult, Latency, SeriesPoint, metrics_over_time};
+use hyperscale_results::nine_digits;
+use hyperscale_results::script_tags;
+use hyperscale_results::{
+    ChartPlace, ChartStep, JobResult, Latency, SeriesPoint, metrics_over_time,
+};
 
 /// Columns for the tags and the checks of a row.
 const CHECK_COLUMNS: &str = "tags,checks_passed,checks_failed,checks";
@@ -268,10 +270,10 @@ mod tests {
             latency: vec![90, 4],
             checks: BTreeMap::new(),
         };
-        let share = |name: &str| crate::Share { name: name.to_owned(), share: 0.5 };
-        result.charts = crate::Charts {
+        let share = |name: &str| hyperscale_results::Share { name: name.to_owned(), share: 0.5 };
+        result.charts = hyperscale_results::Charts {
             datacenters: vec![share("eu"), share("us")],
-            windows: vec![crate::ChartWindow {
+            windows: vec![hyperscale_results::ChartWindow {
                 at_ms: 0,
                 length_ms: 1_000,
                 load: 1.0,

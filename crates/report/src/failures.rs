@@ -5,9 +5,8 @@ use std::fmt::Write as _;
 
 use hyperscale_metrics::{Exchange, FlowMetric, Values};
 use hyperscale_model::Outcome;
-use hyperscale_plan::Plan;
 
-use crate::{JobResult, MetricSummary, count, many, plain, share, shortened};
+use hyperscale_results::{JobResult, count, many, plain, share, shortened};
 
 /// Maximum number of lines about failures.
 const FAILURES_SHOWN: usize = 10;
@@ -92,23 +91,4 @@ fn counts_of(result: &JobResult, metric: FlowMetric) -> Vec<((&str, &str), u64)>
     let mut counts: Vec<_> = counts.into_iter().collect();
     counts.sort_by_key(|(_, times)| std::cmp::Reverse(*times));
     counts
-}
-
-impl MetricSummary {
-    /// Whether it gets a line among the metrics of a summary. Built-in metrics and failures have lines of
-    /// their own, and the series of an iteration's duration are for outputs.
-    #[must_use]
-    pub fn is_listed(&self, plan: &Plan) -> bool {
-        match FlowMetric::named(&self.name).filter(|metric| plan.records(*metric)) {
-            None => !self.is_built_in(),
-            Some(FlowMetric::IterationDuration) => self.tags.is_empty(),
-            // The durations of different groups say nothing together.
-            Some(FlowMetric::GroupDuration) => !self.tags.is_empty(),
-            Some(
-                FlowMetric::FailedIterations
-                | FlowMetric::IterationFailures
-                | FlowMetric::LoopsAtMax,
-            ) => false,
-        }
-    }
 }

@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::account::sentences;
-use crate::{JobResult, ThresholdView, count, share, threshold_value};
+use crate::threshold_value;
+use hyperscale_results::account_sentences;
+use hyperscale_results::{JobResult, ThresholdView, count, share};
 
 /// Thresholds and checks as test cases: a failed threshold and a check that ever failed
 /// are failures, a threshold without data is skipped, a job that did not complete or is
@@ -108,7 +109,7 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
             end_with_problem(text, "failure", "check", &message)?;
         }
     }
-    let account: Vec<String> = sentences(&summary.account)
+    let account: Vec<String> = account_sentences(&summary.account)
         .chain(limits.map(|it| it.3.clone()))
         .map(|line| escape(&line))
         .collect();

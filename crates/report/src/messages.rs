@@ -4,11 +4,11 @@ use std::borrow::Borrow;
 
 use serde_json::{Value, json};
 
-use crate::account::sentences;
 use crate::failures::flow_lines;
 use crate::own_charts::own_charts;
 use crate::terminal::{idle_text, metric_text, rows_text, unfinished_texts};
-use crate::{ChartPlan, ChartWindow, JobResult, many};
+use hyperscale_results::account_sentences;
+use hyperscale_results::{ChartPlan, ChartWindow, JobResult, many};
 
 /// The messages, in order: names and values.
 pub fn messages(result: &JobResult) -> impl Iterator<Item = (&'static str, Value)> {
@@ -41,7 +41,8 @@ pub fn messages_with<'r>(
 /// Limits of the results, beside those that pages find themselves.
 fn notes(result: &JobResult) -> Vec<String> {
     let summary = &result.summary;
-    let mut notes: Vec<String> = sentences(&summary.account).map(|text| text + ".").collect();
+    let mut notes: Vec<String> =
+        account_sentences(&summary.account).map(|text| text + ".").collect();
     notes.extend(flow_lines(result).into_iter().map(|(_, line)| line + "."));
     notes.extend(summary.scrape_problems.iter().map(|problem| format!("{problem}.")));
     notes.extend(summary.apart.iter().map(|apart| format!("{apart}.")));
@@ -68,7 +69,8 @@ fn notes(result: &JobResult) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{RowsView, sample, summary_text};
+    use crate::{sample, summary_text};
+    use hyperscale_results::RowsView;
 
     #[test]
     fn dat_01_own_metrics_and_unique_rows_are_told_in_words() {

@@ -5,15 +5,13 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Figures, StepIndex};
-use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{
     CORE_RATE, CORE_VUS, Datacenters, Load, OnEnd, Pass, Pick, Plan, Split, Workflow,
 };
 use serde::Serialize;
 
-use crate::summary::millis;
-use crate::{count, duration};
+use hyperscale_results::millis;
+use hyperscale_results::{count, duration};
 
 /// What a test would do.
 #[derive(Debug, Serialize)]
@@ -277,25 +275,6 @@ fn of_workflow(
     }
 }
 
-/// Workflows with requests of which not one was sent, although their iterations have ended. What runs only once
-/// prepares or cleans up: there a condition may rightly leave nothing to do.
-pub fn workflows_without_requests<H>(
-    plan: &Plan,
-    figures: &Figures<H>,
-) -> impl Iterator<Item = WorkflowIndex> {
-    let is_sent = |workflow: WorkflowIndex| {
-        let of_it = |step: &StepIndex| plan.steps.get(step.get()).map(|step| step.workflow);
-        figures.steps.iter().any(|(step, _)| of_it(step) == Some(workflow))
-    };
-    let has_idled = figures.iterations_idle > 0;
-    let with_requests = plan.workflows.iter().zip(0..).filter(move |(workflow, _)| {
-        has_idled
-            && !matches!(workflow.load, Load::Once { .. })
-            && Pass::of(&workflow.steps).by_step.values().any(|requests| *requests > 0.0)
-    });
-    with_requests.map(|(_, index)| WorkflowIndex(index)).filter(move |&index| !is_sent(index))
-}
-
 /// The points between which the load is a line.
 fn line(load: &Load) -> Vec<Point> {
     let of_vus = |at: Duration, vus| Point { at_ms: millis(at), vus: Some(vus), rate: None };
@@ -403,6 +382,8 @@ mod tests {
 
     #[test]
     fn a_workflow_whose_conditions_skip_every_request_is_found() {
+        use hyperscale_metrics::{Figures, StepIndex};
+        use hyperscale_results::workflows_without_requests;
         let plan = plan_of(
             "target: http://a\nworkflows:\n  \
             main: { load: { vus: 1, duration: 1s }, steps: [ { get: /a, when: false } ] }\n  \

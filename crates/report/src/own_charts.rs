@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Aggregate, Filter, MetricKind, Scoped, TargetMetrics, Unit, read};
 
-use crate::stretch::Stretch;
-use crate::summary::nine_digits;
-use crate::{JobResult, MetricSummary};
+use hyperscale_results::Stretch;
+use hyperscale_results::nine_digits;
+use hyperscale_results::{JobResult, MetricSummary};
 
 const POINTS_MAX: u64 = 200;
 const CHARTS_MAX: usize = 30;

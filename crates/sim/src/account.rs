@@ -3,7 +3,7 @@
 use hyperscale_metrics::LoadCause;
 use hyperscale_model::{Verdict, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, MAX_MISSING_DEFAULT, Slice, Split};
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 
 /// Iterations of a workflow that were really run, on all workers.
 #[derive(Debug, Clone, Copy, Default)]

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use hyperscale_gate::StoredMetrics;
 use hyperscale_ledger::{MemoryStore, Recovered, Store, Write};
 use hyperscale_model::{BlobHash, JobId};
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 
 /// The history of a gate.
 pub(crate) type Results = BTreeMap<JobId, Arc<JobResult>>;

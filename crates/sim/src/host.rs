@@ -10,7 +10,7 @@ use hyperscale_ledger::{Ledger, LedgerConfig};
 use hyperscale_manager::state::Entry;
 use hyperscale_manager::{Manager, ManagerConfig};
 use hyperscale_model::{AttemptId, ClientId, DatacenterId, Incarnation, NodeId, Role, Time};
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 use hyperscale_wire::{Assembly, BetweenPeers, Message, decode_value, ledger_pieces};
 use hyperscale_worker::{EngineCommand, Preparation, Worker, WorkerConfig};
 

@@ -13,7 +13,7 @@ use hyperscale_model::{
 use hyperscale_plan::{
     Context, DataIndex, DataSource, Load, LoadKind, Plan, Slice, Split, Steering, UniqueRows,
 };
-use hyperscale_report::{JobResult, RowsView};
+use hyperscale_results::{JobResult, RowsView};
 use hyperscale_wire::{GateToManager, ManagerToWorker, Message, decode_value};
 use hyperscale_worker::Preparation;
 

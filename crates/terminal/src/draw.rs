@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use hyperscale_model::JobState;
-use hyperscale_report::{
+use hyperscale_report::{metric_text, threshold_value};
+use hyperscale_results::{
     DatacenterFigures, Latency, LiveStep, LiveView, ThresholdView, aligned_duration, count,
-    duration, in_flight, job_time, live_rate, many, metric_text, plain, rate, share, shortened,
-    threshold_value,
+    duration, in_flight, job_time, live_rate, many, plain, rate, share, shortened,
 };
 use ratatui::Frame;
 use ratatui::style::{Color, Modifier, Style};
@@ -607,7 +607,7 @@ fn errors(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
             let name = plain(&step.name);
             lines.push(text(&format!(" ✗ {name}: {outcome} {} ({part})", count(*number)), BAD));
             let is_alike =
-                |e: &&hyperscale_report::ExampleView| e.step == step.name && e.outcome == *outcome;
+                |e: &&hyperscale_results::ExampleView| e.step == step.name && e.outcome == *outcome;
             if let Some(example) = view.examples.iter().rev().find(is_alike) {
                 let line = format!("     {} {}", job_time(example.at_ms), plain(&example.error));
                 lines.push(text(&shortened(&line, width), PLAIN));

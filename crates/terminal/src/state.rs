@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use hyperscale_report::LiveView;
+use hyperscale_results::LiveView;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 /// Events that are kept to be shown.
@@ -268,11 +268,11 @@ mod tests {
             "state": { "state": "running" }, "elapsed_ms": 0, "planned_ms": null, "workflows": [],
             "vus": 0, "vus_max": 0, "planned_rate": 0.0, "request_rate": 0.0,
             "iteration_rate": 0.0, "requests": 0, "failed": 0, "iterations": 0, "dropped": 0,
-            "latency_us": hyperscale_report::Latency::default(), "recent": [], "steps": [],
+            "latency_us": hyperscale_results::Latency::default(), "recent": [], "steps": [],
             "thresholds": [], "gaps": [], "rows": [], "datacenters": [], "lag_p99_us": 0.0, "busy_share": 0.0,
         }))
         .unwrap();
-        let scale = |workflow: &str, amount, most, is_users| hyperscale_report::ScaleView {
+        let scale = |workflow: &str, amount, most, is_users| hyperscale_results::ScaleView {
             workflow: workflow.to_owned(),
             amount,
             most,

@@ -12,7 +12,8 @@ use axum::response::{IntoResponse, Response};
 use hyperscale_gate::{DatacenterView, Reply, Request as Ask};
 use hyperscale_model::JobId;
 use hyperscale_plan::{Datacenters, Plan, Split};
-use hyperscale_report::{Assumptions, ChartPlan, Share, outline};
+use hyperscale_report::{Assumptions, outline};
+use hyperscale_results::{ChartPlan, Share};
 use hyperscale_testfile::{Diagnostic, Severity, TEMPLATES};
 use serde::{Deserialize, Serialize};
 

@@ -12,7 +12,8 @@ use futures_util::{Stream, StreamExt, stream};
 use hyperscale_gate::ChartsSeen;
 use hyperscale_history::Question;
 use hyperscale_model::ClientId;
-use hyperscale_report::{Mark, messages, messages_with, notes_as_events};
+use hyperscale_report::{messages, messages_with};
+use hyperscale_results::{Mark, notes_as_events};
 
 use crate::handlers::{NamedJob, result_of};
 use crate::news::{Known, News};

@@ -11,7 +11,7 @@ use hyperscale_gate::{Reply, Request as Ask, RequestErrorKind, Resize};
 use hyperscale_history::Question;
 use hyperscale_model::{ClientId, JobId, NodeId};
 use hyperscale_node::Part;
-use hyperscale_report::{JobResult, Mark, notes_as_events};
+use hyperscale_results::{JobResult, Mark, notes_as_events};
 use hyperscale_wire::StopMode;
 
 use crate::events::is_set;

@@ -8,7 +8,8 @@ use hyperscale_gate::{Reply, Request as Ask};
 use hyperscale_history::{Page, Question, Run};
 use hyperscale_model::{ClientId, JobId};
 use hyperscale_node::{ConsultError, History, HistoryError, Part};
-use hyperscale_report::{Comparison, Remark, Tolerance};
+use hyperscale_report::{Comparison, Tolerance};
+use hyperscale_results::Remark;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

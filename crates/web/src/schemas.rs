@@ -5,7 +5,7 @@ mod changes;
 mod drafts;
 mod sharing;
 
-use hyperscale_report::{LoadCause, OwnLimit};
+use hyperscale_results::{LoadCause, OwnLimit};
 use serde_json::{Map, Value, json};
 
 use crate::problem::KINDS;

@@ -1,7 +1,7 @@
 //! `hyperscale baseline`: chooses the run with which later ones are compared.
 
 use hyperscale_history::Run;
-use hyperscale_report::{Mark, Remark, plain};
+use hyperscale_results::{Mark, Remark, plain};
 
 use crate::console::say;
 use crate::exit::{Exit, Failure};

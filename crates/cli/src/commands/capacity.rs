@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_launch::Keys;
 use hyperscale_launch::kubernetes::Kubernetes;
 use hyperscale_plan::{Search, Template};
-use hyperscale_report::{JobResult, exact_rate, threshold_label};
+use hyperscale_results::{JobResult, exact_rate, threshold_label};
 use hyperscale_testfile::Compiled;
 
 use crate::baseline::{self, Baseline, Kept};

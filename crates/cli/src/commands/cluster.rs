@@ -15,7 +15,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use hyperscale_gate::{ClusterView, GateView, LedDatacenterView, Standing};
 use hyperscale_model::{DatacenterHealth, Fence, NodeId};
-use hyperscale_report::{count, many, plain};
+use hyperscale_results::{count, many, plain};
 
 use crate::console::{print, print_json};
 use crate::exit::{Exit, Failure};

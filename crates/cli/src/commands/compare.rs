@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use hyperscale_model::JobId;
-use hyperscale_report::{Comparison, Tolerance, plain};
+use hyperscale_report::{Comparison, Tolerance};
+use hyperscale_results::plain;
 
 use crate::baseline::NO_EARLIER_RUN;
 use crate::console::{print, print_json};

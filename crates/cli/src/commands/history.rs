@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use hyperscale_history::{Page, Query, Run};
-use hyperscale_report::{RunOutcome, many, plain, share, utc};
+use hyperscale_results::{RunOutcome, many, plain, share, utc};
 
 use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};

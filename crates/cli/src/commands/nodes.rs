@@ -1,7 +1,7 @@
 //! `hyperscale nodes`: the nodes of a cluster.
 
 use hyperscale_gate::{ClusterView, NodeView};
-use hyperscale_report::plain;
+use hyperscale_results::plain;
 use hyperscale_wire::NodeState;
 
 use crate::console::{print, print_json};

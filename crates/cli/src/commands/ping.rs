@@ -14,7 +14,7 @@ use hyperscale_net::{Failure as Lost, Origin, SCRATCH_BYTES, Session, Stream, pr
 use hyperscale_plan::{Tls, without_login};
 use hyperscale_protocols::http::{Connection, Redirect};
 use hyperscale_protocols::{Answer, Keep, KeptResponse, Trace};
-use hyperscale_report::{bytes, duration, plain};
+use hyperscale_results::{bytes, duration, plain};
 use serde::Serialize;
 use url::Url;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};

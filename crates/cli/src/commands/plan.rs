@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use hyperscale_report::{
-    Assumptions, Estimate, Outline, Point, WorkflowOutline, count, many, outline, plain,
-};
+use hyperscale_report::{Assumptions, Estimate, Outline, Point, WorkflowOutline, outline};
+use hyperscale_results::{count, many, plain};
 
 use crate::console::{print, print_json, say};
 use crate::exit::{Exit, Failure};

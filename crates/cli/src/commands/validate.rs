@@ -1,6 +1,6 @@
 //! `hyperscale validate`: checks tests without running them.
 
-use hyperscale_report::many;
+use hyperscale_results::many;
 use hyperscale_testfile::Compiled;
 
 use crate::console::print;

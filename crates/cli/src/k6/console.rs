@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Write as _;
 
 use hyperscale_k6::{Dialect, HttpDebug, Script};
-use hyperscale_report::plain;
+use hyperscale_results::plain;
 use hyperscale_terminal::Log;
 
 use crate::console::say;

@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::rc::Rc;
 
 use hyperscale_k6::{Dialect, HttpAnswer, HttpRequest, Outside, Script, Shown, SummaryOptions};
-use hyperscale_report::{JobResult, plain};
+use hyperscale_results::{JobResult, plain};
 
 use crate::console::{print_bytes, say};
 use crate::exit::{Exit, Failure};

@@ -502,7 +502,7 @@ fn load_begins_at_its_start_time_and_its_duration_counts_from_there() {
     let world = World::new();
     let target = world.target();
     let seconds = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 4;
-    let start_at = hyperscale_report::utc(seconds * 1_000).replace(" UTC", "Z").replace(' ', "T");
+    let start_at = hyperscale_results::utc(seconds * 1_000).replace(" UTC", "Z").replace(' ', "T");
     let (set, url) = (format!("run.start_at={start_at}"), target.url("/delay/300"));
 
     let run = world.start(["run", &url, "--iterations", "1", "--set", &set, "--out", "json=-"]);

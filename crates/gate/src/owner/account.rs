@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hyperscale_metrics::{Account, Counting, Evidence, Interruption, LoadCause};
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, Workflow};
-use hyperscale_report::{AccountView, GapView, gap_view};
+use hyperscale_results::{AccountView, GapView, gap_view};
 use hyperscale_wire::{Gap, WorkflowState};
 
 use super::OwnedJob;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::Period;
 use hyperscale_plan::{DatacenterFilter, IdleCause, Pauses, TestClock, WorkflowTimes};
-use hyperscale_report::Apart;
+use hyperscale_results::Apart;
 use hyperscale_wire::PartReport;
 
 use super::OwnedJob;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, RELEASE, Time, Verdict};
 use hyperscale_plan::{IdleCause, MAX_MISSING_DEFAULT};
-use hyperscale_report::{
+use hyperscale_results::{
     DatacenterFigures, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
     SummaryInput, verdict,
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyperscale_model::{EndStatus, Outcome, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Load, Threshold};
-use hyperscale_report::{ThresholdView, threshold_label, workflows_without_requests};
+use hyperscale_results::{ThresholdView, threshold_label, workflows_without_requests};
 use hyperscale_wire::{WorkflowReport, WorkflowState};
 
 use super::OwnedJob;

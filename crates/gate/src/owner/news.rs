@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_metrics::Histogram;
 use hyperscale_metrics::{SparseHistogram, Values};
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
-use hyperscale_report::{
+use hyperscale_results::{
     ChartPlan, ChartWindow, Charts, DatacenterFigures, IdleView, Latency, Limited, LiveView,
     MetricSummary, ScaleView, Schedule, Share, metrics_over_time,
 };
@@ -154,7 +154,7 @@ impl Gate {
             metrics: MetricSummary::recorded(plan, &merged, clock.now),
             thresholds: live.thresholds.clone(),
             gaps: live.live_gaps(state, &|worker| self.places.name_of(worker)),
-            rows: hyperscale_report::rows_views(plan, &live.rows(state)),
+            rows: hyperscale_results::rows_views(plan, &live.rows(state)),
             datacenters: (live.datacenters(state).into_iter())
                 .map(|figures| {
                     let datacenter = DatacenterId::from(figures.name.as_str());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::UdpSocket;
 
 use hyperscale_metrics::{CheckCounts, Fixed, Gauge, SeriesKey, Unit, Values};
-use hyperscale_report::PlannedStep;
+use hyperscale_results::PlannedStep;
 use serde_json::json;
 
 use super::*;

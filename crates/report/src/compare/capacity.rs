@@ -5,7 +5,7 @@ use hyperscale_plan::SearchEnd;
 
 use super::tolerance::USUAL_MAX;
 use super::{Change, Comparison, Tolerance};
-use crate::{Capacity, Summary};
+use hyperscale_results::{Capacity, Summary};
 
 /// `None` unless a run is the end of a search. Its latencies are those of whatever rate was found, so only
 /// the rates compare.

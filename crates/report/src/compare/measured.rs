@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hyperscale_metrics::Histogram;
 
-use crate::{JobResult, Latency, Summary};
+use hyperscale_results::{JobResult, Latency, Summary};
 
 /// Parts into which the time of a run is cut.
 const PARTS: usize = 20;

@@ -7,7 +7,7 @@
 //! requests says how far the rank of a percentile can be off.
 
 use super::measured::{Measured, Part};
-use crate::Latency;
+use hyperscale_results::Latency;
 
 /// Fewer requests show only a drastic change.
 pub(super) const REQUESTS_MIN: u64 = 20;

@@ -4,7 +4,8 @@ use hyperscale_metrics::{Figures, Histogram, SparseHistogram, StepFigures, StepI
 use hyperscale_model::{Outcome, SplitMix};
 
 use super::*;
-use crate::{JobResult, Latency, SeriesPoint, sample};
+use crate::sample;
+use hyperscale_results::{JobResult, Latency, SeriesPoint};
 
 /// A run with two steps, with `rate` requests of each in each second. `ms` gives a latency by step and
 /// second.
@@ -238,4 +239,37 @@ fn a_long_wait_is_a_known_difference() {
 
     let named: Vec<_> = conditions.iter().filter(|it| it.contains("waited")).collect();
     assert_eq!(named, ["the second run waited or was paused for 20 s"]);
+}
+
+#[test]
+fn searches_compare_by_their_rates() {
+    use hyperscale_plan::SearchEnd;
+    let found = |holds: f64, fails: Option<f64>| {
+        let mut result = sample::result();
+        result.summary.verdict = hyperscale_model::Verdict::Passed;
+        result.summary.capacity = Some(hyperscale_results::Capacity {
+            holds: Some(holds),
+            fails,
+            ended: Some(if fails.is_some() { SearchEnd::Found } else { SearchEnd::MaxRate }),
+            text: format!("Holds at {holds}/s"),
+            trials: Vec::new(),
+        });
+        result
+    };
+    let before = found(86.0, Some(91.0));
+    let rows = [
+        (found(57.0, Some(61.0)), "WORSE: capacity fell from"),
+        (found(83.0, Some(88.0)), "NO CHANGE"),
+        (found(124.0, Some(131.0)), "BETTER: capacity rose from"),
+        (found(40.0, None), "NOT CONCLUSIVE: the second search did not reach"),
+        (sample::result(), "NOT CONCLUSIVE: only one of the runs"),
+    ];
+
+    assert_eq!(crate::headline(&before.summary), "Holds at 86/s");
+    for (after, start) in rows {
+        let comparison = compare(Side::Result(&before), Side::Result(&after), None, &[]);
+
+        assert!(comparison.headline.starts_with(start), "{}", comparison.headline);
+        assert_eq!(comparison.is_worse, start.starts_with("WORSE"));
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hyperscale_model::{JobId, Outcome};
 use hyperscale_plan::{MetricKind, Unit};
-use hyperscale_report::{ExampleView, GapView, MetricSummary};
+use hyperscale_results::{ExampleView, GapView, MetricSummary};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyper::Method;
 use hyperscale_client::Api;
 use hyperscale_gate::DatacenterView;
-use hyperscale_report::many;
+use hyperscale_results::many;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;

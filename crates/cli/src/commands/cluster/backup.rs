@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_history::{Archive, BACKUP_FORMAT};
 use hyperscale_model::RELEASE;
-use hyperscale_report::many;
+use hyperscale_results::many;
 use serde::{Deserialize, Serialize};
 
 use crate::console::print;

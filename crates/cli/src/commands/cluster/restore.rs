@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use hyperscale_history::{Archive, BACKUP_FORMAT, Merged};
-use hyperscale_report::many;
+use hyperscale_results::many;
 
 use super::backup::Header;
 use crate::console::{print, say};

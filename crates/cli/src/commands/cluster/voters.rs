@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_client::Api;
 use hyperscale_gate::{ClusterView, Resize};
 use hyperscale_model::{DatacenterId, NodeId};
-use hyperscale_report::plain;
+use hyperscale_results::plain;
 use tokio::time::Instant;
 
 use super::LOOK_EVERY;

@@ -6,7 +6,7 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::{NetSettings, Secrets, Tls, without_login};
 use hyperscale_protocols::http::HttpSettings;
 use hyperscale_protocols::{Answer, AnyCall, Keep, KeptResponse, Protocols, Sessions, Trace};
-use hyperscale_report::duration;
+use hyperscale_results::duration;
 use tokio::task::LocalSet;
 use url::Url;
 

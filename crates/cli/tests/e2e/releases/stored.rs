@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
-use hyperscale_report::JobResult;
+use hyperscale_results::JobResult;
 use redb::ReadableTable as _;
 use serde_json::{Value, json};
 
@@ -208,7 +208,7 @@ fn percentiles_of_format_1_survive_the_new_buckets() {
     let mut latencies = steps.map(|(_, step)| step.latency.clone());
     let mut all = latencies.next().unwrap();
     latencies.for_each(|latency| all.merge(&latency));
-    let (old, new) = (summary.latency_us, hyperscale_report::Latency::of(&all.to_dense()));
+    let (old, new) = (summary.latency_us, hyperscale_results::Latency::of(&all.to_dense()));
     assert_eq!(old.count, new.count);
     for (old, new) in [(old.p50, new.p50), (old.p90, new.p90), (old.p99, new.p99)] {
         assert!((new / old - 1.0).abs() < 0.005, "{old} µs became {new} µs");

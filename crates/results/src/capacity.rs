@@ -10,7 +10,7 @@ use hyperscale_plan::{Bounds, Search, SearchEnd, Template, Trial, TrialKind, Tri
 use serde::{Deserialize, Serialize};
 
 pub use self::overload::Overload;
-use crate::terminal::{decimal, us};
+use crate::words::{decimal, us};
 use crate::{JobResult, Summary, ThresholdView, share};
 
 /// The answer names failures if more than one of this many requests failed at the rate that holds.

@@ -10,7 +10,9 @@ use hyperscale_model::{EndStatus, JobId, NodeId, Outcome, ShardId, Verdict, Wall
 use hyperscale_testfile::{CompileOptions, compile};
 use hyperscale_wire::{Gap, LoadCause};
 
-use crate::{EventRecord, JobResult, SeriesPoint, Summary, SummaryInput, ThresholdView};
+use hyperscale_results::{
+    EventRecord, JobResult, SeriesPoint, Summary, SummaryInput, ThresholdView,
+};
 
 const TEST: &str = r#"
 name: webshop
@@ -124,7 +126,7 @@ pub(crate) fn result() -> JobResult {
         status: &EndStatus::Completed,
         verdict: Verdict::Broken,
         thresholds: &thresholds,
-        gaps: &[crate::gap_view(&plan, &gap, "eu-worker-7".to_owned())],
+        gaps: &[hyperscale_results::gap_view(&plan, &gap, "eu-worker-7".to_owned())],
         rows: &[],
         late_requests: 0,
         inconclusive: None,
@@ -135,7 +137,7 @@ pub(crate) fn result() -> JobResult {
         figures: &total,
         datacenters: &[],
         busiest_core: 410,
-        limited: crate::Limited::default(),
+        limited: hyperscale_results::Limited::default(),
     });
     JobResult {
         format: 2,
@@ -162,7 +164,7 @@ pub(crate) fn result() -> JobResult {
             kind: "accepted".to_owned(),
             text: "accepted for eu".to_owned(),
         }],
-        charts: crate::Charts::default(),
+        charts: hyperscale_results::Charts::default(),
         target_metrics: None,
         idle: Vec::new(),
     }

@@ -13,14 +13,17 @@ use crate::{JobResult, Limited, SeriesPoint, threshold_scope};
 
 /// Neighboring points of a job's series, merged.
 #[derive(Debug)]
-pub(crate) struct Stretch<'a> {
+pub struct Stretch<'a> {
     pub(crate) points: &'a [SeriesPoint],
-    pub(crate) figures: Figures<Histogram>,
+    /// The sum of the points.
+    pub figures: Figures<Histogram>,
     pub(crate) latency: Histogram,
 }
 
 impl<'a> Stretch<'a> {
-    pub(crate) fn of(points: &'a [SeriesPoint]) -> Self {
+    /// Merges points.
+    #[must_use]
+    pub fn of(points: &'a [SeriesPoint]) -> Self {
         let (mut figures, mut latency) = (Figures::<Histogram>::default(), Histogram::new());
         points.iter().for_each(|point| figures.merge(&point.figures));
         figures.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
@@ -28,7 +31,8 @@ impl<'a> Stretch<'a> {
     }
 
     /// The points that begin in a range of milliseconds.
-    pub(crate) fn between(points: &[SeriesPoint], from: u64, to: u64) -> &[SeriesPoint] {
+    #[must_use]
+    pub fn between(points: &[SeriesPoint], from: u64, to: u64) -> &[SeriesPoint] {
         let first = |ms: u64| points.partition_point(|point| point.at_ms < ms);
         &points[first(from)..first(to.max(from))]
     }
@@ -61,7 +65,9 @@ impl<'a> Stretch<'a> {
         self.points.last().map_or(0, |point| point.at_ms + point.length_ms)
     }
 
-    pub(crate) fn length(&self) -> Duration {
+    /// From the start of its first point to the end of its last.
+    #[must_use]
+    pub fn length(&self) -> Duration {
         Duration::from_millis(self.end_ms() - self.start_ms())
     }
 

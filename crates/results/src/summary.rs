@@ -240,7 +240,8 @@ fn whole_numbers<S: Serializer>(
 }
 
 /// A value without the digits that computing has added: `0.03`, not `0.030000000000000002`.
-pub(crate) fn nine_digits(value: f64) -> f64 {
+#[must_use]
+pub fn nine_digits(value: f64) -> f64 {
     if value.fract() == 0.0 { value } else { format!("{value:.8e}").parse().unwrap_or(value) }
 }
 
@@ -341,6 +342,23 @@ impl MetricSummary {
             unit: metric.unit(),
             tags: BTreeMap::new(),
             values: values.map(|(name, value)| (name.to_owned(), value)).collect(),
+        }
+    }
+
+    /// Whether it gets a line among the metrics of a summary. Built-in metrics and failures have lines of
+    /// their own, and the series of an iteration's duration are for outputs.
+    #[must_use]
+    pub fn is_listed(&self, plan: &Plan) -> bool {
+        match FlowMetric::named(&self.name).filter(|metric| plan.records(*metric)) {
+            None => !self.is_built_in(),
+            Some(FlowMetric::IterationDuration) => self.tags.is_empty(),
+            // The durations of different groups say nothing together.
+            Some(FlowMetric::GroupDuration) => !self.tags.is_empty(),
+            Some(
+                FlowMetric::FailedIterations
+                | FlowMetric::IterationFailures
+                | FlowMetric::LoopsAtMax,
+            ) => false,
         }
     }
 
@@ -741,7 +759,9 @@ pub fn rows_views(plan: &Plan, used: &[RowsUsed]) -> Vec<RowsView> {
     views.collect()
 }
 
-pub(crate) fn millis(duration: Duration) -> u64 {
+/// Whole milliseconds.
+#[must_use]
+pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -5,7 +5,7 @@ use hyperscale_plan::{LoadKind, Plan, Workflow};
 use serde::{Deserialize, Serialize};
 
 use crate::summary::whole_number;
-use crate::terminal::decimal;
+use crate::words::decimal;
 use crate::{count, many, plain, share};
 
 /// What became of the planned load of a workflow: `planned = done + cut + missing`.
@@ -83,16 +83,18 @@ pub struct LimitView {
 
 /// A line about an account, and what to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Remark {
+pub struct AccountRemark {
     /// The amount.
-    pub(crate) what: String,
-    pub(crate) why: String,
-    pub(crate) advice: String,
+    pub what: String,
+    /// The cause.
+    pub why: String,
+    /// What to do; may be empty.
+    pub advice: String,
     /// Set unless the user or the test asked for it.
-    pub(crate) is_warning: bool,
+    pub is_warning: bool,
 }
 
-impl std::fmt::Display for Remark {
+impl std::fmt::Display for AccountRemark {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {}", self.what, self.why)?;
         if self.advice.is_empty() { Ok(()) } else { write!(f, " ({})", self.advice) }
@@ -100,7 +102,7 @@ impl std::fmt::Display for Remark {
 }
 
 /// All that there is to say of the accounts, a sentence each.
-pub(crate) fn sentences(accounts: &[AccountView]) -> impl Iterator<Item = String> + '_ {
+pub fn account_sentences(accounts: &[AccountView]) -> impl Iterator<Item = String> + '_ {
     accounts.iter().flat_map(|account| {
         let remarks = account.remarks().into_iter().map(|remark| remark.to_string());
         account.sum_text().into_iter().chain(remarks)
@@ -171,7 +173,8 @@ impl AccountView {
     }
 
     /// The sum in words, if not all that was planned was done.
-    pub(crate) fn sum_text(&self) -> Option<String> {
+    #[must_use]
+    pub fn sum_text(&self) -> Option<String> {
         let parts = [(self.cut, "cut"), (self.missing, "missing")];
         // A part that one decimal would hide needs all of them to add up.
         let is_fine = [self.done, self.missing].iter().any(|amount| (0.001..0.1).contains(amount));
@@ -185,9 +188,10 @@ impl AccountView {
     }
 
     /// Each cause, limit, and repetition in words.
-    pub(crate) fn remarks(&self) -> Vec<Remark> {
+    #[must_use]
+    pub fn remarks(&self) -> Vec<AccountRemark> {
         let name = plain(&self.workflow);
-        let missing = self.causes.iter().map(|missing| Remark {
+        let missing = self.causes.iter().map(|missing| AccountRemark {
             what: format!(
                 "{} of the load of {name} is missing",
                 percent(missing.amount, self.planned)
@@ -196,7 +200,7 @@ impl AccountView {
             advice: missing.advice.clone(),
             is_warning: !missing.cause.is_intended(),
         });
-        let limits = self.limits.iter().map(|limit| Remark {
+        let limits = self.limits.iter().map(|limit| AccountRemark {
             what: format!(
                 "{} of {} of {name} reached a limit",
                 count(limit.iterations),
@@ -206,7 +210,7 @@ impl AccountView {
             advice: limit.advice.clone(),
             is_warning: true,
         });
-        let repeated = (self.repeated > 0.0).then(|| Remark {
+        let repeated = (self.repeated > 0.0).then(|| AccountRemark {
             what: format!("{} of {name} ran again", self.amount_text(self.repeated)),
             why: "a worker had begun it, and did not finish".to_owned(),
             advice: "the target may have received its requests twice".to_owned(),

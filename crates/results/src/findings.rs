@@ -9,7 +9,7 @@ use hyperscale_metrics::{Spent, StepIndex, TargetMetrics};
 use crate::breakdown::{phases_us, server_timing};
 use crate::ramp::Course;
 use crate::stretch::Stretch;
-use crate::terminal::{decimal, us};
+use crate::words::{decimal, us};
 use crate::{JobResult, Latency, job_time, share};
 
 /// A run is cut into at most this many stretches, each with at least this many requests.

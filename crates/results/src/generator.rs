@@ -1,14 +1,12 @@
 //! The generator's judgment of itself.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use hyperscale_metrics::{Histogram, Point, Strain};
 use hyperscale_plan::{LoadKind, Workflow};
 use serde::{Deserialize, Serialize};
 
-use crate::terminal::us;
-use crate::{Summary, SummaryInput, duration};
+use crate::{SummaryInput, duration};
 
 /// Schedule lag above which an iteration starts late.
 const LAG_LIMIT: Duration = Duration::from_millis(20);
@@ -208,23 +206,6 @@ pub(crate) fn generator(input: &SummaryInput<'_>) -> GeneratorView {
     }
 }
 
-/// The last lines of the summary in a terminal.
-pub(crate) fn write_generator(text: &mut String, summary: &Summary) -> std::fmt::Result {
-    let GeneratorView { reason, own_delays, busy_share, .. } = &summary.generator;
-    let lag = us(summary.lag_us.p99);
-    let figures = format!("lag p99 {lag}, busiest core {:.0} %", busy_share * 100.0);
-    let (verdict, cause) = match (reason, own_delays) {
-        (None, None) => return writeln!(text, " generator ok: {figures}"),
-        (None, Some(cause)) => ("generator ok, but its own delays are in the percentiles", cause),
-        (Some(reason), _) => ("! THE GENERATOR WAS THE BOTTLENECK, not the target", reason),
-    };
-    let line = format!("   {cause} ({figures})");
-    match line.chars().count() <= 80 {
-        true => writeln!(text, " {verdict}:\n{line}"),
-        false => writeln!(text, " {verdict}:\n   {cause}\n   ({figures})"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use hyperscale_metrics::Figures;
@@ -320,16 +301,5 @@ mod tests {
             "its quota of 0.5 CPU stopped it for 5 % of the time"
         );
         assert_eq!(told(waiting(0), 40_000, 15_000), "some iterations started late");
-    }
-
-    #[test]
-    fn the_summary_says_ok_beside_its_own_delays() {
-        let (mut summary, mut text) = (crate::sample::result().summary, String::new());
-        summary.generator.own_delays = Some("some iterations started late".to_owned());
-
-        write_generator(&mut text, &summary).unwrap();
-
-        assert!(text.starts_with(" generator ok, but its own delays are in the percentiles:\n"));
-        assert!(text.contains("some iterations started late (lag p99 "), "{text}");
     }
 }

@@ -8,7 +8,7 @@ use hyperscale_model::{Outcome, SplitMix};
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Order, Threshold};
 
 use super::*;
-use crate::{SeriesPoint, Side, headline, sample};
+use crate::{SeriesPoint, sample};
 
 const WINDOW: f64 = 0.25;
 
@@ -172,10 +172,7 @@ fn an_answer_has_confirmed_bounds_and_the_figures_of_the_rate_that_holds() {
 
     let Capacity { holds, fails, trials, .. } = answer(&result);
     let (holds, fails) = (holds.unwrap(), fails.unwrap());
-    assert_eq!(
-        headline(&result.summary),
-        format!("Holds at {holds}/s; at {fails}/s latency.p95 fails")
-    );
+    assert_eq!(answer(&result).text, format!("Holds at {holds}/s; at {fails}/s latency.p95 fails"));
     for (rate, outcome) in [(holds, TrialOutcome::Holds), (fails, TrialOutcome::Fails)] {
         let same = |it: &&Trial| {
             (it.order.kind, it.order.rate, it.outcome) == (TrialKind::Long, rate, outcome)
@@ -221,25 +218,6 @@ fn a_search_without_two_bounds_says_why() {
     for (result, verdict, start) in rows {
         assert!(answer(&result).text.starts_with(start), "{}", answer(&result).text);
         assert_eq!(result.summary.verdict, verdict, "{start}");
-    }
-}
-
-#[test]
-fn searches_compare_by_their_rates() {
-    let found = |limit, max_rate| Queue::new(4, limit, 1).search(0.5, max_rate, 900.0);
-    let before = found(90.0, 500.0);
-    let rows = [
-        (found(60.0, 500.0), "WORSE: capacity fell from"),
-        (found(87.0, 500.0), "NO CHANGE"),
-        (found(130.0, 500.0), "BETTER: capacity rose from"),
-        (found(90.0, 40.0), "NOT CONCLUSIVE: the second search did not reach"),
-        (sample::result(), "NOT CONCLUSIVE: only one of the runs"),
-    ];
-    for (after, start) in rows {
-        let comparison = crate::compare(Side::Result(&before), Side::Result(&after), None, &[]);
-
-        assert!(comparison.headline.starts_with(start), "{}", comparison.headline);
-        assert_eq!(comparison.is_worse, start.starts_with("WORSE"));
     }
 }
 

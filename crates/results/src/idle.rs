@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use hyperscale_plan::{Idle, IdleCause, TestClock};
+use hyperscale_metrics::{Figures, StepIndex};
+use hyperscale_model::WorkflowIndex;
+use hyperscale_plan::{Idle, IdleCause, Load, Pass, Plan, TestClock};
 use serde::{Deserialize, Serialize};
 
 use crate::account::percent;
@@ -60,4 +62,23 @@ impl fmt::Display for Apart {
             "{share} of {workflow} did not run in all datacenters at once: {datacenter} was {by} late"
         )
     }
+}
+
+/// Workflows with requests of which not one was sent, although their iterations have ended. What runs only once
+/// prepares or cleans up: there a condition may rightly leave nothing to do.
+pub fn workflows_without_requests<H>(
+    plan: &Plan,
+    figures: &Figures<H>,
+) -> impl Iterator<Item = WorkflowIndex> {
+    let is_sent = |workflow: WorkflowIndex| {
+        let of_it = |step: &StepIndex| plan.steps.get(step.get()).map(|step| step.workflow);
+        figures.steps.iter().any(|(step, _)| of_it(step) == Some(workflow))
+    };
+    let has_idled = figures.iterations_idle > 0;
+    let with_requests = plan.workflows.iter().zip(0..).filter(move |(workflow, _)| {
+        has_idled
+            && !matches!(workflow.load, Load::Once { .. })
+            && Pass::of(&workflow.steps).by_step.values().any(|requests| *requests > 0.0)
+    });
+    with_requests.map(|(_, index)| WorkflowIndex(index)).filter(move |&index| !is_sent(index))
 }

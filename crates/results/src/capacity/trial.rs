@@ -7,7 +7,7 @@ use hyperscale_plan::{Load, Search, Searching, Trial, TrialKind, TrialOutcome};
 
 use crate::stretch::{Stretch, figure_of, iteration_seconds};
 use crate::summary::millis;
-use crate::terminal::us;
+use crate::words::us;
 use crate::{JobResult, Latency, SeriesPoint, ThresholdView, share};
 
 /// Share of a trial's load that may be missing.

@@ -218,7 +218,7 @@ fn as_ms(duration: Duration) -> f64 {
 }
 
 /// The tags of a script's options and scenario. Those of a test file are already in its steps and series.
-pub(crate) fn script_tags(workflow: &Workflow) -> impl Iterator<Item = (&str, &str)> {
+pub fn script_tags(workflow: &Workflow) -> impl Iterator<Item = (&str, &str)> {
     let tags = workflow.steps.iter().filter_map(|step| match &step.action {
         Action::Script(script) if script.part != ScriptPart::Step => Some(script.tags.iter()),
         _ => None,

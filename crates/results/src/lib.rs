@@ -1,0 +1,59 @@
+//! The result of a job, its account of load, and its verdict.
+//!
+//! [`Summary`] is what scripts read (schema 1), [`JobResult`] holds everything that a report shows,
+//! [`LiveView`] is the job as it runs. All of them are data, and the rules here are pure functions.
+//! `hyperscale-report` renders them.
+
+// The tests of `hyperscale-report` share the file `sample.rs`.
+#[cfg(test)]
+extern crate self as hyperscale_results;
+
+mod account;
+mod breakdown;
+mod capacity;
+mod charts;
+mod findings;
+mod generator;
+mod idle;
+mod live;
+mod ramp;
+mod result;
+mod runs;
+#[cfg(test)]
+mod sample;
+mod step_summary;
+mod stretch;
+mod summary;
+mod verdict;
+mod words;
+
+pub use account::{
+    AccountRemark, AccountUnit, AccountView, LimitView, MissingView, account_sentences,
+};
+pub use breakdown::{ServerTiming, SlowView};
+pub use capacity::{Capacity, Overload, conclude_trial, end_search, exact_rate, trial_text};
+pub use charts::{
+    ChartPlace, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
+    PlannedStep, Schedule, Share, Turn, metrics_over_time, script_tags,
+};
+pub use generator::{GeneratorView, Limited};
+pub use hyperscale_metrics::{LoadCause, OwnLimit};
+pub use idle::{Apart, IdleView, workflows_without_requests};
+pub use live::{
+    ExampleView, LiveStep, LiveView, ScaleView, ThresholdView, in_flight, live_rate,
+    threshold_label, threshold_scope,
+};
+pub use ramp::{Ramp, RampUnit};
+pub use result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
+pub use runs::{Mark, Remark, RunOutcome, notes_as_events};
+pub use step_summary::StepSummary;
+pub use stretch::Stretch;
+pub use summary::{
+    CheckSummary, DatacenterFigures, GapView, Latency, MetricSummary, RowsView, SUMMARY_SCHEMA,
+    Summary, SummaryInput, Totals, gap_view, millis, nine_digits, rows_views, stopped_by,
+};
+pub use verdict::verdict;
+pub use words::{
+    aligned_duration, amount, bytes, count, decimal, duration, job_time, length, many, plain, rate,
+    share, shortened, us, utc,
+};

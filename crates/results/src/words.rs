@@ -1,0 +1,255 @@
+//! Numbers, times, and foreign text as they stand in sentences. A result stores some sentences, so
+//! these belong to it.
+
+use std::time::Duration;
+
+use hyperscale_metrics::Unit;
+use hyperscale_model::calendar;
+
+/// A duration in the unit that gives three digits: `812 µs`, `43.1 ms`, `1.24 s`.
+#[must_use]
+pub fn duration(duration: Duration) -> String {
+    let (number, unit) = parts(duration);
+    format!("{number} {unit}")
+}
+
+/// The same in seven columns, with the units below each other.
+#[must_use]
+pub fn aligned_duration(duration: Duration) -> String {
+    let (number, unit) = parts(duration);
+    format!("{number:>4} {unit:<2}")
+}
+
+fn parts(duration: Duration) -> (String, &'static str) {
+    let us = duration.as_secs_f64() * 1e6;
+    if us <= 0.0 {
+        return ("0".to_owned(), "µs");
+    }
+    // Halves round up: 999.7 µs are 1.00 ms, not 1000 µs.
+    let (value, unit) = if us < 999.5 {
+        (us, "µs")
+    } else if us < 999.5e3 {
+        (us / 1e3, "ms")
+    } else {
+        (us / 1e6, "s")
+    };
+    (digits(value), unit)
+}
+
+fn digits(value: f64) -> String {
+    if value < 9.995 {
+        format!("{value:.2}")
+    } else if value < 99.95 {
+        format!("{value:.1}")
+    } else {
+        format!("{value:.0}")
+    }
+}
+
+/// Bytes in binary units: `512 B`, `1.50 MiB`.
+#[must_use]
+#[expect(clippy::cast_precision_loss, reason = "three digits are shown")]
+pub fn bytes(bytes: u64) -> String {
+    let mut value = bytes as f64;
+    let mut units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"].into_iter();
+    let mut unit = units.next().unwrap_or_default();
+    for larger in units {
+        if value < 1_023.5 {
+            break;
+        }
+        value /= 1_024.0;
+        unit = larger;
+    }
+    if unit == "B" { format!("{bytes} B") } else { format!("{} {unit}", digits(value)) }
+}
+
+/// A number with thousands separators.
+#[must_use]
+pub fn count(count: u64) -> String {
+    let digits = count.to_string();
+    let mut text = String::with_capacity(digits.len() + digits.len() / 3);
+    for (place, digit) in digits.chars().enumerate() {
+        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// `1 gap`, `3 gaps`.
+#[must_use]
+pub fn many(number: u64, thing: &str) -> String {
+    format!("{} {thing}{}", count(number), if number == 1 { "" } else { "s" })
+}
+
+/// A rate per second with thousands separators.
+#[must_use]
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "rates are positive")]
+pub fn rate(per_second: f64) -> String {
+    if per_second < 99.95 {
+        format!("{per_second:.1}/s")
+    } else {
+        format!("{}/s", count(per_second.round() as u64))
+    }
+}
+
+/// A share with one decimal; what is not zero is never shown as zero.
+#[must_use]
+#[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
+pub fn share(part: u64, all: u64) -> String {
+    if part == 0 || all == 0 {
+        return "0.0 %".to_owned();
+    }
+    let percent = part as f64 / all as f64 * 100.0;
+    if percent < 0.1 {
+        "<0.1 %".to_owned()
+    } else if part < all && percent >= 99.95 {
+        ">99.9 %".to_owned() // Not all.
+    } else {
+        format!("{percent:.1} %")
+    }
+}
+
+/// How long a job took: `87.0 ms`, `9.5 s`, `12m 30s`.
+#[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
+pub fn length(millis: u64) -> String {
+    match millis {
+        0..1_000 => duration(Duration::from_millis(millis)),
+        1_000..120_000 => format!("{:.1} s", millis as f64 / 1e3),
+        _ => format!("{}m {:02}s", millis / 60_000, millis / 1_000 % 60),
+    }
+}
+
+/// A value of any metric.
+#[must_use]
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a cast saturates")]
+pub fn amount(value: f64, unit: &Unit) -> String {
+    if let Some(of) = unit.rate_of() {
+        let is_plain = of == Unit::NONE;
+        return if is_plain { rate(value.max(0.0)) } else { format!("{}/s", amount(value, &of)) };
+    }
+    if *unit == Unit::SECONDS {
+        us(value * 1e6)
+    } else if *unit == Unit::BYTES {
+        bytes(value.max(0.0) as u64)
+    } else if *unit == Unit::SHARE {
+        let parts_per_billion = (value * 1e9).round().max(0.0) as u64;
+        // What is not zero is never shown as zero, however small.
+        let part = if value > 0.0 { parts_per_billion.max(1) } else { 0 };
+        share(part, 1_000_000_000)
+    } else if *unit == Unit::NONE {
+        decimal(value)
+    } else {
+        format!("{} {unit}", decimal(value))
+    }
+}
+
+/// A number with thousands separators and three decimals at most.
+pub fn decimal(value: f64) -> String {
+    let text = format!("{:.3}", value.abs());
+    let (whole, decimals) = text.split_once('.').unwrap_or((&text, ""));
+    let whole = whole.parse().map_or_else(|_| whole.to_owned(), count);
+    let decimals = decimals.trim_end_matches('0');
+    let sign =
+        if value < 0.0 && text.contains(|digit| ('1'..='9').contains(&digit)) { "-" } else { "" };
+    let point = if decimals.is_empty() { "" } else { "." };
+    format!("{sign}{whole}{point}{decimals}")
+}
+
+/// Microseconds as a [`duration`].
+#[must_use]
+pub fn us(value: f64) -> String {
+    duration(Duration::from_secs_f64(value.max(0.0) / 1e6))
+}
+
+/// A wall time as `2026-11-24 02:09:45 UTC`.
+#[must_use]
+pub fn utc(millis: u64) -> String {
+    calendar::format(i64::try_from(millis).unwrap_or(i64::MAX), "%Y-%m-%d %H:%M:%S UTC")
+}
+
+/// Text of the test or the target on one line of a terminal: control characters cannot act.
+#[must_use]
+pub fn plain(text: &str) -> String {
+    // Directions may be overridden by characters that aren't controls: those go too.
+    let acts = |c: char| {
+        c.is_control()
+            || matches!(c, '\u{200e}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    text.chars().map(|char| if acts(char) { ' ' } else { char }).collect()
+}
+
+/// Text cut to a number of characters; that something was cut shows.
+#[must_use]
+pub fn shortened(text: &str, width: usize) -> String {
+    if text.chars().count() <= width {
+        return text.to_owned();
+    }
+    let mut short: String = text.chars().take(width.saturating_sub(1)).collect();
+    short.push('…');
+    short
+}
+
+/// A time of the job, as `+02:14`.
+#[must_use]
+pub fn job_time(millis: u64) -> String {
+    let seconds = millis / 1_000;
+    if seconds >= 3_600 {
+        format!("+{}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60)
+    } else {
+        format!("+{:02}:{:02}", seconds / 60, seconds % 60)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn figures_have_three_digits_and_never_hide_a_failure() {
+        assert_eq!(duration(Duration::from_micros(812)), "812 µs");
+        assert_eq!(duration(Duration::from_micros(43_100)), "43.1 ms");
+        assert_eq!(duration(Duration::from_millis(1_240)), "1.24 s");
+        assert_eq!(count(1_234_567), "1,234,567");
+        assert_eq!(count(12), "12");
+        assert_eq!(share(1, 1_000_000), "<0.1 %");
+        assert_eq!(share(0, 7), "0.0 %");
+        assert_eq!(share(9_999, 10_000), ">99.9 %");
+        assert_eq!(duration(Duration::from_nanos(999_700)), "1.00 ms");
+        assert_eq!(bytes(1_572_864), "1.50 MiB");
+        assert_eq!(bytes(1_000), "1000 B");
+    }
+
+    #[test]
+    fn numbers_stand_next_to_their_units_below_each_other() {
+        let aligned =
+            [812, 43_100, 1_240_000].map(|us| aligned_duration(Duration::from_micros(us)));
+
+        assert_eq!(aligned, [" 812 µs", "43.1 ms", "1.24 s "]);
+    }
+
+    #[test]
+    fn threshold_figures_have_the_unit_of_their_metric() {
+        assert_eq!(amount(0.088_04, &Unit::SECONDS), "88.0 ms");
+        assert_eq!(amount(0.004, &Unit::SHARE), "0.4 %");
+        assert_eq!(amount(1e-12, &Unit::SHARE), "<0.1 %");
+        assert_eq!(amount(2_231.4, &Unit::NONE.per_second()), "2,231/s");
+        assert_eq!(amount(2_097_152.0, &Unit::BYTES.per_second()), "2.00 MiB/s");
+        assert_eq!(amount(1_200.0, &Unit::NONE), "1,200");
+        assert_eq!(amount(-1_200.25, &Unit::named("EUR")), "-1,200.25 EUR");
+        assert_eq!(amount(-0.000_1, &Unit::NONE), "0");
+    }
+
+    #[test]
+    fn dates_are_civil() {
+        assert_eq!(utc(0), "1970-01-01 00:00:00 UTC");
+        assert_eq!(utc(1_709_210_096_000), "2024-02-29 12:34:56 UTC");
+        assert_eq!(utc(1_795_486_185_000), "2026-11-24 02:09:45 UTC");
+    }
+
+    #[test]
+    fn what_a_target_answers_cannot_steer_the_terminal() {
+        assert_eq!(plain("\u{1b}[2J\u{202e}x\n"), " [2J x ");
+    }
+}
