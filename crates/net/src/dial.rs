@@ -2,8 +2,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use crate::resolve::Resolver;
 use crate::stream::{self, Failure, Opened, Origin, Stream};
 use crate::targets::{Targets, shown};
 use crate::tls::{self, Tickets};
+use crate::unsent::{Unsent, any_address};
 use crate::{clock, race, tunnel};
 
 /// Protocols that a TLS handshake offers (ALPN), the preferred one first.
@@ -308,17 +308,14 @@ impl Dialer {
     ///
     /// With the outcome `dns` or `connect`.
     pub async fn udp(&self, origin: &Origin) -> Result<UdpSocket, Failure> {
-        let lost = |error: io::Error| Failure::new(Outcome::Connect, error.to_string());
         let addresses = self.addresses(origin).await?;
         let no_address = || Failure::new(Outcome::Dns, "no IP address to send to");
         let address = addresses.into_iter().next().ok_or_else(no_address)?;
-        let any: IpAddr = match address {
-            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let source = self.resolver.source(address).unwrap_or(any);
-        let socket = UdpSocket::bind((source, 0)).await.map_err(lost)?;
-        socket.connect(address).await.map_err(lost)?;
+        let source = self.resolver.source(address).unwrap_or_else(|| any_address(address));
+        let socket =
+            UdpSocket::bind((source, 0)).await.map_err(|error| Failure::of_opening(&error))?;
+        let connected = socket.connect(address).await;
+        connected.map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
         Ok(socket)
     }
 
@@ -328,7 +325,7 @@ impl Dialer {
             let reason = self.secrets.mask(&why);
             tracing::warn!(attempt = self.owner, reason, "target refused");
         }
-        Failure::new(Outcome::Connect, why)
+        Failure::unconnected(Some(Unsent::Denied), why)
     }
 
     /// The connector for TLS; made when the first user needs it, as reading the system's

@@ -14,6 +14,7 @@ mod stream;
 mod targets;
 mod tls;
 mod tunnel;
+mod unsent;
 
 pub use dial::{Dialer, Offer, OwnTls, Psk, Traffic};
 #[cfg(feature = "dtls")]
@@ -24,3 +25,4 @@ pub use stream::{
 };
 pub use targets::{Addresses, Targets};
 pub use tls::{Tickets, check_client_certificate, connector, probe_connector};
+pub use unsent::Unsent;

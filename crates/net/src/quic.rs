@@ -1,6 +1,6 @@
 //! Connections over QUIC: all of a core go through one socket for each local address.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyperscale_model::Outcome;
@@ -9,6 +9,7 @@ use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
 
 use crate::dial::{Dialer, Offer, Traffic};
 use crate::stream::{Failure, Opened, Origin};
+use crate::unsent::any_address;
 use crate::{clock, race};
 
 const HTTP3: Offer = &[b"h3"];
@@ -46,7 +47,7 @@ impl Dialer {
     ) -> Result<Connection, Failure> {
         let lost = |why: String| Failure::new(Outcome::Connect, why);
         let connecting = (self.endpoint(address))
-            .map_err(|error| lost(error.to_string()))?
+            .map_err(|error| Failure::of_opening(&error))?
             .connect_with(config, address, name)
             .map_err(|error| lost(error.to_string()))?;
         connecting.await.map_err(|error| match error {
@@ -56,11 +57,7 @@ impl Dialer {
     }
 
     fn endpoint(&self, to: SocketAddr) -> std::io::Result<Endpoint> {
-        let any: IpAddr = match to {
-            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let source = self.resolver.source(to).unwrap_or(any);
+        let source = self.resolver.source(to).unwrap_or_else(|| any_address(to));
         let mut endpoints = self.endpoints.borrow_mut();
         if let Some((_, known)) = endpoints.iter().find(|(known, _)| *known == source) {
             return Ok(known.clone());

@@ -10,7 +10,7 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 
 use crate::clock;
-use crate::stream::Failure;
+use crate::stream::{Failure, FailureKind};
 
 /// How long an attempt runs alone before the next address is tried beside it.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -39,6 +39,8 @@ pub(crate) async fn first<T, F: Future<Output = Result<T, Failure>>>(
                 Some(Ok(connection)) => return Ok(connection),
                 // A bad certificate is no better at another address.
                 Some(Err(this)) if this.outcome == Outcome::Tls => return Err(this),
+                // The address that the generator could not try may be the one that works.
+                Some(Err(_)) if matches!(failure.kind, FailureKind::Unsent(_)) => {}
                 Some(Err(this)) => failure = this,
                 None => break,
             }
@@ -69,6 +71,7 @@ fn poll_any<F: Future>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Unsent;
 
     const SILENT: u16 = 1;
     const REFUSING: u16 = 2;
@@ -94,6 +97,21 @@ mod tests {
         assert_eq!(raced(&[SILENT, REFUSING, OPEN], hour).await, Ok(OPEN));
         assert_eq!(raced(&[OPEN + 1, OPEN], hour).await, Ok(OPEN + 1));
         assert_eq!(raced(&[REFUSING, REFUSING], hour).await, Err("refused".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn an_address_that_could_not_be_tried_outweighs_a_refusal() {
+        let connect = |address: SocketAddr| async move {
+            let cause = (address.port() == OPEN).then_some(Unsent::NoPorts);
+            Err::<(), _>(Failure::unconnected(cause, "failed"))
+        };
+        for ports in [[OPEN, REFUSING], [REFUSING, OPEN]] {
+            let addresses = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+
+            let failure = first(&addresses, Duration::from_secs(3_600), connect).await.unwrap_err();
+
+            assert_eq!(failure.kind, FailureKind::Unsent(Unsent::NoPorts));
+        }
     }
 
     #[tokio::test]

@@ -12,6 +12,7 @@ use tokio::sync::Mutex;
 
 use crate::clock;
 use crate::stream::{Failure, Origin};
+use crate::unsent::Unsent;
 
 /// How long a failed lookup is believed, so that a thousand users do not ask at once again.
 const FAILURE_TTL: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ pub(crate) struct Resolver {
 #[derive(Debug)]
 struct Found {
     at: Instant,
-    addresses: Result<Rc<[SocketAddr]>, String>,
+    addresses: Result<Rc<[SocketAddr]>, Failure>,
 }
 
 impl Resolver {
@@ -51,8 +52,7 @@ impl Resolver {
             (Some(fixed), _) => self.of_family(host, fixed.iter().map(|address| address.at(*port))),
             (None, Ok(ip)) => return Ok(vec![SocketAddr::new(ip, *port)]),
             (None, Err(_)) => self.addresses(host).await,
-        };
-        let addresses = addresses.map_err(|message| Failure::new(Outcome::Dns, message))?;
+        }?;
         let with_port = |address: &SocketAddr| match address.port() {
             0 => SocketAddr::new(address.ip(), *port),
             _ => *address,
@@ -91,7 +91,7 @@ impl Resolver {
     }
 
     /// What a name leads to, without ports.
-    async fn addresses(&self, host: &str) -> Result<Rc<[SocketAddr]>, String> {
+    async fn addresses(&self, host: &str) -> Result<Rc<[SocketAddr]>, Failure> {
         let name = {
             let mut names = self.names.borrow_mut();
             Rc::clone(names.entry(host.to_owned()).or_default())
@@ -109,7 +109,13 @@ impl Resolver {
         }
         let addresses = match tokio::net::lookup_host((host, 0)).await {
             Ok(found) => self.of_family(host, found),
-            Err(error) => Err(format!("cannot resolve `{host}`: {error}")),
+            Err(error) => {
+                let message = format!("cannot resolve `{host}`: {error}");
+                Err(match Unsent::of_lookup(&error) {
+                    None => Failure::new(Outcome::Dns, message),
+                    cause => Failure::unconnected(cause, message),
+                })
+            }
         };
         *name = Some(Found { at: now, addresses: addresses.clone() });
         addresses
@@ -119,7 +125,7 @@ impl Resolver {
         &self,
         host: &str,
         addresses: impl Iterator<Item = SocketAddr>,
-    ) -> Result<Rc<[SocketAddr]>, String> {
+    ) -> Result<Rc<[SocketAddr]>, Failure> {
         let mut wanted: Vec<SocketAddr> = Vec::new();
         for address in addresses {
             if is_of(self.settings.dns.family, &address) && !wanted.contains(&address) {
@@ -127,7 +133,8 @@ impl Resolver {
             }
         }
         if wanted.is_empty() {
-            return Err(format!("`{host}` has no address of the IP family in `dns.family`"));
+            let message = format!("`{host}` has no address of the IP family in `dns.family`");
+            return Err(Failure::new(Outcome::Dns, message));
         }
         Ok(wanted.into())
     }

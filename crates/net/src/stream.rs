@@ -16,13 +16,14 @@ use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::unsent::Unsent;
 use crate::{clock, race, tls};
 
 /// Bytes that a core reads at once.
 pub const SCRATCH_BYTES: usize = 64 << 10;
 
 /// Why an exchange failed, in the words of an outcome.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Failure {
     /// The outcome.
     pub outcome: Outcome,
@@ -44,6 +45,8 @@ pub enum FailureKind {
     InvalidUrl,
     /// The test blocks the host or the address.
     Blocked,
+    /// The generator could not send the request.
+    Unsent(Unsent),
     /// Nothing listens on the port.
     Refused,
     /// The body cannot be decompressed.
@@ -60,6 +63,17 @@ impl Failure {
     /// A failure with an outcome, in words.
     pub fn new(outcome: Outcome, message: impl Into<String>) -> Self {
         Self { outcome, message: message.into(), is_stale: false, kind: FailureKind::Other }
+    }
+
+    /// A failure to connect, which is the generator's own if it has such a cause.
+    pub fn unconnected(cause: Option<Unsent>, message: impl Into<String>) -> Self {
+        let kind = cause.map_or(FailureKind::Other, FailureKind::Unsent);
+        Self { kind, ..Self::new(Outcome::Connect, message) }
+    }
+
+    /// A socket could not be created, or bound to a free port.
+    pub(crate) fn of_opening(error: &io::Error) -> Self {
+        Self::unconnected(Unsent::of_opening(error), error.to_string())
     }
 }
 
@@ -110,21 +124,23 @@ pub(crate) async fn connect(
     address: SocketAddr,
     source: Option<IpAddr>,
 ) -> Result<TcpStream, Failure> {
-    let failed = |message: String| Failure::new(Outcome::Connect, message);
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
-    let socket = socket.map_err(|error| failed(error.to_string()))?;
+    let socket = socket.map_err(|error| Failure::of_opening(&error))?;
     if let Some(source) = source {
-        let bound = socket.bind(SocketAddr::new(source, 0));
-        bound.map_err(|error| failed(format!("cannot connect from {source}: {error}")))?;
+        socket.bind(SocketAddr::new(source, 0)).map_err(|error| {
+            let message = format!("cannot connect from {source}: {error}");
+            Failure { message, ..Failure::of_opening(&error) }
+        })?;
     }
     let stream = socket.connect(address).await.map_err(|error| {
         let kind = match error.kind() {
             io::ErrorKind::ConnectionRefused => FailureKind::Refused,
-            _ => FailureKind::Other,
+            _ => Unsent::of_connecting(&error, address)
+                .map_or(FailureKind::Other, FailureKind::Unsent),
         };
-        Failure { kind, ..failed(format!("{address}: {error}")) }
+        Failure { kind, ..Failure::new(Outcome::Connect, format!("{address}: {error}")) }
     })?;
-    stream.set_nodelay(true).map_err(|error| failed(error.to_string()))?;
+    stream.set_nodelay(true).map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
     Ok(stream)
 }
 

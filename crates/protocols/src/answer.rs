@@ -11,6 +11,7 @@ use hyperscale_net::{Opened, Peer, clock};
 
 use crate::http::{Events, Feed};
 use crate::notes::Notes;
+use crate::pace::Pace;
 use crate::script::{Event, EventKind};
 
 /// The largest body that checks and captures read.
@@ -38,6 +39,8 @@ pub struct Trace {
     pub peer: RefCell<Option<Rc<Peer>>>,
     /// Requests that went out again because the server had closed an idle connection.
     pub resent: Cell<u32>,
+    /// Whether a redirect was followed.
+    pub redirected: Cell<bool>,
     rare: OnceCell<Box<Rare>>,
 }
 
@@ -52,6 +55,7 @@ pub(crate) struct Rare {
     pub(crate) id: Cell<Option<TraceId>>,
     pub(crate) screenshot: RefCell<Option<String>>,
     pub(crate) provisional: RefCell<Vec<Provisional>>,
+    pace: OnceCell<Rc<Pace>>,
 }
 
 /// A value that a later step of its iteration can replace: a number that stands for it, its metric, and the value.
@@ -74,6 +78,17 @@ impl std::fmt::Display for TraceId {
 impl Trace {
     pub(crate) fn rare(&self) -> &Rare {
         self.rare.get_or_init(Box::default)
+    }
+
+    /// The arrivals of its events. Only streams ask for it.
+    pub(crate) fn pace(&self) -> &Rc<Pace> {
+        self.rare().pace.get_or_init(Rc::default)
+    }
+
+    /// Whether the call is a stream that has delivered an event, and whose present silence is not unusual:
+    /// at most twice its longest gap so far, plus 250 ms.
+    pub fn is_flowing(&self, now: Instant) -> bool {
+        self.rare.get().and_then(|rare| rare.pace.get()).is_some_and(|pace| pace.is_flowing(now))
     }
 
     /// The `server-timing` headers of its responses, a line each.
@@ -110,7 +125,9 @@ impl Trace {
     pub fn restart(&self) {
         self.set_first_byte(None);
         self.status.set(None);
+        self.redirected.set(false);
         self.take_screenshot();
+        self.rare.get().and_then(|rare| rare.pace.get()).iter().for_each(|pace| pace.restart());
         self.rare.get().iter().for_each(|rare| rare.server_timing.borrow_mut().clear());
     }
 

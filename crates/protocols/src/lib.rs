@@ -21,6 +21,7 @@ mod llm;
 mod mqtt;
 mod nats;
 mod notes;
+mod pace;
 mod payload;
 mod plugin;
 mod process;

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::EventLimit;
 use crate::decode;
+use crate::pace::Pace;
 use crate::spec::MetricSpec;
 
 /// What a step with `events` records beside the metrics of all requests.
@@ -58,6 +59,8 @@ pub(crate) struct Events {
     last: Instant,
     first: Option<f64>,
     gaps: Vec<f64>,
+    /// Shared with the trace of the call.
+    pub(super) pace: Option<Rc<Pace>>,
     /// Whether nothing more is read.
     pub(crate) is_over: bool,
 }
@@ -80,6 +83,7 @@ impl Events {
             last: clock::now(),
             first: None,
             gaps: Vec::new(),
+            pace: None,
             is_over: false,
         }
     }
@@ -95,7 +99,9 @@ impl Events {
 
     /// Forgets the body of a redirect or a challenge, but not when the request began.
     pub(crate) fn restart(&mut self) {
-        *self = Self { last: self.last, listener: self.listener.take(), ..Self::new(&self.limit) };
+        let (listener, pace) = (self.listener.take(), self.pace.take());
+        pace.iter().for_each(|pace| pace.restart());
+        *self = Self { last: self.last, listener, pace, ..Self::new(&self.limit) };
     }
 
     /// Takes a part of the body.
@@ -145,6 +151,9 @@ impl Events {
         let counts = self.listener.is_none()
             && self.limit.having.as_ref().is_none_or(|pointer| has(&self.data, pointer));
         self.data.clear();
+        if let Some(pace) = self.pace.as_ref().filter(|_| counts || self.listener.is_some()) {
+            pace.on_event(now);
+        }
         if !counts {
             (self.skipped, self.is_over) = (self.skipped + 1, self.has_end);
             return;

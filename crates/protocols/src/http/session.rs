@@ -155,6 +155,9 @@ impl Session {
             Keep::Failed(limit) if answer.kept.events.is_some() => Keep::All(limit),
             keep => keep,
         };
+        if let Some(events) = &answer.kept.events {
+            events.borrow_mut().pace = Some(Rc::clone(answer.trace.pace()));
+        }
         let mut response = exchange(http, self, prepared, answer).await?;
         let is_followed = prepared.redirects > 0 && is_redirect(&response);
         if is_followed || is_challenge(&response, prepared) {
@@ -244,6 +247,7 @@ async fn follow_up(
                     Failure::new(Outcome::Protocol, format!("invalid redirect: {error}"))
                 })?;
             has_answered = false;
+            answer.trace.redirected.set(true);
         } else if is_challenge(&response, &prepared)
             && !has_answered
             && session.takes_challenge(&response, &prepared)
@@ -401,7 +405,10 @@ async fn exchange_kept(
             return result;
         }
         is_retried = true;
+        // Only the last request of a chain of redirects goes out again.
+        let was_redirected = answer.trace.redirected.get();
         answer.trace.restart();
+        answer.trace.redirected.set(was_redirected);
         answer.trace.resent.set(answer.trace.resent.get() + 1);
     }
 }
