@@ -2,7 +2,7 @@
 
 use hyperscale_k6::{Dialect, Script};
 use hyperscale_report::{headline, summary_text};
-use hyperscale_results::JobResult;
+use hyperscale_results::{JobResult, plain};
 
 use crate::console::{Display, say};
 use crate::exit::{Exit, Failure};
@@ -64,7 +64,12 @@ fn tell_doubts(result: &JobResult, exit: Exit) {
     {
         say(&format!("warning: {doubt}"));
     }
-    let failed = result.summary.thresholds.iter().filter(|threshold| !threshold.passed);
+    for threshold in &result.summary.thresholds {
+        if let Some(why) = &threshold.not_judged {
+            say(&plain(&format!("warning: `{}` is not judged: {why}", threshold.label())));
+        }
+    }
+    let failed = result.summary.thresholds.iter().filter(|threshold| threshold.has_failed());
     let failed = failed.filter_map(|it| Some(it.expression.rsplit_once(": ")?.0));
     let mut metrics: Vec<&str> = failed.collect();
     metrics.sort_unstable();

@@ -105,7 +105,7 @@ impl Crew {
         if run.idle.borrow().is_empty()
             && vus >= run.slice.count(u64::from(self.load.vus_max())).max(1)
         {
-            let failing = [(LoadCause::VuFailed, run.tally.borrow().failing)];
+            let failing = [run.tally.borrow().failing_vus()];
             let most = self.ended.iter().chain(&failing).find(|(_, gone)| gone * 2 > vus);
             return Err(most.map_or(LoadCause::NoFreeVu, |(cause, _)| *cause));
         }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, PartIndex, Sample};
+use hyperscale_metrics::{Exchange, PartIndex, Progress, Sample};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
@@ -17,7 +17,8 @@ use crate::run::Run;
 use crate::sampler::Unmeasured;
 use crate::slowest::Ended;
 
-/// A call on its way. If it is a request and its VU is cut, it is counted as cancelled.
+/// A call on its way. If it is a request and its VU is cut, it has the outcome of its last try, and
+/// without one it is counted as cancelled.
 pub(crate) struct Flight {
     pub(crate) run: Rc<Run>,
     pub(crate) step: StepIndex,
@@ -28,6 +29,10 @@ pub(crate) struct Flight {
     pub(crate) trace: Trace,
     /// Present from the start of a request until it is counted.
     open: Option<(Ticket, Option<PartIndex>)>,
+    /// The try before the current one, if that failed. Few have one, and each VU's task must stay small.
+    pub(crate) failed: Option<Box<Sample>>,
+    /// Set if it is a stream that a script holds open.
+    pub(crate) is_held: bool,
 }
 
 impl Flight {
@@ -39,13 +44,15 @@ impl Flight {
         start: Instant,
     ) -> Self {
         run.recorder.borrow_mut().start(step, part);
-        let open = Some((run.in_flight.borrow_mut().begin(start), part));
-        Self { run: Rc::clone(run), step, from, start, trace: Trace::default(), open }
+        let mut flight = Self::uncounted(run, step, from, start);
+        flight.open = Some((run.in_flight.borrow_mut().begin(start), part));
+        flight
     }
 
     /// A call that never counts as a request.
     pub(crate) fn uncounted(run: &Rc<Run>, step: StepIndex, from: Instant, start: Instant) -> Self {
-        Self { run: Rc::clone(run), step, from, start, trace: Trace::default(), open: None }
+        let (run, trace) = (Rc::clone(run), Trace::default());
+        Self { run, step, from, start, trace, open: None, failed: None, is_held: false }
     }
 
     pub(crate) const fn is_request(&self) -> bool {
@@ -54,29 +61,68 @@ impl Flight {
 
     /// Counts the end of a request.
     pub(crate) fn land(&mut self, outcome: Outcome, end: Instant) {
+        self.count(&self.sample(outcome, end), end);
+    }
+
+    /// Remembers a try that failed, and is followed by another.
+    pub(crate) fn fail_try(&mut self, outcome: Outcome, end: Instant) {
+        self.failed = Some(Box::new(self.sample(outcome, end)));
+    }
+
+    /// Ends a request whose current try has no outcome. True if an earlier one had, which is then counted.
+    pub(crate) fn land_as_last_try(&mut self, end: Instant) -> bool {
+        let Some(last) = self.failed.take() else { return false };
+        let now = self.sample(last.outcome, end);
+        let (status, first_byte) = (last.status, last.first_byte);
+        let service_time = last.service_time.max(now.service_time);
+        self.count(&Sample { status, first_byte, service_time, ..now }, end);
+        true
+    }
+
+    /// Takes back a request that the generator could not send.
+    pub(crate) fn withdraw(&mut self) {
         let Some((ticket, part)) = self.open.take() else { return };
         self.run.in_flight.borrow_mut().end(ticket);
-        let sample = self.sample(outcome, end);
-        let mut recorder = self.run.recorder.borrow_mut();
-        (0..self.trace.resent.get()).for_each(|_| recorder.retry(self.step));
-        recorder.request(self.step, &sample);
-        if let Some(part) = part {
-            recorder.request_of_part(part, &sample);
-        }
-        if outcome != Outcome::Cancelled {
-            let phases = self.trace.phases(self.from, self.start, end);
-            recorder.spend(self.step, part, |spent| spent.record(&phases, sample.status.is_some()));
-            if let Some(header) = self.trace.server_timing() {
+        self.run.recorder.borrow_mut().withdraw(self.step, part);
+    }
+
+    fn count(&mut self, sample: &Sample, end: Instant) {
+        let Some((ticket, part)) = self.open.take() else { return };
+        let Self { run, step, trace, .. } = &*self;
+        run.in_flight.borrow_mut().end(ticket);
+        run.as_due_at(self.from, || {
+            let mut recorder = run.recorder.borrow_mut();
+            (0..trace.resent.get()).for_each(|_| recorder.retry(*step));
+            recorder.request_of_part(*step, part, sample);
+            if trace.redirected.get() {
+                recorder.redirected(*step, part);
+            }
+            if sample.outcome == Outcome::Cancelled {
+                return recorder.cut(*step, part, self.progress(end), sample.latency);
+            }
+            let phases = trace.phases(self.from, self.start.min(end), end);
+            recorder.spend(*step, part, |spent| spent.record(&phases, sample.status.is_some()));
+            if let Some(header) = trace.server_timing() {
                 for (name, time) in server_times(&header) {
-                    recorder.spend(self.step, part, |spent| spent.record_server(name, time));
+                    recorder.spend(*step, part, |spent| spent.record_server(name, time));
                 }
             }
+        });
+    }
+
+    fn progress(&self, now: Instant) -> Progress {
+        match self.trace.first_byte.get() {
+            _ if self.is_held || self.trace.is_flowing(now) => Progress::Flowing,
+            Some(_) => Progress::Begun,
+            None => Progress::Silent,
         }
     }
 
     /// Keeps a request that is among the slowest of its step, unless the test keeps no examples.
     pub(crate) fn keep_if_slow(&self, ready: &Ready, outcome: Outcome, end: Instant) {
-        let Self { run, step, from, start, trace, open: Some((_, part)) } = self else { return };
+        let Self { run, step, from, start, trace, open: Some((_, part)), .. } = self else {
+            return;
+        };
         let (mut slowest, latency) =
             (run.slowest.borrow_mut(), end.saturating_duration_since(*from));
         if slowest.wants(*step, *part, latency) && run.plan().run.samples > 0 {
@@ -92,12 +138,14 @@ impl Flight {
 
     fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
         let trace = &self.trace;
+        // A first byte that did not come in time would have come later still.
+        let first_byte = trace.first_byte.get().or((outcome == Outcome::Timeout).then_some(end));
         Sample {
             outcome,
             status: trace.status.get(),
             latency: end.saturating_duration_since(self.from),
             service_time: end.saturating_duration_since(self.start),
-            first_byte: trace.first_byte.get().map(|at| at.saturating_duration_since(self.start)),
+            first_byte: first_byte.map(|at| at.saturating_duration_since(self.start)),
             connect: trace.connect.get(),
             tls: trace.tls.get(),
             bytes_in: trace.bytes_in.get(),
@@ -148,7 +196,7 @@ impl Flight {
 
 impl Drop for Flight {
     fn drop(&mut self) {
-        if self.is_request() {
+        if self.is_request() && !self.land_as_last_try(clock::now()) {
             self.land(Outcome::Cancelled, clock::now());
             if let Some(sampler) = &self.run.sampler {
                 sampler.unmeasured(&self.run, self.step, Unmeasured::Cancelled);

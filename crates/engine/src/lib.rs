@@ -16,6 +16,7 @@ mod control;
 mod core;
 mod cpu_quota;
 mod draws;
+mod due;
 mod executor;
 mod flight;
 mod in_flight;

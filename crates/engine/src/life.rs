@@ -17,6 +17,9 @@ use crate::user::{Flow, User};
 const SETUP_PAUSE: Duration = Duration::from_secs(1);
 const SETUPS_MAX: u32 = 5;
 
+/// A setup that ends badly, or not at all, after this long has kept its VU from its load.
+const SETUP_LONG: Duration = Duration::from_secs(1);
+
 /// Time for connections to end politely.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 
@@ -85,10 +88,7 @@ impl User {
             self.begun += 1;
             run.begin_iteration(self.number);
             let ended = control.until_cut(pin!(self.iteration(&run))).await;
-            run.end_iteration(self.number, ended.is_none());
-            if let Some(limit) = self.limit.take().filter(|_| ended.is_some()) {
-                run.tally.borrow_mut().counts.limit(limit);
-            }
+            self.count_iteration(ended.is_none());
             if ended.is_some() && !self.has_requested && run.program.has_requests {
                 run.recorder.borrow_mut().idle_iteration();
             }
@@ -112,6 +112,7 @@ impl User {
         if !run.program.teardown.is_empty() {
             self.intended = None;
             control.until_cut(pin!(self.teardown(&run))).await;
+            self.cut_timers();
             self.end_iteration(true);
         }
         if let Some(close) = self.net.sessions.close() {
@@ -123,7 +124,11 @@ impl User {
     }
 
     fn end_cause(&self) -> LoadCause {
-        if self.has_stopped { LoadCause::VuStopped } else { LoadCause::VuFailed }
+        if self.has_stopped {
+            LoadCause::VuStopped
+        } else {
+            self.unsent.unwrap_or(LoadCause::VuFailed)
+        }
     }
 
     /// Runs the VU's setup until it succeeds: without what it gives, no iteration could do its work. If the
@@ -132,15 +137,27 @@ impl User {
     async fn set_up(&mut self, quota: Quota) -> Result<(), Option<LoadCause>> {
         let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
         let has_time = matches!(quota, Quota::Unlimited | Quota::Assigned);
-        let mut tries = 0;
+        let (mut tries, start) = (0, clock::now());
         let result = loop {
             let ended = control.until_cut(pin!(self.setup(&run))).await;
             tries += 1;
+            self.cut_timers();
+            let is_unfinished = ended != Some(Flow::Next) && !self.has_stopped;
+            if tries == 1
+                && is_unfinished
+                && quota == Quota::Unlimited
+                && clock::now() - start >= SETUP_LONG
+            {
+                run.take_back(LoadCause::SetupUnfinished, start);
+            }
             let is_over = control.is_leaving() || (!has_time && tries == SETUPS_MAX);
             match ended {
                 Some(Flow::EndIteration) if !is_over => {
                     if tries == 1 {
-                        run.count_time(|tally| tally.failing += 1);
+                        run.count_time(|tally| {
+                            tally.failing += 1;
+                            tally.failing_for = self.unsent;
+                        });
                     }
                     let pause = pin!(clock::sleep_until(clock::now() + SETUP_PAUSE));
                     control.until_cut(pause).await;

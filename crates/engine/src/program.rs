@@ -2,6 +2,7 @@
 //! compiled.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hyperscale_expr::{CompiledCapture, EvalError};
@@ -35,6 +36,8 @@ pub(crate) struct Program {
     pub(crate) vu_rows: VuRows,
     pub(crate) iteration_duration: Option<SeriesIndex>,
     pub(crate) failed_iterations: Option<SeriesIndex>,
+    /// The series of `iteration_failures` for each request.
+    pub(crate) failed_steps: BTreeMap<StepIndex, SeriesIndex>,
     /// Whether VUs have pages or tokens.
     pub(crate) has_visits: bool,
     /// The tokens that VUs share.
@@ -154,8 +157,15 @@ impl Program {
         };
         let iteration_duration = maker.flow_series(FlowMetric::IterationDuration, "");
         let failed_iterations = maker.flow_series(FlowMetric::FailedIterations, "");
+        let steps = plan.steps.iter().zip((0..).map(StepIndex));
+        let failed_steps = (steps.filter(|(step, _)| step.workflow == work.workflow()))
+            .filter_map(|(step, index)| {
+                let reason = format!("step `{}` failed", step.name);
+                Some((index, maker.flow_series(FlowMetric::IterationFailures, &reason)?))
+            })
+            .collect();
         let mut all = |steps: &[Step]| maker.ops(steps);
-        let mut program = || -> Result<Self, EvalError> {
+        let program = || -> Result<Self, EvalError> {
             let mut program = Self {
                 setup: all(&workflow.vu_setup)?,
                 steps: all(&workflow.steps)?,
@@ -166,6 +176,7 @@ impl Program {
                 vu_rows: VuRows::of(plan, work.workflow(), (&work.slice, &work.rows.slice)),
                 iteration_duration,
                 failed_iterations,
+                failed_steps,
                 has_visits: reads_pages || has_tokens,
                 tokens: Tokens::default(),
             };

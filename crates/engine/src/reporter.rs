@@ -7,6 +7,7 @@ use hyperscale_metrics::{Strain, WindowFigures};
 use hyperscale_net::clock;
 
 use crate::CoreNews;
+use crate::due::OpenWindow;
 use crate::run::Run;
 use crate::strain::StrainMeter;
 
@@ -16,41 +17,28 @@ const AWAY_MIN: Duration = Duration::from_secs(1);
 /// The clock of an attempt's windows on one core.
 pub(crate) struct Reporter {
     run: Rc<Run>,
-    zero: Instant,
-    length: Duration,
+    /// Any window of the attempt: the others follow from it.
+    windows: OpenWindow,
     strain: StrainMeter,
 }
 
 impl Reporter {
-    pub(crate) fn new(run: Rc<Run>, zero: Instant) -> Self {
-        let length = run.work.window.max(Duration::from_millis(10));
-        Self { run, zero, length, strain: StrainMeter::new() }
-    }
-
-    fn number(&self, at: Instant) -> u64 {
-        let elapsed = at.saturating_duration_since(self.zero).as_nanos();
-        u64::try_from(elapsed / self.length.as_nanos()).unwrap_or(u64::MAX)
-    }
-
-    fn begin(&self, window: u64) -> Instant {
-        let nanos = self.length.as_nanos().saturating_mul(u128::from(window));
-        self.zero + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+    pub(crate) fn new(run: Rc<Run>, windows: OpenWindow) -> Self {
+        Self { run, windows, strain: StrainMeter::new() }
     }
 
     pub(crate) async fn tell_each(mut self) {
-        let mut window = self.number(clock::now());
         loop {
-            let (due, busy) = (self.begin(window + 1), clock::thread_busy());
+            let (due, busy) = (self.windows.moved_to(clock::now()).end, clock::thread_busy());
             clock::sleep_until(due).await;
             let late = clock::now().saturating_duration_since(due);
             let away = late.saturating_sub(clock::thread_busy().saturating_sub(busy));
             if away > AWAY_MIN {
                 self.run.tally.borrow_mut().away += away;
+                self.run.miss_since(due);
             }
             // What a late clock finds belongs to the window that has just ended.
-            let ended = self.begin(self.number(clock::now())).checked_sub(Duration::from_nanos(1));
-            self.tell(ended.unwrap_or(self.zero), false).await;
-            window = self.number(clock::now());
+            self.tell(self.windows.moved_to(clock::now()).just_before(), false).await;
         }
     }
 
@@ -69,8 +57,10 @@ impl Reporter {
         let (in_flight, oldest) = run.in_flight.borrow().at(clock::now());
         let (vus, ended_vus) = run.take_vus(is_last);
         let slowest = run.slowest.borrow_mut().take(&run.recorder.borrow(), &run.work.secrets);
+        let told = self.windows.moved_to(at);
+        let open = run.window.replace(Some(told.moved_to(told.end))).unwrap_or(told);
+        let counted = run.recorder.borrow_mut().take_window(open.number, told.number);
         let figures = WindowFigures {
-            figures: run.recorder.borrow_mut().take(),
             vus,
             busiest_core,
             exchanges: run.take_samples(),
@@ -81,11 +71,12 @@ impl Reporter {
             is_last,
             slowest,
             readings: run.readings.take(),
+            ..counted
         };
         if figures.figures.requests() > 0 {
             run.requested_at.set(Some(at));
         }
-        let window = self.number(at);
+        let window = told.number;
         run.tell(CoreNews::Window { window, figures: Box::new(figures), ended_vus }).await;
     }
 }

@@ -19,6 +19,7 @@ use tokio::sync::{Notify, mpsc};
 use crate::control::Control;
 use crate::core::Common;
 use crate::draws::NoRows;
+use crate::due::OpenWindow;
 use crate::executor::{self, Begin};
 use crate::in_flight::InFlight;
 use crate::iterations::Iterations;
@@ -51,6 +52,8 @@ pub(crate) struct Run {
     pub(crate) iterations_done: u64,
     pub(crate) program: Program,
     pub(crate) recorder: RefCell<Recorder>,
+    /// The window into which it counts, once it has started.
+    pub(crate) window: Cell<Option<OpenWindow>>,
     pub(crate) slowest: RefCell<Slowest>,
     /// What was scraped since the last window.
     pub(crate) readings: RefCell<Vec<Reading>>,
@@ -189,6 +192,7 @@ impl Run {
             sampler: Sampler::of(&work, &program),
             program,
             recorder: RefCell::new(recorder),
+            window: Cell::new(None),
             slowest: RefCell::default(),
             readings: RefCell::default(),
             in_flight: RefCell::default(),
@@ -356,12 +360,37 @@ impl Run {
 
     /// Counts a start of an arrival rate that is not made.
     pub(crate) fn drop_start(&self, cause: LoadCause, lag: Duration) {
-        match cause {
-            LoadCause::GeneratorLate => self.recorder.borrow_mut().drop_late_start(lag),
-            _ => self.recorder.borrow_mut().drop_starts(1),
-        }
+        let now = clock::now();
+        let due = now.checked_sub(lag).unwrap_or(now);
+        self.as_due_at(due, || {
+            match cause {
+                LoadCause::GeneratorLate => self.recorder.borrow_mut().drop_late_start(lag),
+                _ => self.recorder.borrow_mut().drop_starts(1),
+            }
+            self.drop_iterations(1);
+        });
         self.tally.borrow_mut().counts.miss(cause, 1);
-        self.drop_iterations(1);
+        self.miss_since(due);
+    }
+
+    /// Notes that load which is missing was due at an instant.
+    pub(crate) fn miss_since(&self, due: Instant) {
+        self.tally.borrow_mut().counts.miss_since(self.job_time(due).unwrap_or_default());
+    }
+
+    /// Counts what a VU has done since an instant as missing: one iteration, or its time if VUs loop.
+    pub(crate) fn take_back(&self, cause: LoadCause, since: Instant) {
+        let load = &self.workflow().load;
+        let amount = match load.kind() {
+            LoadKind::Looping => {
+                let [from, to] =
+                    [since, clock::now()].map(|at| self.load_time(at).min(load.duration()));
+                u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(u64::MAX)
+            }
+            LoadKind::Iterations | LoadKind::Arrivals => 1,
+        };
+        self.tally.borrow_mut().counts.miss(cause, amount);
+        self.miss_since(since);
     }
 
     pub(crate) fn share(&self) -> Share<'_> {
@@ -592,7 +621,9 @@ impl Run {
         }
         self.phase.set(Phase::Running);
         self.zeros.set(Some((job_zero, load_zero)));
-        let windows = Reporter::new(Rc::clone(&self), job_zero);
+        let first = OpenWindow::at(job_zero, self.work.window, clock::now());
+        self.window.set(Some(first));
+        let windows = Reporter::new(Rc::clone(&self), first);
         let windows = tokio::task::spawn_local(windows.tell_each());
         while clock::now() < at && self.stopping().is_none() {
             tokio::select! {
@@ -605,6 +636,9 @@ impl Run {
         let delay = now.saturating_duration_since(due_since);
         if delay <= SHIFT_MAX {
             self.zeros.set(Some((job_zero, load_zero + delay)));
+        }
+        if delay > SHIFT_MAX {
+            self.miss_since(due_since);
         }
         let begin = Begin { position, told_at: (delay > SHIFT_MAX).then_some(at) };
         let scrapes = crate::scrapes::start(&self, job_zero);
@@ -619,7 +653,7 @@ impl Run {
             }
             Ok(()) | Err(_) => None,
         };
-        let mut last = Reporter::new(Rc::clone(&self), job_zero);
+        let mut last = Reporter::new(Rc::clone(&self), first);
         last.tell(clock::now(), true).await;
         let end = match (outcome.err().or(lost), self.aborted.take(), self.stopping()) {
             (Some(message), ..) => RunEnd::Lost(message),

@@ -21,6 +21,8 @@ pub(crate) struct Tally {
     pub(crate) ended: Vec<(LoadCause, u64)>,
     /// VUs whose setup has failed, and is tried again.
     pub(crate) failing: u64,
+    /// Why the generator could not send the setup of the last of them, if that was its failure.
+    pub(crate) failing_for: Option<LoadCause>,
     /// After a stop, the VUs that still finish an iteration. The gate accounts for the others.
     pub(crate) finishing: Option<u64>,
 }
@@ -88,13 +90,13 @@ impl Tally {
         if !is_raised && !matches!(load, Load::ExternallyControlled { .. }) {
             wanted = wanted.min(due);
         }
-        let counts = &mut self.counts;
+        let (failing, counts) = (self.failing_vus(), &mut self.counts);
         counts.due += due;
         counts.surplus += wanted.saturating_sub(due).cast_signed();
         counts.miss(LoadCause::ScaledDown, due.saturating_sub(wanted));
         let mut left = wanted;
         let ended = self.ended.iter().copied().filter(|_| self.finishing.is_none());
-        for (cause, vus) in ended.chain([(LoadCause::VuFailed, self.failing)]) {
+        for (cause, vus) in ended.chain([failing]) {
             let missing = of_vus(vus).min(left);
             counts.miss(cause, missing);
             left -= missing;
@@ -107,6 +109,11 @@ impl Tally {
             left -= missing;
         }
         counts.vu_time += left;
+    }
+
+    /// The VUs whose setup is tried again, with the cause.
+    pub(crate) fn failing_vus(&self) -> (LoadCause, u64) {
+        (self.failing_for.unwrap_or(LoadCause::VuFailed), self.failing)
     }
 
     /// Takes the counts of a window.

@@ -4,6 +4,7 @@ mod checks;
 mod exchange;
 mod request;
 mod steps;
+mod timers;
 mod tokens;
 mod visit;
 
@@ -12,7 +13,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_expr::{EvalError, Scope};
-use hyperscale_metrics::{OwnLimit, SeriesIndex};
+use hyperscale_metrics::{LoadCause, OwnLimit, SeriesIndex};
 use hyperscale_model::SplitMix;
 use hyperscale_net::clock;
 use hyperscale_plan::LocalIndex;
@@ -40,6 +41,14 @@ pub(crate) enum Flow {
     Next,
     EndIteration,
     EndVu,
+}
+
+/// The kind of step that has failed an iteration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FailedBy {
+    /// `assert`, `fail`, or `on_max: fail`.
+    Rule,
+    Request,
 }
 
 /// What a user has of its protocols.
@@ -76,10 +85,16 @@ pub(crate) struct User {
     pub(crate) has_requested: bool,
     /// A limit of Hyperscale that the iteration has reached.
     pub(crate) limit: Option<OwnLimit>,
+    /// When the first request of the iteration was due.
+    pub(crate) first_due: Option<Instant>,
+    /// Why the generator could not send a request of the iteration.
+    pub(crate) unsent: Option<LoadCause>,
+    /// The iteration and the groups whose durations are being measured, the innermost last.
+    timers: Vec<(SeriesIndex, Instant)>,
     /// Set if `stop: vu` ended it, not a failure.
     pub(crate) has_stopped: bool,
-    /// Whether a step has failed the iteration, the setup or the teardown.
-    has_failed: bool,
+    /// What has failed the iteration, the setup or the teardown.
+    failed_by: Option<FailedBy>,
     /// Total time that it has waited for the lease.
     unleased: Duration,
     /// Requests that last as long as a stream of its script, by the stream's number.
@@ -117,7 +132,10 @@ impl User {
             has_requested: false,
             limit: None,
             has_stopped: false,
-            has_failed: false,
+            failed_by: None,
+            first_due: None,
+            unsent: None,
+            timers: Vec::new(),
             unleased: Duration::ZERO,
             streams: None,
             helpers: Vec::new(),
@@ -129,7 +147,8 @@ impl User {
     /// Resets what belongs to one iteration. `row` is its number over the whole load.
     pub(crate) fn prepare_iteration(&mut self, row: u64, draw: Option<u64>) {
         let run = Rc::clone(&self.run);
-        (self.has_requested, self.has_failed) = (false, false);
+        (self.has_requested, self.failed_by) = (false, None);
+        (self.first_due, self.unsent) = (None, None);
         self.place.is_in_iteration = true;
         self.place.iteration = self.begun;
         self.place.row = row;
@@ -146,25 +165,40 @@ impl User {
     }
 
     pub(crate) fn setup<'a>(&'a mut self, run: &'a Run) -> impl Future<Output = Flow> {
-        (self.place.is_in_iteration, self.has_failed) = (false, false);
+        (self.place.is_in_iteration, self.failed_by, self.unsent) = (false, None, None);
         self.steps(&run.program.setup)
     }
 
     #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
     pub(crate) fn iteration<'a>(&'a mut self, run: &'a Run) -> impl Future<Output = Flow> {
         async move {
-            let start = run.program.iteration_duration.map(|_| self.own_time());
+            self.start_timer(run.program.iteration_duration);
             let flow = self.steps(&run.program.steps).await;
-            if let Some(start) = start {
-                self.record_since(self.run.program.iteration_duration, start);
-            }
-            if !self.has_failed {
-                self.run.record(self.run.program.failed_iterations, 0.0);
-            }
+            self.stop_timer(run.program.iteration_duration);
             if run.plan().net.renews_connections {
                 self.drop_connections();
             }
             flow
+        }
+    }
+
+    /// Counts the end of an iteration, at the time at which its first request was due.
+    pub(crate) fn count_iteration(&mut self, was_cut: bool) {
+        let (run, due) = (&self.run, self.first_due.unwrap_or_else(clock::now));
+        let (has_failed, unsent) = (self.failed_by.is_some(), self.unsent.filter(|_| !was_cut));
+        run.as_due_at(due, || {
+            run.end_iteration(self.number, was_cut);
+            if has_failed || (!was_cut && unsent.is_none()) {
+                run.record(run.program.failed_iterations, f64::from(u8::from(has_failed)));
+            }
+        });
+        match (unsent, self.limit.take().filter(|_| !was_cut)) {
+            (Some(cause), _) => run.take_back(cause, due),
+            (None, Some(limit)) => run.tally.borrow_mut().counts.limit(limit),
+            (None, None) => {}
+        }
+        if was_cut {
+            self.cut_timers();
         }
     }
 
@@ -179,18 +213,8 @@ impl User {
     }
 
     pub(crate) fn teardown<'a>(&'a mut self, run: &'a Run) -> impl Future<Output = Flow> {
-        (self.place.is_in_iteration, self.has_failed) = (false, false);
+        (self.place.is_in_iteration, self.failed_by, self.unsent) = (false, None, None);
         self.steps(&run.program.teardown)
-    }
-
-    /// The VU's clock, which stands still while it waits for the lease.
-    fn own_time(&self) -> Instant {
-        let now = clock::now();
-        now.checked_sub(self.unleased).unwrap_or(now)
-    }
-
-    fn record_since(&self, series: Option<SeriesIndex>, start: Instant) {
-        self.run.record(series, self.own_time().saturating_duration_since(start).as_secs_f64());
     }
 
     pub(crate) fn evaluate<T>(
@@ -257,6 +281,7 @@ impl User {
     fn brief(&mut self, helper: &mut Self, intended: Option<Instant>) {
         (helper.place, helper.intended) = (self.place, intended);
         (helper.has_requested, helper.unleased) = (false, self.unleased);
+        (helper.first_due, helper.failed_by, helper.unsent) = (None, self.failed_by, None);
         helper.locals.clone_from(&self.locals);
         helper.random = self.random.fork();
         if self.run.program.has_visits {
@@ -267,6 +292,9 @@ impl User {
 
     fn debrief(&mut self, helper: &mut Self) {
         self.has_requested |= helper.has_requested;
+        self.first_due = self.first_due.or(helper.first_due);
+        self.failed_by = self.failed_by.or(helper.failed_by);
+        self.unsent = self.unsent.or(helper.unsent.take());
         self.limit = self.limit.or(helper.limit.take());
         self.unleased = self.unleased.max(helper.unleased);
     }

@@ -455,6 +455,7 @@ fn report(part: PartId, seq: u64, state: WorkflowState) -> PartReport {
         wait: None,
         inquire: Vec::new(),
         share: Default::default(),
+        lease: None,
     }
 }
 

@@ -5,6 +5,7 @@ mod changes;
 mod clock;
 mod decide;
 mod ending;
+mod evidence;
 mod judging;
 mod news;
 mod parts;

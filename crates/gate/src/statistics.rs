@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use hyperscale_metrics::{
     Arrival, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, Period, Reported, Scoped,
-    Scraped, SlowRequest, Timeline, Watermark, WindowFigures, judge,
+    Scraped, Shortfall, Shortfalls, SlowRequest, SparseHistogram, Timeline, Watermark,
+    WindowFigures, judge,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, StepIndex, Threshold};
@@ -50,6 +51,35 @@ pub(crate) struct Source {
     /// Whether its last window has arrived.
     #[serde(default)]
     has_ended: bool,
+    #[serde(default)]
+    newest: Newest,
+}
+
+/// What an attempt was doing in its newest window.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Newest {
+    /// The job's time at its end.
+    pub(crate) until: Duration,
+    /// Requests that started in each second.
+    pub(crate) rate: f64,
+    /// Requests in flight at its end, and the age of the oldest.
+    pub(crate) open: (u32, Duration),
+}
+
+impl Newest {
+    /// Takes a delta that lasts until `end`. A large window comes as several, of which only the first has
+    /// the requests in flight.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn add(&mut self, window: &WindowFigures, end: Duration, length: Duration) {
+        let steps =
+            window.figures.steps.iter().map(|(_, step)| step.started.max(step.outcomes.total()));
+        let rate = steps.sum::<u64>() as f64 / length.as_secs_f64().max(1e-3);
+        if end == self.until && !window.is_last {
+            self.rate += rate;
+        } else {
+            *self = Self { until: end, rate, open: (window.in_flight, window.oldest) };
+        }
+    }
 }
 
 impl Source {
@@ -58,6 +88,7 @@ impl Source {
         let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
         self.reported.add(&delta.figures, delta.seq == DeltaSeq::NONE.next(), micros);
         self.has_ended |= delta.figures.is_last;
+        self.newest.add(&delta.figures, end, length);
         let Some(counts) = &delta.figures.load else { return };
         let (lasted, missing) = (counts.without_lease, counts.missing_for(LoadCause::NoLeader));
         let is_full = self.stalls.len() == STALLS_MAX;
@@ -89,6 +120,9 @@ pub(crate) struct Statistics {
     #[serde(default)]
     pub(crate) scraped: Scraped,
     busiest_core: u16,
+    /// When the load was missing that attempts have reported, in the job's time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    shortfalls: BTreeMap<(PartIndex, WorkflowIndex), Shortfalls>,
     /// Whether something was counted since the last checkpoint.
     #[serde(skip)]
     pub(crate) is_dirty: bool,
@@ -111,6 +145,7 @@ impl Statistics {
             slowest: Vec::new(),
             scraped: Scraped::default(),
             busiest_core: 0,
+            shortfalls: BTreeMap::new(),
             is_dirty: false,
         }
     }
@@ -168,14 +203,15 @@ impl Statistics {
             source.vus = delta.figures.vus;
         }
         self.totals.entry(delta.attempt.shard.part).or_default().merge(&delta.figures.figures);
-        self.series.add(delta);
+        self.add_shortfalls(delta, end);
+        self.series.add_by_due(delta);
         if let Some(by_part) = &mut self.series_by_part {
             let series = by_part.entry(delta.attempt.shard.part).or_insert_with(|| {
                 let mut series = Timeline::new(self.series.window());
                 series.keep(&self.series.periods());
                 series
             });
-            series.add(delta);
+            series.add_by_due(delta);
         }
         self.charts.add(delta);
         self.busiest_core = self.busiest_core.max(delta.figures.busiest_core);
@@ -188,6 +224,32 @@ impl Statistics {
         }
         delta.figures.readings.iter().for_each(|reading| self.scraped.add(reading));
         true
+    }
+
+    fn add_shortfalls(&mut self, delta: &Delta, to: Duration) {
+        let Some(counts) = &delta.figures.load else { return };
+        let begin = to.saturating_sub(self.series.window().saturating_mul(delta.span));
+        let from = counts.missing_since.map_or(begin, |since| since.min(begin));
+        for &(cause, amount) in &counts.missing {
+            let shard = delta.attempt.shard;
+            let all = self.shortfalls.entry((shard.part, shard.workflow)).or_default();
+            all.add(Shortfall { from, to, cause, amount });
+        }
+    }
+
+    /// When the load of a workflow was missing that its attempts in a datacenter have reported.
+    pub(crate) fn shortfalls(
+        &self,
+        part: PartIndex,
+        workflow: WorkflowIndex,
+    ) -> impl Iterator<Item = Shortfall> {
+        self.shortfalls.get(&(part, workflow)).into_iter().flat_map(Shortfalls::iter)
+    }
+
+    /// The newest window of an attempt, and whether it was its last; `None` if it has reported nothing.
+    pub(crate) fn newest(&self, attempt: AttemptId) -> Option<(Newest, bool)> {
+        let source = self.sources.get(&attempt)?;
+        Some((Newest { until: source.until, ..source.newest }, source.has_ended))
     }
 
     /// Keeps the figures of the periods that thresholds judge; true if these have changed.
@@ -400,14 +462,60 @@ impl Statistics {
         self.busiest_core
     }
 
+    /// Judges a threshold of a running job.
     pub(crate) fn judge(
         &self,
         threshold: &Threshold,
         plan: &Plan,
         names: &[&str],
-        Times { elapsed, run, during, load_end }: Times,
-        is_final: bool,
+        times: Times,
     ) -> hyperscale_metrics::Judged {
+        if let Some(period) = times.during {
+            let figures = self.due_in(period, names);
+            let figures = figures.iter().map(|(name, figures)| (*name, figures));
+            return judge(
+                threshold,
+                plan.names(),
+                &self.scopes(threshold, figures, times, false),
+                times.run,
+                false,
+            );
+        }
+        let empty = Figures::default();
+        let figures = names
+            .iter()
+            .zip(0..)
+            .map(|(name, part)| (*name, self.of_part(PartIndex(part)).unwrap_or(&empty)));
+        judge(
+            threshold,
+            plan.names(),
+            &self.scopes(threshold, figures, times, false),
+            times.run,
+            false,
+        )
+    }
+
+    /// What was due in a period: in each of these datacenters if that is kept, or else in all together.
+    pub(crate) fn due_in<'n>(
+        &self,
+        (from, to): Period,
+        names: &[&'n str],
+    ) -> Vec<(&'n str, Figures<SparseHistogram>)> {
+        let Some(by_part) = &self.series_by_part else {
+            return vec![("", self.series.between(from, to))];
+        };
+        let of = |part| by_part.get(&PartIndex(part)).map(|it| it.between(from, to));
+        names.iter().copied().zip((0..).map(|it| of(it).unwrap_or_default())).collect()
+    }
+
+    /// The figures of each datacenter, in the job's order, with the VUs that a threshold judges.
+    pub(crate) fn scopes<'a, H>(
+        &self,
+        threshold: &Threshold,
+        figures: impl Iterator<Item = (&'a str, &'a Figures<H>)>,
+        Times { elapsed, during, load_end, .. }: Times,
+        is_final: bool,
+    ) -> Vec<Scoped<'a, H>> {
         let (from, to) = during.unwrap_or((Duration::ZERO, Duration::MAX));
         let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
         let vus = |part: Option<PartIndex>| {
@@ -438,30 +546,10 @@ impl Statistics {
             DatacenterFilter::All => vus(None),
             DatacenterFilter::Each | DatacenterFilter::Named(_) => vus(Some(PartIndex(part))),
         };
-        if during.is_some() {
-            let figures: Vec<_> = match &self.series_by_part {
-                Some(by_part) => {
-                    let of = |part| by_part.get(&PartIndex(part)).map(|it| it.between(from, to));
-                    names.iter().copied().zip((0..).map(|it| of(it).unwrap_or_default())).collect()
-                }
-                None => vec![("", self.series.between(from, to))],
-            };
-            let scopes = figures.iter().zip(0..).map(|((datacenter, figures), part)| Scoped {
-                datacenter,
-                figures,
-                vus: vus(part),
-            });
-            return judge(threshold, plan.names(), &scopes.collect::<Vec<_>>(), run, is_final);
-        }
-        let empty = Figures::default();
-        let scopes: Vec<Scoped<'_, Histogram>> = (names.iter().zip(0..))
-            .map(|(&datacenter, part)| Scoped {
-                datacenter,
-                figures: self.totals.get(&PartIndex(part)).unwrap_or(&empty),
-                vus: vus(part),
-            })
-            .collect();
-        judge(threshold, plan.names(), &scopes, run, is_final)
+        let scopes = figures.zip(0..);
+        scopes
+            .map(|((datacenter, figures), part)| Scoped { datacenter, figures, vus: vus(part) })
+            .collect()
     }
 
     /// The steps as they run.
@@ -512,6 +600,8 @@ pub(crate) fn threshold_view(
         is_about_load: false,
         scope: threshold_scope(threshold),
         passed: judged.holds,
+        not_judged: None,
+        warning: None,
         value: judged.value,
         unit: threshold.unit.clone(),
         broken_since_ms: since.and_then(|since| u64::try_from(since).ok()),

@@ -297,6 +297,7 @@ impl Desk {
             job_time: None,
             wait: None,
             share: Default::default(),
+            lease: None,
         };
         self.message(Message::ManagerToGate(ManagerToGate::PartReport(Box::new(report.clone()))));
         report

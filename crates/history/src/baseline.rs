@@ -125,7 +125,7 @@ impl Rank {
     fn of(JobResult { summary, events, .. }: &JobResult) -> Self {
         match Flaw::of(summary) {
             Some(Flaw::Incomplete(_) | Flaw::Inconclusive) => Self::Never,
-            Some(Flaw::Limited | Flaw::OnlyFailures) => Self::Flawed,
+            Some(Flaw::Limited | Flaw::OnlyFailures | Flaw::Unanswered) => Self::Flawed,
             None if RunOutcome::of(summary) == RunOutcome::Failed => Self::Failed,
             None if events.iter().any(|event| event.kind == "scaled") => Self::Failed,
             None => Self::Sound,

@@ -436,6 +436,8 @@ mod tests {
             is_about_load: false,
             scope: String::new(),
             passed: true,
+            not_judged: None,
+            warning: None,
             value: Some(0.25),
             unit: threshold.unit.clone(),
             broken_since_ms: None,

@@ -131,6 +131,7 @@ impl Account {
         let gaps = (evidence.interruptions.iter())
             .map(|gap| account.interrupt(evidence, gap, is_exact))
             .collect();
+        account.blame_losses(evidence);
         let rest = account.planned.saturating_sub(account.accounted());
         match (evidence.rest, evidence.counting) {
             // Without exact counts, VUs are taken to have run unless a gap says otherwise.
@@ -146,6 +147,14 @@ impl Account {
         // Only an estimate can exceed the plan by more than what was done.
         account.planned += excess - repeated;
         (account, gaps)
+    }
+
+    /// The account of a load of which nothing was sent.
+    #[must_use]
+    pub fn unsent(planned: u64, cause: LoadCause) -> Self {
+        let mut account = Self { planned, ..Self::default() };
+        add_to(&mut account.missing, cause, planned);
+        account
     }
 
     /// Adds the account of another datacenter.
@@ -166,19 +175,42 @@ impl Account {
     fn count(&mut self, reported: &Reported, counting: Counting) {
         let Reported { counts, finished, cut, .. } = reported;
         let limited = total(&counts.limited).min(*finished);
-        let (done, cut_short) = match counting {
+        let (mut done, cut_short) = match counting {
             Counting::VuTime => (counts.vu_time, 0),
             Counting::Iterations | Counting::Once => (finished - limited, cut + limited),
         };
+        let mut missing = counts.missing.clone();
+        for (_, amount) in missing.iter_mut().filter(|(cause, _)| cause.is_taken_from_done()) {
+            *amount = done.min(*amount);
+            done -= *amount;
+        }
         self.planned = self.planned.saturating_add_signed(counts.surplus);
         self.add(&Self {
             done,
             cut: cut_short,
-            missing: counts.missing.clone(),
+            missing,
             iterations: finished + cut,
             limited: counts.limited.clone(),
             ..Self::default()
         });
+    }
+
+    /// Iterations that found no time after a loss in their shard are missing because of that loss.
+    fn blame_losses(&mut self, evidence: &Evidence<'_>) {
+        for (&(shard, number), reported) in &evidence.attempts {
+            let precedes = |gap: &&Interruption| {
+                // A handover stops no VU.
+                !matches!(gap.cause, LoadCause::Moved | LoadCause::WorkerDrained)
+                    && gap.stretch.is_some_and(|(key, ..)| key.0 == shard && key.1 < number)
+            };
+            let Some(loss) = evidence.interruptions.iter().find(precedes) else { continue };
+            let amount = reported.counts.missing_for(LoadCause::MaxDuration);
+            let late =
+                self.missing.iter_mut().filter(|(cause, _)| *cause == LoadCause::MaxDuration);
+            late.for_each(|(_, all)| *all -= amount);
+            self.missing.retain(|(_, amount)| *amount > 0);
+            add_to(&mut self.missing, loss.cause, amount);
+        }
     }
 
     /// Removes load that was counted twice, as far as it was done or cut. Returns how much that was.
@@ -296,6 +328,30 @@ mod tests {
     }
 
     const HUNDRED: (Counting, u64) = (Counting::Iterations, 100);
+
+    #[test]
+    fn iterations_that_find_no_time_after_a_loss_are_missing_because_of_it() {
+        use LoadCause::MaxDuration;
+        let mut second = attempt(22, 78, 60);
+        second.counts.miss(MaxDuration, 18);
+        let attempts = [(1, &attempt(0, 20, 20)), (2, &second)];
+
+        let [lost, drained] = [WorkerLost, WorkerDrained]
+            .map(|cause| account(HUNDRED, &attempts, &[gap(cause, 1, 0, 22)], Unexplained).missing);
+
+        assert_eq!(lost, [(WorkerLost, 20)]);
+        assert_eq!(drained, [(MaxDuration, 18), (WorkerDrained, 2)]);
+    }
+
+    #[test]
+    fn an_iteration_with_a_request_that_could_not_be_sent_is_not_done() {
+        let mut denied = attempt(0, 100, 100);
+        denied.counts.miss(LoadCause::TargetDenied, 30);
+
+        let found = account(HUNDRED, &[(1, &denied)], &[], Unexplained);
+
+        assert_eq!((found.done, found.repeated), (70, 0));
+    }
 
     #[test]
     fn silence_is_missing_load_without_a_cause() {

@@ -10,6 +10,7 @@ pub enum LoadCause {
     NoFreeVu,
     MaxDuration,
     VuFailed,
+    SetupUnfinished,
     VuStopped,
     RowsUsedUp,
     Aborted,
@@ -19,6 +20,9 @@ pub enum LoadCause {
     GeneratorLate,
     CoreLost,
     Memory,
+    NoDescriptors,
+    NoPorts,
+    TargetDenied,
     WorkerLost,
     WorkerRestarted,
     WorkerDrained,
@@ -29,6 +33,7 @@ pub enum LoadCause {
     RowsLate,
     NotPlaced,
     DatacenterLost,
+    DatacenterLeftOut,
     MetricsLost,
     EarlierRelease,
     BestEffort,
@@ -64,10 +69,11 @@ pub struct Words {
 
 impl LoadCause {
     /// All causes, in the order in which they are documented.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 33] = [
         Self::NoFreeVu,
         Self::MaxDuration,
         Self::VuFailed,
+        Self::SetupUnfinished,
         Self::VuStopped,
         Self::RowsUsedUp,
         Self::Aborted,
@@ -77,6 +83,9 @@ impl LoadCause {
         Self::GeneratorLate,
         Self::CoreLost,
         Self::Memory,
+        Self::NoDescriptors,
+        Self::NoPorts,
+        Self::TargetDenied,
         Self::WorkerLost,
         Self::WorkerRestarted,
         Self::WorkerDrained,
@@ -87,6 +96,7 @@ impl LoadCause {
         Self::RowsLate,
         Self::NotPlaced,
         Self::DatacenterLost,
+        Self::DatacenterLeftOut,
         Self::MetricsLost,
         Self::EarlierRelease,
         Self::BestEffort,
@@ -111,6 +121,9 @@ impl LoadCause {
             Self::VuFailed => {
                 (Target, "VUs failed in their setup, or ended after an error", "see the failures")
             }
+            Self::SetupUnfinished => {
+                (Target, "VUs did not finish their setup", "see the steps of `each_vu.setup`")
+            }
             Self::VuStopped => (Test, "VUs ended with `stop: vu`", ""),
             Self::RowsUsedUp => (Test, "the unique rows were used up", ""),
             Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
@@ -128,6 +141,21 @@ impl LoadCause {
             Self::Memory => {
                 (Generator, "a worker ran out of memory", "give it more memory, or add workers")
             }
+            Self::NoDescriptors => (
+                Generator,
+                "the generator had no file descriptors left",
+                "raise its limit of open files, or add workers",
+            ),
+            Self::NoPorts => (
+                Generator,
+                "the generator had no local ports left",
+                "reuse connections, or add source addresses or workers",
+            ),
+            Self::TargetDenied => (
+                Generator,
+                "a worker does not allow the target",
+                "see its `--deny-target` and `--allow-target`",
+            ),
             Self::WorkerLost => (Cluster, "a worker was lost", "see the events of the job"),
             Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
             Self::WorkerDrained => {
@@ -156,6 +184,11 @@ impl LoadCause {
             Self::DatacenterLost => {
                 (Cluster, "a datacenter did not report", "check its managers and the network")
             }
+            Self::DatacenterLeftOut => (
+                Cluster,
+                "a datacenter was left out",
+                "see `hyperscale cluster status`, or allow that with `best_effort`",
+            ),
             Self::MetricsLost => {
                 (Cluster, "its metrics did not reach the gate", "see the events of the job")
             }
@@ -170,6 +203,30 @@ impl LoadCause {
             Self::Unexplained => (Cluster, "the cause is unknown", "please report this as a bug"),
         };
         Words { side, sentence, advice }
+    }
+
+    /// Whether it shows only after the load was counted as done, so that the account takes it from there.
+    #[must_use]
+    pub const fn is_taken_from_done(self) -> bool {
+        matches!(
+            self,
+            Self::SetupUnfinished | Self::NoDescriptors | Self::NoPorts | Self::TargetDenied
+        )
+    }
+
+    /// Whether the load ended without a word, so that it may have sent requests that nobody reported.
+    #[must_use]
+    pub const fn hides_requests(self) -> bool {
+        matches!(
+            self,
+            Self::WorkerLost
+                | Self::WorkerRestarted
+                | Self::CoreLost
+                | Self::NoProgress
+                | Self::DatacenterLost
+                | Self::MetricsLost
+                | Self::BestEffort
+        )
     }
 
     /// Whether the user or the test asked for this load to be left out. It then never makes a job

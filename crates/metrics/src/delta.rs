@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyperscale_model::{AttemptId, DeltaSeq, Outcome};
 use serde::{Deserialize, Serialize};
 
+use crate::figures::entry;
 use crate::{Figures, LoadCounts, Reading, SlowRequest, SparseHistogram, StepIndex, Strain};
 
 /// What one attempt did in one stretch of the job's time.
@@ -12,6 +13,9 @@ use crate::{Figures, LoadCounts, Reading, SlowRequest, SparseHistogram, StepInde
 pub struct WindowFigures {
     /// What was counted.
     pub figures: Figures<SparseHistogram>,
+    /// The parts of `figures` that were due in other windows, by the number of the window, ascending.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub due_elsewhere: Vec<(u64, Figures<SparseHistogram>)>,
     /// Active users at its end.
     pub vus: u32,
     /// Work done by the busiest core as a share of its time, in thousandths.
@@ -69,6 +73,9 @@ impl WindowFigures {
     /// Joins what several cores or windows of one attempt did. `later` is not before `self`.
     pub fn join(&mut self, later: Self, same_window: bool) {
         self.figures.merge(&later.figures);
+        for (window, figures) in &later.due_elsewhere {
+            entry(&mut self.due_elsewhere, *window).merge(figures);
+        }
         self.vus = if same_window { self.vus + later.vus } else { later.vus };
         self.busiest_core = self.busiest_core.max(later.busiest_core);
         self.strain.join(later.strain);

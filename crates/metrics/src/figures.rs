@@ -6,8 +6,11 @@ use std::time::Duration;
 use hyperscale_model::{Outcome, OutcomeCounts};
 use serde::{Deserialize, Serialize};
 
-use crate::series::{AllSeries, entry as series_entry};
-use crate::{CheckIndex, Histogram, SparseHistogram, Spent, StepIndex};
+use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
+use crate::{
+    CheckIndex, Fixed, Histogram, MetricKind, Progress, SparseHistogram, Spent, StepIndex,
+    Unfinished,
+};
 
 /// One finished request, as the engine saw it.
 #[derive(Debug, Clone, Copy)]
@@ -49,7 +52,19 @@ pub struct StepFigures<H> {
     pub bytes_in: u64,
     /// Bytes sent.
     pub bytes_out: u64,
-    /// From the intended start to the end; of all that were sent and not cancelled.
+    /// Requests that followed a redirect.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub redirected: u64,
+    /// Requests that the generator could not send; not among the outcomes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub unsent: u64,
+    /// The ages of cancelled requests, until [`crate::Overdue::settle`] decides what they mean.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    pub cut: Vec<(Progress, H)>,
+    /// Those of the ages that are evidence. They are in the times below too.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    pub overdue: Vec<(Progress, H)>,
+    /// From the intended start to the end; of all that were sent, and not cut while they were young.
     pub latency: H,
     /// From the real start to the end; of the same requests.
     pub service_time: H,
@@ -106,6 +121,9 @@ pub struct Figures<H> {
     pub dropped_late: u64,
     /// From the intended to the real start of iterations.
     pub lag: H,
+    /// What the series lack because iterations did not finish.
+    #[serde(default = "Unfinished::none", skip_serializing_if = "Unfinished::is_empty")]
+    pub unfinished: Unfinished<H>,
 }
 
 /// A part of a step.
@@ -128,7 +146,7 @@ impl PartKey {
     }
 }
 
-impl StepFigures<Histogram> {
+impl<H: Merge> StepFigures<H> {
     /// Counts one request.
     pub fn record(&mut self, sample: &Sample) {
         self.outcomes[sample.outcome] += 1;
@@ -152,10 +170,91 @@ impl StepFigures<Histogram> {
         }
     }
 
+    /// Counts the age of a request that was cancelled.
+    pub(crate) fn record_cut(&mut self, progress: Progress, age: Duration) {
+        entry(&mut self.cut, progress).record(age);
+    }
+}
+
+impl StepFigures<SparseHistogram> {
+    /// Removes a part of what was counted.
+    fn subtract(&mut self, part: &Self) {
+        let less = |mine: &mut u64, part: u64| *mine = mine.saturating_sub(part);
+        part.outcomes.iter().for_each(|(outcome, count)| less(&mut self.outcomes[outcome], count));
+        subtract_all(&mut self.statuses, &part.statuses, |mine, part| less(mine, *part));
+        self.statuses.retain(|(_, count)| *count > 0);
+        less(&mut self.started, part.started);
+        less(&mut self.retries, part.retries);
+        less(&mut self.bytes_in, part.bytes_in);
+        less(&mut self.bytes_out, part.bytes_out);
+        less(&mut self.redirected, part.redirected);
+        less(&mut self.unsent, part.unsent);
+        subtract_all(&mut self.cut, &part.cut, SparseHistogram::subtract);
+        subtract_all(&mut self.overdue, &part.overdue, SparseHistogram::subtract);
+        self.latency.subtract(&part.latency);
+        self.service_time.subtract(&part.service_time);
+        self.first_byte.subtract(&part.first_byte);
+        self.connect.subtract(&part.connect);
+        self.tls.subtract(&part.tls);
+        self.spent.subtract(&part.spent);
+    }
+}
+
+/// Subtracts each value of `part` from that of the same key. Both are ascending.
+fn subtract_all<K: Ord, V>(all: &mut [(K, V)], part: &[(K, V)], subtract: impl Fn(&mut V, &V)) {
+    for (key, value) in part {
+        if let Ok(at) = all.binary_search_by(|(known, _)| known.cmp(key)) {
+            subtract(&mut all[at].1, value);
+        }
+    }
+}
+
+impl Figures<SparseHistogram> {
+    /// Removes a part of what was counted. Gauges stay.
+    pub fn subtract(&mut self, part: &Self) {
+        let less = |mine: &mut u64, part: u64| *mine = mine.saturating_sub(part);
+        subtract_all(&mut self.steps, &part.steps, StepFigures::subtract);
+        subtract_all(&mut self.parts, &part.parts, StepFigures::subtract);
+        subtract_all(&mut self.checks, &part.checks, |mine, part| {
+            less(&mut mine.passed, part.passed);
+            less(&mut mine.failed, part.failed);
+        });
+        subtract_series(&mut self.series, &part.series);
+        self.unfinished.subtract(&part.unfinished);
+        less(&mut self.iterations, part.iterations);
+        less(&mut self.iterations_cut, part.iterations_cut);
+        less(&mut self.iterations_idle, part.iterations_idle);
+        less(&mut self.dropped, part.dropped);
+        less(&mut self.dropped_late, part.dropped_late);
+        self.lag.subtract(&part.lag);
+    }
+
+    /// The same without what cannot be subtracted.
+    pub(crate) fn without_gauges(&self) -> Self {
+        let mut figures = self.clone();
+        figures.series.retain(|(_, values)| values.kind() != MetricKind::Gauge);
+        figures
+    }
+}
+
+impl<H: Merge> StepFigures<H> {
+    /// The ages of its overdue requests whose response had come so far.
+    pub fn overdue_ages(&self, is_meant: impl Fn(Progress) -> bool) -> impl Iterator<Item = &H> {
+        self.overdue.iter().filter(move |(progress, _)| is_meant(*progress)).map(|(_, ages)| ages)
+    }
+
+    /// Overdue requests whose outcome is unknown. A stream that still delivered is not one of them.
+    #[must_use]
+    pub fn unanswered(&self) -> u64 {
+        self.overdue_ages(|progress| progress != Progress::Flowing).map(Merge::samples).sum()
+    }
+}
+
+impl StepFigures<Histogram> {
     /// Whether nothing was counted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.outcomes.total() == 0 && self.retries == 0 && self.started == 0
+        self.outcomes.total() == 0 && self.retries == 0 && self.started == 0 && self.unsent == 0
     }
 
     /// The same figures, as they travel.
@@ -168,6 +267,10 @@ impl StepFigures<Histogram> {
             retries: self.retries,
             bytes_in: self.bytes_in,
             bytes_out: self.bytes_out,
+            redirected: self.redirected,
+            unsent: self.unsent,
+            cut: sparse_ages(&self.cut),
+            overdue: sparse_ages(&self.overdue),
             latency: self.latency.to_sparse(),
             service_time: self.service_time.to_sparse(),
             first_byte: self.first_byte.to_sparse(),
@@ -186,6 +289,10 @@ impl StepFigures<Histogram> {
             retries: std::mem::take(&mut self.retries),
             bytes_in: std::mem::take(&mut self.bytes_in),
             bytes_out: std::mem::take(&mut self.bytes_out),
+            redirected: std::mem::take(&mut self.redirected),
+            unsent: std::mem::take(&mut self.unsent),
+            cut: sparse_ages(&std::mem::take(&mut self.cut)),
+            overdue: sparse_ages(&std::mem::take(&mut self.overdue)),
             latency: self.latency.take_sparse(),
             service_time: self.service_time.take_sparse(),
             first_byte: self.first_byte.take_sparse(),
@@ -194,6 +301,10 @@ impl StepFigures<Histogram> {
             spent: std::mem::take(&mut self.spent),
         }
     }
+}
+
+fn sparse_ages(ages: &[(Progress, Histogram)]) -> Vec<(Progress, SparseHistogram)> {
+    ages.iter().map(|(progress, ages)| (*progress, ages.to_sparse())).collect()
 }
 
 fn add_status(statuses: &mut Vec<(u16, u64)>, status: u16, count: u64) {
@@ -207,19 +318,52 @@ fn add_status(statuses: &mut Vec<(u16, u64)>, status: u16, count: u64) {
     }
 }
 
-/// A histogram into which sparse ones merge.
+/// A histogram, dense or sparse.
 pub trait Merge: Default {
+    /// Counts one duration.
+    fn record(&mut self, duration: Duration);
+
+    /// Counts one value of any metric.
+    fn record_value(&mut self, value: Fixed);
+
+    /// How many values were counted.
+    fn samples(&self) -> u64;
+
     /// Adds what `other` counted.
     fn merge_sparse(&mut self, other: &SparseHistogram);
 }
 
 impl Merge for Histogram {
+    fn record(&mut self, duration: Duration) {
+        Self::record(self, duration);
+    }
+
+    fn record_value(&mut self, value: Fixed) {
+        Self::record_value(self, value);
+    }
+
+    fn samples(&self) -> u64 {
+        self.len()
+    }
+
     fn merge_sparse(&mut self, other: &SparseHistogram) {
         self.merge(other);
     }
 }
 
 impl Merge for SparseHistogram {
+    fn record(&mut self, duration: Duration) {
+        self.record_many(duration.into(), 1);
+    }
+
+    fn record_value(&mut self, value: Fixed) {
+        self.record_many(value, 1);
+    }
+
+    fn samples(&self) -> u64 {
+        self.len()
+    }
+
     fn merge_sparse(&mut self, other: &SparseHistogram) {
         self.merge(other);
     }
@@ -236,6 +380,11 @@ impl<H: Merge> StepFigures<H> {
         self.retries += other.retries;
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;
+        self.redirected += other.redirected;
+        self.unsent += other.unsent;
+        for (mine, theirs) in [(&mut self.cut, &other.cut), (&mut self.overdue, &other.overdue)] {
+            theirs.iter().for_each(|(progress, ages)| entry(mine, *progress).merge_sparse(ages));
+        }
         self.latency.merge_sparse(&other.latency);
         self.service_time.merge_sparse(&other.service_time);
         self.first_byte.merge_sparse(&other.first_byte);
@@ -259,9 +408,8 @@ impl<H: Merge> Figures<H> {
             mine.passed += counts.passed;
             mine.failed += counts.failed;
         }
-        for (key, values) in &other.series {
-            series_entry(&mut self.series, key, values.kind()).merge(values);
-        }
+        merge_series(&mut self.series, &other.series);
+        self.unfinished.merge(&other.unfinished);
         self.iterations += other.iterations;
         self.iterations_cut += other.iterations_cut;
         self.iterations_idle += other.iterations_idle;
@@ -276,13 +424,13 @@ impl Figures<Histogram> {
     #[must_use]
     pub fn to_sparse(&self) -> Figures<SparseHistogram> {
         let steps = self.steps.iter().map(|(index, step)| (*index, step.to_sparse()));
-        let series = self.series.iter().map(|(key, values)| (Arc::clone(key), values.to_sparse()));
         let parts = self.parts.iter().map(|(key, step)| (key.clone(), step.to_sparse()));
         Figures {
             parts: parts.collect(),
             steps: steps.collect(),
             checks: self.checks.clone(),
-            series: series.collect(),
+            series: sparse_series(&self.series),
+            unfinished: self.unfinished.to_sparse(),
             iterations: self.iterations,
             iterations_cut: self.iterations_cut,
             iterations_idle: self.iterations_idle,
@@ -331,7 +479,10 @@ impl<H> Figures<H> {
 }
 
 /// The figures of a part, which is added if there is room for it.
-fn part_entry<'a, V: Default>(parts: &'a mut Vec<(PartKey, V)>, key: &PartKey) -> &'a mut V {
+pub(crate) fn part_entry<'a, V: Default>(
+    parts: &'a mut Vec<(PartKey, V)>,
+    key: &PartKey,
+) -> &'a mut V {
     let find = |parts: &Vec<(PartKey, V)>, key: &PartKey| {
         parts.binary_search_by(|(known, _)| known.cmp(key))
     };
@@ -349,7 +500,7 @@ fn part_entry<'a, V: Default>(parts: &'a mut Vec<(PartKey, V)>, key: &PartKey) -
     &mut parts[at].1
 }
 
-fn entry<K: Ord + Copy, V: Default>(entries: &mut Vec<(K, V)>, key: K) -> &mut V {
+pub(crate) fn entry<K: Ord + Copy, V: Default>(entries: &mut Vec<(K, V)>, key: K) -> &mut V {
     let at = entries.partition_point(|(known, _)| *known < key);
     if entries.get(at).is_none_or(|(known, _)| *known != key) {
         entries.insert(at, (key, V::default()));

@@ -1,6 +1,6 @@
 //! Numbers that add up exactly, in any order.
 
-use std::ops::AddAssign;
+use std::ops::{AddAssign, SubAssign};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,19 @@ impl From<u64> for Fixed {
 impl AddAssign for Fixed {
     fn add_assign(&mut self, other: Self) {
         self.0 = self.0.saturating_add(other.0);
+    }
+}
+
+impl SubAssign for Fixed {
+    fn sub_assign(&mut self, other: Self) {
+        self.0 = self.0.saturating_sub(other.0);
+    }
+}
+
+impl From<Duration> for Fixed {
+    /// In seconds.
+    fn from(time: Duration) -> Self {
+        Self(time.as_nanos().cast_signed())
     }
 }
 

@@ -434,6 +434,62 @@ impl SparseHistogram {
         self.max = self.max.max(other.max);
     }
 
+    /// Counts a value so many times.
+    pub fn record_many(&mut self, value: Fixed, times: u64) {
+        if times == 0 {
+            return;
+        }
+        let is_first = self.is_empty();
+        self.min = if is_first { value } else { self.min.min(value) };
+        self.max = if is_first { value } else { self.max.max(value) };
+        self.sum += Fixed::from_billionths(value.billionths().saturating_mul(i128::from(times)));
+        let bucket = bucket_of(value.billionths());
+        match self.buckets.binary_search_by_key(&bucket, |(known, _)| *known) {
+            Ok(at) => self.buckets[at].1 += times,
+            Err(at) => self.buckets.insert(at, (bucket, times)),
+        }
+    }
+
+    /// Removes a part of what was counted. An extreme that goes with it is then exact to the bucket.
+    pub fn subtract(&mut self, part: &Self) {
+        if part.is_empty() {
+            return;
+        }
+        for (bucket, count) in &part.buckets {
+            if let Ok(at) = self.buckets.binary_search_by_key(bucket, |(known, _)| *known) {
+                self.buckets[at].1 = self.buckets[at].1.saturating_sub(*count);
+            }
+        }
+        self.buckets.retain(|(_, count)| *count > 0);
+        self.sum -= part.sum;
+        self.fit_extremes();
+    }
+
+    /// The values above a limit, exact to the bucket.
+    #[must_use]
+    pub fn above(&self, limit: Fixed) -> Self {
+        if self.min > limit {
+            return self.clone();
+        }
+        let (mut above, last) = (Self::default(), bucket_of(limit.billionths()));
+        for &(bucket, count) in self.buckets.iter().filter(|(bucket, _)| *bucket > last) {
+            above.record_many(Fixed::from_billionths(highest_of(bucket)).min(self.max), count);
+        }
+        above
+    }
+
+    fn fit_extremes(&mut self) {
+        let (Some(&(first, _)), Some(&(last, _))) = (self.buckets.first(), self.buckets.last())
+        else {
+            *self = Self::default();
+            return;
+        };
+        self.max = self.max.min(Fixed::from_billionths(highest_of(last)));
+        if bucket_of(self.min.billionths()) != first {
+            self.min = Fixed::from_billionths(highest_of(first)).min(self.max);
+        }
+    }
+
     /// The same counts, ready for percentiles.
     #[must_use]
     pub fn to_dense(&self) -> Histogram {

@@ -6,8 +6,8 @@ use hyperscale_model::OutcomeCounts;
 
 use crate::threshold::matches_any;
 use crate::{
-    BuiltIn, DatacenterFilter, Figures, Filter, Fixed, Gauge, Histogram, Merge, Names,
-    SparseHistogram, StepFigures, StepIndex, StepName, Threshold, Values,
+    Aggregate, AllSeries, BuiltIn, DatacenterFilter, Figures, Filter, Fixed, Gauge, Histogram,
+    Merge, Names, SeriesKey, SparseHistogram, StepFigures, StepIndex, StepName, Threshold, Values,
 };
 
 /// Fewer samples than this judge only at the end of the job.
@@ -54,12 +54,9 @@ pub fn judge<H: ToSparse>(
 ) -> Judged {
     let together = |scopes: &[Scoped<'_, H>]| {
         let values = read(&threshold.metric, &threshold.filter, names, scopes);
-        let value = values.as_ref().and_then(|v| match threshold.as_counted {
-            true => v.aggregate_as_k6(threshold.aggregate, elapsed),
-            false => v.aggregate(threshold.aggregate, elapsed),
-        });
+        let value = threshold.value_of(values.as_ref(), elapsed);
         if threshold.as_counted {
-            let is_rate = threshold.aggregate == crate::Aggregate::Share;
+            let is_rate = threshold.aggregate == Aggregate::Share;
             let is_waited_for = value.is_none() && (is_rate || !is_final);
             let holds = threshold.op.holds(value.unwrap_or(0.0), threshold.value);
             let (value, holds) = (Some(value.unwrap_or(0.0)), holds || is_waited_for);
@@ -72,7 +69,7 @@ pub fn judge<H: ToSparse>(
         // A count of nothing is a figure, and few of something is what a count may be about; but what
         // has still to grow may do so until the end.
         let is_tentative = match threshold.aggregate {
-            crate::Aggregate::Count | crate::Aggregate::Rate => {
+            Aggregate::Count | Aggregate::Rate => {
                 !holds && threshold.op.may_hold_above(value.unwrap_or(0.0), threshold.value)
             }
             _ => {
@@ -95,6 +92,19 @@ pub fn judge<H: ToSparse>(
             .map(|scope| together(&[*scope]))
             .reduce(|worst, next| if worst.holds { next } else { worst })
             .unwrap_or(Judged { value: None, holds: !is_final, is_tentative: true }),
+    }
+}
+
+impl Threshold {
+    /// Its figure of these values, which were collected over some time. A count of nothing is 0.
+    #[must_use]
+    pub fn value_of(&self, values: Option<&Values<Histogram>>, over: Duration) -> Option<f64> {
+        match values {
+            Some(values) if self.as_counted => values.aggregate_as_k6(self.aggregate, over),
+            Some(values) => values.aggregate(self.aggregate, over),
+            None if self.as_counted => None,
+            None => matches!(self.aggregate, Aggregate::Count | Aggregate::Rate).then_some(0.0),
+        }
     }
 }
 
@@ -200,7 +210,7 @@ pub fn of_requests<'a, H: ToSparse + 'a>(
         BuiltIn::Failed => {
             let mut outcomes = OutcomeCounts::default();
             steps.for_each(|step| outcomes += &step.outcomes);
-            Values::Rate { hits: outcomes.failed(), total: outcomes.total() }
+            Values::Rate { hits: outcomes.failed(), total: outcomes.ended() }
         }
         BuiltIn::Checks | BuiltIn::Iterations | BuiltIn::Dropped | BuiltIn::Lag | BuiltIn::Vus => {
             Values::new(metric.definition().kind)
@@ -218,14 +228,18 @@ fn read_series<H: ToSparse>(
     filter: &Filter,
     scopes: &[Scoped<'_, H>],
 ) -> Option<Values<Histogram>> {
+    of_series(metric, filter, scopes.iter().map(|scope| &scope.figures.series))
+}
+
+/// The sum of the series of a metric that a filter chooses; `None` if there are none.
+pub fn of_series<'a, H: ToSparse + 'a>(
+    metric: &str,
+    filter: &Filter,
+    series: impl IntoIterator<Item = &'a AllSeries<H>>,
+) -> Option<Values<Histogram>> {
     let mut all: Option<Values<Histogram>> = None;
-    for (key, values) in scopes.iter().flat_map(|scope| &scope.figures.series) {
-        let tag = |name: &str| key.tags.get(name).unwrap_or_default();
-        let is_chosen = key.metric == metric
-            && matches_any(&filter.workflow, tag("workflow"))
-            && matches_any(&filter.step, tag("step"))
-            && filter.tags.iter().all(|(name, patterns)| matches_any(patterns, tag(name)));
-        if is_chosen {
+    for (key, values) in series.into_iter().flatten() {
+        if key.metric == metric && filter.chooses_series(key) {
             all.get_or_insert_with(|| Values::new(values.kind())).add(values);
         }
     }
@@ -274,6 +288,15 @@ fn is_chosen(filter: &Filter, names: Names<'_>, index: StepIndex) -> bool {
 }
 
 impl Filter {
+    /// Whether it chooses a series of its metric.
+    #[must_use]
+    pub fn chooses_series(&self, key: &SeriesKey) -> bool {
+        let tag = |name: &str| key.tags.get(name).unwrap_or_default();
+        matches_any(&self.workflow, tag("workflow"))
+            && matches_any(&self.step, tag("step"))
+            && self.tags.iter().all(|(name, patterns)| matches_any(patterns, tag(name)))
+    }
+
     /// Whether it chooses the requests of a step.
     #[must_use]
     pub fn chooses(&self, step: &StepName) -> bool {

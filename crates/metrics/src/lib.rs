@@ -31,11 +31,13 @@ mod judge;
 mod load_counts;
 mod metric;
 mod names;
+mod overdue;
 mod phases;
 mod recorder;
 mod samples;
 mod scraped;
 mod series;
+mod shortfalls;
 mod slowest;
 mod strain;
 mod threshold;
@@ -49,10 +51,11 @@ pub use delta::{Delta, Exchange, WindowFigures};
 pub use figures::{CheckCounts, Figures, Merge, PartKey, Sample, StepFigures};
 pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
-pub use judge::{Judged, Scoped, ToSparse, judge, of_requests, read};
+pub use judge::{Judged, Scoped, ToSparse, judge, of_requests, of_series, read};
 pub use load_counts::LoadCounts;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
+pub use overdue::{Overdue, Progress, Unfinished};
 pub use phases::{Phases, ServerTime, Spent};
 pub use recorder::{PartIndex, Recorder, SeriesIndex};
 pub use samples::{
@@ -61,10 +64,11 @@ pub use samples::{
 };
 pub use scraped::{Reading, Scraped, TargetMetrics};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
+pub use shortfalls::{Shortfall, Shortfalls};
 pub use slowest::SlowRequest;
 pub use strain::Strain;
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,
 };
-pub use timeline::{Period, Point, Stretch, Timeline};
+pub use timeline::{Period, Point, Shift, Stretch, Timeline};
 pub use watermark::{Arrival, Watermark};

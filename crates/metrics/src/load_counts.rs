@@ -26,12 +26,20 @@ pub struct LoadCounts {
     pub limited: Vec<(OwnLimit, u64)>,
     /// Time in which the load stood still for lack of a lease.
     pub without_lease: Duration,
+    /// The job's time at which the earliest of the missing load was due, if that may be before the window.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_since: Option<Duration>,
 }
 
 impl LoadCounts {
     /// Counts missing load.
     pub fn miss(&mut self, cause: LoadCause, amount: u64) {
         add_to(&mut self.missing, cause, amount);
+    }
+
+    /// Notes that missing load was due at this time of the job.
+    pub fn miss_since(&mut self, due: Duration) {
+        self.missing_since = Some(self.missing_since.map_or(due, |since| since.min(due)));
     }
 
     /// Counts an iteration that reached a limit.
@@ -53,6 +61,7 @@ impl LoadCounts {
         self.vu_time += other.vu_time;
         other.missing.iter().for_each(|&(cause, amount)| self.miss(cause, amount));
         other.limited.iter().for_each(|&(limit, count)| add_to(&mut self.limited, limit, count));
+        other.missing_since.into_iter().for_each(|due| self.miss_since(due));
         self.without_lease = match same_window {
             true => self.without_lease.max(other.without_lease),
             false => self.without_lease + other.without_lease,

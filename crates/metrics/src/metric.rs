@@ -165,7 +165,7 @@ built_in! {
     Requests "requests" Counter NONE of Request:
         "Requests, however they ended",
     Failed "failed" Rate SHARE of Request:
-        "Share of requests that failed",
+        "Share of requests that failed, among those that were not cut",
     Retries "retries" Counter NONE of Request:
         "Further attempts of requests",
     BytesIn "bytes_in" Counter BYTES of Request:
@@ -173,7 +173,7 @@ built_in! {
     BytesOut "bytes_out" Counter BYTES of Request:
         "Bytes sent",
     Checks "checks" Rate SHARE of Check:
-        "Share of checks that passed",
+        "Share of checks that passed. A check whose response never came has failed",
     Iterations "iterations" Counter NONE of Load:
         "Completed iterations",
     Dropped "dropped" Counter NONE of Load:
@@ -276,7 +276,7 @@ impl FlowMetric {
             }
             Self::GroupDuration => "Duration of a `group`, including pauses",
             Self::FailedIterations => {
-                "Share of iterations that `assert`, `fail` or `on_max: fail` ended. Such a failure in `each_vu` counts as a failed iteration"
+                "Share of iterations that `assert`, `fail`, `on_max: fail` or a failed request ended. Such a failure in `each_vu` counts as a failed iteration"
             }
             Self::IterationFailures => "These failures, by reason",
             Self::LoopsAtMax => "`while` loops that reached `max` with their condition still true",

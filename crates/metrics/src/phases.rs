@@ -64,10 +64,6 @@ pub struct Spent {
     pub server: Vec<ServerTime>,
 }
 
-fn seconds(time: Duration) -> Fixed {
-    Fixed::from_billionths(time.as_nanos().cast_signed())
-}
-
 impl Spent {
     /// Whether nothing was counted.
     #[must_use]
@@ -78,12 +74,12 @@ impl Spent {
     /// Counts a request.
     pub fn record(&mut self, phases: &Phases<Duration>, has_response: bool) {
         self.responses += u64::from(has_response);
-        self.add(1, &phases.map(seconds));
+        self.add(1, &phases.map(Fixed::from));
     }
 
     /// Counts a time that the server has stated for a request.
     pub fn record_server(&mut self, name: &str, time: Duration) {
-        self.add_server(name, seconds(time), seconds(time));
+        self.add_server(name, time.into(), time.into());
     }
 
     /// Adds what `other` counted.
@@ -91,6 +87,17 @@ impl Spent {
         self.responses += other.responses;
         self.add(other.requests, &other.phases);
         other.server.iter().for_each(|part| self.add_server(&part.name, part.sum, part.max));
+    }
+
+    /// Removes a part of what was counted. The longest time of a server stays.
+    pub(crate) fn subtract(&mut self, part: &Self) {
+        self.requests = self.requests.saturating_sub(part.requests);
+        self.responses = self.responses.saturating_sub(part.responses);
+        self.add(0, &part.phases.map(|sum| Fixed::from_billionths(-sum.billionths())));
+        for mine in &mut self.server {
+            let same = part.server.iter().find(|other| other.name == mine.name);
+            same.into_iter().for_each(|other| mine.sum -= other.sum);
+        }
     }
 
     fn add(&mut self, requests: u64, more: &Phases<Fixed>) {

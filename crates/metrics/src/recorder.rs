@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use hyperscale_model::Outcome;
 
-use crate::figures::{CheckCounts, Figures, PartKey, Sample, StepFigures};
-use crate::series::{SERIES_MAX, SeriesKey, Tags, Values};
-use crate::{CheckIndex, Histogram, MetricKind, SparseHistogram, Spent, StepIndex};
+use crate::figures::{CheckCounts, Figures, PartKey, Sample, StepFigures, entry, part_entry};
+use crate::series::{AllSeries, SERIES_MAX, SeriesKey, Tags, Values, entry as series_entry};
+use crate::{
+    CheckIndex, Histogram, MetricKind, Progress, SparseHistogram, Spent, StepIndex, Unfinished,
+    WindowFigures,
+};
 
 /// Index of a series within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +28,29 @@ impl PartIndex {
     }
 }
 
+/// Counts something for a step and its part, in the open window and in the one in which it was due. The
+/// two have different kinds of histograms, which a closure could not take.
+macro_rules! count {
+    ($recorder:ident, $step:expr, $part:expr, |$figures:ident| $count:expr) => {{
+        let (step, part): (StepIndex, Option<PartIndex>) = ($step, $part);
+        let part = part.map(|PartIndex(at)| &mut $recorder.parts[at]);
+        if let Some(window) = $recorder.due_in {
+            let due = entry(&mut $recorder.due_elsewhere, window);
+            let $figures = entry(&mut due.steps, step);
+            $count;
+            if let Some((key, _)) = &part {
+                let $figures = part_entry(&mut due.parts, key);
+                $count;
+            }
+        }
+        let $figures = &mut $recorder.steps[step.get()];
+        $count;
+        if let Some((_, $figures)) = part {
+            $count;
+        }
+    }};
+}
+
 /// What one core counts for one attempt since its last window.
 #[derive(Debug, Default)]
 pub struct Recorder {
@@ -39,6 +65,11 @@ pub struct Recorder {
     dropped: u64,
     dropped_late: u64,
     lag: Histogram,
+    unfinished: Unfinished<SparseHistogram>,
+    /// The window in which what is counted now was due, unless that is the open one.
+    due_in: Option<u64>,
+    /// The parts of all the above that were due in other windows.
+    due_elsewhere: Vec<(u64, Figures<SparseHistogram>)>,
 }
 
 impl Recorder {
@@ -52,6 +83,16 @@ impl Recorder {
         }
     }
 
+    /// Books what is counted from now on in another window than the open one; `None` ends that. Returns
+    /// the window before.
+    pub const fn book_in(&mut self, window: Option<u64>) -> Option<u64> {
+        std::mem::replace(&mut self.due_in, window)
+    }
+
+    fn elsewhere(&mut self) -> Option<&mut Figures<SparseHistogram>> {
+        Some(entry(&mut self.due_elsewhere, self.due_in?))
+    }
+
     /// Counts the start of a request, also for its part if it has one.
     pub fn start(&mut self, step: StepIndex, part: Option<PartIndex>) {
         self.steps[step.get()].started += 1;
@@ -62,12 +103,41 @@ impl Recorder {
 
     /// Counts one request.
     pub fn request(&mut self, step: StepIndex, sample: &Sample) {
-        self.steps[step.get()].record(sample);
+        self.request_of_part(step, None, sample);
+    }
+
+    /// Counts one request, also for its part if it has one.
+    pub fn request_of_part(&mut self, step: StepIndex, part: Option<PartIndex>, sample: &Sample) {
+        count!(self, step, part, |figures| figures.record(sample));
+    }
+
+    /// Counts the age of a request that was cancelled.
+    pub fn cut(
+        &mut self,
+        step: StepIndex,
+        part: Option<PartIndex>,
+        progress: Progress,
+        age: Duration,
+    ) {
+        count!(self, step, part, |figures| figures.record_cut(progress, age));
+    }
+
+    /// Counts a request that followed a redirect.
+    pub fn redirected(&mut self, step: StepIndex, part: Option<PartIndex>) {
+        count!(self, step, part, |figures| figures.redirected += 1);
+    }
+
+    /// Takes back the start of a request that the generator could not send.
+    pub fn withdraw(&mut self, step: StepIndex, part: Option<PartIndex>) {
+        count!(self, step, part, |figures| {
+            figures.unsent += 1;
+            figures.started = figures.started.saturating_sub(1);
+        });
     }
 
     /// Counts a request that failed before anything was sent: no time says anything about it.
     pub fn unsent(&mut self, step: StepIndex, outcome: Outcome) {
-        self.steps[step.get()].outcomes[outcome] += 1;
+        count!(self, step, None, |figures| figures.outcomes[outcome] += 1);
     }
 
     /// The index of a part of a step, which is added if it is new. A step with too many of them has one
@@ -89,17 +159,9 @@ impl Recorder {
         }))
     }
 
-    /// Counts a request of a part. It counts for the whole step as well, by itself.
-    pub fn request_of_part(&mut self, PartIndex(at): PartIndex, sample: &Sample) {
-        self.parts[at].1.record(sample);
-    }
-
     /// Counts where the time of a request went, also for its part if it has one.
     pub fn spend(&mut self, step: StepIndex, part: Option<PartIndex>, count: impl Fn(&mut Spent)) {
-        count(&mut self.steps[step.get()].spent);
-        if let Some(PartIndex(at)) = part {
-            count(&mut self.parts[at].1.spent);
-        }
+        count!(self, step, part, |figures| count(&mut figures.spent));
     }
 
     /// The name of a part.
@@ -110,13 +172,18 @@ impl Recorder {
 
     /// Counts one further try of a request.
     pub fn retry(&mut self, step: StepIndex) {
-        self.steps[step.get()].retries += 1;
+        count!(self, step, None, |figures| figures.retries += 1);
     }
 
     /// Counts one judgement of a check.
     pub fn check(&mut self, check: CheckIndex, passed: bool) {
-        let counts = &mut self.checks[check.get()];
-        *(if passed { &mut counts.passed } else { &mut counts.failed }) += 1;
+        let count = |counts: &mut CheckCounts| {
+            *(if passed { &mut counts.passed } else { &mut counts.failed }) += 1;
+        };
+        count(&mut self.checks[check.get()]);
+        if let Some(due) = self.elsewhere() {
+            count(entry(&mut due.checks, check));
+        }
     }
 
     /// The index of a series, which is added if it is new. A metric with too many of them has one more,
@@ -145,9 +212,37 @@ impl Recorder {
 
     /// Counts one value of a series, at a time of the job.
     pub fn record(&mut self, SeriesIndex(at): SeriesIndex, job_time: Duration, value: f64) {
-        let (_, values, is_counted) = &mut self.series[at];
+        let (key, values, is_counted) = &mut self.series[at];
         values.record(job_time, value);
         *is_counted = true;
+        if let Some(window) = self.due_in.filter(|_| values.kind() != MetricKind::Gauge) {
+            let due = entry(&mut self.due_elsewhere, window);
+            series_entry(&mut due.series, key, values.kind()).record(job_time, value);
+        }
+    }
+
+    /// Counts the age of an iteration or a group that was cut, for the series of its duration.
+    pub fn cut_short(&mut self, series: SeriesIndex, age: Duration) {
+        let value = (MetricKind::Distribution, age.as_secs_f64());
+        self.count_unfinished(series, value, |unfinished| &mut unfinished.cut);
+    }
+
+    /// Counts a value of a series that was not recorded, because a failed request ended its iteration.
+    pub fn unrecorded(&mut self, series: SeriesIndex) {
+        let value = (MetricKind::Counter, 1.0);
+        self.count_unfinished(series, value, |unfinished| &mut unfinished.unrecorded);
+    }
+
+    fn count_unfinished(
+        &mut self,
+        SeriesIndex(at): SeriesIndex,
+        (kind, value): (MetricKind, f64),
+        list: fn(&mut Unfinished<SparseHistogram>) -> &mut AllSeries<SparseHistogram>,
+    ) {
+        let due = self.due_in.map(|window| &mut entry(&mut self.due_elsewhere, window).unfinished);
+        for unfinished in due.into_iter().chain([&mut self.unfinished]) {
+            series_entry(list(unfinished), &self.series[at].0, kind).record(Duration::ZERO, value);
+        }
     }
 
     /// Something happened so much later than intended, because of this side.
@@ -158,6 +253,9 @@ impl Recorder {
     /// Counts the end of an iteration.
     pub fn iteration(&mut self, was_cut: bool) {
         *(if was_cut { &mut self.iterations_cut } else { &mut self.iterations }) += 1;
+        if let Some(due) = self.elsewhere() {
+            *(if was_cut { &mut due.iterations_cut } else { &mut due.iterations }) += 1;
+        }
     }
 
     /// Counts an iteration that has sent no request although its workflow has some.
@@ -168,12 +266,14 @@ impl Recorder {
     /// Counts starts of an arrival rate that were not made.
     pub fn drop_starts(&mut self, count: u64) {
         self.dropped += count;
+        self.elsewhere().into_iter().for_each(|due| due.dropped += count);
     }
 
     /// Counts a start that was dropped because the generator came to it so late.
     pub fn drop_late_start(&mut self, lag: Duration) {
-        self.dropped += 1;
+        self.drop_starts(1);
         self.dropped_late += 1;
+        self.elsewhere().into_iter().for_each(|due| due.dropped_late += 1);
         self.lag.record(lag);
     }
 
@@ -197,7 +297,21 @@ impl Recorder {
             dropped: std::mem::take(&mut self.dropped),
             dropped_late: std::mem::take(&mut self.dropped_late),
             lag: self.lag.take_sparse(),
+            unfinished: std::mem::take(&mut self.unfinished),
         }
+    }
+
+    /// Takes the figures of a window with the number `told`, and their parts that were due in other windows.
+    /// What was not booked elsewhere was due in `open`, which is an earlier window if the core was held up.
+    pub fn take_window(&mut self, open: u64, told: u64) -> WindowFigures {
+        let (figures, mut due_elsewhere) = (self.take(), std::mem::take(&mut self.due_elsewhere));
+        if open != told {
+            let mut own = figures.without_gauges();
+            due_elsewhere.iter().for_each(|(_, part)| own.subtract(part));
+            entry(&mut due_elsewhere, open).merge(&own);
+        }
+        due_elsewhere.retain(|(window, part)| *window != told && *part != Figures::default());
+        WindowFigures { figures, due_elsewhere, ..WindowFigures::default() }
     }
 
     fn take_parts(&mut self) -> Vec<(PartKey, StepFigures<SparseHistogram>)> {

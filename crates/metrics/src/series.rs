@@ -176,6 +176,20 @@ impl<H> Values<H> {
 }
 
 impl<H: Merge> Values<H> {
+    /// Counts one value, at a time of the job.
+    pub fn record(&mut self, at: Duration, value: f64) {
+        let value = Fixed::new(value);
+        match self {
+            Self::Counter(sum) => *sum += value,
+            Self::Gauge(gauge) => gauge.merge(&Gauge::of(at, value)),
+            Self::Rate { hits, total } => {
+                *hits += u64::from(value != Fixed::default());
+                *total += 1;
+            }
+            Self::Distribution(histogram) => histogram.record_value(value),
+        }
+    }
+
     /// Adds other values of the same kind; those of another kind are no values of this metric.
     pub fn merge(&mut self, other: &Values<SparseHistogram>) {
         match (self, other) {
@@ -198,20 +212,6 @@ impl<H: Merge> Values<H> {
 }
 
 impl Values<Histogram> {
-    /// Counts one value, at a time of the job.
-    pub fn record(&mut self, at: Duration, value: f64) {
-        let value = Fixed::new(value);
-        match self {
-            Self::Counter(sum) => *sum += value,
-            Self::Gauge(gauge) => gauge.merge(&Gauge::of(at, value)),
-            Self::Rate { hits, total } => {
-                *hits += u64::from(value != Fixed::default());
-                *total += 1;
-            }
-            Self::Distribution(histogram) => histogram.record_value(value),
-        }
-    }
-
     /// Whether there are no values.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -286,6 +286,37 @@ impl Values<Histogram> {
 
 /// Series by key, ascending. Series of one metric and several kinds stay apart.
 pub type AllSeries<H> = Vec<(Arc<SeriesKey>, Values<H>)>;
+
+pub(crate) fn merge_series<H: Merge>(all: &mut AllSeries<H>, other: &AllSeries<SparseHistogram>) {
+    other.iter().for_each(|(key, values)| entry(all, key, values.kind()).merge(values));
+}
+
+pub(crate) fn sparse_series(all: &AllSeries<Histogram>) -> AllSeries<SparseHistogram> {
+    all.iter().map(|(key, values)| (Arc::clone(key), values.to_sparse())).collect()
+}
+
+/// Removes a part of what was counted. Gauges stay.
+pub(crate) fn subtract_series(
+    all: &mut AllSeries<SparseHistogram>,
+    part: &AllSeries<SparseHistogram>,
+) {
+    for (key, part) in part {
+        let wanted = (key, part.kind());
+        let Ok(at) = all.binary_search_by(|(known, values)| (known, values.kind()).cmp(&wanted))
+        else {
+            continue;
+        };
+        match (&mut all[at].1, part) {
+            (Values::Counter(sum), Values::Counter(part)) => *sum -= *part,
+            (Values::Rate { hits, total }, Values::Rate { hits: fewer, total: of }) => {
+                (*hits, *total) = (hits.saturating_sub(*fewer), total.saturating_sub(*of));
+            }
+            (Values::Distribution(all), Values::Distribution(part)) => all.subtract(part),
+            (_, Values::Counter(_) | Values::Gauge(_) | Values::Rate { .. })
+            | (_, Values::Distribution(_)) => {}
+        }
+    }
+}
 
 /// The values of a series, which is added if there is room for it.
 pub(crate) fn entry<'a, H: Default>(

@@ -135,20 +135,6 @@ impl Threshold {
             as_counted: false,
         }
     }
-
-    /// Applies to every test with requests: one that has sent nothing must not pass.
-    #[must_use]
-    pub fn sends_load() -> Self {
-        let (count, more) = (Aggregate::Count, Comparison::Greater);
-        Self::of(BuiltIn::BytesOut, count, more, 0.0, "bytes_out > 0")
-    }
-
-    /// Applies to every test without a threshold on `failed`: one whose requests have all failed must
-    /// not pass.
-    #[must_use]
-    pub fn has_successes() -> Self {
-        Self::of(BuiltIn::Failed, Aggregate::Share, Comparison::Less, 1.0, "failed < 100%")
-    }
 }
 
 impl Comparison {

@@ -21,8 +21,11 @@ const TIERS: [(Duration, Duration); 4] = [
 /// What happened in one stretch of time, over all sources.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Point {
-    /// What was counted.
+    /// What ended in it.
     pub figures: Figures<SparseHistogram>,
+    /// The difference to what was due in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shift: Option<Box<Shift>>,
     /// The most users that were active at the end of one of its windows.
     pub vus: u32,
     /// The busiest core of all, in thousandths.
@@ -30,6 +33,31 @@ pub struct Point {
     /// What held back the most strained core.
     #[serde(default)]
     pub strain: Strain,
+}
+
+/// What ended in another stretch of time than the one in which it was due. For most tests that is little,
+/// so it takes less room than a second timeline.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub struct Shift {
+    ended_here: Figures<SparseHistogram>,
+    due_here: Figures<SparseHistogram>,
+}
+
+impl Point {
+    /// What was due in it, whenever that ended.
+    #[must_use]
+    pub fn due(&self) -> Figures<SparseHistogram> {
+        let mut figures = self.figures.clone();
+        if let Some(shift) = &self.shift {
+            figures.subtract(&shift.ended_here);
+            figures.merge(&shift.due_here);
+        }
+        figures
+    }
+
+    fn count_due(&mut self, figures: &Figures<SparseHistogram>) {
+        self.shift.get_or_insert_default().due_here.merge(figures);
+    }
 }
 
 /// What a [`Timeline`] keeps of a stretch of time.
@@ -44,6 +72,9 @@ pub trait Stretch: Default {
 impl Stretch for Point {
     fn count(&mut self, delta: &Delta, _newest: Duration) {
         self.figures.merge(&delta.figures.figures);
+        for (_, figures) in &delta.figures.due_elsewhere {
+            self.shift.get_or_insert_default().ended_here.merge(figures);
+        }
         self.vus += delta.figures.vus;
         self.busiest_core = self.busiest_core.max(delta.figures.busiest_core);
         self.strain.join(delta.figures.strain);
@@ -51,6 +82,11 @@ impl Stretch for Point {
 
     fn join(&mut self, other: &Self) {
         self.figures.merge(&other.figures);
+        if let Some(other) = &other.shift {
+            let shift = self.shift.get_or_insert_default();
+            shift.ended_here.merge(&other.ended_here);
+            shift.due_here.merge(&other.due_here);
+        }
         self.vus = self.vus.max(other.vus);
         self.busiest_core = self.busiest_core.max(other.busiest_core);
         self.strain.extend(other.strain);
@@ -88,12 +124,16 @@ impl<P: Stretch> Timeline<P> {
         TIERS[tier].0.max(self.window)
     }
 
+    /// The start of a window, with the tier and the number of the point that has it.
+    fn place(&self, window: u64) -> (Duration, usize, u64) {
+        let at = self.window.saturating_mul(u32::try_from(window).unwrap_or(u32::MAX));
+        let tier = (0..TIERS.len()).find(|&tier| at >= self.horizon(tier)).unwrap_or(3);
+        (at, tier, number(at, self.length(tier)))
+    }
+
     /// Adds a delta, however late it is.
     pub fn add(&mut self, delta: &Delta) {
-        let window = u32::try_from(delta.window).unwrap_or(u32::MAX);
-        let at = self.window.saturating_mul(window);
-        let tier = (0..TIERS.len()).find(|&tier| at >= self.horizon(tier)).unwrap_or(3);
-        let number = number(at, self.length(tier));
+        let (at, tier, number) = self.place(delta.window);
         self.newest = self.newest.max(at + self.window * delta.span);
         self.tiers[tier].entry(number).or_default().count(delta, self.newest);
         for (_, sum) in self.periods.iter_mut().filter(|((from, to), _)| (*from..*to).contains(&at))
@@ -180,6 +220,23 @@ impl<P: Stretch> Timeline<P> {
 }
 
 impl Timeline {
+    /// Adds a delta, and books what it has of other windows in these.
+    pub fn add_by_due(&mut self, delta: &Delta) {
+        self.add(delta);
+        for (window, figures) in &delta.figures.due_elsewhere {
+            let (at, tier, mut number) = self.place(*window);
+            if *window < delta.window + u64::from(delta.span) {
+                // A delta that spans several windows has only the point of its first.
+                let known = self.tiers[tier].range(..=number).next_back();
+                number = known.map_or(number, |(known, _)| *known);
+            }
+            self.tiers[tier].entry(number).or_default().count_due(figures);
+            let periods =
+                self.periods.iter_mut().filter(|((from, to), _)| (*from..*to).contains(&at));
+            periods.for_each(|(_, sum)| sum.count_due(figures));
+        }
+    }
+
     /// The points of the finest resolution whose windows lie in `from..to`.
     pub fn recent(
         &self,
@@ -193,15 +250,15 @@ impl Timeline {
         })
     }
 
-    /// All figures between two times of the job, exact to the kept resolution.
+    /// All that was due between two times of the job, exact to the kept resolution.
     #[must_use]
     pub fn between(&self, from: Duration, to: Duration) -> Figures<SparseHistogram> {
         if let Some(sum) = self.kept((from, to)) {
-            return sum.figures.clone();
+            return sum.due();
         }
-        let mut sum = Figures::default();
-        self.within(from, to).for_each(|point| sum.merge(&point.figures));
-        sum
+        let mut sum = Point::default();
+        self.within(from, to).for_each(|point| sum.join(point));
+        sum.due()
     }
 }
 

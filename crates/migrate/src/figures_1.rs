@@ -112,7 +112,6 @@ fn histogram(
 impl Step {
     fn convert(self) -> Result<StepFigures<SparseHistogram>, ReadError> {
         Ok(StepFigures {
-            started: 0,
             outcomes: OUTCOMES.into_iter().zip(self.outcomes).collect::<Vec<_>>().into(),
             statuses: self.statuses,
             retries: self.retries,
@@ -123,7 +122,7 @@ impl Step {
             first_byte: self.first_byte.histogram()?,
             connect: self.connect.histogram()?,
             tls: self.tls.histogram()?,
-            spent: Default::default(),
+            ..StepFigures::default()
         })
     }
 }

@@ -322,6 +322,12 @@ impl OutcomeCounts {
         self.0.iter().sum()
     }
 
+    /// The requests that have an outcome of their own: all but the cancelled ones.
+    #[must_use]
+    pub fn ended(&self) -> u64 {
+        self.total() - self[Outcome::Cancelled]
+    }
+
     /// The requests that failed.
     #[must_use]
     pub fn failed(&self) -> u64 {

@@ -70,6 +70,7 @@ export const isSilent = threshold => threshold.value == null;
 /** What stands beside a threshold's bar: "52 % over", "2.30× over", "57 % left". */
 export function distance(threshold) {
   const part = used(threshold);
+  if (threshold.notJudged) return "not judged: " + threshold.notJudged;
   if (isSilent(threshold)) return "no data ";
   if (!Number.isFinite(part)) return isBroken(threshold) ? "over " : "within";
   if (/[=!]=/.test(threshold.expect) || (isBroken(threshold) && part <= 1)) return isBroken(threshold) ? "not met " : "met";
@@ -90,8 +91,12 @@ export function thresholdsSay(view) {
     broken = view.thresholds.filter(isBroken).length;
   if (!all) return "none";
   if (broken) return `${broken} of ${all} failed`;
+  const open = view.thresholds.filter(threshold => threshold.notJudged).length;
+  if (open) return `${open} of ${all} not judged`;
   return view.thresholds.some(isSilent) ? "not all have data" : all > 1 && `all ${all} ${pass(view)}`;
 }
+
+const unjudged = view => (view.unjudged ? `, but ${many(view.unjudged, "request")} failed, which no threshold judges` : "");
 
 function worst(view) {
   const broken = view.thresholds.filter(isBroken),
@@ -112,8 +117,8 @@ export function verdict(view) {
     : view.late && !isOver(view) ? ["! Not reliable", "ours", "the load generator is the bottleneck"]
     : worst(view) ? [isOver(view) ? "✗ Failed" : "✗ Failing", "bad", worst(view)]
     : view.state === "failed" ? ["✗ Failed", "bad", view.cause]
-    : !view.thresholds.length ? [isOver(view) ? "Finished" : "Running", "", "the test has no thresholds"]
-    : [isOver(view) ? "✓ Passed" : "✓ On track", "", allPass(view)];
+    : !view.thresholds.length ? [isOver(view) ? "Finished" : "Running", "", "the test has no thresholds" + unjudged(view)]
+    : [isOver(view) ? "✓ Passed" : "✓ On track", "", allPass(view) + unjudged(view)];
   return { word, tone, text };
 }
 
@@ -121,8 +126,8 @@ export function verdict(view) {
 export function because(plan, view, climbsAt) {
   const { state, waits, late, thresholds, cause } = view,
     broken = thresholds.filter(threshold => isBroken(threshold) && !isSentence(threshold)),
-    rest = thresholds.filter(threshold => !isBroken(threshold)).length,
-    [near] = thresholds.filter(threshold => !isSentence(threshold)).toSorted((a, b) => used(b) - used(a));
+    rest = thresholds.filter(threshold => !isBroken(threshold) && !threshold.notJudged).length,
+    [near] = thresholds.filter(threshold => !isSentence(threshold) && !threshold.notJudged).toSorted((a, b) => used(b) - used(a));
   if (state === "waiting") return waits;
   if (cause && state === "failed" && verdict(view).text !== cause) return capital(cause) + ".";
   if (late) {
@@ -149,8 +154,11 @@ const ours = (strong, text) => h("span.ours", h("b", "! " + strong), text),
 export function trust(run) {
   const { view, link, events } = run,
     gaps = events.filter(event => event.gap).length,
-    good = gaps ? `good, except for ${gaps > 1 ? gaps + " gaps" : "one gap"}` : "good";
+    lacksLoad = view.account?.some(({ causes }) => causes.some(({ counts }) => counts)),
+    good = gaps ? `good, except for ${gaps > 1 ? gaps + " gaps" : "one gap"}` : lacksLoad ? "good, except for missing load" : "good";
   const bad = view.inconclusive ? "the test did not take place as written"
+    : view.thresholds.some(threshold => threshold.notJudged) ? "not enough for all thresholds"
+    : view.unanswered ? `${many(view.unanswered, "request")} without an answer`
     : view.late ? "latency is not reliable"
     : link ? "these metrics are outdated"
     : silentOnes(run).length ? "one datacenter is missing" : view.lacks;
@@ -174,8 +182,9 @@ function sentLoad({ plan, view: { account = [], iterations, dropped }, total: { 
   if (!dropped) return `✓ ${many(iterations, "iteration")} completed, none dropped`;
   return ours(`${share(dropped / (iterations + dropped))} dropped`, `: ${many(dropped, "iteration")}`);
 }
-function generator({ view: { late, lag }, total }) {
+function generator({ view: { late, missed, lag }, total }) {
   const figures = `lag p99 ${duration(lag)}, busiest core ${share(total.busy)}`;
+  if (missed && (!late || late.why === missed)) return [ours("did not send all load", ": "), missed];
   return late ? [ours("too slow", ": "), late.why ?? figures] : "✓ kept up: " + figures;
 }
 function gapsOf({ plan, events, total, windows }) {

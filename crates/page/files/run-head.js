@@ -52,7 +52,7 @@ export function drawThresholds(run) {
       text = `in the charts ${moment(range[0])} to ${moment(range[1])}`;
     return range[1] - during[1] >= 1 && [", ", h("button.plain", { title: "Show this time", onclick: () => run.narrow(range) }, text)];
   };
-  const rule = t => rowHead(h("span", { class: "sign " + tone(t, "") }, isBroken(t) ? "✗" : isSilent(t) ? "…" : "✓"),
+  const rule = t => rowHead(h("span", { class: "sign " + tone(t, "") }, isBroken(t) ? "✗" : t.notJudged ? "?" : isSilent(t) ? "…" : "✓"),
     isSentence(t) ? t.expect : t.line ? h("a", { href: "#line-" + t.line }, h("code", t.expect)) : h("code", t.expect),
     h("span.quiet", " " + t.where, t.during && inCharts(t)));
   show("thresholds-say", thresholdsSay(view));

@@ -51,12 +51,13 @@ export class Shaper {
   /** What the plan does not have is a failure of the load, which the gate adds as a sentence: it has no limit. */
   #thresholds(views) {
     return views.map(view => {
-      const { expression: expect, value, passed, broken_since_ms: since } = view,
+      const { expression: expect, value, passed, not_judged: notJudged, broken_since_ms: since } = view,
         limit = this.limits.get(labelOf(view)) ?? { expect, where: "", figure: "", name: expect, limit: null };
       return {
         ...limit,
         value: value != null && limit.unit === "ms" ? value * 1000 : value,
-        since: passed ? null : seconds(since ?? 0),
+        since: passed || notJudged ? null : seconds(since ?? 0),
+        notJudged,
       };
     });
   }
@@ -180,6 +181,9 @@ export class Shaper {
       account: d.account,
       thresholds: this.#thresholds(d.thresholds),
       late: d.generator.limited ? { why: d.generator.reason } : null,
+      missed: d.generator.missed,
+      unanswered: d.totals.unanswered,
+      unjudged: d.unjudged_failures,
       lacks: missing.length ? `no results from ${missing.join(" and ")}` : isIncomplete ? "some metrics are missing" : null,
       lag: d.lag_us.p99 / 1000,
       elapsed: seconds((d.waited_ms ?? 0) + d.duration_ms + (d.paused_ms ?? 0)),

@@ -6,7 +6,7 @@ use crate::expr::{Expr, Function, Var};
 use crate::ir::{Action, DataIndex, JsonTemplate, LocalIndex, RequestStep, Step, Workflow};
 
 /// Looks at these steps and at all within them, inner ones after those around them.
-fn below<'p>(steps: &'p [Step], look: &mut impl FnMut(&'p Step)) {
+pub fn below<'p>(steps: &'p [Step], look: &mut impl FnMut(&'p Step)) {
     for step in steps {
         look(step);
         match &step.action {

@@ -109,6 +109,8 @@ pub enum Flaw<'a> {
     Limited,
     /// No request succeeded.
     OnlyFailures,
+    /// More than one of a hundred requests was not answered, and their times are only lower bounds.
+    Unanswered,
 }
 
 impl<'a> Flaw<'a> {
@@ -125,6 +127,7 @@ impl<'a> Flaw<'a> {
             (is_inconclusive, Self::Inconclusive),
             (summary.generator.limited, Self::Limited),
             (summary.totals.has_only_failures(), Self::OnlyFailures),
+            (summary.totals.unanswered * 100 > summary.totals.requests, Self::Unanswered),
         ];
         flaws.into_iter().find_map(|(applies, flaw)| applies.then_some(flaw))
     }
@@ -136,6 +139,7 @@ impl<'a> Flaw<'a> {
             Self::Incomplete(status) => format!("{run} ended as {}", status.replace('_', " ")),
             Self::Inconclusive => format!("{run} is inconclusive"),
             Self::Limited => format!("the load generator was the bottleneck in {run}"),
+            Self::Unanswered => format!("requests of {run} went unanswered"),
             Self::OnlyFailures => format!("all requests of {run} failed"),
         }
     }
@@ -221,7 +225,8 @@ fn doubt<'a>(
 ) -> Option<Doubt<'a>> {
     let [first, second] = runs.each_ref().map(|run| Flaw::of(run.summary));
     // Failures of the second run are a change, and no flaw.
-    let second = second.filter(|flaw| !(is_worse && *flaw == Flaw::OnlyFailures));
+    let second =
+        second.filter(|flaw| !(is_worse && matches!(flaw, Flaw::OnlyFailures | Flaw::Unanswered)));
     let flaws = [("the first run", first), ("the second run", second)];
     let flawed =
         flaws.into_iter().find_map(|(which, flaw)| Some(Doubt::Run { which, flaw: flaw? }));
@@ -311,7 +316,7 @@ fn judge(
 #[expect(clippy::cast_precision_loss, reason = "shares")]
 fn failures([before, after]: &[Measured<'_>; 2]) -> Option<Change> {
     let share = |run: &Measured<'_>| {
-        let (requests, failed) = (run.summary.totals.requests, run.summary.totals.failed);
+        let (requests, failed) = (run.summary.totals.ended(), run.summary.totals.failed);
         (requests > 0).then(|| (failed as f64 / requests as f64, 1.0 / requests as f64))
     };
     let ((from, a), (to, b)) = (share(before)?, share(after)?);

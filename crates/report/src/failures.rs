@@ -23,27 +23,34 @@ pub(crate) fn write_failures(text: &mut String, result: &JobResult) -> std::fmt:
         }
     }
     failures.sort_by_key(|(failed, ..)| std::cmp::Reverse(*failed));
-    for &(failed, step, outcome) in failures.iter().take(FAILURES_SHOWN) {
+    let example = |step: &hyperscale_results::StepSummary, outcome| {
         let is_example = |exchange: &&Exchange| {
             let known = result.plan.steps.get(exchange.step.get());
             exchange.outcome == outcome && known.is_some_and(|known| known.name == step.name)
         };
-        let example =
-            result.exchanges.iter().find(is_example).map_or_else(String::new, |exchange| {
-                // Without an error, the status line tells.
-                let error = match exchange.error.as_str() {
-                    "" => exchange.answer.lines().next().unwrap_or_default(),
-                    error => error,
-                };
-                format!(": {}", plain(error))
-            });
-        let (name, part) = (plain(&step.name), share(failed, step.totals.requests));
+        result.exchanges.iter().find(is_example).map_or_else(String::new, |exchange| {
+            // Without an error, the status line tells.
+            let error = match exchange.error.as_str() {
+                "" => exchange.answer.lines().next().unwrap_or_default(),
+                error => error,
+            };
+            format!(": {}", plain(error))
+        })
+    };
+    for &(failed, step, outcome) in failures.iter().take(FAILURES_SHOWN) {
+        let example = example(step, outcome);
+        let (name, part) = (plain(&step.name), share(failed, step.totals.ended()));
         let line = format!("{name}: {} {} ({part}){example}", outcome.as_str(), count(failed));
         writeln!(text, " ✗ {}", shortened(&line, 157))?;
     }
     if failures.len() > FAILURES_SHOWN {
         let kinds = if failures.len() == FAILURES_SHOWN + 1 { "kind" } else { "kinds" };
         writeln!(text, " ✗ {} other {kinds} of failure", failures.len() - FAILURES_SHOWN)?;
+    }
+    for step in result.summary.steps.iter().filter(|it| it.totals.unsent > 0).take(FAILURES_SHOWN) {
+        let (unsent, why) = (many(step.totals.unsent, "request"), example(step, Outcome::Connect));
+        let line = format!("{}: the generator could not send {unsent}{why}", plain(&step.name));
+        writeln!(text, " ! {}", shortened(&line, 157))?;
     }
     for (sign, line) in flow_lines(result) {
         writeln!(text, " {sign} {}", shortened(&line, 157))?;

@@ -2,13 +2,15 @@
 
 use std::fmt::Write as _;
 
+use crate::terminal::{step_texts, unfinished_texts, unjudged_text};
 use crate::threshold_value;
+use hyperscale_model::Verdict;
 use hyperscale_results::account_sentences;
 use hyperscale_results::{JobResult, ThresholdView, count, share};
 
-/// Thresholds and checks as test cases: a failed threshold and a check that ever failed
-/// are failures, a threshold without data is skipped, a job that did not complete or is
-/// inconclusive is an error.
+/// Thresholds and checks as test cases. The file has a failure or an error exactly if the job did not
+/// succeed: a job that did not complete or is inconclusive is an error, and only a job that failed has
+/// failures, which are its failed thresholds and the checks that ever failed.
 #[must_use]
 pub fn junit(result: &JobResult) -> String {
     let mut text = String::new();
@@ -18,16 +20,51 @@ pub fn junit(result: &JobResult) -> String {
     }
 }
 
+/// What the test case of a threshold contains.
+struct Case {
+    /// The element within it, unless it passed.
+    tag: Option<&'static str>,
+    message: String,
+}
+
+impl Case {
+    fn of(threshold: &ThresholdView, verdict: Verdict) -> Self {
+        let (tag, message) = match &threshold.not_judged {
+            Some(why) if verdict == Verdict::Inconclusive => {
+                ("error", format!("not judged: {why}"))
+            }
+            Some(why) => ("skipped", format!("not judged: {why}")),
+            None if threshold.passed && threshold.value.is_some() => {
+                return Self { tag: None, message: String::new() };
+            }
+            None if threshold.passed => ("skipped", "no data".to_owned()),
+            // A search for capacity can succeed although its last trial failed.
+            None => {
+                (if verdict == Verdict::Broken { "failure" } else { "skipped" }, failure(threshold))
+            }
+        };
+        Self { tag: Some(tag), message }
+    }
+}
+
+fn failure(threshold: &ThresholdView) -> String {
+    match threshold.is_about_load {
+        true => threshold.label(),
+        false => format!("{} failed: {}", threshold.label(), threshold_value(threshold)),
+    }
+}
+
 #[expect(clippy::cast_precision_loss, reason = "seconds")]
 fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
     let summary = &result.summary;
     let seconds = summary.duration_ms as f64 / 1e3;
     let is_completed = summary.status == "completed";
-    let is_broken = |threshold: &&ThresholdView| !threshold.passed;
-    let is_skipped = |threshold: &&ThresholdView| threshold.passed && threshold.value.is_none();
-    let broken = summary.thresholds.iter().filter(is_broken).count();
-    let skipped = summary.thresholds.iter().filter(is_skipped).count();
-    let failed_checks = summary.checks.iter().filter(|check| check.failed > 0).count();
+    let has_failed = summary.verdict == Verdict::Broken;
+    let cases: Vec<Case> =
+        summary.thresholds.iter().map(|it| Case::of(it, summary.verdict)).collect();
+    let number_of = |tag| cases.iter().filter(|case| case.tag == Some(tag)).count();
+    let (broken, skipped) = (number_of("failure"), number_of("skipped"));
+    let failed_checks = summary.checks.iter().filter(|it| has_failed && it.failed > 0).count();
     // If the comparison makes the job inconclusive, the job's own case says so.
     let not_compared =
         summary.not_compared.as_ref().filter(|why| summary.inconclusive.as_ref() != Some(why));
@@ -41,7 +78,7 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
         Some(reason) => Some(("inconclusive", reason.as_str())),
         None => None,
     };
-    let errors = error.iter().count();
+    let errors = error.iter().count() + number_of("error");
     let name = escape(&summary.name);
     writeln!(text, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>")?;
     writeln!(
@@ -80,37 +117,32 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
         write!(text, "    <testcase classname=\"{name}\" name=\"baseline\">")?;
         writeln!(text, "<skipped message=\"{}\"/></testcase>", escape(reason))?;
     }
-    for threshold in &summary.thresholds {
-        let expression = escape(&threshold.label());
-        let value = escape(&threshold_value(threshold));
+    for (threshold, case) in summary.thresholds.iter().zip(&cases) {
+        let (expression, message) = (escape(&threshold.label()), escape(&case.message));
         write!(text, "    <testcase classname=\"{name}.thresholds\" name=\"{expression}\"")?;
-        match (threshold.passed, threshold.value) {
-            (true, Some(_)) => writeln!(text, "/>")?,
-            (true, None) => writeln!(text, "><skipped message=\"no data\"/></testcase>")?,
-            (false, _) => {
-                let value = match threshold.is_about_load {
-                    true => String::new(),
-                    false => format!(" failed: {value}"),
-                };
-                end_with_problem(text, "failure", "threshold", &format!("{expression}{value}"))?;
-            }
+        match case.tag {
+            None => writeln!(text, "/>")?,
+            Some("skipped") => writeln!(text, "><skipped message=\"{message}\"/></testcase>")?,
+            Some(tag) => end_with_problem(text, tag, "threshold", &message)?,
         }
     }
     for check in &summary.checks {
         let (step, check_name) = (escape(&check.step), escape(&check.name));
         write!(text, "    <testcase classname=\"{name}.{step}\" name=\"{check_name}\"")?;
-        if check.failed == 0 {
-            writeln!(text, "/>")?;
-        } else {
-            let all = check.passed + check.failed;
-            let share = escape(&share(check.failed, all));
-            let message =
-                format!("failed {} of {} times ({share})", count(check.failed), count(all));
-            end_with_problem(text, "failure", "check", &message)?;
+        let all = check.passed + check.failed;
+        let share = escape(&share(check.failed, all));
+        let message = format!("failed {} of {} times ({share})", count(check.failed), count(all));
+        match check.failed {
+            0 => writeln!(text, "/>")?,
+            _ if has_failed => end_with_problem(text, "failure", "check", &message)?,
+            _ => writeln!(text, "><system-out>{message}</system-out></testcase>")?,
         }
     }
     let account: Vec<String> = account_sentences(&summary.account)
         .chain(limits.map(|it| it.3.clone()))
+        .chain(unfinished_texts(result))
+        .chain(step_texts(summary))
+        .chain(unjudged_text(summary))
         .map(|line| escape(&line))
         .collect();
     if !account.is_empty() {

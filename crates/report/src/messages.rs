@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 
 use crate::failures::flow_lines;
 use crate::own_charts::own_charts;
-use crate::terminal::{idle_text, metric_text, rows_text, unfinished_texts};
+use crate::terminal::{
+    idle_text, metric_text, rows_text, step_texts, unfinished_texts, unjudged_text,
+};
 use hyperscale_results::account_sentences;
 use hyperscale_results::{ChartPlan, ChartWindow, JobResult, many};
 
@@ -54,7 +56,11 @@ fn notes(result: &JobResult) -> Vec<String> {
     if summary.account.is_empty() && summary.totals.dropped > 0 {
         notes.push(format!("Dropped {}.", many(summary.totals.dropped, "planned iteration")));
     }
-    notes.extend(unfinished_texts(summary).into_iter().map(|text| text + "."));
+    let remarks = unfinished_texts(result).into_iter().chain(step_texts(summary));
+    notes.extend(remarks.chain(unjudged_text(summary)).map(|text| text + "."));
+    notes.extend(summary.thresholds.iter().filter_map(|threshold| {
+        Some(format!("`{}` is not judged: {}.", threshold.label(), threshold.not_judged.as_ref()?))
+    }));
     if let Some(idle) = idle_text(summary) {
         notes.push(format!("{idle}."));
     }

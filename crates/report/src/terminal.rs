@@ -3,9 +3,10 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use hyperscale_metrics::MetricKind;
-use hyperscale_model::{Outcome, Verdict};
+use hyperscale_metrics::{MetricKind, Unit};
+use hyperscale_model::Verdict;
 use hyperscale_plan::{Load, Workflow};
+use hyperscale_results::{StepSummary, nine_digits};
 
 use crate::failures::write_failures;
 use hyperscale_results::{
@@ -21,6 +22,8 @@ use hyperscale_results::{
 const STEP_WIDTH: usize = 25;
 /// Maximum number of lines about custom metrics.
 const METRICS_SHOWN: usize = 20;
+/// Maximum number of steps that one remark names.
+const STEPS_NAMED: usize = 10;
 /// A shorter time without load is not mentioned.
 pub(crate) const IDLE_SHOWN_MS: u64 = 2_000;
 
@@ -28,9 +31,30 @@ pub(crate) const IDLE_SHOWN_MS: u64 = 2_000;
 #[must_use]
 pub fn threshold_value(threshold: &ThresholdView) -> String {
     match threshold.value {
+        // A limit can be finer than the one decimal of other shares.
+        Some(value) if threshold.unit == Unit::SHARE && 0.0 < value && value < 0.01 => {
+            format!("{} %", two_digits(value * 100.0))
+        }
+        Some(value) if threshold.unit == Unit::SHARE && 0.99 < value && value < 1.0 => {
+            format!("{} %", nine_digits(100.0 - two_digits(100.0 - value * 100.0)))
+        }
         Some(value) => amount(value, &threshold.unit),
         None if !threshold.is_about_load => "no data".to_owned(),
         None => String::new(),
+    }
+}
+
+fn two_digits(value: f64) -> f64 {
+    format!("{value:.1e}").parse().unwrap_or(value)
+}
+
+/// The sign before a threshold: held, not judged, or failed.
+#[must_use]
+pub const fn threshold_sign(threshold: &ThresholdView) -> &'static str {
+    match threshold.not_judged {
+        Some(_) => "?",
+        None if threshold.passed => "✓",
+        None => "✗",
     }
 }
 
@@ -41,16 +65,28 @@ fn aligned(us: f64) -> String {
 /// The verdict in a line.
 #[must_use]
 pub fn headline(summary: &Summary) -> String {
-    match &summary.not_compared {
-        Some(reason) if summary.inconclusive.as_ref() != Some(reason) => {
-            format!("{}, but {}", verdict_text(summary), plain(reason))
-        }
-        Some(_) | None => verdict_text(summary),
+    let not_compared =
+        summary.not_compared.as_ref().filter(|it| summary.inconclusive.as_ref() != Some(it));
+    let is_success = summary.status == "completed"
+        && matches!(summary.verdict, Verdict::Passed | Verdict::NotJudged)
+        && summary.capacity.is_none();
+    let unjudged = unjudged_text(summary).filter(|_| is_success);
+    let clauses: Vec<String> =
+        unjudged.into_iter().chain(not_compared.map(|it| plain(it))).collect();
+    match &clauses[..] {
+        [] => verdict_text(summary),
+        _ => format!("{}, but {}", verdict_text(summary), clauses.join(", and ")),
     }
 }
 
+/// Many failed requests on which the verdict says nothing.
+pub(crate) fn unjudged_text(summary: &Summary) -> Option<String> {
+    let part = share(summary.unjudged_failures?, summary.totals.ended());
+    Some(format!("{part} of the requests failed, which no threshold judges"))
+}
+
 fn verdict_text(summary: &Summary) -> String {
-    let broken = summary.thresholds.iter().filter(|threshold| !threshold.passed).count();
+    let broken = summary.thresholds.iter().filter(|threshold| threshold.has_failed()).count();
     let of_load = summary.thresholds.iter().find(|threshold| threshold.is_about_load);
     let all = summary.thresholds.len();
     let thresholds = if all == 1 { "threshold" } else { "thresholds" };
@@ -69,7 +105,7 @@ fn verdict_text(summary: &Summary) -> String {
             format!("INCONCLUSIVE: {}", plain(summary.inconclusive.as_deref().unwrap_or_default()))
         }
         ("completed", Verdict::Broken) if summary.totals.has_only_failures() => {
-            match summary.totals.requests {
+            match summary.totals.failed {
                 1 => "FAILED: the only request failed".to_owned(),
                 requests => format!("FAILED: all {} requests failed", count(requests)),
             }
@@ -129,22 +165,48 @@ pub fn metric_text(metric: &MetricSummary) -> String {
     plain(&format!("metric {}{tags}: {values}", metric.name))
 }
 
-/// What was still running when the load ended, and so is in no latency and no threshold.
-pub(crate) fn unfinished_texts(summary: &Summary) -> Vec<String> {
+/// What was still running when the load ended, and what the thresholds of a script overlook.
+pub(crate) fn unfinished_texts(JobResult { plan, summary, .. }: &JobResult) -> Vec<String> {
     let totals = &summary.totals;
     let never_ended = (totals.iterations == 0 && totals.iterations_cut > 0)
         .then(|| "no iteration ran to its end: all were cut when the load ended".to_owned());
-    let cut = summary.steps.iter().filter(|step| {
-        let cancelled = step.totals.outcomes.get(Outcome::Cancelled.as_str());
-        step.totals.requests > 0 && cancelled == Some(&step.totals.requests)
+    let cut = summary.steps.iter().filter_map(|StepSummary { name, totals, .. }| {
+        let (name, unanswered) = (plain(name), many(totals.unanswered, "request"));
+        let part = share(totals.unanswered, totals.requests);
+        match totals.unanswered {
+            0 if totals.requests == 0 || totals.ended() > 0 => None,
+            0 => Some(format!("no request of {name} ended in time")),
+            _ => Some(format!("{name}: {unanswered} ({part}) unanswered when the load ended")),
+        }
     });
-    let cut = cut.map(|step| {
-        format!(
-            "no request of {} ended in time, so thresholds say nothing of it",
-            plain(&step.name)
-        )
+    let as_in_k6 = (plan.is_script() && totals.unanswered > 0)
+        .then(|| "as in k6, the script's metrics leave out unanswered requests".to_owned());
+    let overlooked = summary.thresholds.iter().filter_map(|threshold| {
+        Some(plain(&format!("`{}`: {}", threshold.label(), threshold.warning.as_ref()?)))
     });
-    never_ended.into_iter().chain(cut.take(METRICS_SHOWN)).collect()
+    never_ended
+        .into_iter()
+        .chain(cut.take(METRICS_SHOWN))
+        .chain(as_in_k6)
+        .chain(overlooked)
+        .collect()
+}
+
+/// The steps that never ran, and those whose responses came from another URL.
+pub(crate) fn step_texts(summary: &Summary) -> Vec<String> {
+    let (shown, more) = summary.never_ran.split_at(summary.never_ran.len().min(STEPS_NAMED));
+    let more = if more.is_empty() { String::new() } else { format!(", and {} more", more.len()) };
+    let never =
+        (!shown.is_empty()).then(|| plain(&format!("never ran: {}{more}", shown.join(", "))));
+    let mut redirected: Vec<_> =
+        summary.steps.iter().filter(|it| it.totals.redirected > 0).collect();
+    redirected.sort_by_key(|step| std::cmp::Reverse(step.totals.redirected));
+    let redirected =
+        redirected.into_iter().take(STEPS_NAMED).map(|StepSummary { name, totals, .. }| {
+            let (part, all) = (count(totals.redirected), many(totals.requests, "request"));
+            format!("{}: {part} of {all} redirected", plain(name))
+        });
+    never.into_iter().chain(redirected).collect()
 }
 
 /// Iterations that did nothing to the target.
@@ -197,21 +259,26 @@ fn write_summary(text: &mut String, result: &JobResult) -> std::fmt::Result {
     let widths = with_value.map(|(_, label)| label.chars().count()).filter(|width| *width <= 50);
     let width = widths.max().unwrap_or(0);
     for (threshold, label) in summary.thresholds.iter().zip(&labels) {
-        let sign = if threshold.passed { "✓" } else { "✗" };
-        let value = threshold_value(threshold);
+        let (sign, value) = (threshold_sign(threshold), threshold_value(threshold));
         let since = match threshold.broken_since_ms {
-            Some(at) if !threshold.passed => format!("  since {}", job_time(at)),
+            Some(at) if threshold.has_failed() => format!("  since {}", job_time(at)),
             _ => String::new(),
         };
         writeln!(text, "{}", format!(" {sign} {label:width$}   {value}{since}").trim_end())?;
+        if let Some(reason) = &threshold.not_judged {
+            write_wrapped(text, "   ", &format!("not judged: {reason}"))?;
+        }
     }
     if let Some(ramp) = &summary.ramp {
         write_wrapped(text, " ", &ramp.text)?;
     }
     write_totals(text, summary, iterations_of_load(result))?;
     write_account(text, summary)?;
-    for unfinished in unfinished_texts(summary) {
+    for unfinished in unfinished_texts(result) {
         writeln!(text, " ! {unfinished}")?;
+    }
+    for remark in step_texts(summary) {
+        writeln!(text, " {remark}")?;
     }
     if let Some(idle) = idle_text(summary) {
         writeln!(text, " ! {idle}")?;
@@ -317,7 +384,7 @@ fn write_totals(text: &mut String, summary: &Summary, finished: u64) -> std::fmt
         " requests {} ({})   failed {}{retries}   in {}",
         count(totals.requests),
         rate(totals.requests as f64 / seconds),
-        share(totals.failed, totals.requests),
+        share(totals.failed, totals.ended()),
         length(summary.duration_ms),
     )?;
     let cut = if totals.iterations_cut > 0 {
@@ -429,7 +496,7 @@ fn write_steps(text: &mut String, summary: &Summary) -> std::fmt::Result {
         let row = format!(
             " {name:width$} {:>11} {:>7} {} {} {} {}{few}",
             count(step.totals.requests),
-            share(step.totals.failed, step.totals.requests),
+            share(step.totals.failed, step.totals.ended()),
             aligned(latency.p50),
             aligned(latency.p95),
             aligned(latency.p99),
@@ -445,11 +512,12 @@ fn write_steps(text: &mut String, summary: &Summary) -> std::fmt::Result {
 
 /// The last lines of the summary in a terminal.
 fn write_generator(text: &mut String, summary: &Summary) -> std::fmt::Result {
-    let hyperscale_results::GeneratorView { reason, own_delays, busy_share, .. } =
+    let hyperscale_results::GeneratorView { reason, own_delays, missed, busy_share, .. } =
         &summary.generator;
     let lag = us(summary.lag_us.p99);
     let figures = format!("lag p99 {lag}, busiest core {:.0} %", busy_share * 100.0);
     let (verdict, cause) = match (reason, own_delays) {
+        (None, _) if let Some(missed) = missed => ("! the generator did not send all load", missed),
         (None, None) => return writeln!(text, " generator ok: {figures}"),
         (None, Some(cause)) => ("generator ok, but its own delays are in the percentiles", cause),
         (Some(reason), _) => ("! THE GENERATOR WAS THE BOTTLENECK, not the target", reason),

@@ -130,14 +130,11 @@ impl AccountView {
         missing.sort_by_key(|(_, amount)| std::cmp::Reverse(*amount));
         let causes = missing.iter().map(|&(cause, missing)| {
             let words = cause.words();
-            // k6 leaves these to thresholds on `dropped_iterations`.
-            let is_as_in_k6 =
-                plan.is_script() && matches!(cause, LoadCause::NoFreeVu | LoadCause::MaxDuration);
             MissingView {
                 cause,
                 amount: amount(missing),
                 side: words.side,
-                counts: !cause.is_intended() && !is_as_in_k6 && cause != LoadCause::EarlierRelease,
+                counts: counts(plan, cause),
                 text: words.sentence.to_owned(),
                 advice: words.advice.to_owned(),
             }
@@ -218,6 +215,15 @@ impl AccountView {
         });
         missing.chain(limits).chain(repeated).collect()
     }
+}
+
+/// Whether load that is missing for a cause counts toward `max_missing`.
+pub(crate) fn counts(plan: &Plan, cause: LoadCause) -> bool {
+    use LoadCause::{EarlierRelease, MaxDuration, NoDescriptors, NoFreeVu, NoPorts};
+    // k6 leaves these to thresholds on `dropped_iterations` and `http_req_failed`.
+    let is_as_in_k6 =
+        plan.is_script() && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts);
+    !cause.is_intended() && !is_as_in_k6 && cause != EarlierRelease
 }
 
 /// With one decimal, or with three if it would be zero.

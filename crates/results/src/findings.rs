@@ -10,7 +10,7 @@ use crate::breakdown::{phases_us, server_timing};
 use crate::ramp::Course;
 use crate::stretch::Stretch;
 use crate::words::{decimal, us};
-use crate::{JobResult, Latency, job_time, share};
+use crate::{JobResult, Latency, SeriesPoint, job_time, share};
 
 /// A run is cut into at most this many stretches, each with at least this many requests.
 const STRETCHES: (u64, u64) = (30, 20);
@@ -43,9 +43,9 @@ struct Rise<'a> {
     step: Option<(StepIndex, Option<String>, f64)>,
 }
 
-/// What the data of a result show.
-pub(crate) fn findings(result: &JobResult) -> Vec<String> {
-    let Some(rise) = Rise::of(result) else {
+/// What the data of a result show. `series` has each request at the time at which it was due.
+pub(crate) fn findings(result: &JobResult, series: &[SeriesPoint]) -> Vec<String> {
+    let Some(rise) = Rise::of(series) else {
         return stated_by_server(result).into_iter().collect();
     };
     let mut sentences = vec![rise.when(result)];
@@ -140,8 +140,7 @@ fn percent(part: f64) -> String {
 
 impl<'a> Rise<'a> {
     /// Of the times in which latency was high for two stretches or more, the one with the highest.
-    fn of(result: &'a JobResult) -> Option<Self> {
-        let series = &result.series[..];
+    fn of(series: &'a [SeriesPoint]) -> Option<Self> {
         let first = series.iter().position(|point| point.figures.requests() > 0)?;
         let mut stretches = Stretch::cut(&series[first..], STRETCHES.0, STRETCHES.1);
         let p95: Vec<f64> = stretches.iter().map(|it| Latency::of(&it.latency).p95).collect();
@@ -249,8 +248,8 @@ impl<'a> Rise<'a> {
     fn failures(&self) -> Option<String> {
         let [before, after] = [&self.before, &self.after].map(|it| it.figures.outcomes());
         let per_mille =
-            |it: &hyperscale_model::OutcomeCounts| it.failed() * 1_000 / it.total().max(1);
-        let [from, to] = [&before, &after].map(|it| share(it.failed(), it.total()));
+            |it: &hyperscale_model::OutcomeCounts| it.failed() * 1_000 / it.ended().max(1);
+        let [from, to] = [&before, &after].map(|it| share(it.failed(), it.ended()));
         let has_risen = after.failed() >= 5 && per_mille(&after) >= 2 * per_mille(&before) + 10;
         has_risen.then(|| format!("Failed requests went from {from} to {to}."))
     }

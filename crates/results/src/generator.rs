@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, Point, Strain};
+use hyperscale_metrics::{Histogram, Point, Side, Strain};
 use hyperscale_plan::{LoadKind, Workflow};
 use serde::{Deserialize, Serialize};
 
-use crate::{SummaryInput, duration};
+use crate::account::percent;
+use crate::{AccountView, SummaryInput, duration};
 
 /// Schedule lag above which an iteration starts late.
 const LAG_LIMIT: Duration = Duration::from_millis(20);
@@ -27,6 +28,8 @@ const DELAYS_SHOWN: f64 = 0.01;
 /// Every thread waits a little whenever it wakes up. Below this share of the time, waiting counts only
 /// if it is long beside the latency.
 const WAITING_SHOWN: f64 = 0.1;
+/// The generator was the bottleneck if it failed to send more than this share of a load.
+const MISSED_LIMIT: f64 = 0.1;
 /// Timers alone cause less lag than this.
 const LAG_SHOWN: Duration = Duration::from_millis(3);
 
@@ -45,6 +48,9 @@ pub struct GeneratorView {
     /// Share of the time for which the most strained core was throttled, waited, or ran init code.
     #[serde(default)]
     pub delayed_share: f64,
+    /// The largest part of a load that is missing because of the generator, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missed: Option<String>,
 }
 
 /// Time for which the generator was at its limit.
@@ -181,6 +187,25 @@ fn share_of(time: Duration, all: Duration) -> f64 {
     (time.as_secs_f64() / all.as_secs_f64().max(1e-3)).min(1.0)
 }
 
+/// The largest share of a workflow's load that the account blames on the generator, with its sentence.
+#[expect(clippy::cast_precision_loss, reason = "a share")]
+fn missed(accounts: &[AccountView]) -> Option<(f64, String)> {
+    let all = accounts.iter().flat_map(|account| {
+        let own = account.causes.iter().filter(|it| it.side == Side::Generator);
+        let missing = own.map(|it| (it.amount / account.planned, "load is missing", &it.text));
+        let limited = account.limits.iter().map(|it| {
+            (
+                it.iterations as f64 / account.iterations as f64,
+                "iterations reached a limit",
+                &it.text,
+            )
+        });
+        missing.chain(limited)
+    });
+    let (share, what, why) = all.max_by(|one, other| one.0.total_cmp(&other.0))?;
+    Some((share, format!("{} of the {what}: {why}", percent(share, 1.0))))
+}
+
 pub(crate) fn generator(input: &SummaryInput<'_>) -> GeneratorView {
     let SummaryInput { limited, duration, figures, .. } = *input;
     let reason = limited.is_bottleneck(duration).then(|| limited.reason());
@@ -195,9 +220,13 @@ pub(crate) fn generator(input: &SummaryInput<'_>) -> GeneratorView {
             ),
             false => reason,
         });
+    let missed = missed(input.account);
+    let is_much = |(share, _): &&(f64, String)| *share > MISSED_LIMIT;
+    let reason = reason.or_else(|| missed.as_ref().filter(is_much).map(|(_, text)| text.clone()));
     let mut latency = Histogram::new();
     figures.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
     GeneratorView {
+        missed: missed.map(|(_, text)| text),
         limited: reason.is_some(),
         own_delays: reason.clone().or_else(|| limited.own_delays(duration, &latency, &figures.lag)),
         reason,
@@ -218,7 +247,7 @@ mod tests {
         (late..25).for_each(|_| histogram.record(Duration::ZERO));
         (0..late).for_each(|_| histogram.record(Duration::from_millis(25)));
         let figures = Figures { lag: histogram.to_sparse(), ..Figures::default() };
-        Point { figures, vus: 1, busiest_core: 10, strain: Strain::default() }
+        Point { figures, shift: None, vus: 1, busiest_core: 10, strain: Strain::default() }
     }
 
     #[test]

@@ -52,7 +52,9 @@ pub use summary::{
     CheckSummary, DatacenterFigures, GapView, Latency, MetricSummary, RowsView, SUMMARY_SCHEMA,
     Summary, SummaryInput, Totals, gap_view, millis, nine_digits, rows_views, stopped_by,
 };
-pub use verdict::verdict;
+pub use verdict::{
+    Assessment, Doubt, Evidence, SentIn, SentLoad, UnjudgedFailures, max_missing, verdict,
+};
 pub use words::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, many, plain, rate,
     share, shortened, us, utc,

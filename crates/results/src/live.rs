@@ -186,6 +186,12 @@ pub struct ThresholdView {
     pub scope: String,
     /// Set if it passes.
     pub passed: bool,
+    /// The reason, if it neither passed nor failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_judged: Option<String>,
+    /// What a threshold of a script overlooks, as it does in k6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// Measured value.
     pub value: Option<f64>,
     /// The unit of the value.
@@ -204,10 +210,18 @@ impl ThresholdView {
             is_about_load: true,
             scope: String::new(),
             passed: false,
+            not_judged: None,
+            warning: None,
             value: None,
             unit: Unit::NONE,
             broken_since_ms: None,
         }
+    }
+
+    /// Whether it was judged, and did not pass.
+    #[must_use]
+    pub const fn has_failed(&self) -> bool {
+        !self.passed && self.not_judged.is_none()
     }
 
     /// The condition with its scope: two thresholds of one test never have the same label unless

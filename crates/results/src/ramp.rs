@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use hyperscale_plan::{Load, Split, Workflow};
+use hyperscale_metrics::LoadCause;
+use hyperscale_plan::{Load, Split, Threshold, Workflow};
 use serde::{Deserialize, Serialize};
 
 use crate::stretch::{Stretch, figure_of, iteration_seconds};
 use crate::summary::millis;
-use crate::{IdleView, JobResult, many, rate};
+use crate::{IdleView, JobResult, SeriesPoint, many, rate};
 
 /// A ramp is judged in at most this many stretches, each with at least this many requests.
 const STRETCHES: (u64, u64) = (30, 50);
@@ -95,9 +96,9 @@ impl<'a> Course<'a> {
     }
 
     /// The stretches up to the end of the highest load. While load falls, queues empty.
-    fn rising(&self) -> Vec<Stretch<'a>> {
+    fn rising<'s>(&self, series: &'s [SeriesPoint]) -> Vec<Stretch<'s>> {
         let stop = self.result.events.iter().find(|it| it.kind == "stopping").map(|it| it.at_ms);
-        let points = Stretch::between(&self.result.series, 0, stop.unwrap_or(u64::MAX));
+        let points = Stretch::between(series, 0, stop.unwrap_or(u64::MAX));
         let loads: Vec<f64> =
             points.iter().map(|it| self.at(it.at_ms + it.length_ms / 2)).collect();
         let peak = loads.iter().copied().fold(0.0, f64::max);
@@ -112,13 +113,16 @@ impl<'a> Course<'a> {
 enum Trouble {
     Target(String),
     Generator,
+    /// The load was not sent, for this cause of the cluster.
+    Missing(LoadCause),
 }
 
 impl Ramp {
     /// Judges each stretch of a ramp by itself. Bad ones do not end it if most of the later ones hold, but are named.
-    pub(crate) fn of(result: &JobResult) -> Option<Self> {
+    /// `series` has each request at the time at which it was due.
+    pub(crate) fn of(result: &JobResult, series: &[SeriesPoint]) -> Option<Self> {
         let course = Course::of(result).filter(|_| !result.plan.thresholds.is_empty())?;
-        let stretches = course.rising();
+        let stretches = course.rising(series);
         let loads: Vec<f64> = stretches.iter().map(|stretch| course.during(stretch, 0)).collect();
         let is_judged = |it: &Stretch<'_>| judged(result, it).next().is_some();
         if stretches.len() < STRETCHES_MIN
@@ -166,6 +170,13 @@ impl Ramp {
                 text += &format!("; at {from} {what}");
                 fails = loads.get(end).copied();
             }
+            (Some(Some(Trouble::Missing(cause))), Some(from)) => {
+                let missing = format!("load is missing: {}", cause.words().sentence);
+                text = match holds {
+                    Some(_) => format!("{text}; at {from} {missing}"),
+                    None => format!("The ramp shows no limit; from {from} on, {missing}"),
+                };
+            }
             (_, Some(from)) if holds.is_none() => {
                 text = format!("The generator was the limit from the start, at {from}");
             }
@@ -180,34 +191,45 @@ impl Ramp {
     }
 }
 
-/// The thresholds that apply to a stretch by itself, each with whether it holds. Sums and rates grow with time or load.
+/// The thresholds that apply to a stretch and have a value in it, each with whether it holds.
 fn judged<'a>(
     result: &'a JobResult,
     stretch: &'a Stretch<'_>,
-) -> impl Iterator<Item = (&'a hyperscale_plan::Threshold, bool)> {
+) -> impl Iterator<Item = (&'a Threshold, bool)> {
+    applying(result, stretch).filter_map(|it| Some((it, stretch.judge(result, it)?.holds)))
+}
+
+/// The thresholds that apply to a stretch by itself. Sums and rates grow with time or load.
+fn applying<'a>(
+    result: &'a JobResult,
+    stretch: &Stretch<'_>,
+) -> impl Iterator<Item = &'a Threshold> + use<'a> {
     use hyperscale_plan::Aggregate::{Count, Rate};
     let first =
         Duration::from_millis(stretch.points.first().map_or(0, |it| it.at_ms + it.length_ms / 2));
     let at = IdleView::clock(&result.idle).at(first);
-    result.plan.thresholds.iter().filter_map(move |threshold| {
+    result.plan.thresholds.iter().filter(move |threshold| {
         let is_amount = matches!(threshold.aggregate, Count | Rate) && threshold.value > 0.0;
-        let applies =
-            !is_amount && threshold.during.is_none_or(|(from, to)| (from..to).contains(&at));
-        Some((threshold, stretch.judge(result, threshold).filter(|_| applies)?.holds))
+        !is_amount && threshold.during.is_none_or(|(from, to)| (from..to).contains(&at))
     })
 }
 
 fn trouble(result: &JobResult, stretch: &Stretch<'_>) -> Option<Trouble> {
     let figures = &stretch.figures;
     let (from, to) = (stretch.start_ms(), stretch.end_ms());
-    let has_gap = result.summary.gaps.iter().any(|gap| gap.from_ms < to && gap.to_ms > from);
-    if has_gap
-        || stretch.generator_limit().is_some()
+    let gap = result.summary.gaps.iter().find(|gap| gap.from_ms < to && gap.to_ms > from);
+    let unsent: u64 = figures.steps.iter().map(|(_, step)| step.unsent).sum();
+    if let Some(gap) = gap {
+        Some(Trouble::Missing(gap.cause))
+    } else if stretch.generator_limit().is_some()
         || figures.dropped_late * 100 > figures.iterations
+        || unsent * 100 > figures.requests()
     {
         Some(Trouble::Generator)
     } else if let Some((threshold, _)) = judged(result, stretch).find(|(_, holds)| !holds) {
         Some(Trouble::Target(format!("{} failed", figure_of(threshold))))
+    } else if applying(result, stretch).any(|threshold| stretch.is_open(result, threshold)) {
+        Some(Trouble::Target("requests went unanswered".to_owned()))
     } else {
         let is_short = figures.dropped * 100 > figures.iterations;
         is_short.then(|| Trouble::Target("all VUs were busy".to_owned()))

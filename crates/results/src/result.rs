@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hyperscale_metrics::{
-    BuiltIn, Definition, Exchange, Figures, Scraped, SlowRequest, SparseHistogram, Strain,
+    BuiltIn, Definition, Exchange, Figures, Point, Scraped, SlowRequest, SparseHistogram, Strain,
     TargetMetrics, Timeline,
 };
 use hyperscale_model::{ClientId, Format, WallTime};
@@ -48,7 +48,7 @@ pub struct JobResult {
     /// When the test's time stood.
     #[serde(default)]
     pub idle: Vec<IdleView>,
-    /// Metrics over time.
+    /// Metrics over time, with each request at its end.
     pub series: Vec<SeriesPoint>,
     /// Some of the exchanges that failed.
     pub exchanges: Vec<Exchange>,
@@ -103,8 +103,9 @@ impl JobResult {
         })
     }
 
-    /// Adds what explains the latency, and what the run says about the target's limit.
-    pub fn explain(&mut self, slowest: &[SlowRequest], scraped: &Scraped) {
+    /// Adds what explains the latency, and what the run says about the target's limit. `by_due` is its series
+    /// with each request at the time at which it was due.
+    pub fn explain(&mut self, by_due: &[SeriesPoint], slowest: &[SlowRequest], scraped: &Scraped) {
         for slow in slowest {
             let name = self.plan.names().step_or_part(slow.step, slow.part.as_deref());
             if let Some(step) = self.summary.steps.iter_mut().find(|step| step.name == name) {
@@ -119,8 +120,8 @@ impl JobResult {
                 "the scrapes found no metric that changed; name those to keep with `metrics`";
             self.summary.scrape_problems.push(problem.to_owned());
         }
-        self.summary.findings = crate::findings::findings(self);
-        self.summary.ramp = Ramp::of(self);
+        self.summary.findings = crate::findings::findings(self, by_due);
+        self.summary.ramp = Ramp::of(self, by_due);
         conclude_trial(self);
     }
 
@@ -153,9 +154,12 @@ impl JobResult {
 }
 
 impl SeriesPoint {
-    /// The points of a series, in the order of time.
+    /// The points of a series, in the order of time, with the figures that `figures` takes from each.
     #[must_use]
-    pub fn all(series: &Timeline) -> Vec<Self> {
+    pub fn all(
+        series: &Timeline,
+        figures: impl Fn(&Point) -> Figures<SparseHistogram>,
+    ) -> Vec<Self> {
         series
             .iter()
             .map(|(at, length, point)| Self {
@@ -163,7 +167,7 @@ impl SeriesPoint {
                 length_ms: millis(length),
                 vus: point.vus,
                 busiest_core: point.busiest_core,
-                figures: point.figures.clone(),
+                figures: figures(point),
                 strain: point.strain,
             })
             .collect()

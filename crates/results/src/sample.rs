@@ -27,8 +27,7 @@ workflows:
       - record: { cart: 42 }
 "#;
 
-/// A job of four seconds with one broken threshold, one gap and one example.
-pub(crate) fn result() -> JobResult {
+pub(crate) fn plan(test: &str) -> hyperscale_plan::Plan {
     let options = CompileOptions {
         name: "webshop.yaml",
         sets: &[],
@@ -36,7 +35,12 @@ pub(crate) fn result() -> JobResult {
         read_file: &|_, _| Err("no files here".to_owned()),
         read_script: &hyperscale_testfile::no_scripts,
     };
-    let plan = compile(TEST.as_bytes(), &options).unwrap().plan;
+    compile(test.as_bytes(), &options).unwrap().plan
+}
+
+/// A job of four seconds with one broken threshold, one gap and one example.
+pub(crate) fn result() -> JobResult {
+    let plan = plan(TEST);
     let mut total = Figures::<Histogram>::default();
     let mut series = Vec::new();
     for second in 0..4u64 {
@@ -89,6 +93,8 @@ pub(crate) fn result() -> JobResult {
             is_about_load: false,
             scope: "browse/list".to_owned(),
             passed: true,
+            not_judged: None,
+            warning: None,
             value: Some(0.041_25),
             unit: Unit::SECONDS,
             broken_since_ms: None,
@@ -98,6 +104,8 @@ pub(crate) fn result() -> JobResult {
             is_about_load: false,
             scope: String::new(),
             passed: false,
+            not_judged: None,
+            warning: None,
             value: Some(0.1),
             unit: Unit::SHARE,
             broken_since_ms: Some(1_500),

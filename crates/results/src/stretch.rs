@@ -82,12 +82,26 @@ impl<'a> Stretch<'a> {
         judged.value.map(|_| judged)
     }
 
+    /// Whether its unanswered requests could break a threshold.
+    pub(crate) fn is_open(&self, result: &JobResult, threshold: &Threshold) -> bool {
+        let has_unanswered = self.figures.steps.iter().any(|(_, step)| step.unanswered() > 0);
+        has_unanswered && threshold.filter.datacenter == DatacenterFilter::All && {
+            let scopes = [Scoped { datacenter: "", figures: &self.figures.to_sparse(), vus: 0 }];
+            crate::verdict::is_open(threshold, &result.plan, &scopes, self.length())
+        }
+    }
+
     /// Why the generator was the bottleneck, if it was.
     pub(crate) fn generator_limit(&self) -> Option<String> {
         let point = |it: &SeriesPoint| {
             let figures = Figures { lag: it.figures.lag.clone(), ..Figures::default() };
-            let point =
-                Point { figures, vus: it.vus, busiest_core: it.busiest_core, strain: it.strain };
+            let point = Point {
+                figures,
+                shift: None,
+                vus: it.vus,
+                busiest_core: it.busiest_core,
+                strain: it.strain,
+            };
             (Duration::from_millis(it.length_ms), point)
         };
         let points: Vec<_> = self.points.iter().map(point).collect();

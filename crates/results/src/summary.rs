@@ -8,8 +8,8 @@ use hyperscale_metrics::{
     BuiltIn, Figures, Filter, Histogram, MetricKind, Scoped, SeriesKey, Source, StepFigures,
     StepIndex, Unit, Values, of_requests, read,
 };
-use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, OutcomeCounts, Verdict};
-use hyperscale_plan::{DataIndex, FlowMetric, OnEnd, Pick, Plan};
+use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, Outcome, Verdict};
+use hyperscale_plan::{Action, DataIndex, FlowMetric, OnEnd, Pick, Plan, Step, walk};
 use hyperscale_wire::{Gap, LoadCause, RowsUsed};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -50,6 +50,12 @@ pub struct Summary {
     /// The reason why a comparison with a baseline was requested and could not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_compared: Option<String>,
+    /// Failed requests that no threshold selects, if they are many.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unjudged_failures: Option<u64>,
+    /// The steps of the plan of which no request started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub never_ran: Vec<String>,
     /// Set if load or statistics are missing.
     pub partial: bool,
     /// What became of the planned load of each workflow. Results before 0.2.0 have none.
@@ -278,6 +284,14 @@ impl MetricSummary {
                 ..Self::new(&key.metric, key.unit.clone(), values, over)
             }));
         }
+        let counters =
+            plan.metrics.iter().filter(|it| it.kind == MetricKind::Counter && !plan.is_script());
+        for counter in counters {
+            if metrics.iter().all(|known| known.name != counter.name) {
+                let zero = Values::new(MetricKind::Counter);
+                metrics.push(Self::new(&counter.name, counter.unit.clone(), &zero, over));
+            }
+        }
         metrics
     }
 
@@ -432,9 +446,18 @@ pub struct Totals {
     /// Failed requests.
     #[serde(default)]
     pub failed: u64,
-    /// Share of requests that failed, from 0 to 1.
+    /// Share of requests that failed, among those that were not cancelled, from 0 to 1.
     #[serde(default)]
     pub failed_share: f64,
+    /// Cancelled requests that were overdue. Their outcome is unknown, and their age is in the latency.
+    #[serde(default)]
+    pub unanswered: u64,
+    /// Requests that followed a redirect.
+    #[serde(default)]
+    pub redirected: u64,
+    /// Requests that the generator could not send. They are not among the others.
+    #[serde(default)]
+    pub unsent: u64,
     /// Iterations that ended by themselves.
     pub iterations: u64,
     /// Iterations that a stop cut.
@@ -506,18 +529,32 @@ impl Latency {
 impl Totals {
     /// True if there were requests, and none succeeded.
     #[must_use]
-    pub const fn has_only_failures(&self) -> bool {
-        self.requests > 0 && self.failed == self.requests
+    pub fn has_only_failures(&self) -> bool {
+        self.failed > 0 && self.failed == self.ended()
+    }
+
+    /// Requests that have an outcome of their own: all but the cancelled ones.
+    #[must_use]
+    pub fn ended(&self) -> u64 {
+        let cancelled = self.outcomes.get(Outcome::Cancelled.as_str());
+        self.requests.saturating_sub(cancelled.copied().unwrap_or(0))
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a share")]
-    fn add(&mut self, outcomes: &OutcomeCounts, statuses: &[(u16, u64)]) {
+    fn add(&mut self, step: &StepFigures<Histogram>) {
+        let StepFigures { outcomes, statuses, .. } = step;
+        self.bytes_in += step.bytes_in;
+        self.bytes_out += step.bytes_out;
+        self.retries += step.retries;
+        self.unanswered += step.unanswered();
+        self.redirected += step.redirected;
+        self.unsent += step.unsent;
         self.requests += outcomes.total();
         self.failed += outcomes.failed();
-        self.failed_share = self.failed as f64 / self.requests.max(1) as f64;
         for (outcome, count) in outcomes.iter() {
             *self.outcomes.entry(outcome.as_str().to_owned()).or_default() += count;
         }
+        self.failed_share = self.failed as f64 / self.ended().max(1) as f64;
         for &(status, count) in statuses {
             *self.statuses.entry(status).or_default() += count;
         }
@@ -587,25 +624,17 @@ impl Summary {
             dropped_late: figures.dropped_late,
             ..Totals::default()
         };
-        totals.add(&OutcomeCounts::default(), &[]); // Every outcome is listed, if only with 0.
+        totals.add(&StepFigures::default()); // Every outcome is listed, if only with 0.
         let (mut latency, mut service_time) = (Histogram::new(), Histogram::new());
         let mut steps = Vec::with_capacity(figures.steps.len());
         for (_, step) in &figures.steps {
-            totals.add(&step.outcomes, &step.statuses);
-            totals.bytes_in += step.bytes_in;
-            totals.bytes_out += step.bytes_out;
-            totals.retries += step.retries;
+            totals.add(step);
             latency.merge_dense(&step.latency);
             service_time.merge_dense(&step.service_time);
         }
         for (index, part, step) in figures.steps_and_parts() {
-            let mut own = Totals {
-                bytes_in: step.bytes_in,
-                bytes_out: step.bytes_out,
-                retries: step.retries,
-                ..Totals::default()
-            };
-            own.add(&step.outcomes, &step.statuses);
+            let mut own = Totals::default();
+            own.add(step);
             steps.push(StepSummary {
                 name: plan.names().step_or_part(index, part),
                 totals: own,
@@ -652,6 +681,8 @@ impl Summary {
             account: input.account.to_vec(),
             inconclusive: input.inconclusive.map(str::to_owned),
             not_compared: None,
+            unjudged_failures: None,
+            never_ran: never_ran(plan, figures),
             partial: input.is_incomplete || !input.gaps.is_empty(),
             gaps: input.gaps.to_vec(),
             rows: rows_views(plan, input.rows),
@@ -691,6 +722,27 @@ impl Summary {
             scrape_problems: Vec::new(),
         }
     }
+}
+
+/// The steps that send requests, and of which none started. A script step may rightly send none, as may
+/// the steps that clean up after a failure.
+fn never_ran(plan: &Plan, figures: &Figures<Histogram>) -> Vec<String> {
+    let mut names = Vec::new();
+    for workflow in &plan.workflows {
+        let mut requests = Vec::new();
+        let mut note = |step: &Step| {
+            if let Action::Request(request) = &step.action {
+                requests.push(request.step);
+            }
+        };
+        for steps in [&workflow.vu_setup, &workflow.steps, &workflow.vu_teardown] {
+            walk::below(steps, &mut note);
+        }
+        requests.retain(|step| figures.step(*step).is_none());
+        names.extend(requests.into_iter().map(|step| step_name(plan, step)));
+    }
+    names.dedup();
+    names
 }
 
 /// Who stopped a job, in words. `hyperscale run` and gates without tokens do not know the name of the user.

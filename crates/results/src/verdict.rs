@@ -1,14 +1,28 @@
 //! The verdict of a job. Every output shows it, and decides nothing.
 
-use hyperscale_model::Verdict;
+mod evidence;
+mod failures;
+mod load;
+#[cfg(test)]
+mod tests;
+mod unknown;
 
+use hyperscale_metrics::LoadCause;
+use hyperscale_model::Verdict;
+use hyperscale_plan::{MAX_MISSING_DEFAULT, Plan};
+
+pub(crate) use self::evidence::is_open;
+pub use self::evidence::{Assessment, Doubt, Evidence, SentIn};
+pub use self::failures::UnjudgedFailures;
+pub use self::load::SentLoad;
 use crate::account::percent;
 use crate::{AccountView, Apart, ThresholdView, share};
 
 /// The verdict, with its reason if it is inconclusive.
 ///
 /// A job has failed if a threshold has. Otherwise it is inconclusive if more than `max_missing` of a
-/// workflow's load is missing or was sent [`Apart`], or if limits of Hyperscale ended more than that share of its iterations.
+/// workflow's load is missing or was sent [`Apart`], if limits of Hyperscale ended more than that share of its
+/// iterations, or if a threshold is not judged.
 #[must_use]
 pub fn verdict(
     thresholds: &[ThresholdView],
@@ -16,7 +30,7 @@ pub fn verdict(
     apart: Option<&Apart>,
     max_missing: f64,
 ) -> (Verdict, Option<String>) {
-    if thresholds.iter().any(|threshold| !threshold.passed) {
+    if thresholds.iter().any(ThresholdView::has_failed) {
         return (Verdict::Broken, None);
     }
     let name = |account: &AccountView| match accounts {
@@ -25,15 +39,31 @@ pub fn verdict(
     };
     let doubts = accounts
         .iter()
-        .flat_map(|it| [idle(it, &name(it)), missing(it, &name(it)), limited(it, &name(it))]);
+        .flat_map(|it| [missing(it, &name(it)), limited(it, &name(it)), idle(it, &name(it))]);
     let apart = apart.map(|apart| (apart.share, apart.to_string()));
     let worst = doubts.flatten().chain(apart).max_by(|(one, _), (other, _)| one.total_cmp(other));
-    match worst {
-        // A share that equals the limit must not exceed it by rounding.
-        Some((part, reason)) if part > max_missing + 1e-12 => (Verdict::Inconclusive, Some(reason)),
-        Some(_) | None if thresholds.is_empty() => (Verdict::NotJudged, None),
-        Some(_) | None => (Verdict::Passed, None),
+    let of_load = worst.filter(|(part, _)| exceeds(*part, max_missing)).map(|(_, reason)| reason);
+    let of_threshold = || {
+        let mut open =
+            thresholds.iter().filter_map(|it| Some((it.label(), it.not_judged.as_ref()?)));
+        open.next().map(|(label, why)| format!("`{label}` is not judged: {why}"))
+    };
+    match of_load.or_else(of_threshold) {
+        Some(reason) => (Verdict::Inconclusive, Some(reason)),
+        None if thresholds.is_empty() => (Verdict::NotJudged, None),
+        None => (Verdict::Passed, None),
     }
+}
+
+/// The share of its load that a test can do without.
+#[must_use]
+pub fn max_missing(plan: &Plan) -> f64 {
+    plan.run.max_missing.unwrap_or(MAX_MISSING_DEFAULT)
+}
+
+/// A share that equals the limit must not exceed it by rounding.
+fn exceeds(share: f64, limit: f64) -> bool {
+    share > limit + 1e-9
 }
 
 /// The missing share of the load that the user and the test wanted to be sent.
@@ -50,10 +80,12 @@ fn missing(account: &AccountView, name: &str) -> Option<(f64, String)> {
 
 /// VUs that ran for all their time, and began no iteration, were in their setup.
 fn idle(account: &AccountView, name: &str) -> Option<(f64, String)> {
-    let is_idle =
-        account.iterations == 0 && account.done > 0.0 && account.missing < account.done / 10.0;
-    let is_idle =
-        is_idle && account.has_setup && account.causes.iter().all(|missing| missing.counts);
+    let unfinished = account.causes.iter().filter(|it| it.cause == LoadCause::SetupUnfinished);
+    let unfinished: f64 = unfinished.map(|it| it.amount).sum();
+    let is_idle = account.iterations == 0
+        && account.has_setup
+        && account.missing - unfinished < (account.done + unfinished) / 10.0
+        && account.causes.iter().all(|missing| missing.counts);
     is_idle.then(|| (1.0, format!("no iteration{name} began: `each_vu.setup` took all the time")))
 }
 
@@ -64,79 +96,4 @@ fn limited(account: &AccountView, name: &str) -> Option<(f64, String)> {
     let (part, why) = (share(limited, account.iterations), &largest.text);
     let reason = format!("{part} of the iterations{name} reached a limit: {why}");
     Some((limited as f64 / account.iterations as f64, reason))
-}
-
-#[cfg(test)]
-mod tests {
-    use hyperscale_metrics::LoadCause::{
-        self, BestEffort, Cancelled, GeneratorLate, MaxDuration, NoFreeVu, NoLeader, RowsUsedUp,
-        ScaledDown, Unexplained, WorkerLost,
-    };
-    use hyperscale_metrics::{Account, OwnLimit};
-    use hyperscale_model::Verdict::{Broken, Inconclusive, NotJudged, Passed};
-
-    use super::*;
-    use crate::sample;
-
-    /// Of 1,000 iterations.
-    fn account(missing: &[(LoadCause, u64)], limited: u64) -> AccountView {
-        let mut plan = sample::result().plan;
-        plan.workflows[0].load = hyperscale_plan::Load::Once { max_duration: Default::default() };
-        let iterations = 1_000 - missing.iter().map(|(_, amount)| amount).sum::<u64>();
-        let account = Account {
-            planned: 1_000,
-            done: iterations - limited,
-            cut: limited,
-            missing: missing.to_vec(),
-            iterations,
-            limited: [(OwnLimit::ComputeTime, limited)].into_iter().filter(|it| it.1 > 0).collect(),
-            repeated: 0,
-        };
-        AccountView::new(&plan, &plan.workflows[0], &account)
-    }
-
-    fn thresholds(passed: &[bool]) -> Vec<ThresholdView> {
-        let view = |&passed| ThresholdView { passed, ..ThresholdView::of_load(String::new()) };
-        passed.iter().map(view).collect()
-    }
-
-    #[test]
-    fn the_table_of_verdicts() {
-        type Row<'a> = (&'a [bool], &'a [(LoadCause, u64)], u64, f64, Verdict);
-        let rows: &[Row<'_>] = &[
-            (&[true], &[], 0, 0.1, Passed),
-            (&[], &[], 0, 0.0, NotJudged),
-            (&[true, false], &[], 0, 0.1, Broken),
-            (&[false], &[(WorkerLost, 950)], 0, 0.1, Broken),
-            (&[true], &[(WorkerLost, 950)], 0, 0.1, Inconclusive),
-            (&[], &[(NoLeader, 101)], 0, 0.1, Inconclusive),
-            (&[true], &[(NoLeader, 100)], 0, 0.1, Passed),
-            (&[true], &[(NoFreeVu, 60), (GeneratorLate, 60)], 0, 0.1, Inconclusive),
-            (&[true], &[(MaxDuration, 500)], 0, 0.1, Inconclusive),
-            (&[true], &[(Unexplained, 1)], 0, 0.0, Inconclusive),
-            (&[true], &[(WorkerLost, 1_000)], 0, 1.0, Passed),
-            (&[true], &[(BestEffort, 500), (Cancelled, 200), (RowsUsedUp, 200)], 0, 0.0, Passed),
-            // 60 of the 500 that were still wanted.
-            (&[true], &[(WorkerLost, 60), (ScaledDown, 500)], 0, 0.1, Inconclusive),
-            (&[true], &[], 100, 0.1, Passed),
-            (&[true], &[], 101, 0.1, Inconclusive),
-        ];
-        for &(passed, missing, limited, max_missing, expected) in rows {
-            let accounts = [account(&[], 0), account(missing, limited)];
-
-            let (found, reason) = verdict(&thresholds(passed), &accounts, None, max_missing);
-
-            assert_eq!(found, expected, "{passed:?} {missing:?} {limited} {max_missing}");
-            assert_eq!(reason.is_some(), expected == Inconclusive);
-        }
-    }
-
-    #[test]
-    fn the_reason_has_the_share_and_the_largest_cause() {
-        let accounts = [account(&[(NoFreeVu, 10), (WorkerLost, 945)], 0)];
-
-        let (_, reason) = verdict(&[], &accounts, None, 0.1);
-
-        assert_eq!(reason.unwrap(), "95.5 % of the load is missing: mostly, a worker was lost");
-    }
 }

@@ -330,11 +330,13 @@ fn thresholds(views: &[ThresholdView], width: usize, room: usize) -> Vec<Line<'s
     ordered.sort_by_key(|view| view.passed);
     let cell = |view: &ThresholdView| {
         let (sign, style) = match (view.passed, view.value) {
+            (false, _) if view.not_judged.is_some() => ("?", SOFT),
             (false, _) => ("✗", BAD),
             (true, None) => ("·", SOFT),
             (true, Some(_)) => ("✓", GOOD),
         };
         let since = match view.broken_since_ms {
+            _ if view.not_judged.is_some() => "  not judged".to_owned(),
             Some(at) if !view.passed => format!("  since {}", job_time(at)),
             _ => String::new(),
         };

@@ -512,6 +512,11 @@ fn summary() -> Named {
             ("verdict", verdict()),
             ("inconclusive", text("Reason, if the verdict is inconclusive.")),
             ("not_compared", text("Reason why a comparison with a baseline could not tell.")),
+            (
+                "unjudged_failures",
+                count("Number of failed requests that no threshold selects, if they are many."),
+            ),
+            ("never_ran", list(text("Name of a step."), "Steps of which no request started.")),
             ("partial", flag("Load or metrics are incomplete.")),
             ("account", list(reference("AccountView"), "Account of load, by workflow.")),
             ("gaps", list(reference("GapView"), "Interruptions of the load.")),
@@ -544,7 +549,10 @@ fn summary() -> Named {
         ],
     );
     let summary = optional(summary, &["capacity", "ramp", "findings", "scrape_problems"]);
-    optional(summary, &["abort", "inconclusive", "not_compared", "apart"])
+    optional(
+        summary,
+        &["abort", "inconclusive", "not_compared", "apart", "unjudged_failures", "never_ran"],
+    )
 }
 
 const ABORTS: [&str; 7] = [
@@ -651,7 +659,23 @@ fn totals() -> Named {
         [
             ("requests", count("Number of requests, successful or failed.")),
             ("failed", count("Number of failed requests.")),
-            ("failed_share", number("Share of failed requests, from 0 to 1.")),
+            (
+                "failed_share",
+                number(
+                    "Share of failed requests among those that were not cancelled, from 0 to 1.",
+                ),
+            ),
+            (
+                "unanswered",
+                count("Number of cancelled requests that were overdue. Their outcome is unknown."),
+            ),
+            ("redirected", count("Number of requests that followed a redirect.")),
+            (
+                "unsent",
+                count(
+                    "Number of requests that the load generator could not send; not among the others.",
+                ),
+            ),
             ("iterations", count("Number of finished iterations.")),
             ("iterations_cut", count("Number of iterations interrupted by a stop.")),
             (
@@ -755,7 +779,7 @@ fn metric_summary() -> Named {
 }
 
 fn threshold_view() -> Named {
-    named(
+    let view = named(
         "ThresholdView",
         "Current result of a threshold.",
         [
@@ -771,7 +795,9 @@ fn threshold_view() -> Named {
                 "scope",
                 text("Workflow or step that the threshold applies to; empty for the whole job."),
             ),
-            ("passed", flag("The threshold passes.")),
+            ("passed", flag("The threshold passes. If not, it has failed or is not judged.")),
+            ("not_judged", text("Reason, if the threshold neither passed nor failed.")),
+            ("warning", text("What the threshold of a script overlooks, as it does in k6.")),
             ("value", or_null(number("Current value of the metric."))),
             ("unit", text("Unit of the value, such as `seconds`; empty for plain numbers.")),
             (
@@ -779,7 +805,8 @@ fn threshold_view() -> Named {
                 or_null(count("Time of the failure, in milliseconds since the start of the job.")),
             ),
         ],
-    )
+    );
+    optional(view, &["not_judged", "warning"])
 }
 
 fn rows_view() -> Named {
@@ -816,7 +843,7 @@ fn gap_view() -> Named {
 }
 
 fn generator_view() -> Named {
-    named(
+    let view = named(
         "GeneratorView",
         "Health of the load generator.",
         [
@@ -827,9 +854,14 @@ fn generator_view() -> Named {
                 "own_delays",
                 or_null(text("Cause, if delays of the generator are in the percentiles.")),
             ),
+            (
+                "missed",
+                text("The largest part of a load that is missing because of the generator."),
+            ),
             ("delayed_share", number("Share of the time for which a core was held back.")),
         ],
-    )
+    );
+    optional(view, &["missed"])
 }
 
 fn series_point() -> Named {

@@ -912,6 +912,9 @@ pub struct PartReport {
     /// What it was granted, and what it waits for.
     #[serde(default)]
     pub share: PartShare,
+    /// The execution lease of its workers: a lost one may have sent load for so long.
+    #[serde(default)]
+    pub lease: Option<Duration>,
 }
 
 /// How a workflow is doing.

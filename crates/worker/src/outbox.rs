@@ -116,7 +116,7 @@ impl Outbox {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.waiting.iter().map(|entry| buckets(&entry.delta.figures.figures) * 8 + 256).sum()
+        self.waiting.iter().map(|entry| size(&entry.delta.figures) * 8 + 256).sum()
     }
 }
 
@@ -131,12 +131,18 @@ fn span_to(first: u64, last: u64) -> u32 {
     u32::try_from(last.saturating_sub(first)).unwrap_or(u32::MAX).saturating_add(1)
 }
 
+fn size(window: &WindowFigures) -> usize {
+    let elsewhere = window.due_elsewhere.iter().map(|(_, part)| buckets(part) + 32);
+    buckets(&window.figures) + elsewhere.sum::<usize>()
+}
+
 fn buckets(figures: &Figures<SparseHistogram>) -> usize {
     let parts = figures.parts.iter().map(|(_, part)| part);
     let of_steps = figures.steps.iter().map(|(_, step)| step).chain(parts).map(|step| {
         let of = |histogram: &SparseHistogram| histogram.buckets().len();
         let (a, b) = (of(&step.latency) + of(&step.service_time), of(&step.first_byte));
-        a + b + of(&step.connect) + of(&step.tls) + 32 + 8 * step.spent.server.len()
+        let cut: usize = step.cut.iter().map(|(_, ages)| of(ages)).sum();
+        a + b + cut + of(&step.connect) + of(&step.tls) + 32 + 8 * step.spent.server.len()
     });
     let of_series = figures.series.iter().map(|(_, values)| match values {
         Values::Distribution(histogram) => histogram.buckets().len() + 16,
@@ -148,18 +154,33 @@ fn buckets(figures: &Figures<SparseHistogram>) -> usize {
         + figures.checks.len()
 }
 
+fn halve<T>(all: &mut Vec<T>) -> Vec<T> {
+    all.split_off(all.len().div_ceil(2))
+}
+
+fn second_half(all: &mut Figures<SparseHistogram>) -> Figures<SparseHistogram> {
+    let (steps, parts, series) =
+        (halve(&mut all.steps), halve(&mut all.parts), halve(&mut all.series));
+    Figures { steps, parts, series, ..Figures::default() }
+}
+
 /// Divides figures that are too large for one frame; what is not of a step or a series stays in the first.
 fn split(mut figures: WindowFigures) -> Vec<WindowFigures> {
-    let all = &mut figures.figures;
-    let is_small = all.steps.len() < 2 && all.series.len() < 2 && all.parts.len() < 2;
-    if is_small || buckets(all) <= BUCKETS_MAX {
+    if size(&figures) <= BUCKETS_MAX {
         return vec![figures];
     }
-    let steps = all.steps.split_off(all.steps.len().div_ceil(2));
-    let series = all.series.split_off(all.series.len().div_ceil(2));
-    let parts = all.parts.split_off(all.parts.len().div_ceil(2));
+    let mut due_elsewhere = match &mut figures.due_elsewhere[..] {
+        [(window, only)] => vec![(*window, second_half(only))],
+        _ => halve(&mut figures.due_elsewhere),
+    };
+    due_elsewhere.retain(|(_, part)| *part != Figures::default());
+    let half = second_half(&mut figures.figures);
+    if half == Figures::default() && due_elsewhere.is_empty() {
+        return vec![figures];
+    }
     let rest = WindowFigures {
-        figures: Figures { steps, parts, series, ..Figures::default() },
+        figures: half,
+        due_elsewhere,
         load: figures.load.as_ref().map(|_| LoadCounts::default()),
         ..WindowFigures::default()
     };

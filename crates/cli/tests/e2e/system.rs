@@ -466,11 +466,13 @@ pub(crate) fn sums_up(summary: &Value) {
     for step in steps {
         let own = &step["totals"];
         assert_eq!(sum(own), own["requests"].as_u64().unwrap(), "{step}");
-        // What was cut says nothing of the target's time.
-        let whole =
-            own["requests"].as_u64().unwrap() - own["outcomes"]["cancelled"].as_u64().unwrap();
+        // What was cut has a time only if it was overdue, or older than a threshold allows.
+        let [all, cut, unanswered] =
+            [&own["requests"], &own["outcomes"]["cancelled"], &own["unanswered"]]
+                .map(|count| count.as_u64().unwrap());
         for distribution in ["latency_us", "service_time_us"] {
-            assert_eq!(step[distribution]["count"], whole, "{distribution} of {step}");
+            let count = step[distribution]["count"].as_u64().unwrap();
+            assert!((all - cut + unanswered..=all).contains(&count), "{distribution} of {step}");
         }
     }
 }

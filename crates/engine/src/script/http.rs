@@ -243,7 +243,7 @@ impl User {
                 if request.url.starts_with("undefined") {
                     why.push_str("; if it comes from __ENV, set the variable with -e NAME=VALUE");
                 }
-                Box::pin(self.count_unsent(op.step.step, why.clone())).await;
+                Box::pin(self.count_unsent(op.step.step, &[], why.clone())).await;
                 // For k6, a URL without a scheme has an unknown protocol.
                 let is_relative = is_strict && !request.url.contains("://");
                 let kind = match is_relative || Address::is_url(&request.url) {
@@ -294,7 +294,12 @@ impl User {
                 request.url = as_k6_shows(&request.url);
             }
             let url = if is_as_written { &request.url } else { url };
-            let mut answer = self.count_hop(Hop { url, method, more }, (result, measured), origin);
+            let mut answer = run.as_due_at(measured.due.unwrap_or_else(clock::now), || {
+                if let Some(Ok(_)) = next.as_ref().filter(|_| !is_redirected) {
+                    run.recorder.borrow_mut().redirected(step, Some(part));
+                }
+                self.count_hop(Hop { url, method, more }, (result, measured), origin)
+            });
             match next {
                 Some(Ok(next)) => {
                     redirects -= 1;
@@ -385,6 +390,8 @@ enum Body {
 
 #[derive(Default)]
 struct Measured {
+    /// When it was due, if it was sent.
+    due: Option<Instant>,
     took: Duration,
     timings: Timings,
     /// Bytes received and sent.
@@ -417,6 +424,7 @@ impl Measured {
     fn of(flight: &Flight, tried: &Tried) -> Self {
         let (trace, start, end) = (&flight.trace, flight.start, tried.end);
         Self {
+            due: Some(flight.from),
             took: end.saturating_duration_since(start),
             timings: timings(flight, end, tried.result.is_err()),
             traffic: (trace.bytes_in.get(), trace.bytes_out.get()),

@@ -6,8 +6,8 @@ use hyperscale_expr::{Evaluate as _, ResponseFields};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
 use hyperscale_plan::expr::{Expr, Var};
-use hyperscale_plan::{Capture, CaptureFrom};
-use hyperscale_protocols::{ResponseView, Unreadable};
+use hyperscale_plan::{Capture, CaptureFrom, Check};
+use hyperscale_protocols::{Notes, ResponseView, Unreadable};
 
 use super::User;
 use crate::flight::Flight;
@@ -62,13 +62,7 @@ impl User {
                 UserScope { run, place: *place, locals, random, sessions: &net.sessions, response };
             let result = check.condition.is_true(&mut scope);
             let passed = matches!(result, Ok(true));
-            run.recorder.borrow_mut().check(check.check, passed);
-            if let Some(sampler) = &run.sampler {
-                sampler.check(run, check.check, passed);
-            }
-            if let Some(notes) = &mut net.notes {
-                notes.checks.push((check.check, passed));
-            }
+            count_check(run, net.notes.as_deref_mut(), check, passed);
             if !passed && !check.warn {
                 let name = run.plan().checks.get(check.check.get());
                 let name = name.map_or("?", |check| check.name.as_str());
@@ -110,7 +104,14 @@ impl User {
         findings
     }
 
-    /// Without a response, captures have their defaults; but a body that broke off may have had the value.
+    /// Counts checks whose response never came.
+    pub(super) fn fail_checks(&mut self, checks: &[Check]) {
+        for check in checks {
+            count_check(&self.run, self.net.notes.as_deref_mut(), check, false);
+        }
+    }
+
+    /// Without a response, checks fail, and captures have their defaults; but a body that broke off may have had the value.
     pub(super) fn without_response(
         &mut self,
         request: &Request,
@@ -119,6 +120,7 @@ impl User {
     ) -> Findings {
         let is_cut = flight.trace.status.get().is_some()
             && matches!(outcome, Outcome::Reset | Outcome::Timeout | Outcome::Protocol);
+        self.fail_checks(&request.step.checks);
         let mut findings = Findings::default();
         for capture in &request.step.captures {
             let value = capture.default.clone().filter(|_| !(is_cut && capture.from.is_in_body()));
@@ -126,6 +128,16 @@ impl User {
             self.locals[capture.local.get()] = value;
         }
         findings
+    }
+}
+
+fn count_check(run: &Run, notes: Option<&mut Notes>, Check { check, .. }: &Check, passed: bool) {
+    run.recorder.borrow_mut().check(*check, passed);
+    if let Some(sampler) = &run.sampler {
+        sampler.check(run, *check, passed);
+    }
+    if let Some(notes) = notes {
+        notes.checks.push((*check, passed));
     }
 }
 

@@ -5,10 +5,10 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, OwnLimit, PartIndex};
+use hyperscale_metrics::{Exchange, LoadCause, OwnLimit, PartIndex};
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, clock};
-use hyperscale_plan::{Retry, StepIndex};
+use hyperscale_net::{Failure, FailureKind, Unsent, clock};
+use hyperscale_plan::{Check, Retry, StepIndex};
 use hyperscale_protocols::{Answer, KEPT_BYTES_MAX, Keep, Notes, Ready, Trace};
 
 use super::{Net, UNSENT_PAUSE, User};
@@ -77,6 +77,18 @@ pub(crate) struct Tried {
     pub(crate) values: Vec<(usize, f64)>,
 }
 
+impl Tried {
+    /// The cause, if the generator itself could not send it.
+    pub(crate) const fn unsent(&self) -> Option<LoadCause> {
+        let Err(Failure { kind: FailureKind::Unsent(why), .. }) = &self.result else { return None };
+        Some(match why {
+            Unsent::Denied => LoadCause::TargetDenied,
+            Unsent::NoDescriptors => LoadCause::NoDescriptors,
+            Unsent::NoPorts => LoadCause::NoPorts,
+        })
+    }
+}
+
 /// A caller's judgement of one try.
 pub(crate) struct Judged<T> {
     pub(crate) outcome: Outcome,
@@ -124,7 +136,7 @@ impl User {
                     .filter(|_| !is_renewed && flight.trace.status.get() == Some(401));
                 let again = match refused {
                     Some(_) => self.note_refused(ready, &flight, tried),
-                    None => match self.conclude(ready, caller, &flight, tried, tries) {
+                    None => match self.conclude(ready, caller, &mut flight, tried, tries) {
                         ControlFlow::Break((outcome, end, made)) => {
                             self.finish(caller.terms().role, flight, outcome, end);
                             return made;
@@ -155,7 +167,6 @@ impl User {
     fn note_refused(&mut self, ready: &Ready, flight: &Flight, tried: Tried) -> Instant {
         let outcome = tried.result.map_or_else(|failure| failure.outcome, |(outcome, _)| outcome);
         self.transcribe(flight, 0, (outcome, "status 401, renewing the token"), tried.end);
-        self.run.recorder.borrow_mut().retry(flight.step);
         if let Some(sampler) = &flight.run.sampler {
             sampler.request(flight, ready, (outcome, tried.end), Try::Repeated);
         }
@@ -175,12 +186,15 @@ impl User {
         }
         flight.trace.restart();
         self.net.kept.free_large();
+        flight.start = at;
         clock::sleep_until(at).await;
         flight.start = clock::now();
         if !self.run.lease.holds(flight.start) {
             let waited = self.wait_for_lease(flight.start).await;
             (flight.from, flight.start) = (flight.from + waited, flight.start + waited);
         }
+        // Only now: a try that a stop prevents is none.
+        self.run.as_due_at(flight.from, || self.run.recorder.borrow_mut().retry(flight.step));
         flight.start
     }
 
@@ -195,9 +209,16 @@ impl User {
             }
             Role::Message => return uncounted(&self.run),
         };
-        self.has_requested = true;
-        let from = self.intended.take().unwrap_or(start);
+        let from = self.next_request(start);
         Flight::take_off(&self.run, (step, part), from, start)
+    }
+
+    /// When the request was due that starts now.
+    fn next_request(&mut self, start: Instant) -> Instant {
+        let from = self.intended.take().unwrap_or(start);
+        self.has_requested = true;
+        self.first_due.get_or_insert(from);
+        from
     }
 
     /// Judges a try. Continues with the time of the next one, if there is one.
@@ -205,15 +226,23 @@ impl User {
         &mut self,
         ready: &Ready,
         caller: &C,
-        flight: &Flight,
+        flight: &mut Flight,
         tried: Tried,
         tries: u32,
     ) -> ControlFlow<(Outcome, Instant, C::Made), Instant> {
-        let end = tried.end;
+        let (end, unsent) = (tried.end, tried.unsent());
         let Judged { outcome, message, has_failed_check, limit, made } =
-            caller.judge(self, flight, tried);
+            flight.run.as_due_at(flight.from, || caller.judge(self, flight, tried));
         if self.net.notes.is_some() && flight.is_request() {
             self.transcribe(flight, tries, (outcome, &message), end);
+        }
+        if unsent.is_some() {
+            self.unsent = self.unsent.or(unsent);
+            flight.keep_example(ready, (outcome, &message), &self.net.kept);
+            if !flight.land_as_last_try(end) {
+                self.run.as_due_at(flight.from, || flight.withdraw());
+            }
+            return ControlFlow::Break((outcome, end, made));
         }
         let sample = |which| {
             if let Some(sampler) = flight.run.sampler.as_ref().filter(|_| C::IS_STEP) {
@@ -227,8 +256,8 @@ impl User {
                 && tries < retry.times
                 && is_retried(retry, outcome, has_failed_check, status)
             {
-                self.run.recorder.borrow_mut().retry(flight.step);
                 sample(Try::Repeated);
+                flight.fail_try(outcome, end);
                 return ControlFlow::Continue(end + retry.backoff * 2u32.saturating_pow(tries));
             }
             flight.keep_example(ready, (outcome, &message), &self.net.kept);
@@ -244,6 +273,7 @@ impl User {
     fn finish(&mut self, role: Role, mut flight: Flight, outcome: Outcome, end: Instant) {
         match role {
             Role::Opens(stream, _) if outcome == Outcome::Ok => {
+                flight.is_held = true;
                 self.streams.get_or_insert_default().insert(stream, flight);
             }
             Role::Request(_) | Role::Opens(..) | Role::Closes(_) | Role::Message => {
@@ -252,12 +282,11 @@ impl User {
         }
     }
 
-    /// Counts a request that could not be made, with an example.
-    pub(crate) async fn count_unsent(&mut self, step: StepIndex, error: String) {
-        self.has_requested = true;
+    /// Counts a request that could not be made, with an example. Its checks have failed.
+    pub(crate) async fn count_unsent(&mut self, step: StepIndex, checks: &[Check], error: String) {
         let run = Rc::clone(&self.run);
         let start = clock::now();
-        let from = self.intended.take().unwrap_or(start);
+        let from = self.next_request(start);
         let flight = Flight::uncounted(&run, step, from, start);
         let outcome = Outcome::CheckFailed;
         if run.wants_sample(step, outcome) {
@@ -274,8 +303,11 @@ impl User {
             run.keep_sample(example, start);
         }
         let error = format!("request not sent: {error}");
+        run.as_due_at(from, || {
+            run.recorder.borrow_mut().unsent(step, outcome);
+            self.fail_checks(checks);
+        });
         self.transcribe(&flight, 0, (outcome, &error), start);
-        run.recorder.borrow_mut().unsent(step, outcome);
         if let Some(sampler) = &run.sampler {
             sampler.unmeasured(&run, step, Unmeasured::Unsent);
         }

@@ -25,7 +25,7 @@ pub(crate) enum Sent {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ended {
     sent: Sent,
-    /// Whether its connection had ended before it could be written.
+    /// Whether it could not be written, because its connection had ended or the generator had none.
     is_unwritten: bool,
 }
 
@@ -49,7 +49,8 @@ impl User {
                             &made
                         }
                         Err(error) => {
-                            Box::pin(self.count_unsent(request.step.step, error.0)).await;
+                            let step = &request.step;
+                            Box::pin(self.count_unsent(step.step, &step.checks, error.0)).await;
                             return Sent::Stuck;
                         }
                     }
@@ -73,8 +74,8 @@ impl User {
                 clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
             } else if sent != Sent::Well {
                 self.net.kept.free_page();
-                // Requests that fail before they wait for anything, such as without a descriptor
-                // for a connection, must not keep the core from everything else.
+                // Requests that fail before they wait for anything must not keep the core from
+                // everything else.
                 yield_now().await;
             }
             sent
@@ -102,6 +103,7 @@ impl Caller for Request {
 
     /// Decides by the exchange, the checks and the captures.
     fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<Ended> {
+        let (has_response, is_unsent) = (tried.result.is_ok(), tried.unsent().is_some());
         for (metric, value) in tried.values {
             if let Some(series) = self.series.get(metric) {
                 user.run.record_now(*series, value);
@@ -111,12 +113,11 @@ impl Caller for Request {
             let values = user.net.provisional.get_or_insert_default();
             values.extend(self.series.get(metric).map(|series| (number, (*series, value))));
         }
-        let has_response = tried.result.is_ok();
         let (outcome, message) =
             tried.result.unwrap_or_else(|failure| (failure.outcome, failure.message));
         let mut judged =
             Judged::new(outcome, message, Ended { sent: Sent::Well, is_unwritten: false });
-        if !self.step.checks.is_empty() || !self.captures.is_empty() {
+        if (!self.step.checks.is_empty() || !self.captures.is_empty()) && !is_unsent {
             let findings = match has_response {
                 true => user.look(self, flight, tried.end),
                 false => user.without_response(self, flight, outcome),
@@ -139,8 +140,9 @@ impl Caller for Request {
         if judged.outcome != Outcome::Ok && judged.made.sent == Sent::Well {
             judged.made.sent = Sent::Failed;
         }
-        judged.made.is_unwritten = matches!(outcome, Outcome::Reset | Outcome::Rejected)
-            && flight.trace.bytes_out.get() == 0;
+        judged.made.is_unwritten = is_unsent
+            || (matches!(outcome, Outcome::Reset | Outcome::Rejected)
+                && flight.trace.bytes_out.get() == 0);
         judged
     }
 }

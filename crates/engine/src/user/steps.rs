@@ -11,13 +11,14 @@ use hyperscale_plan::{OnError, Pause, StepIndex, StopScope};
 use tokio::task::coop::consume_budget;
 
 use super::request::Sent;
-use super::{Flow, UNSENT_PAUSE, User};
+use super::{FailedBy, Flow, UNSENT_PAUSE, User};
 use crate::Stop;
 use crate::program::{Failing, Loop, Op, OpKind};
 
 impl User {
     pub(crate) async fn steps(&mut self, ops: &[Op]) -> Flow {
-        for op in ops {
+        let mut rest = ops.iter();
+        while let Some(op) = rest.next() {
             // Steps that wait for nothing must not keep the core from everything else.
             consume_budget().await;
             if let Some(when) = &op.when {
@@ -33,8 +34,7 @@ impl User {
             let flow = match &op.kind {
                 OpKind::Request(request) => match self.request(request, None).await {
                     Sent::Well => Flow::Next,
-                    Sent::Failed => self.on_failed(request.step.step),
-                    Sent::Stuck => self.on_stuck(request.step.step),
+                    sent => self.on_failed(request.step.step, sent),
                 },
                 OpKind::Pause(pause) => {
                     let pause = drawn(*pause, &mut self.random);
@@ -49,10 +49,24 @@ impl User {
                 _ => Box::pin(self.rare(op)).await,
             };
             if flow != Flow::Next {
+                if self.failed_by == Some(FailedBy::Request) {
+                    self.count_unrecorded(rest.as_slice());
+                }
                 return flow;
             }
         }
         Flow::Next
+    }
+
+    /// Counts the values that these steps would have recorded in any case.
+    fn count_unrecorded(&self, ops: &[Op]) {
+        for op in ops.iter().filter(|op| op.when.is_none()) {
+            match &op.kind {
+                OpKind::Record { series, .. } => self.run.recorder.borrow_mut().unrecorded(*series),
+                OpKind::Group(_, ops) | OpKind::Parallel(ops) => self.count_unrecorded(ops),
+                _ => {}
+            }
+        }
     }
 
     /// Waits as the test says. That is no part of the next request's latency.
@@ -76,8 +90,8 @@ impl User {
         }
         match op.request {
             Some(step) => {
-                self.count_unsent(step, error).await;
-                self.on_stuck(step)
+                self.count_unsent(step, &[], error).await;
+                self.on_failed(step, Sent::Stuck)
             }
             None => {
                 self.run.log(&format!("iteration ended: {error}"));
@@ -103,9 +117,9 @@ impl User {
             }
             OpKind::Group(None, ops) => self.steps(ops).await,
             OpKind::Group(duration, ops) => {
-                let start = self.own_time();
+                self.start_timer(*duration);
                 let flow = self.steps(ops).await;
-                self.record_since(*duration, start);
+                self.stop_timer(*duration);
                 flow
             }
             OpKind::Repeat { times, ops } => {
@@ -217,10 +231,14 @@ impl User {
         flows.into_iter().max_by_key(worst).unwrap_or(Flow::Next)
     }
 
-    fn on_failed(&self, step: StepIndex) -> Flow {
-        match self.run.workflow().on_error {
-            OnError::Continue => Flow::Next,
-            OnError::EndIteration => Flow::EndIteration,
+    fn on_failed(&mut self, step: StepIndex, sent: Sent) -> Flow {
+        if self.unsent.is_some() {
+            // The target has not failed, and later steps would fail for what this one did not do.
+            return Flow::EndIteration;
+        }
+        let flow = match self.run.workflow().on_error {
+            OnError::Continue if sent != Sent::Stuck => return Flow::Next,
+            OnError::Continue | OnError::EndIteration => Flow::EndIteration,
             OnError::EndVu => Flow::EndVu,
             OnError::Abort => {
                 let name = self.run.plan().steps.get(step.get()).map(|step| step.name.as_str());
@@ -228,15 +246,18 @@ impl User {
                 self.run.abort(Abort::Step, why, Stop::Graceful);
                 Flow::EndVu
             }
-        }
+        };
+        self.run.record(self.run.program.failed_steps.get(&step).copied(), 1.0);
+        self.note_failed(FailedBy::Request);
+        flow
     }
 
-    /// The iteration cannot go on, whatever `on_error` says.
-    fn on_stuck(&self, step: StepIndex) -> Flow {
-        match self.on_failed(step) {
-            Flow::Next => Flow::EndIteration,
-            other => other,
+    /// An iteration is counted at its end. A failed setup or teardown counts as one at once.
+    fn note_failed(&mut self, by: FailedBy) {
+        if self.failed_by.is_none() && !self.place.is_in_iteration {
+            self.run.record(self.run.program.failed_iterations, 1.0);
         }
+        self.failed_by.get_or_insert(by);
     }
 
     async fn run_loop(&mut self, it: &Loop, ops: &[Op]) -> Result<Flow, EvalError> {
@@ -264,10 +285,7 @@ impl User {
     async fn fail(&mut self, failing: &Failing, told: impl FnOnce(&mut Self) -> String) -> Flow {
         let run = Rc::clone(&self.run);
         run.record(failing.series, 1.0);
-        // Its `finally` steps may fail too.
-        if !std::mem::replace(&mut self.has_failed, true) {
-            run.record(run.program.failed_iterations, 1.0);
-        }
+        self.note_failed(FailedBy::Rule);
         if !failing.is_logged.replace(true) {
             run.log(&format!("iteration failed: {}", told(self)));
         }

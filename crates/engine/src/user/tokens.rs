@@ -100,7 +100,7 @@ impl User {
         let grant = match self.token_request(oauth, None) {
             Ok(grant) => grant,
             Err(error) => {
-                self.count_unsent(oauth.step, error.0).await;
+                self.count_unsent(oauth.step, &[], error.0).await;
                 return false;
             }
         };

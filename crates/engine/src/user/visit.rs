@@ -62,7 +62,7 @@ impl User {
                 _ => self.load_all(request, all, &visit.cache).await,
             },
             Err(error) => {
-                self.count_unsent(request.step.step, error.0).await;
+                self.count_unsent(request.step.step, &request.step.checks, error.0).await;
                 Sent::Stuck
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hyperscale_metrics::{Account, Counting, Evidence, Interruption, LoadCause};
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
-use hyperscale_plan::{Load, LoadKind, Workflow};
+use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Workflow};
 use hyperscale_results::{AccountView, GapView, gap_view};
 use hyperscale_wire::{Gap, WorkflowState};
 
@@ -14,20 +14,46 @@ use crate::state::{Job, PartEnd};
 /// A move that costs each VU less than this, as one during a pause, is in the account but is no gap.
 const BLUR_SECONDS: f64 = 0.01;
 
+/// The account of one workflow in one datacenter.
+pub(super) struct LoadAccount {
+    pub(super) account: Account,
+    /// Each with its exact amount.
+    pub(super) gaps: Vec<(Gap, u64)>,
+    /// The cause of what neither an attempt nor a gap accounts for.
+    pub(super) rest: LoadCause,
+}
+
+/// The account of a job.
+pub(super) struct Accounts {
+    /// Of each workflow.
+    pub(super) views: Vec<AccountView>,
+    /// With exact amounts.
+    pub(super) gaps: Vec<GapView>,
+    /// Of each workflow in each datacenter.
+    pub(super) parts: Vec<(PartIndex, Vec<LoadAccount>)>,
+}
+
+/// How many times the whole load is missing because datacenters were left out, and the cause to book it
+/// under. A load that is split goes to the others.
+pub(super) fn left_out(plan: &Plan, job: &Job) -> (u64, LoadCause) {
+    let copies = match plan.run.datacenters {
+        _ if plan.run.split != Split::Each => 0,
+        Datacenters::Choose(wanted) => usize::from(wanted).saturating_sub(job.parts_kept().count()),
+        Datacenters::All | Datacenters::Named(_) => job.left_out.len(),
+    };
+    let cause =
+        plan.run.best_effort.map_or(LoadCause::DatacenterLeftOut, |_| LoadCause::BestEffort);
+    (copies as u64, cause)
+}
+
 impl OwnedJob {
-    /// The account of each workflow of a job whose parts have all ended, and its gaps with exact amounts.
-    pub(super) fn account(
-        &self,
-        job: &Job,
-        name_of: &impl Fn(NodeId) -> String,
-    ) -> (Vec<AccountView>, Vec<GapView>) {
-        let (mut accounts, mut gaps) = (Vec::new(), Vec::new());
-        for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
-            let mut whole = Account::default();
-            for part in job.parts_kept() {
-                let Some((target, Some(end))) = job.parts.get(usize::from(part.0)) else {
-                    continue;
-                };
+    /// The account of a job whose parts have all ended.
+    pub(super) fn account(&self, job: &Job, name_of: &impl Fn(NodeId) -> String) -> Accounts {
+        let (mut parts, mut gaps) = (Vec::new(), Vec::new());
+        for part in job.parts_kept() {
+            let Some((target, Some(end))) = job.parts.get(usize::from(part.0)) else { continue };
+            let mut accounts = Vec::new();
+            for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
                 let own: Vec<&Gap> =
                     end.gaps.iter().filter(|gap| gap.shard.workflow == index).collect();
                 let attempts: Vec<_> = self.statistics.reported(part, index).collect();
@@ -46,16 +72,25 @@ impl OwnedJob {
                     interruptions: own.iter().map(|gap| interruption(gap)).collect(),
                     rest,
                 });
-                whole.add(&account);
-                for (gap, (cause, amount)) in own.into_iter().zip(exact) {
-                    let gap =
-                        Gap { cause, ..gap.clone() }.with_amount(workflow.load.kind(), amount);
-                    gaps.extend(self.shown(&gap, name_of));
-                }
+                let exact = own.into_iter().zip(exact).map(|(gap, (cause, amount))| {
+                    (Gap { cause, ..gap.clone() }.with_amount(workflow.load.kind(), amount), amount)
+                });
+                let exact: Vec<(Gap, u64)> = exact.collect();
+                gaps.extend(exact.iter().filter_map(|(gap, _)| self.shown(gap, name_of)));
+                accounts.push(LoadAccount { account, gaps: exact, rest });
             }
-            accounts.push(AccountView::new(&self.plan, workflow, &whole));
+            parts.push((part, accounts));
         }
-        (accounts, self.with_stalls(gaps))
+        let (copies, cause) = left_out(&self.plan, job);
+        let views = self.plan.workflows.iter().enumerate().map(|(index, workflow)| {
+            let mut whole =
+                Account::unsent(workflow.load.due_in_all(&Slice::whole()) * copies, cause);
+            parts.iter().for_each(|(_, accounts): &(_, Vec<LoadAccount>)| {
+                whole.add(&accounts[index].account)
+            });
+            AccountView::new(&self.plan, workflow, &whole)
+        });
+        Accounts { views: views.collect(), gaps: self.with_stalls(gaps), parts }
     }
 
     /// The gaps of a running job, with the leaders' estimates.

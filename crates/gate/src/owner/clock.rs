@@ -14,7 +14,7 @@ use crate::copies::Change;
 type Span = (Duration, Duration);
 
 /// Datacenters prepare, and hear of a pause, at different times. Less than this is usual.
-const APART_MIN: Duration = Duration::from_secs(3);
+pub(super) const APART_MIN: Duration = Duration::from_secs(3);
 
 /// A test's time, at one time of its job.
 pub(super) struct Clock {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyperscale_metrics::{Figures, Histogram};
 use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, RELEASE, Time, Verdict};
-use hyperscale_plan::{IdleCause, MAX_MISSING_DEFAULT};
+use hyperscale_plan::IdleCause;
 use hyperscale_results::{
     DatacenterFigures, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
-    SummaryInput, verdict,
+    SummaryInput, max_missing, verdict,
 };
 use hyperscale_wire::{GateToManager, RowsUsed};
 
@@ -170,7 +171,8 @@ impl Gate {
             .is_some_and(|effort| reported >= usize::from(effort.min_datacenters.max(1)));
         let deciding = ends().filter(|end| !(is_enough && end.is_missing));
         let status = EndStatus::combine(deciding.map(|end| &end.status));
-        let (account, gaps) = live.account(state, &|worker| self.places.name_of(worker));
+        let accounts = live.account(state, &|worker| self.places.name_of(worker));
+        let (account, gaps) = (&accounts.views, &accounts.gaps);
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
             || !gaps.is_empty()
@@ -185,37 +187,44 @@ impl Gate {
         let Some(live) = self.live.get_mut(&job) else { return };
         let length = live.load_time().unwrap_or(elapsed);
         live.keep_periods(length, self.peers.are_current());
-        live.judge(state, &names, length, Some(&status));
         let (clock, apart) = (live.clock(length), live.apart(&names));
+        let evidence = live.gather(state, &accounts, &clock);
+        live.judge(state, &names, length, Some((&status, &evidence)));
+        let unjudged = live.unjudged_failures(&names, &clock, &evidence);
         let load = length_of(clock.running.iter().flatten().copied());
         let load = load.filter(|_| !live.plan.is_script());
         if status == EndStatus::Completed {
-            live.judge_load(&names, length);
+            live.judge_load(&evidence.totals, &unjudged);
         }
-        let max_missing = live.plan.run.max_missing.unwrap_or(MAX_MISSING_DEFAULT);
         let doubt = apart.as_ref().filter(|_| live.plan.run.best_effort.is_none());
         let (verdict, inconclusive) =
             match started.filter(|_| clock.has_begun() || !is_cut(&status)) {
-                Some(_) => verdict(&live.thresholds, &account, doubt, max_missing),
+                Some(_) => verdict(&live.thresholds, account, doubt, max_missing(&live.plan)),
                 None => (Verdict::NotJudged, None),
             };
         live.note(elapsed, "ended", format!("the job ended: {}", status.as_str()));
-        let datacenters = live.datacenters(state);
+        let dense = |figures| {
+            let mut dense = Figures::<Histogram>::default();
+            dense.merge(figures);
+            dense
+        };
+        let parts: Vec<_> = evidence.parts.iter().map(dense).collect();
+        let datacenters = live.datacenters(state, |part| parts.get(usize::from(part.0)));
         let input = SummaryInput {
             job,
             plan: &live.plan,
             status: &status,
             verdict,
             inconclusive: inconclusive.as_deref(),
-            account: &account,
+            account,
             thresholds: &live.thresholds,
-            gaps: &gaps,
+            gaps,
             rows: &rows,
             late_requests,
             is_incomplete: is_partial,
             duration: load.unwrap_or(clock.now),
             running: &clock.running,
-            figures: &live.statistics.merged(),
+            figures: &dense(&evidence.totals),
             datacenters: &datacenters,
             busiest_core: live.statistics.busiest_core(),
             limited: Limited::of(
@@ -237,13 +246,18 @@ impl Gate {
             summary: Summary {
                 waited_ms: millis(clock.stood(IdleCause::Waiting)),
                 paused_ms: millis(clock.stood(IdleCause::Paused)),
+                unjudged_failures: unjudged
+                    .are_many(&live.plan, &evidence.totals)
+                    .then(|| unjudged.count()),
                 apart: apart.map(|apart| apart.to_string()),
                 ..Summary::build(input)
             },
             client: Some(state.key.client.clone()),
             plan: live.plan.as_ref().clone(),
             started,
-            series: SeriesPoint::all(live.statistics.series()),
+            series: SeriesPoint::all(live.statistics.series(), |it| {
+                evidence.settled(it.figures.clone())
+            }),
             exchanges: live.statistics.exchanges().to_vec(),
             events: live.events.iter().cloned().collect(),
             charts: live.all_charts(state),
@@ -253,7 +267,8 @@ impl Gate {
         if !result.plan.is_script() {
             result.count_vus();
         }
-        result.explain(&live.statistics.slowest, &live.statistics.scraped);
+        let by_due = SeriesPoint::all(live.statistics.series(), |it| evidence.settled(it.due()));
+        result.explain(&by_due, &live.statistics.slowest, &live.statistics.scraped);
         let verdict = result.summary.verdict;
         let (partial, fence) = (is_partial, live.fence);
         let (hash, bytes) = match as_blob(&result) {
@@ -310,13 +325,16 @@ impl Gate {
 
 impl OwnedJob {
     /// What runs or ran in each datacenter that the test asked for.
-    pub(super) fn datacenters(&self, state: &Job) -> Vec<DatacenterFigures> {
+    pub(super) fn datacenters<'f>(
+        &self,
+        state: &Job,
+        counted: impl Fn(PartIndex) -> Option<&'f Figures<Histogram>>,
+    ) -> Vec<DatacenterFigures> {
         let figures = |part: PartIndex| {
             let index = usize::from(part.0);
             let ((target, end), known) = (state.parts.get(index)?, self.parts.get(index)?);
             let name = target.datacenter.as_str();
-            let figures =
-                DatacenterFigures::running(name, known.most, self.statistics.of_part(part));
+            let figures = DatacenterFigures::running(name, known.most, counted(part));
             Some(match end {
                 Some(end) => figures.ended(&end.status, end.is_missing),
                 None => figures,

@@ -2,18 +2,26 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{EndStatus, Outcome, WorkflowIndex};
+use hyperscale_metrics::{Figures, Scoped, SparseHistogram};
+use hyperscale_model::{EndStatus, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Load, Threshold};
-use hyperscale_results::{ThresholdView, threshold_label, workflows_without_requests};
+use hyperscale_results::{
+    Assessment, Evidence, ThresholdView, UnjudgedFailures, max_missing, threshold_label,
+    workflows_without_requests,
+};
 use hyperscale_wire::{WorkflowReport, WorkflowState};
 
 use super::OwnedJob;
 use super::clock::{Clock, length_of};
+use super::evidence::Gathered;
 use crate::state::Job;
 use crate::statistics::{Times, threshold_view};
 
 /// Within this time after a start or a pause, all workers have reported their VUs.
 const VUS_KNOWN_AFTER: Duration = Duration::from_secs(3);
+
+/// Why a threshold of a job that was ended from outside is not judged.
+const NEVER_BEGAN: &str = "the job ended before its load began";
 
 /// Whether a job was ended from outside. Load that it never came to says nothing about the target.
 pub(super) const fn is_cut(status: &EndStatus) -> bool {
@@ -27,7 +35,7 @@ impl OwnedJob {
         state: &Job,
         names: &[String],
         elapsed: Duration,
-        end: Option<&EndStatus>,
+        end: Option<(&EndStatus, &Gathered)>,
     ) -> Option<String> {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let (mut stops, mut views, mut news) = (None, Vec::new(), Vec::new());
@@ -35,19 +43,34 @@ impl OwnedJob {
         let (knows_vus, load_end) = (self.knows_vus(elapsed), end.and_then(|_| self.load_end()));
         for (index, threshold) in self.plan.thresholds.iter().enumerate() {
             let times = Times { load_end, ..self.times(threshold, &clock, elapsed) };
-            let judged = self.statistics.judge(threshold, &self.plan, &names, times, end.is_some());
+            let Assessment { judged, doubt, warning } = match end {
+                Some((_, all)) => self.with_scopes(threshold, &names, times, all, |scopes| {
+                    let evidence =
+                        Evidence { plan: &self.plan, totals: &all.totals, sent: &all.sent };
+                    evidence.assess(threshold, scopes, times.run)
+                }),
+                None => {
+                    let judged = self.statistics.judge(threshold, &self.plan, &names, times);
+                    Assessment { judged, doubt: None, warning: None }
+                }
+            };
             let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
             let has_begun =
                 clock.has_begun() && threshold.during.is_none_or(|(from, _)| from < clock.now);
             let counts = match end {
-                Some(status) if is_cut(status) => {
+                Some((status, _)) if is_cut(status) => {
                     has_begun && !self.lacks_load(threshold, judged.value)
                 }
                 Some(_) => true,
                 None if is_of_vus && !knows_vus => false,
                 None => has_begun && clock.now >= threshold.after && !judged.is_tentative,
             };
-            let is_broken = !judged.holds && counts;
+            let not_judged = match end {
+                // As in k6, the thresholds of a script pass on no data.
+                Some(_) if !counts && !threshold.as_counted => Some(NEVER_BEGAN.to_owned()),
+                Some(_) | None => doubt.map(|doubt| doubt.to_string()),
+            };
+            let is_broken = !judged.holds && counts && not_judged.is_none();
             let has_stopped = threshold.abort
                 && state.broken.as_ref().is_some_and(|it| *it == threshold_label(threshold));
             if has_stopped && !is_broken {
@@ -70,13 +93,51 @@ impl OwnedJob {
             let value = view
                 .value
                 .filter(|_| counts || judged.holds || (has_begun && end.is_none() && !is_of_vus));
-            views.push(ThresholdView { passed: !is_broken, value, ..view });
+            let passed = !is_broken && not_judged.is_none();
+            views.push(ThresholdView { passed, not_judged, warning, value, ..view });
         }
         self.thresholds = views;
         for text in news {
             self.note(elapsed, "threshold", text);
         }
         stops
+    }
+
+    /// Calls `judge` with the settled figures of a threshold's time.
+    fn with_scopes<T>(
+        &self,
+        threshold: &Threshold,
+        names: &[&str],
+        times: Times,
+        all: &Gathered,
+        judge: impl FnOnce(&[Scoped<'_, SparseHistogram>]) -> T,
+    ) -> T {
+        let Some(period) = times.during else {
+            let figures = names.iter().copied().zip(&all.parts);
+            return judge(&self.statistics.scopes(threshold, figures, times, true));
+        };
+        let due = self.statistics.due_in(period, names).into_iter();
+        let due: Vec<_> = due.map(|(name, figures)| (name, all.settled(figures))).collect();
+        let figures = due.iter().map(|(name, figures)| (*name, figures));
+        judge(&self.statistics.scopes(threshold, figures, times, true))
+    }
+
+    /// The failed requests of a job that no threshold selects.
+    pub(super) fn unjudged_failures(
+        &self,
+        names: &[String],
+        clock: &Clock,
+        all: &Gathered,
+    ) -> UnjudgedFailures {
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let mut failures = UnjudgedFailures::of(&all.totals);
+        for threshold in &self.plan.thresholds {
+            let times = self.times(threshold, clock, Duration::ZERO);
+            self.with_scopes(threshold, &names, times, all, |scopes| {
+                failures.judge(threshold, &self.plan, scopes);
+            });
+        }
+        failures
     }
 
     /// For each workflow that does more than set up or clean up, its reports from the datacenters with a share of it.
@@ -134,33 +195,32 @@ impl OwnedJob {
         Times { elapsed, load_end: None, run: run.unwrap_or(clock.now), during: None }
     }
 
-    /// Adds a failure if a test with requests has sent none, if all of them have failed, or if a workflow
-    /// has sent none although its load ran to its end.
-    pub(super) fn judge_load(&mut self, names: &[String], elapsed: Duration) {
-        // Whoever writes a script says alone what must hold.
+    /// Adds a failure if a test with requests has sent none, if all of them have failed and no threshold
+    /// selects some of these, or if a workflow has sent none although its load ran to its end.
+    pub(super) fn judge_load(
+        &mut self,
+        figures: &Figures<SparseHistogram>,
+        unjudged: &UnjudgedFailures,
+    ) {
+        // As in k6, only its own thresholds fail a script.
         if self.plan.steps.is_empty() || self.plan.is_script() {
             return;
         }
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let failed = BuiltIn::Failed.definition().name;
-        let judges_failures = self.plan.thresholds.iter().any(|known| known.metric == failed);
-        let holds = |threshold: Threshold| {
-            let times = Times { elapsed, load_end: None, run: elapsed, during: None };
-            self.statistics.judge(&threshold, &self.plan, &names, times, true).holds
-        };
-        let figures = self.statistics.merged();
-        let mut failures = Vec::new();
-        let outcomes = figures.outcomes();
+        let (mut failures, outcomes) = (Vec::new(), figures.outcomes());
         if figures.requests() == 0 {
-            failures.push("no request was sent".to_owned());
-        } else if outcomes.total() == outcomes[Outcome::Cancelled] {
+            // What the generator could not send is missing load, unless the test allows all of that.
+            let is_missing = figures.steps.iter().any(|(_, step)| step.unsent > 0);
+            if !is_missing || max_missing(&self.plan) >= 1.0 {
+                failures.push("no request was sent".to_owned());
+            }
+        } else if outcomes.ended() == 0 {
             failures.push("no request was answered before the load ended".to_owned());
         } else {
-            let is_judged = judges_failures && holds(Threshold::sends_load());
-            if !is_judged && !holds(Threshold::has_successes()) {
+            let has_sent = figures.steps.iter().any(|(_, step)| step.bytes_out > 0);
+            if outcomes.failed() == outcomes.ended() && (unjudged.count() > 0 || !has_sent) {
                 failures.push("all requests failed".to_owned());
             }
-            let idle = workflows_without_requests(&self.plan, &figures);
+            let idle = workflows_without_requests(&self.plan, figures);
             let idle = idle.filter(|&workflow| self.has_completed(workflow));
             let names = idle.filter_map(|workflow| Some(&self.plan.workflow(workflow)?.name));
             failures.extend(names.map(|name| format!("workflow {name} sent no requests")));

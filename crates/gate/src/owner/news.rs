@@ -155,7 +155,7 @@ impl Gate {
             thresholds: live.thresholds.clone(),
             gaps: live.live_gaps(state, &|worker| self.places.name_of(worker)),
             rows: hyperscale_results::rows_views(plan, &live.rows(state)),
-            datacenters: (live.datacenters(state).into_iter())
+            datacenters: (live.datacenters(state, |part| statistics.of_part(part)).into_iter())
                 .map(|figures| {
                     let datacenter = DatacenterId::from(figures.name.as_str());
                     let silent = self.places.silence(now, &datacenter);

@@ -332,6 +332,7 @@ impl Manager {
             job_time,
             wait,
             share,
+            lease: Some(self.config.execution_lease),
         })
     }
 }

@@ -41,7 +41,7 @@ impl Overload {
         let ended = view.requests.saturating_sub(warm.0);
         let (failed, piled) =
             (view.failed.saturating_sub(warm.1), view.in_flight.saturating_sub(warm.2));
-        let is_broken = view.thresholds.iter().any(|threshold| !threshold.passed);
+        let is_broken = view.thresholds.iter().any(crate::ThresholdView::has_failed);
         (SECONDS_MIN..self.order.measured_s - 1.0).contains(&measured)
             && (piled >= REQUESTS_MIN.max(ended / 3)
                 || is_broken && failed >= REQUESTS_MIN.max(ended / 2))

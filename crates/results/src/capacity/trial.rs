@@ -78,6 +78,11 @@ pub(super) fn judge(result: &JobResult, searching: &Searching) -> (Trial, Vec<Th
     } else if let Some(why) = loaded.generator_limit() {
         let reason = format!("the generator is the limit, because {why}; add workers");
         Some((TrialOutcome::Generator, reason))
+    } else if let Some(why) = unsent(result) {
+        Some((
+            TrialOutcome::Generator,
+            format!("the generator is the limit, because {why}; add workers"),
+        ))
     } else if let Some(reason) = disturbance(result) {
         Some((TrialOutcome::Disturbed, reason))
     } else if broken.is_some()
@@ -93,6 +98,8 @@ pub(super) fn judge(result: &JobResult, searching: &Searching) -> (Trial, Vec<Th
         Some(fails(format!("{figure} fails")))
     } else if let Some(failure) = thresholds.iter().find(|view| view.is_about_load) {
         Some(fails(failure.expression.clone()))
+    } else if result.plan.thresholds.iter().any(|it| ended.is_open(result, it)) {
+        Some(fails("requests go unanswered".to_owned()))
     } else if queue == Queue::Grows {
         Some(fails("requests pile up".to_owned()))
     } else if let Some(reason) = dropped(&loaded, order.rate * order.measured_s) {
@@ -115,6 +122,10 @@ pub(super) fn judge(result: &JobResult, searching: &Searching) -> (Trial, Vec<Th
 fn thresholds(result: &JobResult, measured: &Stretch<'_>) -> Vec<ThresholdView> {
     let mut views = result.summary.thresholds.clone();
     for (threshold, view) in result.plan.thresholds.iter().zip(&mut views) {
+        // A trial has its own, stricter rules for missing load and unanswered requests.
+        if view.not_judged.take().is_some() {
+            view.passed = view.value.is_some();
+        }
         if let Some(judged) = measured.judge(result, threshold) {
             (view.passed, view.value) = (judged.holds, judged.value);
             let since = view.broken_since_ms.unwrap_or(0).max(measured.start_ms());
@@ -122,6 +133,13 @@ fn thresholds(result: &JobResult, measured: &Stretch<'_>) -> Vec<ThresholdView> 
         }
     }
     views
+}
+
+/// Why the generator could not send requests, if it could not.
+fn unsent(result: &JobResult) -> Option<&str> {
+    let mut causes = result.summary.account.iter().flat_map(|account| &account.causes);
+    let cause = causes.find(|it| matches!(it.cause, LoadCause::NoDescriptors | LoadCause::NoPorts));
+    cause.map(|it| it.text.as_str())
 }
 
 /// Why load is missing that neither the target nor the generator's speed explains.

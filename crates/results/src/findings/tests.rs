@@ -9,6 +9,10 @@ use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Distribution, Load, Stage,
 use super::*;
 use crate::{Ramp, SeriesPoint, sample};
 
+fn findings(result: &JobResult) -> Vec<String> {
+    super::findings(result, &result.series)
+}
+
 /// Twenty seconds of a ramp to 200/s. The first step takes 10 ms; `extra` is what the second one takes beyond that
 /// in each second, all of it in the server's `pool`.
 fn run(extra: impl Fn(u64) -> u64) -> JobResult {
@@ -80,7 +84,7 @@ fn a_rise_is_told_with_its_step_and_what_changed_beside_it() {
             "In the target's metrics, `waiting` went from 0 to 30; `free` went from 8 to 1.",
         ]
     );
-    let Ramp { holds, fails, text, .. } = Ramp::of(&result).unwrap();
+    let Ramp { holds, fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
     assert_eq!((holds, fails), (Some(114.9), Some(125.0)));
     assert_eq!(
         text,
@@ -94,7 +98,7 @@ fn a_single_slow_second_is_no_rise_and_ends_no_ramp() {
 
     assert!(findings(&result).iter().all(|it| !it.contains("rose")));
     assert_eq!(findings(&run(|_| 0)), [""; 0]);
-    let text = Ramp::of(&result).unwrap().text;
+    let text = Ramp::of(&result, &result.series).unwrap().text;
     assert_eq!(
         text,
         "Thresholds held up to 195/s, the end of the ramp, except briefly at 75.0/s (rates count iterations)"
@@ -107,7 +111,7 @@ fn a_run_that_is_slow_from_the_start_names_the_large_part() {
 
     let sentence = "A request of `browse/pay` took 500 ms on average; `Server-Timing` states 490 ms for `pool`.";
     assert_eq!(findings(&result), [sentence]);
-    assert_eq!(Ramp::of(&result).unwrap().holds, None);
+    assert_eq!(Ramp::of(&result, &result.series).unwrap().holds, None);
 }
 
 #[test]
@@ -115,7 +119,7 @@ fn a_busy_generator_is_not_taken_for_the_target() {
     let mut result = run(|second| if second < 12 { 0 } else { 490 });
     result.series[12..].iter_mut().for_each(|point| point.busiest_core = 1_000);
 
-    let Ramp { fails, text, .. } = Ramp::of(&result).unwrap();
+    let Ramp { fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
 
     assert!(fails.is_none() && text.contains("at 125/s the generator was the limit"), "{text}");
     assert!(findings(&result)[1].starts_with("The generator was at its limit"));
@@ -125,7 +129,7 @@ fn a_busy_generator_is_not_taken_for_the_target() {
 fn a_stall_that_passes_does_not_end_a_ramp() {
     let result = run(|second| if (4..7).contains(&second) { 490 } else { 0 });
 
-    let Ramp { fails, text, .. } = Ramp::of(&result).unwrap();
+    let Ramp { fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
 
     assert!(
         fails.is_none() && text.contains("except in some periods from 45.0/s to 65.0/s"),
@@ -143,7 +147,7 @@ fn a_ramp_of_long_iterations_held_only_at_the_rate_that_their_last_step_got() {
     recorder.record(series, Duration::ZERO, 6.0);
     result.series[9].figures.merge(&recorder.take());
 
-    assert_eq!(Ramp::of(&result).unwrap().holds, Some(55.0));
+    assert_eq!(Ramp::of(&result, &result.series).unwrap().holds, Some(55.0));
 }
 
 #[test]
@@ -168,5 +172,5 @@ fn a_ramp_that_waited_is_judged_in_the_time_of_its_test() {
     let cause = hyperscale_plan::IdleCause::Waiting;
     result.idle = vec![crate::IdleView { from_ms: 0, to_ms: 30_000, cause }];
 
-    assert_eq!(Ramp::of(&result).unwrap().fails, Some(145.0));
+    assert_eq!(Ramp::of(&result, &result.series).unwrap().fails, Some(145.0));
 }

@@ -50,6 +50,8 @@ fn view() -> LiveView {
         is_about_load: false,
         scope: String::new(),
         passed,
+        not_judged: None,
+        warning: None,
         value: Some(value),
         unit,
         broken_since_ms: since,

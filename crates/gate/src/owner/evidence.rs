@@ -1,0 +1,221 @@
+//! Gathers what the thresholds of a job that has ended are judged on: its figures with all that was
+//! overdue, and the times at which its load was missing.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{Account, Figures, Overdue, Shortfall, SparseHistogram};
+use hyperscale_model::{AttemptId, PartIndex, WorkflowIndex};
+use hyperscale_plan::{LoadKind, Slice};
+use hyperscale_results::{SentIn, SentLoad};
+use hyperscale_wire::Gap;
+
+use super::OwnedJob;
+use super::account::{Accounts, LoadAccount, left_out};
+use super::clock::{APART_MIN, Clock};
+use crate::state::Job;
+
+/// The evidence of a job.
+pub(super) struct Gathered {
+    pub(super) overdue: Overdue,
+    /// The settled figures of each part.
+    pub(super) parts: Vec<Figures<SparseHistogram>>,
+    /// Their sum.
+    pub(super) totals: Figures<SparseHistogram>,
+    pub(super) sent: Vec<SentIn>,
+}
+
+impl Gathered {
+    /// Any figures of the job, with the ages of what was overdue among their times.
+    pub(super) fn settled(
+        &self,
+        mut figures: Figures<SparseHistogram>,
+    ) -> Figures<SparseHistogram> {
+        self.overdue.settle(&mut figures);
+        figures
+    }
+}
+
+impl OwnedJob {
+    pub(super) fn gather(&self, job: &Job, accounts: &Accounts, clock: &Clock) -> Gathered {
+        let (plan, merged) = (&self.plan, self.statistics.merged().to_sparse());
+        let overdue = Overdue::of(&merged, clock.now, &plan.thresholds, plan.names());
+        let mut all =
+            Gathered { overdue, parts: Vec::new(), totals: Figures::default(), sent: Vec::new() };
+        for part in (0..).map(PartIndex).take(job.parts.len()) {
+            let figures = all
+                .settled(self.statistics.of_part(part).map(Figures::to_sparse).unwrap_or_default());
+            all.totals.merge(&figures);
+            all.parts.push(figures);
+        }
+        for (part, own) in &accounts.parts {
+            let Some((target, end)) = job.parts.get(usize::from(part.0)) else { continue };
+            let workflows = own.iter().zip((0..).map(WorkflowIndex)).map(|(own, workflow)| {
+                let density = self.density(accounts, &merged, workflow);
+                self.sent_load((*part, workflow), own, density, clock)
+            });
+            all.sent.push(SentIn {
+                datacenter: target.datacenter.to_string(),
+                is_lost: end.as_ref().is_some_and(|end| end.is_missing),
+                is_left_out: false,
+                workflows: workflows.collect(),
+            });
+        }
+        let (copies, cause) = left_out(plan, job);
+        for (one, number) in job.left_out.iter().zip(0..) {
+            let workflows = plan.workflows.iter().zip(&clock.running).map(|(workflow, running)| {
+                let amount = workflow.load.due_in_all(&Slice::whole()) * u64::from(number < copies);
+                let running = running.unwrap_or_default();
+                let shortfalls = vec![Shortfall { from: running.0, to: running.1, cause, amount }];
+                SentLoad {
+                    account: Account::unsent(amount, cause),
+                    running,
+                    shortfalls,
+                    ..SentLoad::default()
+                }
+            });
+            let (datacenter, workflows) = (one.datacenter.to_string(), workflows.collect());
+            all.sent.push(SentIn { datacenter, is_lost: false, is_left_out: true, workflows });
+        }
+        all
+    }
+
+    /// The requests of a workflow for each unit of its load that was sent.
+    #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
+    fn density(
+        &self,
+        accounts: &Accounts,
+        totals: &Figures<SparseHistogram>,
+        workflow: WorkflowIndex,
+    ) -> f64 {
+        let own = accounts.parts.iter().filter_map(|(_, all)| all.get(usize::from(workflow.0)));
+        let sent: u64 = own.map(|it| it.account.done + it.account.cut).sum();
+        let steps = totals.steps.iter().filter(|(index, _)| {
+            self.plan.steps.get(index.get()).is_some_and(|step| step.workflow == workflow)
+        });
+        steps.map(|(_, step)| step.outcomes.total()).sum::<u64>() as f64 / sent.max(1) as f64
+    }
+
+    fn sent_load(
+        &self,
+        (part, workflow): (PartIndex, WorkflowIndex),
+        LoadAccount { account, gaps, rest }: &LoadAccount,
+        density: f64,
+        clock: &Clock,
+    ) -> SentLoad {
+        let (index, report) = (usize::from(workflow.0), self.report(usize::from(part.0)));
+        let running = clock.running.get(index).copied().flatten().unwrap_or_default();
+        let load = self.plan.workflow(workflow).map(|it| &it.load);
+        let is_timed = load.is_some_and(|load| load.kind() != LoadKind::Iterations);
+        let end = load.filter(|_| is_timed).map_or(running.1, |load| running.0 + load.duration());
+        let in_test = |it: Shortfall| Shortfall {
+            from: clock.test.at(it.from),
+            to: clock.test.at(it.to),
+            ..it
+        };
+
+        let of_gaps = gaps.iter().map(|(gap, amount)| Shortfall {
+            from: gap.from,
+            to: gap.to,
+            cause: gap.cause,
+            amount: *amount,
+        });
+        let mut shortfalls: Vec<_> =
+            self.statistics.shortfalls(part, workflow).chain(of_gaps).map(in_test).collect();
+        let lease = report.and_then(|it| it.lease).filter(|_| is_timed);
+        let silent = gaps.iter().filter(|(gap, _)| gap.cause.hides_requests());
+        let silent = silent.flat_map(|(gap, amount)| {
+            self.unreported(gap, requests(*amount, density), lease, is_timed)
+        });
+        let mut unreported: Vec<_> = silent.map(in_test).collect();
+
+        // What has no time of its own was due after the last report.
+        let heard = self
+            .statistics
+            .reported(part, workflow)
+            .filter_map(|(id, _)| self.statistics.newest(id));
+        let heard: Vec<_> = heard.collect();
+        let from = heard.iter().map(|(newest, _)| clock.test.at(newest.until)).max();
+        let from = from.unwrap_or(running.0).min(end);
+        for &(cause, all) in &account.missing {
+            let placed: u64 =
+                shortfalls.iter().filter(|it| it.cause == cause).map(|it| it.amount).sum();
+            let amount = all.saturating_sub(placed);
+            shortfalls.push(Shortfall { from, to: end, cause, amount });
+            if cause == *rest && cause.hides_requests() {
+                unreported.push(Shortfall {
+                    from,
+                    to: end,
+                    cause,
+                    amount: requests(amount, density),
+                });
+            }
+        }
+        if rest.hides_requests() {
+            let open = heard.iter().map(|(newest, _)| newest.open);
+            unreported.extend(open.map(|(count, oldest)| Shortfall {
+                from: from.saturating_sub(oldest),
+                to: from,
+                cause: *rest,
+                amount: count.into(),
+            }));
+        }
+
+        let started = report.and_then(|it| it.workflows.get(index)?.started);
+        let behind = started.map(|at| clock.test.at(at).saturating_sub(running.0));
+        let behind = behind.filter(|by| *by >= APART_MIN && self.plan.run.best_effort.is_none());
+        SentLoad {
+            account: account.clone(),
+            running,
+            behind: behind.unwrap_or_default(),
+            shortfalls,
+            unreported,
+        }
+    }
+
+    /// A bound of the requests that an attempt sent without reporting them: those that were open in its
+    /// last window, and those that it can have started until its lease ended. The gap has `planned` of them.
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        clippy::cast_precision_loss,
+        reason = "counts"
+    )]
+    fn unreported(
+        &self,
+        gap: &Gap,
+        planned: u64,
+        lease: Option<Duration>,
+        is_timed: bool,
+    ) -> Vec<Shortfall> {
+        let attempt = gap.stretch.map(|it| AttemptId { shard: gap.shard, number: it.attempt });
+        let (newest, has_ended) =
+            attempt.and_then(|id| self.statistics.newest(id)).unwrap_or_default();
+        if has_ended {
+            return Vec::new();
+        }
+        let length = gap.to.saturating_sub(gap.from);
+        // Its lease may have been renewed until the end of the window that it did not report.
+        let sending =
+            lease.map_or(length, |lease| length.min(lease + self.statistics.series().window()));
+        let share = if length.is_zero() { 1.0 } else { sending.div_duration_f64(length) };
+        let at_its_rate = if is_timed { newest.rate * sending.as_secs_f64() } else { 0.0 };
+        let started = (planned as f64 * share).max(at_its_rate).ceil() as u64;
+        let (open, oldest) = newest.open;
+        let (from, cause) = (gap.from, gap.cause);
+        vec![
+            Shortfall { from: from.saturating_sub(oldest), to: from, cause, amount: open.into() },
+            Shortfall { from, to: from + sending, cause, amount: started },
+        ]
+    }
+}
+
+/// The requests of an amount of load.
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    clippy::cast_precision_loss,
+    reason = "counts"
+)]
+fn requests(amount: u64, density: f64) -> u64 {
+    (amount as f64 * density).ceil() as u64
+}

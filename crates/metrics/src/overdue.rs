@@ -1,0 +1,254 @@
+//! Requests and iterations that a stop has cut, and which of them are evidence.
+//!
+//! A young one says nothing: it might have ended a moment later. One that is *overdue*, because it is
+//! older than its step ordinarily takes, has an unknown outcome, and its age is a lower bound of its time.
+//! Only the figures of a whole job tell what is ordinary, so cores report ages, and the gate settles them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyperscale_model::Outcome;
+use serde::{Deserialize, Serialize};
+
+use crate::figures::entry;
+use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
+use crate::{
+    BuiltIn, CheckIndex, Comparison, Figures, Fixed, Histogram, Merge, Names, PartKey, SeriesKey,
+    SparseHistogram, StepFigures, StepIndex, Threshold, Unit, Values,
+};
+
+/// The ordinary time is twice this percentile of the requests that succeeded, plus [`SLACK`].
+const ORDINARY_PERCENTILE: f64 = 99.0;
+/// A busy machine delays any request by this much now and then.
+const SLACK: Duration = Duration::from_millis(250);
+/// One or two requests that are younger than this are no pattern, however fast the others were.
+const STRAGGLER: Duration = Duration::from_millis(750);
+/// The least ordinary time of a step of which no request has succeeded.
+const UNSEEN: Duration = Duration::from_secs(1);
+
+/// How far the response of a cut request had come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Progress {
+    /// No byte had arrived.
+    Silent,
+    /// It was a stream that still delivered.
+    Flowing,
+    /// It had begun. Also whatever only a later release knows.
+    #[serde(other)]
+    Begun,
+}
+
+/// What series lack because iterations did not finish.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub struct Unfinished<H> {
+    /// The ages of cut iterations and groups, until [`Overdue::settle`] decides what they mean.
+    pub cut: AllSeries<H>,
+    /// Those of the ages that are evidence. They are in their series too.
+    pub overdue: AllSeries<H>,
+    /// Counters of the values that were not recorded because a failed request ended the iteration.
+    pub unrecorded: AllSeries<H>,
+}
+
+impl<H> Unfinished<H> {
+    pub(crate) const fn none() -> Self {
+        Self { cut: Vec::new(), overdue: Vec::new(), unrecorded: Vec::new() }
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.cut.is_empty() && self.overdue.is_empty() && self.unrecorded.is_empty()
+    }
+}
+
+impl<H: Merge> Unfinished<H> {
+    pub(crate) fn merge(&mut self, other: &Unfinished<SparseHistogram>) {
+        merge_series(&mut self.cut, &other.cut);
+        merge_series(&mut self.overdue, &other.overdue);
+        merge_series(&mut self.unrecorded, &other.unrecorded);
+    }
+}
+
+impl Unfinished<Histogram> {
+    pub(crate) fn to_sparse(&self) -> Unfinished<SparseHistogram> {
+        let [cut, overdue, unrecorded] =
+            [&self.cut, &self.overdue, &self.unrecorded].map(sparse_series);
+        Unfinished { cut, overdue, unrecorded }
+    }
+}
+
+impl Unfinished<SparseHistogram> {
+    pub(crate) fn subtract(&mut self, part: &Self) {
+        subtract_series(&mut self.cut, &part.cut);
+        subtract_series(&mut self.overdue, &part.overdue);
+        subtract_series(&mut self.unrecorded, &part.unrecorded);
+    }
+}
+
+/// The ages above which something that was cut is evidence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Ages {
+    /// Above this, it is overdue.
+    ordinary: Duration,
+    /// Above this, it has broken the limit of a threshold, so its age counts even if it is not overdue.
+    limit: Duration,
+}
+
+impl Ages {
+    /// The ages that count as times, and those of them that are overdue.
+    fn divide(self, ages: &SparseHistogram) -> (SparseHistogram, SparseHistogram) {
+        (ages.above(self.ordinary.min(self.limit).into()), ages.above(self.ordinary.into()))
+    }
+}
+
+/// For each step and series of a job that had something cut, the ages above which that is evidence.
+#[derive(Debug, Clone, Default)]
+pub struct Overdue {
+    steps: BTreeMap<StepIndex, Ages>,
+    parts: BTreeMap<PartKey, Ages>,
+    series: BTreeMap<Arc<SeriesKey>, Ages>,
+    checks: Vec<StepIndex>,
+}
+
+impl Overdue {
+    /// Those of a job with these totals, whose load lasted so long.
+    #[must_use]
+    pub fn of(
+        totals: &Figures<SparseHistogram>,
+        lasted: Duration,
+        thresholds: &[Threshold],
+        names: Names<'_>,
+    ) -> Self {
+        let of_requests = |step: &StepFigures<SparseHistogram>| {
+            let mut ages = SparseHistogram::default();
+            let unanswered = step.cut.iter().filter(|(progress, _)| *progress != Progress::Flowing);
+            unanswered.for_each(|(_, more)| ages.merge(more));
+            ordinary(&step.latency, step.outcomes[Outcome::Ok], &ages, lasted)
+        };
+        let all = totals.steps.iter().map(|(_, step)| step);
+        let all = all.chain(totals.parts.iter().map(|(_, part)| part));
+        let unseen = all.filter_map(of_requests).fold(UNSEEN, Duration::max);
+        let ages = |index: StepIndex, step: &StepFigures<SparseHistogram>| {
+            let is_time = |name: &str| {
+                use BuiltIn::{FirstByte, Latency, ServiceTime};
+                matches!(BuiltIn::named(name), Some(Latency | ServiceTime | FirstByte))
+            };
+            let name = names.steps.get(index.get());
+            let limit = lowest_limit(thresholds, |it| {
+                is_time(&it.metric) && name.is_some_and(|name| it.filter.chooses(name))
+            });
+            Ages { ordinary: of_requests(step).unwrap_or(unseen), limit }
+        };
+        let steps = totals.steps.iter().filter(|(_, step)| !step.cut.is_empty());
+        let parts = totals.parts.iter().filter(|(_, part)| !part.cut.is_empty());
+        let series = totals.unfinished.cut.iter().filter_map(|(key, cut)| {
+            let Values::Distribution(cut) = cut else { return None };
+            let ended = totals.series.iter().find_map(|(known, values)| match values {
+                Values::Distribution(times) if known == key => Some(times),
+                _ => None,
+            });
+            // If none ended, each may be meant to last until the end.
+            let ordinary = ended.and_then(|times| ordinary(times, times.len(), cut, lasted));
+            let limit = lowest_limit(thresholds, |it| {
+                it.metric == key.metric && it.filter.chooses_series(key)
+            });
+            Some((Arc::clone(key), Ages { ordinary: ordinary.unwrap_or(Duration::MAX), limit }))
+        });
+        Self {
+            steps: steps.map(|(index, step)| (*index, ages(*index, step))).collect(),
+            parts: parts.map(|(key, part)| (key.clone(), ages(key.step, part))).collect(),
+            series: series.collect(),
+            checks: names.checks.iter().map(|check| check.step).collect(),
+        }
+    }
+
+    /// Counts the ages that are evidence among the times, fails the checks of unanswered requests, and
+    /// forgets the other ages. The figures are those of any part of the job.
+    pub fn settle(&self, figures: &mut Figures<SparseHistogram>) {
+        let mut of_parts = BTreeMap::<StepIndex, StepFigures<SparseHistogram>>::new();
+        for (key, part) in figures.parts.iter_mut().filter(|(_, part)| !part.cut.is_empty()) {
+            let evidence = evidence(part, self.parts.get(key).or(self.steps.get(&key.step)));
+            part.merge(&evidence);
+            of_parts.entry(key.step).or_default().merge(&evidence);
+        }
+        for (index, step) in figures.steps.iter_mut().filter(|(_, step)| !step.cut.is_empty()) {
+            // A step stays the sum of its parts, each of which has its own ordinary time.
+            let own = evidence(step, self.steps.get(index));
+            let evidence = of_parts.remove(index).unwrap_or(own);
+            step.merge(&evidence);
+            let checks = (0..).map(CheckIndex).zip(&self.checks);
+            for (check, _) in checks.filter(|(_, of)| *of == index && evidence.unanswered() > 0) {
+                entry(&mut figures.checks, check).failed += evidence.unanswered();
+            }
+        }
+        for (key, cut) in std::mem::take(&mut figures.unfinished.cut) {
+            let (Values::Distribution(cut), Some(ages)) = (cut, self.series.get(&key)) else {
+                continue;
+            };
+            let (times, overdue) = ages.divide(&cut);
+            for (all, more) in
+                [(&mut figures.series, times), (&mut figures.unfinished.overdue, overdue)]
+            {
+                if !more.is_empty() {
+                    merge_series(all, &vec![(Arc::clone(&key), Values::Distribution(more))]);
+                }
+            }
+        }
+    }
+}
+
+/// Takes the ages of a step's cut requests, and returns what they add to its figures.
+fn evidence(
+    step: &mut StepFigures<SparseHistogram>,
+    ages: Option<&Ages>,
+) -> StepFigures<SparseHistogram> {
+    let mut evidence = StepFigures::<SparseHistogram>::default();
+    for (progress, cut) in std::mem::take(&mut step.cut) {
+        let (times, overdue) = ages.map(|ages| ages.divide(&cut)).unwrap_or_default();
+        evidence.latency.merge(&times);
+        evidence.service_time.merge(&times);
+        if progress == Progress::Silent {
+            evidence.first_byte.merge(&times);
+        }
+        evidence.overdue.extend((!overdue.is_empty()).then_some((progress, overdue)));
+    }
+    evidence
+}
+
+/// The lowest time that one of the chosen thresholds does not allow.
+fn lowest_limit(thresholds: &[Threshold], is_chosen: impl Fn(&Threshold) -> bool) -> Duration {
+    let is_limit = |it: &&Threshold| {
+        matches!(it.op, Comparison::Less | Comparison::LessEqual)
+            && it.unit == Unit::SECONDS
+            && it.aggregate != crate::Aggregate::Deviation
+    };
+    let limits = thresholds.iter().filter(is_limit).filter(|it| is_chosen(it));
+    limits.map(|it| Fixed::new(it.value).duration()).min().unwrap_or(Duration::MAX)
+}
+
+/// The time that something ordinarily takes, if any has succeeded. Failures are taken to be the slowest
+/// of `times`, so that timeouts do not make a hang look ordinary.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn ordinary(
+    times: &SparseHistogram,
+    succeeded: u64,
+    cut: &SparseHistogram,
+    lasted: Duration,
+) -> Option<Duration> {
+    if succeeded == 0 || times.is_empty() {
+        return None;
+    }
+    let (dense, share) = (times.to_dense(), succeeded as f64 / times.len() as f64);
+    let generous = |percent: f64| dense.percentile(percent * share).saturating_mul(2) + SLACK;
+    let usual = generous(ORDINARY_PERCENTILE);
+    // A stop finds the rare slow ones in flight more often than the others, because they last longer.
+    let slow =
+        times.above(usual.into()).len().saturating_sub(times.len().saturating_sub(succeeded));
+    let expected =
+        slow as f64 * dense.percentile(100.0 * share).div_duration_f64(lasted.max(SLACK));
+    let is_tail = cut.above(usual.into()).len() as f64 <= 2.0 + 2.0 * expected;
+    Some(if is_tail { generous(100.0).max(STRAGGLER) } else { usual })
+}
+
+#[cfg(test)]
+mod tests;

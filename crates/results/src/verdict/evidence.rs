@@ -1,0 +1,305 @@
+//! A threshold is a claim about a part of a test, and passes only on evidence from that part.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use hyperscale_metrics::{
+    BuiltIn, Comparison, DatacenterFilter, Figures, Judged, LoadCause, Scoped, Source,
+    SparseHistogram, Threshold, judge, matches_any,
+};
+use hyperscale_plan::Plan;
+
+use super::load::{ALWAYS, Missing, Profile, SentLoad, missing_at_peak, missing_in_scope};
+use super::unknown::{Sampled, steps_of};
+use super::{exceeds, max_missing};
+use crate::account::{counts, percent};
+use crate::many;
+
+/// The load of a datacenter that the test asked for.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct SentIn {
+    /// Its name.
+    pub datacenter: String,
+    /// Set if it never reported its end.
+    pub is_lost: bool,
+    /// Set if it could not run the job.
+    pub is_left_out: bool,
+    /// Each workflow, in the plan's order.
+    pub workflows: Vec<SentLoad>,
+}
+
+/// All that is known of a job that has ended.
+#[derive(Debug, Clone, Copy)]
+pub struct Evidence<'a> {
+    /// Its plan.
+    pub plan: &'a Plan,
+    /// Its figures over all time and datacenters.
+    pub totals: &'a Figures<SparseHistogram>,
+    /// Its load.
+    pub sent: &'a [SentIn],
+}
+
+/// Why a threshold cannot be judged.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Doubt {
+    /// This share of the load in its scope is missing.
+    Missing(f64, LoadCause),
+    /// This share of the load at the peak of its scope is missing.
+    MissingPeak(f64, LoadCause),
+    /// The generator could not send this share of its requests.
+    Unsent(f64),
+    /// It is about this datacenter, which was left out.
+    LeftOut(String),
+    /// So many of its requests were overdue when they were cut.
+    Unanswered(u64),
+    /// So many iterations did not come to record its metric.
+    Unfinished(u64),
+    /// Up to so many requests were lost with a worker or a datacenter.
+    Unreported(u64),
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let part = |share: &f64| percent(*share, 1.0);
+        match self {
+            Self::Missing(share, cause) => {
+                write!(f, "{} of its load is missing: {}", part(share), cause.words().sentence)
+            }
+            Self::MissingPeak(share, cause) => {
+                write!(f, "{} of its peak load is missing: {}", part(share), cause.words().sentence)
+            }
+            Self::Unsent(share) => {
+                write!(f, "the generator could not send {} of its requests", part(share))
+            }
+            Self::LeftOut(datacenter) => write!(f, "{datacenter} was left out"),
+            Self::Unanswered(count) => {
+                write!(f, "{} could break it", many(*count, "unanswered request"))
+            }
+            Self::Unfinished(count) => {
+                write!(f, "{} could break it", many(*count, "unfinished iteration"))
+            }
+            Self::Unreported(count) => {
+                write!(
+                    f,
+                    "up to {} of unknown outcome could break it: their metrics were lost",
+                    many(*count, "request")
+                )
+            }
+        }
+    }
+}
+
+/// What the evidence says of a threshold.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Assessment {
+    /// What was measured.
+    pub judged: Judged,
+    /// Set if it is not judged. It has then neither held nor failed.
+    pub doubt: Option<Doubt>,
+    /// Set if it passes only because k6 would pass it.
+    pub warning: Option<String>,
+}
+
+impl Assessment {
+    /// The higher, the worse: held, not judged, failed; and then by the value.
+    fn rank(&self, op: Comparison) -> (u8, f64) {
+        let state = if self.doubt.is_some() { 1 } else { 2 * u8::from(!self.judged.holds) };
+        let value = self.judged.value.unwrap_or(0.0);
+        (
+            state,
+            if matches!(op, Comparison::Greater | Comparison::GreaterEqual) {
+                -value
+            } else {
+                value
+            },
+        )
+    }
+}
+
+impl Evidence<'_> {
+    /// Judges a threshold for good. `scopes` are the settled figures of its time, which lasted for `over`.
+    #[must_use]
+    pub fn assess(
+        &self,
+        threshold: &Threshold,
+        scopes: &[Scoped<'_, SparseHistogram>],
+        over: Duration,
+    ) -> Assessment {
+        let within = |is_chosen: &dyn Fn(&str) -> bool| {
+            let scopes: Vec<_> =
+                scopes.iter().filter(|it| is_chosen(it.datacenter)).copied().collect();
+            let sent: Vec<_> = self.sent.iter().filter(|it| is_chosen(&it.datacenter)).collect();
+            self.together(threshold, &scopes, &sent, over)
+        };
+        let each = match &threshold.filter.datacenter {
+            DatacenterFilter::All => return within(&|_| true),
+            DatacenterFilter::Named(names) => return within(&|name| matches_any(names, name)),
+            DatacenterFilter::Each => {
+                self.sent.iter().map(|one| (one, within(&|name| name == one.datacenter)))
+            }
+        };
+        // `best_effort` does without a datacenter, but that excuses no failure that was measured there.
+        let is_excused = |one: &SentIn, it: &Assessment| {
+            self.plan.run.best_effort.is_some()
+                && (one.is_lost || one.is_left_out)
+                && (it.judged.holds || it.judged.value.is_none() || one.is_left_out)
+        };
+        let is_waived = |one: &SentIn| one.is_left_out && max_missing(self.plan) >= 1.0;
+        let each = each.filter(|(one, it)| !is_excused(one, it) && !is_waived(one));
+        let worst = each.map(|(_, it)| it).max_by(|one, other| {
+            let [one, other] = [one, other].map(|it| it.rank(threshold.op));
+            one.0.cmp(&other.0).then(one.1.total_cmp(&other.1))
+        });
+        worst.unwrap_or_else(|| within(&|_| false))
+    }
+
+    fn together(
+        &self,
+        threshold: &Threshold,
+        scopes: &[Scoped<'_, SparseHistogram>],
+        sent: &[&SentIn],
+        over: Duration,
+    ) -> Assessment {
+        let judged = judge(threshold, self.plan.names(), scopes, over, true);
+        let workflows = self.workflows_of(threshold);
+        let steps = steps_of(threshold, self.plan, scopes, |index| workflows.contains(&index));
+        let sampled = Sampled::new(threshold, self.plan, scopes, &steps);
+        let is_left_out = !sent.is_empty() && sent.iter().all(|it| it.is_left_out);
+        // Missing load excuses no failure that was measured.
+        let has_failed = !judged.holds && judged.value.is_some() && !is_left_out;
+        let is_of_script = threshold.as_counted;
+        let mut assessment = Assessment { judged, doubt: None, warning: None };
+        if has_failed {
+            return assessment;
+        }
+        let is_unanswered = || sampled.could_break((0.0, 0), true, over);
+        if is_of_script && !sampled.has_data() && threshold.unit == hyperscale_metrics::Unit::SHARE
+        {
+            assessment.warning = Some("it has no data, and passes as in k6".to_owned());
+        } else if is_of_script && is_unanswered() {
+            assessment.warning =
+                Some(format!("{}, but it passes as in k6", Doubt::Unanswered(sampled.unknown())));
+        }
+        let allowed = max_missing(self.plan);
+        if allowed >= 1.0 {
+            return assessment;
+        }
+        if let Some(left_out) = sent.iter().find(|it| it.is_left_out)
+            && threshold.filter.datacenter != DatacenterFilter::All
+        {
+            return Assessment {
+                doubt: Some(Doubt::LeftOut(left_out.datacenter.clone())),
+                ..assessment
+            };
+        }
+        // A threshold on a datacenter needs that one, whatever the rest of the test can do without.
+        let is_named = matches!(threshold.filter.datacenter, DatacenterFilter::Named(_));
+        let counts =
+            |cause| counts(self.plan, cause) || (is_named && cause == LoadCause::BestEffort);
+        let profiles = workflows.iter().filter_map(|&index| {
+            let load = &self.plan.workflows.get(index)?.load;
+            Some(
+                sent.iter()
+                    .filter_map(|it| Some(Profile::new(load, it.workflows.get(index)?)))
+                    .collect(),
+            )
+        });
+        let profiles: Vec<Vec<Profile<'_>>> = profiles.collect();
+        let during = threshold.during.map(|(from, to)| (from.as_secs_f64(), to.as_secs_f64()));
+        let is_too_much = |missing: &Missing| exceeds(missing.share, allowed);
+        let in_scope = || missing_in_scope(&profiles, during, &counts).filter(is_too_much);
+        let at_peak =
+            || missing_at_peak(&profiles, during.unwrap_or(ALWAYS), &counts).filter(is_too_much);
+        let unsent =
+            || Some(unsent_share(&steps)).filter(|share| !is_of_script && exceeds(*share, allowed));
+        let is_of_load = BuiltIn::named(&threshold.metric)
+            .is_some_and(|it| it.definition().source == Source::Load);
+        let unknown = || {
+            let has_no_data = judged.value.is_none() && sampled.unknown() > 0;
+            if !is_of_script && (has_no_data || is_unanswered()) {
+                let is_built_in = BuiltIn::named(&threshold.metric).is_some();
+                let doubt = if is_built_in { Doubt::Unanswered } else { Doubt::Unfinished };
+                return Some(doubt(sampled.unknown()));
+            }
+            let unreported = profiles
+                .iter()
+                .flatten()
+                .map(|it| it.unreported(during.unwrap_or(ALWAYS), &counts));
+            let lost = (unreported.sum(), self.requests_of(&workflows, scopes));
+            #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
+            let doubt = Doubt::Unreported(f64::ceil(lost.0) as u64);
+            (!is_of_load && sampled.could_break(lost, !is_of_script, over)).then_some(doubt)
+        };
+        assessment.doubt = (in_scope().map(|it| Doubt::Missing(it.share, it.cause)))
+            .or_else(|| at_peak().map(|it| Doubt::MissingPeak(it.share, it.cause)))
+            .or_else(|| unsent().map(Doubt::Unsent))
+            .or_else(unknown);
+        assessment
+    }
+
+    /// The indices of the workflows whose load a threshold is about.
+    fn workflows_of(&self, threshold: &Threshold) -> BTreeSet<usize> {
+        let (plan, filter) = (self.plan, &threshold.filter);
+        let of_step = |step: &hyperscale_metrics::StepName| {
+            filter.chooses(step).then_some(usize::from(step.workflow.0))
+        };
+        let series = self.totals.series.iter().map(|(key, _)| key);
+        let series =
+            series.filter(|key| key.metric == threshold.metric && filter.chooses_series(key));
+        let of_series = series.filter_map(|key| {
+            plan.workflows.iter().position(|it| Some(it.name.as_str()) == key.tags.get("workflow"))
+        });
+        let known: BTreeSet<usize> = match BuiltIn::named(&threshold.metric)
+            .map(|it| it.definition().source)
+        {
+            Some(Source::Request) => plan.steps.iter().filter_map(of_step).collect(),
+            Some(Source::Check) => {
+                let checks = plan.checks.iter().filter(|it| matches_any(&filter.check, &it.name));
+                checks
+                    .filter_map(|it| of_step(plan.steps.get(it.step.get())?))
+                    .chain(of_series)
+                    .collect()
+            }
+            Some(Source::Load) | None => of_series.collect(),
+        };
+        let all = plan
+            .workflows
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| matches_any(&filter.workflow, &it.name));
+        if known.is_empty() { all.map(|(index, _)| index).collect() } else { known }
+    }
+
+    fn requests_of(
+        &self,
+        workflows: &BTreeSet<usize>,
+        scopes: &[Scoped<'_, SparseHistogram>],
+    ) -> u64 {
+        let steps = scopes.iter().flat_map(|scope| &scope.figures.steps).filter(|(index, _)| {
+            self.plan
+                .steps
+                .get(index.get())
+                .is_some_and(|it| workflows.contains(&usize::from(it.workflow.0)))
+        });
+        steps.map(|(_, step)| step.outcomes.total()).sum()
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a share")]
+fn unsent_share(steps: &[&hyperscale_metrics::StepFigures<SparseHistogram>]) -> f64 {
+    let unsent: u64 = steps.iter().map(|step| step.unsent).sum();
+    let sent: u64 = steps.iter().map(|step| step.outcomes.total()).sum();
+    unsent as f64 / (unsent + sent).max(1) as f64
+}
+
+/// Whether requests of these figures that were not answered could break a threshold.
+pub(crate) fn is_open(
+    threshold: &Threshold,
+    plan: &Plan,
+    scopes: &[Scoped<'_, SparseHistogram>],
+    over: Duration,
+) -> bool {
+    let steps = steps_of(threshold, plan, scopes, |_| true);
+    Sampled::new(threshold, plan, scopes, &steps).could_break((0.0, 0), true, over)
+}

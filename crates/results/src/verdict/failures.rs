@@ -1,0 +1,69 @@
+//! Failed requests that no threshold judges.
+
+use std::collections::BTreeMap;
+
+use hyperscale_metrics::{
+    BuiltIn, DatacenterFilter, Figures, Scoped, SparseHistogram, StepIndex, Threshold, matches_any,
+};
+use hyperscale_plan::Plan;
+
+/// The first line of a summary names failures that nothing judges from one in so many requests of a workflow.
+const MANY_FROM: u64 = 20;
+
+/// For each step, its failed requests that no threshold on `failed` selects.
+#[derive(Debug, Clone)]
+pub struct UnjudgedFailures(BTreeMap<StepIndex, u64>);
+
+impl UnjudgedFailures {
+    /// All failures of a job.
+    #[must_use]
+    pub fn of(totals: &Figures<SparseHistogram>) -> Self {
+        Self(totals.steps.iter().map(|(index, step)| (*index, step.outcomes.failed())).collect())
+    }
+
+    /// Removes those that a threshold selects among the figures of its time.
+    pub fn judge(
+        &mut self,
+        threshold: &Threshold,
+        plan: &Plan,
+        scopes: &[Scoped<'_, SparseHistogram>],
+    ) {
+        // The tags of a script's requests are not known here, so each of its parts stands for all.
+        if threshold.as_counted && threshold.metric.starts_with("http_req_failed") {
+            self.0.clear();
+        }
+        if threshold.metric != BuiltIn::Failed.definition().name {
+            return;
+        }
+        let scopes = scopes.iter().filter(|scope| match &threshold.filter.datacenter {
+            DatacenterFilter::Named(names) => matches_any(names, scope.datacenter),
+            DatacenterFilter::All | DatacenterFilter::Each => true,
+        });
+        for (index, step) in scopes.flat_map(|scope| &scope.figures.steps) {
+            let is_chosen =
+                plan.steps.get(index.get()).is_some_and(|it| threshold.filter.chooses(it));
+            if let Some(left) = self.0.get_mut(index).filter(|_| is_chosen) {
+                *left = left.saturating_sub(step.outcomes.failed());
+            }
+        }
+    }
+
+    /// Their number.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.0.values().sum()
+    }
+
+    /// Whether they are many of the requests of any workflow.
+    #[must_use]
+    pub fn are_many(&self, plan: &Plan, totals: &Figures<SparseHistogram>) -> bool {
+        let mut workflows = BTreeMap::<_, (u64, u64)>::new();
+        for (index, step) in &totals.steps {
+            let workflow = plan.steps.get(index.get()).map(|it| it.workflow);
+            let (failed, ended) = workflows.entry(workflow).or_default();
+            *failed += self.0.get(index).copied().unwrap_or(0);
+            *ended += step.outcomes.ended();
+        }
+        workflows.values().any(|(failed, ended)| *failed > 0 && failed * MANY_FROM >= *ended)
+    }
+}

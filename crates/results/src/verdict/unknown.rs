@@ -1,0 +1,214 @@
+//! Whether a threshold would still hold if all that has no known outcome had gone as badly as it could.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{
+    BuiltIn, Comparison, Fixed, Histogram, Progress, Scoped, Source, SparseHistogram, StepFigures,
+    Threshold, Values, of_series, read,
+};
+use hyperscale_plan::{Action, Plan, walk};
+
+/// Beyond any limit that a test sets for a custom metric.
+const UNBOUNDED: f64 = 1e18;
+
+/// The values of a threshold's metric, and what they lack.
+#[derive(Debug)]
+pub(super) struct Sampled<'a> {
+    threshold: &'a Threshold,
+    values: Option<Values<Histogram>>,
+    /// Those of the values that are only lower bounds.
+    overdue: SparseHistogram,
+    /// Values that are missing because requests were not answered, or failed before they were recorded.
+    lacking: u64,
+    /// The number of which lost workers may have taken a share with them.
+    reported: u64,
+    /// The longest time that one of its requests may take; `None` if it is not about them.
+    slowest: Option<Duration>,
+}
+
+/// The steps of these figures that a threshold judges. For a metric that is not of requests, they are all
+/// steps of its workflows.
+pub(super) fn steps_of<'f>(
+    threshold: &Threshold,
+    plan: &Plan,
+    scopes: &[Scoped<'f, SparseHistogram>],
+    is_in_scope: impl Fn(usize) -> bool,
+) -> Vec<&'f StepFigures<SparseHistogram>> {
+    let source = BuiltIn::named(&threshold.metric).map(|metric| metric.definition().source);
+    let series = scopes.iter().flat_map(|scope| &scope.figures.series);
+    let series = series.filter(|(key, _)| key.metric == threshold.metric);
+    let named = series.filter(|(key, _)| threshold.filter.chooses_series(key));
+    // The metrics of a protocol are of single steps.
+    let named: Vec<&str> = named.filter_map(|(key, _)| key.tags.get("step")).collect();
+    let steps = scopes.iter().flat_map(|scope| &scope.figures.steps);
+    let chosen = steps.filter(|(index, _)| {
+        plan.steps.get(index.get()).is_some_and(|step| match source {
+            Some(Source::Request | Source::Check) => threshold.filter.chooses(step),
+            Some(Source::Load) => false,
+            None if named.is_empty() || plan.is_script() => {
+                is_in_scope(usize::from(step.workflow.0))
+            }
+            None => named.contains(&step.name.as_str()),
+        })
+    });
+    chosen.map(|(_, figures)| figures).collect()
+}
+
+impl<'a> Sampled<'a> {
+    /// Those of some figures, with the steps that [`steps_of`] has found in them.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
+    pub(super) fn new(
+        threshold: &'a Threshold,
+        plan: &Plan,
+        scopes: &[Scoped<'_, SparseHistogram>],
+        steps: &[&StepFigures<SparseHistogram>],
+    ) -> Self {
+        let Threshold { metric, filter, .. } = threshold;
+        let values = read(metric, filter, plan.names(), scopes);
+        let unanswered: u64 = steps.iter().map(|step| step.unanswered()).sum();
+        let requests = steps.iter().map(|step| step.outcomes.total()).sum();
+        let reported = values.as_ref().and_then(Values::samples).unwrap_or(requests);
+        let mut overdue = SparseHistogram::default();
+        let mut add_ages = |is_meant: fn(Progress) -> bool| {
+            let ages = steps.iter().flat_map(|step| step.overdue_ages(is_meant));
+            ages.for_each(|ages| overdue.merge(ages));
+            0
+        };
+        let lacking = match BuiltIn::named(metric) {
+            Some(BuiltIn::Latency | BuiltIn::ServiceTime) => add_ages(|_| true),
+            Some(BuiltIn::FirstByte) => add_ages(|progress| progress == Progress::Silent),
+            Some(BuiltIn::Failed) => unanswered,
+            Some(BuiltIn::Requests) if !filter.status.is_empty() => unanswered,
+            // Those of a test file have failed.
+            Some(BuiltIn::Checks) if plan.is_script() => unanswered,
+            Some(_) => 0,
+            None => {
+                let unfinished = || scopes.iter().map(|scope| &scope.figures.unfinished);
+                if let Some(Values::Distribution(ages)) =
+                    of_series(metric, filter, unfinished().map(|it| &it.overdue))
+                {
+                    overdue = ages.to_sparse();
+                }
+                let unrecorded =
+                    match of_series(metric, filter, unfinished().map(|it| &it.unrecorded)) {
+                        Some(Values::Counter(count)) => count.get() as u64,
+                        Some(_) | None => 0,
+                    };
+                unrecorded + unanswered.saturating_sub(overdue.len())
+            }
+        };
+        let is_of_requests = BuiltIn::named(metric).is_some() || metric.starts_with("http_req_");
+        let slowest = is_of_requests.then(|| longest_timeout(threshold, plan));
+        Self { threshold, values, overdue, lacking, reported, slowest }
+    }
+
+    /// Whether it has any value.
+    pub(super) fn has_data(&self) -> bool {
+        self.values.as_ref().is_some_and(|values| values.samples() != Some(0))
+    }
+
+    /// The number of its values that are not known, although their workers reported.
+    pub(super) fn unknown(&self) -> u64 {
+        self.lacking + self.overdue.len()
+    }
+
+    /// Whether the threshold could fail, or has no data for that reason, if `unreported` requests were sent
+    /// beside the `reported` ones of its workflows. Without `counts_unknown`, only these count.
+    #[expect(
+        clippy::cast_precision_loss,
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "counts stay below 2^53"
+    )]
+    pub(super) fn could_break(
+        &self,
+        (unreported, reported): (f64, u64),
+        counts_unknown: bool,
+        over: Duration,
+    ) -> bool {
+        let more = unreported / reported.max(1) as f64;
+        let lost =
+            (if reported == 0 { unreported } else { more * self.reported as f64 }).ceil() as u64;
+        let none = SparseHistogram::default();
+        let (lacking, overdue) =
+            if counts_unknown { (lost + self.lacking, &self.overdue) } else { (lost, &none) };
+        if lacking + overdue.len() == 0 {
+            return false;
+        }
+        let Threshold { op, value: limit, .. } = *self.threshold;
+        let value = |values: &Values<Histogram>| self.threshold.value_of(Some(values), over);
+        match self.extremes(lacking, overdue, more).each_ref().map(value) {
+            [Some(low), Some(high)] if op == Comparison::NotEqual => (low..=high).contains(&limit),
+            [Some(low), Some(high)] => !op.holds(low, limit) || !op.holds(high, limit),
+            // A gauge has no value that others could change.
+            _ => false,
+        }
+    }
+
+    /// The values if all that is unknown had been as low as it can be, and as high.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn extremes(
+        &self,
+        lacking: u64,
+        overdue: &SparseHistogram,
+        more: f64,
+    ) -> [Values<Histogram>; 2] {
+        match self.values.clone().unwrap_or(Values::Counter(Fixed::default())) {
+            Values::Rate { hits, total } => {
+                [hits, hits + lacking].map(|hits| Values::Rate { hits, total: total + lacking })
+            }
+            // Each raises it by one, or by as much as the others did.
+            Values::Counter(sum) => {
+                let raised = sum.get() + (sum.get() * more).max(lacking as f64);
+                [sum, Fixed::new(raised)].map(Values::Counter)
+            }
+            Values::Distribution(known) => {
+                let (mut low, mut high) = (known.to_sparse(), known.to_sparse());
+                let (_, least, most) = low.extremes();
+                let is_ranked = matches!(
+                    self.threshold.aggregate,
+                    hyperscale_metrics::Aggregate::Percentile(_)
+                );
+                // Nothing bounds a custom metric, and one unknown value would break each mean.
+                let (least, most) = match self.slowest {
+                    Some(slowest) => (Fixed::default(), most.max(slowest.into())),
+                    None if is_ranked => (Fixed::new(-UNBOUNDED), Fixed::new(UNBOUNDED)),
+                    None => (least, most),
+                };
+                low.record_many(least, lacking);
+                high.subtract(overdue);
+                high.record_many(most, lacking + overdue.len());
+                [low, high].map(|all| Values::Distribution(all.to_dense()))
+            }
+            gauge @ Values::Gauge(_) => [gauge.clone(), gauge],
+        }
+    }
+}
+
+/// The time after which each request that a threshold judges has ended, with all its retries.
+fn longest_timeout(threshold: &Threshold, plan: &Plan) -> Duration {
+    /// The default of k6; the timeouts of a script are not in its plan.
+    const OF_SCRIPTS: Duration = Duration::from_secs(60);
+    let is_chosen = |step: hyperscale_plan::StepIndex| {
+        plan.steps.get(step.get()).is_some_and(|step| threshold.filter.chooses(step))
+    };
+    let mut longest = Duration::ZERO;
+    for workflow in &plan.workflows {
+        walk::steps(workflow, &mut |step| {
+            let time = match &step.action {
+                Action::Request(request) if is_chosen(request.step) => {
+                    let (times, backoff) = request
+                        .retry
+                        .as_ref()
+                        .map_or((0, Duration::ZERO), |it| (it.times, it.backoff));
+                    let waits = backoff.saturating_mul(2u32.saturating_pow(times) - 1);
+                    request.timeout.saturating_mul(times.saturating_add(1)).saturating_add(waits)
+                }
+                Action::Script(script) if is_chosen(script.step) => OF_SCRIPTS,
+                _ => Duration::ZERO,
+            };
+            longest = longest.max(time);
+        });
+    }
+    longest
+}
