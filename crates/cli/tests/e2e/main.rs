@@ -22,6 +22,7 @@ mod conservation;
 mod data_files;
 mod demo;
 mod event_loop;
+mod evidence;
 mod exchanges;
 mod faults;
 mod first_hour;
