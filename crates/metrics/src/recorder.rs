@@ -18,13 +18,17 @@ pub struct SeriesIndex(usize);
 
 /// Index of a part of a step within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PartIndex(usize);
+pub struct PartIndex(u32);
 
 impl PartIndex {
     /// The index as a position in a slice.
     #[must_use]
     pub const fn get(self) -> usize {
-        self.0
+        self.0 as usize
+    }
+
+    fn at(position: usize) -> Self {
+        Self(u32::try_from(position).unwrap_or(u32::MAX))
     }
 }
 
@@ -33,7 +37,7 @@ impl PartIndex {
 macro_rules! count {
     ($recorder:ident, $step:expr, $part:expr, |$figures:ident| $count:expr) => {{
         let (step, part): (StepIndex, Option<PartIndex>) = ($step, $part);
-        let part = part.map(|PartIndex(at)| &mut $recorder.parts[at]);
+        let part = part.map(|part| &mut $recorder.parts[part.get()]);
         if let Some(window) = $recorder.due_in {
             let due = entry(&mut $recorder.due_elsewhere, window);
             let $figures = entry(&mut due.steps, step);
@@ -96,8 +100,8 @@ impl Recorder {
     /// Counts the start of a request, also for its part if it has one.
     pub fn start(&mut self, step: StepIndex, part: Option<PartIndex>) {
         self.steps[step.get()].started += 1;
-        if let Some(PartIndex(at)) = part {
-            self.parts[at].1.started += 1;
+        if let Some(part) = part {
+            self.parts[part.get()].1.started += 1;
         }
     }
 
@@ -145,7 +149,7 @@ impl Recorder {
     pub fn part(&mut self, step: StepIndex, name: &str) -> PartIndex {
         let is = |(key, _): &(PartKey, _), name: &str| key.step == step && *key.name == *name;
         if let Some(at) = self.parts.iter().position(|part| is(part, name)) {
-            return PartIndex(at);
+            return PartIndex::at(at);
         }
         let alike = self.parts.iter().filter(|(key, _)| key.step == step).count();
         let key = match alike < PartKey::MAX {
@@ -153,7 +157,7 @@ impl Recorder {
             false => PartKey::others(step),
         };
         let at = self.parts.iter().position(|part| is(part, &key.name));
-        PartIndex(at.unwrap_or_else(|| {
+        PartIndex::at(at.unwrap_or_else(|| {
             self.parts.push((key, StepFigures::default()));
             self.parts.len() - 1
         }))
@@ -166,8 +170,8 @@ impl Recorder {
 
     /// The name of a part.
     #[must_use]
-    pub fn part_name(&self, PartIndex(at): PartIndex) -> Arc<str> {
-        Arc::clone(&self.parts[at].0.name)
+    pub fn part_name(&self, part: PartIndex) -> Arc<str> {
+        Arc::clone(&self.parts[part.get()].0.name)
     }
 
     /// Counts one further try of a request.
