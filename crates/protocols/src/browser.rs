@@ -179,7 +179,7 @@ impl Visit {
         // Chromium only knows that its proxy did not connect.
         Err(match self.gateway.take_failure() {
             Some(cause) if outcome == Outcome::Connect => {
-                Failure::new(cause.outcome, format!("{} ({error})", cause.message))
+                Failure { message: format!("{} ({error})", cause.message), ..cause }
             }
             Some(cause) => Failure::new(
                 outcome,

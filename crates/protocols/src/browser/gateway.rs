@@ -7,8 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_model::Outcome;
-use hyperscale_net::{Dialer, Failure, Origin, clock};
+use hyperscale_net::{Dialer, Failure, Origin, Unsent, clock};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -70,7 +69,7 @@ async fn serve(listener: TcpListener, dialer: Rc<Dialer>, tally: Rc<Tally>) {
             }
             Err(error) => {
                 let why = format!("cannot accept a connection of the browser: {error}");
-                tally.failure.replace(Some(Failure::new(Outcome::Connect, why)));
+                tally.failure.replace(Some(Failure::unconnected(Unsent::of_opening(&error), why)));
                 clock::sleep_until(clock::now() + ACCEPT_AGAIN).await;
             }
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use hyperscale_net::{Failure, Origin, clock};
+use hyperscale_net::{Failure, FailureKind, Origin, clock};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
@@ -282,14 +282,16 @@ impl Cluster {
         let named = std::iter::once(&self.server.url.origin).chain(&self.server.login.brokers);
         let brokers: Vec<Origin> =
             self.open.iter().map(|(origin, _)| origin).chain(named).cloned().collect();
-        let mut response = Err(closed());
+        let mut failure = closed();
         for broker in &brokers {
-            response = self.ask(broker, request, trace).await;
-            if response.is_ok() {
-                break;
+            match self.ask(broker, request, trace).await {
+                Ok(response) => return Ok(response),
+                // The broker that the generator could not ask may be the one that answers.
+                Err(_) if matches!(failure.kind, FailureKind::Unsent(_)) => {}
+                Err(this) => failure = this,
             }
         }
-        response
+        Err(failure)
     }
 
     /// Brokers and topics; `None` asks for all topics.
