@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::Phases;
 use hyperscale_net::{Opened, Peer, clock};
 
-use crate::http::{Events, Feed};
+use crate::http::{Events, Feed, Response};
 use crate::notes::Notes;
 use crate::pace::Pace;
 use crate::script::{Event, EventKind};
+use crate::verify::Verifier;
 
 /// The largest body that checks and captures read.
 pub const KEPT_BYTES_MAX: usize = 16 << 20;
@@ -277,6 +278,9 @@ pub struct KeptResponse {
     /// What a script has heard on one of its connections.
     pub event: Option<Event>,
     pub(crate) loan: Loan,
+    /// Whether compressed bodies are verified, kept or not.
+    pub(crate) verifies: bool,
+    pub(crate) verifier: Option<Box<Verifier>>,
 }
 
 /// Where a call leaves what came of it.
@@ -402,7 +406,19 @@ impl KeptResponse {
     /// An empty one that shares the budget.
     pub(crate) fn another(&self) -> Self {
         let loan = Loan { budget: self.loan.budget.clone(), bytes: 0 };
-        Self { loan, events: self.events.clone(), ..Self::default() }
+        Self { loan, ..self.another_small() }
+    }
+
+    /// An empty one that keeps too little to need the budget.
+    pub(crate) fn another_small(&self) -> Self {
+        Self { events: self.events.clone(), verifies: self.verifies, ..Self::default() }
+    }
+
+    /// The headers of the final response have arrived. A range of a compressed body cannot be decoded.
+    pub(crate) fn begin_body(&mut self, response: &Response) {
+        if self.verifies && response.status != 206 {
+            self.verifier = Verifier::of(response.codings);
+        }
     }
 
     /// Takes over what another one has, which is little.
@@ -420,6 +436,7 @@ impl KeptResponse {
             events.borrow_mut().take(bytes);
         }
         self.feed.iter().for_each(|feed| feed.take(bytes));
+        self.verifier.iter_mut().for_each(|verifier| verifier.take(bytes));
         let Some(limit) = limit.filter(|_| !self.is_dropped) else { return };
         let bytes = &bytes[..bytes.len().min(limit.saturating_sub(self.body.len()))];
         let length = self.body.len() + bytes.len();
@@ -443,7 +460,7 @@ impl KeptResponse {
         self.head.clear();
         self.earlier_cookies.clear();
         self.body.clear();
-        (self.size, self.is_dropped) = (0, false);
+        (self.size, self.is_dropped, self.verifier) = (0, false, None);
     }
 
     /// Gives back the memory of an error page: all VUs may get one at the same time.

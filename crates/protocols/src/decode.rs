@@ -13,11 +13,11 @@ use crate::answer::KEPT_BYTES_MAX;
 pub(crate) const ACCEPTED: &str = "gzip, deflate, br, zstd";
 
 /// Decoding ends there: one byte more than checks read, so that they know of the rest.
-const BYTES_MAX: u64 = KEPT_BYTES_MAX as u64 + 1;
+pub(crate) const BYTES_MAX: u64 = KEPT_BYTES_MAX as u64 + 1;
 /// More encodings than one are rare, and each costs up to [`BYTES_MAX`].
-const ENCODINGS_MAX: usize = 3;
+pub(crate) const ENCODINGS_MAX: usize = 3;
 /// RFC 9659 allows servers no larger window, and decoders reserve it at once.
-const ZSTD_WINDOW_MAX: u64 = 8 << 20;
+pub(crate) const ZSTD_WINDOW_MAX: u64 = 8 << 20;
 const BROTLI_BUFFER_BYTES: usize = 4 << 10;
 
 /// A decoded body.
@@ -137,7 +137,7 @@ fn read(decoder: impl Read) -> Decoded {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::io::Write as _;
 
     use flate2::Compression;
@@ -153,7 +153,7 @@ mod tests {
     }
 
     /// `TEXT` in every encoding; brotli by Node.js, zstd by its own command.
-    fn encoded() -> Vec<(&'static str, Vec<u8>)> {
+    pub(crate) fn encoded() -> Vec<(&'static str, Vec<u8>)> {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
         let mut zlib = ZlibEncoder::new(Vec::new(), Compression::best());
         let mut bare = DeflateEncoder::new(Vec::new(), Compression::best());
@@ -230,9 +230,15 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_body_that_explodes_is_bounded() {
-        // 64 MiB of zeros.
+    /// An empty frame header with a window, and repeated bytes in blocks of 128 KiB.
+    fn zstd_bomb(window_bits: u8) -> Vec<u8> {
+        let mut zstd = vec![0x28, 0xb5, 0x2f, 0xfd, 0x00, (window_bits - 10) << 3];
+        zstd.extend([0x02, 0x00, 0x10, 0x00].repeat(512));
+        zstd
+    }
+
+    /// 64 MiB of zeros.
+    pub(crate) fn bombs() -> [(&'static str, Vec<u8>); 3] {
         let brotli = bytes(concat!(
             "cbffff3f002400e2b14072effff8ffff078004401c1680eefd1fffffff00900088c302d0bdffe3ff",
             "ff1f001200715800baf77ffcffff034002200e0b40f7fe8fffff7f004800c46101e8defff1ffff0f",
@@ -241,18 +247,16 @@ mod tests {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
         gzip.write_all(&vec![0; 1 << 20]).unwrap();
         let gzip = gzip.finish().unwrap().repeat(64);
-        // An empty frame header with a window of 64 MiB, and repeated bytes in blocks of 128 KiB.
-        let zstd = |window: u8| {
-            let mut zstd = vec![0x28, 0xb5, 0x2f, 0xfd, 0x00, window];
-            zstd.extend([0x02, 0x00, 0x10, 0x00].repeat(512));
-            zstd
-        };
-        let eight_mib = (23 - 10) << 3;
-        for (encoding, body) in [("br", &brotli), ("gzip", &gzip), ("zstd", &zstd(eight_mib))] {
-            let decoded = decode(encoding, body).unwrap();
+        [("br", brotli), ("gzip", gzip), ("zstd", zstd_bomb(23))]
+    }
+
+    #[test]
+    fn a_body_that_explodes_is_bounded() {
+        for (encoding, body) in bombs() {
+            let decoded = decode(encoding, &body).unwrap();
 
             assert_eq!(decoded.bytes.len() as u64, BYTES_MAX, "{encoding}");
         }
-        assert_eq!(decode("zstd", &zstd(eight_mib + 8)).unwrap().bytes.len(), 0);
+        assert_eq!(decode("zstd", &zstd_bomb(24)).unwrap().bytes.len(), 0);
     }
 }

@@ -714,6 +714,7 @@ impl Stream {
             self.kept.head.extend_from_slice(&text);
         }
         if status >= 200 && !is_trailer {
+            self.kept.begin_body(&response);
             self.reply.response = response;
         }
     }
@@ -848,9 +849,7 @@ impl Connection {
         }
         let kept = match answer.keep {
             // What is kept as an example is small.
-            Keep::Nothing | Keep::Failed(_) => {
-                KeptResponse { events: answer.kept.events.clone(), ..KeptResponse::default() }
-            }
+            Keep::Nothing | Keep::Failed(_) => answer.kept.another_small(),
             Keep::All(_) => answer.kept.another(),
         };
         let (id, head) = state.send(request, answer.keep, kept);
@@ -1024,11 +1023,13 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
         answer.trace.bytes_out.set(answer.trace.bytes_out.get().saturating_sub(unsent));
         let has_body = stream.kept.size > 0;
         answer.trace.sent_at.set(stream.sent_at);
+        let verifier = stream.kept.verifier.take();
         match answer.keep {
             Keep::Nothing => {}
             Keep::Failed(_) => answer.kept.copy(&stream.kept),
             Keep::All(_) => std::mem::swap(answer.kept, &mut stream.kept),
         }
+        answer.kept.verifier = verifier;
         if let Err(why) = done {
             return Poll::Ready(Err(why.failure()));
         }

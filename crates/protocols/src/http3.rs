@@ -152,6 +152,7 @@ impl Connection {
                 .extend_from_slice(format!("HTTP/3 {}\r\n", status.as_str()).as_bytes());
             answer.kept.head.extend_from_slice(&head.text);
         }
+        answer.kept.begin_body(&head.response);
         while let Some(mut data) = stream.recv_data().await.map_err(lost)? {
             answer.trace.received(data.remaining());
             while data.has_remaining() {

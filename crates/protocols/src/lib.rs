@@ -39,6 +39,7 @@ mod tcp;
 mod transfer;
 mod udp;
 mod url_template;
+mod verify;
 mod view;
 mod websocket;
 mod wire;

@@ -198,6 +198,12 @@ impl Ready {
         match self {
             Self::Http(request) => {
                 let response = sessions.http.send(&protocols.http, request, answer).await?;
+                // One with a location would have been followed.
+                if request.redirects > 0 && Redirect::is_status(response.status) {
+                    answer.reason =
+                        format!("status {} without a `location` header", response.status);
+                    return Ok(Outcome::HttpOther);
+                }
                 Ok(outcome_of(response.status))
             }
             // On the heap: other protocols must not make every user's task larger.

@@ -18,6 +18,7 @@ use super::head::{Head, parse_head};
 use super::upload::{self, Tail, Upload};
 use super::{HttpSettings, Redirect};
 use crate::answer::{Answer, Keep, KeptResponse};
+use crate::verify::Codings;
 
 /// The largest head of a response.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -35,6 +36,7 @@ pub struct Response {
     pub challenges: Vec<String>,
     /// Its `server-timing` headers, a line each.
     pub timing: Vec<u8>,
+    pub(crate) codings: Codings,
 }
 
 impl Response {
@@ -46,6 +48,8 @@ impl Response {
             self.cookies.push(value.to_vec());
         } else if self.status == 401 && name.eq_ignore_ascii_case(b"www-authenticate") {
             self.challenges.push(String::from_utf8_lossy(value).into_owned());
+        } else if name.eq_ignore_ascii_case(b"content-encoding") {
+            self.codings.add(value);
         } else if name.eq_ignore_ascii_case(b"server-timing") {
             if self.timing.len() + value.len() < super::timing::BYTES_MAX {
                 self.timing.reserve(value.len() + 1);
@@ -233,6 +237,7 @@ impl Connection {
                     kept.head.extend_from_slice(unfolded.as_deref().unwrap_or(head));
                 }
                 kept.feed.iter().for_each(|feed| feed.on_head(response.status));
+                kept.begin_body(&response);
                 let left = consume(&mut framing, rest, kept, limit)?;
                 break (response, is_keep_alive, framing, left, limit);
             }

@@ -48,7 +48,7 @@ pub struct PreparedRequest {
     /// Whether it changes nothing, whatever its method.
     pub(crate) is_repeatable: bool,
     /// Whether a script sends it: then it has the headers and the redirects of k6.
-    is_of_script: bool,
+    pub(super) is_of_script: bool,
     /// Whether it is always the same.
     is_constant: bool,
     /// As HTTP/2 has it, since its first use.

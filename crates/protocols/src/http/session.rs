@@ -158,11 +158,16 @@ impl Session {
         if let Some(events) = &answer.kept.events {
             events.borrow_mut().pace = Some(Rc::clone(answer.trace.pace()));
         }
+        answer.kept.verifies =
+            http.settings.compression && !prepared.is_of_script && answer.kept.events.is_none();
         let mut response = exchange(http, self, prepared, answer).await?;
         let is_followed = prepared.redirects > 0 && is_redirect(&response);
         if is_followed || is_challenge(&response, prepared) {
             // What is rare lives on the heap: it must not make every VU's task larger.
             response = Box::pin(follow_up(http, self, prepared.clone(), response, answer)).await?;
+        }
+        if let Some(mut verifier) = answer.kept.verifier.take() {
+            verifier.finish()?;
         }
         if let Some(events) = &answer.kept.events
             && outcome_of(response.status) == Outcome::Ok
