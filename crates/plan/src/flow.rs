@@ -1,11 +1,25 @@
 //! The metrics that a plan records of iterations, groups and loops.
 
-use std::collections::BTreeSet;
-
 use crate::ir::{Action, FlowMetric, OnMax, Plan, Step, Workflow};
 use crate::walk;
 
 impl Step {
+    /// The value of a metric's own tag in the series that this step records; `None` if it records none.
+    #[must_use]
+    pub fn flow_tag(&self, metric: FlowMetric) -> Option<String> {
+        let name_or = |kind: &'static str| self.name.as_deref().unwrap_or(kind);
+        Some(match (metric, &self.action) {
+            (FlowMetric::GroupDuration, Action::Group(_)) => self.name.clone()?,
+            (FlowMetric::LoopsAtMax, Action::While { .. }) => name_or("while").to_owned(),
+            (FlowMetric::IterationFailures, Action::Assert(_)) => name_or("assert").to_owned(),
+            (FlowMetric::IterationFailures, Action::Fail(_)) => name_or("fail").to_owned(),
+            (FlowMetric::IterationFailures, Action::While { max, on_max: OnMax::Fail, .. }) => {
+                format!("`{}` reached its maximum of {max}", name_or("while"))
+            }
+            _ => return None,
+        })
+    }
+
     const fn fails_iterations(&self) -> bool {
         matches!(
             self.action,
@@ -23,20 +37,6 @@ impl Plan {
             walk::steps(workflow, &mut |step| can |= step.fails_iterations());
         }
         can
-    }
-
-    /// The names of its groups, each with those of the groups around it.
-    #[must_use]
-    pub fn groups(&self) -> BTreeSet<&str> {
-        let mut names = BTreeSet::new();
-        for workflow in &self.workflows {
-            walk::steps(workflow, &mut |step| {
-                names.extend(
-                    step.name.as_deref().filter(|_| matches!(step.action, Action::Group(_))),
-                );
-            });
-        }
-        names
     }
 
     /// Whether the series of that name are those of this metric, and not of a script or a custom metric.

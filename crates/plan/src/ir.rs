@@ -210,20 +210,6 @@ impl Plan {
         found
     }
 
-    /// The values that recorded metrics have for a tag.
-    #[must_use]
-    pub fn recorded_tags(&self, name: &str) -> BTreeSet<&str> {
-        let mut found = BTreeSet::new();
-        for workflow in &self.workflows {
-            crate::walk::steps(workflow, &mut |step| {
-                if let Action::Record { tags, .. } = &step.action {
-                    found.extend(tags.get(name));
-                }
-            });
-        }
-        found
-    }
-
     /// How long the test takes if everything goes as planned, along its longest chain of
     /// workflows. Loads of a fixed number of iterations count with their longest time.
     #[must_use]

@@ -8,6 +8,7 @@
 mod call;
 mod checks;
 mod data;
+mod filters;
 mod load;
 mod observe;
 mod overrides;

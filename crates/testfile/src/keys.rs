@@ -727,7 +727,7 @@ pub(crate) static CHECK: Section = Section {
     name: "check",
     heading: "Checks",
     anchor: "checks",
-    doc: "Conditions for the response: `status == 200`, `status in 200..299`, `latency < 500ms`, `header(\"content-type\").startsWith(\"text/\")`, `json(\"$.items\").size() > 0`, `size > 1KiB`. `size` is the number of body bytes as received, before decompression. A status of 400 or above fails the request, unless the checks read `status`. A failed check never hides the outcome: a 503 stays `http_5xx`.",
+    doc: "Conditions for the response: `status == 200`, `status in 200..299`, `latency < 500ms`, `header(\"content-type\").startsWith(\"text/\")`, `json(\"$.items\").size() > 0`, `size > 1KiB`. `size` is the number of body bytes as received, before decompression. A status of 400 or above fails the request, unless the checks read `status`; so does a redirect without a `location` header, if redirects are followed. A failed check never hides the outcome: a 503 stays `http_5xx`.",
     required: &["expect"],
     keys: &[
         key("name", Text, "the condition", "Name of the check in metrics and reports"),
@@ -805,7 +805,7 @@ pub(crate) static THRESHOLD: Section = Section {
     name: "threshold",
     heading: "Thresholds",
     anchor: "thresholds",
-    doc: "A threshold is `metric[.aggregate] op value`, such as `latency.p95 < 300ms`, as text or with the keys below. Filters can also follow the metric in braces: `latency.p95{step=shop/pay, region=eu} < 300ms`.\n\nFilters can be lists, contain `*`, and exclude with `!`. `status` applies to `requests`, `check` to `checks`, `workflow`, `step` and `tags` to request metrics and custom metrics. Thresholds are evaluated on the merged metrics of all workers, while the test runs and at its end; only at the end with fewer than 100 samples, and for counts and rates that must exceed a value, unless `after` is set. A test always fails if it sends no requests, or if one of its workflows runs to its end without sending any, unless its load is `once`. It also fails if all requests fail, unless it has a threshold on `failed`.",
+    doc: "A threshold is `metric[.aggregate] op value`, such as `latency.p95 < 300ms`, as text or with the keys below. Filters can also follow the metric in braces: `latency.p95{step=shop/pay, region=eu} < 300ms`.\n\nFilters can be lists, contain `*`, and exclude with `!`. `status` applies to `requests`, `check` to `checks`, `workflow`, `step` and `tags` to request metrics and custom metrics. A filter that can match nothing is an error: a name, tag, or status that the test or the metric does not have, also as one entry of a list, or filters that together select nothing. So is `checks` in a test without checks. An unknown name after `!` is only a warning, as is one whose workflows, steps, or datacenters `--set` has replaced. The checks and tags of `script` steps are not known beforehand, so any are accepted.\n\nEach threshold is held, failed, or [not judged](results.md#the-verdict); one that is not judged makes the test inconclusive. Thresholds are evaluated on the merged metrics of all workers, while the test runs and at its end; only at the end with fewer than 100 samples, and for counts and rates that must exceed a value, unless `after` is set. A test always fails if it sends no requests, or if one of its workflows runs to its end without sending any, unless its load is `once`. It also fails if all requests fail; a threshold on `failed` lifts this rule only for the requests that it selects.",
     required: &["expect"],
     keys: &[
         key("expect", Text, "", "Condition"),
@@ -827,7 +827,12 @@ pub(crate) static THRESHOLD: Section = Section {
             "0s",
             "[Time of the test](results.md#the-time-of-a-test) before the threshold is evaluated",
         ),
-        key("during", Text, "", "Part of the test's time to evaluate, such as `3m..7m`"),
+        key(
+            "during",
+            Text,
+            "",
+            "Part of the test's time to evaluate, such as `3m..7m`. A request belongs to the time at which it was due, not to its end",
+        ),
         key("for", Duration, "0s", "Time that the threshold must fail before it stops the job"),
     ],
 };
@@ -874,7 +879,7 @@ pub(crate) static RUN: Section = Section {
             "max_missing",
             Share,
             "10%",
-            "Share of a workflow's planned load that may be missing. If more is missing and no threshold failed, the verdict is inconclusive, with exit code 115",
+            "Share of a workflow's planned load that may be missing. If more is missing and no threshold failed, the verdict is inconclusive, with exit code 115. It also applies to the workflows, datacenters, and time of each threshold, and to their peak. `100%` also allows requests of unknown outcome",
         ),
         key("max_latency", Duration, "", "Maximum network latency to a datacenter"),
         key(

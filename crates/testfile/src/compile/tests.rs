@@ -28,7 +28,9 @@ fn with_sets(text: &[u8], sets: &[(&str, &str)]) -> Result<Compiled, Diagnostics
                 "body.bin" => Ok(vec![0, 159, 146, 150]),
                 _ => Err("there is no such file".to_owned()),
             },
-            read_script: &crate::no_scripts,
+            read_script: &|_| {
+                Ok(ScriptCode { functions: vec!["default".to_owned()], ..ScriptCode::default() })
+            },
         },
     )
 }
@@ -1010,4 +1012,53 @@ fn credentials_and_forms_of_a_step_replace_the_defaults() {
             call.headers.iter().filter_map(|(_, value)| value.as_literal()).collect();
         assert_eq!((call.auth.is_some(), sent), (has_auth, headers), "{text}");
     }
+}
+
+#[test]
+fn filters_that_can_match_are_accepted() {
+    let compiled = good(
+        r#"
+target: http://127.0.0.1:8080
+vars: { region: eu }
+metrics: { sold: { kind: counter }, unused: { kind: counter } }
+workflows:
+  shop:
+    load: { vus: 1, duration: 1s }
+    steps:
+      - group: { name: cart, steps: [ { name: add, get: /, tags: { region: "${vars.region}" } } ] }
+      - { name: feed, get: /feed, events: { count: 1 } }
+      - { name: cache, redis: { to: "127.0.0.1:1", command: [ PING ] } }
+      - while: { condition: vu.id > 9, max: 3, on_max: fail, steps: [ pause: 1s ] }
+      - record: { sold: 1 }
+  scripted:
+    load: { vus: 1, duration: 1s }
+    steps: [ script: { file: a.js } ]
+thresholds:
+  - failed{region=eu, workflow=shop, step=*/add} < 1%
+  - failed{region=!eu} < 1%
+  - requests{status=0, step=shop/cache} > 0
+  - checks{check=of the script} > 99%
+  - sold{workflow=shop} > 0
+  - unused == 0
+  - event_gap.max{step=shop/feed} < 1s
+  - group_duration.max{group=of the script} < 1s
+  - iteration_failures{reason=*maximum of 3} == 0
+  - loops_at_max{loop=while*} == 0
+  - iteration_duration.max{workflow=scripted} < 1s
+  - { expect: failed < 1%, datacenter: anywhere }
+"#,
+    );
+
+    assert!(compiled.warnings.is_empty(), "{:?}", compiled.warnings);
+}
+
+#[test]
+fn a_flag_may_leave_out_a_part_of_what_a_filter_names() {
+    let text = "workflows: { w: { load: { vus: 1, duration: 1s }, steps: [ get: 'http://127.0.0.1' ] } }\n\
+                run: { datacenters: [ eu, us ] }\n\
+                thresholds: [ { expect: failed < 1%, datacenter: [ eu, us ] } ]";
+    let with = |names| with_sets(text.as_bytes(), &[("run.datacenters", names)]);
+
+    assert_eq!(with("[eu]").unwrap().warnings.len(), 1);
+    assert!(with("[asia]").unwrap_err().to_string().contains("select no datacenter"));
 }

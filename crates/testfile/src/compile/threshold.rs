@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use hyperscale_metrics::{
     Aggregate, BuiltIn, Comparison, DatacenterFilter, Filter, FlowMetric, MetricKind, Source,
-    Threshold, Unit, matches_pattern,
+    Threshold, Unit,
 };
 
+use super::filters::Pattern;
 use super::{Compiler, Fields, items_or_one};
 use crate::diagnostics::{Draft, Span};
 use crate::shape::Consts;
@@ -15,7 +16,7 @@ use hyperscale_expr::{nearest, one_of};
 use hyperscale_plan::limits::THRESHOLDS_MAX;
 use hyperscale_plan::units::shorten;
 use hyperscale_plan::units::{self, UnitError};
-use hyperscale_plan::{Datacenters, Metric, Plan};
+use hyperscale_plan::{Metric, Plan};
 
 /// Tags that no test sets itself.
 pub(super) const FILTERS: [&str; 6] =
@@ -336,7 +337,9 @@ impl<'n> Compiler<'n> {
             self.collector.push(Draft::error(node.span, message).link("limits"));
             return Vec::new();
         }
-        list.iter().filter_map(|node| self.threshold(node, plan)).collect()
+        // A step with an error is missing from the plan, and must not be called unknown.
+        let is_whole = !self.collector.has_errors();
+        list.iter().filter_map(|node| self.threshold(node, plan, is_whole)).collect()
     }
 
     /// Makes failed iterations reach the verdict, and reports custom metrics that hide them.
@@ -361,7 +364,7 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    fn threshold(&mut self, node: &'n Node, plan: &Plan) -> Option<Threshold> {
+    fn threshold(&mut self, node: &'n Node, plan: &Plan, is_whole: bool) -> Option<Threshold> {
         let fields = Fields::of(node);
         let expect = match &node.kind {
             Kind::Scalar(_) => node,
@@ -400,16 +403,21 @@ impl<'n> Compiler<'n> {
             }
         }
         let Condition { subject, filters, aggregate, op, value, unit } = self.ok(condition)?;
-        let filter = self.filter(fields, (expect, &filters), plan);
+        let patterns = self.patterns(fields, (expect, &filters));
+        let filter = filter_of(&patterns);
         let given = fields.iter().map(|(name, key, _)| (name, key.span));
         let given: Vec<(&str, Span)> =
             given.chain(filters.iter().map(|(name, _)| (name.as_str(), expect.span))).collect();
-        self.narrowed(&given, &subject);
-        if let Some(metric) = subject.flow
-            && let Some(tag) = filter.tags.keys().find(|tag| Some(tag.as_str()) != metric.tag())
-        {
+        let can_filter = self.narrowed(&given, &subject);
+        let is_of_load = subject.built_in.is_some_and(|it| it.definition().source == Source::Load);
+        let is_foreign = |tag: &&String| {
+            is_of_load || subject.flow.is_some_and(|metric| Some(tag.as_str()) != metric.tag())
+        };
+        if let Some(tag) = filter.tags.keys().find(is_foreign).filter(|_| can_filter) {
             let draft = Draft::error(expect.span, format!("`{tag}` cannot filter this metric"));
             self.collector.push(draft.link("thresholds"));
+        } else if can_filter && is_whole {
+            self.check_filter((&subject.name, expect.span), (&filter, &patterns), plan);
         }
         // What has never happened has no series.
         let as_counted = subject.flow.is_some() && subject.kind == MetricKind::Counter;
@@ -429,8 +437,8 @@ impl<'n> Compiler<'n> {
         })
     }
 
-    /// Refuses filters that the metric's values are not kept by.
-    fn narrowed(&mut self, given: &[(&str, Span)], subject: &Subject) {
+    /// Refuses filters that the metric's values are not kept by; true if there are none.
+    fn narrowed(&mut self, given: &[(&str, Span)], subject: &Subject) -> bool {
         let source = subject.built_in.map(|metric| metric.definition().source);
         let is_by_step = source != Some(Source::Load);
         let allowed = [
@@ -440,6 +448,7 @@ impl<'n> Compiler<'n> {
             ("status", subject.built_in == Some(BuiltIn::Requests), "`requests`"),
             ("check", source == Some(Source::Check), "`checks`"),
         ];
+        let mut can_filter = true;
         for (name, is_allowed, what) in allowed {
             if let Some((_, span)) = given.iter().find(|(given, _)| *given == name)
                 && !is_allowed
@@ -447,8 +456,10 @@ impl<'n> Compiler<'n> {
                 let message = format!("`{name}` cannot filter this metric");
                 let draft = Draft::error(*span, message).note(format!("it filters {what}"));
                 self.collector.push(draft.link("thresholds"));
+                can_filter = false;
             }
         }
+        can_filter
     }
 
     fn during(&mut self, node: &Node) -> Option<(Duration, Duration)> {
@@ -467,94 +478,61 @@ impl<'n> Compiler<'n> {
     }
 
     /// What narrows a threshold: the keys beside its condition and the braces in it.
-    fn filter(
+    fn patterns(
         &mut self,
         fields: Fields<'n>,
         (expect, braces): (&'n Node, &[(String, String)]),
-        plan: &Plan,
-    ) -> Filter {
-        let mut patterns: Vec<(String, String, Span)> = Vec::new();
+    ) -> Vec<Pattern> {
+        let mut patterns = Vec::new();
+        let mut add =
+            |key: &str, text, span| patterns.push(Pattern { key: key.to_owned(), text, span });
         let keys = FILTERS.into_iter().map(|name| (name, fields.get(name)));
         let tags = fields.below("tags");
         for (name, node) in keys.chain(tags.iter().map(|(name, _, node)| (name, Some(node)))) {
             let texts = self.read(node, Consts::texts).unwrap_or_default();
-            patterns
-                .extend(texts.into_iter().map(|(text, node)| (name.to_owned(), text, node.span)));
+            texts.into_iter().for_each(|(text, node)| add(name, text, node.span));
         }
+        braces.iter().for_each(|(name, text)| add(name, text.clone(), expect.span));
+        patterns.retain(|pattern| self.is_well_formed(pattern));
         patterns
-            .extend(braces.iter().map(|(name, text)| (name.clone(), text.clone(), expect.span)));
-        let mut filter = Filter::default();
-        for (name, pattern, span) in patterns {
-            self.check_pattern(&name, &pattern, span, plan);
-            match name.as_str() {
-                "workflow" => filter.workflow.push(pattern),
-                "step" => filter.step.push(pattern),
-                "check" => filter.check.push(pattern),
-                "status" => filter.status.push(pattern),
-                "datacenter" if pattern == "each" => filter.datacenter = DatacenterFilter::Each,
-                "datacenter" => match &mut filter.datacenter {
-                    DatacenterFilter::Named(names) => names.push(pattern),
-                    other => *other = DatacenterFilter::Named(vec![pattern]),
-                },
-                _ => filter.tags.entry(name).or_default().push(pattern),
-            }
-        }
-        filter
     }
 
-    /// Refuses a pattern that fits nothing, or warns if that is not certain.
-    fn check_pattern(&mut self, what: &str, pattern: &str, span: Span, plan: &Plan) {
-        let name = pattern.strip_prefix('!').unwrap_or(pattern);
+    fn is_well_formed(&mut self, Pattern { key, text, span }: &Pattern) -> bool {
+        let name = text.strip_prefix('!').unwrap_or(text);
         if name.is_empty() {
-            return self.error(span, "the name or pattern is missing");
+            self.error(*span, "the name or pattern is missing");
+            return false;
         }
-        let known: Vec<&str> = match what {
-            "workflow" => plan.workflows.iter().map(|workflow| workflow.name.as_str()).collect(),
-            "step" => plan.steps.iter().map(|step| step.name.as_str()).collect(),
-            "check" => plan.checks.iter().map(|check| check.name.as_str()).collect(),
-            "status" => {
-                let is_status =
-                    name.len() <= 3 && name.chars().all(|c| c.is_ascii_digit() || c == '*');
-                if !is_status {
-                    let draft = Draft::error(span, format!("invalid status `{}`", shorten(name)));
-                    self.collector.push_once(
-                        draft.note("write a status as 404, \"5*\" or \"!404\"").link("thresholds"),
-                    );
-                }
-                return;
-            }
-            "datacenter" => match &plan.run.datacenters {
-                Datacenters::Named(names) if name != "each" => {
-                    names.iter().map(String::as_str).collect()
-                }
-                Datacenters::Named(_) | Datacenters::All | Datacenters::Choose(_) => return,
-            },
-            // Their values are made of conditions and messages.
-            "reason" | "loop"
-                if plan.recorded_tags(what).is_empty()
-                    && plan.steps.iter().all(|step| step.tags.get(what).is_none()) =>
-            {
-                return;
-            }
-            tag => {
-                let steps = plan.steps.iter().filter_map(|step| step.tags.get(tag));
-                let groups = plan.groups().into_iter().filter(|_| tag == "group");
-                steps.chain(plan.recorded_tags(tag)).chain(groups).collect()
-            }
-        };
-        if known.iter().any(|known| matches_pattern(name, known)) {
-            return;
+        let is_status = name.len() <= 3 && name.chars().all(|c| c.is_ascii_digit() || c == '*');
+        if key == "status" && !is_status {
+            let draft = Draft::error(*span, format!("invalid status `{}`", shorten(name)));
+            self.collector.push_once(
+                draft.note("write a status as 404, \"5*\" or \"!404\"").link("thresholds"),
+            );
+            return false;
         }
-        let message = format!("unknown {what} `{}`", shorten(name));
-        let draft = Draft::warning(span, message).link("thresholds");
-        let by_end = known.iter().find(|known| known.ends_with(&format!("/{name}")));
-        let near = by_end.copied().or_else(|| nearest(name, known.iter().copied()));
-        self.collector.push(match near {
-            Some(near) => draft.note(format!("did you mean `{near}`?")),
-            None if known.is_empty() => draft.note(format!("nothing has the tag `{what}`")),
-            None => draft.note(format!("known: {}", one_of(known))),
-        });
+        true
     }
+}
+
+fn filter_of(patterns: &[Pattern]) -> Filter {
+    let mut filter = Filter::default();
+    for Pattern { key, text, .. } in patterns {
+        let pattern = text.clone();
+        match key.as_str() {
+            "workflow" => filter.workflow.push(pattern),
+            "step" => filter.step.push(pattern),
+            "check" => filter.check.push(pattern),
+            "status" => filter.status.push(pattern),
+            "datacenter" if pattern == "each" => filter.datacenter = DatacenterFilter::Each,
+            "datacenter" => match &mut filter.datacenter {
+                DatacenterFilter::Named(names) => names.push(pattern),
+                other => *other = DatacenterFilter::Named(vec![pattern]),
+            },
+            _ => filter.tags.entry(key.clone()).or_default().push(pattern),
+        }
+    }
+    filter
 }
 
 /// Where in the file a part of a condition stands.

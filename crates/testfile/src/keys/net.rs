@@ -51,7 +51,7 @@ pub(crate) static HTTP: Section = Section {
             "compression",
             Bool,
             "true",
-            "Request compressed responses (gzip, deflate, br, zstd) and decompress them",
+            "Request compressed responses (gzip, deflate, br, zstd) and decompress them. A corrupt or truncated body fails its request, also if no check reads it",
         ),
         key("connect_timeout", Duration, "10s", "Maximum time to connect"),
         key("first_byte_timeout", Duration, "", "Maximum time to first byte"),
