@@ -12,7 +12,7 @@ use std::rc::{Rc, Weak};
 
 use hyperscale_metrics::{Exchange, MetricKind, Unit};
 use hyperscale_model::Outcome;
-use hyperscale_net::{Dialer, Failure, clock};
+use hyperscale_net::{Dialer, Failure, Unsent, clock};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -126,8 +126,10 @@ impl Session {
         let core = Rc::clone(&self.core);
         let failed = |why| Failure::new(Outcome::Connect, why);
         let driver = core.driver.process(setup::start).await.map_err(failed)?;
-        let gateway = Gateway::open(&core.dialer)
-            .map_err(|error| failed(format!("cannot open a port for the browser: {error}")))?;
+        let gateway = Gateway::open(&core.dialer).map_err(|error| {
+            let why = format!("cannot open a port for the browser: {error}");
+            Failure::unconnected(Unsent::of_opening(&error), why)
+        })?;
         let number = core.last_visit.replace(core.last_visit.get() + 1);
         let visit = Rc::new(Visit { core, number, driver, gateway });
         self.core.visits.borrow_mut().insert(number, Rc::downgrade(&visit));
