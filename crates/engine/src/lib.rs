@@ -36,6 +36,7 @@ mod scrapes;
 mod script;
 mod slowest;
 mod strain;
+mod streams;
 mod tally;
 mod transcript;
 mod user;

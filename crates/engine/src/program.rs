@@ -10,7 +10,7 @@ use hyperscale_metrics::{FlowMetric, Recorder, SeriesIndex, SeriesKey, Tags};
 use hyperscale_plan::expr::{Expr, Template};
 use hyperscale_plan::{
     Action, LocalIndex, OnMax, Pause, Plan, RequestStep, Step, StepIndex, StopScope, VuRows,
-    Workflow, walk,
+    Workflow, failed_step_reason, walk,
 };
 use hyperscale_protocols::spec::MetricSpec;
 use hyperscale_protocols::{Context, KEPT_BYTES_MAX, Keep, OAuth2, PageCall, Planned, metrics_of};
@@ -18,6 +18,7 @@ use hyperscale_script::SharedArrays;
 
 use crate::Work;
 use crate::script::{ScriptOp, Sources};
+use crate::streams::StepSeries;
 use crate::user::Tokens;
 
 /// A workflow, ready to be run.
@@ -115,7 +116,7 @@ pub(crate) struct Request {
     pub(crate) step: RequestStep,
     pub(crate) call: Planned,
     /// Metrics of its protocol.
-    pub(crate) series: Vec<SeriesIndex>,
+    pub(crate) series: Vec<StepSeries>,
     pub(crate) captures: Vec<CompiledCapture>,
     /// Whether the step's checks decide which statuses are fine.
     pub(crate) checks_status: bool,
@@ -160,7 +161,7 @@ impl Program {
         let steps = plan.steps.iter().zip((0..).map(StepIndex));
         let failed_steps = (steps.filter(|(step, _)| step.workflow == work.workflow()))
             .filter_map(|(step, index)| {
-                let reason = format!("step `{}` failed", step.name);
+                let reason = failed_step_reason(step);
                 Some((index, maker.flow_series(FlowMetric::IterationFailures, &reason)?))
             })
             .collect();
@@ -267,13 +268,18 @@ impl Maker<'_> {
         })
     }
 
-    fn failing(&mut self, reason: &str) -> Failing {
-        let series = self.flow_series(FlowMetric::IterationFailures, reason);
-        Failing { reason: reason.to_owned(), series, is_logged: Cell::new(false) }
+    /// The series of a metric that a step records, if it does.
+    fn step_series(&mut self, metric: FlowMetric, step: &Step) -> Option<SeriesIndex> {
+        self.flow_series(metric, &step.flow_tag(metric)?)
+    }
+
+    fn failing(&mut self, step: &Step) -> Failing {
+        let reason = step.flow_tag(FlowMetric::IterationFailures).unwrap_or_default();
+        let series = self.flow_series(FlowMetric::IterationFailures, &reason);
+        Failing { reason, series, is_logged: Cell::new(false) }
     }
 
     fn kind(&mut self, step: &Step) -> Result<OpKind, EvalError> {
-        let name = step.name.as_deref();
         Ok(match &step.action {
             Action::Request(request) => OpKind::Request(Box::new(self.request(request)?)),
             Action::Script(step) => {
@@ -284,24 +290,17 @@ impl Maker<'_> {
             Action::Log(text) => OpKind::Log(text.clone()),
             Action::Set { local, value } => OpKind::Set { local: *local, value: value.clone() },
             Action::Group(steps) => {
-                let duration =
-                    name.and_then(|name| self.flow_series(FlowMetric::GroupDuration, name));
+                let duration = self.step_series(FlowMetric::GroupDuration, step);
                 OpKind::Group(duration, self.ops(steps)?)
             }
-            Action::Assert(condition) => {
-                OpKind::Assert(condition.clone(), self.failing(name.unwrap_or("assert")))
-            }
-            Action::Fail(message) => {
-                OpKind::Fail(message.clone(), self.failing(name.unwrap_or("fail")))
-            }
+            Action::Assert(condition) => OpKind::Assert(condition.clone(), self.failing(step)),
+            Action::Fail(message) => OpKind::Fail(message.clone(), self.failing(step)),
             Action::Repeat { times, steps } => {
                 OpKind::Repeat { times: times.clone(), ops: self.ops(steps)? }
             }
             Action::While { condition, max, on_max, steps } => {
-                let name = name.unwrap_or("while");
-                let reason = format!("`{name}` reached its maximum of {max}");
-                let failing = (*on_max == OnMax::Fail).then(|| self.failing(&reason));
-                let at_max = self.flow_series(FlowMetric::LoopsAtMax, name);
+                let failing = (*on_max == OnMax::Fail).then(|| self.failing(step));
+                let at_max = self.step_series(FlowMetric::LoopsAtMax, step);
                 let it = Loop { condition: condition.clone(), max: *max, at_max, failing };
                 OpKind::While(Box::new(it), self.ops(steps)?)
             }
@@ -369,7 +368,7 @@ impl Maker<'_> {
     }
 
     /// The metrics that a protocol records for a step.
-    fn series_of(&mut self, step: StepIndex, metrics: &[MetricSpec]) -> Vec<SeriesIndex> {
+    fn series_of(&mut self, step: StepIndex, metrics: &[MetricSpec]) -> Vec<StepSeries> {
         if metrics.is_empty() {
             return Vec::new();
         }
@@ -381,7 +380,7 @@ impl Maker<'_> {
             let (name, unit) = (metric.name.to_owned(), metric.unit.clone());
             let tags = if metric.is_balance { Default::default() } else { tags.clone() };
             let key = SeriesKey { metric: name, tags, unit };
-            self.recorder.series(key, metric.kind)
+            StepSeries::new(self.recorder.series(key, metric.kind))
         });
         series.collect()
     }

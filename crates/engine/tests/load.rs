@@ -25,6 +25,8 @@ use hyperscale_protocols::http::HttpCall;
 use hyperscale_target::{Handle, Stats, Target};
 use hyperscale_testfile::{CompileOptions, compile};
 
+#[path = "load/bad_responses.rs"]
+mod bad_responses;
 #[path = "load/flow.rs"]
 mod flow;
 #[path = "load/grpc.rs"]
@@ -45,6 +47,8 @@ mod proxies;
 mod requests;
 #[path = "load/secrets.rs"]
 mod secrets;
+#[path = "load/streams.rs"]
+mod streams;
 #[path = "load/values.rs"]
 mod values;
 

@@ -272,6 +272,14 @@ impl Stream {
         !matches!(self.peek(), Ok(1..) | Err(Errno::AGAIN))
     }
 
+    /// The error with which the connection was lost, as after a reset; it is returned only once. There is
+    /// no system call unless the runtime has seen something arrive.
+    #[must_use]
+    pub fn take_error(&self) -> Option<io::Error> {
+        let taken = self.tcp().try_io(Interest::READABLE, || self.tcp().take_error());
+        taken.unwrap_or_else(|error| (error.kind() != io::ErrorKind::WouldBlock).then_some(error))
+    }
+
     fn peek(&self) -> Result<usize, Errno> {
         // The runtime of a busy core learns of it late, so the kernel is asked.
         recv(self.tcp(), &mut [0; 1], RecvFlags::PEEK).map(|(read, _)| read)

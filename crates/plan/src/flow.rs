@@ -1,7 +1,13 @@
 //! The metrics that a plan records of iterations, groups and loops.
 
-use crate::ir::{Action, FlowMetric, OnMax, Plan, Step, Workflow};
+use crate::ir::{Action, FlowMetric, OnMax, Plan, Step, StepName, Workflow};
 use crate::walk;
+
+/// The `reason` in `iteration_failures` of iterations that end because a step's request has failed.
+#[must_use]
+pub fn failed_step_reason(step: &StepName) -> String {
+    format!("step `{}` failed", step.name)
+}
 
 impl Step {
     /// The value of a metric's own tag in the series that this step records; `None` if it records none.

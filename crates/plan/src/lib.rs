@@ -45,6 +45,7 @@ pub mod walk;
 pub use address::without_login;
 pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
+pub use flow::failed_step_reason;
 pub use ir::*;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Stage};
 pub use need::{CORE_RATE, CORE_VUS, Need};

@@ -14,6 +14,7 @@ use crate::notes::Notes;
 use crate::pace::Pace;
 use crate::script::{Event, EventKind};
 use crate::verify::Verifier;
+use crate::watch::Watch;
 
 /// The largest body that checks and captures read.
 pub const KEPT_BYTES_MAX: usize = 16 << 20;
@@ -57,6 +58,7 @@ pub(crate) struct Rare {
     pub(crate) screenshot: RefCell<Option<String>>,
     pub(crate) provisional: RefCell<Vec<Provisional>>,
     pace: OnceCell<Rc<Pace>>,
+    pub(crate) watch: RefCell<Option<Watch>>,
 }
 
 /// A value that a later step of its iteration can replace: a number that stands for it, its metric, and the value.
@@ -86,10 +88,20 @@ impl Trace {
         self.rare().pace.get_or_init(Rc::default)
     }
 
+    /// The same, if the call is a stream.
+    pub(crate) fn known_pace(&self) -> Option<&Rc<Pace>> {
+        self.rare.get()?.pace.get()
+    }
+
+    /// The watch of a stream that the call has opened and left open.
+    pub fn take_watch(&self) -> Option<Watch> {
+        self.rare.get()?.watch.take()
+    }
+
     /// Whether the call is a stream that has delivered an event, and whose present silence is not unusual:
     /// at most twice its longest gap so far, plus 250 ms.
     pub fn is_flowing(&self, now: Instant) -> bool {
-        self.rare.get().and_then(|rare| rare.pace.get()).is_some_and(|pace| pace.is_flowing(now))
+        self.known_pace().is_some_and(|pace| pace.is_flowing(now))
     }
 
     /// The `server-timing` headers of its responses, a line each.
@@ -128,7 +140,7 @@ impl Trace {
         self.status.set(None);
         self.redirected.set(false);
         self.take_screenshot();
-        self.rare.get().and_then(|rare| rare.pace.get()).iter().for_each(|pace| pace.restart());
+        self.known_pace().iter().for_each(|pace| pace.restart());
         self.rare.get().iter().for_each(|rare| rare.server_timing.borrow_mut().clear());
     }
 
@@ -331,6 +343,19 @@ impl<'a> Answer<'a> {
             values.extend(events.borrow().values());
         }
         values
+    }
+
+    /// Whether it has a stream of events whose values have not been taken.
+    #[must_use]
+    pub const fn has_events(&self) -> bool {
+        self.kept.events.is_some()
+    }
+
+    /// The time for which a stream that has not ended well has waited for its next event, with the place
+    /// of the metric of which that is a lower bound. [`Self::take_values`] ends the stream.
+    #[must_use]
+    pub fn last_silence(&self, now: Instant) -> Option<(usize, Duration)> {
+        self.kept.events.as_ref()?.borrow().silence(now)
     }
 
     /// Whether the response is read: by checks and captures, or with `--debug`.

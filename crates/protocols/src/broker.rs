@@ -24,6 +24,7 @@ use crate::protocol::{Files, Keys, Protocol, Shared, Vu};
 use crate::script::{Counts, Event, EventKind, listened};
 use crate::server_url::{Scheme, ServerUrl};
 use crate::spec::{MetricSpec, Spec};
+use crate::watch::Watch;
 use crate::wire::{closed, too_large};
 pub(crate) use link::Link;
 pub(crate) use mail::{Delivery, Mail, Mailbox};
@@ -153,6 +154,14 @@ struct Peer<B: Broker> {
     stamper: Stamper,
     /// For each inbox.
     tallies: Vec<Rc<RefCell<Tally>>>,
+    /// Of the client's connection.
+    watch: Option<Watch>,
+}
+
+impl<B: Broker> Drop for Peer<B> {
+    fn drop(&mut self) {
+        self.give_up();
+    }
 }
 
 pub(crate) struct Session<B: Broker> {
@@ -161,9 +170,28 @@ pub(crate) struct Session<B: Broker> {
 }
 
 impl<B: Broker> Peer<B> {
+    /// The loss of a connection that no step has had yet.
+    fn abnormal_end(&self) -> Option<Failure> {
+        let mail = self.mail.borrow();
+        mail.trouble.clone().filter(|it| mail.has_ended || it.outcome != Outcome::Rejected)
+    }
+
+    /// No step will use the connection again.
+    fn give_up(&self) {
+        self.watch.iter().for_each(|watch| watch.finish(|| self.abnormal_end()));
+    }
+
+    fn end_iteration(&self) {
+        let Some(watch) = self.watch.as_ref().filter(|watch| !watch.has_reported()) else { return };
+        watch.end_iteration(|| self.abnormal_end());
+        if watch.has_reported() {
+            self.mail.borrow_mut().trouble = None;
+        }
+    }
+
     async fn connect(&mut self, shared: &Shared, vu: Vu<'_>, trace: &Trace) -> Result<(), Failure> {
         if self.mail.borrow().has_ended {
-            self.client = None;
+            (self.client, self.watch) = (None, None);
             // A step fails for each connection that is lost, also between steps.
             if let Some(failure) = self.mail.borrow_mut().reset() {
                 return Err(failure);
@@ -174,6 +202,7 @@ impl<B: Broker> Peer<B> {
             self.client =
                 Some(Box::pin(B::open(shared, &self.server, &self.mail, vu, trace)).await?);
             trace.logged_in(start);
+            self.watch = Some(Watch::new(trace));
         }
         Ok(())
     }
@@ -306,10 +335,12 @@ impl<B: Broker> Peer<B> {
     }
 
     async fn close(&mut self) -> Result<(), Failure> {
-        match self.client.take().filter(|_| !self.mail.borrow().has_ended) {
+        let lost = self.watch.take().and_then(|watch| watch.hand_to_step(|| self.abnormal_end()));
+        let closed = match self.client.take().filter(|_| !self.mail.borrow().has_ended) {
             Some(mut client) => Box::pin(client.close()).await,
             None => Ok(()),
-        }
+        };
+        lost.map_or(closed, Err)
     }
 
     /// Counts the bytes since the last step.
@@ -446,6 +477,7 @@ impl<B: Broker> Protocol for Brokered<B> {
                 mail: Mailbox::default(),
                 stamper,
                 tallies: Vec::new(),
+                watch: None,
             });
             peers.len() - 1
         });
@@ -464,8 +496,13 @@ impl<B: Broker> Protocol for Brokered<B> {
         taken.map(|()| Outcome::Ok)
     }
 
+    fn end_iteration(session: &mut Session<B>, _is_whole: bool) {
+        session.peers.iter().for_each(Peer::end_iteration);
+    }
+
     async fn close(session: &mut Session<B>) {
         for peer in &mut session.peers {
+            peer.give_up();
             if let Err(Failure { message, .. }) = peer.close().await {
                 tracing::debug!(why = message, "a broker missed the end of a VU");
             }

@@ -47,7 +47,7 @@ static SECTION: Section = Section {
     name: "grpc",
     heading: "gRPC",
     anchor: "grpc",
-    doc: "Unary calls and streams over HTTP/2. `message` has the JSON format of Protocol Buffers; a list sends several messages to a method that takes a stream. Checks and captures read the response as JSON (`json(\"$.id\")`), as a list if the method returns a stream, and its status code as `status`: 0 is success. A response without a status, such as the 503 of a proxy, and a stream that the server resets get the status that gRPC prescribes. Responses may be compressed with gzip or deflate. An `Any` of an unknown type is read as its `@type`, and its `value` in base64.\n\nWith `open: true`, a stream stays open for later steps, which `send` messages, `expect` some, and `close` it. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier.",
+    doc: "Unary calls and streams over HTTP/2. `message` has the JSON format of Protocol Buffers; a list sends several messages to a method that takes a stream. Checks and captures read the response as JSON (`json(\"$.id\")`), as a list if the method returns a stream, and its status code as `status`: 0 is success. A response without a status, such as the 503 of a proxy, and a stream that the server resets get the status that gRPC prescribes. Responses may be compressed with gzip or deflate. An `Any` of an unknown type is read as its `@type`, and its `value` in base64.\n\nWith `open: true`, a stream stays open for later steps, which `send` messages, `expect` some, and `close` it. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier. A stream that ends with an error fails the next step that uses it; without one, it [counts as a failed request](connections.md#streams-that-end-between-steps) of the step that opened it.",
     required: &[],
     keys: &[
         key(
@@ -386,6 +386,10 @@ impl Protocol for Grpc {
         Session::new(core)
     }
 
+    fn end_iteration(session: &mut Session, _is_whole: bool) {
+        session.end_iteration();
+    }
+
     async fn call(
         session: &mut Session,
         call: &Call,
@@ -543,6 +547,9 @@ async fn whole(
     let wanted = std::mem::replace(&mut answer.keep, Keep::Nothing);
     if looks {
         answer.keep = Keep::All(KEPT_BYTES_MAX);
+    }
+    if typed.is_stream {
+        answer.trace.pace().restart();
     }
     let due = call.deadline.map(|deadline| clock::now() + deadline);
     let reply = exchange(core, &call.server, &typed.request, answer).await;

@@ -28,6 +28,7 @@ use tokio::io::{AsyncRead as _, ReadBuf};
 use crate::answer::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
 use crate::http::HttpSettings;
 use crate::http::Response;
+use crate::pace::Pace;
 use crate::payload::Payload;
 use crate::protocol::Pump;
 pub(crate) use head::Head;
@@ -193,6 +194,8 @@ struct Stream {
     window: i64,
     /// Bytes that the server does not know to be taken.
     taken: u32,
+    /// Present if each part of the body is an event.
+    pace: Option<Rc<Pace>>,
 }
 
 /// Identifiers count up: they are their own hash, spread.
@@ -376,6 +379,7 @@ impl State {
             is_read: request.is_open,
             window: self.initial_window,
             taken: 0,
+            pace: None,
         };
         self.streams.insert(id, stream);
         if !is_whole {
@@ -383,6 +387,12 @@ impl State {
         }
         self.wake_carrier();
         (id, length)
+    }
+
+    fn set_pace(&mut self, id: u32, pace: &Rc<Pace>) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.pace = Some(Rc::clone(pace));
+        }
     }
 
     /// Sends of a body what the server's windows allow.
@@ -596,6 +606,9 @@ impl State {
             stream.bytes_in += payload.len() as u64 + 9;
             let limit = stream.keep.limit(stream.reply.response.status);
             stream.kept.add(limit, body);
+            if let Some(pace) = stream.pace.as_ref().filter(|_| !body.is_empty()) {
+                pace.on_event(clock::now());
+            }
             if stream.kept.is_over() && stream.done.is_none() && flags & END_STREAM == 0 {
                 self.reset(id, CANCEL);
                 self.end(id, Ok(()));
@@ -853,6 +866,10 @@ impl Connection {
             Keep::All(_) => answer.kept.another(),
         };
         let (id, head) = state.send(request, answer.keep, kept);
+        // Server-sent events have their own reader, which knows where each ends.
+        if let Some(pace) = answer.trace.known_pace().filter(|_| answer.kept.events.is_none()) {
+            state.set_pace(id, pace);
+        }
         answer.trace.peer.replace(Some(Rc::clone(&self.peer)));
         answer.trace.sent(head + request.body.len());
         Ok(id)
@@ -934,6 +951,22 @@ impl Duplex {
     /// Why it has ended, if it has failed.
     pub(crate) fn failure(&self) -> Option<Failure> {
         self.look(|stream| stream.done.as_ref()?.as_ref().err().map(Why::failure))
+    }
+
+    /// As [`Self::end`], but it takes nothing away, and has only the statuses of the reply.
+    pub(crate) fn peek_end(&self) -> Option<Result<Reply, Failure>> {
+        self.look(|stream| {
+            let response = Response { status: stream.reply.response.status, ..Response::default() };
+            Some(match stream.done.as_ref()? {
+                Ok(()) => Ok(Reply { response, grpc: stream.reply.grpc.clone(), ..stream.reply }),
+                Err(why) => Err(why.failure()),
+            })
+        })
+    }
+
+    /// Notes the arrivals of the response's parts in this pace from now on.
+    pub(crate) fn set_pace(&self, pace: &Rc<Pace>) {
+        self.exchange.state.borrow_mut().set_pace(self.exchange.id, pace);
     }
 
     /// A header of the response.

@@ -41,6 +41,7 @@ mod udp;
 mod url_template;
 mod verify;
 mod view;
+mod watch;
 mod websocket;
 mod wire;
 
@@ -63,3 +64,4 @@ pub use script::{Counts, Event, EventKind, ScriptCall, connection_of};
 pub use step::{Planned, Ready, VariableCall, check};
 pub use url_template::Base;
 pub use view::{ResponseView, readable_body, whole_body};
+pub use watch::Watch;

@@ -15,6 +15,7 @@ use crate::answer::{Answer, KEPT_BYTES_MAX, Trace};
 use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of, host_and_port};
 use crate::spec::Kind::{Bool, Count, List, Template};
 use crate::spec::{Section, Spec, key, sub};
+use crate::watch::Watch;
 use reply::{Piece, Scan};
 
 /// Redis.
@@ -24,7 +25,7 @@ static SECTION: Section = Section {
     name: "redis",
     heading: "Redis",
     anchor: "redis",
-    doc: "`redis: { to: \"cache.example.com:6379\", command: [ GET, \"user:${vu.id}\" ] }`. Each VU keeps its connection, so that transactions can span steps. Checks and captures read the reply as `body`: text and numbers as they are, several values as JSON, and nothing for a key that does not exist. An error reply fails the request, also among the replies of `EXEC`. After `HELLO 3`, replies are read as RESP3. `SUBSCRIBE` waits for the confirmation of each channel; published messages are skipped.",
+    doc: "`redis: { to: \"cache.example.com:6379\", command: [ GET, \"user:${vu.id}\" ] }`. Each VU keeps its connection, so that transactions can span steps. Checks and captures read the reply as `body`: text and numbers as they are, several values as JSON, and nothing for a key that does not exist. An error reply fails the request, also among the replies of `EXEC`. After `HELLO 3`, replies are read as RESP3. `SUBSCRIBE` waits for the confirmation of each channel; published messages are skipped. If the server closes a connection with subscriptions, that [counts as a failed request](connections.md#streams-that-end-between-steps).",
     required: &["to", "command"],
     keys: &[
         key("to", Template, "", "Address of the server, as `host:port`"),
@@ -65,6 +66,8 @@ struct Connection {
     /// What was read beyond the last reply.
     received: Vec<u8>,
     is_subscribed: bool,
+    /// Present while it has subscriptions.
+    watch: Option<Watch>,
 }
 
 /// A step.
@@ -80,6 +83,12 @@ pub(crate) struct Call {
 pub(crate) struct Session {
     shared: Shared,
     open: Vec<Connection>,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.open.iter().for_each(Connection::give_up);
+    }
 }
 
 impl Protocol for Redis {
@@ -150,12 +159,18 @@ impl Protocol for Redis {
         // Taken out: if this call is cut, what comes after it must not read its reply.
         let found = session.open.iter().position(|open| open.server == call.server);
         let found = found.map(|found| session.open.swap_remove(found));
-        let mut connection = match found.filter(Connection::is_usable) {
-            Some(connection) => connection,
-            None => Connection::open(&session.shared, &call.server, vu, answer.trace).await?,
+        let mut connection = match found {
+            Some(connection) if connection.is_usable() => connection,
+            closed => {
+                closed.into_iter().for_each(|connection| connection.give_up());
+                Connection::open(&session.shared, &call.server, vu, answer.trace).await?
+            }
         };
         connection.send(&call.command.bytes, answer.trace).await?;
         let (bytes, error) = connection.reply(&session.shared, &call.command, answer.trace).await?;
+        let watch = connection.watch.take();
+        connection.watch =
+            connection.is_subscribed.then(|| watch.unwrap_or_else(|| Watch::new(answer.trace)));
         session.open.push(connection);
         let invalid = |why| Failure::new(Outcome::Protocol, why);
         match reply::piece(&bytes).map_err(invalid)? {
@@ -178,6 +193,12 @@ impl Protocol for Redis {
         let Some(error) = error else { return Ok(Outcome::Ok) };
         answer.reason = error;
         Ok(Outcome::Rejected)
+    }
+
+    fn end_iteration(session: &mut Session, _is_whole: bool) {
+        for connection in &session.open {
+            connection.watch.iter().for_each(|it| it.end_iteration(|| connection.abnormal_end()));
+        }
     }
 }
 
@@ -210,6 +231,7 @@ impl Connection {
             last_reply: clock::now(),
             received: Vec::new(),
             is_subscribed: false,
+            watch: None,
         };
         let greeting: Vec<&[u8]> = server.greeting.iter().map(|command| &*command.bytes).collect();
         if !greeting.is_empty() {
@@ -227,6 +249,17 @@ impl Connection {
     fn is_usable(&self) -> bool {
         self.last_reply.elapsed() < IDLE_MIN
             || !(if self.is_subscribed { self.stream.has_ended() } else { self.stream.is_closed() })
+    }
+
+    /// Servers never close a connection with subscriptions for being idle.
+    fn abnormal_end(&self) -> Option<Failure> {
+        let message = "the server closed a connection with subscriptions";
+        self.stream.has_ended().then(|| Failure::new(Outcome::Reset, message))
+    }
+
+    /// No step will use it again.
+    fn give_up(&self) {
+        self.watch.iter().for_each(|watch| watch.finish(|| self.abnormal_end()));
     }
 
     async fn send(&mut self, bytes: &[u8], trace: &Trace) -> Result<(), Failure> {

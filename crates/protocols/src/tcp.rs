@@ -14,6 +14,8 @@ use crate::protocol::{Files, Keys, Protocol, Shared, Vu, address_of, host_and_po
 use crate::script::{Counts, connection_of};
 use crate::spec::Kind::{Bool, Count, Template, Text};
 use crate::spec::{Section, Spec, key, sub};
+use crate::watch::Watch;
+use crate::wire::lost;
 use sockets::{Sockets, Step};
 
 /// TCP.
@@ -23,7 +25,7 @@ static SECTION: Section = Section {
     name: "tcp",
     heading: "TCP",
     anchor: "tcp",
-    doc: "`tcp: { to: \"cache.example.com:6379\", send: \"PING\\r\\n\", until: \"\\r\\n\" }`. Each VU keeps its connection to an address until it is closed. Checks and captures read the received bytes as `body`. What arrives beyond `until` or `bytes` is left for a following step that only reads.",
+    doc: "`tcp: { to: \"cache.example.com:6379\", send: \"PING\\r\\n\", until: \"\\r\\n\" }`. Each VU keeps its connection to an address until it is closed. Checks and captures read the received bytes as `body`. What arrives beyond `until` or `bytes` is left for a following step that only reads. If the server resets a connection and no later step fails for that, it [counts as a failed request](connections.md#streams-that-end-between-steps) of the step that opened it.",
     required: &["to"],
     keys: &[
         key("to", Template, "", "Address to connect to, as `host:port`"),
@@ -79,9 +81,33 @@ pub(crate) struct Exchange {
 /// Connections of a VU.
 pub(crate) struct Session {
     shared: Shared,
-    /// Each with what was read beyond the last response.
-    open: Vec<(Origin, (Stream, Vec<u8>))>,
+    open: Vec<Idle>,
     sockets: Sockets,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        for Idle { stream, reset, watch, .. } in &mut self.open {
+            watch.finish(|| abnormal_end(stream, reset));
+        }
+    }
+}
+
+/// A connection between steps.
+struct Idle {
+    origin: Origin,
+    stream: Stream,
+    /// What was read beyond the last response.
+    received: Vec<u8>,
+    /// The system tells of it only once.
+    reset: Option<Failure>,
+    watch: Watch,
+}
+
+/// An orderly close is none: many servers close after their response.
+fn abnormal_end(stream: &Stream, known: &mut Option<Failure>) -> Option<Failure> {
+    *known = known.take().or_else(|| stream.take_error().map(lost));
+    known.clone()
 }
 
 impl Protocol for Tcp {
@@ -156,17 +182,19 @@ impl Protocol for Tcp {
                 return session.sockets.take(step, &session.shared, vu, answer).await;
             }
         };
-        let lost = |error: std::io::Error| Failure::new(Outcome::Reset, error.to_string());
         // Taken out: if this call is cut, what comes after it must not read its answer.
-        let found = session.open.iter().position(|(origin, _)| *origin == call.origin);
-        let (mut stream, mut received) = match found {
-            Some(found) => session.open.swap_remove(found).1,
+        let found = session.open.iter().position(|idle| idle.origin == call.origin);
+        let (mut stream, mut received, mut reset, watch) = match found {
+            Some(found) => {
+                let Idle { stream, received, reset, watch, .. } = session.open.swap_remove(found);
+                (stream, received, reset, Some(watch))
+            }
             None => {
                 let (dialer, tickets) = (&session.shared.dialer, Some(vu.tickets));
                 let (stream, opened) =
                     dialer.dial_for(&call.origin, Traffic::Other, &[], tickets).await?;
                 answer.trace.opened(opened);
-                (stream, Vec::new())
+                (stream, Vec::new(), None, None)
             }
         };
         if !call.send.is_empty() {
@@ -200,8 +228,21 @@ impl Protocol for Tcp {
         };
         answer.keep_message("", &received[..length]);
         if !call.closes {
-            session.open.push((call.origin.clone(), (stream, received[length..].to_vec())));
+            let (origin, received) = (call.origin.clone(), received[length..].to_vec());
+            let watch = watch.unwrap_or_else(|| Watch::new(answer.trace));
+            session.open.push(Idle { origin, stream, received, reset, watch });
+            return Ok(Outcome::Ok);
         }
-        Ok(Outcome::Ok)
+        // After a whole response, the server may end the connection as it likes.
+        let watch = watch.filter(|_| matches!(call.end, End::None));
+        let end = watch.and_then(|watch| watch.hand_to_step(|| abnormal_end(&stream, &mut reset)));
+        end.map_or(Ok(Outcome::Ok), Err)
+    }
+
+    fn end_iteration(session: &mut Session, _is_whole: bool) {
+        session.open.retain_mut(|Idle { stream, reset, watch, .. }| {
+            watch.end_iteration(|| abnormal_end(stream, reset));
+            !watch.has_reported()
+        });
     }
 }

@@ -26,6 +26,7 @@ use crate::protocol::{Files, Keys, Protocol, Pump, Shared, Vu};
 use crate::script::{Counts, EventKind, connection_of, listened};
 use crate::spec::Kind::{Bool, Count, List, Map, Template, Text};
 use crate::spec::{self, MetricSpec, Section, Spec, key, sub};
+use crate::watch::Watch;
 use frames::{Broken, Deflate, Kind, Message, Reader};
 use futures_util::StreamExt as _;
 use handshake::Opening;
@@ -54,7 +55,7 @@ static SECTION: Section = Section {
     name: "websocket",
     heading: "WebSocket",
     anchor: "websocket",
-    doc: "A connection stays open between steps, and across iterations of a VU, until `close` or the next `connect`. `connect` uses the cookie jar of the VU, and follows redirects like a GET request. `expect` waits for a message and skips others; checks and captures read it as `body`. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier; expect a text that is unique, so that a late reply cannot answer the next message. Once the server has closed the connection, steps fail until the next `connect`. `examples/subscription.yaml` uses this for a GraphQL subscription.",
+    doc: "A connection stays open between steps, and across iterations of a VU, until `close` or the next `connect`. `connect` uses the cookie jar of the VU, and follows redirects like a GET request. `expect` waits for a message and skips others; checks and captures read it as `body`. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier; expect a text that is unique, so that a late reply cannot answer the next message. Once the server has closed the connection, `send` and `expect` fail until the next `connect`. Any end but a normal closure (code 1000) also fails `close`, unless an earlier step has failed for it; without such a step, it [counts as a failed request](connections.md#streams-that-end-between-steps) of `connect`. `examples/subscription.yaml` uses this for a GraphQL subscription.",
     required: &[],
     keys: &[
         key(
@@ -268,12 +269,19 @@ impl Socket {
 
 struct Open {
     link: Rc<Link>,
+    watch: Watch,
     _reader: Pump,
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.watch.finish(|| self.abnormal_end());
+    }
 }
 
 impl Open {
     /// Lets a task read until the connection ends.
-    fn new(socket: Socket, core: &Rc<Core>) -> Self {
+    fn new(socket: Socket, core: &Rc<Core>, watch: Watch) -> Self {
         let link = Rc::new(Link { socket: RefCell::new(socket), news: Notify::new() });
         let (read, core) = (Rc::clone(&link), Rc::clone(core));
         let reader = Pump::new(std::future::poll_fn(move |cx| {
@@ -285,7 +293,21 @@ impl Open {
             read.news.notify_one();
             end.map(|end| socket.inbox.end = Some(end))
         }));
-        Self { link, _reader: reader }
+        Self { link, watch, _reader: reader }
+    }
+
+    /// The end of the connection, unless the server has closed it normally. Call it before this side
+    /// closes: servers answer that in many ways.
+    fn abnormal_end(&self) -> Option<Failure> {
+        let socket = self.link.socket.borrow();
+        let end = socket.inbox.end.as_ref().filter(|end| end.code != frames::NORMAL)?;
+        Some(Failure::new(end.outcome, &end.why))
+    }
+
+    /// The failure of a step that has met the end.
+    fn noticed(&self, end: End) -> Failure {
+        self.watch.turn_off();
+        Failure::new(end.outcome, end.why)
     }
 
     /// The next message, or the end after the last one.
@@ -451,15 +473,17 @@ impl Protocol for WebSocket {
                     waker: Waker::noop().clone(),
                 };
                 new.inbox.end = new.hear(core, &rest);
-                session.open.insert(*socket, Open::new(new, core));
+                session.open.insert(*socket, Open::new(new, core, Watch::new(answer.trace)));
                 return Ok(Outcome::Ok);
             }
             What::Close(data) => {
-                if let Some(open) = session.open.remove(socket) {
+                let Some(open) = session.open.remove(socket) else { return Ok(Outcome::Ok) };
+                let lost = open.watch.hand_to_step(|| open.abnormal_end());
+                if lost.is_none() {
                     end(&open, &session.core, data.clone()).await;
-                    open.count(answer);
                 }
-                return Ok(Outcome::Ok);
+                open.count(answer);
+                return lost.map_or(Ok(Outcome::Ok), Err);
             }
             What::Listen(sockets) => {
                 listen(session, sockets, answer).await;
@@ -476,7 +500,7 @@ impl Protocol for WebSocket {
             let end = open.link.socket.borrow().inbox.end.clone().filter(|_| *socket == 0);
             if let Some(end) = end {
                 open.count(answer);
-                return Err(Failure::new(end.outcome, end.why));
+                return Err(open.noticed(end));
             }
             if expect.is_some() {
                 // What has arrived before the message is no reply to it.
@@ -484,7 +508,7 @@ impl Protocol for WebSocket {
             }
             answer.trace.sent(message.data.len());
             let result = open.send(&session.core, message).await;
-            result.map_err(|error| Failure::new(Outcome::Reset, error.to_string()))?;
+            result.map_err(|error| open.noticed(End::lost(error)))?;
         }
         let result = match expect {
             None => Ok(Outcome::Ok),
@@ -494,8 +518,13 @@ impl Protocol for WebSocket {
         result
     }
 
+    fn end_iteration(session: &mut Session, _is_whole: bool) {
+        session.open.values().for_each(|open| open.watch.end_iteration(|| open.abnormal_end()));
+    }
+
     async fn close(session: &mut Session) {
         let open = std::mem::take(&mut session.open);
+        open.values().for_each(|open| open.watch.finish(|| open.abnormal_end()));
         let code = |socket: u64| if socket == 0 { frames::NORMAL } else { GOING_AWAY };
         let ends = (open.iter())
             .map(|(socket, open)| end(open, &session.core, code(*socket).to_be_bytes().to_vec()));
@@ -574,7 +603,7 @@ async fn expected(open: &Open, text: &str, answer: &mut Answer<'_>) -> Result<Ou
                     return Ok(Outcome::Ok);
                 }
             }
-            Some(Err(end)) => return Err(Failure::new(end.outcome, end.why)),
+            Some(Err(end)) => return Err(open.noticed(end)),
             None => open.link.news.notified().await,
         }
     }

@@ -42,7 +42,7 @@ impl Caller for Talk {
     }
 
     fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<CallAnswer> {
-        let Tried { result, is_late, end, values } = tried;
+        let Tried { result, is_late, end, values, .. } = tried;
         let (outcome, error) = match result {
             Ok(ended) => ended,
             Err(failure) if is_late => (failure.outcome, "request timeout".to_owned()),

@@ -37,6 +37,9 @@ pub(crate) trait Caller {
         None
     }
 
+    /// Takes what a try has measured until its VU was cut.
+    fn on_cut(&self, _flight: &Flight, _answer: &mut Answer<'_>) {}
+
     /// Decides how a try ended. Its response is in `user.net.kept`.
     fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<Self::Made>;
 }
@@ -75,6 +78,23 @@ pub(crate) struct Tried {
     pub(crate) end: Instant,
     /// Values of the protocol's own metrics.
     pub(crate) values: Vec<(usize, f64)>,
+    /// See [`Answer::last_silence`].
+    pub(crate) silence: Option<(usize, Duration)>,
+}
+
+/// The answer of a try that is under way. A try that ends takes the events out of it.
+struct Awaited<'a, C: Caller> {
+    answer: Answer<'a>,
+    caller: &'a C,
+    flight: &'a Flight,
+}
+
+impl<C: Caller> Drop for Awaited<'_, C> {
+    fn drop(&mut self) {
+        if self.answer.has_events() {
+            self.caller.on_cut(self.flight, &mut self.answer);
+        }
+    }
 }
 
 impl Tried {
@@ -126,11 +146,15 @@ impl User {
                 // The example of a request without a response must not show an earlier one.
                 kept.clear();
                 let keep = kept_of(caller.terms().keep, notes.is_some());
-                let mut answer = Answer::new(&flight.trace, keep, kept, notes.as_deref_mut());
-                let call = ready.call(&flight.run.protocols, sessions, &mut answer);
-                let (timeout, early) = (caller.terms().timeout, early_of(caller.terms(), &flight));
-                let result = watchdog.limit(start, timeout, early, pin!(call)).await;
-                let tried = tried(result, answer, caller.terms(), &flight);
+                let tried = {
+                    let answer = Answer::new(&flight.trace, keep, kept, notes.as_deref_mut());
+                    let mut awaited = Awaited { answer, caller, flight: &flight };
+                    let call = ready.call(&flight.run.protocols, sessions, &mut awaited.answer);
+                    let (timeout, early) =
+                        (caller.terms().timeout, early_of(caller.terms(), &flight));
+                    let result = watchdog.limit(start, timeout, early, pin!(call)).await;
+                    tried(result, &mut awaited.answer, caller.terms(), &flight)
+                };
                 let refused = caller
                     .with_token()
                     .filter(|_| !is_renewed && flight.trace.status.get() == Some(401));
@@ -363,7 +387,7 @@ fn early_of(terms: Terms, flight: &Flight) -> Option<(Duration, &Trace)> {
 /// Stops the clock of a try; `result` is `None` after a timeout.
 fn tried(
     result: Option<Result<Outcome, Failure>>,
-    mut answer: Answer<'_>,
+    answer: &mut Answer<'_>,
     terms: Terms,
     flight: &Flight,
 ) -> Tried {
@@ -375,12 +399,14 @@ fn tried(
     if let Some(late) = answer.late {
         flight.run.recorder.borrow_mut().lag(late);
     }
+    let silence = answer.last_silence(end).filter(|_| !matches!(result, Some(Ok(_))));
     let (is_late, values) = (result.is_none(), answer.take_values());
     let result = result.unwrap_or_else(|| {
         let limit = limit_of(terms.timeout, early_of(terms, flight));
         Err(Failure::new(Outcome::Timeout, format!("no response within {limit:?}")))
     });
-    Tried { result: result.map(|outcome| (outcome, answer.reason)), is_late, end, values }
+    let result = result.map(|outcome| (outcome, std::mem::take(&mut answer.reason)));
+    Tried { result, is_late, end, values, silence }
 }
 
 /// Whether a failure is one of those after which the step is tried again.

@@ -1,16 +1,19 @@
 //! A request of a test file.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::Retry;
-use hyperscale_protocols::{Planned, Ready};
+use hyperscale_protocols::{Answer, Planned, Ready};
 use tokio::task::yield_now;
 
 use super::{Caller, Judged, Role, Terms, Tried, UNSENT_PAUSE, User};
 use crate::flight::Flight;
 use crate::program::Request;
+use crate::run::Run;
+use crate::streams;
 
 /// What came of a request, from the best to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,6 +86,18 @@ impl User {
     }
 }
 
+impl Request {
+    /// Records the metrics of its protocol, and then the last silence of a stream.
+    fn record(&self, run: &Run, values: Vec<(usize, f64)>, silence: Option<(usize, Duration)>) {
+        for (metric, value) in values {
+            self.series.get(metric).iter().for_each(|series| series.record(run, value));
+        }
+        if let Some((metric, silence)) = silence {
+            self.series.get(metric).iter().for_each(|series| series.record_silence(run, silence));
+        }
+    }
+}
+
 impl Caller for Request {
     type Made = Ended;
 
@@ -101,17 +116,25 @@ impl Caller for Request {
         self.oauth.is_some().then_some(self)
     }
 
+    fn on_cut(&self, flight: &Flight, answer: &mut Answer<'_>) {
+        // These are the values of a failure, which a cut is not.
+        answer.values.clear();
+        let (silence, values) = (answer.last_silence(clock::now()), answer.take_values());
+        flight.run.as_due_at(flight.from, || self.record(&flight.run, values, silence));
+    }
+
     /// Decides by the exchange, the checks and the captures.
     fn judge(&self, user: &mut User, flight: &Flight, tried: Tried) -> Judged<Ended> {
         let (has_response, is_unsent) = (tried.result.is_ok(), tried.unsent().is_some());
-        for (metric, value) in tried.values {
-            if let Some(series) = self.series.get(metric) {
-                user.run.record_now(*series, value);
-            }
+        if !is_unsent {
+            self.record(&user.run, tried.values, tried.silence);
+        }
+        if let Some(watch) = flight.trace.take_watch() {
+            streams::watch(&watch, &user.run, flight.step);
         }
         for (number, metric, value) in flight.trace.take_provisional() {
             let values = user.net.provisional.get_or_insert_default();
-            values.extend(self.series.get(metric).map(|series| (number, (*series, value))));
+            values.extend(self.series.get(metric).map(|series| (number, (series.index, value))));
         }
         let (outcome, message) =
             tried.result.unwrap_or_else(|failure| (failure.outcome, failure.message));

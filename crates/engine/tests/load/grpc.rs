@@ -16,7 +16,7 @@ fn framed(is_compressed: bool, message: &[u8]) -> Vec<u8> {
 }
 
 /// Refuses so many streams, and answers the others as their header `x-do` says. Counts all streams.
-fn server(world: &World, refusals: u64) -> (String, Arc<AtomicU64>) {
+pub(super) fn server(world: &World, refusals: u64) -> (String, Arc<AtomicU64>) {
     let listener = world.runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let streams = Arc::<AtomicU64>::default();
@@ -83,7 +83,7 @@ async fn answer(
     out.send_trailers(trailers)
 }
 
-fn call(url: &str, action: &str, more: &str) -> String {
+pub(super) fn call(url: &str, action: &str, more: &str) -> String {
     format!(
         "grpc: {{ url: '{url}', call: shop.Store/Echo, proto: echo.proto, message: {{ id: 7 }}, \
          metadata: {{ x-do: '{action}' }}, {more} }}"

@@ -73,13 +73,17 @@ impl Status {
 
     /// Makes it the status of a step, and gives its outcome.
     pub(super) fn report(self, answer: &mut Answer<'_>) -> Outcome {
+        answer.trace.status.set(u16::try_from(self.code).ok());
+        let Some(error) = self.error() else { return Outcome::Ok };
+        answer.reason = error.message;
+        error.outcome
+    }
+
+    /// `None` for success.
+    pub(super) fn error(&self) -> Option<Failure> {
         let Self { code, message } = self;
-        answer.trace.status.set(u16::try_from(code).ok());
-        if code == 0 {
-            return Outcome::Ok;
-        }
-        answer.reason = format!("status {code} ({}): {message}", name_of(code));
-        Outcome::Rejected
+        let words = || format!("status {code} ({}): {message}", name_of(*code));
+        (*code != 0).then(|| Failure::new(Outcome::Rejected, words()))
     }
 }
 

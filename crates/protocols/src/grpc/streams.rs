@@ -20,6 +20,7 @@ use crate::answer::Answer;
 use crate::http::Resend;
 use crate::http2::Duplex;
 use crate::script::EventKind;
+use crate::watch::Watch;
 
 /// Streams of a script's VU.
 const STREAMS_MAX: usize = 1_000;
@@ -43,11 +44,22 @@ struct Stream {
     resend: Resend,
     /// Set when a message was too large.
     exceeded: Option<Status>,
+    watch: Watch,
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.watch.finish(|| self.abnormal_end());
+    }
 }
 
 impl Session {
     pub(super) fn new(core: &Rc<Core>) -> Self {
         Self { core: Rc::clone(core), streams: BTreeMap::new() }
+    }
+
+    pub(super) fn end_iteration(&self) {
+        self.streams.values().for_each(|it| it.watch.end_iteration(|| it.abnormal_end()));
     }
 
     pub(super) async fn part(
@@ -74,10 +86,19 @@ impl Session {
             }
             Part::Talk(message, text) => {
                 let stream = self.streams.get_mut(&number).ok_or_else(no_stream)?;
-                return stream.talk(core, message.as_ref(), text.as_deref(), answer).await;
+                let result = stream.talk(core, message.as_ref(), text.as_deref(), answer).await;
+                if !matches!(result, Ok(Outcome::Ok)) && stream.duplex.is_over() {
+                    stream.watch.turn_off();
+                }
+                return result;
             }
             Part::End => {
                 let mut stream = self.streams.remove(&number).ok_or_else(no_stream)?;
+                if stream.watch.has_reported() {
+                    return Ok(Outcome::Ok);
+                }
+                stream.watch.turn_off();
+                stream.duplex.set_pace(answer.trace.pace());
                 stream.finish();
                 // What nobody has waited for goes.
                 while stream.next(core, answer).await?.is_some() {}
@@ -139,9 +160,20 @@ impl Stream {
         let due = method.deadline.map(|deadline| clock::now() + deadline);
         let (server, mut resend) = (Rc::clone(&method.server), Resend::default());
         let duplex = begin(core, &server, &typed, &mut resend, answer).await?;
-        let replay = Some(Vec::new());
-        let mut stream =
-            Self { duplex, typed, server, due, replay, is_finished: false, resend, exceeded: None };
+        // For scripts, the request lasts as long as the stream.
+        duplex.set_pace(answer.trace.pace());
+        let (replay, watch) = (Some(Vec::new()), Watch::new(answer.trace));
+        let mut stream = Self {
+            duplex,
+            typed,
+            server,
+            due,
+            replay,
+            is_finished: false,
+            resend,
+            exceeded: None,
+            watch,
+        };
         if let Some(message) = &method.message {
             stream.send(message, answer).await?;
         }
@@ -246,6 +278,10 @@ impl Stream {
     fn outcome(&self, answer: &mut Answer<'_>) -> Option<Result<Outcome, Failure>> {
         let status = Status::of(self.duplex.end(answer)?, self.due);
         Some(status.map(|status| status.report(answer)))
+    }
+
+    fn abnormal_end(&self) -> Option<Failure> {
+        Status::of(self.duplex.peek_end()?, self.due).map_or_else(Some, |status| status.error())
     }
 
     /// The outcome of a step that needed the stream after its end.

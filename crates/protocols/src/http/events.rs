@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
@@ -34,6 +34,8 @@ pub(crate) trait Listener: std::fmt::Debug {
     fn hear(&mut self, data: &[u8], at: Instant);
     /// The values of a call that has not ended well.
     fn values(&self) -> Vec<(usize, f64)>;
+    /// See [`crate::Answer::last_silence`].
+    fn silence(&self, now: Instant) -> Option<(usize, Duration)>;
 }
 
 /// The events of a response so far.
@@ -177,6 +179,15 @@ impl Events {
         let first = self.first.map(|first| (1, first));
         let heard = self.listener.iter().flat_map(|listener| listener.borrow().values());
         count.into_iter().chain(first).chain(self.gaps.iter().map(|gap| (2, *gap))).chain(heard)
+    }
+
+    /// See [`crate::Answer::last_silence`].
+    pub(crate) fn silence(&self, now: Instant) -> Option<(usize, Duration)> {
+        if let Some(listener) = &self.listener {
+            return listener.borrow().silence(now);
+        }
+        let metric = if self.first.is_some() { 2 } else { 1 };
+        (!self.is_over).then(|| (metric, now.saturating_duration_since(self.last)))
     }
 
     /// What a response lacks that has ended.

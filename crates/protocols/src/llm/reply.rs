@@ -197,6 +197,15 @@ impl Listener for Reply {
             .chain(self.gaps.iter().map(|gap| (Metric::ChunkGap as usize, *gap)))
             .collect()
     }
+
+    fn silence(&self, now: Instant) -> Option<(usize, Duration)> {
+        let (metric, since) = match self.output {
+            _ if self.is_done || self.finish_reason.is_some() => return None,
+            Some((_, last)) => (Metric::ChunkGap, last),
+            None => (Metric::FirstToken, self.start),
+        };
+        Some((metric as usize, now.saturating_duration_since(since)))
+    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,9 @@ use hyperscale_metrics::{
     BuiltIn, DatacenterFilter, Filter, FlowMetric, Source, matches_any, matches_pattern,
 };
 use hyperscale_plan::units::shorten;
-use hyperscale_plan::{Action, Datacenters, Plan, StepName, Tags, Workflow, walk};
+use hyperscale_plan::{
+    Action, Datacenters, Plan, StepName, Tags, Workflow, failed_step_reason, walk,
+};
 use hyperscale_protocols::{find, metrics_of};
 
 use super::Compiler;
@@ -112,6 +114,12 @@ fn add_series<'p>(
     let tagged = |tags| Series { workflow: &workflow.name, tags, ..Series::default() };
     if flow.is_some_and(|flow| flow.tag().is_none()) {
         return all.push(tagged(Tags::default()));
+    }
+    if let Some(tag) =
+        flow.filter(|it| *it == FlowMetric::IterationFailures).and_then(FlowMetric::tag)
+    {
+        let steps = plan.steps.iter().filter(|step| step.workflow_name() == workflow.name);
+        all.extend(steps.map(|step| tagged(Tags::from_iter([(tag, failed_step_reason(step))]))));
     }
     walk::steps(workflow, &mut |step| {
         all.extend(match (&step.action, flow) {

@@ -1043,6 +1043,7 @@ thresholds:
   - event_gap.max{step=shop/feed} < 1s
   - group_duration.max{group=of the script} < 1s
   - iteration_failures{reason=*maximum of 3} == 0
+  - iteration_failures{reason=step*shop/feed*failed} == 0
   - loops_at_max{loop=while*} == 0
   - iteration_duration.max{workflow=scripted} < 1s
   - { expect: failed < 1%, datacenter: anywhere }
