@@ -265,7 +265,8 @@ fn a_body_that_could_not_be_read_is_never_not_found() {
         ("/gzip", by_regex, 1, None),
         ("/plain", by_json, 1, None),
         ("/cut", by_json, 1, None),
-        ("/gzip", check, 1, Some("/page/200")),
+        ("/gzip", check, 1, None),
+        ("/huge", check, 1, Some("/page/200")),
         ("/empty", by_json, 0, Some("/page/none")),
     ];
     for (path, look, failed, next) in rows {

@@ -168,21 +168,36 @@ workflows:
 fn a_worker_allows_no_protocol_what_it_denies() {
     let mut world = World::new();
     world.config.targets.deny = vec!["127.0.0.1".parse().unwrap()];
-    let text = r#"
-workflows:
-  main:
-    load: { vus: 1, iterations: 1 }
-    steps:
-      - { websocket: { connect: "ws://127.0.0.1:9/" } }
-      - { tcp: { to: "127.0.0.1:9", send: x } }
-      - { udp: { to: "127.0.0.1:9", send: x } }
-"#;
+    for step in [
+        "get: 'http://127.0.0.1:9/'",
+        "get: 'https://127.0.0.1:9/'",
+        "websocket: { connect: 'ws://127.0.0.1:9/' }",
+        "tcp: { to: '127.0.0.1:9', send: x }",
+        "udp: { to: '127.0.0.1:9', send: x }",
+        "grpc: { url: 'http://127.0.0.1:9', call: by.Reflection/Get }",
+        "grpc: { url: 'http://127.0.0.1:9', call: grpc.health.v1.Health/Watch, open: true }",
+        "redis: { to: '127.0.0.1:9', command: [ PING ] }",
+        "llm: { url: 'http://127.0.0.1:9/v1', model: m, prompt: p }",
+        "sql: { url: 'postgres://u@127.0.0.1:9/d', query: SELECT 1 }",
+        "sql: { url: 'mysql://u@127.0.0.1:9/d', query: SELECT 1 }",
+        "kafka: { url: 'kafka://127.0.0.1:9', publish: a, send: x }",
+        "mqtt: { url: 'mqtt://127.0.0.1:9', publish: a, send: x }",
+        "nats: { url: 'nats://127.0.0.1:9', publish: a, send: x }",
+        "amqp: { url: 'amqp://127.0.0.1:9', publish: a, send: x }",
+    ] {
+        let protocol = hyperscale_protocols::find(step.split(':').next().unwrap());
+        if protocol.is_some_and(|slot| hyperscale_protocols::ALL[slot].lack().is_some()) {
+            continue;
+        }
+        let text = format!("workflows: {{ main: {{ load: once, steps: [ {step} ] }} }}");
 
-    let seen = world.run_with(written(&world, text), |_| {});
+        let seen = world.run_with(written(&world, &text), |_| {});
 
-    let errors = errors(&seen);
-    assert_eq!(errors.len(), 3);
-    assert!(errors.iter().all(|error| error.contains("--deny-target")), "{errors:?}");
+        let errors = errors(&seen);
+        assert!(matches!(errors[..], [error] if error.contains("--deny-target")), "{errors:?}");
+        assert_eq!(seen.figures.requests(), 0, "{step}");
+        assert_eq!(counts(&seen).missing_for(LoadCause::TargetDenied), 1, "{step}");
+    }
 }
 
 #[test]

@@ -266,11 +266,11 @@ fn a_redirect_to_nowhere_is_a_protocol_failure() {
 }
 
 #[test]
-fn compressed_nonsense_fails_the_check_that_looks_at_it() {
+fn compressed_nonsense_fails_with_or_without_a_check() {
     let nonsense = "HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: 4\r\n\r\nxxxx";
-    ends_in("ok", "", &at(says(nonsense)));
+    ends_in("protocol", "cannot decode", &at(says(nonsense)));
     let check = ", check: [ 'body.contains(\"hello\")' ]";
-    ends_in_with("check_failed", "check failed", &at(says(nonsense)), check);
+    ends_in_with("protocol", "cannot decode", &at(says(nonsense)), check);
 }
 
 #[test]
