@@ -109,7 +109,7 @@ fn the_end_of_a_websocket_counts_once_whatever_follows() {
         assert_eq!((failed_steps(&seen), seen.figures.requests()), (vec![failed_step], requests));
         assert_eq!(errors(&seen).len(), 1, "{rest}");
         assert!(errors(&seen)[0].contains("1011 oops"), "{:?}", errors(&seen));
-        let (_, open) = seen.figures.steps.iter().next().unwrap();
+        let (_, open) = seen.figures.steps.first().unwrap();
         assert_eq!(open.latency.len(), 1, "the end has no latency");
     }
 }
