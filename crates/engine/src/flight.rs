@@ -64,6 +64,22 @@ impl Flight {
         self.count(&self.sample(outcome, end), end);
     }
 
+    /// A connection that did not open in time would have taken longer still. One that was refused at once
+    /// has no time.
+    pub(crate) fn note_unconnected(&self, outcome: Outcome, end: Instant) {
+        let (trace, net) = (&self.trace, &self.run.plan().net);
+        let took = end.saturating_duration_since(self.start);
+        let (time, is_late) = match outcome {
+            Outcome::Timeout => (&trace.connect, true),
+            Outcome::Connect => (&trace.connect, took >= net.connect_timeout),
+            Outcome::Tls => (&trace.tls, took >= net.tls_timeout),
+            _ => return,
+        };
+        if is_late && trace.bytes_out.get() == 0 && trace.connect.get().is_none() {
+            time.set(Some(took));
+        }
+    }
+
     /// Remembers a try that failed, and is followed by another.
     pub(crate) fn fail_try(&mut self, outcome: Outcome, end: Instant) {
         self.failed = Some(Box::new(self.sample(outcome, end)));

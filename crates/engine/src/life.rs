@@ -73,54 +73,57 @@ impl User {
     }
 
     /// Returns the cause if the VU ends by itself.
-    async fn iterate(&mut self, quota: Quota) -> Option<LoadCause> {
-        let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
-        let mut cause = None;
-        if !run.program.setup.is_empty() {
-            // Done once: it must not make every user's task larger.
-            if let Err(failed) = Box::pin(self.set_up(quota)).await {
-                cause = failed;
-                control.leave();
+    #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
+    fn iterate(&mut self, quota: Quota) -> impl Future<Output = Option<LoadCause>> {
+        async move {
+            let (run, control) = (Rc::clone(&self.run), Rc::clone(&self.control));
+            let mut cause = None;
+            if !run.program.setup.is_empty() {
+                // Done once: it must not make every user's task larger.
+                if let Err(failed) = Box::pin(self.set_up(quota)).await {
+                    cause = failed;
+                    control.leave();
+                }
+                self.net.sessions.keep_cookies();
             }
-            self.net.sessions.keep_cookies();
-        }
-        while cause.is_none() && self.next_iteration(quota).await {
-            self.begun += 1;
-            run.begin_iteration(self.number);
-            let ended = control.until_cut(pin!(self.iteration(&run))).await;
-            self.count_iteration(ended.is_none());
-            if ended.is_some() && !self.has_requested && run.program.has_requests {
-                run.recorder.borrow_mut().idle_iteration();
+            while cause.is_none() && self.next_iteration(quota).await {
+                self.begun += 1;
+                run.begin_iteration(self.number);
+                let ended = control.until_cut(pin!(self.iteration(&run))).await;
+                self.count_iteration(ended.is_none());
+                if ended.is_some() && !self.has_requested && run.program.has_requests {
+                    run.recorder.borrow_mut().idle_iteration();
+                }
+                if ended == Some(Flow::Next) {
+                    run.publish(&self.locals);
+                } else if !run.program.finally.is_empty() {
+                    // It was cut or failed; the executor limits how long this may take.
+                    self.intended = None;
+                    self.steps(&run.program.finally).await;
+                }
+                self.end_iteration(ended == Some(Flow::Next));
+                if ended? == Flow::EndVu {
+                    cause = Some(self.end_cause());
+                } else if quota == Quota::Assigned {
+                    run.idle.borrow_mut().push(Rc::clone(&control));
+                }
             }
-            if ended == Some(Flow::Next) {
-                run.publish(&self.locals);
-            } else if !run.program.finally.is_empty() {
-                // It was cut or failed; the executor limits how long this may take.
+            if cause.is_none() && !control.is_leaving() && run.draws_rows() && run.lacks_rows() {
+                cause = Some(LoadCause::RowsUsedUp);
+            }
+            if !run.program.teardown.is_empty() {
                 self.intended = None;
-                self.steps(&run.program.finally).await;
+                control.until_cut(pin!(self.teardown(&run))).await;
+                self.cut_timers();
+                self.end_iteration(true);
             }
-            self.end_iteration(ended == Some(Flow::Next));
-            if ended? == Flow::EndVu {
-                cause = Some(self.end_cause());
-            } else if quota == Quota::Assigned {
-                run.idle.borrow_mut().push(Rc::clone(&control));
+            if let Some(close) = self.net.sessions.close() {
+                let close = Box::pin(tokio::time::timeout(CLOSE_MAX, close));
+                // Whatever does not end in time is cut.
+                let _ended = control.until_cut(pin!(close)).await;
             }
+            cause
         }
-        if cause.is_none() && !control.is_leaving() && run.draws_rows() && run.lacks_rows() {
-            cause = Some(LoadCause::RowsUsedUp);
-        }
-        if !run.program.teardown.is_empty() {
-            self.intended = None;
-            control.until_cut(pin!(self.teardown(&run))).await;
-            self.cut_timers();
-            self.end_iteration(true);
-        }
-        if let Some(close) = self.net.sessions.close() {
-            let close = Box::pin(tokio::time::timeout(CLOSE_MAX, close));
-            // Whatever does not end in time is cut.
-            let _ended = control.until_cut(pin!(close)).await;
-        }
-        cause
     }
 
     fn end_cause(&self) -> LoadCause {

@@ -19,7 +19,7 @@ use hyperscale_script::SharedArrays;
 use crate::Work;
 use crate::script::{ScriptOp, Sources};
 use crate::streams::StepSeries;
-use crate::user::Tokens;
+use crate::user::{FailedBy, Tokens};
 
 /// A workflow, ready to be run.
 #[derive(Debug)]
@@ -36,7 +36,9 @@ pub(crate) struct Program {
     /// The rows that belong to VUs.
     pub(crate) vu_rows: VuRows,
     pub(crate) iteration_duration: Option<SeriesIndex>,
-    pub(crate) failed_iterations: Option<SeriesIndex>,
+    failed_iterations: Option<SeriesIndex>,
+    /// The series of `failed_iterations` for those that a failed request ended.
+    ended_by_requests: Option<SeriesIndex>,
     /// The series of `iteration_failures` for each request.
     pub(crate) failed_steps: BTreeMap<StepIndex, SeriesIndex>,
     /// Whether VUs have pages or tokens.
@@ -158,6 +160,12 @@ impl Program {
         };
         let iteration_duration = maker.flow_series(FlowMetric::IterationDuration, "");
         let failed_iterations = maker.flow_series(FlowMetric::FailedIterations, "");
+        let ended_by_requests = failed_iterations.map(|series| {
+            let mut key = maker.recorder.key(series).0.clone();
+            let (name, value) = FlowMetric::ENDED_BY_REQUEST;
+            key.tags.set(name, value);
+            maker.recorder.series(key, FlowMetric::FailedIterations.kind())
+        });
         let steps = plan.steps.iter().zip((0..).map(StepIndex));
         let failed_steps = (steps.filter(|(step, _)| step.workflow == work.workflow()))
             .filter_map(|(step, index)| {
@@ -177,6 +185,7 @@ impl Program {
                 vu_rows: VuRows::of(plan, work.workflow(), (&work.slice, &work.rows.slice)),
                 iteration_duration,
                 failed_iterations,
+                ended_by_requests,
                 failed_steps,
                 has_visits: reads_pages || has_tokens,
                 tokens: Tokens::default(),
@@ -196,6 +205,11 @@ impl Program {
             Ok(program)
         };
         program().map_err(|error| error.to_string())
+    }
+
+    /// The series of `failed_iterations` for an iteration that this has failed, or nothing.
+    pub(crate) fn failed_iterations(&self, by: Option<FailedBy>) -> Option<SeriesIndex> {
+        if by == Some(FailedBy::Request) { self.ended_by_requests } else { self.failed_iterations }
     }
 }
 

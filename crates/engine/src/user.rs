@@ -45,7 +45,7 @@ pub(crate) enum Flow {
 
 /// The kind of step that has failed an iteration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FailedBy {
+pub(crate) enum FailedBy {
     /// `assert`, `fail`, or `on_max: fail`.
     Rule,
     Request,
@@ -90,7 +90,11 @@ pub(crate) struct User {
     /// Why the generator could not send a request of the iteration.
     pub(crate) unsent: Option<LoadCause>,
     /// The iteration and the groups whose durations are being measured, the innermost last.
-    timers: Vec<(SeriesIndex, Instant)>,
+    #[expect(
+        clippy::box_collection,
+        reason = "the fastest tests have none, and each task must stay small"
+    )]
+    timers: Option<Box<Vec<(SeriesIndex, Instant)>>>,
     /// Set if `stop: vu` ended it, not a failure.
     pub(crate) has_stopped: bool,
     /// What has failed the iteration, the setup or the teardown.
@@ -135,7 +139,7 @@ impl User {
             failed_by: None,
             first_due: None,
             unsent: None,
-            timers: Vec::new(),
+            timers: None,
             unleased: Duration::ZERO,
             streams: None,
             helpers: Vec::new(),
@@ -189,7 +193,10 @@ impl User {
         run.as_due_at(due, || {
             run.end_iteration(self.number, was_cut);
             if has_failed || (!was_cut && unsent.is_none()) {
-                run.record(run.program.failed_iterations, f64::from(u8::from(has_failed)));
+                run.record(
+                    run.program.failed_iterations(self.failed_by),
+                    f64::from(u8::from(has_failed)),
+                );
             }
         });
         match (unsent, self.limit.take().filter(|_| !was_cut)) {

@@ -192,6 +192,7 @@ fn threshold(
         during: None,
         for_at_least: Duration::ZERO,
         as_counted: true,
+        starts_at_zero: false,
     })
 }
 

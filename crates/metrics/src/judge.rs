@@ -96,14 +96,13 @@ pub fn judge<H: ToSparse>(
 }
 
 impl Threshold {
-    /// Its figure of these values, which were collected over some time. A count of nothing is 0.
+    /// Its figure of these values, which were collected over some time.
     #[must_use]
     pub fn value_of(&self, values: Option<&Values<Histogram>>, over: Duration) -> Option<f64> {
         match values {
             Some(values) if self.as_counted => values.aggregate_as_k6(self.aggregate, over),
             Some(values) => values.aggregate(self.aggregate, over),
-            None if self.as_counted => None,
-            None => matches!(self.aggregate, Aggregate::Count | Aggregate::Rate).then_some(0.0),
+            None => self.starts_at_zero.then_some(0.0),
         }
     }
 }

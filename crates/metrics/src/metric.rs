@@ -218,6 +218,9 @@ impl FlowMetric {
         Self::LoopsAtMax,
     ];
 
+    /// The tag of the series of `failed_iterations` that has those which a failed request ended.
+    pub const ENDED_BY_REQUEST: (&'static str, &'static str) = ("ended_by", "request");
+
     /// The metric of that name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {

@@ -41,6 +41,10 @@ pub struct Threshold {
     /// Judge what was counted, however little: nothing is 0, as in k6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub as_counted: bool,
+    /// The metric is a counter that the test declares, so it is 0 until it is raised. That of a protocol
+    /// has no data while the protocol cannot tell.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub starts_at_zero: bool,
 }
 
 /// Aggregate of a metric.
@@ -133,6 +137,7 @@ impl Threshold {
             during: None,
             for_at_least: Duration::ZERO,
             as_counted: false,
+            starts_at_zero: false,
         }
     }
 }

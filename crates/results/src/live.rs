@@ -1,7 +1,9 @@
 //! A job as it runs.
 
 use hyperscale_model::{JobId, JobState};
-use hyperscale_plan::{Amount, DatacenterFilter, Load, LoadKind, Threshold, Unit, Workflow};
+use hyperscale_plan::{
+    Amount, DatacenterFilter, FlowMetric, Load, LoadKind, Threshold, Unit, Workflow,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -272,6 +274,8 @@ pub fn threshold_scope(threshold: &Threshold) -> String {
         during,
         after,
     ];
-    let tags = filter.tags.iter().map(|(name, values)| named(&format!("{name} "), values));
+    // No test writes this one: it belongs to the thresholds that a test implies.
+    let tags = filter.tags.iter().filter(|(name, _)| *name != FlowMetric::ENDED_BY_REQUEST.0);
+    let tags = tags.map(|(name, values)| named(&format!("{name} "), values));
     parts.into_iter().chain(tags).flatten().collect::<Vec<_>>().join("; ")
 }

@@ -120,7 +120,9 @@ pub(crate) fn figure_of(threshold: &Threshold) -> String {
     let figure = if figure == "failed" { "the threshold on failures" } else { figure };
     match threshold_scope(threshold) {
         scope if scope.is_empty() => figure.to_owned(),
-        scope if scope.starts_with("from +") || scope.starts_with("after +") => format!("{figure} {scope}"),
+        scope if scope.starts_with("from +") || scope.starts_with("after +") => {
+            format!("{figure} {scope}")
+        }
         scope => format!("{figure} of {scope}"),
     }
 }

@@ -284,9 +284,16 @@ impl MetricSummary {
                 ..Self::new(&key.metric, key.unit.clone(), values, over)
             }));
         }
-        let counters =
-            plan.metrics.iter().filter(|it| it.kind == MetricKind::Counter && !plan.is_script());
-        for counter in counters {
+        // A counter that its steps never raised is 0.
+        let mut raised = Vec::new();
+        for workflow in &plan.workflows {
+            walk::steps(workflow, &mut |step| {
+                if let Action::Record { metric, .. } = &step.action {
+                    raised.extend(plan.metrics.get(metric.get()));
+                }
+            });
+        }
+        for counter in raised.into_iter().filter(|it| it.kind == MetricKind::Counter) {
             if metrics.iter().all(|known| known.name != counter.name) {
                 let zero = Values::new(MetricKind::Counter);
                 metrics.push(Self::new(&counter.name, counter.unit.clone(), &zero, over));

@@ -335,7 +335,22 @@ fn judge_verdict(case: &Case, seen: &Seen, account: &Value, not_received: f64) {
     let excused =
         if case.data == Data::Script { missing(account, "no_free_vu") } else { 0.0 } / planned;
     let share = account["missing"].as_f64().unwrap() / planned - excused;
-    let (expected, code) = if share > 0.1 + 1e-9 { ("inconclusive", 115) } else { ("passed", 0) };
+    // The load is short, so the requests that a lost worker can have sent may be 1 % of all. The target's
+    // log shows those that it did send.
+    let requests = seen.summary["totals"]["requests"].as_f64().unwrap();
+    let unreported = seen.log.len() as f64 - requests;
+    let doubt = seen.summary["thresholds"][0]["not_judged"].as_str();
+    assert!(
+        doubt.is_some() || unreported < 0.01 * seen.log.len() as f64,
+        "{unreported} unreported"
+    );
+    if doubt.is_some() && share <= 0.1 {
+        let is_ramp = matches!(case.load, Load::RampingRate | Load::RampingVus);
+        let has_lost_worker = case.fault == Fault::Kill || missing(account, "worker_lost") > 0.0;
+        assert!(has_lost_worker || (is_ramp && share > 0.0), "{doubt:?}");
+    }
+    let is_open = share > 0.1 + 1e-9 || doubt.is_some();
+    let (expected, code) = if is_open { ("inconclusive", 115) } else { ("passed", 0) };
     assert_eq!(verdict, expected);
     seen.ended.expect(code);
     assert_eq!(seen.ended.stdout.starts_with("INCONCLUSIVE: "), code == 115);

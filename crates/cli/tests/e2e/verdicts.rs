@@ -253,7 +253,8 @@ fn a_setup_that_takes_all_the_time_is_inconclusive_and_what_never_ends_is_named(
     stalled.stall(true);
     write(&format!("steps: [ {{ get: /x }}, {{ name: stalled, get: '{}/' }} ]", stalled.url));
     let (ended, _) = run(&world, "test.yaml", &[]);
-    for said in ["! no iteration ran to its end", "! no request of main/stalled ended in time"] {
+    for said in ["! no iteration ran to its end", "! main/stalled: 2 requests (100.0 %) unanswered"]
+    {
         assert!(ended.stdout.contains(said), "{ended}");
     }
 }

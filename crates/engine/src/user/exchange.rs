@@ -135,10 +135,11 @@ impl User {
         caller: &C,
     ) -> impl Future<Output = C::Made> {
         async move {
-            let mut start = clock::now();
-            if !self.run.lease.holds(start) {
-                start += Box::pin(self.wait_for_lease(start)).await;
-            }
+            let now = clock::now();
+            let mut start = match self.run.lease.holds(now) {
+                true => now,
+                false => now + Box::pin(self.wait_for_lease(now)).await,
+            };
             let mut flight = self.begin(caller.terms(), start);
             let (mut tries, mut is_renewed) = (0, false);
             loop {
@@ -170,7 +171,8 @@ impl User {
                 };
                 tries += u32::from(refused.is_none());
                 is_renewed |= refused.is_some();
-                start = Box::pin(self.wait_for_retry(&mut flight, again, refused)).await;
+                Box::pin(self.wait_for_retry(&mut flight, again, refused)).await;
+                start = flight.start;
             }
         }
     }
@@ -197,14 +199,14 @@ impl User {
         tried.end
     }
 
-    /// Returns the start of the next try, which has its own time limit. A request whose token was
+    /// Waits for the next try, which has its own time limit. A request whose token was
     /// refused gets another; without one, its next try fails in the same way.
     async fn wait_for_retry(
         &mut self,
         flight: &mut Flight,
         at: Instant,
         refused: Option<&Request>,
-    ) -> Instant {
+    ) {
         if let Some((request, oauth)) = refused.and_then(|it| Some((it, it.oauth.as_ref()?))) {
             self.authorize(request, oauth, true).await;
         }
@@ -219,7 +221,6 @@ impl User {
         }
         // Only now: a try that a stop prevents is none.
         self.run.as_due_at(flight.from, || self.run.recorder.borrow_mut().retry(flight.step));
-        flight.start
     }
 
     fn begin(&mut self, Terms { step, role, .. }: Terms, start: Instant) -> Flight {
@@ -267,6 +268,9 @@ impl User {
                 self.run.as_due_at(flight.from, || flight.withdraw());
             }
             return ControlFlow::Break((outcome, end, made));
+        }
+        if outcome != Outcome::Ok && ready.method_and_url().is_some() {
+            flight.note_unconnected(outcome, end);
         }
         let sample = |which| {
             if let Some(sampler) = flight.run.sampler.as_ref().filter(|_| C::IS_STEP) {

@@ -255,7 +255,7 @@ impl User {
     /// An iteration is counted at its end. A failed setup or teardown counts as one at once.
     fn note_failed(&mut self, by: FailedBy) {
         if self.failed_by.is_none() && !self.place.is_in_iteration {
-            self.run.record(self.run.program.failed_iterations, 1.0);
+            self.run.record(self.run.program.failed_iterations(Some(by)), 1.0);
         }
         self.failed_by.get_or_insert(by);
     }

@@ -17,16 +17,17 @@ impl User {
     /// Begins to measure, if the test records the duration.
     pub(super) fn start_timer(&mut self, series: Option<SeriesIndex>) {
         if let Some(series) = series {
-            if self.timers.capacity() == 0 {
-                self.timers.reserve_exact(1); // Most VUs need no other, and there are millions.
-            }
-            self.timers.push((series, self.own_time()));
+            let start = self.own_time();
+            // Most VUs need only one, and there are millions.
+            self.timers
+                .get_or_insert_with(|| Box::new(Vec::with_capacity(1)))
+                .push((series, start));
         }
     }
 
     /// Counts the time since the last start, unless the generator could not send a request in it.
     pub(super) fn stop_timer(&mut self, series: Option<SeriesIndex>) {
-        let Some((_, start)) = series.and_then(|_| self.timers.pop()) else { return };
+        let Some((_, start)) = series.and_then(|_| self.timers.as_mut()?.pop()) else { return };
         if self.unsent.is_none() {
             let seconds = self.own_time().saturating_duration_since(start).as_secs_f64();
             self.run.as_due_at(start + self.unleased, || self.run.record(series, seconds));
@@ -36,7 +37,8 @@ impl User {
     /// Counts the ages of all that a stop has cut. Without a lease, they have waited for the cluster.
     pub(crate) fn cut_timers(&mut self) {
         let (now, run) = (self.own_time(), &self.run);
-        for (series, start) in self.timers.drain(..).filter(|_| run.lease.holds(clock::now())) {
+        let open = self.timers.iter_mut().flat_map(|timers| timers.drain(..));
+        for (series, start) in open.filter(|_| run.lease.holds(clock::now())) {
             let age = now.saturating_duration_since(start);
             run.as_due_at(start + self.unleased, || {
                 run.recorder.borrow_mut().cut_short(series, age)

@@ -67,7 +67,7 @@ impl OwnedJob {
             };
             let not_judged = match end {
                 // As in k6, the thresholds of a script pass on no data.
-                Some(_) if !counts && !threshold.as_counted => Some(NEVER_BEGAN.to_owned()),
+                Some(_) if !counts && !self.plan.is_script() => Some(NEVER_BEGAN.to_owned()),
                 Some(_) | None => doubt.map(|doubt| doubt.to_string()),
             };
             let is_broken = !judged.holds && counts && not_judged.is_none();

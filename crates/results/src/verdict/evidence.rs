@@ -168,7 +168,7 @@ impl Evidence<'_> {
         let is_left_out = !sent.is_empty() && sent.iter().all(|it| it.is_left_out);
         // Missing load excuses no failure that was measured.
         let has_failed = !judged.holds && judged.value.is_some() && !is_left_out;
-        let is_of_script = threshold.as_counted;
+        let is_of_script = self.plan.is_script();
         let mut assessment = Assessment { judged, doubt: None, warning: None };
         if has_failed {
             return assessment;

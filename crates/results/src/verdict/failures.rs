@@ -29,7 +29,7 @@ impl UnjudgedFailures {
         scopes: &[Scoped<'_, SparseHistogram>],
     ) {
         // The tags of a script's requests are not known here, so each of its parts stands for all.
-        if threshold.as_counted && threshold.metric.starts_with("http_req_failed") {
+        if plan.is_script() && threshold.metric.starts_with("http_req_failed") {
             self.0.clear();
         }
         if threshold.metric != BuiltIn::Failed.definition().name {

@@ -195,6 +195,7 @@ fn implied(thresholds: &[Threshold]) -> Vec<Threshold> {
         let (count, equal) = (Aggregate::Count, Comparison::Equal);
         limits.push(Threshold::of(BuiltIn::Failed, count, equal, 0.0, "failed.count == 0"));
     }
+    let (by, request) = FlowMetric::ENDED_BY_REQUEST;
     let of_iterations = |limit: Threshold| Threshold {
         expression: limit.expression.replacen(failed, metric, 1),
         metric: metric.to_owned(),
@@ -202,6 +203,11 @@ fn implied(thresholds: &[Threshold]) -> Vec<Threshold> {
         for_at_least: Duration::ZERO,
         // No iteration has failed if none has ended.
         as_counted: true,
+        // The limit on `failed` has judged the requests that ended iterations.
+        filter: Filter {
+            tags: [(by.to_owned(), vec![format!("!{request}")])].into(),
+            ..Filter::default()
+        },
         ..limit
     };
     limits.into_iter().map(of_iterations).collect()
@@ -421,7 +427,12 @@ impl<'n> Compiler<'n> {
         }
         // What has never happened has no series.
         let as_counted = subject.flow.is_some() && subject.kind == MetricKind::Counter;
+        let starts_at_zero = subject.kind == MetricKind::Counter
+            && subject.built_in.is_none()
+            && subject.flow.is_none()
+            && hyperscale_protocols::metrics().all(|metric| metric.name != subject.name);
         Some(Threshold {
+            starts_at_zero,
             expression: expression.trim().to_owned(),
             metric: subject.name,
             aggregate,

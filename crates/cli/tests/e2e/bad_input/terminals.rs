@@ -111,8 +111,8 @@ fn a_process_out_of_descriptors_counts_what_it_could_not_send_and_says_why() {
     let summary = read_json(&world.path("summary.json"));
     sums_up(&summary);
     let outcomes = outcomes(&summary);
-    assert!(outcomes["ok"] > 0 && outcomes["connect"] > 0, "{outcomes:?}");
-    assert_eq!(outcomes.len(), 2, "{outcomes:?}");
+    assert!(summary["totals"]["unsent"].as_u64().unwrap() > 0, "{ended}");
+    assert_eq!(outcomes.len(), 1, "none has failed: {outcomes:?}");
     assert!(ended.stdout.contains("Too many open files"), "{ended}");
     assert_eq!(outcomes["ok"], target.counted().requests);
 }

@@ -257,7 +257,8 @@ fn data_connections_of_ftp_obey_the_rules_of_a_worker() {
 
     let summary = world.summary(&control, &world.submit(&control, &test));
 
-    assert_eq!(json!(crate::system::outcomes(&summary)), json!({ "connect": 1, "ok": 1 }));
+    assert_eq!(json!(crate::system::outcomes(&summary)), json!({ "ok": 1 }));
+    assert_eq!(summary["account"][0]["causes"][0]["cause"], "target_denied");
     assert!(!world.path("home/a").exists());
 }
 

@@ -10,7 +10,7 @@ use hyperscale_metrics::{
     SeriesKey, Shortfall, SparseHistogram, StepIndex, Unit,
 };
 use hyperscale_model::Outcome;
-use hyperscale_plan::{Plan, Slice};
+use hyperscale_plan::{Action, Plan, ScriptIndex, ScriptPart, ScriptStep, Slice};
 
 use crate::{Assessment, Doubt, Evidence, SentIn, SentLoad, UnjudgedFailures, sample};
 
@@ -172,6 +172,19 @@ workflows:
 fn scopes(parts: &[Figures<SparseHistogram>]) -> Vec<Scoped<'_, SparseHistogram>> {
     let named = ["eu", "us"].into_iter().zip(parts);
     named.map(|(datacenter, figures)| Scoped { datacenter, figures, vus: 0 }).collect()
+}
+
+fn as_script(plan: &mut Plan) {
+    plan.workflows[1].steps[0].action = Action::Script(Box::new(ScriptStep {
+        step: StepIndex(2),
+        script: ScriptIndex(0),
+        function: "default".to_owned(),
+        argument: None,
+        result: None,
+        part: ScriptPart::Iteration,
+        env: Default::default(),
+        tags: Default::default(),
+    }));
 }
 
 const P95: &str = "latency.p95 < 1s";
@@ -565,6 +578,7 @@ fn a_script_overlooks_what_k6_overlooks_but_not_a_lost_worker() {
     let job = |recorded: bool| {
         let mut job = Job::healthy(STEADY, "good > 99%", "");
         job.plan.thresholds[0].as_counted = true;
+        as_script(&mut job.plan);
         if recorded { job.recorded("good", MetricKind::Rate, 0) } else { job }
     };
 
