@@ -2,8 +2,8 @@
 
 use hyperscale_metrics::LoadCause;
 use hyperscale_model::{Verdict, WorkflowIndex};
-use hyperscale_plan::{Load, LoadKind, MAX_MISSING_DEFAULT, Slice, Split};
-use hyperscale_results::JobResult;
+use hyperscale_plan::{Load, LoadKind, Slice, Split};
+use hyperscale_results::{JobResult, max_missing};
 
 /// Iterations of a workflow that were really run, on all workers.
 #[derive(Debug, Clone, Copy, Default)]
@@ -12,7 +12,7 @@ pub(crate) struct Ran {
     pub(crate) cut: u64,
 }
 
-/// `parts` is the number of the job's datacenters.
+/// `parts` is the number of datacenters that the job asked for, including those that were left out.
 #[expect(clippy::cast_precision_loss, reason = "amounts are small")]
 pub(crate) fn check_account(
     result: &JobResult,
@@ -69,7 +69,7 @@ pub(crate) fn check_account(
             return fail(&format!("ACC-4: {begun} iterations were begun"));
         }
         let is_wanted = account.causes.iter().all(|missing| missing.counts);
-        let is_short = begun < planned * (1.0 - MAX_MISSING_DEFAULT) - 1e-6;
+        let is_short = begun < planned * (1.0 - max_missing(plan)) - 1e-6;
         if is_wanted && is_short && summary.verdict == Verdict::Passed {
             return fail(&format!("ACC-5: it passed with {begun} iterations"));
         }

@@ -11,7 +11,8 @@ use hyperscale_model::{
     WorkflowIndex,
 };
 use hyperscale_plan::{
-    Context, DataIndex, DataSource, Load, LoadKind, Plan, Slice, Split, Steering, UniqueRows,
+    Context, DataIndex, DataSource, Datacenters, Load, LoadKind, Plan, Slice, Split, Steering,
+    UniqueRows,
 };
 use hyperscale_results::{JobResult, RowsView};
 use hyperscale_wire::{GateToManager, ManagerToWorker, Message, decode_value};
@@ -837,7 +838,12 @@ impl Oracle {
             return Err(format!("INV-12: {id} ended without a stored result"));
         };
         self.check_rows(id, result)?;
-        check_account(result, job.parts_kept().count(), |workflow| {
+        let (kept, wanted) = (job.parts_kept().count(), &result.plan.run.datacenters);
+        let asked_for = match wanted {
+            Datacenters::Choose(count) => kept.max(usize::from(*count)),
+            Datacenters::All | Datacenters::Named(_) => kept + job.left_out.len(),
+        };
+        check_account(result, asked_for, |workflow| {
             let own = self
                 .attempts
                 .iter()
