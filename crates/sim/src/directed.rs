@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_model::{Fence, NodeId, Role, Time, WorkflowIndex};
-use hyperscale_plan::{
-    After, Datacenters, Distribution, Load, NetSettings, PLAN_FORMAT, Plan, RunSettings, Split,
-    StepName, Workflow,
-};
+use hyperscale_model::{Fence, NodeId, Role, Time};
+use hyperscale_plan::{Datacenters, Distribution, Load};
 use hyperscale_wire::{ManagerToWorker, Message, encode_frame};
 
-use crate::engine::Habits;
 use crate::host::Node;
 use crate::scenario::{Datacenter, Faults, Scenario, Test};
+use crate::staged::{at, scenario, seconds, test};
 use crate::world::{Event, World};
 use crate::{Mutation, Options};
 
@@ -23,72 +20,8 @@ mod partial;
 mod sharing;
 mod spillover;
 mod splits;
+mod verdicts;
 mod voters;
-
-fn seconds(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
-}
-
-fn at(second: u64) -> Time {
-    Time::from_secs(second)
-}
-
-/// A test of one workflow, submitted at this second.
-fn test(number: usize, submit_at: u64, load: Load) -> Test {
-    let workflow = Workflow {
-        name: "w".to_owned(),
-        after: After::default(),
-        load,
-        steps: Vec::new(),
-        locals: Vec::new(),
-        publish: Vec::new(),
-        start_after: Duration::ZERO,
-        graceful_stop: seconds(2),
-        cores: None,
-        on_error: Default::default(),
-        vu_setup: Vec::new(),
-        vu_teardown: Vec::new(),
-        finally: Vec::new(),
-        ceiling: None,
-    };
-    let plan = Plan {
-        format: PLAN_FORMAT,
-        name: format!("test-{number}"),
-        description: None,
-        labels: BTreeMap::new(),
-        vars: BTreeMap::new(),
-        env: BTreeMap::new(),
-        secrets: Vec::new(),
-        net: NetSettings::default(),
-        protocols: BTreeMap::new(),
-        data: Vec::new(),
-        workflows: vec![workflow],
-        steps: vec![StepName {
-            workflow: WorkflowIndex(0),
-            name: "w/s".to_owned(),
-            tags: Default::default(),
-        }],
-        checks: Vec::new(),
-        metrics: Vec::new(),
-        scripts: Vec::new(),
-        thresholds: Vec::new(),
-        run: RunSettings {
-            deadline: seconds(120),
-            datacenters: Datacenters::All,
-            split: Split::Even,
-            ..RunSettings::default()
-        },
-        source: None,
-    };
-    Test {
-        plan,
-        submit_at: at(submit_at),
-        cancel: None,
-        steers: Vec::new(),
-        secret: false,
-        blobs: Vec::new(),
-    }
-}
 
 fn users(vus: u32, duration: Duration) -> Load {
     Load::ConstantVus { vus, duration }
@@ -96,40 +29,6 @@ fn users(vus: u32, duration: Duration) -> Load {
 
 fn arrivals(rate: f64, duration: Duration) -> Load {
     Load::ConstantArrivalRate { rate, duration, max_vus: 100, distribution: Distribution::Even }
-}
-
-/// A world without any fault of its own.
-fn scenario(gates: usize, datacenters: Vec<Datacenter>, tests: Vec<Test>) -> Scenario {
-    let habits = Habits {
-        quirks: Default::default(),
-        pace: 2.0,
-        failures: 0.0,
-        core_loss: 0.0,
-        abort: 0.0,
-        unprepared: 0.0,
-        ignores_lease: false,
-        ignores_pauses: false,
-        ignores_stop_limit: false,
-    };
-    Scenario {
-        gates,
-        datacenters,
-        tests,
-        habits,
-        sharing: crate::sharing::Sharing::NONE,
-        // Faults come, if only from the test: nothing is expected to be as without any.
-        faults: Faults { pause: 1, ..Faults::default() },
-        // The tests say themselves when faults end, and look no further than the last job's end.
-        calm: at(1_000),
-        life: at(1_000),
-        window: seconds(1),
-        checkpoint: seconds(1),
-        retention: seconds(300),
-        snapshot_after: 10_000,
-        drift: 0,
-        distance: Duration::ZERO,
-        ahead: BTreeMap::new(),
-    }
 }
 
 fn datacenter(managers: usize, workers: &[u32]) -> Datacenter {
@@ -160,31 +59,11 @@ impl World {
         self.cut_where(|a, b| (a, b) == (one, other) || (b, a) == (one, other));
     }
 
-    fn cut_where(&mut self, is_cut: impl Fn(NodeId, NodeId) -> bool) {
-        let ways: Vec<(NodeId, NodeId)> = self.network.links.keys().copied().collect();
-        for (a, b) in ways.into_iter().filter(|(a, b)| is_cut(*a, *b)) {
-            self.network.cuts.extend([(a, b), (b, a)]);
-            self.break_link((a, b), seconds(5));
-        }
-        self.trouble(seconds(600));
-        self.head_trouble_until = self.trouble_until;
-    }
-
     fn heal(&mut self) {
         let cuts = std::mem::take(&mut self.network.cuts);
         self.schedule(Duration::ZERO, Event::Heal { ways: cuts.into_iter().collect() });
         self.trouble_until = self.now + seconds(30);
         self.head_trouble_until = self.trouble_until;
-    }
-
-    fn freeze(&mut self, node: NodeId, stretch: Duration) {
-        self.hosts.get_mut(&node).unwrap().is_frozen = true;
-        self.trouble(stretch);
-        self.head_trouble_until = self.trouble_until;
-        self.schedule(stretch, Event::Resume { node });
-        for way in self.ways_of(node) {
-            self.break_link(way, seconds(6));
-        }
     }
 
     /// Everybody of a role.

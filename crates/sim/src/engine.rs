@@ -17,7 +17,9 @@ use hyperscale_plan::{
 use hyperscale_wire::{AttemptEnd, StopMode};
 use hyperscale_worker::{EngineCommand, EngineEvent, Preparation};
 
+use crate::flights::Flights;
 use crate::sharing::{Quirk, Quirks};
+use crate::target::Route;
 
 /// How long an attempt stands still that nobody stops.
 const STALL: Duration = Duration::from_secs(60);
@@ -112,6 +114,10 @@ struct Run {
     has_published: bool,
     draws: Option<Draws>,
     quirk: Option<Quirk>,
+    /// Its open requests, if the world has a target.
+    flights: Option<Flights>,
+    /// Set if its load is over, and it only waits for open requests.
+    is_finishing: bool,
 }
 
 /// The draws of unique rows that an attempt makes.
@@ -191,6 +197,31 @@ impl Run {
         self.steering.pauses.load_time(zero, self.job_time(now))
     }
 
+    /// The end of the wait for its open requests, if it has any.
+    fn waits_until(&self, now: Time) -> Option<Time> {
+        self.flights.as_ref().filter(|flights| !flights.is_empty())?;
+        Some(now + self.workflow()?.graceful_stop)
+    }
+
+    /// Sends iterations to the target, evenly over a time, and counts the responses until `now`.
+    fn exchange(&mut self, iterations: u64, (from, to): (Time, Time), now: Time) {
+        let count = u32::try_from(iterations).unwrap_or(u32::MAX);
+        let starts = (0..count).map(|number| from + (to - from) * number / count);
+        let starts: Vec<_> = starts.map(|at| (at, self.window_at(at))).collect();
+        let Some(flights) = &mut self.flights else { return };
+        flights.route().begin(self.started, self.load_at_start);
+        for (at, window) in starts {
+            flights.start(&mut self.recorder, &self.steps, at, window);
+        }
+        flights.land(&mut self.recorder, now);
+        self.begin(iterations);
+    }
+
+    fn begin(&mut self, iterations: u64) {
+        self.counts.due += self.left().map_or(0, |_| iterations);
+        self.iterations += iterations;
+    }
+
     fn window_at(&self, now: Time) -> u64 {
         let window = self.preparation.assignment.window.as_nanos().max(1);
         u64::try_from(self.job_time(now).as_nanos() / window).unwrap_or(u64::MAX)
@@ -207,12 +238,13 @@ pub(crate) struct Engine {
     lease_until: Time,
     events: Vec<EngineEvent>,
     sent: Vec<Sent>,
+    route: Option<Route>,
 }
 
 impl Engine {
-    pub(crate) fn new(habits: Habits, random: SplitMix) -> Self {
+    pub(crate) fn new(habits: Habits, random: SplitMix, route: Option<Route>) -> Self {
         let (runs, lease_until) = (BTreeMap::new(), Time::ZERO);
-        Self { habits, random, runs, lease_until, events: Vec::new(), sent: Vec::new() }
+        Self { habits, random, runs, lease_until, events: Vec::new(), sent: Vec::new(), route }
     }
 
     /// Takes what it has to tell: what was sent first, then events.
@@ -320,6 +352,8 @@ impl Engine {
             if let Some(Quirk::Slow { takes, .. }) = quirk { takes } else { Duration::ZERO };
         let run = Run {
             quirk,
+            flights: self.route.clone().map(|route| Flights::new(route, attempt.shard)),
+            is_finishing: false,
             steps: steps.map(|(_, index)| StepIndex(index)).collect(),
             arrivals: plan.workflow(attempt.shard.workflow).and_then(|w| w.load.arrivals()),
             phase: Phase::Preparing {
@@ -424,6 +458,9 @@ impl Engine {
             return;
         }
         if now - run.last_step > STEP * 2 {
+            if run.flights.is_some() {
+                run.counts.missing_since = Some(run.job_time(run.last_step));
+            }
             run.last_step = now; // The node was frozen: nothing was sent.
         }
         let is_stopping = match run.phase {
@@ -444,6 +481,9 @@ impl Engine {
             run.skip(from.min(end), LoadCause::GeneratorLate);
             due = run.pass(to);
             run.skip(run.load_time(now).min(end), LoadCause::NoLeader);
+            if run.flights.is_some() {
+                run.counts.without_lease += now - sent_until;
+            }
         }
         let (amount, steered, left) = (run.steering.amount, run.steering.version, run.left());
         let slice = &run.preparation.assignment.slice;
@@ -473,8 +513,8 @@ impl Engine {
                 }
             }
         }
-        let dropped =
-            if run.arrivals.is_some() && self.random.chance(0.1) { count / 10 } else { 0 };
+        let may_drop = run.arrivals.is_some() && run.flights.is_none();
+        let dropped = if may_drop && self.random.chance(0.1) { count / 10 } else { 0 };
         let cleans_up = matches!(run.phase, Phase::CleaningUp { .. }) && sent_until > run.last_step;
         if cleans_up && run.arrivals.is_none() {
             self.clean_up(now, id);
@@ -505,7 +545,11 @@ impl Engine {
         }
         let is_short = is_active && run.draws.as_ref().is_some_and(Draws::waits);
         let between = (run.last_step, sent_until);
-        record(&mut self.random, self.habits.failures, run, iterations, false);
+        if run.flights.is_some() {
+            run.exchange(iterations, between, now);
+        } else {
+            record(&mut self.random, self.habits.failures, run, iterations, false);
+        }
         let requests = iterations * run.steps.len() as u64;
         if users > 0 || requests > 0 {
             let load = (from, to);
@@ -528,8 +572,16 @@ impl Engine {
         run.last_step = now;
         run.next_step = now + STEP;
         let at = run.window_at(now);
+        if run.flights.is_some() {
+            // A window ends on time, and after a freeze it is the last one that has passed.
+            let window = run.preparation.assignment.window;
+            let end = window.saturating_mul(u32::try_from(at + 1).unwrap_or(u32::MAX));
+            run.next_step = now + STEP.min(end.saturating_sub(run.job_time(now)));
+            run.window = run.window.max(at.saturating_sub(1));
+        }
         if at > run.window {
-            let (figures, draws_made) = (Box::new(figures(run, users, false)), run.draws_made());
+            let (figures, draws_made) =
+                (Box::new(figures(run, now, users, false)), run.draws_made());
             let window = std::mem::replace(&mut run.window, at);
             self.events.push(EngineEvent::Window { attempt: id, window, figures, draws_made });
         }
@@ -537,20 +589,24 @@ impl Engine {
         let is_done = left.is_some_and(|left| left == iterations || !has_rows)
             || run.load_time(now) >= duration;
         if let Some(until) = is_stopping {
-            if now >= until {
-                self.end(now, id, AttemptEnd::Stopped, false);
+            if now >= until || run.flights.as_ref().is_some_and(Flights::is_empty) {
+                let end = if run.is_finishing { AttemptEnd::Finished } else { AttemptEnd::Stopped };
+                self.end(now, id, end, false);
             }
         } else if run
             .hands_over_at
             .is_some_and(|at| run.load_done >= at.min(duration) || run.steering.pauses.is_open())
         {
-            run.phase = Phase::Stopping { until: now + STEP };
+            run.phase = Phase::Stopping { until: run.waits_until(now).unwrap_or(now + STEP) };
         } else if is_done {
             let left = run.left().unwrap_or(0);
             run.counts.due += left;
             run.counts
                 .miss(if has_rows { LoadCause::MaxDuration } else { LoadCause::RowsUsedUp }, left);
-            self.end(now, id, AttemptEnd::Finished, false);
+            match run.waits_until(now) {
+                Some(until) => (run.phase, run.is_finishing) = (Phase::Stopping { until }, true),
+                None => self.end(now, id, AttemptEnd::Finished, false),
+            }
         } else if self.random.chance(self.habits.core_loss) {
             let message = "a core panicked".to_owned();
             self.end(now, id, AttemptEnd::CoreLost { message }, true);
@@ -570,12 +626,14 @@ impl Engine {
     fn end(&mut self, now: Time, id: AttemptId, end: AttemptEnd, is_cut: bool) {
         let Some(mut run) = self.runs.remove(&id) else { return };
         let has_run = matches!(run.phase, Phase::Running | Phase::Stopping { .. });
-        if has_run && is_cut && now < self.lease_until {
+        if let Some(flights) = &mut run.flights {
+            flights.cut(&mut run.recorder, now);
+        } else if has_run && is_cut && now < self.lease_until {
             let count = self.random.below(3).min(u64::from(run.arrivals.is_none()));
             self.sent.push(cut(&mut self.random, now, id, &mut run, count));
         }
         if has_run || matches!(run.phase, Phase::CleaningUp { .. }) {
-            let figures = Box::new(figures(&mut run, 0, true));
+            let figures = Box::new(figures(&mut run, now, 0, true));
             let (window, draws_made) = (run.window, run.draws_made());
             self.events.push(EngineEvent::Window { attempt: id, window, figures, draws_made });
         }
@@ -632,16 +690,18 @@ fn whole(users: u64, each: f64, carry: f64) -> (u64, f64) {
     (wanted as u64, wanted.fract())
 }
 
-fn figures(run: &mut Run, users: u64, is_last: bool) -> WindowFigures {
+fn figures(run: &mut Run, now: Time, users: u64, is_last: bool) -> WindowFigures {
     let next = LoadCounts { begins_at: run.counts.begins_at, ..LoadCounts::default() };
     let vus = u32::try_from(users).unwrap_or(u32::MAX);
+    let (in_flight, oldest) = run.flights.as_ref().map(|it| it.open(now)).unwrap_or_default();
     WindowFigures {
-        figures: run.recorder.take(),
+        in_flight,
+        oldest,
         vus,
         busiest_core: if run.quirk == Some(Quirk::Strained) { 1_000 } else { 100 },
         load: Some(std::mem::replace(&mut run.counts, next)),
         is_last,
-        ..WindowFigures::default()
+        ..run.recorder.take_window(run.window, run.window)
     }
 }
 
@@ -671,7 +731,6 @@ fn record(random: &mut SplitMix, failures: f64, run: &mut Run, iterations: u64, 
         }
         run.recorder.iteration(is_cut);
     }
-    run.counts.due += run.left().map_or(0, |_| iterations);
-    run.iterations += iterations;
+    run.begin(iterations);
     run.has_published |= !is_cut && iterations > 0;
 }

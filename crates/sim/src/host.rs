@@ -17,7 +17,7 @@ use hyperscale_worker::{EngineCommand, Preparation, Worker, WorkerConfig};
 use crate::clock::Clock;
 use crate::disk::Disk;
 use crate::engine::{Engine, Sent};
-use crate::mutation::Mutation;
+use crate::mutation::{Mutation, hide_left_out};
 use crate::scenario::datacenter_name;
 use crate::world::Event as Happening;
 
@@ -594,7 +594,10 @@ impl Host {
                 O::Removed | O::Leave => return Pumped::Stopped,
                 O::Halt(unreadable) => effects.push(Effect::Broken(format!("{unreadable:?}"))),
                 O::Send { to, message } => effects.push(Effect::Send { to, message }),
-                O::Propose { proposal, entry } => {
+                O::Propose { proposal, mut entry } => {
+                    if self.has(Mutation::ForgetLeftOut) {
+                        hide_left_out(&mut entry);
+                    }
                     ledger.handle(now, hyperscale_ledger::Input::Propose { proposal, entry });
                 }
                 O::Reply { id, reply } => {

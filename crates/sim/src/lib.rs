@@ -20,6 +20,7 @@ mod directed;
 mod disk;
 mod engine;
 mod faults;
+mod flights;
 mod gone;
 mod histories;
 mod host;
@@ -28,6 +29,9 @@ mod network;
 mod oracle;
 mod scenario;
 mod sharing;
+mod staged;
+mod target;
+mod twins;
 mod world;
 
 use std::fmt;
@@ -38,6 +42,7 @@ use std::time::Duration;
 use hyperscale_model::Time;
 
 pub use crate::mutation::Mutation;
+pub use crate::twins::Twins;
 use crate::world::World;
 
 /// Which systems are drawn.
@@ -51,6 +56,8 @@ pub enum Kind {
     Cluster,
     /// Three gates and two datacenters, each of three managers and four workers.
     Reference,
+    /// One test against a target that depends on load, run without and with faults.
+    Twins,
 }
 
 impl Kind {
@@ -61,6 +68,7 @@ impl Kind {
             Self::Local => "local",
             Self::Cluster => "cluster",
             Self::Reference => "reference",
+            Self::Twins => "twins",
         }
     }
 }
@@ -134,6 +142,8 @@ pub struct Outcome {
     pub virtual_time: Duration,
     /// A hash of everything that happened: equal seeds give equal ones.
     pub trace: u64,
+    /// How twin runs ended.
+    pub twins: Option<Twins>,
 }
 
 /// Something that must never happen.
@@ -176,13 +186,16 @@ pub fn on_every_core<T>(items: impl Iterator<Item = T> + Send, work: impl Fn(T) 
 /// Lives through one seed.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
-    let life = || World::new(seed, options).run();
+    let life = || match options.kind {
+        Kind::Twins => twins::run(seed, options),
+        Kind::Local | Kind::Cluster | Kind::Reference => (World::new(seed, options).run(), None),
+    };
     // A world that panicked is not looked at again.
     match std::panic::catch_unwind(std::panic::AssertUnwindSafe(life)) {
-        Ok((broken, lived, trace)) => {
+        Ok(((broken, lived, trace), twins)) => {
             let replay = replay(seed, options);
             let violation = broken.map(|(at, what)| Violation { seed, at, what, replay });
-            Outcome { violation, virtual_time: lived - Time::ZERO, trace }
+            Outcome { violation, virtual_time: lived - Time::ZERO, trace, twins }
         }
         Err(panic) => {
             let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -190,7 +203,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
             let what = format!("a role panicked: {text}");
             let replay = replay(seed, options);
             let violation = Some(Violation { seed, at: Time::ZERO, what, replay });
-            Outcome { violation, virtual_time: Duration::ZERO, trace: 0 }
+            Outcome { violation, virtual_time: Duration::ZERO, trace: 0, twins: None }
         }
     }
 }

@@ -1,10 +1,11 @@
-//! `hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference] [--falls] [--no-faults]
+//! `hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins] [--falls] [--no-faults]
 //! [--mutation NAME] [--trace] [--shrink] [--calm SECOND] [--without KINDS] [--skip BITS]`, or
 //! `hyperscale-sim --mutations --seeds FROM..TO`, which breaks each rule in turn.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line")]
 #![expect(clippy::disallowed_methods, reason = "its own speed is measured")]
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use hyperscale_sim::{Kind, Mutation, Options, fault_names, on_every_core, run, shrink};
 
-const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference] \
+const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins] \
                      [--falls] [--no-faults] [--mutation NAME] [--trace] [--shrink] [--calm SECOND] \
                      [--without KINDS] [--skip BITS]
        hyperscale-sim --mutations --seeds FROM..TO";
@@ -53,6 +54,7 @@ fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, Strin
                 "local" => options.kind = Kind::Local,
                 "cluster" => options.kind = Kind::Cluster,
                 "reference" => options.kind = Kind::Reference,
+                "twins" => options.kind = Kind::Twins,
                 other => return Err(format!("there is no world `{other}`\n{USAGE}")),
             },
             "--mutation" => options.mutation = Some(value()?.parse()?),
@@ -126,6 +128,8 @@ struct Seen {
     seeds: u64,
     violations: u64,
     lived: Duration,
+    /// The number of twin runs with each ending.
+    twins: BTreeMap<String, u64>,
 }
 
 fn sweep(arguments: &Arguments) -> ExitCode {
@@ -147,6 +151,9 @@ fn sweep(arguments: &Arguments) -> ExitCode {
         seen.seeds += 1;
         seen.violations += u64::from(outcome.violation.is_some());
         seen.lived += outcome.virtual_time;
+        if let Some(twins) = outcome.twins {
+            *seen.twins.entry(twins.to_string()).or_default() += 1;
+        }
     };
     let is_time_left = |_: &u64| arguments.limit.is_none_or(|limit| start.elapsed() < limit);
     let seeds = arguments.seeds.clone().take_while(is_time_left);
@@ -156,8 +163,9 @@ fn sweep(arguments: &Arguments) -> ExitCode {
     } else {
         on_every_core(seeds, live);
     }
-    let Seen { seeds, violations, lived } =
+    let Seen { seeds, violations, lived, twins } =
         seen.into_inner().unwrap_or_else(PoisonError::into_inner);
+    twins.iter().for_each(|(ending, count)| println!("{count:>6} {ending}"));
     let speed = lived.as_secs_f64() / start.elapsed().as_secs_f64().max(1e-9);
     println!("seeds={seeds} violations={violations} virtual_seconds_per_second={speed:.0}");
     ExitCode::from(u8::from(violations > 0))

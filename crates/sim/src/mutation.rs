@@ -7,8 +7,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use hyperscale_metrics::WindowFigures;
-use hyperscale_model::{AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, ProgressSeq, Time};
+use hyperscale_metrics::{LoadCause, WindowFigures};
+use hyperscale_model::{
+    AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, ProgressSeq, Time, Verdict,
+};
+use hyperscale_results::{JobResult, max_missing, verdict};
 use hyperscale_wire::{
     BetweenPeers, DatacenterStatus, GateToGate, GateToManager, ManagerToGate, ManagerToWorker,
     Message, PartResult, StopReason, WorkerToManager,
@@ -131,6 +134,16 @@ mutations! {
     FetchNothing = "fetch-nothing",
     /// Nodes do not tell their peers how far these had come, so that an old copy goes on.
     ForgetWitness = "forget-witness",
+    /// A threshold passes although load is missing in its scope.
+    IgnoreScope = "ignore-scope",
+    /// A threshold passes although load is missing at its peak.
+    IgnorePeak = "ignore-peak",
+    /// A gate takes the load of a lost worker for never sent.
+    IgnoreLostRequests = "ignore-lost-requests",
+    /// Workers do not report the ages of the requests that they cut.
+    IgnoreUnanswered = "ignore-unanswered",
+    /// A gate accepts a job without noting the datacenters that it left out.
+    ForgetLeftOut = "forget-left-out",
 }
 
 impl Mutation {
@@ -184,6 +197,11 @@ impl Mutation {
             | Self::FetchNothing
             | Self::ForgetWitness
             | Self::WaitAlone => Kind::Cluster,
+            Self::IgnoreScope
+            | Self::IgnorePeak
+            | Self::IgnoreLostRequests
+            | Self::IgnoreUnanswered
+            | Self::ForgetLeftOut => Kind::Twins,
         }
     }
 }
@@ -276,6 +294,18 @@ impl Tampering {
             }
             (Mutation::ForgetGaps, Message::ManagerToGate(ManagerToGate::PartEnded(result))) => {
                 result.report.gaps.clear();
+            }
+            (
+                Mutation::IgnoreLostRequests,
+                Message::ManagerToGate(ManagerToGate::PartEnded(result)),
+            ) => {
+                let lost = result.report.gaps.iter_mut().filter(|gap| gap.cause.hides_requests());
+                lost.for_each(|gap| gap.cause = LoadCause::NotPlaced);
+            }
+            (Mutation::IgnoreUnanswered, Message::Delta(delta)) => {
+                let WindowFigures { figures, due_elsewhere, .. } = &mut delta.figures;
+                let all = due_elsewhere.iter_mut().map(|(_, part)| part).chain([figures]);
+                all.flat_map(|it| &mut it.steps).for_each(|(_, step)| step.cut.clear());
             }
             (Mutation::ForgetMissing, Message::Delta(delta)) => {
                 delta.figures.load.iter_mut().for_each(|counts| counts.missing.clear());
@@ -475,6 +505,29 @@ impl Tampering {
             }
         }
     }
+}
+
+/// Gives the left-out datacenters in an entry of the gates' ledger a key that no gate reads.
+pub(crate) fn hide_left_out(entry: &mut [u8]) {
+    const KEY: &[u8] = b"left_out";
+    if let Some(at) = entry.windows(KEY.len()).position(|bytes| bytes == KEY) {
+        entry[at..at + KEY.len()].make_ascii_uppercase();
+    }
+}
+
+/// The verdict of a result, in which a mutation lets thresholds pass that one rule has left not judged.
+pub(crate) fn verdict_under(mutation: Option<Mutation>, result: &JobResult) -> Verdict {
+    let summary = &result.summary;
+    let ignored = match mutation {
+        Some(Mutation::IgnoreScope) if summary.apart.is_none() => "of its load is missing",
+        Some(Mutation::IgnorePeak) if summary.apart.is_none() => "of its peak load is missing",
+        _ => return summary.verdict,
+    };
+    let mut thresholds = summary.thresholds.clone();
+    for threshold in &mut thresholds {
+        threshold.passed |= threshold.not_judged.take_if(|why| why.contains(ignored)).is_some();
+    }
+    verdict(&thresholds, &summary.account, None, max_missing(&result.plan)).0
 }
 
 /// The fence under which a message commands, if it does.

@@ -1,6 +1,8 @@
 //! What a seed draws: the nodes, the tests, the client's wishes, and which kinds of fault are on.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +18,7 @@ use hyperscale_wire::StopMode;
 
 use crate::engine::Habits;
 use crate::sharing::{Quirks, Sharing};
+use crate::target::Target;
 use crate::{Kind, Options};
 
 /// A world as drawn from its seed.
@@ -41,6 +44,8 @@ pub(crate) struct Scenario {
     pub(crate) distance: Duration,
     /// By how many milliseconds the wall clocks of some nodes are ahead.
     pub(crate) ahead: BTreeMap<NodeId, i64>,
+    /// The target that all workers share. Without one, each request ends at once, as the habits say.
+    pub(crate) target: Option<Rc<RefCell<Target>>>,
 }
 
 /// The nodes of a datacenter.
@@ -213,15 +218,15 @@ impl Faults {
     }
 }
 
-fn pick(random: &mut SplitMix, of: usize) -> usize {
+pub(crate) fn pick(random: &mut SplitMix, of: usize) -> usize {
     usize::try_from(random.below(of as u64)).unwrap_or(0)
 }
 
-fn between(random: &mut SplitMix, low: u64, high: u64) -> u64 {
+pub(crate) fn between(random: &mut SplitMix, low: u64, high: u64) -> u64 {
     low + random.below(high - low + 1)
 }
 
-fn small(random: &mut SplitMix, low: u64, high: u64) -> u32 {
+pub(crate) fn small(random: &mut SplitMix, low: u64, high: u64) -> u32 {
     u32::try_from(between(random, low, high)).unwrap_or(1)
 }
 
@@ -230,7 +235,7 @@ impl Scenario {
         let mut random = SplitMix::new(seed);
         let (gates, datacenters) = match kind {
             Kind::Local => (1, vec![Datacenter::draw(&mut random, 1, 8)]),
-            Kind::Cluster => draw_cluster(&mut random),
+            Kind::Cluster | Kind::Twins => draw_cluster(&mut random),
             Kind::Reference => {
                 let datacenter = Datacenter { managers: 3, workers: vec![2; 4] };
                 (3, vec![datacenter; 2])
@@ -284,6 +289,7 @@ impl Scenario {
             drift: if random.chance(0.5) { 300 } else { 0 },
             distance: draw_distance(seed, kind),
             ahead: BTreeMap::new(),
+            target: None,
         }
     }
 }

@@ -25,6 +25,7 @@ use crate::mutation::{Mutation, Tampering, fence_of};
 use crate::network::{Frame, Network};
 use crate::oracle::Oracle;
 use crate::scenario::Scenario;
+use crate::target::Route;
 
 /// Ids of nodes: gates from 1, then by hundreds the managers and the workers of each datacenter.
 const DATACENTER_IDS: u64 = 100;
@@ -196,6 +197,7 @@ impl World {
         }
         for (place, datacenter) in world.scenario.datacenters.clone().into_iter().enumerate() {
             let first = (place as u64 + 1) * DATACENTER_IDS;
+            let workers = (0..).map(move |number| Self::worker_id(place, number));
             let place = Some(place);
             for id in (first..).take(datacenter.managers).map(NodeId) {
                 world.add(id, Role::Manager, place, 0);
@@ -205,9 +207,9 @@ impl World {
                 gates.iter().for_each(|&gate| world.link(manager, gate));
                 managers[..index].iter().for_each(|&peer| world.link(manager, peer));
             }
-            for (cores, id) in datacenter.workers.into_iter().zip(first + FIRST_WORKER..) {
-                world.add(NodeId(id), Role::Worker, place, cores);
-                managers.iter().for_each(|&manager| world.link(NodeId(id), manager));
+            for (cores, id) in datacenter.workers.into_iter().zip(workers) {
+                world.add(id, Role::Worker, place, cores);
+                managers.iter().for_each(|&manager| world.link(id, manager));
             }
         }
         for host in world.hosts.values() {
@@ -225,6 +227,11 @@ impl World {
             world.schedule(FALLS_EVERY, Event::Fall);
         }
         world
+    }
+
+    /// The ID of a worker that a datacenter has from the start.
+    pub(crate) const fn worker_id(place: usize, number: usize) -> NodeId {
+        NodeId((place as u64 + 1) * DATACENTER_IDS + FIRST_WORKER + number as u64)
     }
 
     pub(crate) fn managers_at(&self, place: Option<usize>) -> Vec<NodeId> {
@@ -273,7 +280,7 @@ impl World {
     pub(crate) fn run(mut self) -> (Option<(Time, String)>, Time, u64) {
         self.live();
         let broken = self.broken.take().map(|what| (self.now, what));
-        (broken, self.now, self.trace.finish())
+        (broken, self.now, self.trace())
     }
 
     /// As [`World::run`], to look at it then.
@@ -335,7 +342,6 @@ impl World {
     }
 
     /// Lives until then, or until something is broken.
-    #[cfg(test)]
     pub(crate) fn live_until(&mut self, end: Time) {
         while self.broken.is_none() {
             let next = self.next().filter(|next| next.at() <= end);
@@ -348,8 +354,12 @@ impl World {
         self.now = self.now.max(end);
     }
 
+    /// A hash of everything that has happened.
+    pub(crate) fn trace(&self) -> u64 {
+        self.trace.finish()
+    }
+
     /// What must never happen and did.
-    #[cfg(test)]
     pub(crate) fn broken(&self) -> Option<&str> {
         self.broken.as_deref()
     }
@@ -456,7 +466,10 @@ impl World {
         let ahead = self.scenario.ahead.get(&node).copied().unwrap_or(0);
         let clock = Clock::new(self.now, drift).ahead_by(ahead);
         let seed = self.random.next_u64();
-        let engine = Engine::new(self.scenario.habits, self.random.fork());
+        let place = self.hosts.get(&node).and_then(|host| host.place);
+        let route = self.scenario.target.clone().zip(place);
+        let route = route.map(|(target, place)| Route { target, worker: node, place, clock });
+        let engine = Engine::new(self.scenario.habits, self.random.fork(), route);
         let now = self.now;
         let Some(host) = self.hosts.get_mut(&node).filter(|host| !host.is_up()) else { return };
         let effects = host.start(now, clock, seed, engine);

@@ -54,6 +54,11 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         Mutation::ForgetLostRows | Mutation::RecomputeContext | Mutation::IgnoreLease => 17,
         Mutation::RepeatIterations => 32,
         Mutation::DropResult => 65,
+        Mutation::IgnoreScope => 67_202,
+        Mutation::IgnorePeak => 676_690,
+        Mutation::IgnoreLostRequests => 1_078_128,
+        Mutation::IgnoreUnanswered => 4_090,
+        Mutation::ForgetLeftOut => 6_694,
     })
 }
 

@@ -4,8 +4,9 @@
 
 use std::ops::Range;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use hyperscale_sim::{Kind, Options, on_every_core, run};
+use hyperscale_sim::{Kind, Options, Outcome, on_every_core, run};
 
 /// Lives through these seeds.
 fn holds(seeds: Range<u64>, options: &Options) {
@@ -36,6 +37,18 @@ fn ldr_01_several_managers_break_no_invariant_under_faults() {
 fn orp_02_sta_05_nothing_restarts_and_all_is_counted_when_leaders_die() {
     let options = Options { kind: Kind::Cluster, falls: true, ..Options::default() };
     holds(0..3, &options);
+}
+
+#[test]
+fn faults_turn_no_clear_failure_into_a_pass() {
+    let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
+    let clear = AtomicUsize::new(0);
+    on_every_core(0..6, |seed| {
+        let Outcome { violation, twins, .. } = run(seed, &options);
+        assert!(violation.is_none(), "{}", violation.unwrap());
+        clear.fetch_add(usize::from(twins.unwrap().is_clear), Ordering::Relaxed);
+    });
+    assert!(clear.into_inner() > 0, "no run without faults failed clearly");
 }
 
 /// The trace's hash, as a process of its own prints it.

@@ -1,0 +1,107 @@
+//! The requests that an attempt has open at the modelled target. They are counted as the real engine
+//! counts them: at their start, and at their end in the window in which they were due.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{Progress, Recorder, Sample};
+use hyperscale_model::{Outcome, ShardId, Time};
+use hyperscale_plan::StepIndex;
+
+use crate::target::{Logged, Route};
+
+/// An iteration, which sends the requests of all its steps at once.
+#[derive(Debug)]
+struct Iteration {
+    began: Time,
+    window: u64,
+    open: Vec<Logged>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Flights {
+    route: Route,
+    shard: ShardId,
+    /// The oldest first.
+    iterations: Vec<Iteration>,
+}
+
+impl Flights {
+    pub(crate) const fn new(route: Route, shard: ShardId) -> Self {
+        Self { route, shard, iterations: Vec::new() }
+    }
+
+    pub(crate) const fn route(&self) -> &Route {
+        &self.route
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.iterations.is_empty()
+    }
+
+    /// The number of open requests, and the age of the oldest.
+    pub(crate) fn open(&self, now: Time) -> (u32, Duration) {
+        let count: usize = self.iterations.iter().map(|it| it.open.len()).sum();
+        let oldest = self.iterations.first().map_or(Duration::ZERO, |it| now - it.began);
+        (u32::try_from(count).unwrap_or(u32::MAX), oldest)
+    }
+
+    pub(crate) fn start(
+        &mut self,
+        recorder: &mut Recorder,
+        steps: &[StepIndex],
+        began: Time,
+        window: u64,
+    ) {
+        steps.iter().for_each(|&step| recorder.start(step, None));
+        let open = steps.iter().map(|&step| self.route.send(began, self.shard, step)).collect();
+        self.iterations.push(Iteration { began, window, open });
+    }
+
+    /// Counts the requests and iterations that have ended.
+    pub(crate) fn land(&mut self, recorder: &mut Recorder, now: Time) {
+        self.iterations.retain_mut(|Iteration { began, window, open }| {
+            recorder.book_in(Some(*window));
+            for ended in open.extract_if(.., |it| *began + it.latency <= now) {
+                recorder.request(ended.step, &sample(ended.outcome, ended.latency));
+            }
+            if open.is_empty() {
+                recorder.iteration(false);
+            }
+            !open.is_empty()
+        });
+        recorder.book_in(None);
+    }
+
+    /// Cuts all that has not ended.
+    pub(crate) fn cut(&mut self, recorder: &mut Recorder, now: Time) {
+        self.land(recorder, now);
+        for Iteration { began, window, open } in self.iterations.drain(..) {
+            recorder.book_in(Some(window));
+            for request in open {
+                recorder.request(request.step, &sample(Outcome::Cancelled, now - began));
+                recorder.cut(request.step, None, Progress::Silent, now - began);
+            }
+            recorder.iteration(true);
+        }
+        recorder.book_in(None);
+    }
+}
+
+fn sample(outcome: Outcome, latency: Duration) -> Sample {
+    let status = match outcome {
+        Outcome::Ok => Some(200),
+        Outcome::Http5xx => Some(500),
+        _ => None,
+    };
+    Sample {
+        outcome,
+        status,
+        latency,
+        service_time: latency,
+        first_byte: None,
+        connect: None,
+        tls: None,
+        bytes_in: 10,
+        bytes_out: 20,
+    }
+}
