@@ -581,7 +581,8 @@ fn a_refused_target_gets_no_connection_also_behind_names_redirects_and_proxies()
     assert_eq!(inner.target.stats().connections, 0);
     assert_eq!(direct.figures.outcomes()[Outcome::Ok], 1);
     for seen in [&direct, &named, &redirected, &proxied] {
-        assert_eq!(seen.figures.outcomes()[Outcome::Connect], 1);
+        let unsent: u64 = seen.figures.steps.iter().map(|(_, step)| step.unsent).sum();
+        assert_eq!((unsent, seen.figures.outcomes().failed()), (1, 0));
         let errors = errors(seen);
         assert!(errors[0].contains("`--deny-target 127.0.0.0/8:"), "{errors:?}");
     }

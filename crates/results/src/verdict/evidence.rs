@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use hyperscale_metrics::{
     BuiltIn, Comparison, DatacenterFilter, Figures, Judged, LoadCause, Scoped, Source,
-    SparseHistogram, Threshold, judge, matches_any,
+    SparseHistogram, Threshold, Unit, judge, matches_any,
 };
 use hyperscale_plan::Plan;
 
-use super::load::{ALWAYS, Missing, Profile, SentLoad, missing_at_peak, missing_in_scope};
+use super::load::{
+    ALWAYS, Missing, Profile, Range, SentLoad, missing_at_peak, missing_in_scope, while_running,
+};
 use super::unknown::{Sampled, steps_of};
 use super::{exceeds, max_missing};
 use crate::account::{counts, percent};
@@ -45,7 +47,7 @@ pub struct Evidence<'a> {
 pub enum Doubt {
     /// This share of the load in its scope is missing.
     Missing(f64, LoadCause),
-    /// This share of the load at the peak of its scope is missing.
+    /// This share of the load at the peak of its scope, or of the whole test in its time, is missing.
     MissingPeak(f64, LoadCause),
     /// The generator could not send this share of its requests.
     Unsent(f64),
@@ -173,69 +175,93 @@ impl Evidence<'_> {
         if has_failed {
             return assessment;
         }
-        let is_unanswered = || sampled.could_break((0.0, 0), true, over);
-        if is_of_script && !sampled.has_data() && threshold.unit == hyperscale_metrics::Unit::SHARE
-        {
+        let is_unanswered = sampled.could_break((0.0, 0), true, over);
+        if is_of_script && !sampled.has_data() && threshold.unit == Unit::SHARE {
             assessment.warning = Some("it has no data, and passes as in k6".to_owned());
-        } else if is_of_script && is_unanswered() {
-            assessment.warning =
-                Some(format!("{}, but it passes as in k6", Doubt::Unanswered(sampled.unknown())));
+        } else if is_of_script && is_unanswered {
+            let doubt = Doubt::Unanswered(sampled.unknown());
+            assessment.warning = Some(format!("{doubt}, but it passes as in k6"));
         }
         let allowed = max_missing(self.plan);
         if allowed >= 1.0 {
             return assessment;
         }
+        let source = BuiltIn::named(&threshold.metric).map(|it| it.definition().source);
+        let profiles = self.profiles(workflows.iter().copied(), sent);
+        let unsent = || {
+            let share = unsent_share(&steps);
+            (!is_of_script && exceeds(share, allowed)).then_some(Doubt::Unsent(share))
+        };
+        let unanswered = || {
+            let has_no_data = judged.value.is_none() && sampled.unknown() > 0;
+            let doubt = if source.is_some() { Doubt::Unanswered } else { Doubt::Unfinished };
+            (!is_of_script && (has_no_data || is_unanswered)).then(|| doubt(sampled.unknown()))
+        };
+        let unreported = || {
+            let (range, counts) = (during(threshold).unwrap_or(ALWAYS), self.counts_for(threshold));
+            let lost: f64 = profiles.iter().flatten().map(|it| it.unreported(range, &counts)).sum();
+            let reported = self.requests_of(&workflows, scopes);
+            #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
+            let doubt = Doubt::Unreported(lost.ceil() as u64);
+            let is_of_requests = source != Some(Source::Load);
+            (is_of_requests && sampled.could_break((lost, reported), !is_of_script, over))
+                .then_some(doubt)
+        };
+        let missing = self.missing_load(threshold, &profiles, sent);
+        assessment.doubt = missing.or_else(unsent).or_else(unanswered).or_else(unreported);
+        assessment
+    }
+
+    /// The load that a threshold needs and did not get. `own` has its workflows in its datacenters.
+    fn missing_load(
+        &self,
+        threshold: &Threshold,
+        own: &[Vec<Profile<'_>>],
+        sent: &[&SentIn],
+    ) -> Option<Doubt> {
         if let Some(left_out) = sent.iter().find(|it| it.is_left_out)
             && threshold.filter.datacenter != DatacenterFilter::All
         {
-            return Assessment {
-                doubt: Some(Doubt::LeftOut(left_out.datacenter.clone())),
-                ..assessment
-            };
+            return Some(Doubt::LeftOut(left_out.datacenter.clone()));
         }
-        // A threshold on a datacenter needs that one, whatever the rest of the test can do without.
+        let is_too_much = |missing: &Missing| exceeds(missing.share, max_missing(self.plan));
+        let (during, counts_here) = (during(threshold), self.counts_for(threshold));
+        if let Some(it) = missing_in_scope(own, during, &counts_here).filter(is_too_much) {
+            return Some(Doubt::Missing(it.share, it.cause));
+        }
+        let range = while_running(own, during.unwrap_or(ALWAYS))?;
+        // The target is the same for all workflows and datacenters: one may measure what another's spike does.
+        let of_all = || {
+            let all =
+                self.profiles(0..self.plan.workflows.len(), &self.sent.iter().collect::<Vec<_>>());
+            missing_at_peak(&all, range, &|cause| counts(self.plan, cause)).filter(is_too_much)
+        };
+        let at_peak = missing_at_peak(own, range, &counts_here).filter(is_too_much).or_else(of_all);
+        at_peak.map(|it| Doubt::MissingPeak(it.share, it.cause))
+    }
+
+    /// Which causes count for a threshold. One that names a datacenter needs it, whatever the rest of the test
+    /// can do without.
+    fn counts_for(&self, threshold: &Threshold) -> impl Fn(LoadCause) -> bool {
         let is_named = matches!(threshold.filter.datacenter, DatacenterFilter::Named(_));
-        let counts =
-            |cause| counts(self.plan, cause) || (is_named && cause == LoadCause::BestEffort);
-        let profiles = workflows.iter().filter_map(|&index| {
+        move |cause| counts(self.plan, cause) || (is_named && cause == LoadCause::BestEffort)
+    }
+
+    /// The load of each of these workflows in each of these datacenters.
+    fn profiles<'s>(
+        &self,
+        workflows: impl Iterator<Item = usize>,
+        sent: &[&'s SentIn],
+    ) -> Vec<Vec<Profile<'s>>> {
+        let of = |index: usize| {
             let load = &self.plan.workflows.get(index)?.load;
             Some(
                 sent.iter()
                     .filter_map(|it| Some(Profile::new(load, it.workflows.get(index)?)))
                     .collect(),
             )
-        });
-        let profiles: Vec<Vec<Profile<'_>>> = profiles.collect();
-        let during = threshold.during.map(|(from, to)| (from.as_secs_f64(), to.as_secs_f64()));
-        let is_too_much = |missing: &Missing| exceeds(missing.share, allowed);
-        let in_scope = || missing_in_scope(&profiles, during, &counts).filter(is_too_much);
-        let at_peak =
-            || missing_at_peak(&profiles, during.unwrap_or(ALWAYS), &counts).filter(is_too_much);
-        let unsent =
-            || Some(unsent_share(&steps)).filter(|share| !is_of_script && exceeds(*share, allowed));
-        let is_of_load = BuiltIn::named(&threshold.metric)
-            .is_some_and(|it| it.definition().source == Source::Load);
-        let unknown = || {
-            let has_no_data = judged.value.is_none() && sampled.unknown() > 0;
-            if !is_of_script && (has_no_data || is_unanswered()) {
-                let is_built_in = BuiltIn::named(&threshold.metric).is_some();
-                let doubt = if is_built_in { Doubt::Unanswered } else { Doubt::Unfinished };
-                return Some(doubt(sampled.unknown()));
-            }
-            let unreported = profiles
-                .iter()
-                .flatten()
-                .map(|it| it.unreported(during.unwrap_or(ALWAYS), &counts));
-            let lost = (unreported.sum(), self.requests_of(&workflows, scopes));
-            #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
-            let doubt = Doubt::Unreported(f64::ceil(lost.0) as u64);
-            (!is_of_load && sampled.could_break(lost, !is_of_script, over)).then_some(doubt)
         };
-        assessment.doubt = (in_scope().map(|it| Doubt::Missing(it.share, it.cause)))
-            .or_else(|| at_peak().map(|it| Doubt::MissingPeak(it.share, it.cause)))
-            .or_else(|| unsent().map(Doubt::Unsent))
-            .or_else(unknown);
-        assessment
+        workflows.filter_map(of).collect()
     }
 
     /// The indices of the workflows whose load a threshold is about.
@@ -284,6 +310,10 @@ impl Evidence<'_> {
         });
         steps.map(|(_, step)| step.outcomes.total()).sum()
     }
+}
+
+fn during(threshold: &Threshold) -> Option<Range> {
+    threshold.during.map(|(from, to)| (from.as_secs_f64(), to.as_secs_f64()))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a share")]

@@ -195,6 +195,13 @@ pub(super) fn missing_in_scope(
     }))
 }
 
+/// The part of a range in which these workflows were planned to run, if there is one.
+pub(super) fn while_running(workflows: &[Vec<Profile<'_>>], range: Range) -> Option<Range> {
+    let times = workflows.iter().flatten().flat_map(|it| &it.lines).map(|line| line.time);
+    let running = times.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))?;
+    Some(overlap(running, range)).filter(|(from, to)| from < to)
+}
+
 /// The share that is missing of the highest load of these workflows together. Rates and VUs do not
 /// add up, so each has its own peak.
 pub(super) fn missing_at_peak(

@@ -71,6 +71,20 @@ fn a_threshold_is_not_judged_if_the_peak_was_never_sent() {
 }
 
 #[test]
+fn a_threshold_on_one_datacenter_needs_the_peak_of_the_other() {
+    let load = ramp(40.0, &[(40.0, 60), (80.0, 0), (80.0, 6), (40.0, 0), (40.0, 14)]);
+    let mut threshold = latency_below_limit(95.0);
+    threshold.filter.datacenter = DatacenterFilter::Named(vec!["dc0".to_owned()]);
+    let mut case = case(2, 1, load, threshold);
+    case.weakness = Weakness::Above(52.0);
+    let (victim, harm) = (Victim::Worker(1, 0), Harm::Freeze(seconds(7)));
+    let Ran { result, .. } =
+        run(&case, Verdict::Broken, Fault { at: Some(seconds(59)), victim, harm });
+    let why = doubt(&result.summary);
+    assert!(why.contains("of its peak load is missing"), "{why}");
+}
+
+#[test]
 fn a_datacenter_that_is_left_out_stays_in_the_plan() {
     let mut threshold = latency_below_limit(95.0);
     threshold.filter.datacenter = DatacenterFilter::Each;

@@ -236,7 +236,24 @@ fn the_peak_is_that_of_all_its_workflows_together() {
 
     assert_eq!(lost(P95, (50.0, 55.0)), "33.3 % of its peak load is missing: a worker was lost");
     assert_eq!(lost(P95, (45.0, 50.0)), "held");
-    assert_eq!(lost("'latency.p95{step=w/a} < 1s'", (50.0, 55.0)), "held");
+}
+
+#[test]
+fn a_threshold_needs_the_peak_of_other_workflows_and_datacenters_while_it_measures() {
+    let state = |threshold: &str, starts| {
+        let job = Job::healthy(SPIKE, threshold, "").ended(0, 2, Outcome::Ok, 50);
+        let mut job = job.missing(0, (60.0, 66.0), WorkerLost, 240);
+        job.sent.iter_mut().for_each(|it| it.workflows[1].running.0 = seconds(starts));
+        job.state()
+    };
+    let of_probe = "'latency.p95{workflow=x} < 1s'";
+    let missing = "49.4 % of its peak load is missing: a worker was lost";
+
+    assert_eq!(state(of_probe, 0.0), missing);
+    assert_eq!(state("'latency.p95{datacenter=eu} < 1s'", 0.0), missing);
+    assert_eq!(state(of_probe, 80.0), "held");
+    assert_eq!(state(&format!("{{ expect: {of_probe}, during: 0s..60s }}"), 0.0), "held");
+    assert_eq!(state(&format!("{{ expect: {of_probe}, during: 0s..70s }}"), 80.0), "held");
 }
 
 #[test]
