@@ -70,7 +70,6 @@ impl Flight {
         let (trace, net) = (&self.trace, &self.run.plan().net);
         let took = end.saturating_duration_since(self.start);
         let (time, is_late) = match outcome {
-            Outcome::Timeout => (&trace.connect, true),
             Outcome::Connect => (&trace.connect, took >= net.connect_timeout),
             Outcome::Tls => (&trace.tls, took >= net.tls_timeout),
             _ => return,
@@ -130,6 +129,9 @@ impl Flight {
         match self.trace.first_byte.get() {
             _ if self.is_held || self.trace.is_flowing(now) => Progress::Flowing,
             Some(_) => Progress::Begun,
+            None if self.trace.bytes_out.get() == 0 && self.trace.connect.get().is_none() => {
+                Progress::Unwritten
+            }
             None => Progress::Silent,
         }
     }

@@ -58,6 +58,9 @@ pub struct StepFigures<H> {
     /// Requests that the generator could not send; not among the outcomes.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub unsent: u64,
+    /// Requests that timed out before they had sent a byte, as while a connection opens.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub unwritten: u64,
     /// The ages of cancelled requests, until [`crate::Overdue::settle`] decides what they mean.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     pub cut: Vec<(Progress, H)>,
@@ -152,6 +155,9 @@ impl<H: Merge> StepFigures<H> {
         self.outcomes[sample.outcome] += 1;
         self.bytes_in += sample.bytes_in;
         self.bytes_out += sample.bytes_out;
+        self.unwritten += u64::from(
+            sample.outcome == Outcome::Timeout && sample.bytes_out == 0 && sample.connect.is_none(),
+        );
         if let Some(status) = sample.status {
             add_status(&mut self.statuses, status, 1);
         }
@@ -189,6 +195,7 @@ impl StepFigures<SparseHistogram> {
         less(&mut self.bytes_out, part.bytes_out);
         less(&mut self.redirected, part.redirected);
         less(&mut self.unsent, part.unsent);
+        less(&mut self.unwritten, part.unwritten);
         subtract_all(&mut self.cut, &part.cut, SparseHistogram::subtract);
         subtract_all(&mut self.overdue, &part.overdue, SparseHistogram::subtract);
         self.latency.subtract(&part.latency);
@@ -269,6 +276,7 @@ impl StepFigures<Histogram> {
             bytes_out: self.bytes_out,
             redirected: self.redirected,
             unsent: self.unsent,
+            unwritten: self.unwritten,
             cut: sparse_ages(&self.cut),
             overdue: sparse_ages(&self.overdue),
             latency: self.latency.to_sparse(),
@@ -291,6 +299,7 @@ impl StepFigures<Histogram> {
             bytes_out: std::mem::take(&mut self.bytes_out),
             redirected: std::mem::take(&mut self.redirected),
             unsent: std::mem::take(&mut self.unsent),
+            unwritten: std::mem::take(&mut self.unwritten),
             cut: sparse_ages(&std::mem::take(&mut self.cut)),
             overdue: sparse_ages(&std::mem::take(&mut self.overdue)),
             latency: self.latency.take_sparse(),
@@ -382,6 +391,7 @@ impl<H: Merge> StepFigures<H> {
         self.bytes_out += other.bytes_out;
         self.redirected += other.redirected;
         self.unsent += other.unsent;
+        self.unwritten += other.unwritten;
         for (mine, theirs) in [(&mut self.cut, &other.cut), (&mut self.overdue, &other.overdue)] {
             theirs.iter().for_each(|(progress, ages)| entry(mine, *progress).merge_sparse(ages));
         }

@@ -31,6 +31,8 @@ const UNSEEN: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Progress {
+    /// No byte had been sent or received, as while a connection opens.
+    Unwritten,
     /// No byte had arrived.
     Silent,
     /// It was a stream that still delivered.
@@ -38,6 +40,14 @@ pub enum Progress {
     /// It had begun. Also whatever only a later release knows.
     #[serde(other)]
     Begun,
+}
+
+impl Progress {
+    /// Whether the first byte of the response was still to come.
+    #[must_use]
+    pub const fn is_silent(self) -> bool {
+        matches!(self, Self::Unwritten | Self::Silent)
+    }
 }
 
 /// What series lack because iterations did not finish.
@@ -207,7 +217,7 @@ fn evidence(
         let (times, overdue) = ages.map(|ages| ages.divide(&cut)).unwrap_or_default();
         evidence.latency.merge(&times);
         evidence.service_time.merge(&times);
-        if progress == Progress::Silent {
+        if progress.is_silent() {
             evidence.first_byte.merge(&times);
         }
         evidence.overdue.extend((!overdue.is_empty()).then_some((progress, overdue)));

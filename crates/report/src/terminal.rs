@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_metrics::{MetricKind, Unit};
 use hyperscale_model::Verdict;
 use hyperscale_plan::{Load, Workflow};
-use hyperscale_results::{StepSummary, nine_digits};
+use hyperscale_results::{StepSummary, Totals, nine_digits};
 
 use crate::failures::write_failures;
 use hyperscale_results::{
@@ -22,6 +22,8 @@ use hyperscale_results::{
 const STEP_WIDTH: usize = 25;
 /// Maximum number of lines about custom metrics.
 const METRICS_SHOWN: usize = 20;
+/// The first line names unanswered requests from one in so many.
+const MANY_FROM: u64 = 20;
 /// Maximum number of steps that one remark names.
 const STEPS_NAMED: usize = 10;
 /// A shorter time without load is not mentioned.
@@ -71,8 +73,11 @@ pub fn headline(summary: &Summary) -> String {
         && matches!(summary.verdict, Verdict::Passed | Verdict::NotJudged)
         && summary.capacity.is_none();
     let unjudged = unjudged_text(summary).filter(|_| is_success);
+    let Totals { unanswered, requests, .. } = summary.totals;
+    let unanswered = (is_success && unanswered > 0 && unanswered * MANY_FROM >= requests)
+        .then(|| format!("{} of the requests were unanswered", share(unanswered, requests)));
     let clauses: Vec<String> =
-        unjudged.into_iter().chain(not_compared.map(|it| plain(it))).collect();
+        unjudged.into_iter().chain(unanswered).chain(not_compared.map(|it| plain(it))).collect();
     match &clauses[..] {
         [] => verdict_text(summary),
         _ => format!("{}, but {}", verdict_text(summary), clauses.join(", and ")),
@@ -608,6 +613,19 @@ mod tests {
 
         assert!(text.contains("prepared for 14.0 s") && !text.contains("paused"), "{text}");
         assert!(text.contains("gap at") && !text.contains(" for 0"), "{text}");
+    }
+
+    #[test]
+    fn the_first_line_of_a_pass_names_many_failures_and_unanswered_requests() {
+        let mut summary = sample::result().summary;
+        (summary.verdict, summary.unjudged_failures) = (Verdict::Passed, Some(32));
+        summary.totals.unanswered = 16;
+
+        assert_eq!(
+            headline(&summary),
+            "PASSED: all 2 thresholds passed, but 10.0 % of the requests failed, which no threshold \
+             judges, and 5.0 % of the requests were unanswered"
+        );
     }
 
     #[test]

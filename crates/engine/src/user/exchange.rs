@@ -269,7 +269,7 @@ impl User {
             }
             return ControlFlow::Break((outcome, end, made));
         }
-        if outcome != Outcome::Ok && ready.method_and_url().is_some() {
+        if outcome != Outcome::Ok {
             flight.note_unconnected(outcome, end);
         }
         let sample = |which| {

@@ -51,6 +51,8 @@ pub enum Doubt {
     MissingPeak(f64, LoadCause),
     /// The generator could not send this share of its requests.
     Unsent(f64),
+    /// Its workflows were running in its time, and no request of them was due then.
+    NoRequests,
     /// It is about this datacenter, which was left out.
     LeftOut(String),
     /// So many of its requests were overdue when they were cut.
@@ -74,6 +76,7 @@ impl fmt::Display for Doubt {
             Self::Unsent(share) => {
                 write!(f, "the generator could not send {} of its requests", part(share))
             }
+            Self::NoRequests => f.write_str("no request was sent in its time"),
             Self::LeftOut(datacenter) => write!(f, "{datacenter} was left out"),
             Self::Unanswered(count) => {
                 write!(f, "{} could break it", many(*count, "unanswered request"))
@@ -207,8 +210,17 @@ impl Evidence<'_> {
             (is_of_requests && sampled.could_break((lost, reported), !is_of_script, over))
                 .then_some(doubt)
         };
+        // A count of nothing holds, but VUs that all hang send nothing.
+        let silent = || {
+            let runs =
+                during(threshold).and_then(|range| while_running(&profiles, range)).is_some();
+            let is_of_requests = matches!(source, Some(Source::Request | Source::Check));
+            let is_silent = runs && is_of_requests && self.requests_of(&workflows, scopes) == 0;
+            (is_silent && judged.holds).then_some(Doubt::NoRequests)
+        };
         let missing = self.missing_load(threshold, &profiles, sent);
-        assessment.doubt = missing.or_else(unsent).or_else(unanswered).or_else(unreported);
+        assessment.doubt =
+            missing.or_else(unsent).or_else(unanswered).or_else(unreported).or_else(silent);
         assessment
     }
 

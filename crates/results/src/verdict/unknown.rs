@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, Comparison, Fixed, Histogram, Progress, Scoped, Source, SparseHistogram, StepFigures,
-    Threshold, Values, of_series, read,
+    BuiltIn, Comparison, Fixed, FlowMetric, Histogram, Progress, Scoped, Source, SparseHistogram,
+    StepFigures, Threshold, Values, matches_any, of_series, read,
 };
+use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, Plan, walk};
 
 /// Beyond any limit that a test sets for a custom metric.
@@ -76,7 +77,10 @@ impl<'a> Sampled<'a> {
         };
         let lacking = match BuiltIn::named(metric) {
             Some(BuiltIn::Latency | BuiltIn::ServiceTime) => add_ages(|_| true),
-            Some(BuiltIn::FirstByte) => add_ages(|progress| progress == Progress::Silent),
+            Some(BuiltIn::FirstByte) => add_ages(Progress::is_silent),
+            Some(BuiltIn::Connect | BuiltIn::Tls) => {
+                steps.iter().map(|step| unconnected(step)).sum()
+            }
             Some(BuiltIn::Failed) => unanswered,
             Some(BuiltIn::Requests) if !filter.status.is_empty() => unanswered,
             // Those of a test file have failed.
@@ -94,7 +98,8 @@ impl<'a> Sampled<'a> {
                         Some(Values::Counter(count)) => count.get() as u64,
                         Some(_) | None => 0,
                     };
-                unrecorded + unanswered.saturating_sub(overdue.len())
+                let hanging = unanswered.max(overdue_iterations(threshold, scopes));
+                unrecorded + hanging.saturating_sub(overdue.len())
             }
         };
         let is_of_requests = BuiltIn::named(metric).is_some() || metric.starts_with("http_req_");
@@ -183,6 +188,35 @@ impl<'a> Sampled<'a> {
             gauge @ Values::Gauge(_) => [gauge.clone(), gauge],
         }
     }
+}
+
+/// Requests that waited for their connection until they timed out, or were overdue. A step that has
+/// succeeded without ever opening one sends nothing by design: it waits for messages.
+fn unconnected(step: &StepFigures<SparseHistogram>) -> u64 {
+    let only_listens = step.connect.is_empty() && step.outcomes[Outcome::Ok] > 0;
+    let overdue = step.overdue_ages(|progress| progress == Progress::Unwritten);
+    if only_listens { 0 } else { step.unwritten + overdue.map(SparseHistogram::len).sum::<u64>() }
+}
+
+/// The overdue iterations of the workflows that record a threshold's metric once in each iteration, or could.
+/// A protocol records its own metrics with each request.
+fn overdue_iterations(threshold: &Threshold, scopes: &[Scoped<'_, SparseHistogram>]) -> u64 {
+    let series = scopes.iter().flat_map(|scope| &scope.figures.series).map(|(key, _)| key);
+    let own: Vec<_> = series.filter(|key| key.metric == threshold.metric).collect();
+    if own.iter().any(|key| key.tags.get("step").is_some()) {
+        return 0;
+    }
+    let is_meant = |workflow: Option<&str>| {
+        matches_any(&threshold.filter.workflow, workflow.unwrap_or_default())
+            && (own.is_empty() || own.iter().any(|key| key.tags.get("workflow") == workflow))
+    };
+    let overdue = scopes.iter().flat_map(|scope| &scope.figures.unfinished.overdue);
+    let of_iterations = overdue.filter(|(key, _)| {
+        key.metric == FlowMetric::IterationDuration.name() && is_meant(key.tags.get("workflow"))
+    });
+    of_iterations
+        .map(|(_, ages)| if let Values::Distribution(ages) = ages { ages.len() } else { 0 })
+        .sum()
 }
 
 /// The time after which each request that a threshold judges has ended, with all its retries.

@@ -106,7 +106,17 @@ workflows:
     }
 
     fn series(&mut self, metric: &str, kind: MetricKind, tags: &[(&str, &str)]) -> SeriesIndex {
-        let tags = tags.iter().copied().chain([("workflow", "w")]).collect();
+        self.series_of("w", metric, kind, tags)
+    }
+
+    fn series_of(
+        &mut self,
+        workflow: &str,
+        metric: &str,
+        kind: MetricKind,
+        tags: &[(&str, &str)],
+    ) -> SeriesIndex {
+        let tags = tags.iter().copied().chain([("workflow", workflow)]).collect();
         self.recorders[0]
             .series(SeriesKey { metric: metric.to_owned(), tags, unit: Unit::NONE }, kind)
     }
@@ -500,6 +510,76 @@ fn the_metric_of_a_protocol_lacks_only_the_requests_of_its_step() {
     };
 
     assert_eq!([state("w/a"), state("w/b")], ["10 unfinished iterations could break it", "held"]);
+}
+
+#[test]
+fn iterations_that_never_end_could_have_failed() {
+    let state = |threshold, overdue| {
+        let mut job = Job::healthy(STEADY, threshold, "").recorded(
+            "iteration_duration",
+            MetricKind::Distribution,
+            0,
+        );
+        let series = job.series("iteration_duration", MetricKind::Distribution, &[]);
+        (0..overdue).for_each(|_| job.recorders[0].cut_short(series, seconds(5.0)));
+        let of_x = job.series_of("x", "size", MetricKind::Distribution, &[]);
+        job.recorders[0].record(of_x, Duration::ZERO, 1.0);
+        job.recorded("good", MetricKind::Rate, 0).state()
+    };
+    let open = "3 unfinished iterations could break it";
+
+    assert_eq!([state("good > 98%", 2), state("good > 98%", 3)], ["held", open]);
+    assert_eq!(state("errors.count < 1", 3), open);
+    for other in ["'errors.count{workflow=x} < 1'", "size.p95 < 2"] {
+        assert_eq!(state(other, 3), "held", "{other}");
+    }
+}
+
+#[test]
+fn connections_that_never_open_could_have_been_the_slowest() {
+    let state = |threshold, (timeouts, overdue), opens: bool| {
+        let mut job = Job::new(STEADY, threshold, "");
+        let (latency, connect) = (seconds(0.02), Some(seconds(0.001)));
+        let (status, first_byte, bytes_in, bytes_out) = (None, None, 0, 0);
+        let good = Sample {
+            outcome: Outcome::Ok,
+            status,
+            latency,
+            service_time: latency,
+            first_byte,
+            connect,
+            tls: connect,
+            bytes_in,
+            bytes_out,
+        };
+        let unopened = Sample { connect: None, tls: None, ..good };
+        for _ in 0..100 {
+            job.recorders[0].request(StepIndex(0), if opens { &good } else { &unopened });
+            job.recorders[0].request(StepIndex(1), &Sample { outcome: Outcome::Timeout, ..good });
+        }
+        let late = Sample { outcome: Outcome::Timeout, ..unopened };
+        (0..timeouts).for_each(|_| job.recorders[0].request(StepIndex(0), &late));
+        job.cut(0, Progress::Unwritten, overdue).cut(0, Progress::Silent, 50).state()
+    };
+
+    for threshold in ["connect.p95 < 1s", "tls.p95 < 1s"] {
+        assert_eq!(state(threshold, (5, 5), true), "held");
+        assert_eq!(state(threshold, (5, 6), true), "11 unanswered requests could break it");
+        assert_eq!(state(threshold, (50, 6), false), "held", "a step that only listens");
+    }
+}
+
+#[test]
+fn a_count_of_nothing_says_nothing_of_a_time_without_requests() {
+    let state = |job: fn(&str, &str, &str) -> Job, expect: &str, range: &str| {
+        job(STEADY, &format!("{{ expect: {expect}, during: {range} }}"), "").state()
+    };
+
+    assert_eq!(state(Job::new, "failed.count == 0", "2s..4s"), "no request was sent in its time");
+    assert_eq!(state(Job::healthy, "failed.count == 0", "2s..4s"), "held");
+    assert_eq!(state(Job::new, "failed.count == 0", "100s..110s"), "held");
+    assert_eq!(state(Job::new, "dropped.count == 0", "2s..4s"), "held");
+    assert_eq!(state(Job::new, P95, "2s..4s"), "failed");
 }
 
 #[test]
