@@ -49,7 +49,7 @@ workflows:
       - record: {{ size: 1, good: true, errors: 0, depth: 1 }}
   x:
     load: {{ rate: 1/s, duration: 100s }}
-    steps: [{{ name: c, get: / }}]"
+    steps: [{{ name: c, get: / }}, {{ record: {{ errors: 0 }} }}]"
         ));
         let halves = Slice::whole().split_evenly(2);
         let sent = ["eu", "us"].into_iter().zip(halves).map(|(name, half)| {
