@@ -651,6 +651,7 @@ fn a_datacenter_that_was_left_out_is_still_asked_for() {
     assert_eq!(state("requests.count > 900, datacenter: [ap, eu]", ""), "failed");
     assert_eq!(state(each, "best_effort: { min_datacenters: 1, deadline: 1s }"), "held");
     assert_eq!(state(each, "max_missing: 100%"), "held");
+    assert_eq!(state("requests.count > 9, datacenter: ap", ""), out);
 }
 
 #[test]
