@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Literal, Optional
 
 from case import CHECKED_LATENCY, TIMES, Case, CheckKind, Scope, Step, Threshold, Workflow
-from target import Try
+from server import Try
 
 # Seconds by which a time in the log may differ from that of the client, besides measured stalls of the target.
 SLACK = 0.4

@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 from case import Case
 from judge import Judge
-from target import Try
+from server import Try
 
 PASSED, FAILED, INCONCLUSIVE = 0, 99, 115
 ROWS = {
