@@ -475,7 +475,9 @@ fn python_servers_of_events_and_graphql_are_read_as_they_mean_it() {
     };
     assert_eq!(count("events"), Some(100.0 * (4.0 + 2.0 + 6.0)));
     assert_eq!(count("first_event"), Some(300.0));
-    assert_eq!(count("event_gap"), Some(100.0 * (3.0 + 1.0 + 5.0)));
+    // Each stream that ends too early also has its last silence, if that was longer than the gaps so far.
+    let silences = count("event_gap").unwrap() - 100.0 * (3.0 + 1.0 + 5.0);
+    assert!((0.0..=100.0).contains(&silences), "{silences}");
 
     let example = include_str!("../../../../examples/subscription.yaml");
     let test = example.replace("8080", &port).replace("connect: /graphql", "connect: /graphql/");
