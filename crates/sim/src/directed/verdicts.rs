@@ -96,7 +96,8 @@ fn a_datacenter_that_is_left_out_stays_in_the_plan() {
     assert_eq!(summary.verdict, Verdict::Inconclusive);
     assert_eq!((account.planned, account.done), (200.0, 100.0));
     assert_eq!(account.causes[0].cause, LoadCause::DatacenterLeftOut);
-    assert_eq!(summary.thresholds[0].not_judged.as_deref(), Some("dc1 was left out"));
+    let why = "50.0 % of its peak load is missing: a datacenter was left out";
+    assert_eq!(summary.thresholds[0].not_judged.as_deref(), Some(why));
 }
 
 #[test]
