@@ -226,6 +226,7 @@ fn a_lost_connection_to_a_broker_counts_once() {
 
 /// Sends chunks of a language model, each after a pause in milliseconds, and then nothing more:
 /// `/0/100` sends two. With `/break` at the end of the path, it hangs up.
+/// The sleeps wait for nothing: they are the gaps that the tests measure.
 fn stalling_server() -> Server {
     Server::new(|head, stream| {
         stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n")?;
