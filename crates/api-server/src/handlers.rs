@@ -152,7 +152,13 @@ pub(crate) async fn results(
     JobPath(job): JobPath,
     uri: Uri,
 ) -> HandlerResult {
-    let result = if is_set(uri.query().unwrap_or_default(), "notes") {
+    let wants = |name| is_set(uri.query().unwrap_or_default(), name);
+    let result = if wants("interim") {
+        match api.ask(client, GateRequest::Interim { job }).await? {
+            Reply::Results(result) => result,
+            _ => return Err(unexpected()),
+        }
+    } else if wants("notes") {
         with_notes(&api, client, job).await?
     } else {
         result_of(&api, client, job).await?

@@ -147,7 +147,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         is_limited: true,
         class: Class::Progress,
         summary: "Show the results of a finished job. Responds with 409 while the job is running.",
-        query: &[("notes", "Include the notes written after the job's end in `events`.")],
+        query: &[
+            ("notes", "Include the notes written after the job's end in `events`."),
+            (
+                "interim",
+                "Of a running job, show the inconclusive results that it would have if its gate were lost now. Only the gate that owns the job can.",
+            ),
+        ],
         body: None,
         response: Success {
             status: 200,

@@ -305,6 +305,10 @@ fn datacenter_view() -> Named {
                 one_of("Health of the datacenter.", &["healthy", "busy", "degraded", "unhealthy"]),
             ),
             ("reason", or_null(text("Reason, if the datacenter is not healthy."))),
+            (
+                "is_idle",
+                flag("It has no workers, and nothing else is wrong. Its health is then `busy`."),
+            ),
         ],
     )
 }
@@ -403,6 +407,10 @@ fn led_datacenter_view() -> Named {
                 one_of("Health of the datacenter.", &["healthy", "busy", "degraded", "unhealthy"]),
             ),
             ("reason", or_null(text("Reason, if the datacenter is not healthy."))),
+            (
+                "is_idle",
+                flag("It has no workers, and nothing else is wrong. Its health is then `busy`."),
+            ),
             ("leader", or_null(node_id("Leading manager"))),
             ("fence", or_null(count("Fencing token of the leader; higher tokens are newer."))),
             (

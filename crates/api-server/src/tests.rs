@@ -311,6 +311,7 @@ fn api_03_schemas_describe_what_the_types_write() {
         free_cores: 2,
         health: hyperscale_model::DatacenterHealth::Busy,
         reason: Some("no core is free".to_owned()),
+        is_idle: false,
     };
     assert_fits("DatacenterView", &json!(view));
     for (role, state) in [(Role::Gate, NodeState::Leading), (Role::Worker, NodeState::Draining)] {

@@ -137,6 +137,9 @@ pub struct DatacenterView {
     pub health: DatacenterHealth,
     /// Reason, if the datacenter is not healthy.
     pub reason: Option<String>,
+    /// Set if it has no workers, and nothing else is wrong. Its health is then `Busy`.
+    #[serde(default)]
+    pub is_idle: bool,
     /// Round-trip time from this gate.
     #[serde(default)]
     pub rtt_ms: Option<u64>,

@@ -117,6 +117,9 @@ impl Leader {
             window: Duration::from_secs(1),
             secrets: Secrets::default(),
             tenant: Tenant { gates_are_current: true, ..Tenant::default() },
+            is_known: false,
+            resumes: None,
+            terms: Default::default(),
         };
         self.input(Input::Blob { bytes: bytes.into() })?;
         self.receive(GATE, &Message::GateToManager(GateToManager::OfferPart(Box::new(offer))))?;
@@ -168,6 +171,7 @@ impl Leader {
                 rows_wanted: 0,
                 job_time: None,
                 usage: Usage::default(),
+                draws: None,
             }
         });
         let report = WorkerReport {
@@ -179,6 +183,9 @@ impl Leader {
             attempts: attempts.into_iter().collect(),
             health: OwnHealth::default(),
             leaves_in: None,
+            process: None,
+            revision: Default::default(),
+            silent_leader: None,
         };
         self.receive(
             worker,
@@ -236,6 +243,7 @@ impl Leader {
                     | Output::Removed
                     | Output::Outdated
                     | Output::Leave
+                    | Output::Examine { .. }
                     | Output::StoreBlob { .. }
                     | Output::DropBlobs { .. }
                     | Output::Snapshot { .. }

@@ -73,6 +73,7 @@ const SETTINGS: &[Setting] = &[
     setting("datacenter", Kind::Text),
     setting("cores", Kind::Count),
     setting("memory", Kind::Text),
+    setting("container", Kind::Text),
     setting("allow_target", Kind::List),
     setting("deny_target", Kind::List),
     setting("allow_plugin", Kind::List),

@@ -106,6 +106,10 @@ impl Failure {
         Self { exit, message }
     }
 
+    pub(crate) const fn exit(&self) -> Exit {
+        self.exit
+    }
+
     #[cfg(test)]
     pub(crate) fn message(&self) -> &str {
         &self.message

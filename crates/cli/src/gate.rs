@@ -2,6 +2,7 @@
 
 use hyperscale_client::{Api, ApiError, DEFAULT_GATE, SubmitError};
 use hyperscale_model::JobId;
+use hyperscale_provision::kubernetes::forward_to_service;
 use hyperscale_testfile::Compiled;
 
 use crate::exit::{Exit, Failure};
@@ -11,8 +12,15 @@ pub(crate) fn api(args: &GateArgs) -> Api {
     let usual = [DEFAULT_GATE.to_owned()];
     let gates = if args.gate.is_empty() { &usual[..] } else { &args.gate };
     let plain = |gate: &String| gate.trim_start_matches("http://").trim_end_matches('/').to_owned();
-    Api::new(gates.iter().map(plain).collect(), args.api_token.clone())
-        .trusting(args.gate_ca.clone())
+    let gates: Vec<String> = gates.iter().map(plain).collect();
+    let api = Api::new(gates.clone(), args.api_token.clone());
+    let api = api.trusting(args.gate_ca.clone()).reconnecting_for(args.reconnect_for);
+    gates.into_iter().fold(api, |api, gate| {
+        let Some(path) = gate.strip_prefix("kubernetes://") else { return api };
+        let (namespace, service) = path.split_once('/').unwrap_or((path, "hyperscale-api"));
+        let tunnel = forward_to_service(namespace, service);
+        api.through(gate, tunnel)
+    })
 }
 
 pub(crate) fn job_id(job: &str) -> Result<JobId, Failure> {

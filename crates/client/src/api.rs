@@ -1,5 +1,6 @@
 //! Requests to the gates of a cluster.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use hyperscale_resilience::{Backoff, ErrorClass, Retry, RetryDecision};
 use hyperscale_results::{ChartPlan, ChartWindow, EventRecord, JobResult, LiveView};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Default address of the gate.
@@ -32,6 +34,8 @@ const JITTER: Duration = Duration::from_millis(200);
 
 /// A longer `Retry-After` counts as a permanent refusal.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+const RECONNECT_FOR: Duration = Duration::from_secs(30);
 
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
@@ -101,7 +105,13 @@ pub struct Api {
     token: Option<String>,
     /// The file with the authorities that are trusted instead of the system's.
     authority: Option<PathBuf>,
+    reconnect_for: Duration,
+    /// The local ends of the addresses that are port forwards.
+    tunnels: BTreeMap<String, Tunnel>,
 }
+
+/// The local port of a port forward, or why there is none; `None` while it starts.
+pub type Tunnel = watch::Receiver<Option<Result<u16, String>>>;
 
 /// An item in the event stream of a job.
 #[derive(Debug)]
@@ -121,7 +131,47 @@ pub enum StreamItem {
 impl Api {
     /// Creates a client for the gates at `addresses`, with an optional API token.
     pub fn new(addresses: Vec<String>, token: Option<String>) -> Self {
-        Self { addresses, current: Arc::default(), token, authority: None }
+        Self {
+            addresses,
+            current: Arc::default(),
+            token,
+            authority: None,
+            reconnect_for: RECONNECT_FOR,
+            tunnels: BTreeMap::new(),
+        }
+    }
+
+    /// Sets the time for which it tries to get back to a job that no gate serves.
+    #[must_use]
+    pub fn reconnecting_for(self, reconnect_for: Duration) -> Self {
+        Self { reconnect_for, ..self }
+    }
+
+    pub(crate) const fn reconnect_for(&self) -> Duration {
+        self.reconnect_for
+    }
+
+    /// Reaches one of its addresses through a port forward: with TLS if it trusts an authority.
+    #[must_use]
+    pub fn through(mut self, address: String, tunnel: Tunnel) -> Self {
+        self.tunnels.insert(address, tunnel);
+        self
+    }
+
+    /// The address to connect to, which differs for a port forward.
+    async fn resolve(&self, address: &str) -> Result<String, ApiError> {
+        let Some(mut tunnel) = self.tunnels.get(address).cloned() else {
+            return Ok(address.to_owned());
+        };
+        let state = tunnel.wait_for(Option::is_some).await.ok().and_then(|state| state.clone());
+        match state.unwrap_or_else(|| Err("its port forward has ended".to_owned())) {
+            Ok(port) if self.authority.is_some() => Ok(format!("https://localhost:{port}")),
+            Ok(port) => Ok(format!("127.0.0.1:{port}")),
+            Err(why) => Err(ApiError::Unreachable {
+                address: address.to_owned(),
+                source: io::Error::other(why),
+            }),
+        }
     }
 
     /// Trusts the certificate authorities in a file, if one is given, instead of the system's.
@@ -214,6 +264,7 @@ impl Api {
         last_event: Option<u64>,
         body: Bytes,
     ) -> Result<Response<Incoming>, ApiError> {
+        let address = &self.resolve(address).await?;
         let host = address.strip_prefix("https://").unwrap_or(address);
         let stream = self.connect(address).await?;
         let mut request = Request::builder()
@@ -301,6 +352,11 @@ impl Api {
     /// The result of a job that has ended.
     pub async fn results(&self, job: JobId) -> Result<JobResult, ApiError> {
         self.result_at(&format!("/jobs/{job}/results")).await
+    }
+
+    /// Like [`Self::results`]; of a running job, the result if its gate were lost now.
+    pub async fn results_so_far(&self, job: JobId) -> Result<JobResult, ApiError> {
+        self.result_at(&format!("/jobs/{job}/results?interim")).await
     }
 
     /// Like [`Self::results`], with later notes among the events.

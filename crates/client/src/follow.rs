@@ -10,10 +10,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::{Api, ApiError, PROPAGATION_TIMEOUT, StreamItem};
 
-/// Interval and number of retries while no gate serves the job. Another gate takes a job over
-/// within seconds.
+/// Interval of retries while no gate serves the job.
 const RETRY_EVERY: Duration = Duration::from_millis(500);
-const RETRIES: u32 = 60;
+/// Another gate takes a job over well within this time.
+const USUAL_OUTAGE: Duration = Duration::from_secs(15);
 
 /// An update from a [`Follower`]. `End`, `Lost`, and `Refused` are final.
 #[derive(Debug)]
@@ -24,6 +24,8 @@ pub enum Progress {
     View(Box<LiveView>),
     /// A connection failed; the follower reconnects.
     Trouble(ApiError),
+    /// No gate has served the job for unusually long. The follower keeps trying for this time.
+    Waiting(Duration),
     /// The job has ended.
     End,
     /// No gate is reachable any more. The job may still be running.
@@ -76,7 +78,7 @@ async fn follow(
     sender: &mpsc::Sender<Progress>,
 ) -> Progress {
     let mut grace_until = Instant::now() + grace;
-    let (mut last_event, mut failures, mut was_connected) = (0, 0, false);
+    let (mut last_event, mut outage, mut was_connected) = (0, None, false);
     loop {
         let mut events = match api.events(job, last_event).await {
             Ok(events) => events,
@@ -84,9 +86,12 @@ async fn follow(
             Err(error @ ApiError::Unreachable { .. }) if !was_connected && grace.is_zero() => {
                 return Progress::Refused(error);
             }
-            Err(error) if error.is_transient() && failures < RETRIES => {
-                failures += 1;
-                emit(sender, Progress::Trouble(error)).await;
+            Err(error) if error.is_transient() => {
+                if let Err(error) = endure(api, &mut outage, error, sender).await {
+                    return Progress::Lost(error);
+                }
+                // A gate that is back may not have read its ledger yet.
+                grace_until = Instant::now() + PROPAGATION_TIMEOUT;
                 sleep(RETRY_EVERY).await;
                 continue;
             }
@@ -94,29 +99,30 @@ async fn follow(
                 sleep(RETRY_EVERY).await;
                 continue;
             }
-            Err(error) => return given_up(error),
+            Err(error) => return Progress::Refused(error),
         };
         was_connected = true;
         loop {
             match events.next().await {
                 Ok(Some(StreamItem::Event(event))) => {
-                    (failures, last_event) = (0, event.id);
+                    (outage, last_event) = (None, event.id);
                     emit(sender, Progress::Event(event)).await;
                 }
                 Ok(Some(StreamItem::View(view))) => {
-                    failures = 0;
+                    outage = None;
                     emit(sender, Progress::View(view)).await;
                 }
                 Ok(Some(StreamItem::Plan(_) | StreamItem::Window(_))) => {} // Not asked for.
                 Ok(Some(StreamItem::End)) => return Progress::End,
                 // The gate closed the stream; the next one resumes after the last event.
                 Ok(None) => break,
-                Err(error) if error.is_transient() && failures < RETRIES => {
-                    failures += 1;
-                    emit(sender, Progress::Trouble(error)).await;
-                    break;
+                Err(error) if error.is_transient() => {
+                    match endure(api, &mut outage, error, sender).await {
+                        Ok(()) => break,
+                        Err(error) => return Progress::Lost(error),
+                    }
                 }
-                Err(error) => return given_up(error),
+                Err(error) => return Progress::Refused(error),
             }
         }
         // The next gate may have just started.
@@ -125,6 +131,28 @@ async fn follow(
     }
 }
 
-fn given_up(error: ApiError) -> Progress {
-    if error.is_transient() { Progress::Lost(error) } else { Progress::Refused(error) }
+/// A time in which no gate serves the job.
+struct Outage {
+    since: Instant,
+    is_announced: bool,
+}
+
+/// Reports a transient error, or returns it once the client has reconnected for long enough.
+async fn endure(
+    api: &Api,
+    outage: &mut Option<Outage>,
+    error: ApiError,
+    sender: &mpsc::Sender<Progress>,
+) -> Result<(), ApiError> {
+    let outage =
+        outage.get_or_insert_with(|| Outage { since: Instant::now(), is_announced: false });
+    let waited = outage.since.elapsed();
+    if waited >= api.reconnect_for() {
+        return Err(error);
+    }
+    emit(sender, Progress::Trouble(error)).await;
+    if waited >= USUAL_OUTAGE && !std::mem::replace(&mut outage.is_announced, true) {
+        emit(sender, Progress::Waiting(api.reconnect_for().saturating_sub(USUAL_OUTAGE))).await;
+    }
+    Ok(())
 }

@@ -10,7 +10,7 @@ mod follow;
 mod runs;
 mod submit;
 
-pub use api::{Api, ApiError, DEFAULT_GATE, Events, StreamItem};
+pub use api::{Api, ApiError, DEFAULT_GATE, Events, StreamItem, Tunnel};
 pub use follow::{Follower, Progress};
 pub use runs::PROPAGATION_TIMEOUT;
 pub use submit::{SubmitError, submit_with};

@@ -18,12 +18,12 @@ impl Api {
     /// The results of a job that one gate has reported as ended. Retries, because another gate may
     /// lag behind or be restarting.
     pub async fn results_of_ended(&self, job: JobId) -> Result<JobResult, ApiError> {
-        let limit = tokio::time::Instant::now() + PROPAGATION_TIMEOUT;
+        let began = tokio::time::Instant::now();
         loop {
             match self.results(job).await {
                 Err(error)
-                    if (error.is_unknown_job() || error.is_transient())
-                        && tokio::time::Instant::now() < limit =>
+                    if (error.is_unknown_job() && began.elapsed() < PROPAGATION_TIMEOUT)
+                        || (error.is_transient() && began.elapsed() < self.reconnect_for()) =>
                 {
                     tokio::time::sleep(PROPAGATION_TIMEOUT / 40).await;
                 }

@@ -153,9 +153,9 @@ pub(crate) async fn serve(
                     known.run.steer((*steering).clone());
                 }
             }
-            Command::Rows { attempt } => {
+            Command::Rows { attempt, batches, supply } => {
                 if let Some(known) = attempts.get(&attempt) {
-                    known.run.on_rows();
+                    known.run.on_rows(&batches, supply);
                 }
             }
             Command::HandOver { attempt, at, by } => {

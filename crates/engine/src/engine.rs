@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::AttemptId;
 use hyperscale_net::clock;
-use hyperscale_plan::LoadSteering;
+use hyperscale_plan::{Batch, LoadSteering, Supply};
 use hyperscale_protocol::BodyBudget;
 use tokio::sync::mpsc;
 
@@ -152,7 +152,21 @@ impl Engine {
         if let Some(draws) = self.draws(attempt) {
             draws.lease(until);
         }
-        self.send_to_cores(attempt, &Command::Rows { attempt })
+        self.supply(attempt, Vec::new(), Supply::Ample)
+    }
+
+    /// Adds batches to those of an attempt that draws from stocks. Returns false like [`Self::run`].
+    pub fn supply(&self, attempt: AttemptId, batches: Vec<Batch>, supply: Supply) -> bool {
+        if let Some((draws, last)) = self.draws(attempt).zip(batches.last()) {
+            draws.lease(last.draws.end);
+        }
+        self.send_to_cores(attempt, &Command::Rows { attempt, batches: batches.into(), supply })
+    }
+
+    /// Makes an attempt skip half of its unused draws, so that another one can have their numbers.
+    /// It keeps at least `keep`. Returns the skipped draws, which count as made.
+    pub fn take_back(&self, attempt: AttemptId, keep: u64) -> Option<(u64, u64)> {
+        Some(self.draws(attempt)?.take_back(keep))
     }
 
     /// Number of draws that an attempt has made. With a fixed number of iterations, each iteration

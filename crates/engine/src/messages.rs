@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::WindowFigures;
 use hyperscale_model::AttemptId;
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{LoadSteering, Slice};
+use hyperscale_plan::{Batch, LoadSteering, Slice, Supply};
 
 use crate::progress;
 use crate::schedule::draws::Draws;
@@ -34,7 +34,7 @@ pub(crate) enum Command {
     Start { attempt: AttemptId, job_zero: Instant, load_zero: Instant, at: Instant, late: Duration },
     Lease { until: Instant },
     Steer { attempt: AttemptId, steering: Arc<LoadSteering> },
-    Rows { attempt: AttemptId },
+    Rows { attempt: AttemptId, batches: Arc<[Batch]>, supply: Supply },
     HandOver { attempt: AttemptId, at: Duration, by: Instant },
     Stop { attempt: AttemptId, stop: Stop, by: Instant },
 }

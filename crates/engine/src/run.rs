@@ -16,7 +16,8 @@ use hyperscale_model::{Abort, Outcome, SplitMix};
 use hyperscale_net::{Dialer, Targets, clock};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
-    CheckIndex, LoadKind, LoadSteering, LocalIndex, Plan, Slice, StepIndex, Transcript, Workflow,
+    Batch, CheckIndex, Load, LoadKind, LoadSteering, LocalIndex, Plan, Slice, StepIndex, Supply,
+    Transcript, Workflow,
 };
 use hyperscale_protocol::{BodyBudget, Context, Notes, PluginRule, Registry};
 use hyperscale_protocol_http::Protocols;
@@ -128,7 +129,8 @@ impl Run {
         let of = |slice, done| {
             Arc::new(Iterations::new(slice, workflow.load.iterations_of(slice), done))
         };
-        let iterations = if policy.shares_iterations {
+        let is_shared = matches!(workflow.load, Load::SharedIterations { .. });
+        let iterations = if policy.shares_iterations || is_shared {
             Arc::clone(shared.iterations.get_or_init(|| of(&work.slice, work.iterations_done)))
         } else {
             of(&slice, iterations_done)
@@ -144,7 +146,7 @@ impl Run {
             protocols,
             iteration_locals: locals.filter(|local| !of_vu.contains(local)).collect(),
             clock: LoadClock::new(work.steering.clone()),
-            rows: RowDraws::new(shared.draws.clone()),
+            rows: RowDraws::new(shared.draws.clone(), &work),
             vus: VuCounts::default(),
             stop: StopState::default(),
             lease: Rc::clone(&common.lease),
@@ -216,8 +218,11 @@ impl Run {
             .report(|| self.common.events.try_send(self.event(CoreMessage::RowsWanted)).is_ok());
     }
 
-    pub(crate) fn on_rows(&self) {
-        self.rows.on_lease();
+    pub(crate) fn on_rows(&self, batches: &[Batch], supply: Supply) {
+        if self.rows.starved(clock::now()).is_some() {
+            self.count_time(|_| {});
+        }
+        self.rows.on_lease(batches, supply);
         self.changed.notify_one();
     }
 
@@ -347,6 +352,7 @@ impl Run {
     /// Counts the load up to now, and then applies a change that affects only later load.
     pub(crate) fn count_time(&self, change: impl FnOnce(&mut Tally)) {
         let (now, mut tally) = (clock::now(), self.tally.borrow_mut());
+        tally.starved = self.rows.starved(now);
         tally.advance(self.share(), self.clock.load_time(now), self.lease.lapsed(now));
         change(&mut tally);
     }

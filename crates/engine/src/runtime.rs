@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use hyperscale_metrics::SampledTest;
+use hyperscale_metrics::{SampledTest, SeriesKey};
 use hyperscale_plan::Workflow;
 
 use crate::policy::{Lifecycle, Policy};
@@ -53,6 +53,11 @@ pub trait Program {
 
     /// Called for iterations that never start. The engine counts them as missing load.
     fn on_dropped(&self, _run: &Run, _iterations: u64) {}
+
+    /// The counters that [`Self::on_dropped`] raises.
+    fn dropped_counters(&self, _run: &Run) -> Vec<SeriesKey> {
+        Vec::new()
+    }
 
     /// Adds the test-wide settings that sample outputs need, such as tags and thresholds.
     fn describe(&self, _run: &Run, _test: &mut SampledTest) {}

@@ -32,6 +32,10 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
             let detail = format!("part {} to {to}{why}", part.0);
             Decision { detail, ..of("part_moved", job) }
         }
+        Entry::PartContinued { job, part, to, .. } => Decision {
+            detail: format!("part {} to {to}, given up", part.0),
+            ..of("part_moved", job)
+        },
         Entry::JobStarted { job, .. } => of("job_started", job),
         Entry::CancelAsked { job, by, mode, .. } => {
             let detail = format!("{mode:?}").to_lowercase();

@@ -27,6 +27,7 @@ use crate::io::{Event, Input, Output};
 use crate::reply::{Reply, RequestId};
 use crate::request::Request;
 
+mod exports;
 mod leaders;
 mod limits;
 mod partial;
@@ -223,6 +224,9 @@ impl Cluster {
                 .collect(),
             demand: Default::default(),
             pressure: Default::default(),
+            chooses_workers: false,
+            revision: Default::default(),
+            stranded: None,
         }
     }
 
@@ -443,7 +447,12 @@ fn report(part: PartId, seq: u64, state: WorkflowState) -> PartReport {
         part,
         fence: Fence(1),
         seq: ProgressSeq(seq),
-        workflows: vec![WorkflowReport { state, started: Some(Duration::ZERO), ended: None }],
+        workflows: vec![WorkflowReport {
+            state,
+            started: Some(Duration::ZERO),
+            ended: None,
+            is_prepared: false,
+        }],
         gaps: Vec::new(),
         rows: Vec::new(),
         workers: 1,
@@ -459,6 +468,10 @@ fn report(part: PartId, seq: u64, state: WorkflowState) -> PartReport {
         inquire: Vec::new(),
         share: Default::default(),
         lease: None,
+        extended_by: Duration::ZERO,
+        may_move: false,
+        needs_offer: false,
+        stocks: Vec::new(),
     }
 }
 
@@ -1004,23 +1017,11 @@ fn a_lost_gate_is_removed_and_replaced_by_a_spare() {
     let spare = cluster.gates[&D].state().sessions.clone();
     assert_eq!(spare.keys().copied().collect::<Vec<_>>(), [A, B], "a spare owns nothing");
     let asked = cluster.submit(D, "spare", &plan(vec![workflow("a")]));
-    assert!(
-        matches!(&cluster.replies[&asked], Reply::Error(error) if error.message.contains("spare")),
-        "{:?}",
-        cluster.replies[&asked]
-    );
+    cluster.wait(1);
+    let job = cluster.accepted(asked);
+    assert_ne!(cluster.gates[&A].state().jobs[&job].gate, D, "it passes jobs on to voters");
 
-    // A spare refuses with a retryable error, so that the client tries another gate.
-    for request in [Request::Remove { node: NodeId(77) }, Request::Drain { node: NodeId(77) }] {
-        let asked = cluster.ask(D, request);
-        let reply = &cluster.replies[&asked];
-        assert!(
-            matches!(reply, Reply::Error(error) if error.kind == RequestErrorKind::NotReady),
-            "{reply:?}"
-        );
-    }
-
-    let removed = cluster.ask(B, Request::Remove { node: C });
+    let removed = cluster.ask(D, Request::Remove { node: C });
 
     assert_eq!(cluster.replies[&removed], Reply::Removed { node: C });
     cluster.wait(1);

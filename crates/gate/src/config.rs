@@ -44,6 +44,13 @@ pub struct GateConfig {
     /// Maximum wait for a silent datacenter, after a majority of gates has lost it or after the
     /// job's deadline.
     pub part_wait: Duration,
+    /// Maximum wait for a datacenter whose managers respond, but have no majority. By then, its
+    /// workers have ended their load.
+    pub majority_wait: Duration,
+    /// Maximum time for which a datacenter waits for the others to start a workflow.
+    pub start_wait: Duration,
+    /// Set if the only worker is in this process, so that there is no one to share iterations with.
+    pub is_local: bool,
     /// Maximum time from a cancel or a threshold's abort to the end of the job. Datacenters that
     /// are silent until then are reported as missing.
     pub stop_wait: Duration,
@@ -111,6 +118,9 @@ impl GateConfig {
             // have the metrics.
             statistics_wait: Duration::from_secs(60),
             part_wait: Duration::from_secs(300),
+            majority_wait: Duration::from_secs(60),
+            start_wait: Duration::from_secs(120),
+            is_local: false,
             stop_wait: Duration::from_secs(60),
             limit_grace: Duration::from_secs(10),
             dispatch_wait: Duration::from_secs(6),
@@ -123,7 +133,7 @@ impl GateConfig {
             allowances: Allowances::NONE,
             data_max: 20 << 30,
             beat: Duration::from_secs(1),
-            session_grace: Duration::from_millis(1_500),
+            session_grace: Duration::from_secs(1),
             session_silence: Duration::from_secs(6),
             decision_wait: Duration::from_secs(2),
             replication_wait: Duration::from_secs(20),

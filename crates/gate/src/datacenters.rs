@@ -1,30 +1,26 @@
-//! Datacenters as seen by this gate: their leaders, their health, and which of them can run a part.
+//! Datacenters as seen by this gate: their leaders, their links, and how well they respond.
+
+mod choice;
+mod health;
+mod outage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_api::{DatacenterView, RequestError, RequestErrorKind, Standing};
-use hyperscale_model::{
-    DatacenterCounts, DatacenterHealth, DatacenterId, Fence, JobId, NodeId, PartId, PartIndex,
-    Pressure, Role, Time,
-};
-use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split};
+use hyperscale_api::{DatacenterView, Standing};
+use hyperscale_model::{DatacenterId, Fence, JobId, NodeId, Time};
 use hyperscale_resilience::{BreakerConfig, Breakers};
-use hyperscale_wire::{DatacenterStatus, GateToManager, NodeState, NodeStatus, ReachedLeader};
+use hyperscale_wire::{DatacenterStatus, GateToManager, ReachedLeader, Revision};
 
+use self::health::{health_of, is_idle, placement_health};
+use self::outage::Outage;
+use crate::Gate;
 use crate::federation::{
     AckValidity, Change, Federation, FederationConfig, Leader, ProbeSeq, Reachability,
 };
 use crate::io::Event;
-use crate::router::{
-    Candidate, DispatchLatency, Distance, Exclusion, QueuedPart, RankedDatacenter, Requirements,
-    Router, is_too_long, rank, spill,
-};
-use crate::state::{Entry, LeftOut, Target};
-use crate::{Gate, JobChange, ProposalSubject};
+use crate::router::{Candidate, DispatchLatency, Distance, Router};
 
-/// Pause between spillovers to one datacenter, whose free cores are reported with a delay.
-const SPILL_PAUSE: Duration = Duration::from_secs(10);
 /// Maximum number of cached node names.
 const NAMES_MAX: usize = 10_000;
 /// Cap on the one-way latency; beyond it, a datacenter is slow rather than distant.
@@ -43,6 +39,8 @@ pub(crate) struct DatacenterRecord {
     managers: BTreeMap<NodeId, Time>,
     /// Whether it has been suspected or lost since its last response.
     is_silent: bool,
+    /// Set while its managers that respond have no majority.
+    outage: Option<Outage>,
     /// When it last failed to accept a part in time.
     failed_at: Option<Time>,
     /// When it was last chosen for a part that waits in another datacenter.
@@ -111,6 +109,16 @@ impl DatacenterRegistry {
         (!has_detour && self.is_silent(now, datacenter)).then(|| now.since(heard))
     }
 
+    /// The lowest revision of a datacenter's nodes.
+    pub(crate) fn revision(&self, datacenter: &DatacenterId) -> Revision {
+        self.status_of(datacenter).map(|status| status.revision).unwrap_or_default()
+    }
+
+    /// Number of known datacenters.
+    pub(crate) fn count(&self) -> usize {
+        self.records.len()
+    }
+
     /// Whether a datacenter's leader has sent this gate no status for `stale_after`.
     pub(crate) fn is_silent(&self, now: Time, datacenter: &DatacenterId) -> bool {
         let heard = self.records.get(datacenter).map(|record| record.last_status_at);
@@ -163,6 +171,7 @@ impl DatacenterRegistry {
             if let Some(record) = self.records.get_mut(datacenter) {
                 let nodes = record.status.take().map(|status| status.nodes).unwrap_or_default();
                 record.status = Some(DatacenterStatus { nodes, ..status.clone() });
+                record.outage = None;
             }
         }
     }
@@ -312,6 +321,7 @@ impl DatacenterRegistry {
                     free_cores: status.free_cores,
                     health,
                     reason,
+                    is_idle: is_idle(status),
                     rtt_ms: (self.federation.get(datacenter).and_then(|detector| detector.rtt()))
                         .and_then(|rtt| u64::try_from(rtt.mean().as_millis()).ok()),
                     demand: status.demand.clone(),
@@ -362,7 +372,9 @@ impl Gate {
     pub(crate) fn on_status(&mut self, now: Time, from: NodeId, status: DatacenterStatus) {
         let datacenter = status.datacenter.clone();
         let is_new = self.datacenters.register_manager(now, from, &datacenter);
-        let Some(leader) = leader_by(from, &status) else { return };
+        let Some(leader) = leader_by(from, &status) else {
+            return self.datacenters.note_follower(now, from, status);
+        };
         let before = self.datacenters.known_leader(&datacenter);
         if !self.datacenters.federation.on_leader(&datacenter, leader) {
             return self.refuse_leader(from, &datacenter, leader);
@@ -382,7 +394,9 @@ impl Gate {
     ) {
         let datacenter = status.datacenter.clone();
         self.datacenters.register_manager(now, from, &datacenter);
-        let Some(leader) = leader_by(from, &status) else { return };
+        let Some(leader) = leader_by(from, &status) else {
+            return self.datacenters.note_follower(now, from, status);
+        };
         let before = self.datacenters.known_leader(&datacenter);
         let (acked, change) =
             self.datacenters.federation.on_ack(now, &datacenter, ProbeSeq(number), leader);
@@ -407,7 +421,7 @@ impl Gate {
         let leader = self.datacenters.known_leader(&datacenter);
         let is_same = before == leader;
         let Some(record) = self.datacenters.records.get_mut(&datacenter) else { return };
-        record.last_status_at = now;
+        (record.last_status_at, record.outage) = (now, None);
         let is_older = record.status.as_ref().is_some_and(|last| last.version >= status.version);
         if is_same && is_older {
             return;
@@ -482,12 +496,17 @@ impl Gate {
         if asked.is_empty() {
             self.datacenters.federation.probe(now, datacenter); // Starts the timeout.
         }
+        let is_silent = self.datacenters.is_silent(now, datacenter);
+        let known = self.datacenters.known_leader(datacenter);
+        let silent_leader =
+            known.filter(|it| is_silent && self.datacenters.detour(it.node).is_none());
+        let silent_leader = silent_leader.map(|leader| (leader.node, leader.fence));
         for manager in asked {
             let ProbeSeq(number) = self.datacenters.federation.probe(now, datacenter);
             let removed = self.removed_of(datacenter);
             // A gate that is still replaying its log may have an outdated number of voters.
             let wanted = self.state.wanted(Some(datacenter)).filter(|_| self.takes_part()).cloned();
-            self.send(manager, GateToManager::Probe { number, removed, wanted });
+            self.send(manager, GateToManager::Probe { number, removed, wanted, silent_leader });
         }
     }
 
@@ -502,8 +521,8 @@ impl Gate {
             Change::Reached if was_silent => format!("{datacenter} responds again"),
             Change::Reached => return,
             Change::Suspected => format!("{datacenter} does not respond"),
-            Change::Lost => format!("{datacenter} is unreachable"),
-            Change::Healed => return,
+            // Each job announces how long it waits.
+            Change::Lost | Change::Healed => return,
         };
         let concerned: Vec<JobId> = (self.live.keys().copied())
             .filter(|job| {
@@ -541,263 +560,8 @@ impl Gate {
             });
         }
     }
-
-    /// Chooses the datacenters of a job and their shares. Also returns those that were left out.
-    pub(crate) fn choose(
-        &mut self,
-        now: Time,
-        plan: &Plan,
-    ) -> Result<(Vec<Target>, Vec<LeftOut>), RequestError> {
-        let requirements = requirements_of(&plan.run);
-        let mut candidates = self.datacenters.candidates(now);
-        await_workers(&mut candidates, &requirements);
-        let ranking = self.datacenters.router.route(now, &candidates, &requirements);
-        let refuse =
-            |message: String| Err(RequestError { kind: RequestErrorKind::NoDatacenter, message });
-        // A named datacenter is never silently replaced by another.
-        if let Some((name, why)) = ranking.missing(&requirements).next() {
-            return refuse(match why {
-                Some(why) => format!("datacenter `{name}` cannot run the job: {why}"),
-                None => {
-                    let known: Vec<&str> =
-                        candidates.iter().map(|c| c.datacenter.as_str()).collect();
-                    format!(
-                        "unknown datacenter `{name}`; known datacenters: {}",
-                        if known.is_empty() { "none".to_owned() } else { known.join(", ") }
-                    )
-                }
-            });
-        }
-        let order = ranking.order.iter().map(|ranked| &ranked.datacenter);
-        let chosen: Vec<&DatacenterId> = match &plan.run.datacenters {
-            Datacenters::All | Datacenters::Named(_) => order.collect(),
-            Datacenters::Choose(count) => order.take(usize::from(*count)).collect(),
-        };
-        if chosen.is_empty() {
-            return refuse(match ranking.reasons() {
-                reasons if reasons.is_empty() => "no datacenter is reachable".to_owned(),
-                reasons => format!("no datacenter can run the job: {reasons}"),
-            });
-        }
-        let asks_for_more = match &plan.run.datacenters {
-            Datacenters::All => true,
-            Datacenters::Choose(count) => chosen.len() < usize::from(*count),
-            Datacenters::Named(_) => false,
-        };
-        let left_out = (ranking.excluded.iter().filter(|_| asks_for_more))
-            // The test itself excludes these.
-            .filter(|(_, why)| !matches!(why, Exclusion::TooFar { distance: Some(_) }))
-            .map(|(name, why)| LeftOut { datacenter: name.clone(), why: why.to_string() })
-            .collect();
-        let cores: BTreeMap<&DatacenterId, u32> =
-            candidates.iter().map(|c| (&c.datacenter, c.cores)).collect();
-        let weights: Vec<u32> = (chosen.iter())
-            .map(|name| match &plan.run.split {
-                Split::Weighted => cores.get(name).copied().unwrap_or(0).max(1),
-                Split::Even | Split::Each => 1,
-                Split::Shares(shares) => shares.get(name.as_str()).copied().unwrap_or(0),
-            })
-            .collect();
-        let (all, parts) = (vec![Slice::whole(); chosen.len()], Slice::whole().split(&weights));
-        // Unique rows are divided also where the load is not.
-        let (slices, rows) = match plan.run.split {
-            Split::Each => (all, parts),
-            Split::Weighted | Split::Even | Split::Shares(_) => (parts, all),
-        };
-        let targets = chosen.into_iter().zip(slices).zip(rows);
-        let target = |((name, slice), rows): ((&DatacenterId, _), _)| Target {
-            datacenter: name.clone(),
-            slice,
-            rows,
-        };
-        Ok((targets.map(target).collect(), left_out))
-    }
-
-    /// Moves a part that was not accepted in time to another datacenter, if there is one.
-    pub(crate) fn move_part(&mut self, now: Time, job: JobId, part: PartIndex) {
-        let Some(state) = self.state.jobs.get(&job) else { return };
-        let Some(live) = self.live.get(&job) else { return };
-        let requirements = requirements_of(&live.plan().run);
-        let Some((target, _)) = state.parts.get(usize::from(part.0)) else { return };
-        let failed = target.datacenter.clone();
-        let fence = state.fence;
-        let tried: BTreeSet<DatacenterId> =
-            self.datacenters.records.keys().filter(|name| state.has_tried(name)).cloned().collect();
-        if let Some(record) = self.datacenters.records.get_mut(&failed) {
-            record.failed_at = Some(now);
-        }
-        if let Some(leader) = self.datacenters.leader_of(&failed) {
-            self.datacenters.breakers.observe(now, &leader, false);
-        }
-        let ranking = rank(now, &self.datacenters.candidates(now), &requirements);
-        let next = ranking.order.iter().find(|ranked| !tried.contains(&ranked.datacenter));
-        let Some(to) = next.map(|ranked| ranked.datacenter.clone()) else { return };
-        let entry = Entry::PartMoved { job, fence, part, to, returned: None };
-        self.propose(now, ProposalSubject::Job(JobChange::Move, job, u64::from(part.0)), &entry);
-    }
-
-    /// A datacenter that can start a queued part sooner, if the move is worthwhile. A job with
-    /// several parts stays, because the others would be ahead; so does one with named datacenters.
-    pub(crate) fn spillover_target(&self, now: Time, part: PartId) -> Option<DatacenterId> {
-        let state = self.state.jobs.get(&part.job)?;
-        let live = self.live.get(&part.job)?;
-        let wait = live.report(usize::from(part.part.0))?.wait?;
-        let run = &live.plan().run;
-        let is_free = matches!(run.datacenters, Datacenters::Choose(_));
-        if !is_free || state.current_parts().count() > 1 || !is_too_long(wait) {
-            return None;
-        }
-        let candidates: Vec<Candidate> = (self.datacenters.candidates(now).into_iter())
-            .filter(|candidate| {
-                let record = self.datacenters.records.get(&candidate.datacenter);
-                let spilled_at = record.and_then(|record| record.spilled_at);
-                spilled_at.is_none_or(|at| now >= at + SPILL_PAUSE)
-            })
-            .collect();
-        let (from, _) = state.parts.get(usize::from(part.part.0))?;
-        let waiting =
-            QueuedPart { datacenter: &from.datacenter, wait, cores: cores_at_start(live.plan()) };
-        let been_at = |name: &DatacenterId| state.parts.iter().any(|(t, _)| t.datacenter == *name);
-        let ranking = rank(now, &candidates, &requirements_of(run));
-        spill(&waiting, &candidates, &ranking).find(|name| !been_at(name)).cloned()
-    }
-
-    /// Moves a returned part to the best datacenter, preferably a different one.
-    pub(crate) fn place_returned(&mut self, now: Time, job: JobId, part: PartIndex) {
-        let Some(state) = self.state.jobs.get(&job) else { return };
-        let Some((from, _)) = state.parts.get(usize::from(part.0)) else { return };
-        let Some(live) = self.live.get(&job) else { return };
-        let ranking =
-            rank(now, &self.datacenters.candidates(now), &requirements_of(&live.plan().run));
-        let is_other = |ranked: &&RankedDatacenter| ranked.datacenter != from.datacenter;
-        let best = ranking.order.iter().find(is_other).or(ranking.order.first());
-        let Some(to) = best.map(|ranked| ranked.datacenter.clone()) else { return };
-        let fence = state.fence;
-        let returned = Some(self.wall(now));
-        let entry = Entry::PartMoved { job, fence, part, to, returned };
-        self.propose(now, ProposalSubject::Job(JobChange::Move, job, u64::from(part.0)), &entry);
-    }
 }
 
 fn leader_by(from: NodeId, status: &DatacenterStatus) -> Option<Leader> {
     Some(Leader { node: from, fence: status.leading? })
-}
-
-/// Lets a job wait for workers if no datacenter has any, or if it names the datacenter: a test may
-/// be submitted before its workers are started.
-fn await_workers(candidates: &mut [Candidate], requirements: &Requirements) {
-    let are_none = candidates.iter().all(|candidate| candidate.cores == 0);
-    for candidate in candidates.iter_mut().filter(|candidate| candidate.cores == 0) {
-        let is_named =
-            requirements.named.as_ref().is_some_and(|n| n.contains(&candidate.datacenter));
-        if (are_none || is_named) && candidate.health == DatacenterHealth::Unhealthy {
-            candidate.health = DatacenterHealth::Busy;
-        }
-    }
-}
-
-/// The cores that a plan needs at its start; one for each workflow that specifies none.
-fn cores_at_start(plan: &Plan) -> u32 {
-    let first = plan.workflows.iter().filter(|workflow| workflow.after.is_nothing());
-    let of_workflows = first.map(|workflow| workflow.cores.unwrap_or(1)).sum();
-    plan.run.cores.or(plan.run.workers).unwrap_or(of_workflows)
-}
-
-fn requirements_of(run: &RunSettings) -> Requirements {
-    let named = match &run.datacenters {
-        Datacenters::Named(names) => {
-            Some(names.iter().map(|name| DatacenterId::from(name.as_str())).collect())
-        }
-        Datacenters::All | Datacenters::Choose(_) => None,
-    };
-    Requirements { named, distance_max: run.max_latency }
-}
-
-/// The health of a datacenter according to its leader, which has a quorum.
-fn health_of(status: &DatacenterStatus) -> (DatacenterHealth, Option<String>) {
-    DatacenterHealth::of(&counts_of(status))
-}
-
-/// The health used for placement. A lost worker does not justify leaving the others idle.
-fn placement_health(status: &DatacenterStatus) -> DatacenterHealth {
-    let (health, _) =
-        DatacenterHealth::of(&DatacenterCounts { workers_lost: 0, ..counts_of(status) });
-    if status.pressure >= Pressure::Batch { health.max(DatacenterHealth::Degraded) } else { health }
-}
-
-fn counts_of(status: &DatacenterStatus) -> DatacenterCounts {
-    let count = |role: Role, is_well: &dyn Fn(&NodeStatus) -> bool| {
-        let nodes = status.nodes.iter().filter(|node| node.role == role && is_well(node));
-        u32::try_from(nodes.count()).unwrap_or(u32::MAX)
-    };
-    let managers_alive = count(Role::Manager, &|node| status.voters.contains(&node.node));
-    let silent = count(Role::Worker, &|node| node.state == NodeState::Silent && !node.load.lost);
-    DatacenterCounts {
-        managers: status.managers.max(managers_alive),
-        managers_alive: managers_alive.max(1),
-        managers_healthy: status.managers_healthy.min(managers_alive.max(1)),
-        workers: status.workers,
-        workers_healthy: status.workers.saturating_sub(silent),
-        free_cores: status.free_cores,
-        workers_lost: status.demand.workers_lost,
-        has_quorum: status.leading.is_some(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use hyperscale_wire::Demand;
-
-    use super::*;
-
-    fn well() -> DatacenterStatus {
-        DatacenterStatus {
-            datacenter: DatacenterId::from("eu"),
-            leading: Some(Fence(1)),
-            version: Default::default(),
-            managers: 1,
-            managers_healthy: 1,
-            voters: BTreeSet::new(),
-            queue: 0,
-            workers: 3,
-            cores: 3,
-            free_cores: 3,
-            nodes: Vec::new(),
-            demand: Demand::default(),
-            pressure: Pressure::Throttle,
-        }
-    }
-
-    #[test]
-    fn spare_managers_do_not_count_as_silent() {
-        let manager = |id| NodeStatus {
-            node: NodeId(id),
-            role: Role::Manager,
-            state: NodeState::Following,
-            cores: 0,
-            free_cores: 0,
-            software: String::new(),
-            name: String::new(),
-            load: Default::default(),
-        };
-        let (voters, nodes) = ([NodeId(1)].into(), [1, 2, 3].map(manager).into());
-
-        let health = health_of(&DatacenterStatus { voters, nodes, ..well() });
-
-        assert_eq!(health, (DatacenterHealth::Healthy, None));
-    }
-
-    #[test]
-    fn bpr_05_backpressure_lowers_the_rank_of_a_datacenter_and_a_lost_worker_only_its_health() {
-        let well = well();
-        let pressed = DatacenterStatus { pressure: Pressure::Batch, ..well.clone() };
-        let demand = Demand { workers_lost: 1, ..Demand::default() };
-        let bereft = DatacenterStatus { demand, ..well.clone() };
-
-        let both =
-            [well, pressed, bereft].map(|status| (placement_health(&status), health_of(&status).0));
-
-        use DatacenterHealth::{Degraded, Healthy};
-        assert_eq!(both, [(Healthy, Healthy), (Degraded, Healthy), (Healthy, Degraded)]);
-    }
 }

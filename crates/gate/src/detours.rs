@@ -79,6 +79,7 @@ impl Gate {
             | Message::GateToGate(_)
             | Message::BlobTransfer(_)
             | Message::DeltaAck { .. }
+            | Message::Witness(_)
             | Message::Drain { .. }
             | Message::Managers { .. }
             | Message::StaleFence { .. } => {}

@@ -67,6 +67,7 @@ pub use crate::federation::{Change as DatacenterChange, FederationConfig};
 use crate::history::Repair;
 pub use crate::io::{Event, Input, Output, StoredMetrics};
 use crate::owner::OwnedJob;
+pub use crate::owner::{Export, Exported};
 use crate::proposals::Proposals;
 pub use crate::quota::Quota;
 use crate::quota::RecentSubmissions;
@@ -384,6 +385,7 @@ impl Gate {
             Message::GateToManager(_)
             | Message::WorkerToManager(_)
             | Message::ManagerToWorker(_)
+            | Message::Witness(_)
             | Message::DeltaAck { .. } => {}
         }
     }
@@ -542,6 +544,10 @@ impl Gate {
             Entry::PartMoved { job, part, to, returned, .. } if applied == Applied::Changed => {
                 self.on_part_moved(now, *job, *part, to, returned.is_some());
             }
+            Entry::PartContinued { job, part, end, to, .. } if applied == Applied::Changed => {
+                self.on_part_end_committed(now, *job, *part, end);
+                self.on_part_continued(now, *job, to);
+            }
             Entry::PartEnded { job, part, end, .. } if applied == Applied::Changed => {
                 self.on_part_end_committed(now, *job, *part, end);
             }
@@ -583,6 +589,7 @@ impl Gate {
             | Entry::OwnerMoved { .. }
             | Entry::StartAsked { .. }
             | Entry::PartMoved { .. }
+            | Entry::PartContinued { .. }
             | Entry::JobStarted { .. }
             | Entry::ThresholdBroken { .. }
             | Entry::LimitReached { .. }

@@ -6,9 +6,15 @@ mod clock;
 mod decide;
 mod ending;
 mod evidence;
+mod export;
 mod live_view;
+mod loss;
 mod parts;
+mod result;
+mod shortage;
+mod supply;
 mod thresholds;
+mod together;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,16 +27,19 @@ use hyperscale_model::{
 use hyperscale_plan::{DecodePlanError, Plan, Secrets};
 use hyperscale_results::{EventRecord, ThresholdView};
 use hyperscale_wire::{
-    Gap, Message, PartReport, PartResult, ReplicaPosition, RowsUsed, WorkflowState,
+    Gap, GateToManager, Message, PartReport, PartResult, ReplicaPosition, Revision, RowsUsed,
+    WorkflowState,
 };
 
+use self::export::Exporting;
+pub use self::export::{Export, Exported};
 use crate::Gate;
 use crate::blob_replication::BlobReplication;
 use crate::io::{Event, Output};
 use crate::pace::RateTracker;
 use crate::replicas::{Acknowledgment, Change, Checkpoint, EVENTS_MAX, Replication, keep_event};
 use crate::seal::open;
-use crate::state::{Entry, Job, LeftOut};
+use crate::state::{Entry, Job, LeftOut, Loss};
 use crate::statistics::Statistics;
 use crate::watching::{WatchRequest, Watcher};
 
@@ -69,8 +78,9 @@ pub(crate) struct OwnedJob {
     job_time: Option<JobClock>,
     /// When this process took over the job.
     owned_since: Time,
-    /// Job time up to which the previous owner may have shown metrics.
-    inherited: Duration,
+    exporting: Exporting,
+    /// The reason, in a copy that is ended without the metrics that are still to come.
+    cut_short: Option<String>,
     pub(crate) ending: Option<Ending>,
 }
 
@@ -91,6 +101,14 @@ struct LivePart {
     fetched_at: Option<Time>,
     /// Since when a majority of gates has lost its datacenter.
     lost_since: Option<Time>,
+    /// Since when its datacenter has been known to have a ledger without it.
+    unknown_since: Option<Time>,
+    /// The loss of its datacenter that was last announced.
+    loss: Option<Loss>,
+    /// Since when its datacenter has had no workers, and whether that was announced.
+    without_workers: Option<(Time, bool)>,
+    /// The last messages about the other parts, and when they were sent.
+    aligned: (Time, Vec<GateToManager>),
     /// Set if a new leader or owner has taken over, until an offer is accepted again.
     needs_offer: bool,
     /// Peak numbers of workers and cores.
@@ -157,6 +175,7 @@ impl OwnedJob {
             last_event: self.last_event,
             steers: self.steers,
             reports: self.parts.iter().map(|part| part.report.clone()).collect(),
+            exported: self.exporting.claimed,
         }
     }
 
@@ -169,6 +188,7 @@ impl OwnedJob {
             last_event: self.last_event,
             steers: self.steers,
             reports: self.parts.into_iter().map(|part| part.report).collect(),
+            exported: self.exporting.claimed,
         };
         (checkpoint, self.watchers.into_iter().map(|(watcher, _)| watcher).collect())
     }
@@ -178,9 +198,11 @@ impl OwnedJob {
     fn change_report(&mut self, report: &PartReport) {
         self.changes.retain(|change| match change {
             Change::Report(known) => known.part != report.part,
-            Change::Delta(_) | Change::Event(_) | Change::Steers(_) | Change::Periods { .. } => {
-                true
-            }
+            Change::Delta(_)
+            | Change::Event(_)
+            | Change::Steers(_)
+            | Change::Periods { .. }
+            | Change::Exported(_) => true,
         });
         self.changes.push(Change::Report(Box::new(report.clone())));
     }
@@ -220,9 +242,8 @@ impl OwnedJob {
 
     /// Prepares for a new leader. `concerned` yields a flag for each part, in order.
     pub(crate) fn offer_again(&mut self, concerned: impl Iterator<Item = bool>) {
-        let has_secrets = !self.secrets.is_empty();
         for (part, is_concerned) in self.parts.iter_mut().zip(concerned) {
-            part.needs_offer |= is_concerned && has_secrets;
+            part.needs_offer |= is_concerned;
         }
         self.replication.withdraw_acknowledgments();
         self.statistics.acknowledge_again();
@@ -320,18 +341,19 @@ impl Gate {
             });
         let known = self.replicas.take(job);
         let is_new = known.is_none();
-        let Checkpoint { statistics, events, last_event, steers, reports, .. } =
+        let Checkpoint { statistics, events, last_event, steers, reports, exported, .. } =
             known.unwrap_or_else(|| Checkpoint::empty(self.config.window));
         // Watchers may have received events after the checkpoint, so their IDs are skipped.
         let last_event = if is_new { 0 } else { last_event.saturating_add(EVENTS_MAX as u64) };
         let mut statistics = statistics.into_owned();
         // The previous owner may have shown metrics that it had not replicated yet.
         let ahead = if is_new { Duration::ZERO } else { self.config.checkpoint };
-        let inherited = statistics.complete_until() + ahead;
+        let exported = exported.filter(|_| self.peers.revision() >= Revision::RECOVERY);
+        let exporting = Exporting::taken_over(exported, statistics.complete_until() + ahead);
         // Any earlier acknowledgment may have been lost.
         statistics.acknowledge_again();
         let mut reports = (reports.into_iter().zip(0..))
-            .map(|(report, part)| report.filter(|_| !state.is_moved(PartIndex(part))));
+            .map(|(report, part)| report.filter(|_| !state.is_replaced(PartIndex(part))));
         let mut live = OwnedJob {
             fence,
             statistics,
@@ -367,7 +389,8 @@ impl Gate {
             next_checkpoint: now,
             job_time: None,
             owned_since: now,
-            inherited,
+            exporting,
+            cut_short: None,
             ending: None,
             plan,
             lost,
@@ -447,7 +470,7 @@ impl Gate {
         };
         live.parts.resize_with(state.parts.len(), LivePart::moved);
         for (part, known) in (0..).map(PartIndex).zip(&mut live.parts) {
-            if state.is_moved(part) {
+            if state.is_replaced(part) {
                 known.report = None;
             }
         }
@@ -513,7 +536,9 @@ impl Gate {
             let parts = u16::try_from(state.parts.len()).unwrap_or(u16::MAX);
             for part in 0..parts {
                 self.review_part(now, PartId { job, part: PartIndex(part) });
+                self.watch_workers(now, PartId { job, part: PartIndex(part) });
             }
+            self.align_parts(now, job);
             self.review_reach(now, job);
             self.judge(now, job);
             self.watch_limit(now, job);

@@ -92,9 +92,16 @@ impl Gate {
         (self.proposals.leader, self.proposals.leads) = (leader, leads);
     }
 
+    /// Whether this gate knows enough to pass on the requests of its clients. A spare does too: the
+    /// jobs that it accepts get a voter as their owner.
+    pub(crate) fn may_propose(&self) -> bool {
+        let is_going = self.is_leaving || self.state.is_removed(self.config.node);
+        self.takes_part() || (self.is_current() && !is_going)
+    }
+
     /// Proposes an entry, unless one with the same subject is pending.
     pub(crate) fn propose(&mut self, now: Time, about: ProposalSubject, entry: &Entry) {
-        let may_propose = self.takes_part() || matches!(about, ProposalSubject::Session(_));
+        let may_propose = self.may_propose() || matches!(about, ProposalSubject::Session(_));
         let leader = self
             .proposals
             .leader

@@ -33,6 +33,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Gate;
 use crate::io::{Event, Output, StoredMetrics};
+use crate::owner::Exported;
 use crate::statistics::Statistics;
 
 /// Maximum bytes of changes in one message.
@@ -51,6 +52,8 @@ pub(crate) struct Checkpoint<'a> {
     /// Number of load changes that already have an event.
     pub(crate) steers: usize,
     pub(crate) reports: Vec<Option<PartReport>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) exported: Option<Exported>,
 }
 
 fn of_any_release<'a, 'de, D: Deserializer<'de>>(from: D) -> Result<Cow<'a, Statistics>, D::Error> {
@@ -68,6 +71,7 @@ impl Checkpoint<'static> {
             last_event: 0,
             steers: 0,
             reports: Vec::new(),
+            exported: None,
         }
     }
 
@@ -85,6 +89,7 @@ impl Checkpoint<'static> {
             Change::Periods { periods, is_by_part } => {
                 self.statistics.to_mut().keep_periods(&periods, is_by_part);
             }
+            Change::Exported(exported) => self.exported = Some(exported),
             Change::Steers(steers) => self.steers = steers,
             Change::Report(report) => {
                 let index = usize::from(report.part.part.0);
@@ -135,6 +140,8 @@ pub(crate) enum Change {
         periods: Vec<Period>,
         is_by_part: bool,
     },
+    /// Only sent if all gates have [`Revision::RECOVERY`](hyperscale_wire::Revision).
+    Exported(Exported),
 }
 
 /// Durably counted progress, for the manager: attempt, last delta, iterations, job time reached.
@@ -206,6 +213,11 @@ impl Replication {
 
     pub(crate) const fn position(&self) -> u64 {
         self.position
+    }
+
+    /// The position that a majority is known to have stored.
+    pub(crate) const fn promised(&self) -> u64 {
+        self.promised
     }
 
     /// Adds changes, which are acknowledged once a majority has them.
@@ -769,6 +781,7 @@ impl Gate {
         let marks = (before + 1..).map(|position| ReplicaPosition { fence, position });
         let stored = marks.zip(changes.iter().cloned()).collect();
         live.replication.add(changes, acknowledgments);
+        live.on_changes_added();
         self.store_changes(job, stored);
     }
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use hyperscale_api::{
     ClusterView, DatacenterView, JobView, NodeView, RequestError, RequestErrorKind,
 };
-use hyperscale_model::{JobId, JobState, NodeId, Role, Time};
+use hyperscale_model::{Fence, JobId, JobState, NodeId, Role, Time};
 use hyperscale_results::{EventRecord, JobResult, LiveView, stopped_by};
 use hyperscale_wire::{NodeLoad, NodeState, SOFTWARE};
 
 use crate::Gate;
 use crate::io::Output;
+use crate::owner::Export;
 use crate::state::Job;
 use crate::watching::ChartUpdate;
 
@@ -47,6 +48,10 @@ pub enum Reply {
         /// There are no further events.
         is_over: bool,
     },
+    /// Jobs, each with the fencing token under which this gate owns it.
+    Owned(Vec<(JobId, Fence)>),
+    /// Windows for the gate's outputs.
+    Export(Box<Export>),
     /// Datacenters.
     Datacenters(Vec<DatacenterView>),
     /// Nodes.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyperscale_api::{RequestError, RequestErrorKind, Resize};
-use hyperscale_model::{ClientId, JobId, NodeId, Time, WorkflowIndex};
+use hyperscale_model::{ClientId, Fence, JobId, NodeId, Time, WorkflowIndex};
 use hyperscale_plan::Secrets;
 use hyperscale_results::Remark;
 use hyperscale_wire::{GateToGate, StopMode};
@@ -52,6 +52,8 @@ pub enum Request {
     List,
     /// Get the results of a job.
     Results { job: JobId },
+    /// Like `Results`; of a running job that this gate owns, the results if the gate were lost now.
+    Interim { job: JobId },
     /// Get the events of a job after a given one, or wait for the next event.
     Watch {
         job: JobId,
@@ -60,6 +62,10 @@ pub enum Request {
         /// The client's position in the charts, if it wants them.
         charts: Option<ChartCursor>,
     },
+    /// List the jobs that this gate owns, or has just ended.
+    Owned,
+    /// Get the windows of an owned job that the gate's outputs may send now.
+    Export { job: JobId, fence: Fence, after: ChartCursor },
     /// Annotate a run, which may have ended long ago.
     Mark { job: JobId, what: Remark },
     /// List datacenters.
@@ -88,9 +94,12 @@ impl Request {
             | Self::Steer { job, .. }
             | Self::Get { job }
             | Self::Results { job }
+            | Self::Interim { job }
             | Self::Watch { job, .. } => Some(*job),
             Self::Submit { .. }
             | Self::Mark { .. }
+            | Self::Owned
+            | Self::Export { .. }
             | Self::List
             | Self::Datacenters
             | Self::Nodes
@@ -178,33 +187,42 @@ impl Gate {
                 let jobs = jobs.map(|(&job, state)| self.job_view(job, state)).collect();
                 self.reply(id, Reply::Jobs(jobs));
             }
-            Request::Results { job } => match (self.results.get(&job), self.state.jobs.get(&job)) {
-                (Some(result), _) => {
-                    let result = Arc::clone(result);
-                    self.reply(id, Reply::Results(result));
+            Request::Interim { job }
+                if self.state.jobs.get(&job).is_some_and(|it| it.ended.is_none()) =>
+            {
+                self.interim_result(id, job);
+            }
+            Request::Results { job } | Request::Interim { job } => {
+                match (self.results.get(&job), self.state.jobs.get(&job)) {
+                    (Some(result), _) => {
+                        let result = Arc::clone(result);
+                        self.reply(id, Reply::Results(result));
+                    }
+                    (None, Some(state)) if state.ended.is_none() => {
+                        self.reply_error(
+                            id,
+                            RequestErrorKind::NotEnded,
+                            "the job has not finished yet",
+                        );
+                    }
+                    (None, state) => {
+                        let (kind, message) = match state {
+                            Some(_) => (
+                                RequestErrorKind::NotReady,
+                                "this gate has not received the results yet; try again",
+                            ),
+                            None => (RequestErrorKind::NotFound, "job not found"),
+                        };
+                        let otherwise = RequestError { kind, message: message.to_owned() };
+                        self.reply(id, Reply::Stored { job, otherwise });
+                    }
                 }
-                (None, Some(state)) if state.ended.is_none() => {
-                    self.reply_error(
-                        id,
-                        RequestErrorKind::NotEnded,
-                        "the job has not finished yet",
-                    );
-                }
-                (None, state) => {
-                    let (kind, message) = match state {
-                        Some(_) => (
-                            RequestErrorKind::NotReady,
-                            "this gate has not received the results yet; try again",
-                        ),
-                        None => (RequestErrorKind::NotFound, "job not found"),
-                    };
-                    let otherwise = RequestError { kind, message: message.to_owned() };
-                    self.reply(id, Reply::Stored { job, otherwise });
-                }
-            },
+            }
             Request::Watch { job, after, charts } => {
                 self.on_watch(now, id, WatchRequest { job, after, charts });
             }
+            Request::Owned => self.list_owned(id),
+            Request::Export { job, fence, after } => self.export(id, job, fence, after),
             Request::Mark { job, what } => self.annotate(now, id, client, job, what),
             Request::Datacenters => {
                 let views = self.datacenters.datacenter_views(now);
@@ -241,13 +259,7 @@ impl Gate {
                  {majority} for a decision; try again, or use another gate"
             ));
         }
-        if !self.peers.votes(self.config.node) {
-            return Some(format!(
-                "this gate is a spare that votes once it is added, or once one of the {voters} \
-                 voting gates is removed; use another gate"
-            ));
-        }
-        if !self.takes_part() {
+        if !self.may_propose() {
             return Some("this gate is still catching up with the others; try again".to_owned());
         }
         let Some(leader) = self.proposals.leader() else {

@@ -44,9 +44,13 @@ impl Sessions {
 }
 
 impl Gate {
-    /// Restarts the silence timers of all gates.
+    /// Restarts the silence timers, except those of gates whose link has already closed.
     pub(crate) fn reset_contacts(&mut self, now: Time) {
-        self.sessions.heard = self.state.sessions.keys().map(|&gate| (gate, now)).collect();
+        let since = |gate: &NodeId| {
+            let closed = self.sessions.heard.get(gate).filter(|_| !self.peers.is_linked(*gate));
+            (*gate, closed.copied().unwrap_or(now))
+        };
+        self.sessions.heard = self.state.sessions.keys().map(since).collect();
     }
 
     pub(crate) fn on_gate_connected(&mut self, now: Time, gate: NodeId) {

@@ -38,7 +38,7 @@ impl Gate {
         let (Some(state), Some(live)) = (self.state.jobs.get(&job), self.live.get(&job)) else {
             return false;
         };
-        live.plan().run.split != Split::Each && state.current_parts().count() > 1
+        live.plan().run.split != Split::Each && state.latest_parts().count() > 1
     }
 
     /// The workflows that have ended in all datacenters, and whose result this part still lacks.
@@ -52,7 +52,7 @@ impl Gate {
             return Vec::new();
         }
         let parts: Vec<(Option<&PartReport>, Option<&PartEnd>)> =
-            (state.current_parts().map(|part| usize::from(part.0)))
+            (state.latest_parts().map(|part| usize::from(part.0)))
                 .map(|index| (live.report(index), state.parts[index].1.as_ref()))
                 .collect();
         let is_unheard = |workflow: &WorkflowIndex| !report.settled.contains(workflow);

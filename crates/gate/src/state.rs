@@ -8,9 +8,9 @@ use hyperscale_model::{
     AttemptId, BlobHash, ClientId, DatacenterId, DeltaSeq, EndStatus, Fence, Incarnation, JobId,
     NodeId, PartIndex, Verdict, WallTime, WantedVoters, WorkflowIndex,
 };
-use hyperscale_plan::{Slice, Steering};
+use hyperscale_plan::{Slice, Steering, StockShare};
 use hyperscale_results::Mark;
-use hyperscale_wire::{Gap, RowsUsed, StopMode, StopReason};
+use hyperscale_wire::{Gap, Inherited, RowsUsed, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 
 use crate::annotations::ANNOTATIONS_MAX;
@@ -67,6 +67,16 @@ pub enum Entry {
         /// then starts again.
         #[serde(default)]
         returned: Option<WallTime>,
+    },
+    /// A part was given up, and a new part continues its load in another datacenter. Only proposed
+    /// if all gates know this entry.
+    PartContinued {
+        job: JobId,
+        fence: Fence,
+        part: PartIndex,
+        end: PartEnd,
+        to: DatacenterId,
+        workflows: Vec<Inherited>,
     },
     /// A datacenter started to send load.
     JobStarted {
@@ -173,7 +183,7 @@ pub struct IdempotencyKey {
 }
 
 /// A datacenter that runs a part of a job.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct Target {
     pub datacenter: DatacenterId,
@@ -181,6 +191,35 @@ pub struct Target {
     pub slice: Slice,
     /// Available share of all unique rows: all of them, unless each datacenter runs the whole load.
     pub rows: Slice,
+    /// Its first share of each stock; empty if counted work has fixed shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stocks: Vec<StockShare>,
+    /// The part whose load it continues, with the progress of each workflow there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continues: Option<(PartIndex, Vec<Inherited>)>,
+}
+
+/// The reason that a datacenter was given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Loss {
+    /// A majority of gates has lost it.
+    Unreachable,
+    /// Its managers that respond have no majority.
+    NoMajority,
+    /// Its managers have a new ledger, which does not know the part.
+    NewLedger,
+}
+
+impl Loss {
+    /// The reason as a clause that follows the datacenter's name.
+    #[must_use]
+    pub const fn words(self) -> &'static str {
+        match self {
+            Self::Unreachable => "is unreachable",
+            Self::NoMajority => "has lost the majority of its managers",
+            Self::NewLedger => "has lost its ledger, and does not know the job any more",
+        }
+    }
 }
 
 /// A datacenter that a test asked for, but that could not run it.
@@ -198,6 +237,9 @@ pub struct PartEnd {
     pub status: EndStatus,
     /// The datacenter never reported the end.
     pub is_missing: bool,
+    /// Set if it is missing because the datacenter was lost, and not because the job was over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<Loss>,
     /// The datacenter returned the part before its load had started.
     #[serde(default)]
     pub was_returned: bool,
@@ -327,6 +369,26 @@ impl Job {
     pub fn current_parts(&self) -> impl Iterator<Item = PartIndex> {
         let parts = (0..).map(PartIndex).zip(&self.parts).map(|(index, _)| index);
         parts.filter(|part| !self.is_moved(*part))
+    }
+
+    /// The part that continues the load of a part that was given up, with the progress it inherits.
+    #[must_use]
+    pub fn successor(&self, part: PartIndex) -> Option<(PartIndex, &[Inherited])> {
+        (0..).map(PartIndex).zip(&self.parts).find_map(|(index, (target, _))| {
+            let (of, workflows) = target.continues.as_ref()?;
+            (*of == part).then_some((index, workflows.as_slice()))
+        })
+    }
+
+    /// Whether another part has taken the place of this one, before or after its start.
+    #[must_use]
+    pub fn is_replaced(&self, part: PartIndex) -> bool {
+        self.is_moved(part) || self.successor(part).is_some()
+    }
+
+    /// The latest part for each share of the load.
+    pub fn latest_parts(&self) -> impl Iterator<Item = PartIndex> {
+        self.current_parts().filter(|part| self.successor(*part).is_none())
     }
 
     /// Whether the whole job must stop, for any reason.
@@ -490,18 +552,26 @@ impl State {
                 *end = Some(PartEnd {
                     status,
                     is_missing: false,
+                    loss: None,
                     was_returned: returned.is_some(),
                     gaps: Vec::new(),
                     rows: Vec::new(),
                     late_requests: 0,
                     attempts: Vec::new(),
                 });
-                let (slice, rows) = (target.slice.clone(), target.rows.clone());
-                let target = Target { datacenter: to.clone(), slice, rows };
+                let target = Target { datacenter: to.clone(), ..target.clone() };
                 job.parts.push((target, None));
                 if let Some(at) = returned {
                     (job.is_starting, job.started, job.waits_from) = (false, None, *at);
                 }
+            }
+            Entry::PartContinued { job, fence, part, end, to, workflows } => {
+                let job = self.owned(*job, *fence)?;
+                let (target, known) = job.parts.get_mut(usize::from(part.0))?;
+                known.is_none().then(|| *known = Some(end.clone()))?;
+                let continues = Some((*part, workflows.clone()));
+                let target = Target { datacenter: to.clone(), continues, ..target.clone() };
+                job.parts.push((target, None));
             }
             Entry::JobStarted { job, fence, part, at } => {
                 let job = self.owned(*job, *fence)?;

@@ -53,6 +53,9 @@ pub(crate) struct Source {
     has_ended: bool,
     #[serde(default)]
     newest: NewestWindow,
+    /// End of the last window in which an iteration ended.
+    #[serde(default)]
+    active_until: Duration,
 }
 
 /// Activity of an attempt in its newest window.
@@ -87,6 +90,10 @@ impl Source {
     fn account_for(&mut self, delta: &Delta, end: Duration, length: Duration) {
         let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
         self.reported.add(&delta.figures, delta.seq == DeltaSeq::NONE.next(), micros);
+        let figures = &delta.figures.figures;
+        if figures.iterations + figures.iterations_cut > 0 {
+            self.active_until = self.active_until.max(end);
+        }
         self.has_ended |= delta.figures.is_last;
         self.newest.add(&delta.figures, end, length);
         let Some(counts) = &delta.figures.load else { return };
@@ -243,6 +250,12 @@ impl Statistics {
                 all.entry(key).or_default().add(Shortfall { from, to, cause, amount });
             }
         }
+    }
+
+    /// End of the last window in which an iteration of a workflow ended.
+    pub(crate) fn active_until(&self, workflow: WorkflowIndex) -> Option<Duration> {
+        let own = self.sources.iter().filter(|(id, _)| id.shard.workflow == workflow);
+        own.map(|(_, source)| source.active_until).max().filter(|at| !at.is_zero())
     }
 
     /// Periods of missing load that a workflow's attempts in a datacenter have reported.

@@ -187,6 +187,9 @@ impl Rig {
             }],
             demand: Default::default(),
             pressure: Default::default(),
+            chooses_workers: false,
+            revision: Default::default(),
+            stranded: None,
         };
         self.status = Some(status.clone());
         self.message(Message::ManagerToGate(ManagerToGate::DatacenterStatus(status)));
@@ -230,6 +233,7 @@ impl Rig {
             state,
             started: Some(self.starts),
             ended: is_ended.then_some(self.ends),
+            is_prepared: false,
         };
         let report = PartReport {
             part,
@@ -251,6 +255,10 @@ impl Rig {
             wait: None,
             share: Default::default(),
             lease: None,
+            extended_by: Duration::ZERO,
+            may_move: false,
+            needs_offer: false,
+            stocks: Vec::new(),
         };
         self.message(Message::ManagerToGate(ManagerToGate::PartReport(Box::new(report.clone()))));
         report

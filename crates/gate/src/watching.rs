@@ -71,7 +71,7 @@ pub struct ChartUpdate {
     pub windows: Vec<ChartWindow>,
     /// Position for the next request.
     pub seen: ChartCursor,
-    /// Job time up to which a previous owner may have shown metrics.
+    /// Job time up to which a previous owner may have exported metrics; gates of 0.2.0 read it.
     #[serde(default)]
     pub inherited: Duration,
 }

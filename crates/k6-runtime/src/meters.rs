@@ -253,6 +253,20 @@ impl Meters {
         }
     }
 
+    /// The series that [`Self::record`] writes to.
+    pub(crate) fn series_of(
+        &self,
+        metric: usize,
+        tag: impl Fn(&str, &str) -> bool,
+    ) -> impl Iterator<Item = SeriesIndex> {
+        let meter = self.all.get(metric);
+        let submetrics = meter.into_iter().flat_map(|meter| &meter.submetrics);
+        let chosen = submetrics
+            .filter(move |(tags, _)| tags.iter().all(|(name, value)| tag(name, value)))
+            .map(|(_, series)| *series);
+        meter.and_then(|meter| meter.series).into_iter().chain(chosen)
+    }
+
     /// Truncates a name and masks its secrets.
     fn stored_name(&self, name: &str) -> String {
         self.secrets.mask_cut(name.as_bytes(), NAME_BYTES_MAX)

@@ -9,7 +9,7 @@ use hyperscale_engine::{
     Behavior, Flow, Policy, Program, Run, Runtime, Sampler, SavedVu, Spawner, Vu,
 };
 use hyperscale_expr::EvalError;
-use hyperscale_metrics::SampledTest;
+use hyperscale_metrics::{SampledTest, SeriesKey};
 use hyperscale_plan::{ScriptPart, Workflow};
 use tokio::task::coop::consume_budget;
 
@@ -65,6 +65,13 @@ impl Program for ScriptOp {
 
     fn prepare_vu(&self, mut vu: Vu) -> Pin<Box<dyn Future<Output = Option<SavedVu>> + '_>> {
         Box::pin(async move { Some(prepare_script(&mut vu, self).await? as SavedVu) })
+    }
+
+    fn dropped_counters(&self, run: &Run) -> Vec<SeriesKey> {
+        let tag = |name: &str, wanted: &str| name == "scenario" && wanted == run.workflow().name;
+        let (meters, recorder) = (self.source.meters.borrow(), run.recorder.borrow());
+        let series = meters.series_of(K6Metric::DroppedIterations as usize, tag);
+        series.map(|series| recorder.key(series).0.clone()).collect()
     }
 
     fn on_dropped(&self, run: &Run, iterations: u64) {

@@ -128,6 +128,8 @@ pub enum Input {
     Change(ElectorateChange),
     /// Transfer the leadership to the most up-to-date voter, because this node is about to leave.
     HandOver,
+    /// The link to a node has closed. If that is the leader, the election comes sooner.
+    Unlinked(NodeId),
     /// Take a snapshot now.
     Compact,
     /// The time of [`Ledger::next_deadline`] has passed.
@@ -384,6 +386,15 @@ impl Ledger {
                     drop(raft.trigger().transfer_leader(successor).await);
                 });
             }
+            Input::Unlinked(peer) => {
+                let (metrics, voters) = self.metrics();
+                if metrics.current_leader == Some(peer.0) {
+                    let ahead = voters.iter().filter(|id| **id != peer.0 && **id < node.id.0);
+                    let turn = u32::try_from(ahead.count()).unwrap_or(u32::MAX);
+                    let wait = self.config.election + self.config.election / 32 * (1 + 4 * turn);
+                    spawn(elect_if_silent(node, raft, wait));
+                }
+            }
             Input::Compact => spawn(async move {
                 drop(raft.trigger().snapshot().await);
             }),
@@ -563,6 +574,16 @@ fn electorate(metrics: &openraft::RaftMetrics<Types>) -> Electorate {
         version: version.unwrap_or(0),
         voters,
         leaving,
+    }
+}
+
+/// Asks for votes once the leader has been silent for `wait`. Voters refuse them for one election
+/// timeout after its last message, and a refusal changes nothing, so a false alarm is harmless.
+async fn elect_if_silent(node: Rc<Node>, raft: Consensus, wait: Duration) {
+    let Some((heard, _)) = node.leader_contact.get() else { return };
+    Virtual::sleep((heard + wait).since(runtime::now())).await;
+    if node.leader_contact.get().is_some_and(|(at, _)| at == heard) {
+        drop(raft.trigger().elect(true).await); // It fails only after a shutdown.
     }
 }
 

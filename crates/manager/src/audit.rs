@@ -8,7 +8,9 @@ use crate::state::{CloseReason, Entry};
 pub(crate) fn decision(index: u64, entry: &Entry) -> Option<Decision> {
     let new = |what: &str| Decision::new(index, what);
     Some(match entry {
-        Entry::LeaderStarted { node } => Decision { node: Some(*node), ..new("leader_started") },
+        Entry::LeaderStarted { node, .. } => {
+            Decision { node: Some(*node), ..new("leader_started") }
+        }
         Entry::PartAccepted { part, gate, .. } => {
             Decision { job: Some(part.job), node: Some(*gate), ..new("part_accepted") }
         }
@@ -42,6 +44,11 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Option<Decision> {
         | Entry::WorkflowStarted { .. }
         | Entry::AttemptStarted { .. }
         | Entry::RowsLeased { .. }
+        | Entry::Drawn { .. }
+        | Entry::TakenBack { .. }
+        | Entry::Ceded { .. }
+        | Entry::Received { .. }
+        | Entry::DeadlineAligned { .. }
         | Entry::WorkflowStopAsked { .. }
         | Entry::PartSteered { .. }
         | Entry::PartResumed { .. }

@@ -69,7 +69,9 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
                     load.due_before(&shard.slice, resumes.max(begins)),
                     load.due_between(&shard.slice, begins, resumes),
                 );
-                push((from, to.max(from)), amounts, (0, LoadCause::Moved), first);
+                let is_inherited = workflow.resumes_at == Some(begins);
+                let cause = if is_inherited { LoadCause::DatacenterLost } else { LoadCause::Moved };
+                push((from, to.max(from)), amounts, (0, cause), first);
             }
             for ((at, attempt), number) in shard.attempts.iter().enumerate().zip(1..) {
                 let Some(closed) = &attempt.closed else { continue };
@@ -129,8 +131,11 @@ fn missing(
         let to = if is_followed { to.max(Shard::load_sent_by(attempts)) } else { to };
         return (load.due_before(slice, to), load.due_between(slice, from, to));
     };
+    // Drawn iterations have no share: only those that the attempt has kept are lost with it.
+    let is_drawn = attempts[at].held.is_some() && matches!(load, Load::SharedIterations { .. });
+    let all = if is_drawn { u64::MAX } else { all };
     let used = |attempts| Shard::iterations_used_by(attempts, load).min(all);
-    let until = if is_final { all } else { used(attempts) };
+    let until = if is_final && !is_drawn { all } else { used(attempts) };
     let counted = attempts[at].closed.as_ref().map_or(0, |closed| closed.iterations);
     (until, until.saturating_sub(used(&attempts[..at]) + counted))
 }

@@ -7,6 +7,7 @@
 mod committed;
 mod dispatch;
 mod handover;
+mod inquest;
 mod leases;
 mod moves;
 mod progress;
@@ -14,6 +15,8 @@ mod queue;
 mod reports;
 mod schedule;
 mod successor;
+mod supply;
+mod together;
 mod workflows;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +36,8 @@ use hyperscale_wire::{
 use self::dispatch::placed_by;
 use self::moves::Move;
 use self::queue::{Allocator, CoreDemand};
+use self::supply::{DrawState, SupplyState};
+use self::together::Rendezvous;
 use crate::forecast::Wait;
 use crate::relay::Relay;
 use crate::state::{Attempt, CloseReason, Closed, Entry, State};
@@ -96,6 +101,13 @@ pub(crate) struct Leading {
     announcements: u32,
     /// Circuit breakers of workers, tripped by refused offers.
     pub(crate) breakers: Breakers<NodeId>,
+    /// Time of the last inquiries about workers without a link.
+    inquired: Time,
+    supplies: BTreeMap<PartId, SupplyState>,
+    rendezvous: BTreeMap<(PartId, WorkflowIndex), Rendezvous>,
+    /// The parts that their owners have offered since this leader last had no majority for long.
+    /// The others may have moved to another datacenter.
+    pub(crate) offered: BTreeSet<PartId>,
     /// Debounces alarms about the health of the managers.
     pub(crate) alarm: Alarm<ManagersAlert>,
 }
@@ -122,6 +134,7 @@ pub(crate) struct AttemptState {
     /// Time of the first report that it is preparing or, later, that it is running.
     slow_since: Option<Time>,
     moving: Option<Move>,
+    draws: DrawState,
 }
 
 impl AttemptState {
@@ -141,6 +154,7 @@ impl AttemptState {
             usage: Usage::default(),
             slow_since: None,
             moving: None,
+            draws: DrawState::default(),
         }
     }
 }
@@ -167,6 +181,7 @@ enum ProposalSubject {
     Rows(AttemptId),
     Split(AttemptId),
     Extension(PartId),
+    Stock(PartId, usize),
 }
 
 impl ProposalSubject {
@@ -190,9 +205,16 @@ impl ProposalSubject {
             Entry::AttemptOpened { attempt, .. } => Self::AttemptOpening(*attempt),
             Entry::AttemptStarted { attempt, .. } => Self::AttemptStart(*attempt),
             Entry::AttemptClosed { attempt, .. } => Self::AttemptClose(*attempt),
-            Entry::RowsLeased { attempt, .. } => Self::Rows(*attempt),
+            Entry::RowsLeased { attempt, .. }
+            | Entry::Drawn { attempt, .. }
+            | Entry::TakenBack { attempt, .. } => Self::Rows(*attempt),
+            Entry::Ceded { part, stock, .. } | Entry::Received { part, stock, .. } => {
+                Self::Stock(*part, *stock)
+            }
             Entry::ShardSplit { after, .. } => Self::Split(*after),
-            Entry::DeadlineExtended { part, .. } => Self::Extension(*part),
+            Entry::DeadlineExtended { part, .. } | Entry::DeadlineAligned { part, .. } => {
+                Self::Extension(*part)
+            }
         }
     }
 }
@@ -225,6 +247,10 @@ impl Leading {
             next_announcement: since,
             announcements: 0,
             breakers: Breakers::new(BreakerConfig::DEFAULT),
+            inquired: Time::ZERO,
+            supplies: BTreeMap::new(),
+            rendezvous: BTreeMap::new(),
+            offered: BTreeSet::new(),
             alarm: Alarm::new(ALARM_AFTER),
         }
     }
@@ -362,6 +388,9 @@ impl Manager {
             leading.late.retain(|attempt, _| attempt.shard.part_id() != part);
             leading.end_sends.remove(&part);
             leading.resuming.remove(&part);
+            leading.supplies.remove(&part);
+            leading.rendezvous.retain(|(of, _), _| *of != part);
+            leading.offered.remove(&part);
             leading.job_times.remove(&part);
         }
         self.drop_blobs(now);
@@ -371,6 +400,7 @@ impl Manager {
     pub(crate) fn drop_blobs(&mut self, now: Time) {
         let mut needed: BTreeSet<_> = self.state.parts.values().map(|part| part.plan).collect();
         self.plans.retain(|hash, _| needed.contains(hash));
+        self.additions.retain(|hash| needed.contains(hash));
         let plans: Vec<BlobHash> = needed.iter().copied().collect();
         // A plan that has not arrived yet may need any blob.
         let are_known = plans.into_iter().all(|plan| self.plan(plan).is_some());
@@ -388,12 +418,12 @@ impl Manager {
     /// The time by which an attempt has certainly stopped sending load, unless its lease is
     /// renewed.
     fn safe_at(&self, leading: &Leading, attempt: &Attempt) -> Option<Time> {
-        let lease = self.config.execution_lease + self.config.lease_margin;
-        let view = self.workers.get(&attempt.worker);
+        let (lease, view) = (self.config.execution_lease, self.workers.get(&attempt.worker));
         let granted = view.and_then(|view| view.last_granted).unwrap_or(leading.since);
         // The previous leader may have granted a lease until shortly after this one took over, and
         // the worker may not have received any grant since.
-        Some(granted.max(leading.since + self.config.leader_lease) + lease)
+        let inherited = leading.since + self.config.leader_lease + lease.max(self.state.lease_max);
+        Some((granted + lease).max(inherited) + self.config.lease_margin)
     }
 
     /// Connected workers that have no lease from this leader, while announcements remain.
@@ -442,9 +472,11 @@ impl Manager {
         let is_confirmed = now < leading.confirmed_until;
         let mut allocator = (!is_placing).then(Allocator::default);
         self.announce_to_workers(now);
+        self.inquire(now);
         let parts: Vec<PartId> = self.state.parts.keys().copied().collect();
         for part in parts {
             self.close_attempts(now, part);
+            self.review_supply(now, part);
             self.review_part(now, part, allocator.as_mut());
         }
         if let Some(mut allocator) = allocator.filter(|_| is_confirmed) {
@@ -493,6 +525,7 @@ impl Manager {
                 load_sent: self.load_sent(now, id, live),
                 draws_made: live.ended.as_ref().and_then(|end| end.draws_made),
                 published,
+                gave_back: live.ended.as_ref().and_then(|end| end.gave_back),
             };
             closing.push(Entry::AttemptClosed { attempt: id, closed });
         }
@@ -509,6 +542,9 @@ impl Manager {
         let view = self.workers.get(&attempt.worker);
         if view.is_some_and(|view| view.incarnation > attempt.incarnation) {
             return Some(LoadCause::WorkerRestarted);
+        }
+        if view.is_some_and(|view| view.has_ended && view.incarnation == attempt.incarnation) {
+            return Some(LoadCause::WorkerLost);
         }
         let is_confirmed = now < leading.confirmed_until;
         if is_confirmed && self.safe_at(leading, attempt).is_some_and(|safe_at| now >= safe_at) {

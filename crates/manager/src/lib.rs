@@ -44,14 +44,14 @@ use hyperscale_quorum::Peers;
 use hyperscale_resilience::{Crossing, ManagersAlert};
 use hyperscale_wire::{
     BetweenPeers, BlobTransfer, GateToManager, LoadCause, ManagerToGate, Message, PartOffer,
-    RefuseAttempt, RefusePart, StopMode, StopReason, Subject, WorkerToManager, decode_value,
-    encode_value,
+    Process, RefuseAttempt, RefusePart, Revision, StopMode, StopReason, Subject, WorkerToManager,
+    decode_value, encode_value,
 };
 
 use crate::leader::Leading;
 use crate::roster::{AttemptsByWorker, WorkerView};
 pub use crate::sizing::Sizing;
-use crate::state::{Applied, Entry, State};
+use crate::state::{Applied, Entry, State, epoch_after};
 
 /// Settings of a manager.
 #[derive(Debug, Clone)]
@@ -214,6 +214,9 @@ pub enum Output {
     Leave,
     /// Send a message to a gate, a worker, or another manager.
     Send { to: NodeId, message: Message },
+    /// Send `Witness::ProcessEnded` to `asked_by` if this process has certainly ended. If that is
+    /// this manager, also ask Kubernetes, and pass the message as input.
+    Examine { process: Process, asked_by: NodeId },
     /// Propose an entry to the datacenter's ledger.
     Propose { proposal: ProposalId, entry: Vec<u8> },
     /// Store a blob before carrying out the next output.
@@ -299,6 +302,10 @@ pub enum Event {
     },
     /// A worker joined, or returned after a restart.
     WorkerJoined { worker: NodeId, incarnation: Incarnation },
+    /// A node has proved that a worker's process has ended.
+    WorkerEnded { worker: NodeId, witness: NodeId },
+    /// Other nodes follow a silent leader of another ledger, whose place this ledger takes.
+    LedgerSucceeds { leader: NodeId, fence: Fence },
     /// A message with a stale fencing token was rejected.
     StaleFence {
         from: NodeId,
@@ -319,6 +326,8 @@ pub enum Event {
 struct PendingOffer {
     from: NodeId,
     offer: PartOffer,
+    /// The start of the job's timer by this node's clock, if the part continues another one.
+    started: Option<WallTime>,
     /// Last time that the other managers were asked to store its plan and data.
     asked_at: Option<Time>,
 }
@@ -353,6 +362,8 @@ pub struct Manager {
     next_heartbeat: Time,
     blobs: Blobs,
     plans: BTreeMap<BlobHash, Arc<Plan>>,
+    /// The plans that workers of 0.1.0 cannot run.
+    additions: BTreeSet<BlobHash>,
     /// Secrets never enter the ledger: a new leader gets them from the gate's repeated offer.
     secrets: BTreeMap<PartId, Secrets>,
     /// Offers whose plan or data has not reached this manager or a majority yet.
@@ -381,6 +392,7 @@ impl Manager {
             next_heartbeat: Time::ZERO,
             blobs: Blobs::new(),
             plans: BTreeMap::new(),
+            additions: BTreeSet::new(),
             secrets: BTreeMap::new(),
             offers: BTreeMap::new(),
             last_proposal: ProposalId::NONE,
@@ -425,9 +437,14 @@ impl Manager {
             Input::Refused { proposal } => self.on_refused(proposal),
             Input::Leadership { leads, leader } => self.on_leadership(leads, leader),
             Input::Confirmed { until } => match &mut self.leadership {
-                Leadership::Barrier { proposal: None, .. } => self.start_barrier(until),
+                Leadership::Barrier { proposal: None, .. } => self.start_barrier(until, 0),
                 Leadership::Barrier { confirmed_until, .. } => *confirmed_until = until,
-                Leadership::Leading(leading) => leading.confirmed_until = until,
+                Leadership::Leading(leading) => {
+                    if now > leading.confirmed_until + self.config.execution_lease {
+                        leading.offered.clear();
+                    }
+                    leading.confirmed_until = until;
+                }
                 Leadership::Follower { .. } => {}
             },
             Input::Health(health) => self.peers.set_health(health),
@@ -587,6 +604,7 @@ impl Manager {
             return Some(Arc::clone(plan));
         }
         let plan = Arc::new(Plan::from_bytes(self.blobs.get(hash)?).ok()?);
+        self.additions.extend(hyperscale_migrate::addition_in(&plan).map(|_| hash));
         self.plans.insert(hash, Arc::clone(&plan));
         Some(plan)
     }
@@ -617,6 +635,7 @@ impl Manager {
             Message::WorkerToManager(message) => self.on_worker_message(now, from, message),
             Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
+            Message::Witness(message) => self.on_witness(from, message),
             Message::Delta(delta) => self.on_delta(now, *delta),
             Message::DeltaAck { attempt, through, iterations, until, pressure } => {
                 let worker = self.on_delta_ack(attempt, through, iterations, until);
@@ -673,8 +692,19 @@ impl Manager {
                     self.on_steer_part(now, part, steering);
                 }
             }
+            GateToManager::SupplyPart { part, fence, orders } => {
+                if self.accepts(from, part, fence) {
+                    self.on_supply_part(now, part, orders);
+                }
+            }
+            GateToManager::AlignPart { part, fence, start, start_in, extended_by } => {
+                if self.accepts(from, part, fence) {
+                    self.on_align_part(part, (start, start_in), extended_by);
+                }
+            }
             GateToManager::PartEndedAck { part } => self.propose(Entry::PartForgotten { part }),
-            GateToManager::Probe { number, removed, wanted } => {
+            GateToManager::Probe { number, removed, wanted, silent_leader } => {
+                self.succeed(now, silent_leader);
                 self.on_voter_settings(now, removed, wanted);
                 let status = self.datacenter_status(now);
                 self.send(from, ManagerToGate::ProbeAck { number, status });
@@ -793,13 +823,19 @@ impl Manager {
         if self.state.is_forgotten(part) {
             return; // A late duplicate: the gate has recorded the end.
         }
+        let held = self.state.parts.get(&part).map(|known| known.fence);
+        if let Some(held) = held.filter(|held| fence < *held) {
+            self.event(Event::StaleFence { from, fence, held });
+            return self.send(from, Message::StaleFence { subject: Subject::Job(part.job), held });
+        }
+        if held.is_none() && offer.is_known {
+            return self.refuse_part(from, part, fence, RefusePart::Unknown);
+        }
+        if let Leadership::Leading(leading) = &mut self.leadership {
+            leading.offered.insert(part);
+        }
         if let Some(known) = self.state.parts.get(&part) {
             let held = known.fence;
-            if fence < held {
-                self.event(Event::StaleFence { from, fence, held });
-                self.send(from, Message::StaleFence { subject: Subject::Job(part.job), held });
-                return;
-            }
             self.secrets.insert(part, offer.secrets.clone());
             if fence == held && known.gate == offer.owner {
                 self.send(from, ManagerToGate::PartAccepted { part, fence });
@@ -812,7 +848,11 @@ impl Manager {
             return self.send(from, ManagerToGate::PartRefused { part, fence, why });
         }
         let asked_at = self.offers.get(&part).and_then(|known| known.asked_at);
-        self.offers.insert(part, PendingOffer { from, offer, asked_at });
+        let started = offer.resumes.as_ref().map(|it| {
+            let elapsed = u64::try_from(it.job_time.as_millis()).unwrap_or(u64::MAX);
+            WallTime(self.wall(now).0.saturating_sub(elapsed))
+        });
+        self.offers.insert(part, PendingOffer { from, offer, started, asked_at });
         self.accept_fetched_offers(now);
     }
 
@@ -820,7 +860,7 @@ impl Manager {
     fn accept_fetched_offers(&mut self, now: Time) {
         let offers: Vec<(PartId, PendingOffer)> =
             self.offers.iter().map(|(&part, offered)| (part, offered.clone())).collect();
-        for (part, PendingOffer { from, offer, .. }) in offers {
+        for (part, PendingOffer { from, offer, started, .. }) in offers {
             if self.blobs.get(offer.plan).is_none() {
                 self.blobs.fetch(now, offer.plan, from);
                 continue;
@@ -860,12 +900,17 @@ impl Manager {
                 is_shared: offer.is_shared,
                 window: offer.window,
                 tenant: offer.tenant,
+                terms: offer.terms,
+                resumes: started.zip(offer.resumes.map(|it| it.workflows)),
             });
         }
     }
 
     fn refuse_part(&mut self, to: NodeId, part: PartId, fence: Fence, why: RefusePart) {
         self.offers.remove(&part);
+        if let Leadership::Leading(leading) = &mut self.leadership {
+            leading.offered.remove(&part);
+        }
         self.event(Event::PartRefused { part, why: why.clone() });
         self.send(to, ManagerToGate::PartRefused { part, fence, why });
     }
@@ -919,7 +964,7 @@ impl Manager {
             Leadership::Barrier { proposal: barrier, confirmed_until }
                 if proposal.is_some() && proposal == *barrier =>
             {
-                let fence = Fence(index);
+                let fence = self.state.fence_at(index);
                 let leading = Leading::new(fence, now, *confirmed_until, &self.state);
                 self.leadership = Leadership::Leading(Box::new(leading));
                 for view in self.workers.values_mut() {
@@ -957,11 +1002,27 @@ impl Manager {
         }
     }
 
-    fn start_barrier(&mut self, confirmed_until: Time) {
+    /// Takes the place of a lost ledger, whose silent leader a gate or a worker still follows. A
+    /// confirmed leader has the highest fencing token of its own ledger, so that one is of another.
+    pub(crate) fn succeed(&mut self, now: Time, silent: Option<(NodeId, Fence)>) {
+        let Some((leader, fence)) = silent.filter(|(leader, _)| *leader != self.config.node) else {
+            return;
+        };
+        if let Leadership::Leading(leading) = &self.leadership
+            && now < leading.confirmed_until
+            && fence >= leading.fence
+            && self.peers.revision() >= Revision::RECOVERY
+        {
+            self.start_barrier(leading.confirmed_until, epoch_after(fence));
+            self.event(Event::LedgerSucceeds { leader, fence });
+        }
+    }
+
+    fn start_barrier(&mut self, confirmed_until: Time, epoch: u64) {
         let proposal = self.next_proposal();
         self.leadership = Leadership::Barrier { proposal: Some(proposal), confirmed_until };
-        let node = self.config.node;
-        self.output_proposal(proposal, &Entry::LeaderStarted { node });
+        let (node, lease) = (self.config.node, self.config.execution_lease);
+        self.output_proposal(proposal, &Entry::LeaderStarted { node, epoch, lease });
     }
 
     fn on_leadership(&mut self, leads: bool, leader: Option<NodeId>) {
@@ -969,7 +1030,7 @@ impl Manager {
             self.peers.note_founded();
         }
         match (&self.leadership, leads) {
-            (Leadership::Follower { .. }, true) => self.start_barrier(Time::ZERO),
+            (Leadership::Follower { .. }, true) => self.start_barrier(Time::ZERO, 0),
             (Leadership::Barrier { .. } | Leadership::Leading(_), true) => {}
             (Leadership::Leading(_), false) => {
                 self.leadership = Leadership::Follower { leader };

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use hyperscale_model::{AttemptId, Fitness, Incarnation, NodeId};
 use hyperscale_plan::{Load, Slice};
+use hyperscale_wire::{Revision, WorkerReport, is_current};
 
 use crate::state::Placement;
 
@@ -15,6 +16,27 @@ pub(crate) struct Candidate {
     pub(crate) incarnation: Incarnation,
     pub(crate) free: u32,
     pub(crate) fitness: Fitness,
+    pub(crate) release: Release,
+}
+
+/// The releases of workers, as far as they differ in the load that they can run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum Release {
+    #[default]
+    First,
+    Second,
+    /// Draws from stocks.
+    Recovery,
+}
+
+impl Release {
+    pub(crate) fn of(report: &WorkerReport) -> Self {
+        match is_current(&report.software) {
+            _ if report.revision >= Revision::RECOVERY => Self::Recovery,
+            true => Self::Second,
+            false => Self::First,
+        }
+    }
 }
 
 impl Candidate {
@@ -137,7 +159,8 @@ impl Allocation {
     /// Places a slice on these cores, alongside the attempts there.
     pub(crate) fn placement(&self, slice: Slice) -> Placement {
         let Self { worker, incarnation, cores: free, .. } = *self;
-        let own = Candidate { worker, incarnation, free, fitness: Fitness::default() };
+        let (fitness, release) = Default::default();
+        let own = Candidate { worker, incarnation, free, fitness, release };
         Placement { beside: Some(self.id), ..own.placement(slice) }
     }
 
@@ -206,6 +229,7 @@ mod tests {
             incarnation: Incarnation(1),
             free,
             fitness: Default::default(),
+            release: Default::default(),
         }
     }
 

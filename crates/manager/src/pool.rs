@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{AttemptId, ClientId, NodeId, PartId};
 
-use crate::placement::{Allocation, Candidate, take};
+use crate::placement::{Allocation, Candidate, Release, take};
 use crate::state::Placement;
 
 /// Maximum estimated and measured utilization, in thousandths, up to which small jobs share a core.
@@ -65,6 +65,8 @@ pub(crate) struct Claimant<'a> {
     pub(crate) workers_max: Option<u32>,
     /// Core limit of the client.
     pub(crate) allowance: Option<u32>,
+    /// Older workers would ignore or misread some of its load.
+    pub(crate) needs: Release,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -116,11 +118,16 @@ impl Pool {
         of_job.min(self.allowance(claimant))
     }
 
+    /// The workers with free cores that can run the load of a part.
+    pub(crate) fn able(&self, claimant: Claimant<'_>) -> Vec<Candidate> {
+        let is_able = |it: &&Candidate| it.free > 0 && it.release >= claimant.needs;
+        self.candidates.iter().filter(is_able).copied().collect()
+    }
+
     /// Selects up to `cores` free cores without taking them. If the job limits its workers, the
     /// cores are spread over as many workers as the limit allows.
     pub(crate) fn offer(&self, claimant: Claimant<'_>, cores: u32) -> Vec<Candidate> {
-        let mut free: Vec<Candidate> =
-            self.candidates.iter().filter(|it| it.free > 0).copied().collect();
+        let mut free = self.able(claimant);
         let Some(workers) = claimant.workers_max else { return take(cores, &mut free, 0) };
         let own = self.workers_of(claimant.part);
         let further = usize::try_from(workers).unwrap_or(usize::MAX).saturating_sub(own.len());
@@ -146,6 +153,8 @@ impl Pool {
             .values()
             .filter(|it| it.has_headroom && self.is_candidate(&it.allocation));
         let ranked = open.filter_map(|taken| {
+            let at = self.candidates.binary_search_by_key(&taken.allocation.worker, |it| it.worker);
+            (self.candidates[at.ok()?].release >= claimant.needs).then_some(())?;
             let used = taken.portions().filter(|used| used + portion <= SHARED_MAX)?;
             let is_own = taken.has_client(claimant.client);
             let rank = (!taken.has_part(claimant.part), !is_own, used, taken.allocation.id);

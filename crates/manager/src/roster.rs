@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, Incarnation, JobId, NodeId, OwnHealth, Role, Time, Version};
-use hyperscale_wire::{Message, NodeLoad, NodeState, NodeStatus, SeatLoad, WorkerReport};
+use hyperscale_wire::{
+    AttemptPhase, Message, NodeLoad, NodeState, NodeStatus, Process, SeatLoad, WorkerReport,
+};
 
 use crate::gap::longest_gaps;
-use crate::placement::Candidate;
+use crate::placement::{Candidate, Release};
 use crate::pool::Pool;
 use crate::state::{Entry, State};
 use crate::{Event, Leadership, Manager};
@@ -28,10 +30,18 @@ pub(crate) struct WorkerView {
     pub(crate) unlinked_at: Time,
     /// Set if gossip has declared it dead since its last report.
     pub(crate) is_gone: bool,
+    /// Set if its process has certainly ended.
+    pub(crate) has_ended: bool,
     /// Set if it is lost, and has been replaced or dismissed.
     pub(crate) is_dismissed: bool,
     /// Time of the last lease grant by this leader.
     pub(crate) last_granted: Option<Time>,
+}
+
+impl WorkerView {
+    pub(crate) fn process(&self) -> Option<&Process> {
+        self.report.as_ref()?.process.as_ref()
+    }
 }
 
 /// The open attempts of each worker: an index of the state.
@@ -89,6 +99,7 @@ impl Manager {
                 last_heard: now,
                 unlinked_at: now,
                 is_gone: false,
+                has_ended: false,
                 is_dismissed: false,
                 last_granted: None,
             };
@@ -171,6 +182,17 @@ impl Manager {
         report.map(|report| report.name.clone()).unwrap_or_default()
     }
 
+    /// The workers that have neither a lease nor any load, by their recent reports.
+    pub(crate) fn stranded(&self, now: Time) -> BTreeSet<NodeId> {
+        let is_stranded = |report: &WorkerReport| {
+            let has_load = report.attempts.iter().any(|it| it.phase != AttemptPhase::Ended);
+            report.silent_leader.is_some() && !has_load
+        };
+        let alive = self.workers.iter().filter(|(_, view)| self.is_alive(now, view));
+        let stranded = alive.filter(|(_, view)| view.report.as_ref().is_some_and(is_stranded));
+        stranded.map(|(worker, _)| *worker).collect()
+    }
+
     fn is_alive(&self, now: Time, view: &WorkerView) -> bool {
         view.is_connected && !view.is_gone && now < view.last_heard + self.config.stale_after
     }
@@ -183,13 +205,17 @@ impl Manager {
         };
         (self.workers.iter())
             .filter(|(worker, view)| {
-                view.last_granted.is_some() && self.is_alive(now, view) && !rests(worker)
+                // A short lease ends before its worker counts as silent.
+                let has_lease =
+                    view.last_granted.is_some_and(|at| now < at + self.config.execution_lease);
+                has_lease && self.is_alive(now, view) && !rests(worker)
             })
             .filter_map(|(&worker, view)| {
                 let report = view.report.as_ref().filter(|report| !report.is_draining)?;
                 let fitness = view.health.1.fitness()?;
                 let free = report.cores.saturating_sub(self.assigned_cores(worker));
-                Some(Candidate { worker, incarnation: view.incarnation, free, fitness })
+                let (incarnation, release) = (view.incarnation, Release::of(report));
+                Some(Candidate { worker, incarnation, free, fitness, release })
             })
             .collect()
     }

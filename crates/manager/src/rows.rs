@@ -1,6 +1,7 @@
-//! Assignment of unique rows to shards.
+//! Leases of unique rows.
 //!
-//! The rows of a shard are leased to its attempts, one after the other. Each lease is committed
+//! Rows are drawn from the part's stocks (`leader/supply.rs`), or else each shard has a fixed share
+//! of them. The rows of a shard are leased to its attempts, one after the other. Each lease is committed
 //! before the worker receives it, so every leader knows which rows were leased. The next attempt
 //! starts after the last row that the lost worker has reported as used or, without a report, after
 //! everything that was leased. A fixed number of iterations is leased in the same way, so that it
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, PartId, WorkflowIndex};
-use hyperscale_plan::{DataIndex, Load, Plan, Slice, UniqueRows};
+use hyperscale_plan::{DataIndex, Load, LoadKind, Plan, Slice, UniqueRows};
 use hyperscale_wire::{AttemptReport, ManagerToWorker, RowsUsed};
 
 use crate::Manager;
@@ -25,9 +26,50 @@ const ROWS_EACH: u64 = 4;
 const ROWS_FIRST_MAX: u64 = 1_000;
 const ITERATIONS_SPARE: u64 = 8;
 
-/// Size of an attempt's first lease. `from` is the number of rows that the shard has used, and
-/// `in_pieces` is `ManagerConfig::leases_in_pieces`.
-pub(crate) fn first_rows(
+impl Manager {
+    /// Size of the first lease of an attempt that begins at `load_time`. `from` is the number of
+    /// rows that its shard has used.
+    pub(crate) fn first_rows(
+        &self,
+        (part, plan): (&Part, &Plan),
+        (workflow, slice): (WorkflowIndex, &Slice),
+        from: u64,
+        load_time: Duration,
+    ) -> u64 {
+        let Some(load) = plan.workflow(workflow).map(|it| &it.load) else { return 0 };
+        if let Some(free) = part.free_draws(workflow) {
+            return first_draws(load, (slice, &part.slice), free, load_time);
+        }
+        let (unique, draws) = (UniqueRows::of(plan, workflow), slice.within(&part.rows));
+        first_of_share(
+            &unique,
+            load,
+            (slice, &draws),
+            from,
+            (load_time, self.config.leases_in_pieces),
+        )
+    }
+}
+
+/// Size of a first lease from stocks with `free` draws. `whole` is the slice of the part.
+fn first_draws(load: &Load, (slice, whole): (&Slice, &Slice), free: u64, at: Duration) -> u64 {
+    if load.kind() == LoadKind::Arrivals {
+        // Exactly the planned starts: a source may have no row to spare.
+        return load.due_between(slice, at, at + STARTS_AHEAD).max(1);
+    }
+    let vus = slice.count(u64::from(load.vus_max()));
+    let wanted = match load.iterations_of(slice) {
+        Some(_) if matches!(load, Load::SharedIterations { .. }) => vus + ITERATIONS_SPARE,
+        Some(count) => count.min(vus + ITERATIONS_SPARE),
+        None => (vus * ROWS_EACH).min(ROWS_FIRST_MAX),
+    };
+    // The other shards must get theirs too.
+    let all = whole.count(u64::from(load.vus_max())).max(1);
+    wanted.min(free.saturating_mul(vus).div_ceil(all))
+}
+
+/// Size of a first lease within a fixed share. `in_pieces` is `ManagerConfig::leases_in_pieces`.
+fn first_of_share(
     unique: &UniqueRows,
     load: &Load,
     (slice, draws): (&Slice, &Slice),
@@ -88,6 +130,12 @@ impl Manager {
     pub(crate) fn on_rows_reported(&mut self, reported: &AttemptReport) {
         let id = reported.attempt;
         let Some(known) = self.state.attempt(id) else { return };
+        if let Some(draws) = reported.draws {
+            if reported.rows_until < known.rows.1 || self.last_supply(id) != Some(draws.supply) {
+                self.send_supply(id, None);
+            }
+            return;
+        }
         let (leased, is_relieved) = (known.rows.1, known.relieved_at.is_some());
         if reported.rows_until < leased {
             self.send_row_lease(id, known.worker, leased);
@@ -125,10 +173,10 @@ impl Attempt {
     /// The number of rows that it has used, and the number that it may have used in addition.
     /// `iterations` is the number in its counted deltas.
     pub(crate) fn rows_sent(&self, iterations: u64) -> (u64, u64) {
-        let (from, until) = self.rows;
-        let leased = until - from;
+        let leased = self.draws_kept();
         let iterations = self.closed.as_ref().map_or(iterations, |closed| closed.iterations);
         match self.draws_made() {
+            Some(_) if self.held.is_some() && self.closed.is_some() => (leased, 0),
             Some(made) => (made, 0),
             None => (iterations.min(leased), leased - iterations.min(leased)),
         }
@@ -169,6 +217,7 @@ mod tests {
         Attempt {
             worker_name: String::new(),
             relieved_at: None,
+            held: None,
             worker: NodeId(1),
             incarnation: Incarnation(1),
             cores: 1,
@@ -183,6 +232,7 @@ mod tests {
                 load_sent: Duration::ZERO,
                 draws_made: made,
                 published: BTreeMap::new(),
+                gave_back: None,
             }),
             portion: None,
         }

@@ -2,6 +2,7 @@
 
 mod apply;
 mod entry;
+mod stocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,6 +20,10 @@ use serde::{Deserialize, Serialize};
 
 pub use self::apply::Applied;
 pub use self::entry::Entry;
+pub use self::stocks::{Held, Stock};
+
+/// A fencing token has the index of its entry in these bits, and the ledger's epoch above them.
+const INDEX_BITS: u32 = 40;
 
 /// Placement of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +59,7 @@ pub struct Grant {
     pub since: Duration,
 }
 
-/// Starting point of a shard that was split from another one.
+/// Starting point of a shard that continues the load of others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     /// Time in the load.
@@ -81,6 +86,9 @@ pub struct Closed {
     pub draws_made: Option<u64>,
     /// Published values.
     pub published: BTreeMap<String, Value>,
+    /// The last draws that it gave back, which may not be committed yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gave_back: Option<(u64, u64)>,
 }
 
 /// Reason for closing an attempt.
@@ -120,6 +128,12 @@ pub struct State {
     pub parts: BTreeMap<PartId, Part>,
     /// Parts whose end a gate has committed.
     forgotten: BTreeSet<PartId>,
+    /// Raised when this ledger succeeds a lost one, so that its fencing tokens are the higher ones.
+    #[serde(default)]
+    epoch: u64,
+    /// The longest execution lease that any leader has granted.
+    #[serde(default)]
+    pub lease_max: Duration,
 }
 
 /// Committed state of a part.
@@ -162,6 +176,18 @@ pub struct Part {
     /// Extensions of its deadline, in order.
     #[serde(default)]
     pub grants: Vec<Grant>,
+    /// The longest extension of the deadline in any datacenter of the job.
+    #[serde(default)]
+    pub extended_by: Duration,
+    /// Empty if counted work has fixed shares.
+    #[serde(default)]
+    pub stocks: Vec<Stock>,
+    /// Maximum time for which a prepared workflow waits for the other datacenters.
+    #[serde(default)]
+    pub start_wait: Duration,
+    /// Set if its load continues elsewhere once this datacenter is given up.
+    #[serde(default)]
+    pub may_move: bool,
 }
 
 /// Committed state of a workflow.
@@ -179,7 +205,10 @@ pub struct Workflow {
     pub ends_by: Option<Duration>,
     /// Final status, and the time since the start of the job.
     pub ended: Option<(EndStatus, Duration)>,
-    /// Published values, if other datacenters run a share too.
+    /// The load time from which it continues the load of a datacenter that was given up.
+    #[serde(default)]
+    pub resumes_at: Option<Duration>,
+    /// Published values, if other datacenters run a share too, or may continue the part.
     pub published: BTreeMap<String, Value>,
     /// Overall status of all datacenters, and the time since the start of the job when it was known
     /// here, if other datacenters run a share too.
@@ -193,7 +222,7 @@ pub struct Shard {
     pub slice: Slice,
     /// Attempts, starting with number 1.
     pub attempts: Vec<Attempt>,
-    /// Set if it was split from another shard.
+    /// Set if it was split from another shard, or continues the load of another datacenter.
     #[serde(default)]
     pub origin: Option<Origin>,
     /// Time in the load from which other shards send its share.
@@ -218,6 +247,9 @@ pub struct Attempt {
     pub portion: Option<u32>,
     /// Range of leased unique rows, as row numbers within the shard's share.
     pub rows: (u64, u64),
+    /// The numbers behind `rows`, if its workflow draws from stocks.
+    #[serde(default)]
+    pub held: Option<Held>,
     /// Start, as time since the start of the job.
     pub started: Option<Duration>,
     /// Time in the load at which the next attempt takes over, if both were open at once.
@@ -310,7 +342,11 @@ impl Shard {
         let is_leased = load.kind() == LoadKind::Iterations && !matches!(load, Load::Once { .. });
         attempts.iter().fold(0, |used, attempt| {
             let Some(closed) = &attempt.closed else { return used };
-            (used + closed.iterations).max(if is_leased { attempt.rows_end() } else { 0 })
+            (used + closed.iterations).max(match attempt.held {
+                _ if !is_leased => 0,
+                Some(_) => used + attempt.draws_kept(),
+                None => attempt.rows_end(),
+            })
         })
     }
 
@@ -339,11 +375,21 @@ impl Shard {
         self.slice.global(self.rows_end()).map_or(0, |end| slice.count(end))
     }
 
-    /// Number of attempts that were lost, excluding drains and moves.
+    /// Number of lost attempts that the shard may be to blame for. An attempt that has run for
+    /// `harmless_after` before its worker died clears the shard of all earlier deaths.
     #[must_use]
-    pub fn losses(&self) -> usize {
-        let causes = self.closed().filter_map(|closed| closed.why.gap_cause());
-        causes.filter(|cause| !matches!(cause, LoadCause::WorkerDrained | LoadCause::Moved)).count()
+    pub fn losses(&self, harmless_after: Duration) -> usize {
+        let (mut deaths, mut others) = (0, 0);
+        for attempt in &self.attempts {
+            let Some(closed) = &attempt.closed else { continue };
+            let has_lasted = attempt.started.is_some_and(|at| closed.until >= at + harmless_after);
+            match (&closed.why, closed.why.gap_cause()) {
+                (CloseReason::Lost(_), _) => deaths = if has_lasted { 0 } else { deaths + 1 },
+                (_, None | Some(LoadCause::WorkerDrained | LoadCause::Moved)) => {}
+                (_, Some(_)) => others += 1,
+            }
+        }
+        deaths + others
     }
 
     /// The reasons for which workers refused it.
@@ -370,7 +416,24 @@ impl Workflow {
     }
 }
 
+/// The first epoch whose fencing tokens are all higher than this one.
+#[must_use]
+pub const fn epoch_after(fence: Fence) -> u64 {
+    (fence.0 >> INDEX_BITS) + 1
+}
+
+/// The index of the entry that granted a leader's fencing token.
+#[must_use]
+pub const fn index_of(fence: Fence) -> u64 {
+    fence.0 & ((1 << INDEX_BITS) - 1)
+}
+
 impl State {
+    /// The fencing token of the leader whose barrier has just been applied at `index`.
+    pub(crate) const fn fence_at(&self, index: u64) -> Fence {
+        Fence(self.epoch << INDEX_BITS | index)
+    }
+
     /// Whether the part ran here, and a gate has committed its end.
     #[must_use]
     pub fn is_forgotten(&self, part: PartId) -> bool {
@@ -414,6 +477,7 @@ impl Attempt {
             portion: placement.portion,
             relieved_at: None,
             rows: (rows_from, rows_from.saturating_add(placement.rows)),
+            held: None,
             started: None,
             closed: None,
         }
@@ -460,6 +524,7 @@ mod tests {
             load_sent: Duration::ZERO,
             draws_made: Some(9),
             published: published.clone(),
+            gave_back: None,
         };
         let context = Context::default();
         let (shards, at) = (vec![placement], Duration::ZERO);
@@ -475,6 +540,8 @@ mod tests {
                 is_shared: false,
                 window: Duration::from_secs(1),
                 tenant: Default::default(),
+                terms: Default::default(),
+                resumes: None,
             },
             Entry::WorkflowPlaced { part, workflow, shards, context },
             Entry::WorkflowStarted { part, workflow, at },

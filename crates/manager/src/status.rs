@@ -39,6 +39,11 @@ impl Manager {
             nodes: self.node_statuses(now, &pool),
             demand: Demand { workers_lost, ..self.demand(&pool) },
             pressure: self.highest_pressure(),
+            revision: there()
+                .map(|(_, _, it, _)| it.revision)
+                .fold(self.peers.revision(), Ord::min),
+            chooses_workers: true,
+            stranded: (self.peers.reached() < self.peers.majority()).then(|| self.stranded(now)),
         }
     }
 

@@ -47,6 +47,7 @@ fn running(attempt: AttemptId) -> AttemptReport {
         rows_wanted: 0,
         job_time: None,
         usage: Default::default(),
+        draws: None,
     }
 }
 
@@ -70,6 +71,8 @@ struct Bench {
     tenant: hyperscale_wire::Tenant,
     /// Set to leave proposals pending.
     holds_proposals: bool,
+    /// The release that workers report.
+    software: &'static str,
 }
 
 impl Bench {
@@ -87,6 +90,7 @@ impl Bench {
             is_shared: false,
             tenant: Default::default(),
             holds_proposals: false,
+            software: "",
         };
         bench.input(Input::Leadership { leads: true, leader: Some(MANAGER) });
         bench.input(Input::Confirmed { until: Time::from_nanos(u64::MAX) });
@@ -156,11 +160,14 @@ impl Bench {
             version,
             cores: 2,
             is_draining: false,
-            software: String::new(),
+            software: self.software.to_owned(),
             name: String::new(),
             attempts,
             health: Default::default(),
             leaves_in: None,
+            process: None,
+            revision: Default::default(),
+            silent_leader: None,
         };
         self.message(
             worker,
@@ -188,6 +195,9 @@ impl Bench {
             window: Duration::from_secs(1),
             secrets: Secrets::default(),
             tenant: self.tenant.clone(),
+            is_known: false,
+            resumes: None,
+            terms: Default::default(),
         };
         self.message(GATE, Message::GateToManager(GateToManager::OfferPart(Box::new(offer))));
     }
@@ -253,7 +263,13 @@ impl Bench {
     fn status(&mut self) -> hyperscale_wire::DatacenterStatus {
         self.message(
             GATE,
-            GateToManager::Probe { number: 1, removed: Vec::new(), wanted: None }.into(),
+            GateToManager::Probe {
+                number: 1,
+                removed: Vec::new(),
+                wanted: None,
+                silent_leader: None,
+            }
+            .into(),
         );
         let status = self.sent.iter().rev().find_map(|(_, message)| match message {
             Message::ManagerToGate(ManagerToGate::ProbeAck { status, .. }) => Some(status.clone()),
@@ -279,6 +295,7 @@ impl Bench {
             last_delta: DeltaSeq::NONE,
             published: BTreeMap::new(),
             draws_made: None,
+            gave_back: None,
         };
         self.message(
             worker,
@@ -578,6 +595,7 @@ fn an_abort_stops_the_part_even_if_its_attempt_is_closed_at_once() {
         last_delta: DeltaSeq::NONE,
         published: BTreeMap::new(),
         draws_made: None,
+        gave_back: None,
     };
     bench.message(WORKER, Message::WorkerToManager(WorkerToManager::AttemptEnded { attempt, end }));
 
@@ -805,7 +823,8 @@ fn an_abort_in_a_stopping_part_proposes_no_second_stop() {
     // The gate is unreachable and has not acknowledged the last delta, so the attempt stays open.
     let end = AttemptEnd::Aborted { message: "enough".to_owned(), abort: None };
     let (published, draws_made) = (BTreeMap::new(), None);
-    let end = AttemptSummary { end, last_delta: DeltaSeq(2), published, draws_made };
+    let end =
+        AttemptSummary { end, last_delta: DeltaSeq(2), published, draws_made, gave_back: None };
     bench.message(WORKER, Message::WorkerToManager(WorkerToManager::AttemptEnded { attempt, end }));
     let ticks = bench.wait(Duration::from_secs(3));
 
@@ -988,7 +1007,7 @@ fn dat_01_rows_that_a_worker_has_not_drawn_are_used() {
     bench.connect_worker(NodeId(11));
 
     let (end, last_delta, published) = (AttemptEnd::Drained, DeltaSeq::NONE, BTreeMap::new());
-    let end = AttemptSummary { end, last_delta, published, draws_made: Some(3) };
+    let end = AttemptSummary { end, last_delta, published, draws_made: Some(3), gave_back: None };
     bench.message(WORKER, Message::WorkerToManager(WorkerToManager::AttemptEnded { attempt, end }));
 
     assert_eq!(bench.offered_rows(), (3, 19));

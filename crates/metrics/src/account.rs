@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::load_counts::add_to;
-use crate::{LoadCause, LoadCounts, OwnLimit, WindowFigures};
+use crate::{Leftover, LoadCause, LoadCounts, OwnLimit, WindowFigures};
 
 /// A shard's index, and the number of one of its attempts.
 pub type AttemptKey = (u16, u32);
@@ -54,6 +54,12 @@ impl AttemptTotals {
     pub fn with_finished(&self, finished: u64) -> Self {
         let is_exact = self.is_exact && finished <= self.finished;
         Self { finished: finished.max(self.finished), is_exact, ..self.clone() }
+    }
+
+    /// Set if the attempt has left shared iterations to others.
+    #[must_use]
+    pub fn leftover(&self) -> Option<&Leftover> {
+        self.counts.leftover.as_deref()
     }
 
     /// Adds the next window, which lasted `micros`.
@@ -146,6 +152,29 @@ impl Account {
         // Only an estimate can exceed the plan by more than what was done.
         account.planned += excess - repeated;
         (account, gaps)
+    }
+
+    /// The load that attempts and interruptions account for, whatever was planned.
+    #[must_use]
+    pub fn explained(evidence: &Evidence<'_>) -> u64 {
+        let mut account = Self::default();
+        evidence.attempts.values().for_each(|reported| account.count(reported, evidence.counting));
+        for gap in &evidence.interruptions {
+            account.interrupt(evidence, gap, true);
+        }
+        account.accounted()
+    }
+
+    /// Gives up to `amount` of the load that is missing for one cause another. Returns how much.
+    pub fn reassign(&mut self, from: LoadCause, to: LoadCause, amount: u64) -> u64 {
+        let Some((_, known)) = self.missing.iter_mut().find(|(cause, _)| *cause == from) else {
+            return 0;
+        };
+        let amount = amount.min(*known);
+        *known -= amount;
+        self.missing.retain(|(_, amount)| *amount > 0);
+        add_to(&mut self.missing, to, amount);
+        amount
     }
 
     /// The account of a load that is missing entirely.

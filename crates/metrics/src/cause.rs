@@ -177,9 +177,11 @@ impl LoadCause {
             Self::LateStart => {
                 (Cluster, "a worker received its start too late", "check the network")
             }
-            Self::RowsLate => {
-                (Cluster, "the manager assigned unique rows too late", "check the managers")
-            }
+            Self::RowsLate => (
+                Cluster,
+                "unique rows or shared iterations arrived too late",
+                "check the managers and the network",
+            ),
             Self::NotPlaced => (Cluster, "no worker could run the load", "check the workers"),
             Self::DatacenterLost => {
                 (Cluster, "a datacenter did not report", "check its managers and the network")

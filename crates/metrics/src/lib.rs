@@ -56,7 +56,7 @@ pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use judge::{
     DatacenterMetrics, ThresholdResult, ToSparse, judge, of_requests, of_series, read,
 };
-pub use load_counts::{LoadCounts, vu_micros};
+pub use load_counts::{Leftover, LoadCounts, vu_micros};
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
 pub use overdue::{Overdue, Progress, Unfinished};

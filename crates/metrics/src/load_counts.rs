@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LoadCause, OwnLimit};
+use crate::{LoadCause, OwnLimit, SeriesKey};
 
 /// The planned load that an attempt has covered, and its outcome. Amounts are iterations, or
 /// VU-microseconds if VUs loop for a duration. Ended iterations are counted in [`crate::Figures`].
@@ -33,6 +33,18 @@ pub struct LoadCounts {
     /// iterations run later, so they are not missing, but the target had less load.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stood_still: Vec<(LoadCause, u64)>,
+    /// Set in the last window of an attempt that drew shared iterations and left some to others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leftover: Option<Box<Leftover>>,
+}
+
+/// How to count shared iterations that no attempt has run. Only the gate knows their number.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leftover {
+    /// The reason that the attempt stopped drawing.
+    pub cause: LoadCause,
+    /// The counters of dropped iterations, if the test's language has any.
+    pub counters: Vec<SeriesKey>,
 }
 
 impl LoadCounts {
@@ -72,6 +84,7 @@ impl LoadCounts {
         other.limited.iter().for_each(|&(limit, count)| add_to(&mut self.limited, limit, count));
         other.stood_still.iter().for_each(|&(cause, n)| add_to(&mut self.stood_still, cause, n));
         other.missing_since.into_iter().for_each(|due| self.miss_since(due));
+        self.leftover = self.leftover.take().or_else(|| other.leftover.clone());
         self.without_lease = match same_window {
             true => self.without_lease.max(other.without_lease),
             false => self.without_lease + other.without_lease,

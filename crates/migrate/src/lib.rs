@@ -4,6 +4,7 @@
 //! because ledgers name them by their hashes. `docs/compatibility.md` lists the formats, and
 //! `crates/cli/tests/golden` has data of each.
 
+mod additions;
 mod figures_1;
 mod plan_1;
 mod result_1;
@@ -16,6 +17,7 @@ use hyperscale_wire::{DecodeError, decode_value};
 use serde::Deserialize;
 use serde_json::Value;
 
+pub use crate::additions::addition_in;
 use crate::untyped::Untyped;
 
 /// Untyped JSON takes many times its size in memory. Indentation can make a plan this much longer.

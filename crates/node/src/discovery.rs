@@ -7,3 +7,4 @@ pub mod gossip;
 pub(crate) mod members;
 pub(crate) mod own_address;
 pub(crate) mod voter_list;
+pub(crate) mod witness;

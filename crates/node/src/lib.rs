@@ -118,6 +118,8 @@ pub struct NodeConfig {
     pub cores: u32,
     /// Memory limit of the worker, in bytes. Defaults to that of the container or the machine.
     pub memory: Option<u64>,
+    /// The worker's container on Kubernetes, as `NAMESPACE/POD/CONTAINER`.
+    pub container: Option<String>,
     /// The destinations that tests on the worker may connect to.
     pub targets: Targets,
     /// External programs that tests may run on the worker.
@@ -167,6 +169,7 @@ impl NodeConfig {
             retention: Retention::DEFAULT,
             cores,
             memory: None,
+            container: None,
             targets: Targets::default(),
             // The user who starts a local test can run any program anyway.
             plugins: vec![PluginRule::All],
@@ -247,6 +250,8 @@ pub struct Node {
 enum LeaveMode {
     /// The worker first finishes its attempts, within the drain limit.
     Drained,
+    /// A worker that drains cuts its attempts, and only waits for its last report.
+    Hurried,
     Now,
 }
 
@@ -330,6 +335,11 @@ impl Node {
     pub fn drain(&self) {
         self.observer.reports().note_draining();
         self.request_leave(LeaveMode::Drained);
+    }
+
+    /// Shortens a drain: the worker cuts its load, and leaves once it has reported it.
+    pub fn hurry(&self) {
+        self.request_leave(LeaveMode::Hurried);
     }
 
     /// Stops the node and waits until it has left.
@@ -504,6 +514,7 @@ impl Roles {
             settings.allowances = config.allowances.clone();
             settings.reap_voters_after = timers.reap_voters_after;
             settings.start_margin = config.start_margin;
+            settings.is_local = listener.is_none();
             let storage = storage.clone();
             // Opened after the ledger, whose errors describe disk problems best.
             let is_persistent = config.history.is_some() || config.data_dir.is_some();
@@ -576,11 +587,18 @@ impl Roles {
             settings.name.clone_from(&config.name);
             (settings.renewal, settings.drain_limit) = (timers.renewal, timers.drain);
             settings.stop_limit = timers.stop_limit;
+            // The worker of a local run dies with its only manager.
+            let mut vital_sign = None;
+            if config.certificates.is_some() {
+                let announced =
+                    discovery::witness::announce(config.container.as_deref(), clock.wall())?;
+                (settings.process, vital_sign) = (Some(announced.0), announced.1);
+            }
             let (shared_blobs, observer) = (storage.shared_blobs.clone(), Arc::clone(&observer));
             let mut host =
                 WorkerHost::new(settings, engine, writers, memory, shared_blobs, observer);
             host.traces = traces(Role::Worker, identity);
-            host.links.cluster = cluster;
+            (host.links.cluster, host.vital_sign) = (cluster, vital_sign);
             Some((host, identity, cores))
         } else {
             None
@@ -723,6 +741,8 @@ impl Roles {
             roles.spawn_local(run.instrument(role_span(Role::Gate, identity)));
         }
         if let Some((mut host, identity)) = manager {
+            let kubernetes = discovery::witness::Kubernetes::of_pod();
+            host.kubernetes = kubernetes.map(|it| (it, command_manager.clone()));
             let observer = Arc::clone(&observer);
             let run =
                 async move { drive(&mut host, &observer, manager_links, manager_commands).await };
@@ -750,10 +770,14 @@ impl Roles {
             let requested = leave.recv().await;
             if let (Some(LeaveMode::Drained), Some(left)) = (requested, &mut worker_left) {
                 deliver(&command_worker, crate::roles::worker::Command::Drain).await;
-                // A second request ends the drain immediately.
+                let interrupted = async {
+                    while leave.recv().await == Some(LeaveMode::Hurried) {
+                        deliver(&command_worker, crate::roles::worker::Command::Hurry).await;
+                    }
+                };
                 tokio::select! {
                     _ = left => {}
-                    _ = leave.recv() => {}
+                    () = interrupted => {}
                 }
             }
             deliver(&command_worker, crate::roles::worker::Command::Leave).await;

@@ -13,13 +13,14 @@ mod destinations;
 mod live;
 mod samples;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 pub use hyperscale_plan::redact_credentials;
-use hyperscale_results::{ChartPlan, ChartWindow, Summary};
+use hyperscale_results::{ChartPlan, ChartWindow, Summary, job_time, many};
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
@@ -49,6 +50,11 @@ trait Format: Send {
     /// warning for those.
     fn extension(&self) -> Option<&'static str> {
         None
+    }
+
+    /// Whether the receiver adds up what it gets, so that it must not get a second twice.
+    fn adds(&self) -> bool {
+        false
     }
 
     /// Whether messages can be concatenated into one.
@@ -159,6 +165,7 @@ struct Lane {
     name: String,
     /// Whether it was failing at the last call of [`Exporter::news`].
     fails: bool,
+    adds: bool,
     batches: mpsc::Sender<Arc<Batch>>,
     stats: Arc<Stats>,
 }
@@ -192,6 +199,7 @@ impl Exporter {
             lanes.push(Lane {
                 name: name.clone(),
                 fails: false,
+                adds: format.adds(),
                 batches,
                 stats: Arc::clone(&stats),
             });
@@ -218,11 +226,13 @@ impl Exporter {
         self.windows.get_or_insert_with(|| Windows::of(plan));
     }
 
-    /// Sets the job time up to which a previous owner gate has sent the metrics, so that receivers
-    /// that accumulate do not count them twice.
-    pub fn sent_until(&mut self, time: Duration) {
+    /// Sets the job times within which the export of a previous owner gate has ended. Receivers that
+    /// accumulate get nothing from before their end, so that they count nothing twice.
+    pub fn inherit(&mut self, last_sent: Range<Duration>) {
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         if let Some(known) = &mut self.windows {
-            known.sent_until_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+            known.sent_until_ms = millis(last_sent.end);
+            known.doubtful_from_ms = millis(last_sent.start);
         }
     }
 
@@ -242,8 +252,21 @@ impl Exporter {
         }
     }
 
-    /// A message for each output that has started failing or recovered since the last call.
+    /// A message for each output that has started failing or recovered since the last call, or that
+    /// may have lost figures in a takeover.
     pub fn news(&mut self) -> Vec<String> {
+        let doubt = self.windows.as_mut().and_then(Windows::take_doubt);
+        let adding = self.lanes.iter().filter(|lane| lane.adds).filter_map(|Lane { name, .. }| {
+            let (times, requests) = doubt.as_ref()?;
+            Some(format!(
+                "{name} may lack {} from {} to {}: the gate that was sending them was lost, and \
+                 sending them again could count them twice",
+                many(*requests, "request"),
+                job_time(times.start),
+                job_time(times.end),
+            ))
+        });
+        let doubts: Vec<String> = adding.collect();
         let news = self.lanes.iter_mut().filter_map(|Lane { name, stats, fails, .. }| {
             let now = stats.fails.load(Ordering::Relaxed);
             if std::mem::replace(fails, now) == now {
@@ -254,7 +277,7 @@ impl Exporter {
                 None => format!("{name} gets figures again"),
             })
         });
-        news.collect()
+        doubts.into_iter().chain(news).collect()
     }
 
     /// Waits at most `within` for queued metrics to be sent. Some outputs also send the `summary`.

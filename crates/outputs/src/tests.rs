@@ -146,6 +146,7 @@ fn accumulating_receivers_do_not_get_again_what_another_gate_has_sent() {
         windows.take(&window(1, 20)).remove(0),
     ];
 
+    assert_eq!([windows.take_doubt(), windows.take_doubt()], [Some((0..1_000, 100)), None]);
     for (kind, wanted) in [("statsd", 50), ("graphite", 250)] {
         let place = ".requests";
         let lines = text(kind, "localhost", &batches);

@@ -1,4 +1,5 @@
-//! Assignment of `unique` rows to iterations.
+//! Fixed shares of `unique` rows. They apply to sources with `on_end: recycle`, and to jobs without
+//! [stocks](crate::Stock): those of one process, and those on nodes of 0.2.0 or older.
 //!
 //! An iteration that reads `unique` sources makes one *draw*, which gives it a row of each of them.
 //! A workflow's draws are numbered over the whole run and cut into [`Slice`]s as its load is, so no
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ir::{DataIndex, DataSource, OnEnd, Pick, Plan};
 use crate::slice::Slice;
+use crate::stock::{Batch, Supply};
 use crate::vu_rows::{Uses, seats};
 
 /// The draws that an attempt may make.
@@ -24,6 +26,12 @@ pub struct RowLease {
     pub from: u64,
     /// The exclusive end of the leased draws.
     pub until: u64,
+    /// The leased numbers, if the workflow draws from stocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batches: Option<Vec<Batch>>,
+    /// What is left of those stocks.
+    #[serde(default)]
+    pub supply: Supply,
 }
 
 /// The `unique` sources that a workflow draws from.

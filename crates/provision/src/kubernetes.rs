@@ -21,6 +21,7 @@ use hyperscale_client::Api;
 use serde_json::{Value, json};
 
 use self::forward::Forward;
+pub use self::forward::forward_to_service;
 pub use self::patch::Patch;
 pub use self::settings::{Context, Cpu, Memory, Settings};
 use self::site::Site;

@@ -23,7 +23,7 @@ use hyperscale_model::{
     VOTERS_MAX, WallTime, WantedVoters,
 };
 use hyperscale_wire::{
-    BetweenPeers, Message, PeerProgress, PeerStatus, ReachedLeader, SOFTWARE, is_current,
+    BetweenPeers, Message, PeerProgress, PeerStatus, ReachedLeader, Revision, SOFTWARE, is_current,
 };
 
 use crate::voters::{VoterFacts, next_voters};
@@ -56,7 +56,7 @@ pub struct Peers {
     /// Linked peers, each with its last status.
     linked: BTreeMap<NodeId, Option<PeerStatus>>,
     /// The last reported release of each linked peer, and of each voter that is away.
-    versions: BTreeMap<NodeId, String>,
+    versions: BTreeMap<NodeId, (String, Revision)>,
     /// Whether the cluster's ledger has been started, as far as this node knows.
     is_founded: bool,
     /// Voters and spares; empty until they are known.
@@ -168,6 +168,7 @@ impl Peers {
                 ..self.progress
             }),
             certificate_ends: self.certificate_ends,
+            revision: Revision::CURRENT,
         }))
     }
 
@@ -239,7 +240,7 @@ impl Peers {
     /// Records the status of a linked peer.
     pub fn on_status(&mut self, from: NodeId, status: PeerStatus) {
         if let Some(known) = self.linked.get_mut(&from) {
-            self.versions.insert(from, status.software.clone());
+            self.versions.insert(from, (status.software.clone(), status.revision));
             // Remembered, because that peer may be gone by the time enough others without a ledger
             // connect.
             self.is_founded |= status.is_founded;
@@ -276,7 +277,7 @@ impl Peers {
     /// The release of each linked peer and each voter that has reported one. That of a voter
     /// without a link is a lower bound: an earlier release could not open its data directory.
     pub fn versions(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        let known = self.versions.iter().map(|(&node, version)| (node, version.as_str()));
+        let known = self.versions.iter().map(|(&node, (version, _))| (node, version.as_str()));
         known.filter(|(node, _)| self.is_linked(*node) || self.electorate.voters.contains(node))
     }
 
@@ -286,6 +287,14 @@ impl Peers {
     pub fn are_current(&self) -> bool {
         let voters = self.versions().filter(|(node, _)| self.votes(*node)).count() + 1;
         voters >= self.voters() && self.versions().all(|(_, version)| is_current(version))
+    }
+
+    /// The lowest revision of all voters and spares; 0 while that of a voter is unknown.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        let known = self.versions().filter_map(|(node, _)| Some(self.versions.get(&node)?.1));
+        let lowest = known.fold(Revision::CURRENT, Revision::min);
+        if self.are_current() { lowest } else { Revision::default() }
     }
 
     /// Records that the ledger exists, so that this node never founds another.

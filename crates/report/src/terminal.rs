@@ -225,7 +225,7 @@ pub(crate) fn idle_text(summary: &Summary) -> Option<String> {
 pub(crate) fn rows_text(rows: &RowsView) -> String {
     let possibly = match rows.possibly_sent {
         0 => String::new(),
-        rows => format!(", {} possibly sent (their worker was lost)", count(rows)),
+        rows => format!(", {} possibly sent (their worker or datacenter was lost)", count(rows)),
     };
     let (name, all) = (plain(&rows.source), count(rows.rows));
     let (sent, left) = (count(rows.sent), count(rows.left));

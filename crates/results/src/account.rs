@@ -218,11 +218,11 @@ impl AccountView {
 
 /// Whether load that is missing for a cause counts toward `max_missing`.
 pub(crate) fn counts(plan: &Plan, cause: LoadCause) -> bool {
-    use LoadCause::{EarlierRelease, MaxDuration, NoDescriptors, NoFreeVu, NoPorts};
+    use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts};
     // k6 leaves these to thresholds on `dropped_iterations` and `http_req_failed`.
     let is_as_in_k6 =
         plan.is_script() && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts);
-    !cause.is_intended() && !is_as_in_k6 && cause != EarlierRelease
+    !cause.is_intended() && !is_as_in_k6
 }
 
 /// With one decimal, or with three if it would be zero.

@@ -214,6 +214,10 @@ fn problem(result: &JobResult, stretch: &Stretch<'_>) -> Option<Problem> {
         Some(Problem::Target("requests went unanswered".to_owned()))
     } else {
         let is_short = figures.dropped * 100 > figures.iterations;
-        is_short.then(|| Problem::Target("all VUs were busy".to_owned()))
+        let mut causes = result.summary.account.iter().flat_map(|account| &account.causes);
+        // Results of earlier releases have no account.
+        let lacked_vus =
+            result.summary.account.is_empty() || causes.any(|it| it.cause == LoadCause::NoFreeVu);
+        (is_short && lacked_vus).then(|| Problem::Target("all VUs were busy".to_owned()))
     }
 }

@@ -222,7 +222,13 @@ fn work(plan: Plan, cores: u32) -> Work {
         cores: (0..cores).collect(),
         iterations_done: 0,
         load_sent: Duration::ZERO,
-        rows: RowLease { slice: Slice::whole(), from: 0, until: u64::MAX },
+        rows: RowLease {
+            slice: Slice::whole(),
+            from: 0,
+            until: u64::MAX,
+            batches: None,
+            supply: Default::default(),
+        },
         steering: LoadSteering::default(),
         context: Context::default(),
         secrets: Secrets::default(),
@@ -897,7 +903,13 @@ fn drawn(observed: &[&Observed]) -> BTreeMap<String, u32> {
 #[test]
 fn dat_01_vus_draw_each_row_once_and_wait_for_rows_that_are_not_leased() {
     let world = World::new();
-    let rows = RowLease { slice: Slice::whole(), from: 0, until: 20 };
+    let rows = RowLease {
+        slice: Slice::whole(),
+        from: 0,
+        until: 20,
+        batches: None,
+        supply: Default::default(),
+    };
     for load in ["{ vus: 5, duration: 30s }", "{ vus: 5, iterations: 1000, max_duration: 30s }"] {
         let observed = world.run_with(drawing(&world, load, rows.clone()), |_| {});
 
@@ -913,7 +925,13 @@ fn dat_01_vus_draw_each_row_once_and_wait_for_rows_that_are_not_leased() {
 fn dat_01_a_later_attempt_draws_no_row_that_was_leased_before() {
     let world = World::new();
     let slices = Slice::whole().split_evenly(2);
-    let mut lease = RowLease { slice: slices[1].clone(), from: 0, until: 0 };
+    let mut lease = RowLease {
+        slice: slices[1].clone(),
+        from: 0,
+        until: 0,
+        batches: None,
+        supply: Default::default(),
+    };
     let loads = ["{ vus: 3, duration: 300ms }", "{ rate: 100/s, duration: 300ms, max_vus: 5 }"];
     let mut all = Vec::new();
     for load in loads {
@@ -936,7 +954,13 @@ fn dat_01_a_later_attempt_draws_no_row_that_was_leased_before() {
 #[test]
 fn dat_01_starts_without_a_row_are_dropped_and_counted() {
     let world = World::new();
-    let rows = RowLease { slice: Slice::whole(), from: 490, until: 500 };
+    let rows = RowLease {
+        slice: Slice::whole(),
+        from: 490,
+        until: 500,
+        batches: None,
+        supply: Default::default(),
+    };
     let load = "{ rate: 100/s, duration: 500ms, max_vus: 50 }";
 
     let observed = world.run_with(drawing(&world, load, rows), |_| {});
@@ -949,7 +973,13 @@ fn dat_01_starts_without_a_row_are_dropped_and_counted() {
 #[test]
 fn dat_01_a_vu_that_returns_continues_to_draw_rows() {
     let world = World::new();
-    let rows = RowLease { slice: Slice::whole(), from: 0, until: 500 };
+    let rows = RowLease {
+        slice: Slice::whole(),
+        from: 0,
+        until: 500,
+        batches: None,
+        supply: Default::default(),
+    };
     let load = "{ executor: externally-controlled, vus: 4, max_vus: 4, duration: 30s }";
     let mut work = drawing(&world, load, rows);
     Arc::make_mut(&mut work.plan).workflows[0].graceful_stop = Duration::ZERO;

@@ -8,12 +8,14 @@ pub mod limits;
 pub mod memory;
 mod timer;
 pub mod usage;
+mod vital_sign;
 
 use std::io;
 use std::path::PathBuf;
 
 pub use crate::cpu_quota::{CpuQuota, Throttling};
 pub use crate::timer::Timer;
+pub use crate::vital_sign::VitalSign;
 
 /// The program that opens an address in the user's browser.
 pub const OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };

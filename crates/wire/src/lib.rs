@@ -18,14 +18,24 @@
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::arithmetic_side_effects))]
 
+mod attempt;
 mod frame;
 mod handshake;
 mod ledger;
 mod message;
+mod part_report;
 mod peers;
 mod read;
+mod resume;
+mod revision;
 mod sharing;
+mod supply;
+mod witness;
 
+pub use attempt::{
+    Assignment, AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, RefuseAttempt,
+    WorkerReport,
+};
 pub use frame::{
     DecodeError, EncodeError, FRAME_BYTES_MAX, FrameDecoder, FrameError, decode_message,
     decode_value, encode_frame, encode_value,
@@ -34,16 +44,21 @@ pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN};
 pub use hyperscale_metrics::LoadCause;
 pub use ledger::{Assembly, LEDGER_BYTES_MAX, ledger_chunks};
 pub use message::{
-    Assignment, AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, BLOB_CHUNK_BYTES,
-    BetweenPeers, BlobTransfer, DatacenterStatus, Gap, GapRange, GateToGate, GateToManager,
+    BLOB_CHUNK_BYTES, BetweenPeers, BlobTransfer, DatacenterStatus, GateToGate, GateToManager,
     ManagerToGate, ManagerToWorker, Message, NODES_LISTED_MAX, NodeState, NodeStatus, PartOffer,
-    PartReport, PartResult, PeerStatus, ReachedLeader, RefuseAttempt, RefusePart, ReplicaPosition,
-    RowsUsed, SOFTWARE, StopMode, StopReason, Subject, WorkerReport, WorkerToManager,
-    WorkflowReport, WorkflowState, check_published, end_publishing, is_current,
+    PartTerms, PeerStatus, ReachedLeader, RefusePart, ReplicaPosition, SOFTWARE, StopMode,
+    StopReason, Subject, WorkerToManager, check_published, end_publishing, is_current,
+};
+pub use part_report::{
+    Gap, GapRange, PartReport, PartResult, RowsUsed, WorkflowReport, WorkflowState,
 };
 pub use peers::{HistoryTransfer, PeerProgress};
 pub use read::ReadError;
+pub use resume::{Inherited, Resumption};
+pub use revision::Revision;
 pub use sharing::{
     Demand, Extension, Lack, NodeLoad, Orders, PartShare, Saturation, SeatLoad, Tenant, Usage,
     WaitingJob,
 };
+pub use supply::{Cession, DrawOrder, DrawReport, StockOrder, StockReport, Transfer, Want};
+pub use witness::{Container, Process, Witness};

@@ -4,21 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use hyperscale_metrics::{Delta, LoadCause};
+use hyperscale_metrics::Delta;
 use hyperscale_model::{
-    Abort, AttemptId, AttemptNumber, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus,
-    FailureCause, Fence, JobId, NodeId, OverloadState, OwnHealth, PartId, Pressure, ProgressSeq,
-    ProposalId, Role, ShardId, Time, Version, WallTime, WantedVoters, WorkflowIndex,
+    Abort, AttemptId, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus, FailureCause, Fence,
+    JobId, NodeId, OverloadState, OwnHealth, PartId, Pressure, ProposalId, Role, Time, Version,
+    WallTime, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
-    CONTEXT_BYTES_MAX, Context, DataIndex, LoadKind, LoadSteering, Pauses, RowLease, Secrets,
-    Slice, Steering,
+    CONTEXT_BYTES_MAX, Context, LoadSteering, Secrets, Slice, Steering, StockShare,
 };
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
-use crate::{Demand, HistoryTransfer, NodeLoad, Orders, PartShare, PeerProgress, Tenant, Usage};
+use crate::{
+    Assignment, AttemptSummary, Demand, DrawOrder, HistoryTransfer, NodeLoad, Orders, PartReport,
+    PartResult, PeerProgress, RefuseAttempt, Resumption, Revision, StockOrder, Tenant, Witness,
+    WorkerReport,
+};
 
 /// Maximum bytes of a blob in one message.
 pub const BLOB_CHUNK_BYTES: usize = 256 << 10;
@@ -44,6 +47,8 @@ pub enum Message {
     GateToGate(GateToGate),
     /// Blob download, over any link.
     BlobTransfer(BlobTransfer),
+    /// Within a datacenter, about a worker that has lost its link.
+    Witness(Witness),
     /// The metrics of an attempt for one window; resent until acknowledged.
     Delta(Box<Delta>),
     /// Cumulative acknowledgment: the attempt's deltas up to `through` are durably counted.
@@ -113,6 +118,19 @@ pub enum GateToManager {
         /// The job's complete committed steering state.
         steering: Steering,
     },
+    /// Move numbers between this datacenter and others. There is one order for each stock.
+    SupplyPart { part: PartId, fence: Fence, orders: Vec<StockOrder> },
+    /// Keep in step with the job's other datacenters.
+    AlignPart {
+        part: PartId,
+        fence: Fence,
+        /// Prepared workflows that need not wait any longer.
+        start: Vec<WorkflowIndex>,
+        /// Additional delay of their start, while this message reaches farther datacenters.
+        start_in: Duration,
+        /// The longest extension of the deadline in any datacenter.
+        extended_by: Duration,
+    },
     /// Respond immediately: only a response proves that the datacenter is reachable.
     Probe {
         /// The gate's ID for the probe, echoed in the response.
@@ -123,6 +141,9 @@ pub enum GateToManager {
         /// The desired voters of the datacenter, if the gates have committed any.
         #[serde(default)]
         wanted: Option<WantedVoters>,
+        /// The leader that the gate knows, if that has fallen silent.
+        #[serde(default)]
+        silent_leader: Option<(NodeId, Fence)>,
     },
     /// The part's job has ended or is unknown: end the part; its further metrics are not counted.
     OrphanPart { part: PartId },
@@ -278,6 +299,8 @@ pub enum ManagerToWorker {
         /// The exclusive end of the leased draws, numbered within the shard's share.
         until: u64,
     },
+    /// Takes the place of `LeaseRows` if the attempt draws from stocks.
+    SupplyAttempt { attempt: AttemptId, fence: Fence, order: DrawOrder },
     /// The attempt's end is committed: the worker may forget it.
     AttemptEndedAck { attempt: AttemptId },
 }
@@ -428,6 +451,12 @@ impl From<BlobTransfer> for Message {
     }
 }
 
+impl From<Witness> for Message {
+    fn from(message: Witness) -> Self {
+        Self::Witness(message)
+    }
+}
+
 impl Message {
     /// The priority class: decides what is shed first, and which limits apply.
     #[must_use]
@@ -439,6 +468,8 @@ impl Message {
                 | GateToManager::StopWorkflow { .. }
                 | GateToManager::SettleWorkflow { .. }
                 | GateToManager::SteerPart { .. }
+                | GateToManager::SupplyPart { .. }
+                | GateToManager::AlignPart { .. }
                 | GateToManager::PartEndedAck { .. }
                 | GateToManager::OrphanPart { .. }
                 | GateToManager::Probe { .. } => Class::Control,
@@ -469,6 +500,7 @@ impl Message {
                 | ManagerToWorker::StopAttempt { .. }
                 | ManagerToWorker::SteerAttempt { .. }
                 | ManagerToWorker::LeaseRows { .. }
+                | ManagerToWorker::SupplyAttempt { .. }
                 | ManagerToWorker::AttemptEndedAck { .. } => Class::Control,
             },
             Self::BetweenPeers(message) => match message {
@@ -496,6 +528,7 @@ impl Message {
             Self::Drain { .. }
             | Self::Managers { .. }
             | Self::DeltaAck { .. }
+            | Self::Witness(_)
             | Self::StaleFence { .. } => Class::Control,
             Self::Delta(_) | Self::BlobTransfer(_) => Class::Bulk,
         }
@@ -514,6 +547,8 @@ impl Message {
                 | GateToManager::StopWorkflow { part, .. }
                 | GateToManager::SettleWorkflow { part, .. }
                 | GateToManager::SteerPart { part, .. }
+                | GateToManager::SupplyPart { part, .. }
+                | GateToManager::AlignPart { part, .. }
                 | GateToManager::OrphanPart { part }
                 | GateToManager::PartEndedAck { part } => Some(part.job),
                 GateToManager::Probe { .. } => None,
@@ -531,6 +566,7 @@ impl Message {
             | Self::BetweenPeers(_)
             | Self::GateToGate(_)
             | Self::BlobTransfer(_)
+            | Self::Witness(_)
             | Self::Drain { .. }
             | Self::Managers { .. }
             | Self::StaleFence { .. } => None,
@@ -549,6 +585,9 @@ impl Message {
             Self::ManagerToWorker(_) => matches!((from, to), (Manager, Worker)),
             Self::GateToGate(_) => matches!((from, to), (Gate, Gate)),
             Self::BetweenPeers(_) => matches!((from, to), (Gate, Gate) | (Manager, Manager)),
+            Self::Witness(_) => {
+                matches!((from, to), (Manager, Manager | Worker) | (Worker, Manager))
+            }
             Self::Delta(_) => matches!((from, to), (Worker, Manager) | (Manager, Gate)),
             Self::DeltaAck { .. } => matches!((from, to), (Gate, Manager) | (Manager, Worker)),
             Self::Drain { .. } => {
@@ -573,6 +612,7 @@ impl Message {
             Self::BetweenPeers(message) => message.into(),
             Self::GateToGate(message) => message.into(),
             Self::BlobTransfer(message) => message.into(),
+            Self::Witness(message) => message.into(),
             Self::Delta(_) => "delta",
             Self::DeltaAck { .. } => "delta_ack",
             Self::Drain { .. } => "drain",
@@ -613,6 +653,9 @@ pub struct PeerStatus {
     /// Expiry of its certificate, if it is a gate.
     #[serde(default)]
     pub certificate_ends: Option<WallTime>,
+    /// What it understands.
+    #[serde(default)]
+    pub revision: Revision,
 }
 
 /// The leader of a datacenter that a gate reaches.
@@ -651,6 +694,27 @@ pub struct PartOffer {
     /// The job's client and its limits.
     #[serde(default)]
     pub tenant: Tenant,
+    /// The terms under which it runs beside, or instead of, other parts.
+    #[serde(default)]
+    pub terms: PartTerms,
+    /// Set if the part may have started in this datacenter. A ledger that lacks it must refuse it.
+    #[serde(default)]
+    pub is_known: bool,
+    /// Set if it continues a part that was given up.
+    #[serde(default)]
+    pub resumes: Option<Resumption>,
+}
+
+/// The terms of a part that need [`Revision::RECOVERY`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PartTerms {
+    /// Its first share of each stock. Without any, counted work has fixed shares.
+    pub stocks: Vec<StockShare>,
+    /// Maximum time for which a prepared workflow waits for the other datacenters.
+    pub start_wait: Duration,
+    /// Set if its load continues elsewhere once this datacenter is given up.
+    pub may_move: bool,
 }
 
 /// The reason that a part is stopped.
@@ -726,6 +790,8 @@ pub enum RefusePart {
         /// Delay before the next offer.
         retry_after: Duration,
     },
+    /// The part was accepted by an earlier ledger of the datacenter, which is lost.
+    Unknown,
     /// The plan cannot be read here.
     BadPlan {
         /// The error message.
@@ -769,6 +835,16 @@ pub struct DatacenterStatus {
     /// The highest backpressure that its leader puts on workers.
     #[serde(default)]
     pub pressure: Pressure,
+    /// The lowest revision of its managers and workers.
+    #[serde(default)]
+    pub revision: Revision,
+    /// Set if the sender gives load only to workers that know all parts of its plan.
+    #[serde(default)]
+    pub chooses_workers: bool,
+    /// Set if the sender reaches no majority of the managers. It lists the workers that have
+    /// neither a lease nor any load.
+    #[serde(default)]
+    pub stranded: Option<BTreeSet<NodeId>>,
 }
 
 /// Maximum number of nodes listed in a datacenter's status, so that it fits in a frame.
@@ -860,336 +936,6 @@ pub fn end_publishing(
             (EndStatus::Failed { cause }, BTreeMap::new())
         }
     }
-}
-
-/// The progress of a part. Each report is complete, not incremental.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PartReport {
-    /// The part described.
-    pub part: PartId,
-    /// The leader's fence.
-    pub fence: Fence,
-    /// Orders the reports under that fence.
-    pub seq: ProgressSeq,
-    /// The workflows, in the plan's order.
-    pub workflows: Vec<WorkflowReport>,
-    /// Load that was not sent, as far as that is known.
-    pub gaps: Vec<Gap>,
-    /// Consumption of unique rows.
-    pub rows: Vec<RowsUsed>,
-    /// Workers of the datacenter that take part.
-    pub workers: u32,
-    /// Cores that the part holds.
-    pub cores: u32,
-    /// Requests in deltas that came after their attempt had been closed, and were not counted.
-    pub late_requests: u64,
-    /// The start of the part's clock, if it has started.
-    pub started: Option<WallTime>,
-    /// Attempts whose counted progress a new leader requests from the gate.
-    pub inquire: Vec<AttemptId>,
-    /// What its workflows have published, if other datacenters wait for it.
-    pub published: Context,
-    /// Workflows that the leader knows to have ended in all datacenters.
-    pub settled: BTreeSet<WorkflowIndex>,
-    /// The version of the job's steering that is committed in this datacenter.
-    #[serde(default)]
-    pub steered: u64,
-    /// The pauses of its loads.
-    #[serde(default)]
-    pub pauses: Pauses,
-    /// The job time of this report, if the leader knows it for certain.
-    #[serde(default)]
-    pub job_time: Option<Duration>,
-    /// Estimated wait for its first cores, from the plans of the running and queued jobs; `None` if
-    /// it is not waiting or there is no estimate.
-    #[serde(default)]
-    pub wait: Option<Duration>,
-    /// What it was granted, and what it waits for.
-    #[serde(default)]
-    pub share: PartShare,
-    /// The execution lease of its workers: a lost worker may have kept sending load for this long.
-    #[serde(default)]
-    pub lease: Option<Duration>,
-}
-
-/// The progress of a workflow.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WorkflowReport {
-    /// Its lifecycle state.
-    pub state: WorkflowState,
-    /// The job's time at which it started, if it has.
-    pub started: Option<Duration>,
-    /// The job's time at which it ended, if it has.
-    pub ended: Option<Duration>,
-}
-
-/// The lifecycle state of a workflow.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WorkflowState {
-    /// It waits for other workflows.
-    Waiting,
-    /// It waits for cores.
-    Ready,
-    /// Its shards have workers and are being prepared.
-    Placed,
-    /// It sends load.
-    Running,
-    /// It has a final status.
-    Ended(EndStatus),
-}
-
-/// Load that was planned and not sent.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Gap {
-    /// The affected shard.
-    pub shard: ShardId,
-    /// Start, in job time.
-    pub from: Duration,
-    /// End, in job time.
-    pub to: Duration,
-    /// Missing iterations, for an arrival rate or a fixed number of iterations.
-    pub starts: u64,
-    /// Missing VU-seconds, for looping VUs.
-    pub vu_seconds: f64,
-    /// The reason for the gap.
-    pub cause: LoadCause,
-    /// The worker that was lost.
-    pub worker: NodeId,
-    /// The worker's display name; empty if unknown.
-    #[serde(default)]
-    pub worker_name: String,
-    /// Its position in the planned load. Leaders before 0.2.0 do not report it.
-    #[serde(default)]
-    pub stretch: Option<GapRange>,
-}
-
-impl Gap {
-    /// Sets the missing amount, given in iterations or, for looping VUs, in VU-microseconds.
-    #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
-    pub fn with_amount(self, kind: LoadKind, amount: u64) -> Self {
-        match kind {
-            LoadKind::Looping => Self { starts: 0, vu_seconds: amount as f64 / 1e6, ..self },
-            LoadKind::Iterations | LoadKind::Arrivals => {
-                Self { starts: amount, vu_seconds: 0.0, ..self }
-            }
-        }
-    }
-}
-
-/// The position of a gap in the planned load of its shard, in iterations or VU-microseconds.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct GapRange {
-    /// The attempt that the gap follows.
-    pub attempt: AttemptNumber,
-    /// Planned load before the beginning of that attempt.
-    pub begins_at: u64,
-    /// Planned load before the end of the gap.
-    pub until: u64,
-    /// The factor by which the user had scaled the planned load.
-    pub scale: f64,
-    /// The VUs of the shard, if it has a fixed number of iterations.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub vus: Option<u64>,
-}
-
-/// Consumption of a unique source with `on_end: stop`. All other rows are unused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RowsUsed {
-    /// Index of the source in the plan.
-    pub source: DataIndex,
-    /// Rows that iterations have drawn.
-    pub sent: u64,
-    /// Leased rows that may or may not have been drawn. They are not used again.
-    pub possibly_sent: u64,
-}
-
-/// The final report of a part.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PartResult {
-    /// The last report.
-    pub report: PartReport,
-    /// Its final status.
-    pub status: EndStatus,
-    /// Each attempt with the last delta that counts.
-    pub attempts: Vec<(AttemptId, DeltaSeq)>,
-}
-
-/// The state of a worker. Each report is complete, not incremental.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct WorkerReport {
-    /// Orders reports of one incarnation.
-    pub version: Version,
-    /// Total number of cores.
-    pub cores: u32,
-    /// If set, it accepts no new attempts.
-    pub is_draining: bool,
-    /// Maximum remaining time of its drain.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leaves_in: Option<Duration>,
-    /// The version of its software.
-    #[serde(default)]
-    pub software: String,
-    /// Its display name; empty if not reported.
-    #[serde(default)]
-    pub name: String,
-    /// The attempts that it knows of.
-    pub attempts: Vec<AttemptReport>,
-    /// Whether it is ready and makes progress.
-    #[serde(default)]
-    pub health: OwnHealth,
-}
-
-/// An attempt as its worker sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AttemptReport {
-    /// The attempt described.
-    pub attempt: AttemptId,
-    /// Its lifecycle phase.
-    pub phase: AttemptPhase,
-    /// The cores that it holds.
-    pub cores: u32,
-    /// The latest steering version that it has received.
-    #[serde(default)]
-    pub steered: u64,
-    /// The job time on the worker, once the attempt runs. A new leader takes the job time from
-    /// this, not from its wall clock.
-    #[serde(default)]
-    pub job_time: Option<Duration>,
-    /// The exclusive end of its lease of unique rows, as last received.
-    pub rows_until: u64,
-    /// The lease end that it requests; never decreases.
-    pub rows_wanted: u64,
-    /// The load time at which its arrival rate stops for a handover.
-    #[serde(default)]
-    pub hands_over_at: Option<Duration>,
-    /// Its utilization and progress.
-    #[serde(default)]
-    pub usage: Usage,
-}
-
-/// The lifecycle phase of an attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AttemptPhase {
-    /// It fetches its plan and data.
-    Preparing,
-    /// It waits for its start.
-    Prepared,
-    /// It sends load.
-    Running,
-    /// Its lease has expired: it sends no load until the lease is renewed.
-    Paused,
-    /// It has ended; the leader may not know yet.
-    Ended,
-}
-
-/// Everything that a worker needs to run an attempt.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Assignment {
-    /// The attempt to run.
-    pub attempt: AttemptId,
-    /// The leader's fence.
-    pub fence: Fence,
-    /// The plan's blob.
-    pub plan: BlobHash,
-    /// Its share of the workflow's load.
-    pub slice: Slice,
-    /// Number of cores to use.
-    pub cores: u32,
-    /// The attempt that these cores were first assigned to: this one, or one that shares them.
-    pub seat: AttemptId,
-    /// Iterations of the slice that earlier attempts have begun, or may have.
-    pub iterations_done: u64,
-    /// The load time up to which earlier attempts may have started iterations, if they may be ahead
-    /// of this one: they received a pause late or never, or are still handing over.
-    #[serde(default)]
-    pub load_sent: Duration,
-    /// Number of attempts of the shards that its own was split from.
-    #[serde(default)]
-    pub forerunners: u32,
-    /// Its lease of unique rows.
-    pub rows: RowLease,
-    /// The pause and scaling state of its load.
-    #[serde(default)]
-    pub steering: LoadSteering,
-    /// Values published by other workflows.
-    pub context: Context,
-    /// The values of the plan's secrets.
-    pub secrets: Secrets,
-    /// The length of a metrics window.
-    pub window: Duration,
-    /// The datacenter's name, for the test.
-    pub datacenter: DatacenterId,
-}
-
-/// The reason that a worker refuses an attempt.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RefuseAttempt {
-    /// It has too few free cores.
-    NoCores {
-        /// Number of free cores.
-        free: u32,
-    },
-    /// It is about to leave.
-    Draining,
-    /// It has too little memory.
-    NoMemory {
-        /// The required and the available memory, as text.
-        message: String,
-    },
-    /// The attempt's VUs do not fit into the worker's memory, though smaller attempts would.
-    TooLarge {
-        /// The number of VUs that fit, as text.
-        message: String,
-    },
-    /// The plan or its data cannot be fetched or read.
-    BadPlan {
-        /// The error message.
-        message: String,
-    },
-}
-
-/// The final report of an attempt.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct AttemptSummary {
-    /// The reason that it ended.
-    pub end: AttemptEnd,
-    /// Its last delta; all from 1 up to it exist.
-    pub last_delta: DeltaSeq,
-    /// What its iterations published, by name.
-    pub published: BTreeMap<String, Value>,
-    /// The final number of its draws of unique rows, if that is known.
-    pub draws_made: Option<u64>,
-}
-
-/// The reason that an attempt ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AttemptEnd {
-    /// Its load is done.
-    Finished,
-    /// The leader stopped it.
-    Stopped,
-    /// The test asked the whole job to stop.
-    Aborted {
-        /// Human-readable reason.
-        message: String,
-        /// As in [`FailureCause::Test`].
-        #[serde(default)]
-        abort: Option<Abort>,
-    },
-    /// A load thread failed or hung.
-    CoreLost {
-        /// The error message.
-        message: String,
-    },
-    /// The worker ended it before its memory was used up.
-    OutOfMemory,
-    /// The worker returned the rest of the load: it is draining, or lacked a lease for too long.
-    Drained,
-    /// The worker returned the rest of the load because the leader moves it to other cores.
-    Moved,
-    /// The worker abandoned it on the leader's order, because it made no progress.
-    Stalled,
 }
 
 /// The position of a gate's replica of a job's metrics. Compared as (fence, position).

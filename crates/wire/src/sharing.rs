@@ -85,6 +85,8 @@ pub struct PartShare {
     pub setup_extensions: Vec<Extension>,
     /// The missing resource, if the part is waiting.
     pub lacks: Option<Lack>,
+    /// Set if it waits although workers of an earlier release have free cores.
+    pub lacks_release: bool,
     /// Set if it stays paused until its load has cores again.
     pub is_resuming: bool,
 }

@@ -10,16 +10,9 @@ use std::time::Duration;
 use hyperscale_model::{NodeId, Pressure, SlowWork, Time};
 use hyperscale_wire::{Assignment, AttemptEnd, AttemptSummary, StopMode};
 
+use crate::draws::Draws;
 use crate::monitor::ProgressMonitor;
 use crate::outbox::Outbox;
-
-/// An attempt wants unique rows for this long, at the rate of its last window. Leased rows are lost
-/// if the worker fails; with fewer, the leader commits leases more often, and a slow commit blocks
-/// VUs.
-const ROWS_AHEAD: Duration = Duration::from_secs(5);
-/// Minimum number of rows that are requested when VUs wait.
-const ROWS_STEP_MIN: u64 = 8;
-const ROWS_STEP_MAX: u64 = 1_000;
 
 #[derive(Debug)]
 pub(crate) struct Attempt {
@@ -44,14 +37,7 @@ pub(crate) struct Attempt {
     pub(crate) is_too_large: bool,
     /// Its start by this worker's clock, and the job time at that instant.
     pub(crate) start: Option<(Time, Duration)>,
-    /// Number of unique rows used as of its last window.
-    draws_made: u64,
-    /// End of the row lease that it requests.
-    pub(crate) rows_wanted: u64,
-    /// End of its share of the rows, once the plan is known.
-    pub(crate) rows_end: u64,
-    /// Set if its lease counts a fixed number of iterations instead of unique rows.
-    pub(crate) only_counts: bool,
+    pub(crate) draws: Draws,
     pub(crate) has_arrivals: bool,
     /// Job time at which its workflow started.
     pub(crate) load_started: Duration,
@@ -87,7 +73,7 @@ impl Attempt {
     pub(crate) fn new(assignment: Assignment, cores: Vec<u32>, offered_by: NodeId) -> Self {
         let phase = Phase::Fetching;
         let outbox = Outbox::default();
-        let rows_wanted = assignment.rows.until;
+        let draws = Draws::new(&assignment);
         Self {
             assignment,
             cores,
@@ -103,10 +89,7 @@ impl Attempt {
             vus: 0,
             is_too_large: false,
             start: None,
-            draws_made: 0,
-            rows_wanted,
-            rows_end: 0,
-            only_counts: false,
+            draws,
             has_arrivals: false,
             load_started: Duration::ZERO,
             hands_over_at: None,
@@ -128,44 +111,6 @@ impl Attempt {
             Phase::Running { stopping: None } if self.runs_once => Some(SlowWork::Once),
             Phase::Prepared | Phase::Running { .. } | Phase::Ended { .. } => None,
         }
-    }
-
-    /// Records the number of unique rows used by the end of a window. Once less than half of
-    /// `ROWS_AHEAD` is left at that window's rate, it requests more. Returns whether to report
-    /// immediately.
-    pub(crate) fn on_drawn(&mut self, draws_made: u64) -> bool {
-        let drawn = draws_made.saturating_sub(self.draws_made);
-        self.draws_made = self.draws_made.max(draws_made);
-        let next = self.assignment.rows.from.saturating_add(self.draws_made);
-        if self.only_counts {
-            // Leased iterations are lost with the worker, so lease little more than one window's.
-            return self.want_rows(next.saturating_add(drawn + drawn / 2 + 1));
-        }
-        let window = self.assignment.window.as_nanos().max(1);
-        let windows = u64::try_from(ROWS_AHEAD.as_nanos() / window).unwrap_or(u64::MAX).max(1);
-        let ahead = drawn.saturating_mul(windows);
-        let is_short = self.assignment.rows.until < next.saturating_add(ahead / 2);
-        is_short && self.want_rows(next.saturating_add(ahead))
-    }
-
-    /// Requests more rows for waiting VUs, doubling the lease within limits. Returns whether to
-    /// report immediately.
-    pub(crate) fn on_rows_wanted(&mut self) -> bool {
-        let rows = &self.assignment.rows;
-        let leased = rows.until.saturating_sub(rows.from);
-        let step = match self.only_counts {
-            false => leased.clamp(ROWS_STEP_MIN, ROWS_STEP_MAX),
-            // Half as many as it has started since its last window.
-            true => (leased.saturating_sub(self.draws_made) / 2).max(ROWS_STEP_MIN),
-        };
-        self.want_rows(rows.until.saturating_add(step))
-    }
-
-    fn want_rows(&mut self, until: u64) -> bool {
-        // Each renewal repeats a pending request.
-        let is_asked = self.rows_wanted > self.assignment.rows.until;
-        self.rows_wanted = self.rows_wanted.max(until.min(self.rows_end));
-        !is_asked && self.rows_wanted > self.assignment.rows.until
     }
 
     pub(crate) fn held_cores(&self) -> u32 {

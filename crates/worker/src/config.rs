@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use hyperscale_wire::Process;
+
 /// Settings of a worker.
 #[derive(Debug, Clone)]
 pub struct WorkerConfig {
     /// Node name; empty if it has none.
     pub name: String,
+    /// Set if others can tell when its process has ended.
+    pub process: Option<Process>,
     /// Number of cores for load.
     pub cores: u32,
     /// Interval at which it renews its lease. A longer one saves messages, a shorter one tolerates
@@ -30,6 +34,7 @@ impl WorkerConfig {
     pub const fn new(cores: u32) -> Self {
         Self {
             name: String::new(),
+            process: None,
             cores,
             renewal: Duration::from_secs(1),
             resend: Duration::from_secs(2),

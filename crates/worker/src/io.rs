@@ -8,8 +8,8 @@ use bytes::Bytes;
 use hyperscale_metrics::WindowFigures;
 use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, OverloadState, Time};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{LoadSteering, Plan};
-use hyperscale_wire::{Assignment, AttemptEnd, Message, RefuseAttempt, StopMode};
+use hyperscale_plan::{Batch, LoadSteering, Plan, Supply};
+use hyperscale_wire::{Assignment, AttemptEnd, Message, Process, RefuseAttempt, StopMode};
 
 /// Input of a worker.
 #[derive(Debug)]
@@ -36,6 +36,8 @@ pub enum Input {
     Overload(OverloadState),
     /// Drain: accept no new load, finish within the limit, then leave.
     Drain,
+    /// Cut all load at once, report it, then leave.
+    Hurry,
     /// The deadline that the role requested has passed.
     Tick,
 }
@@ -48,6 +50,8 @@ pub enum Output {
     Send { to: NodeId, message: Message },
     /// Send a command to the load engine.
     Engine(EngineCommand),
+    /// Send `Witness::ProcessEnded` to a manager if this process has certainly ended.
+    Examine { process: Process, asked_by: NodeId },
     /// Log an event and count it.
     Event(Event),
     /// Leave, because everything is finished after [`Input::Drain`].
@@ -89,6 +93,11 @@ pub enum EngineCommand {
         /// End of the lease, as a row number within the attempt's share.
         until: u64,
     },
+    /// Add batches to those of an attempt that draws from stocks.
+    Supply { attempt: AttemptId, batches: Vec<Batch>, supply: Supply },
+    /// Skip half of the attempt's unused draws, rounded up, but leave it at least `keep`. The
+    /// result is [`EngineEvent::TakenBack`].
+    TakeBack { attempt: AttemptId, keep: u64 },
     /// Stop an attempt, and report its end.
     Stop {
         attempt: AttemptId,
@@ -150,7 +159,9 @@ pub enum EngineEvent {
         setup_extensions: u32,
     },
     /// VUs of the attempt are waiting for a lease of unique rows.
-    RowsWanted { attempt: AttemptId },
+    RowsWanted { attempt: AttemptId, draws_made: u64 },
+    /// The attempt will never make these draws. Its next one is at their end.
+    TakenBack { attempt: AttemptId, draws: (u64, u64) },
     /// The attempt ended. No further windows follow.
     Ended {
         attempt: AttemptId,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyperscale_model::{AttemptId, Fence, NodeId, Time};
 use hyperscale_wire::{
-    AttemptPhase, AttemptReport, Message, SOFTWARE, StopMode, Subject, WorkerReport,
+    AttemptPhase, AttemptReport, Message, Revision, SOFTWARE, StopMode, Subject, WorkerReport,
     WorkerToManager,
 };
 
@@ -57,12 +57,17 @@ impl Worker {
                     steered: state.assignment.steering.version,
                     job_time: state.job_time(now),
                     rows_until: state.assignment.rows.until,
-                    rows_wanted: state.rows_wanted,
+                    rows_wanted: state.draws.wanted,
+                    draws: state.draw_report(),
                     hands_over_at: state.hands_over_at,
                     usage: state.monitor.usage(now, state.slow_work()),
                 })
                 .collect(),
             health: self.health(),
+            revision: Revision::CURRENT,
+            process: self.config.process.clone(),
+            silent_leader: (self.leader.filter(|_| !self.holds_lease(now)))
+                .map(|leader| (leader.node, leader.fence)),
         };
         self.send(manager, WorkerToManager::RenewLease { sent_at: now, report });
     }

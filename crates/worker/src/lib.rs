@@ -23,6 +23,7 @@
 
 mod attempt;
 mod config;
+mod draws;
 mod health;
 mod io;
 mod lease;
@@ -37,12 +38,15 @@ use std::time::Duration;
 
 use hyperscale_blobs::Blobs;
 use hyperscale_model::{AttemptId, Fence, NodeId, OverloadState, Pressure, Time, Version};
-use hyperscale_wire::{AttemptEnd, ManagerToWorker, Message, RefuseAttempt, StopMode};
+use hyperscale_wire::{AttemptEnd, ManagerToWorker, Message, RefuseAttempt, StopMode, Witness};
 
 use crate::attempt::{Attempt, Phase};
 pub use crate::config::WorkerConfig;
 pub use crate::io::{EngineCommand, EngineEvent, Event, Input, Output, Preparation};
 use crate::memory::Memory;
+
+/// Time for which a worker that must leave at once waits for its last metrics to be acknowledged.
+const LAST_REPORT_WAIT: Duration = Duration::from_secs(2);
 
 /// Time that the engine gets to report its final metrics after a kill.
 const FINAL_METRICS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -153,6 +157,7 @@ impl Worker {
             Input::Memory { used, limit } => self.on_memory(now, Memory { used, limit }),
             Input::Overload(state) => self.overload = state,
             Input::Drain => self.on_drain(now),
+            Input::Hurry => self.on_hurry(now),
             Input::Tick => {}
         }
         self.on_time(now);
@@ -270,6 +275,9 @@ impl Worker {
                 }
                 self.remove_acknowledged();
             }
+            Message::Witness(Witness::ProcessSought { process }) => {
+                self.outputs.push(Output::Examine { process, asked_by: from });
+            }
             // Managers forward this only to the worker that it names.
             Message::Drain { .. } => self.on_drain(now),
             // The driver connects to these managers itself.
@@ -281,6 +289,7 @@ impl Worker {
             | Message::BetweenPeers(_)
             | Message::GateToGate(_)
             | Message::Delta(_)
+            | Message::Witness(Witness::ProcessEnded { .. })
             | Message::StaleFence { .. } => {}
         }
     }
@@ -361,6 +370,11 @@ impl Worker {
                     self.lease_rows(attempt, until);
                 }
             }
+            ManagerToWorker::SupplyAttempt { attempt, fence, order } => {
+                if self.accepts(from, fence) {
+                    self.supply(now, attempt, order);
+                }
+            }
             ManagerToWorker::AttemptEndedAck { attempt } => {
                 let state = self.attempts.get_mut(&attempt);
                 if let Some(end) = state.and_then(Attempt::on_end_acknowledged) {
@@ -398,6 +412,15 @@ impl Worker {
             self.next_renewal = now + self.config.renewal;
             let managers: Vec<NodeId> = self.managers.iter().copied().collect();
             managers.into_iter().for_each(|manager| self.renew(now, manager));
+        }
+    }
+
+    fn on_hurry(&mut self, now: Time) {
+        self.on_drain(now);
+        if let Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }) = self.drain {
+            self.drain = Some(Drain::Stopping { leave_by: leave_by.min(now + LAST_REPORT_WAIT) });
+            let ids: Vec<AttemptId> = self.attempts.keys().copied().collect();
+            ids.into_iter().for_each(|id| self.stop(now, id, StopMode::Kill));
         }
     }
 

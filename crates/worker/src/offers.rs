@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use hyperscale_blobs::TransferError;
 use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, Time};
-use hyperscale_plan::{Load, LoadKind, Plan, UniqueRows};
-use hyperscale_wire::{Assignment, BlobTransfer, RefuseAttempt, WorkerToManager};
+use hyperscale_plan::{Load, LoadKind, Plan, RowLease};
+use hyperscale_wire::{Assignment, BlobTransfer, DrawOrder, RefuseAttempt, WorkerToManager};
 
 use super::{Worker, bad_plan};
 use crate::attempt::{Attempt, Phase};
@@ -35,7 +35,13 @@ impl Worker {
             known.assignment.fence = fence; // A repeated offer, possibly from a new leader.
             known.offered_by = from;
             self.steer(now, attempt, assignment.steering);
-            self.lease_rows(attempt, assignment.rows.until);
+            let RowLease { until, batches, supply, .. } = assignment.rows;
+            match batches {
+                Some(batches) => {
+                    self.supply(now, attempt, DrawOrder { batches, supply, recall: None })
+                }
+                None => self.lease_rows(attempt, until),
+            }
             let Some(known) = self.attempts.get(&attempt) else { return };
             match known.phase {
                 Phase::Prepared | Phase::Running { .. } => {
@@ -154,18 +160,8 @@ impl Worker {
         attempt.phase = Phase::Preparing;
         attempt.monitor.on_progress();
         attempt.runs_once = matches!(workflow.load, Load::Once { .. });
-        let draws = &attempt.assignment.rows.slice;
-        let unique = UniqueRows::of(&plan, id.shard.workflow);
-        let count = workflow.load.iterations_of(&attempt.assignment.slice);
-        let count = count.filter(|_| unique.is_empty());
-        attempt.only_counts = count.is_some();
-        attempt.rows_end = match count {
-            // An empty first lease means that the leader does not lease iterations.
-            Some(_) if attempt.assignment.rows.until == 0 => 0,
-            Some(count) => count,
-            None => unique.draws(draws),
-        };
         attempt.has_arrivals = workflow.load.kind() == LoadKind::Arrivals;
+        attempt.plan_draws(&plan, &workflow.load);
         let (assignment, cores) = (attempt.assignment.clone(), attempt.cores.clone());
         let preparation = Preparation { assignment, plan, blobs, cores };
         self.outputs.push(Output::Engine(EngineCommand::Prepare(Box::new(preparation))));

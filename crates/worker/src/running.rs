@@ -65,23 +65,6 @@ impl Worker {
         }
     }
 
-    /// Row leases only grow during an attempt.
-    pub(super) fn lease_rows(&mut self, id: AttemptId, until: u64) {
-        let Some(attempt) = self.attempts.get_mut(&id) else { return };
-        if until <= attempt.assignment.rows.until {
-            return;
-        }
-        attempt.assignment.rows.until = until;
-        match attempt.phase {
-            Phase::Preparing | Phase::Prepared | Phase::Running { .. } => {
-                let command = EngineCommand::LeaseRows { attempt: id, until };
-                self.outputs.push(Output::Engine(command));
-            }
-            // The preparation will include it, or it is too late.
-            Phase::Fetching | Phase::Ended { .. } => {}
-        }
-    }
-
     pub(super) fn on_stop(&mut self, now: Time, from: NodeId, attempt: AttemptId, mode: StopMode) {
         if self.attempts.contains_key(&attempt) {
             self.stop_for_leader(now, attempt, mode);
@@ -91,7 +74,7 @@ impl Worker {
         // waiting.
         let (end, published) = (AttemptEnd::Stopped, BTreeMap::new());
         let (last_delta, draws_made) = (DeltaSeq::NONE, None);
-        let end = AttemptSummary { end, last_delta, published, draws_made };
+        let end = AttemptSummary { end, last_delta, published, draws_made, gave_back: None };
         self.send(from, WorkerToManager::AttemptEnded { attempt, end });
     }
 
@@ -250,9 +233,10 @@ impl Worker {
                     state.monitor.on_steps(steps, setup_extensions);
                 }
             }
-            EngineEvent::RowsWanted { attempt } => {
+            EngineEvent::TakenBack { attempt, draws } => self.on_taken_back(now, attempt, draws),
+            EngineEvent::RowsWanted { attempt, draws_made } => {
                 let Some(state) = self.attempts.get_mut(&attempt) else { return };
-                let is_urgent = state.on_rows_wanted();
+                let is_urgent = state.on_rows_wanted(draws_made);
                 self.renew_soon(now, is_urgent);
             }
             EngineEvent::Ended { attempt, end, published, draws_made } => {
@@ -312,7 +296,8 @@ impl Worker {
         self.outputs.push(Output::Event(Event::AttemptEnded { attempt: id, end: end.clone() }));
         attempt.outbox.seal();
         let last_delta = attempt.outbox.last();
-        let summary = AttemptSummary { end, last_delta, published, draws_made };
+        let gave_back = attempt.draws.stocked.and_then(|report| report.gave_back);
+        let summary = AttemptSummary { end, last_delta, published, draws_made, gave_back };
         attempt.phase = Phase::Ended { summary, sent_at: None, is_acknowledged: false };
     }
 

@@ -50,7 +50,13 @@ fn assignment(number: u32, cores: u32) -> Assignment {
         seat: attempt(number),
         iterations_done: 0,
         load_sent: Duration::ZERO,
-        rows: RowLease { slice: Slice::whole(), from: 100, until: 104 },
+        rows: RowLease {
+            slice: Slice::whole(),
+            from: 100,
+            until: 104,
+            batches: None,
+            supply: Default::default(),
+        },
         steering: Default::default(),
         context: Context::default(),
         secrets: Secrets::default(),
@@ -501,7 +507,7 @@ fn lease_rows(until: u64) -> Message {
 fn dat_01_vus_that_wait_for_rows_cause_one_immediate_request() {
     let mut bench = Bench::new();
     bench.run(1);
-    let wanted = || Input::Engine(EngineEvent::RowsWanted { attempt: attempt(1) });
+    let wanted = || Input::Engine(EngineEvent::RowsWanted { attempt: attempt(1), draws_made: 0 });
 
     let first = bench.input(wanted());
     let again = bench.input(wanted());
@@ -551,7 +557,13 @@ fn dat_01_a_lease_of_rows_only_grows_and_reaches_the_engine_once() {
     assert!(!refused.iter().any(|output| matches!(output, Output::Engine(_))), "{refused:?}");
 
     // The next leader's offer includes the newest lease, in case the old leader's message was lost.
-    let rows = RowLease { slice: Slice::whole(), from: 100, until: 130 };
+    let rows = RowLease {
+        slice: Slice::whole(),
+        from: 100,
+        until: 130,
+        batches: None,
+        supply: Default::default(),
+    };
     let offer = Assignment { fence: Fence(9), rows, ..assignment(1, 1) };
     let offered =
         bench.receive(Message::ManagerToWorker(ManagerToWorker::OfferAttempt(Box::new(offer))));

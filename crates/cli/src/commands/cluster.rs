@@ -199,6 +199,7 @@ fn datacenter_line(known: &LedDatacenterView, view_of: &ClusterView) -> String {
     };
     let health = match (view.health, &view.reason) {
         (DatacenterHealth::Healthy, _) | (_, None) => String::new(),
+        (_, Some(reason)) if view.is_idle => format!("  idle: {reason}"),
         (health, Some(reason)) => format!("  {}: {reason}", health.as_str()),
     };
     format!(
@@ -253,6 +254,7 @@ mod tests {
                     cores: 4,
                     free_cores: 3,
                     health: DatacenterHealth::Degraded,
+                    is_idle: false,
                     reason: Some("2 of 3 workers are silent".to_owned()),
                 },
                 leader: Some(NodeId(9)),

@@ -1,6 +1,7 @@
 //! `hyperscale history`: lists finished runs.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use hyperscale_api::{Page, Query, Run};
 use hyperscale_results::{RunOutcome, many, plain, share, utc};
@@ -33,7 +34,7 @@ pub(crate) struct HistoryArgs {
     pub(crate) find: Option<String>,
     /// List the runs of a cluster instead of those of this machine: API address of a gate, or several
     /// separated by commas
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_GATE")]
     pub(crate) gate: Option<String>,
     /// File with the certificate authority of gates at `https://`, instead of those of the system
     #[arg(long, value_name = "FILE", env = "HYPERSCALE_GATE_CA")]
@@ -41,8 +42,11 @@ pub(crate) struct HistoryArgs {
     /// API token for that gate
     #[arg(long, value_name = "TOKEN", env = "HYPERSCALE_TOKEN", hide_env_values = true)]
     pub(crate) api_token: Option<String>,
+    /// List the runs of this machine, also if `HYPERSCALE_GATE` is set
+    #[arg(long)]
+    pub(crate) local: bool,
     /// Show the runs of this machine in the browser, until Ctrl-C
-    #[arg(long, conflicts_with = "gate")]
+    #[arg(long)]
     pub(crate) open: bool,
     /// Number of runs to list, the latest first
     #[arg(long, value_name = "N", default_value_t = 20)]
@@ -67,6 +71,12 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
         before: None,
         limit: Some(args.last),
     };
+    // The variable must not keep `--open` from working, so clap cannot check this.
+    let is_named = args.gate.is_some() && args.gate != std::env::var("HYPERSCALE_GATE").ok();
+    if is_named && (args.open || args.local) {
+        let flag = if args.open { "--open" } else { "--local" };
+        return Err(Failure::new(Exit::Invalid, format!("'{flag}' cannot be used with '--gate'")));
+    }
     if args.open {
         let history = history::known()?
             .ok_or_else(|| Failure::new(Exit::Invalid, "nothing has run here yet"))?;
@@ -76,9 +86,14 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
         local.stop()?;
         return Ok(Exit::Passed);
     }
-    let api = args.gate.map(|gates| {
+    let api = args.gate.filter(|gates| !args.local && !gates.is_empty()).map(|gates| {
         let gate = gates.split(',').map(str::to_owned).collect();
-        gate::api(&GateArgs { gate, gate_ca: args.gate_ca, api_token: args.api_token })
+        gate::api(&GateArgs {
+            gate,
+            gate_ca: args.gate_ca,
+            api_token: args.api_token,
+            reconnect_for: Duration::ZERO,
+        })
     });
     let here = if api.is_none() { history::known()? } else { None };
     let mut page = Page::default();

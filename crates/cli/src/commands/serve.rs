@@ -95,6 +95,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         retention: Retention { age: args.history, bytes: u64::from(args.history_mib) << 20 },
         cores: if roles.contains(&Role::Worker) { cores::of(args.cores) } else { 1 },
         memory: args.memory,
+        container: args.container.clone(),
         targets: Targets {
             allow: args.allow_target.clone(),
             deny: args.deny_target.clone(),
@@ -189,19 +190,24 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         });
     }
     let mut owner = std::pin::pin!(parent_exited());
-    let mut is_draining = false;
+    let mut interrupts = 0;
     loop {
         tokio::select! {
             () = node.left() => break,
             () = &mut owner => break,
             () = signals.next() => {
-                if is_draining {
-                    say("stopping at once");
-                    break;
+                interrupts += 1;
+                match interrupts {
+                    1 => {
+                        say("draining: running work finishes first; interrupt again to stop at once");
+                        node.drain();
+                    }
+                    2 => {
+                        say("stopping at once");
+                        node.hurry();
+                    }
+                    _ => break,
                 }
-                say("draining: running work finishes first; interrupt again to stop at once");
-                is_draining = true;
-                node.drain();
             }
         }
     }

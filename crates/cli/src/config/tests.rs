@@ -35,6 +35,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("datacenter", r#""eu""#, "eu"),
     ("cores", "3", "3"),
     ("memory", r#""2GiB""#, "2GiB"),
+    ("container", r#""load/worker-0/worker""#, "load/worker-0/worker"),
     ("allow_target", r#"["*.example.com", "10.0.0.0/8:443"]"#, "*.example.com,10.0.0.0/8:443"),
     ("deny_target", r#"["10.1.0.0/16"]"#, "10.1.0.0/16"),
     ("allow_plugin", r#"["all"]"#, "all"),

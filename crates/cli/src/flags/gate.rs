@@ -1,14 +1,16 @@
 //! Flags of commands that talk to a gate.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::flags::outputs::OutputArgs;
+use crate::flags::values;
 
 /// Flags for the gate to talk to.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GateArgs {
-    /// API address of a gate, as HOST:PORT or, for TLS, `https://HOST:PORT`; with several gates of a cluster, any
-    /// that responds is used; repeatable [default: 127.0.0.1:7780]
+    /// API address of a gate, as HOST:PORT, `https://HOST:PORT`, or `kubernetes://NAMESPACE/SERVICE`; with several
+    /// gates of a cluster, any that responds is used; repeatable [default: 127.0.0.1:7780]
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_GATE", value_delimiter = ',')]
     pub(crate) gate: Vec<String>,
     /// File with the certificate authority of gates at `https://`, instead of those of the system
@@ -17,6 +19,10 @@ pub(crate) struct GateArgs {
     /// API token. Prefer the environment variable: other users of the machine can see flags
     #[arg(long, value_name = "TOKEN", env = "HYPERSCALE_TOKEN", hide_env_values = true)]
     pub(crate) api_token: Option<String>,
+    /// Time for which a command that follows a job tries to reach a gate again
+    #[arg(long, value_name = "DURATION", env = "HYPERSCALE_RECONNECT_FOR", default_value = "5m",
+          value_parser = values::duration, hide_short_help = true)]
+    pub(crate) reconnect_for: Duration,
 }
 
 /// Flags of commands that show something of a gate.

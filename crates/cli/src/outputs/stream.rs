@@ -1,5 +1,6 @@
 //! `--out influxdb=…` and others: streams metrics while a test runs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_api::Note;
@@ -7,6 +8,7 @@ use hyperscale_client::{Api, StreamItem};
 use hyperscale_model::JobId;
 use hyperscale_outputs::{Exporter, Output};
 use hyperscale_results::JobResult;
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use crate::console::print::say;
@@ -24,18 +26,21 @@ const NOTICE_AFTER: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The running export of a job's metrics.
+#[derive(Default)]
 pub(crate) struct Streaming {
     export: Option<JoinHandle<Exporter>>,
     /// Whether the job has asked the workers of a cluster for samples.
     has_samples: bool,
+    is_gate_lost: Arc<Notify>,
 }
 
 impl Streaming {
     /// Starts to export the metrics of a cluster's job, if any output needs them.
     pub(crate) fn start(outs: &[Out], api: &Api, job: JobId) -> Result<Option<Self>, Failure> {
-        let export = Self::without_samples(outs, api, job)?.and_then(|started| started.export);
+        let started = Self::without_samples(outs, api, job)?;
         let has_samples = Out::sampling(outs).next().is_some();
-        Ok((has_samples || export.is_some()).then_some(Self { export, has_samples }))
+        let started = started.or_else(|| has_samples.then(Self::default));
+        Ok(started.map(|started| Self { has_samples, ..started }))
     }
 
     /// The same for a job whose samples this process writes.
@@ -54,9 +59,22 @@ impl Streaming {
             return Ok(None);
         }
         let cannot = |error| Failure::internal("cannot start a thread for outputs", &error);
-        let exporter = Exporter::start(outputs).map_err(cannot)?;
-        let export = Some(tokio::spawn(follow(api.clone(), job, exporter)));
-        Ok(Some(Self { export, has_samples: false }))
+        let mut exporter = Exporter::start(outputs).map_err(cannot)?;
+        let is_gate_lost = Arc::new(Notify::new());
+        let (api, lost) = (api.clone(), Arc::clone(&is_gate_lost));
+        let export = tokio::spawn(async move {
+            tokio::select! {
+                () = follow(api, job, &mut exporter) => {}
+                () = lost.notified() => {}
+            }
+            exporter
+        });
+        Ok(Some(Self { export: Some(export), has_samples: false, is_gate_lost }))
+    }
+
+    /// Stops waiting for more metrics from a gate that is lost.
+    pub(crate) fn stop_following(&self) {
+        self.is_gate_lost.notify_one();
     }
 
     /// Flushes the outputs of a finished job, and reports what was not delivered.
@@ -97,7 +115,7 @@ fn lost(error: impl std::error::Error + 'static) -> Failure {
 
 /// Feeds a job's metrics to the exporter until the job ends. The exporter ignores windows that are
 /// repeated after a reconnect.
-async fn follow(api: Api, job: JobId, mut exporter: Exporter) -> Exporter {
+async fn follow(api: Api, job: JobId, exporter: &mut Exporter) {
     loop {
         match api.charts(job).await {
             Ok(mut news) => loop {
@@ -113,20 +131,20 @@ async fn follow(api: Api, job: JobId, mut exporter: Exporter) -> Exporter {
                             }
                         }
                     }
-                    Ok(Some(StreamItem::End)) => return exporter,
+                    Ok(Some(StreamItem::End)) => return,
                     Ok(Some(StreamItem::Event(_) | StreamItem::View(_))) => {}
                     Ok(None) => break,
                     Err(error) if error.is_transient() => break,
                     Err(error) => {
                         say(&format!("the outputs get no more figures: {error}"));
-                        return exporter;
+                        return;
                     }
                 }
             },
             Err(error) if error.is_transient() || error.is_unknown_job() => {}
             Err(error) => {
                 say(&format!("the outputs get no figures: {error}"));
-                return exporter;
+                return;
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;

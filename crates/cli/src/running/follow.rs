@@ -5,7 +5,9 @@ use std::time::Duration;
 use hyperscale_api::{Cancellation, JobView, Steering};
 use hyperscale_client::{Api, ApiError, Follower, Progress};
 use hyperscale_model::JobId;
-use hyperscale_results::{LiveView, count, duration, in_flight, job_time, live_rate, plain, share};
+use hyperscale_results::{
+    EventRecord, LiveView, count, duration, in_flight, job_time, live_rate, plain, share,
+};
 use hyperscale_terminal::{Command, Interrupt, Screen, State, TerminalInput};
 
 use crate::console::print::{Display, say};
@@ -46,9 +48,13 @@ pub(crate) async fn follow(
         let command = tokio::select! {
             progress = follower.next() => {
                 match progress {
-                    Progress::Event(event) => output.event(&event.text, event.at_ms),
+                    Progress::Event(event) => output.event(event),
                     Progress::View(view) => output.view(*view),
                     Progress::Trouble(error) => output.trouble(&error.to_string()),
+                    Progress::Waiting(left) => output.warn(&format!(
+                        "no gate responds; trying for {} more. If you use a port forward, start it again",
+                        duration(left)
+                    )),
                     Progress::End => return Ok(FollowOutcome::Ended),
                     Progress::Lost(error) => return Ok(FollowOutcome::Lost(refused(&error))),
                     Progress::Refused(error) => return Err(refused(&error)),
@@ -119,11 +125,11 @@ impl ProgressDisplay {
         }
     }
 
-    fn event(&mut self, text: &str, at_ms: u64) {
+    fn event(&mut self, event: EventRecord) {
         match self {
-            Self::Lines(lines) => lines.event(text, at_ms),
+            Self::Lines(lines) => lines.event(&event),
             Self::Screen { state, is_dirty, .. } => {
-                state.on_event(at_ms, text.to_owned());
+                state.on_event(event.at_ms, event.text);
                 *is_dirty = true;
             }
         }
@@ -146,6 +152,14 @@ impl ProgressDisplay {
                 state.trouble = Some(text.to_owned());
                 *is_dirty = true;
             }
+        }
+    }
+
+    /// Like [`Self::trouble`], but also with `--quiet`.
+    fn warn(&mut self, text: &str) {
+        match self {
+            Self::Lines(_) => say(text),
+            Self::Screen { .. } => self.trouble(text),
         }
     }
 
@@ -217,10 +231,11 @@ impl Lines {
         Command::Stop { now }
     }
 
-    fn event(&mut self, text: &str, at_ms: u64) {
+    fn event(&mut self, EventRecord { at_ms, kind, text, .. }: &EventRecord) {
         self.trouble.clear();
-        if !self.is_quiet {
-            say(&format!("{} {}", job_time(at_ms), plain(text)));
+        // A wait for a datacenter without a reason looks like a hang.
+        if !self.is_quiet || kind == "datacenter" {
+            say(&format!("{} {}", job_time(*at_ms), plain(text)));
         }
     }
 

@@ -1,5 +1,6 @@
 //! Runs a test on nodes that a platform starts for it.
 
+use std::convert::Infallible;
 use std::io::Write as _;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use hyperscale_terminal::{Interrupt, Log};
 use hyperscale_testfile::Compiled;
 use hyperscale_wire::SOFTWARE;
 use serde_json::Value;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::console::print::{Display, say};
 use crate::exit::{Exit, Failure, for_terminal};
@@ -28,6 +29,8 @@ use crate::system::browser;
 use crate::system::signals::Signals;
 
 const RETRY_EVERY: Duration = Duration::from_millis(500);
+const INTERIM_EVERY: Duration = Duration::from_secs(1);
+const INTERIM_TIMEOUT: Duration = Duration::from_secs(30);
 /// Ctrl-C is often pressed once too often, so for this long it does not end the removal.
 const REMOVAL_PROTECTED: Duration = Duration::from_secs(3);
 
@@ -65,7 +68,20 @@ impl<P: Platform> Remote<P> {
             browser::open(&api.origin(), &format!("run.html?run={job}"), &self.token);
         }
         let ended = until_ended(&api, job, display, self.client_timeout, &mut signals);
-        let result = self.until_result(ended).await?;
+        let mut so_far = None;
+        let result = tokio::select! {
+            result = self.until_result(ended) => result,
+            never = keep_interim(&api, job, &mut so_far) => match never {},
+        };
+        let result = match (result, so_far) {
+            (Ok(result), _) => result,
+            (Err(failure), Some(so_far)) if failure.exit() == Exit::Refused => {
+                say(&format!("warning: {failure}"));
+                streaming.iter().for_each(Streaming::stop_following);
+                so_far
+            }
+            (Err(failure), _) => return Err(failure),
+        };
         if let Some(streaming) = streaming {
             streaming.finish(Some(&result)).await?;
         }
@@ -95,7 +111,7 @@ impl<P: Platform> Remote<P> {
         let result = tokio::select! {
             result = result => result?,
             wait = until_lost(&mut self.platform, log) => {
-                return Err(Failure::new(Exit::Refused, format!("the test and its result are lost with {wait}")));
+                return Err(Failure::new(Exit::Refused, format!("the rest of the test is lost with {wait}")));
             }
         };
         if let Err(error) = self.platform.remove_workers().await {
@@ -112,7 +128,7 @@ impl<P: Platform> Remote<P> {
             say(&format!("starting {workers} in {each}{}", datacenters.join(", ")));
         }
         // Also with --quiet: a wait without a reason looks like a hang.
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         let api = until_ready(&mut self.platform, &self.wanted, say).await?;
         if display != Display::Quiet {
             say(&format!("the workers are ready after {}", duration(began.elapsed())));
@@ -177,6 +193,20 @@ impl<P: Platform> Remote<P> {
             "warning: {why}; the cluster removes what is left within {}",
             duration(self.client_timeout)
         ));
+    }
+}
+
+/// Keeps the result that a job would have if its only gate were lost.
+async fn keep_interim(api: &Api, job: JobId, latest: &mut Option<JobResult>) -> Infallible {
+    loop {
+        let began = Instant::now();
+        match timeout(INTERIM_TIMEOUT, api.results_so_far(job)).await {
+            Ok(Ok(result)) => *latest = Some(result),
+            Ok(Err(error)) => tracing::debug!(%error, "no interim result"),
+            Err(_late) => tracing::debug!("no interim result in time"),
+        }
+        // A large result must not keep the gate busy.
+        sleep((began.elapsed() * 10).clamp(INTERIM_EVERY, INTERIM_TIMEOUT)).await;
     }
 }
 

@@ -138,7 +138,7 @@ pub(crate) async fn run(
             let (client_timeout, token) = (settings.client_timeout, keys.token);
             let mut remote = Remote { platform, wanted, client_timeout, token, is_forced };
             let ran = async {
-                let result = remote.run(compiled, display, outs, opens).await?;
+                let result = Box::pin(remote.run(compiled, display, outs, opens)).await?;
                 history.iter().for_each(|history| history::keep(history, &result));
                 let exit = show(conclude(result).await?)?;
                 keep_page().await.map(|()| exit)

@@ -116,7 +116,7 @@ async fn watch(
         let why = tokio::select! {
             progress = follower.next() => match progress {
                 Progress::View(view) if cancelled.is_none() && overload.is_clear(&view) => CancelReason::Overloaded,
-                Progress::View(_) | Progress::Event(_) | Progress::Trouble(_) => continue,
+                Progress::View(_) | Progress::Event(_) | Progress::Trouble(_) | Progress::Waiting(_) => continue,
                 Progress::End => return Ok(cancelled),
                 Progress::Lost(error) | Progress::Refused(error) => return Err(refused(&error)),
             },

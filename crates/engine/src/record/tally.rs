@@ -24,6 +24,8 @@ pub(crate) struct Tally {
     /// The cause, if the latest of these setups failed because the generator could not send a
     /// request.
     pub(crate) failing_for: Option<LoadCause>,
+    /// VUs that have waited long for unique rows or shared iterations, with the cause.
+    pub(crate) starved: Option<(LoadCause, u64)>,
     /// After a stop, the VUs that still finish an iteration. The gate accounts for the others.
     pub(crate) finishing: Option<u64>,
 }
@@ -71,6 +73,10 @@ impl Tally {
                 let vus = share.load.cores_max(share.slice);
                 self.counts.record_pause(LoadCause::NoLeader, vus, unleased);
                 self.counts.record_pause(LoadCause::GeneratorLate, vus, frozen.min(to - from));
+                if let Some((cause @ LoadCause::RowsLate, vus)) = self.starved {
+                    let time = (to - from).saturating_sub(unleased + frozen);
+                    self.counts.record_pause(cause, vus, time);
+                }
             }
             LoadKind::Arrivals => {}
         }
@@ -103,7 +109,9 @@ impl Tally {
         counts.surplus += wanted.saturating_sub(due).cast_signed();
         counts.miss(LoadCause::ScaledDown, due.saturating_sub(wanted));
         let mut left = wanted;
-        let ended = self.ended.iter().copied().filter(|_| self.finishing.is_none());
+        // Without a lease, nothing can be drawn either.
+        let starved = self.starved.filter(|_| unleased.is_zero());
+        let ended = self.ended.iter().copied().chain(starved).filter(|_| self.finishing.is_none());
         for (cause, vus) in ended.chain([failing]) {
             let missing = of_vus(vus).min(left);
             counts.miss(cause, missing);

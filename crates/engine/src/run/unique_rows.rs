@@ -1,17 +1,30 @@
-//! The unique rows of an attempt, as one core draws them.
+//! The unique rows and shared iterations of an attempt, as one core draws them.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hyperscale_plan::DataIndex;
+use hyperscale_metrics::LoadCause;
+use hyperscale_net::clock;
+use hyperscale_plan::{Batch, DataIndex, Holding, Supply};
 
 use crate::schedule::draws::{Draws, NoRows};
+use crate::work::Work;
+
+/// VUs that have waited this long for a lease count as missing.
+const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// Draws unique rows, and tracks whether more must be leased.
 #[derive(Debug, Default)]
 pub struct RowDraws {
     draws: Option<Arc<Draws>>,
+    /// Present if the workflow draws from stocks.
+    holding: Option<RefCell<Holding>>,
+    supply: Cell<Supply>,
     shortage: Cell<Option<Shortage>>,
+    short_since: Cell<Option<Instant>>,
+    /// VUs that wait for a lease.
+    pub(crate) waiting: Cell<u64>,
     /// More rows were leased since VUs were last woken.
     pub(crate) has_new: Cell<bool>,
 }
@@ -23,13 +36,48 @@ enum Shortage {
 }
 
 impl RowDraws {
-    pub(crate) fn new(draws: Option<Arc<Draws>>) -> Self {
-        Self { draws, ..Self::default() }
+    pub(crate) fn new(draws: Option<Arc<Draws>>, work: &Work) -> Self {
+        let holding = work.rows.batches.clone().map(|batches| {
+            RefCell::new(Holding::new(
+                &work.plan,
+                work.workflow(),
+                work.rows.slice.clone(),
+                batches,
+            ))
+        });
+        Self { draws, holding, supply: Cell::new(work.rows.supply), ..Self::default() }
     }
 
     /// The index of the row that a draw selects in a data source.
     pub fn row(&self, source: DataIndex, draw: u64) -> Option<u64> {
-        self.draws.as_ref()?.row(source, draw)
+        match &self.holding {
+            Some(holding) => holding.borrow().row(source, draw),
+            None => self.draws.as_ref()?.row(source, draw),
+        }
+    }
+
+    /// Returns whether shared iterations are drawn, instead of being a fixed share of the attempt.
+    pub(crate) fn has_iterations(&self) -> bool {
+        self.holding.as_ref().is_some_and(|holding| holding.borrow().has_iterations())
+    }
+
+    /// The number of a drawn iteration within the whole load.
+    pub(crate) fn iteration(&self, draw: u64) -> Option<u64> {
+        self.holding.as_ref()?.borrow().iteration(draw)
+    }
+
+    /// The cause of load that is missing for lack of a lease.
+    pub(crate) fn cause_of_shortage(&self) -> LoadCause {
+        match self.supply.get() {
+            Supply::Ample => LoadCause::RowsLate,
+            Supply::Scarce | Supply::UsedUp => LoadCause::RowsUsedUp,
+        }
+    }
+
+    /// The VUs that have waited for long, with the cause.
+    pub(crate) fn starved(&self, now: Instant) -> Option<(LoadCause, u64)> {
+        let is_long = now.saturating_duration_since(self.short_since.get()?) >= LONG_WAIT;
+        is_long.then(|| (self.cause_of_shortage(), self.waiting.get()))
     }
 
     /// Returns whether iterations read unique rows.
@@ -38,7 +86,8 @@ impl RowDraws {
     }
 
     pub(crate) fn are_used_up(&self) -> bool {
-        self.draws.as_ref().is_some_and(|draws| draws.are_used_up())
+        self.supply.get() == Supply::UsedUp
+            || self.draws.as_ref().is_some_and(|draws| draws.are_used_up())
     }
 
     /// Returns whether draws are waiting for more rows to be leased.
@@ -48,9 +97,16 @@ impl RowDraws {
 
     /// The number of the next draw, if iterations need one. `on_shortage` runs when a wait begins.
     pub(crate) fn draw(&self, on_shortage: impl FnOnce()) -> Result<Option<u64>, NoRows> {
-        let drawn = self.draws.as_ref().map(|draws| draws.draw()).transpose();
+        let draw = |draws: &Arc<Draws>| match &self.holding {
+            None => draws.draw(),
+            Some(holding) => draws.draw_below(holding.borrow().until()).map_err(|_next| {
+                if self.supply.get() == Supply::UsedUp { NoRows::UsedUp } else { NoRows::NotLeased }
+            }),
+        };
+        let drawn = self.draws.as_ref().map(draw).transpose();
         if drawn == Err(NoRows::NotLeased) && !self.are_awaited() {
             self.shortage.set(Some(Shortage::Unreported));
+            self.short_since.set(self.short_since.get().or(Some(clock::now())));
             on_shortage();
         }
         drawn
@@ -63,7 +119,12 @@ impl RowDraws {
         }
     }
 
-    pub(crate) fn on_lease(&self) {
+    pub(crate) fn on_lease(&self, batches: &[Batch], supply: Supply) {
+        self.holding.iter().for_each(|holding| holding.borrow_mut().add(batches));
+        if self.holding.is_none() || !batches.is_empty() {
+            self.short_since.set(None);
+        }
+        self.supply.set(supply);
         self.shortage.set(None);
         self.has_new.set(true);
     }

@@ -117,7 +117,7 @@ impl VuPool {
         run.request_rows();
         // An iteration without a row is dropped, not postponed.
         let draw = draw.map_err(|no_rows| match no_rows {
-            NoRows::NotLeased => LoadCause::RowsLate,
+            NoRows::NotLeased => run.rows.cause_of_shortage(),
             NoRows::UsedUp => LoadCause::RowsUsedUp,
         })?;
         // A long delay counts only as generator lag, not as latency.

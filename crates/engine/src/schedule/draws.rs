@@ -5,6 +5,9 @@
 //!
 //! A fixed number of iterations is leased and drawn in the same way, with or without rows, so that
 //! the leader knows how many may have run when an attempt is lost.
+//!
+//! If the workflow draws from stocks, each core has a copy of the batches that give a draw its
+//! meaning, and draws only as far as its own copy reaches.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -35,7 +38,11 @@ impl Draws {
     /// `None` if the workflow draws nothing.
     pub(crate) fn of(work: &Work) -> Option<Self> {
         let unique = UniqueRows::of(&work.plan, work.workflow());
-        let RowLease { slice, from, until } = work.rows.clone();
+        let RowLease { slice, from, until, batches, .. } = work.rows.clone();
+        if batches.is_some() {
+            let (next, until) = (AtomicU64::new(from), AtomicU64::new(until));
+            return Some(Self { unique, slice, from, end: u64::MAX, next, until });
+        }
         let count = work.plan.workflow(work.workflow())?.load.iterations_of(&work.slice);
         let has_partial_lease = count.is_some_and(|count| (1..count).contains(&until));
         let end = unique.draws(&slice).min(count.filter(|_| unique.is_empty()).unwrap_or(u64::MAX));
@@ -52,15 +59,31 @@ impl Draws {
 
     /// Makes the next draw, and returns its number within the whole job.
     pub(crate) fn draw(&self) -> Result<u64, NoRows> {
-        let until = self.until.load(Ordering::Relaxed);
-        let made = self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| {
-            (next < until).then(|| next + 1)
-        });
-        match made {
+        match self.draw_below(self.until.load(Ordering::Relaxed)) {
             Ok(local) => self.slice.global(local).ok_or(NoRows::UsedUp),
             Err(next) if next < self.end => Err(NoRows::NotLeased),
             Err(_) => Err(NoRows::UsedUp),
         }
+    }
+
+    /// Makes the next draw, and returns its number within the shard; the error if it is too high.
+    pub(crate) fn draw_below(&self, until: u64) -> Result<u64, u64> {
+        self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| {
+            (next < until).then(|| next + 1)
+        })
+    }
+
+    /// Skips half of the unused draws, rounded up, but leaves `keep`. Returns those skipped.
+    pub(crate) fn take_back(&self, keep: u64) -> (u64, u64) {
+        let until = self.until.load(Ordering::Relaxed);
+        let after = |next: u64| {
+            let unused = until.saturating_sub(next);
+            next + unused.div_ceil(2).min(unused.saturating_sub(keep))
+        };
+        let updated =
+            self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(after(next)));
+        let (Ok(from) | Err(from)) = updated;
+        (from, after(from))
     }
 
     pub(crate) const fn has_rows(&self) -> bool {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::LoadCause;
+use hyperscale_metrics::{Leftover, LoadCause};
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, LoadKind};
 
@@ -49,6 +49,7 @@ pub(crate) async fn execute(
         begin.position = begin.position.max(work.load_sent);
     }
     let begins_at = match pool.load.iterations_of(&work.slice) {
+        Some(_) if run.rows.has_iterations() => work.iterations_done,
         Some(all) => work.iterations_done.min(all),
         None => pool.load.due_before(&work.slice, begin.position),
     };
@@ -175,7 +176,10 @@ impl VuPool {
         }
         let run = Rc::clone(&self.run);
         let all = self.load.due_in_all(&run.slice);
-        let left = all.saturating_sub(run.iterations_done);
+        let left = match self.load.iterations().filter(|_| run.rows.has_iterations()) {
+            Some(total) => run.slice.count(total),
+            None => all.saturating_sub(run.iterations_done),
+        };
         let vus = run.slice.count(u64::from(self.load.vus_max())).min(left);
         // An attempt that replaces a lost one does not know how many iterations each VU has run.
         let quota = match self.load {
@@ -214,6 +218,7 @@ impl VuPool {
                 let begun = run.vus.completed() + run.vus.cut() + run.vus.active();
                 self.load.due_in_all(&run.slice).saturating_sub(begun)
             }
+            Some(_) if run.rows.has_iterations() => 0,
             Some(_) => run.iterations.take_rest(),
         };
         self.drop_iterations(left);
@@ -229,9 +234,16 @@ impl VuPool {
         let cause = match self.ended.iter().max_by_key(|(_, vus)| *vus) {
             Some((cause, _)) if !self.is_over() => *cause,
             _ if tally.has_lacked_lease => LoadCause::NoLeader,
-            _ if self.is_over() => LoadCause::MaxDuration,
+            _ if self.is_over() => match run.rows.starved(clock::now()) {
+                Some((cause @ LoadCause::RowsLate, _)) => cause,
+                Some(_) | None => LoadCause::MaxDuration,
+            },
             _ => LoadCause::Unexplained,
         };
         tally.skip(cause, left);
+        if run.rows.has_iterations() && cause != LoadCause::Unexplained {
+            let counters = self.program.dropped_counters(run);
+            tally.counts.leftover = Some(Box::new(Leftover { cause, counters }));
+        }
     }
 }

@@ -6,8 +6,8 @@ use hyperscale_plan::Slice;
 
 /// The numbers of a slice's iterations, in order and each once.
 ///
-/// All cores of an attempt share one instance if `Policy::shares_iterations` is set. Otherwise,
-/// each core has its own.
+/// All cores of an attempt share one instance for shared iterations, and if
+/// `Policy::shares_iterations` is set. Otherwise, each core has its own.
 #[derive(Debug)]
 pub(crate) struct Iterations {
     slice: Slice,

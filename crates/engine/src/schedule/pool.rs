@@ -30,7 +30,7 @@ pub(crate) struct StartPoint {
 /// The VUs of a run.
 pub(crate) struct VuPool {
     pub(crate) run: Rc<Run>,
-    program: Rc<dyn Program>,
+    pub(crate) program: Rc<dyn Program>,
     /// VUs that were prepared before the load, by their number.
     prepared: BTreeMap<u64, SavedVu>,
     pub(crate) load: Load,

@@ -239,7 +239,7 @@ impl Vu {
             }
             Quota::Unlimited | Quota::Each(_) | Quota::Shared => {
                 let Some(draw) = self.next_turn(&run, quota).await else { return false };
-                let Some(number) = self.take_number(&run, quota) else { return false };
+                let Some(number) = self.take_number(&run, quota, draw) else { return false };
                 (number, draw)
             }
         };
@@ -255,7 +255,7 @@ impl Vu {
             self.control.until_free(|| run.clock.is_paused.get()).await;
             let has_more = match quota {
                 Quota::Each(times) => self.begun < times,
-                Quota::Shared => run.iterations.has_more(),
+                Quota::Shared => run.rows.has_iterations() || run.iterations.has_more(),
                 Quota::Unlimited | Quota::Assigned => true,
             };
             if self.control.is_leaving() || !has_more {
@@ -274,7 +274,9 @@ impl Vu {
                 Err(NoRows::UsedUp) => return None,
                 Err(NoRows::NotLeased) => {
                     waits_since.get_or_insert_with(clock::now);
+                    run.rows.waiting.update(|vus| vus + 1);
                     self.control.until_free(|| run.rows.are_awaited()).await;
+                    run.rows.waiting.update(|vus| vus - 1);
                 }
             }
         }
@@ -282,8 +284,9 @@ impl Vu {
 
     /// The number, within the whole load, of the iteration that begins; `None` if another core took
     /// the last one.
-    fn take_number(&self, run: &Run, quota: Quota) -> Option<u64> {
+    fn take_number(&self, run: &Run, quota: Quota, draw: Option<u64>) -> Option<u64> {
         match quota {
+            Quota::Shared if run.rows.has_iterations() => run.rows.iteration(draw?),
             Quota::Shared => run.iterations.take(),
             Quota::Each(_) | Quota::Unlimited | Quota::Assigned => {
                 // VUs interleave their numbers, so that each number belongs to one iteration of one

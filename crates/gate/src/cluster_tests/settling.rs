@@ -36,7 +36,12 @@ fn ends_setup(
 ) {
     let mut report = report(part, seq, WorkflowState::Ended(status));
     report.workflows[0].ended = Some(Duration::from_secs(at));
-    let waiting = WorkflowReport { state: WorkflowState::Waiting, started: None, ended: None };
+    let waiting = WorkflowReport {
+        state: WorkflowState::Waiting,
+        started: None,
+        ended: None,
+        is_prepared: false,
+    };
     report.workflows.push(waiting);
     let layer = token.map(|token| BTreeMap::from([("token".to_owned(), Value::text(token))]));
     report.published = Context { layers: layer.map(|layer| (SETUP, layer)).into_iter().collect() };

@@ -13,7 +13,7 @@ struct QueuedJob {
 }
 
 fn report_of(part: PartId, seq: u64, state: WorkflowState, wait: Option<u64>) -> PartReport {
-    let workflows = vec![WorkflowReport { state, started: None, ended: None }];
+    let workflows = vec![WorkflowReport { state, started: None, ended: None, is_prepared: false }];
     let wait = wait.map(Duration::from_secs);
     PartReport { workflows, wait, cores: 0, workers: 0, ..report(part, seq, WorkflowState::Ready) }
 }

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::{Account, Evidence, Interruption, LoadCause, LoadMeasure};
+use hyperscale_metrics::{
+    Account, AttemptTotals, Evidence, Interruption, Leftover, LoadCause, LoadMeasure, SeriesKey,
+};
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
-use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Workflow};
+use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Stock, Workflow};
 use hyperscale_results::{AccountView, GapView, gap_view};
-use hyperscale_wire::{Gap, WorkflowState};
+use hyperscale_wire::{Gap, Inherited, WorkflowState};
 
 use crate::owner::OwnedJob;
-use crate::state::{Job, PartEnd};
+use crate::owner::shortage::Correction;
+use crate::state::{Job, PartEnd, Target};
 
 /// A move that costs each VU less than this, such as one during a pause, is counted in the account
 /// but not shown as a gap.
@@ -22,6 +25,21 @@ pub(super) struct LoadAccount {
     pub(super) gaps: Vec<(Gap, u64)>,
     /// Cause of the missing load that no attempt or gap explains.
     pub(super) rest: LoadCause,
+    /// Shared iterations that no attempt has drawn, with the counters that they raise.
+    pub(super) dropped: Option<(u64, Vec<SeriesKey>)>,
+    pub(super) correction: Option<Correction>,
+}
+
+struct EndedPart<'a> {
+    index: PartIndex,
+    target: &'a Target,
+    end: &'a PartEnd,
+}
+
+impl EndedPart<'_> {
+    fn gaps(&self, workflow: WorkflowIndex) -> impl Iterator<Item = &Gap> {
+        self.end.gaps.iter().filter(move |gap| gap.shard.workflow == workflow)
+    }
 }
 
 /// The account of a job.
@@ -40,7 +58,7 @@ pub(super) fn left_out(plan: &Plan, job: &Job) -> (u64, LoadCause) {
     let copies = match plan.run.datacenters {
         _ if plan.run.split != Split::Each => 0,
         Datacenters::Choose(wanted) => {
-            usize::from(wanted).saturating_sub(job.current_parts().count())
+            usize::from(wanted).saturating_sub(job.latest_parts().count())
         }
         Datacenters::All | Datacenters::Named(_) => job.left_out.len(),
     };
@@ -52,37 +70,40 @@ pub(super) fn left_out(plan: &Plan, job: &Job) -> (u64, LoadCause) {
 impl OwnedJob {
     /// The account of a job whose parts have all ended.
     pub(super) fn account(&self, job: &Job, name_of: &impl Fn(NodeId) -> String) -> Accounts {
-        let (mut parts, mut gaps) = (Vec::new(), Vec::new());
-        for part in job.current_parts() {
-            let Some((target, Some(end))) = job.parts.get(usize::from(part.0)) else { continue };
-            let mut accounts = Vec::new();
-            for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
-                let own: Vec<&Gap> =
-                    end.gaps.iter().filter(|gap| gap.shard.workflow == index).collect();
-                let attempts: Vec<_> = self.statistics.reported(part, index).collect();
-                let key = |id: AttemptId| (id.shard.shard.0, id.number.0);
-                let mut rest = self.cause_of_rest(part, index, end);
-                if rest == LoadCause::Unexplained && workflow.load.cores_max(&target.slice) == 0 {
-                    rest = LoadCause::TooFewVus;
-                }
-                let (account, exact) = Account::of(&Evidence {
-                    counting: counting(workflow),
-                    planned: workflow.load.due_in_all(&target.slice),
-                    attempts: attempts
-                        .iter()
-                        .map(|(id, it)| (key(*id), it))
-                        .collect::<BTreeMap<_, _>>(),
-                    interruptions: own.iter().map(|gap| interruption(gap)).collect(),
-                    rest,
-                });
-                let exact = own.into_iter().zip(exact).map(|(gap, (cause, amount))| {
+        let ended = job.current_parts().filter_map(|part| {
+            let (target, end) = job.parts.get(usize::from(part.0))?;
+            Some(EndedPart { index: part, target, end: end.as_ref()? })
+        });
+        let ended: Vec<EndedPart<'_>> = ended.collect();
+        let mut parts: Vec<(_, Vec<LoadAccount>)> =
+            ended.iter().map(|part| (part.index, Vec::new())).collect();
+        let mut gaps = Vec::new();
+        for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
+            let reported: Vec<Vec<_>> = ended
+                .iter()
+                .map(|it| self.statistics.reported(it.index, index).collect())
+                .collect();
+            let mut evidence: Vec<Evidence<'_>> = (ended.iter().zip(&reported))
+                .map(|(part, attempts)| self.evidence(job, part, (workflow, index), attempts))
+                .collect();
+            let dropped = self.share_out(&ended, index, &mut evidence);
+            for (at, (evidence, dropped)) in evidence.iter().zip(dropped).enumerate() {
+                let (account, exact) = Account::of(evidence);
+                let exact = ended[at].gaps(index).zip(exact).map(|(gap, (cause, amount))| {
                     (Gap { cause, ..gap.clone() }.with_amount(workflow.load.kind(), amount), amount)
                 });
                 let exact: Vec<(Gap, u64)> = exact.collect();
                 gaps.extend(exact.iter().filter_map(|(gap, _)| self.shown(gap, name_of)));
-                accounts.push(LoadAccount { account, gaps: exact, rest });
+                parts[at].1.push(LoadAccount {
+                    account,
+                    gaps: exact,
+                    rest: evidence.rest,
+                    dropped,
+                    correction: None,
+                });
             }
-            parts.push((part, accounts));
+            let own = parts.iter_mut().filter_map(|(part, all)| Some((*part, all.last_mut()?)));
+            self.explain_shortage(job, index, own.collect());
         }
         let (copies, cause) = left_out(&self.plan, job);
         let views = self.plan.workflows.iter().enumerate().map(|(index, workflow)| {
@@ -94,6 +115,88 @@ impl OwnedJob {
             AccountView::new(&self.plan, workflow, &whole)
         });
         Accounts { views: views.collect(), gaps: self.with_stalls(gaps), parts }
+    }
+
+    fn evidence<'a>(
+        &self,
+        job: &Job,
+        part: &EndedPart<'_>,
+        (workflow, index): (&Workflow, WorkflowIndex),
+        attempts: &'a [(AttemptId, AttemptTotals)],
+    ) -> Evidence<'a> {
+        let (load, slice) = (&workflow.load, &part.target.slice);
+        let inherited = part.target.continues.as_ref().map(|(_, all)| all.as_slice());
+        let mut rest = self.cause_of_rest(part.index, index, part.end);
+        if rest == LoadCause::Unexplained && load.cores_max(slice) == 0 {
+            rest = LoadCause::TooFewVus;
+        } else if rest == LoadCause::Unexplained && inherited.is_some() && attempts.is_empty() {
+            rest = LoadCause::DatacenterLost; // Its time was over before it had cores.
+        }
+        // The load that was due before a part took over.
+        let before = |all: &[Inherited]| match all.get(usize::from(index.0)) {
+            None | Some(Inherited::Waiting) => 0,
+            Some(Inherited::Running { at, .. }) => load.due_before(slice, *at),
+            Some(Inherited::Ended { .. }) => load.due_in_all(slice),
+        };
+        let until =
+            job.successor(part.index).map_or(load.due_in_all(slice), |(_, all)| before(all));
+        let key = |id: AttemptId| (id.shard.shard.0, id.number.0);
+        Evidence {
+            counting: counting(workflow),
+            planned: until.saturating_sub(inherited.map_or(0, before)),
+            attempts: attempts.iter().map(|(id, it)| (key(*id), it)).collect::<BTreeMap<_, _>>(),
+            interruptions: part.gaps(index).map(interruption).collect(),
+            rest,
+        }
+    }
+
+    /// If a workflow's iterations were drawn, sets the planned load of each part to what it has
+    /// drawn or left over. Returns the iterations that count as dropped in each.
+    fn share_out(
+        &self,
+        parts: &[EndedPart<'_>],
+        workflow: WorkflowIndex,
+        evidence: &mut [Evidence<'_>],
+    ) -> Vec<Option<(u64, Vec<SeriesKey>)>> {
+        let mut dropped = vec![None; parts.len()];
+        let is_own = |it: &Stock| it.is_of_iterations() && it.readers == [workflow];
+        let Some(stock) = Stock::of(&self.plan).iter().position(is_own) else { return dropped };
+        let report = |at: usize| self.report(usize::from(parts[at].index.0));
+        // A leader of an earlier release ignores the stocks of a part that has moved to it.
+        let share = parts.first().and_then(|part| part.target.stocks.get(stock));
+        let Some(share) = share.filter(|_| report(0).is_none_or(|it| !it.stocks.is_empty())) else {
+            return dropped;
+        };
+        let together = if share.is_shared { parts.len() } else { 1 };
+        for first in (0..parts.len()).step_by(together) {
+            let group = first..first + together;
+            let all = &mut evidence[group.clone()];
+            let mut rest: u64 = all.iter().map(|it| it.planned).sum();
+            for one in all.iter_mut() {
+                one.planned = Account::explained(one);
+                rest = rest.saturating_sub(one.planned);
+            }
+            let free = |at: usize| Some(report(at)?.stocks.get(stock)?.free);
+            let is_known = |at: &usize| {
+                !parts[*at].end.is_missing && evidence[*at].rest != LoadCause::MetricsLost
+            };
+            let keeper = group.clone().find(|at| !is_known(at)).unwrap_or(first);
+            let known: Vec<_> = group.clone().filter(is_known).collect();
+            let leftover = leftover(&evidence[group.clone()]);
+            let shares = known.into_iter().map(|at| (at, free(at).unwrap_or(0)));
+            for (at, most) in shares.chain([(keeper, u64::MAX)]) {
+                let (own, one) = (most.min(rest), &mut evidence[at]);
+                (one.planned, rest) = (one.planned + own, rest - own);
+                let is_completed =
+                    matches!(one.rest, LoadCause::Unexplained | LoadCause::TooFewVus);
+                if is_completed || dropped[at].is_some() {
+                    let Some(Leftover { cause, counters }) = &leftover else { continue };
+                    one.rest = *cause;
+                    dropped[at].get_or_insert_with(|| (0, counters.clone())).0 += own;
+                }
+            }
+        }
+        dropped
     }
 
     /// The gaps of a running job, with the leaders' estimates.
@@ -156,7 +259,7 @@ impl OwnedJob {
                 None => LoadCause::DatacenterLost,
             };
         }
-        if !self.statistics.is_complete(&end.attempts) {
+        if self.cut_short.is_some() || !self.statistics.is_complete(&end.attempts) {
             return LoadCause::MetricsLost;
         }
         let report = self.report(usize::from(part.0));
@@ -179,6 +282,28 @@ impl OwnedJob {
             },
         }
     }
+}
+
+/// Why shared iterations are left although their workflow has completed everywhere. If time ran out
+/// after a loss, the loss is the cause.
+fn leftover(parts: &[Evidence<'_>]) -> Option<Leftover> {
+    let told = parts.iter().flat_map(|it| it.attempts.values()).filter_map(|it| it.leftover());
+    let weak = [LoadCause::VuStopped, LoadCause::VuFailed, LoadCause::MaxDuration];
+    let told = told.max_by_key(|it| {
+        let rank = weak.iter().position(|cause| *cause == it.cause).unwrap_or(weak.len());
+        (it.cause == LoadCause::RowsUsedUp, rank)
+    });
+    let causes = || parts.iter().flat_map(|it| &it.interruptions).map(|gap| gap.cause);
+    let is_handover =
+        |cause: &LoadCause| matches!(cause, LoadCause::Moved | LoadCause::WorkerDrained);
+    let lost = parts.iter().map(|it| it.rest).find(|cause| cause.hides_requests());
+    let loss = causes().find(|cause| !is_handover(cause)).or(lost);
+    let cause = match told.map(|it| it.cause) {
+        Some(LoadCause::MaxDuration) => loss.unwrap_or(LoadCause::MaxDuration),
+        Some(cause) => cause,
+        None => loss.or_else(|| causes().next())?,
+    };
+    Some(Leftover { cause, counters: told.map(|it| it.counters.clone()).unwrap_or_default() })
 }
 
 /// The name of the worker that a gap is due to.

@@ -33,6 +33,10 @@ pub(super) fn changes(
                 let seconds = report.wait.map_or(0, |wait| wait.as_secs());
                 let workers = plan.run.workers.unwrap_or(1);
                 let text = match (report.share.lacks, seconds) {
+                    _ if report.share.lacks_release => format!(
+                        "{name} is waiting for cores: the free ones are on workers of an earlier \
+                         release, which cannot run it"
+                    ),
                     (Some(Lack::Workers), _) => {
                         format!("{name} is waiting for {workers} workers with a free core")
                     }

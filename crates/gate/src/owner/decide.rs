@@ -9,6 +9,8 @@ use std::time::Duration;
 use hyperscale_model::{DatacenterId, EndStatus};
 use hyperscale_wire::{StopMode, StopReason};
 
+use crate::state::Loss;
+
 /// Lead time of the start command for a scheduled start.
 const START_AHEAD: Duration = Duration::from_secs(5);
 
@@ -32,10 +34,8 @@ pub(super) struct PartFacts {
     pub(super) waited: Duration,
     /// Limit for `waited`: the job's deadline plus the wait for silent parts.
     pub(super) wait_max: Duration,
-    /// Time since a majority of gates lost the datacenter.
-    pub(super) lost_for: Option<Duration>,
-    /// Limit for `lost_for`.
-    pub(super) lost_max: Duration,
+    /// Set while the datacenter is lost, with the time until it is given up.
+    pub(super) loss: Option<(Loss, Duration)>,
     /// Enough other datacenters have reported, and best effort waits no longer.
     pub(super) is_dispensable: bool,
     /// The datacenter has accepted the part.
@@ -75,7 +75,7 @@ pub(super) enum PartAction {
     /// Record the end that its datacenter reported, with this status.
     End(EndStatus),
     /// Record an end without a report.
-    GiveUp(EndStatus),
+    GiveUp(EndStatus, Option<Loss>),
     /// Find another datacenter: this one did not accept the part in time.
     Move,
     /// Find a datacenter for a returned part.
@@ -117,16 +117,16 @@ pub(super) fn decide(facts: &PartFacts) -> PartAction {
             None => PartAction::PlaceAgain,
         };
     }
-    let is_lost = facts.lost_for.is_some_and(|lost| lost >= facts.lost_max);
+    let loss = facts.loss.filter(|(_, left)| left.is_zero()).map(|(loss, _)| loss);
     let is_overdue = facts.stopped_for.is_some_and(|since| since >= facts.stop_wait);
-    if is_overdue || is_lost || facts.waited >= facts.wait_max || facts.is_dispensable {
-        return PartAction::GiveUp(stop_status.unwrap_or(EndStatus::TimedOut));
+    if is_overdue || loss.is_some() || facts.waited >= facts.wait_max || facts.is_dispensable {
+        return PartAction::GiveUp(stop_status.unwrap_or(EndStatus::TimedOut), loss);
     }
     let is_late = !facts.is_accepted && facts.unanswered_for >= facts.dispatch_wait;
     if is_late && !facts.is_starting && !facts.is_named {
         return PartAction::Move;
     }
-    if !facts.may_command {
+    if !facts.may_command || matches!(facts.loss, Some((Loss::NewLedger, _))) {
         return PartAction::Wait;
     }
     command(facts)
@@ -183,8 +183,7 @@ mod tests {
             stop_wait: SECOND * 60,
             waited: SECOND * 60,
             wait_max: SECOND * 3_900,
-            lost_for: None,
-            lost_max: SECOND * 300,
+            loss: None,
             is_dispensable: false,
             is_accepted: true,
             needs_offer: false,
@@ -329,28 +328,32 @@ mod tests {
             (
                 "is silent until the end of its wait",
                 PartFacts { waited: SECOND * 3_900, ..running() },
-                GiveUp(EndStatus::TimedOut),
+                GiveUp(EndStatus::TimedOut, None),
             ),
-            ("is lost", PartFacts { lost_for: Some(SECOND * 299), ..running() }, Wait),
+            ("is lost", PartFacts { loss: Some((Loss::Unreachable, SECOND)), ..running() }, Wait),
             (
                 "is lost for good",
-                PartFacts { lost_for: Some(SECOND * 300), ..running() },
-                GiveUp(EndStatus::TimedOut),
+                PartFacts { loss: Some((Loss::Unreachable, Duration::ZERO)), ..running() },
+                GiveUp(EndStatus::TimedOut, Some(Loss::Unreachable)),
             ),
             (
                 "was cancelled and whose datacenter stays silent",
                 PartFacts { stop: cancel(), stopped_for: Some(SECOND * 60), ..running() },
-                GiveUp(cancelled()),
+                GiveUp(cancelled(), None),
             ),
             (
                 "is lost for good after a cancel",
-                PartFacts { stop: cancel(), lost_for: Some(SECOND * 300), ..running() },
-                GiveUp(cancelled()),
+                PartFacts {
+                    stop: cancel(),
+                    loss: Some((Loss::Unreachable, Duration::ZERO)),
+                    ..running()
+                },
+                GiveUp(cancelled(), Some(Loss::Unreachable)),
             ),
             (
                 "is not waited for by a best effort",
                 PartFacts { is_dispensable: true, ..running() },
-                GiveUp(EndStatus::TimedOut),
+                GiveUp(EndStatus::TimedOut, None),
             ),
             ("has ended", PartFacts { is_ended: true, needs_update: true, ..running() }, Wait),
             (

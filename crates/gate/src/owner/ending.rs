@@ -2,25 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_metrics::{Figures, Histogram};
-use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, RELEASE, Time, Verdict};
-use hyperscale_plan::IdleCause;
-use hyperscale_results::{
-    DatacenterFigures, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
-    SummaryInput, max_missing, verdict,
-};
-use hyperscale_wire::{GateToManager, RowsUsed};
+use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, Time, Verdict};
+use hyperscale_wire::GateToManager;
 
 use crate::blob_replication::BlobReplication;
 use crate::io::Output;
-use crate::owner::clock::length_of;
-use crate::owner::thresholds::is_cut;
-use crate::owner::{Ending, OwnedJob, millis};
+use crate::owner::result::Closing;
+use crate::owner::{Ending, OwnedJob};
 use crate::replicas::as_blob;
-use crate::state::{Entry, Job, LeftOut, PartEnd};
+use crate::state::{Entry, Job, PartEnd};
 use crate::{Gate, JobChange, ProposalSubject};
 
 /// Maximum number of threshold-step pairs evaluated in one interval: about a fifth of a core.
@@ -171,108 +163,21 @@ impl Gate {
         let reported = ends().filter(|end| end.has_reported()).count();
         let is_enough = (live.plan.run.best_effort)
             .is_some_and(|effort| reported >= usize::from(effort.min_datacenters.max(1)));
-        let deciding = ends().filter(|end| !(is_enough && end.is_missing));
+        // A part whose load has continued elsewhere only leaves a gap.
+        let is_continued = |part: usize| {
+            u16::try_from(part).is_ok_and(|it| state.successor(PartIndex(it)).is_some())
+        };
+        let deciding = ends().enumerate().filter(|(part, _)| !is_continued(*part));
+        let deciding = deciding.map(|(_, end)| end).filter(|end| !(is_enough && end.is_missing));
         let status = EndStatus::combine(deciding.map(|end| &end.status));
-        let accounts = live.account(state, &|worker| self.datacenters.name_of(worker));
-        let (account, gaps) = (&accounts.views, &accounts.gaps);
-        let is_partial = is_incomplete
-            || !state.left_out.is_empty()
-            || !gaps.is_empty()
-            || live.has_lost_metrics(state)
-            || ends().any(|end| end.is_missing);
-        let names: Vec<String> =
-            state.parts.iter().map(|(target, _)| target.datacenter.to_string()).collect();
-        let (started, at) = (state.started, self.wall(now));
-        let late_requests = ends().map(|end| end.late_requests).sum();
-        let rows: Vec<RowsUsed> = ends().flat_map(|end| end.rows.clone()).collect();
-        let Some(state) = self.state.jobs.get(&job) else { return };
+        let (at, gates_are_current) = (self.wall(now), self.peers.are_current());
         let Some(live) = self.live.get_mut(&job) else { return };
         let length = live.load_time().unwrap_or(elapsed);
-        live.keep_periods(length, self.peers.are_current());
-        let (clock, apart) = (live.clock(length), live.apart(&names));
-        let evidence = live.gather(state, &accounts, &clock);
-        live.judge(state, &names, length, Some((&status, &evidence)));
-        let unjudged = live.unjudged_failures(&names, &clock, &evidence);
-        let load = length_of(clock.running.iter().flatten().copied());
-        let load = load.filter(|_| !live.plan.is_script());
-        if status == EndStatus::Completed {
-            live.judge_load(&evidence.totals, &unjudged);
-        }
-        let doubt = apart.as_ref().filter(|_| live.plan.run.best_effort.is_none());
-        let (verdict, inconclusive) =
-            match started.filter(|_| clock.has_begun() || !is_cut(&status)) {
-                Some(_) => verdict(&live.thresholds, account, doubt, max_missing(&live.plan)),
-                None => (Verdict::NotJudged, None),
-            };
+        live.keep_periods(length, gates_are_current);
         live.note(elapsed, "ended", format!("the job ended: {}", status.as_str()));
-        let dense = |figures| {
-            let mut dense = Figures::<Histogram>::default();
-            dense.merge(figures);
-            dense
-        };
-        let parts: Vec<_> = evidence.parts.iter().map(dense).collect();
-        let datacenters = live.datacenters(state, |part| parts.get(usize::from(part.0)));
-        let input = SummaryInput {
-            job,
-            plan: &live.plan,
-            status: &status,
-            verdict,
-            inconclusive: inconclusive.as_deref(),
-            account,
-            thresholds: &live.thresholds,
-            gaps,
-            rows: &rows,
-            late_requests,
-            is_incomplete: is_partial,
-            duration: load.unwrap_or(clock.now),
-            running: &clock.running,
-            figures: &dense(&evidence.totals),
-            datacenters: &datacenters,
-            busiest_core: live.statistics.busiest_core(),
-            limited: Limited::of(
-                live.statistics.series().iter().map(|(_, length, point)| (length, point)),
-            ),
-        };
-        let workflow_starts_ms = (0..live.plan.workflows.len())
-            .map(|index| {
-                let reports = live.parts.iter().filter_map(|part| part.report.as_ref());
-                let started = reports.filter_map(|report| report.workflows.get(index)?.started);
-                started.min().map(millis)
-            })
-            .collect();
-        let mut result = JobResult {
-            format: RESULT_FORMAT.version,
-            written_by: Some(RELEASE.to_owned()),
-            workflow_starts_ms,
-            idle: IdleView::all(&clock.test),
-            summary: Summary {
-                waited_ms: millis(clock.idle_time(IdleCause::Waiting)),
-                paused_ms: millis(clock.idle_time(IdleCause::Paused)),
-                unjudged_failures: unjudged
-                    .are_many(&live.plan, &evidence.totals)
-                    .then(|| unjudged.count()),
-                apart: apart.map(|apart| apart.to_string()),
-                ..Summary::build(input)
-            },
-            client: Some(state.key.client.clone()),
-            plan: live.plan.as_ref().clone(),
-            started,
-            series: SeriesPoint::all(live.statistics.series(), |it| {
-                evidence.settled(it.figures.clone())
-            }),
-            exchanges: live.statistics.exchanges().to_vec(),
-            events: live.events.iter().cloned().collect(),
-            charts: live.all_charts(state),
-            target_metrics: None,
-        };
-        // Scripts record it themselves.
-        if !result.plan.is_script() {
-            result.count_vus();
-        }
-        let by_due = SeriesPoint::all(live.statistics.series(), |it| evidence.settled(it.due()));
-        result.explain(&by_due, &live.statistics.slowest, &live.statistics.scraped);
-        let verdict = result.summary.verdict;
-        let (partial, fence) = (is_partial, live.fence);
+        let closing = Closing { job, status: &status, length, is_incomplete };
+        let (result, partial) = live.result(state, closing, &|it| self.datacenters.name_of(it));
+        let (verdict, fence) = (result.summary.verdict, live.fence);
         let (hash, bytes) = match as_blob(&result) {
             Ok(blob) => blob,
             Err(error) => return self.malformed("result", &error),
@@ -323,37 +228,5 @@ impl Gate {
         }
         self.forget_replicas(job);
         self.keep_results();
-    }
-}
-
-impl OwnedJob {
-    /// Status and metrics of each datacenter that the test asked for.
-    pub(super) fn datacenters<'f>(
-        &self,
-        state: &Job,
-        counted: impl Fn(PartIndex) -> Option<&'f Figures<Histogram>>,
-    ) -> Vec<DatacenterFigures> {
-        let figures = |part: PartIndex| {
-            let index = usize::from(part.0);
-            let ((target, end), known) = (state.parts.get(index)?, self.parts.get(index)?);
-            let name = target.datacenter.as_str();
-            let figures = DatacenterFigures::running(name, known.most, counted(part));
-            Some(match end {
-                Some(end) => figures.ended(&end.status, end.is_missing),
-                None => figures,
-            })
-        };
-        let left_out = state.left_out.iter().map(|LeftOut { datacenter, why }| {
-            DatacenterFigures::left_out(datacenter.as_str(), why.clone())
-        });
-        state.current_parts().filter_map(figures).chain(left_out).collect()
-    }
-
-    /// From the job's start to the end of its last workflow, as the datacenters report it.
-    fn load_time(&self) -> Option<Duration> {
-        (self.parts.iter().filter_map(|part| part.report.as_ref()))
-            .flat_map(|report| &report.workflows)
-            .filter_map(|workflow| workflow.ended)
-            .max()
     }
 }

@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Account, Figures, Overdue, Shortfall, SparseHistogram, vu_micros};
+use hyperscale_metrics::{
+    Account, Figures, MetricKind, Overdue, Recorder, SeriesKey, Shortfall, SparseHistogram,
+    vu_micros,
+};
 use hyperscale_model::{AttemptId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, Slice};
 use hyperscale_results::{DatacenterLoad, SentLoad, VuStalls};
-use hyperscale_wire::Gap;
+use hyperscale_wire::{Gap, Inherited};
 
 use crate::owner::OwnedJob;
 use crate::owner::account::{Accounts, LoadAccount, left_out};
@@ -21,6 +24,8 @@ pub(super) struct FinalMetrics {
     /// Their sum.
     pub(super) totals: Figures<SparseHistogram>,
     pub(super) sent: Vec<DatacenterLoad>,
+    /// The counters of shared iterations that were never drawn, which no window has.
+    pub(super) dropped: Figures<SparseHistogram>,
 }
 
 impl FinalMetrics {
@@ -43,10 +48,18 @@ impl OwnedJob {
             parts: Vec::new(),
             totals: Figures::default(),
             sent: Vec::new(),
+            dropped: Figures::default(),
         };
         for part in (0..).map(PartIndex).take(job.parts.len()) {
-            let figures = all
+            let mut figures = all
                 .settled(self.statistics.of_part(part).map(Figures::to_sparse).unwrap_or_default());
+            let own = accounts.parts.iter().filter(|(of, _)| *of == part).flat_map(|(_, all)| all);
+            for (count, counters) in own.filter_map(|it| it.dropped.as_ref()).filter(|it| it.0 > 0)
+            {
+                let dropped = counted(counters, *count);
+                figures.merge(&dropped);
+                all.dropped.merge(&dropped);
+            }
             all.totals.merge(&figures);
             all.parts.push(figures);
         }
@@ -55,7 +68,10 @@ impl OwnedJob {
             let workflows = own.iter().zip((0..).map(WorkflowIndex)).map(|(own, workflow)| {
                 let density = self.density(accounts, &merged, workflow);
                 let standstills = self.standstills((*part, workflow), &target.slice, own, clock);
-                SentLoad { standstills, ..self.sent_load((*part, workflow), own, density, clock) }
+                let inherited =
+                    job.successor(*part).and_then(|(_, all)| all.get(usize::from(workflow.0)));
+                let sent = self.sent_load((*part, workflow), own, density, (clock, inherited));
+                SentLoad { standstills, ..sent }
             });
             all.sent.push(DatacenterLoad {
                 datacenter: target.datacenter.to_string(),
@@ -107,15 +123,19 @@ impl OwnedJob {
     fn sent_load(
         &self,
         (part, workflow): (PartIndex, WorkflowIndex),
-        LoadAccount { account, gaps, rest }: &LoadAccount,
+        LoadAccount { account, gaps, rest, correction, .. }: &LoadAccount,
         density: f64,
-        clock: &Clock,
+        (clock, passed_on): (&Clock, Option<&Inherited>),
     ) -> SentLoad {
         let (index, report) = (usize::from(workflow.0), self.report(usize::from(part.0)));
         let running = clock.running.get(index).copied().flatten().unwrap_or_default();
         let load = self.plan.workflow(workflow).map(|it| &it.load);
         let is_timed = load.is_some_and(|load| load.kind() != LoadKind::Iterations);
         let end = load.filter(|_| is_timed).map_or(running.1, |load| running.0 + load.duration());
+        let end = match passed_on {
+            Some(Inherited::Running { at, .. }) => end.min(running.0 + *at),
+            Some(Inherited::Waiting | Inherited::Ended { .. }) | None => end,
+        };
         let in_test = |it: Shortfall| Shortfall {
             from: clock.test.at(it.from),
             to: clock.test.at(it.to),
@@ -128,10 +148,13 @@ impl OwnedJob {
             cause: gap.cause,
             amount: *amount,
         });
-        let mut shortfalls: Vec<_> =
-            self.statistics.shortfalls(part, workflow).chain(of_gaps).map(in_test).collect();
+        let mut reported: Vec<_> = self.statistics.shortfalls(part, workflow).collect();
+        correction.iter().for_each(|it| it.apply(&mut reported));
+        let mut shortfalls: Vec<_> = reported.into_iter().chain(of_gaps).map(in_test).collect();
         let lease = report.and_then(|it| it.lease).filter(|_| is_timed);
-        let silent = gaps.iter().filter(|(gap, _)| gap.cause.hides_requests());
+        // Attempt 0 stands for the time before a shard's first one.
+        let has_run = |gap: &Gap| gap.stretch.is_none_or(|it| it.attempt.0 > 0);
+        let silent = gaps.iter().filter(|(gap, _)| gap.cause.hides_requests() && has_run(gap));
         let silent = silent.flat_map(|(gap, amount)| {
             self.unreported(gap, requests(*amount, density), lease, is_timed)
         });
@@ -255,6 +278,17 @@ impl OwnedJob {
             Shortfall { from, to: from + sending, cause, amount: started },
         ]
     }
+}
+
+/// Metrics in which each of these counters has the value `count`.
+#[expect(clippy::cast_precision_loss, reason = "counts")]
+fn counted(counters: &[SeriesKey], count: u64) -> Figures<SparseHistogram> {
+    let mut recorder = Recorder::new(0, 0);
+    for key in counters {
+        let series = recorder.series(key.clone(), MetricKind::Counter);
+        recorder.record(series, Duration::ZERO, count as f64);
+    }
+    recorder.take()
 }
 
 /// Converts an amount of load to requests, rounding up.

@@ -232,7 +232,7 @@ impl OwnedJob {
     }
 
     /// The chart windows that are new or changed since `seen`, up to [`CHART_CELLS_MAX`].
-    fn new_charts(&self, job: JobId, state: &Job, seen: ChartCursor) -> ChartUpdate {
+    pub(super) fn new_charts(&self, job: JobId, state: &Job, seen: ChartCursor) -> ChartUpdate {
         let datacenters = Self::shares(state);
         let schedule = self.schedule(state, &datacenters);
         let complete = self.statistics.complete_until();
@@ -263,7 +263,7 @@ impl OwnedJob {
         let is_first = seen.is_nothing();
         let plan =
             is_first.then(|| ChartPlan::of(job, &self.plan, state.started, datacenters.clone()));
-        ChartUpdate { plan, windows, seen: now, inherited: self.inherited }
+        ChartUpdate { plan, windows, seen: now, inherited: self.exporting.inherited.at_most }
     }
 }
 

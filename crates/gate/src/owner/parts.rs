@@ -11,17 +11,18 @@ use hyperscale_model::{
 };
 use hyperscale_plan::{DataIndex, Datacenters, Plan, Slice, UniqueRows};
 use hyperscale_wire::{
-    GateToManager, Message, PartOffer, PartReport, PartResult, RefusePart, RowsUsed, StopMode,
-    StopReason, Tenant,
+    GateToManager, Message, PartOffer, PartReport, PartResult, PartTerms, RefusePart, Resumption,
+    Revision, RowsUsed, StopMode, StopReason, Tenant,
 };
 
 use crate::io::Event;
 use crate::owner::changes::changes;
 use crate::owner::decide::{Command, PartAction, PartFacts, decide};
+use crate::owner::loss::is_movable;
 use crate::owner::{LivePart, OwnedJob, WORKFLOW_ENDED};
 use crate::replicas::Change;
 use crate::settle::WorkflowResult;
-use crate::state::{Entry, PartEnd};
+use crate::state::{Entry, Job, PartEnd, Target};
 use crate::{Gate, JobChange, ProposalSubject};
 
 impl Gate {
@@ -61,12 +62,19 @@ impl Gate {
             RefusePart::BadPlan { message } => message,
             // The part is offered again later, to the leader at that time.
             RefusePart::NotLeader { .. } | RefusePart::NotReady { .. } => return,
+            RefusePart::Unknown => {
+                let known = self.live_part(part);
+                return known
+                    .into_iter()
+                    .for_each(|it| it.unknown_since = it.unknown_since.or(Some(now)));
+            }
         };
         if state.ended.is_none() {
             let cause = FailureCause::Placement { reasons: vec![message] };
             let end = PartEnd {
                 status: EndStatus::Failed { cause },
                 is_missing: false,
+                loss: None,
                 was_returned: false,
                 gaps: Vec::new(),
                 rows: Vec::new(),
@@ -100,7 +108,7 @@ impl Gate {
         }
     }
 
-    fn end_part(&mut self, now: Time, part: PartId, end: PartEnd) {
+    pub(super) fn end_part(&mut self, now: Time, part: PartId, end: PartEnd) {
         let (job, index) = (part.job, part.part);
         let Some(fence) = self.live.get(&job).map(OwnedJob::fence) else { return };
         let about = ProposalSubject::Job(JobChange::EndPart, job, u64::from(index.0));
@@ -122,7 +130,7 @@ impl Gate {
         let elapsed = self.elapsed(now, part.job);
         // With several parts, each event names its datacenter.
         let Some(state) = self.state.jobs.get(&part.job) else { return };
-        if state.is_moved(part.part) {
+        if state.is_replaced(part.part) {
             return;
         }
         let target = state.parts.get(usize::from(part.part.0)).map(|(target, _)| target);
@@ -140,6 +148,7 @@ impl Gate {
         }
         known.last_seq = (fence, report.seq);
         known.is_accepted = true;
+        known.needs_offer |= report.needs_offer;
         known.most = (known.most.0.max(report.workers), known.most.1.max(report.cores));
         let before = known.report.replace(report.clone());
         if before.as_ref().map(|before| before.steered) != Some(report.steered) {
@@ -274,7 +283,7 @@ impl Gate {
             };
             if parts.is_some_and(is_open) {
                 let cause = FailureCause::Lost { message };
-                self.give_up(now, part, EndStatus::Failed { cause });
+                self.give_up(now, part, EndStatus::Failed { cause }, None);
             }
             return;
         }
@@ -285,7 +294,7 @@ impl Gate {
 
     /// Collects the input of [`decide`], and starts the timers for acceptance and loss.
     fn part_facts(&mut self, now: Time, part: PartId) -> Option<PartFacts> {
-        let index = usize::from(part.part.0);
+        let (index, loss) = (usize::from(part.part.0), self.loss_of(now, part));
         let state = self.state.jobs.get(&part.job)?;
         let (target, end) = state.parts.get(index)?;
         let datacenter = &target.datacenter;
@@ -293,7 +302,6 @@ impl Gate {
             self.datacenters.leader_of(datacenter).is_some(),
             self.datacenters.one_way_latency(datacenter),
         );
-        let is_lost = self.is_lost(now, datacenter);
         // Nearer datacenters wait for the farthest one, so that all start together.
         let open = state.parts.iter().filter(|(_, end)| end.is_none());
         let farthest =
@@ -324,7 +332,6 @@ impl Gate {
         let are_all_accepted = (live.parts.iter().zip(&state.parts))
             .all(|(known, (_, end))| known.is_accepted || end.is_some());
         let known = live.parts.get_mut(index)?;
-        known.lost_since = known.lost_since.filter(|_| is_lost).or(is_lost.then_some(now));
         let asked_since = *known.asked_since.get_or_insert(now);
         // A datacenter that is fetching the plan's blobs is not late, however far away it is.
         let heard_at = known.fetched_at.map_or(asked_since, |at| at.max(asked_since));
@@ -343,8 +350,7 @@ impl Gate {
             stop_wait: self.config.stop_wait,
             waited,
             wait_max: run.deadline + self.config.part_wait + ahead,
-            lost_for: known.lost_since.map(|since| now.since(since)),
-            lost_max: self.config.part_wait,
+            loss,
             is_dispensable,
             is_accepted: known.is_accepted,
             needs_offer: known.needs_offer,
@@ -368,7 +374,7 @@ impl Gate {
         match action {
             PartAction::Wait => {}
             PartAction::End(status) => self.end_as_reported(now, part, status),
-            PartAction::GiveUp(status) => self.give_up(now, part, status),
+            PartAction::GiveUp(status, loss) => self.give_up(now, part, status, loss),
             PartAction::Move => {
                 if let Some(known) = self.live_part(part) {
                     known.asked_since = Some(now); // Retried here if no other is left.
@@ -391,35 +397,12 @@ impl Gate {
         let end = PartEnd {
             status,
             is_missing: false,
+            loss: None,
             was_returned: false,
             gaps: result.report.gaps.clone(),
             rows: result.report.rows.clone(),
             late_requests: result.report.late_requests,
             attempts: result.attempts.clone(),
-        };
-        self.end_part(now, part, end);
-    }
-
-    /// Ends a part without its datacenter, based on the reports so far.
-    fn give_up(&mut self, now: Time, part: PartId, status: EndStatus) {
-        let index = usize::from(part.part.0);
-        let Some(state) = self.state.jobs.get(&part.job) else { return };
-        let Some(live) = self.live.get(&part.job) else { return };
-        let Some((target, _)) = state.parts.get(index) else { return };
-        let report = live.report(index);
-        let reported = report.map(|report| report.rows.as_slice()).unwrap_or_default();
-        let rows = match state.is_starting {
-            true => rows_of_missing(&live.plan, &target.slice.within(&target.rows), reported),
-            false => Vec::new(), // No part has received a start command.
-        };
-        let end = PartEnd {
-            status,
-            is_missing: true,
-            was_returned: false,
-            gaps: report.map(|report| report.gaps.clone()).unwrap_or_default(),
-            rows,
-            late_requests: 0,
-            attempts: Vec::new(),
         };
         self.end_part(now, part, end);
     }
@@ -461,6 +444,16 @@ impl Gate {
                         cores_max: self.config.allowances.cores.of(&state.key.client),
                         gates_are_current: self.peers.are_current(),
                     },
+                    terms: self.terms(state, target, &live.plan),
+                    // Without a move, a start is only decided once all parts are accepted.
+                    is_known: state.is_starting
+                        && (known.is_accepted
+                            || known.report.is_some()
+                            || state.latest_parts().count() == state.parts.len()),
+                    resumes: target.continues.as_ref().map(|(_, workflows)| Resumption {
+                        job_time: self.elapsed(now, part.job),
+                        workflows: workflows.clone(),
+                    }),
                 }))),
                 Command::Stop(reason, mode) => {
                     messages.push(GateToManager::StopPart { part, fence, reason, mode });
@@ -488,6 +481,21 @@ impl Gate {
             self.datacenters.on_spill(now, &to);
         }
         messages.into_iter().for_each(|message| self.send(leader, message));
+    }
+
+    fn terms(&self, job: &Job, target: &Target, plan: &Plan) -> PartTerms {
+        let is_known = self.peers.revision().min(self.datacenters.revision(&target.datacenter))
+            >= Revision::RECOVERY;
+        let shares = job.latest_parts().count();
+        PartTerms {
+            stocks: target.stocks.clone(),
+            start_wait: if is_known && shares > 1 {
+                self.config.start_wait
+            } else {
+                Duration::ZERO
+            },
+            may_move: is_known && self.datacenters.count() > shares && is_movable(plan),
+        }
     }
 
     /// Handles a committed move, which has added a new part in another datacenter.
@@ -527,13 +535,17 @@ impl Gate {
         let name = (self.state.jobs.get(&job))
             .and_then(|job| job.parts.get(usize::from(part.0)))
             .map_or_else(String::new, |(target, _)| target.datacenter.to_string());
+        if let Some(loss) = end.loss {
+            let text = format!("{name} was given up: it {}", loss.words());
+            return self.note(now, job, "datacenter", text);
+        }
         let text = format!("{name} finished its part: {}", end.status.as_str());
         self.note(now, job, "part_ended", text);
     }
 }
 
 /// The unique rows of a missing part: all rows not reported as sent count as possibly sent.
-fn rows_of_missing(plan: &Plan, draws: &Slice, reported: &[RowsUsed]) -> Vec<RowsUsed> {
+pub(super) fn rows_of_missing(plan: &Plan, draws: &Slice, reported: &[RowsUsed]) -> Vec<RowsUsed> {
     let mut owned: BTreeMap<DataIndex, u64> = BTreeMap::new();
     for index in 0..plan.workflows.len() {
         let index = WorkflowIndex(u16::try_from(index).unwrap_or(u16::MAX));

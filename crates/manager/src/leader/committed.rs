@@ -77,6 +77,15 @@ impl Manager {
                     self.send_row_lease(*attempt, known.worker, *until);
                 }
             }
+            Entry::Drawn { attempt, .. } if applied == Applied::Changed => {
+                self.review_supply(now, attempt.shard.part_id());
+                self.send_supply(*attempt, None);
+            }
+            Entry::Ceded { part, .. } | Entry::Received { part, .. }
+                if applied == Applied::Changed =>
+            {
+                self.report_stocks(now, *part);
+            }
             Entry::WorkflowEnded { part, workflow, status, .. } if applied == Applied::Changed => {
                 self.event(Event::WorkflowEnded {
                     part: *part,
@@ -104,6 +113,11 @@ impl Manager {
             | Entry::AttemptOpened { .. }
             | Entry::AttemptStarted { .. }
             | Entry::RowsLeased { .. }
+            | Entry::Drawn { .. }
+            | Entry::TakenBack { .. }
+            | Entry::Ceded { .. }
+            | Entry::Received { .. }
+            | Entry::DeadlineAligned { .. }
             | Entry::AttemptClosed { .. }
             | Entry::StopAsked { .. }
             | Entry::WorkflowStopAsked { .. }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, NodeId, Time};
-use hyperscale_plan::RowLease;
+use hyperscale_plan::{Load, RowLease};
 use hyperscale_wire::{Assignment, ManagerToWorker, Message, StopMode};
 
 use crate::state::{Entry, Placement};
@@ -45,13 +45,18 @@ impl Manager {
             plan.is_some_and(|plan| plan.blobs().iter().all(|h| self.blobs.get(*h).is_some()));
         let planned = plan.and_then(|plan| plan.workflow(attempt.shard.workflow));
         let iterations_done = planned.map_or(0, |planned| shard.iterations_used(&planned.load));
+        let supply = self.supply_of(part_id, attempt.shard.workflow);
+        // Drawn iterations have their numbers within the whole load, not within the shard.
+        let has_drawn_iterations = known.held.is_some()
+            && planned.is_some_and(|it| matches!(it.load, Load::SharedIterations { .. }));
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        let fence = leading.fence;
+        let (fence, may_have_moved) =
+            (leading.fence, part.may_move && !leading.offered.contains(&part_id));
         let Some(live) = leading.live.get_mut(&attempt) else { return };
         let message = match dispatch {
             Dispatch::Offer { .. } => {
                 let secrets = self.secrets.get(&part_id).cloned();
-                if !has_blobs || needs_secrets && secrets.is_none() {
+                if !has_blobs || needs_secrets && secrets.is_none() || may_have_moved {
                     return; // They arrive from a peer or with the gate's repeated offer.
                 }
                 live.offered_at = Some(now);
@@ -66,7 +71,12 @@ impl Manager {
                     load_sent: shard.load_sent(),
                     forerunners: shard.origin.map_or(0, |origin| origin.forerunners),
                     rows: RowLease {
-                        slice: shard.slice.within(&part.rows),
+                        slice: match has_drawn_iterations {
+                            true => part.rows.clone(),
+                            false => shard.slice.within(&part.rows),
+                        },
+                        batches: known.held.as_ref().map(|held| held.batches.clone()),
+                        supply,
                         from: known.rows.0,
                         until: known.rows.1,
                     },
@@ -114,6 +124,11 @@ pub(super) fn placed_by(entry: &Entry) -> &[Placement] {
         | Entry::WorkflowStarted { .. }
         | Entry::AttemptStarted { .. }
         | Entry::RowsLeased { .. }
+        | Entry::Drawn { .. }
+        | Entry::TakenBack { .. }
+        | Entry::Ceded { .. }
+        | Entry::Received { .. }
+        | Entry::DeadlineAligned { .. }
         | Entry::AttemptClosed { .. }
         | Entry::StopAsked { .. }
         | Entry::WorkflowStopAsked { .. }

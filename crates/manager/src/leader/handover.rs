@@ -8,7 +8,6 @@ use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::{Load, Plan};
 use hyperscale_wire::{AttemptPhase, AttemptReport};
 
-use super::queue::claimant;
 use super::workflows::WorkflowView;
 use crate::Manager;
 
@@ -22,7 +21,7 @@ impl Manager {
         let has_cores = |id: &AttemptId| {
             let shared = || {
                 let part = self.state.parts.get(&id.shard.part_id())?;
-                let claimant = claimant(id.shard.part_id(), part, self.plans.get(&part.plan)?);
+                let claimant = self.claimant(id.shard.part_id(), part, self.plans.get(&part.plan)?);
                 pool.shared_allocation(claimant, self.state.attempt(*id)?.portion?)
             };
             pool.free() > 0 || shared().is_some()

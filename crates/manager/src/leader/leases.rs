@@ -21,6 +21,7 @@ impl Manager {
         sent_at: Time,
         report: WorkerReport,
     ) {
+        self.succeed(now, report.silent_leader);
         let leader = self.other_leader();
         let Some(view) = self.workers.get_mut(&worker) else { return };
         (view.last_heard, view.is_gone) = (now, false);
@@ -185,6 +186,7 @@ impl Leading {
                 live.slow_since = Some(now);
             }
             live.usage = reported.usage;
+            live.draws.note(*reported);
             if let Some(job) = reported.job_time {
                 let part = reported.attempt.shard.part_id();
                 self.job_times.entry(part).or_insert(JobClock::new(now, job)).hear(now, job);

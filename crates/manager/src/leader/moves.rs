@@ -11,7 +11,7 @@ use hyperscale_model::{AttemptId, PartId, Time};
 use hyperscale_plan::{Load, Need};
 use hyperscale_wire::{AttemptEnd, Lack, Usage};
 
-use super::queue::{Allocator, CoreDemand, claimant};
+use super::queue::{Allocator, CoreDemand};
 use crate::pool::{HeldAllocation, Pool};
 use crate::sizing::{Sizing, StrainFacts, cores_after_move};
 use crate::state::{CloseReason, Part, Shard};
@@ -101,7 +101,7 @@ impl Manager {
             let part_id = id.shard.part_id();
             let Some(part) = self.state.parts.get(&part_id) else { continue };
             let Some(plan) = self.plans.get(&part.plan) else { continue };
-            let claimant = claimant(part_id, part, plan);
+            let claimant = self.claimant(part_id, part, plan);
             let of_client = promised.iter().filter(|(other, _)| {
                 self.state.parts.get(other).is_some_and(|it| it.tenant.client == part.tenant.client)
             });

@@ -50,7 +50,8 @@ impl Part {
     /// grant.
     pub(crate) fn deadline(&self, plan: &Plan, elapsed: Duration) -> Duration {
         let granted: Duration = self.extensions().map(|extension| extension.by).sum();
-        plan.run.deadline + granted.min(self.time_of(self.grants.iter(), elapsed))
+        let own = granted.min(self.time_of(self.grants.iter(), elapsed));
+        plan.run.deadline + own.max(self.extended_by)
     }
 }
 

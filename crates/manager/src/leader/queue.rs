@@ -7,13 +7,12 @@ use std::time::Duration;
 use hyperscale_model::{
     AttemptId, AttemptNumber, ClientId, PartId, ShardIndex, Time, WorkflowIndex,
 };
-use hyperscale_plan::{Need, Plan, Slice, UniqueRows, Workflow};
+use hyperscale_plan::{Need, Plan, Slice, Workflow};
 use hyperscale_wire::{Demand, Lack, WaitingJob, is_current};
 
 use super::workflows::WorkflowView;
-use crate::placement::{Allocation, CoreRequest, has_work, place, share};
+use crate::placement::{Allocation, CoreRequest, Release, has_work, place, share};
 use crate::pool::{Claimant, HeldAllocation, Holder, Pool, SHARED_MAX};
-use crate::rows::first_rows;
 use crate::sizing::{Sizing, cores_at_start, is_small, portion};
 use crate::state::{Entry, Part, Placement, shard_id};
 use crate::{Leadership, Manager};
@@ -58,16 +57,6 @@ struct ReadyPart<'a> {
 /// The shards of each ready workflow; empty if it is not placed in this review.
 type Placements = Vec<Vec<Placement>>;
 
-pub(super) fn claimant<'a>(id: PartId, part: &'a Part, plan: &Plan) -> Claimant<'a> {
-    Claimant {
-        part: id,
-        client: part.tenant.client.as_ref(),
-        cores_max: plan.run.cores,
-        workers_max: plan.run.workers,
-        allowance: part.tenant.cores_max,
-    }
-}
-
 /// Finds a core for a small load. A load whose need is known prefers a shared core, so that whole
 /// cores stay free. Any other could disturb its neighbors, and shares only if no core is free.
 pub(super) fn place_small(
@@ -94,6 +83,21 @@ pub(super) fn place_small(
 }
 
 impl Manager {
+    pub(super) fn claimant<'a>(&self, id: PartId, part: &'a Part, plan: &Plan) -> Claimant<'a> {
+        Claimant {
+            part: id,
+            client: part.tenant.client.as_ref(),
+            cores_max: plan.run.cores,
+            workers_max: plan.run.workers,
+            allowance: part.tenant.cores_max,
+            needs: match self.additions.contains(&part.plan) {
+                _ if !part.stocks.is_empty() => Release::Recovery,
+                true => Release::Second,
+                false => Release::First,
+            },
+        }
+    }
+
     /// Whether all gates and managers support shared cores, moves, and extensions.
     pub(super) fn is_current(&self, part: &Part) -> bool {
         part.tenant.gates_are_current && self.peers.are_current()
@@ -234,7 +238,7 @@ impl Manager {
         rivals: u32,
     ) -> Result<Placements, Lack> {
         let ReadyPart { id, part, plan, workflows } = ready;
-        let claimant = claimant(*id, part, plan);
+        let claimant = self.claimant(*id, part, plan);
         let lack = if pool.allowance(claimant) == 0 { Lack::Allowance } else { Lack::Cores };
         let mut placed: Placements = match demand.portion {
             Some(_) => vec![Vec::new(); workflows.len()],
@@ -284,7 +288,7 @@ impl Manager {
         rivals: u32,
     ) -> Result<Placements, Lack> {
         let ReadyPart { id, part, plan, workflows } = ready;
-        let claimant = claimant(*id, part, plan);
+        let claimant = self.claimant(*id, part, plan);
         let (room, free) = (pool.room(claimant), pool.free());
         let is_reclaimable =
             |taken: &HeldAllocation| taken.is_idle() && pool.is_candidate(&taken.allocation);
@@ -329,12 +333,12 @@ impl Manager {
         let mut placed: Vec<_> =
             workflows.iter().zip(placed).filter(|(_, it)| !it.is_empty()).collect();
         placed.sort_by_key(|(_, shards)| shards.iter().any(|shard| shard.beside.is_some()));
-        let entries = placed.into_iter().map(|(&(workflow, planned), mut shards)| {
-            let unique = UniqueRows::of(plan, workflow);
+        let entries = placed.into_iter().map(|(&(workflow, _), mut shards)| {
+            let resumes_at =
+                part.workflows.get(usize::from(workflow.0)).and_then(|it| it.resumes_at);
             for shard in &mut shards {
-                let slices = (&shard.slice, &shard.slice.within(&part.rows));
-                let when = (Duration::ZERO, self.config.leases_in_pieces);
-                shard.rows = first_rows(&unique, &planned.load, slices, 0, when);
+                let at = resumes_at.unwrap_or(Duration::ZERO);
+                shard.rows = self.first_rows((part, plan), (workflow, &shard.slice), 0, at);
                 shard.worker_name = self.name_of(shard.worker);
             }
             // Only dependencies: any other workflow that has ended here may still run elsewhere.
@@ -354,7 +358,7 @@ impl Manager {
         for it in leading.unserved.iter().filter(|it| it.lack != Lack::Allowance) {
             let Some(part) = self.state.parts.get(&it.part) else { continue };
             let Some(plan) = self.plans.get(&part.plan) else { continue };
-            let claimant = claimant(it.part, part, plan);
+            let claimant = self.claimant(it.part, part, plan);
             let room = room.entry(claimant.client).or_insert_with(|| pool.allowance(claimant));
             portions += it.portion.unwrap_or(0);
             let cores = if it.portion.is_some() { 0 } else { it.cores.min(*room) };

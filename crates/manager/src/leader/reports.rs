@@ -283,7 +283,8 @@ impl Manager {
                     (None, None) => WorkflowState::Waiting,
                 };
                 let ended = workflow.ended.as_ref().map(|(_, at)| *at);
-                WorkflowReport { state, started: workflow.started, ended }
+                let is_prepared = self.is_prepared(id, index);
+                WorkflowReport { state, started: workflow.started, ended, is_prepared }
             })
             .collect();
         let open = || self.state.open_attempts_of(id);
@@ -300,6 +301,10 @@ impl Manager {
             deadline_extensions: part.extensions().collect(),
             setup_extensions: self.setup_extensions(id),
             lacks: lacks.map(|it| it.lack),
+            lacks_release: lacks.is_some() && {
+                let needs = self.claimant(id, part, &plan).needs;
+                self.candidates(now).iter().any(|it| it.free > 0 && it.release < needs)
+            },
             is_resuming: leading.resuming.contains_key(&id) && lacks.is_some(),
         };
         let indexed = || (0..).map(WorkflowIndex).zip(&part.workflows);
@@ -308,6 +313,9 @@ impl Manager {
             Context { layers: of_shared.map(|(index, w)| (index, w.published.clone())).collect() };
         let settled = indexed().filter(|(_, workflow)| workflow.settled.is_some());
         let settled = settled.map(|(index, _)| index).collect();
+        let (stocks, extended_by, may_move) =
+            (self.stock_reports(now, id), part.extended_by, part.may_move);
+        let needs_offer = may_move && part.ended.is_none() && !leading.offered.contains(&id);
         let (steered, pauses) = (part.steering.version, part.pauses.clone());
         let Leadership::Leading(leading) = &mut self.leadership else { return None };
         leading.report_seq = leading.report_seq.next();
@@ -337,6 +345,10 @@ impl Manager {
             wait,
             share,
             lease: Some(self.config.execution_lease),
+            stocks,
+            extended_by,
+            may_move,
+            needs_offer,
         })
     }
 }

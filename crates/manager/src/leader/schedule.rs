@@ -48,6 +48,7 @@ impl Manager {
             consider(self.safe_at(leading, known));
         }
         self.state.parts.keys().for_each(|id| consider(self.next_start(leading.reviewed, *id)));
+        consider(self.next_inquiry());
         leading.end_sends.values().for_each(|(at, _)| consider(Some(*at)));
         if self.silent_workers(leading).next().is_some() {
             consider(Some(leading.next_announcement));
@@ -89,11 +90,14 @@ impl Manager {
         let Some(view) = self.workers.get(from) else { return false };
         let Some(known) = &view.report else { return false };
         let is_healthy = !view.is_gone
+            && report.silent_leader.is_none()
             && view.last_granted.is_some()
             && now < view.last_heard + self.config.stale_after;
         let goes_on = |(was, is): (&AttemptReport, &AttemptReport)| {
             (was.attempt, was.phase, was.cores, was.steered, was.hands_over_at)
                 == (is.attempt, is.phase, is.cores, is.steered, is.hands_over_at)
+                && (is.draws.is_none()
+                    || (was.draws, was.rows_wanted) == (is.draws, is.rows_wanted))
                 && runs(&is.attempt)
         };
         is_healthy

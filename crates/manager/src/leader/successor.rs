@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, AttemptNumber, NodeId, ShardIndex, Time};
-use hyperscale_plan::{Plan, UniqueRows};
+use hyperscale_plan::Plan;
 use hyperscale_wire::{Lack, LoadCause};
 
 use super::moves::Move;
-use super::queue::{Allocator, CoreDemand, claimant, place_small};
+use super::queue::{Allocator, CoreDemand, place_small};
 use super::workflows::WorkflowView;
 use crate::Manager;
 use crate::placement::{Allocation, choose};
 use crate::pool::{Claimant, HeldAllocation, Pool};
-use crate::rows::first_rows;
 use crate::state::{Attempt, Entry, Placement, Shard, shard_id};
 
 /// A shard that needs its next attempt.
@@ -46,7 +45,8 @@ impl Manager {
         let number = u32::try_from(shard.attempts.len()).ok()?;
         let id = shard_id(part, subject.index, index);
         let last_id = AttemptId { shard: id, number: AttemptNumber(number) };
-        let orphan = Orphan { shard, last_id, last, claimant: claimant(part, subject.part, plan) };
+        let orphan =
+            Orphan { shard, last_id, last, claimant: self.claimant(part, subject.part, plan) };
         let started = subject.workflow.started.unwrap_or(subject.elapsed);
         let load_time = |at| subject.part.pauses.load_time(started, at);
         let at = relieves_at.unwrap_or(load_time(subject.elapsed + self.config.start_margin));
@@ -68,13 +68,11 @@ impl Manager {
             };
             into.push(placement);
         }
-        let unique = UniqueRows::of(plan, subject.index);
-        let when = (load_time(subject.elapsed), self.config.leases_in_pieces);
         for placement in &mut into {
             *placement = pool.with_portion(part, placement.clone());
-            let slices = (&placement.slice, &placement.slice.within(&subject.part.rows));
-            let from = shard.rows_end_of(&placement.slice);
-            placement.rows = first_rows(&unique, &subject.planned.load, slices, from, when);
+            let (from, at) = (shard.rows_end_of(&placement.slice), load_time(subject.elapsed));
+            placement.rows =
+                self.first_rows((subject.part, plan), (subject.index, &placement.slice), from, at);
             placement.worker_name = self.name_of(placement.worker);
         }
         if let [placement] = &into[..] {
@@ -142,7 +140,7 @@ fn replace(pool: &Pool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Optio
     let leaving = if last.closed.is_none() && is_alone { last.cores } else { 0 };
     let cores = last.cores.min(pool.room(claimant).saturating_add(leaving));
     let free = || {
-        let chosen = choose(&pool.candidates, cores, |worker| orphan.has_failed(worker));
+        let chosen = choose(&pool.able(claimant), cores, |worker| orphan.has_failed(worker));
         chosen.filter(|_| cores > 0).map(|chosen| chosen.placement(slice.clone()))
     };
     let small = || last.portion.and_then(|_| place_small(pool, claimant, subject.planned, &slice));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Abort, AttemptId, EndStatus, FailureCause, PartId, Time, WorkflowIndex};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Action, Context, Plan, Step, TestClock};
+use hyperscale_plan::{Action, Context, Load, Plan, Step, Supply, TestClock};
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, end_publishing};
 
 use super::dispatch::Dispatch;
@@ -16,6 +16,9 @@ use super::queue::Allocator;
 use crate::placement::has_work;
 use crate::state::{Attempt, CloseReason, Entry, Part, Shard, Workflow, shard_id};
 use crate::{Leadership, Manager};
+
+/// A worker that dies after it has run an attempt for this long has not died of that load.
+const HARMLESS_AFTER: Duration = Duration::from_secs(15);
 
 /// The committed state of a workflow, with its plan and its part.
 #[derive(Clone, Copy)]
@@ -64,7 +67,7 @@ impl WorkflowView<'_> {
     }
 
     /// Whether the shard has nothing left to do.
-    fn is_shard_done(&self, shard: &Shard, has_failed: bool) -> bool {
+    fn is_shard_done(&self, manager: &Manager, shard: &Shard, has_failed: bool) -> bool {
         if shard.open().is_some() || shard.split_at.is_some() {
             return shard.open().is_none();
         }
@@ -84,10 +87,8 @@ impl WorkflowView<'_> {
             )
             | CloseReason::Refused(_)
             | CloseReason::Lost(_) => {
-                let load = &self.planned.load;
-                let count = load.iterations_of(&shard.slice);
                 let is_counted_out =
-                    count.is_some_and(|count| shard.iterations_used(load) >= count);
+                    manager.is_counted_out((self.part_id, self.index), shard, &self.planned.load);
                 self.stop().is_some() || has_failed || self.is_over() || is_counted_out
             }
         }
@@ -130,8 +131,9 @@ impl WorkflowView<'_> {
         let mut refusals: Vec<&RefuseAttempt> = Vec::new();
         let mut is_exhausted = false;
         for shard in &self.workflow.shards {
-            if shard.losses() >= manager.config.poison_after {
-                let workers = u32::try_from(shard.losses()).unwrap_or(u32::MAX);
+            let losses = shard.losses(HARMLESS_AFTER);
+            if losses >= manager.config.poison_after {
+                let workers = u32::try_from(losses).unwrap_or(u32::MAX);
                 return Some(FailureCause::Poison { workers });
             }
             let before = refusals.len();
@@ -247,6 +249,7 @@ impl Manager {
             };
             entries.push(Entry::PartEnded { part: part_id, status });
         }
+        self.hold_back(now, part_id, &plan, &mut entries);
         entries.into_iter().for_each(|entry| self.propose(entry));
         dispatches.into_iter().for_each(|dispatch| self.dispatch(now, dispatch));
     }
@@ -280,7 +283,8 @@ impl Manager {
             return;
         }
         let is_over = |shard: &Shard| {
-            shard.unclosed().next().is_none() && subject.is_shard_done(shard, failure.is_some())
+            shard.unclosed().next().is_none()
+                && subject.is_shard_done(self, shard, failure.is_some())
         };
         if shards().all(|(_, shard)| is_over(shard)) {
             let last = || shards().filter(|(_, shard)| shard.split_at.is_none());
@@ -321,7 +325,7 @@ impl Manager {
             let Some((number, attempt)) = shard.open() else {
                 all_accepted = false;
                 let rests = stays_paused && is_released(shard);
-                if !rests && !subject.is_shard_done(shard, failure.is_some()) {
+                if !rests && !subject.is_shard_done(self, shard, failure.is_some()) {
                     entries.extend(reopen(None));
                 }
                 continue;
@@ -413,15 +417,29 @@ impl Manager {
     /// ones.
     pub(crate) fn lacks_cores_to_resume(&self, id: PartId, plan: &Plan) -> bool {
         let Some(part) = self.state.parts.get(&id) else { return false };
-        let live = part.workflows.iter().zip(&plan.workflows).filter(|(it, _)| it.ended.is_none());
-        let has_load = |shard: &Shard, load: &hyperscale_plan::Load| {
-            load.iterations_of(&shard.slice).is_none_or(|all| shard.iterations_used(load) < all)
-        };
-        let mut shards =
-            live.flat_map(|(it, planned)| it.shards.iter().map(|it| (it, &planned.load)));
+        let all = part.workflows.iter().zip(&plan.workflows).zip((0..).map(WorkflowIndex));
+        let mut live = all.filter(|((it, _), _)| it.ended.is_none());
         let is_leaving = |(attempt, _)| self.move_of(attempt) == Some(Move::Release);
-        shards.any(|(shard, load)| is_released(shard) && has_load(shard, load))
-            || self.state.open_attempts_of(id).any(is_leaving)
+        live.any(|((workflow, planned), index)| {
+            let has_load = |shard| !self.is_counted_out((id, index), shard, &planned.load);
+            workflow.shards.iter().any(|shard| is_released(shard) && has_load(shard))
+        }) || self.state.open_attempts_of(id).any(is_leaving)
+    }
+
+    /// Whether a load has a fixed number of iterations, of which none is left for a shard.
+    fn is_counted_out(
+        &self,
+        (id, index): (PartId, WorkflowIndex),
+        shard: &Shard,
+        load: &Load,
+    ) -> bool {
+        let is_drawn = shard.attempts.first().is_some_and(|it| it.held.is_some());
+        match load.iterations_of(&shard.slice) {
+            Some(_) if is_drawn && matches!(load, Load::SharedIterations { .. }) => {
+                self.supply_of(id, index) == Supply::UsedUp
+            }
+            count => count.is_some_and(|count| shard.iterations_used(load) >= count),
+        }
     }
 }
 
@@ -466,7 +484,9 @@ fn end_before_start(
             return Some(EndStatus::Failed { cause: FailureCause::Context { name } });
         }
     }
-    (!has_work(&subject.planned.load, &subject.part.slice)).then_some(EndStatus::Completed)
+    // A load that continues that of another datacenter can be over before it has cores.
+    (!has_work(&subject.planned.load, &subject.part.slice) || subject.is_over())
+        .then_some(EndStatus::Completed)
 }
 
 /// Merges the values that the attempts of a workflow published for its dependents.

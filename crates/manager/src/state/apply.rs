@@ -3,15 +3,25 @@
 //! `apply` is total and deterministic: an entry that no longer fits is committed without effect. It
 //! does not depend on the time or on workers; leaders use both to decide what to propose.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Attempt, Entry, Origin, Part, Placement, Shard, State, Workflow, number_of, shard_id};
-use hyperscale_model::{AttemptId, PartId, ShardId, ShardIndex, WorkflowIndex, extension_after};
+use super::{
+    Attempt, Entry, Origin, Part, Placement, Shard, State, Stock, Workflow, number_of, shard_id,
+};
+use hyperscale_model::{
+    AttemptId, PartId, ShardId, ShardIndex, WallTime, WorkflowIndex, extension_after,
+};
+use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Pauses, Steering};
-use hyperscale_wire::StopReason;
+use hyperscale_wire::{Inherited, StopReason};
 
 /// Forgotten parts that are remembered, so that a late offer does not bring one back.
 const TOMBSTONES_MAX: usize = 10_000;
+
+/// A part that continues another one numbers its iterations as if this number of attempts of each
+/// earlier part had preceded it.
+const ATTEMPTS_PER_PART: u32 = 64;
 
 /// Effect of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +44,10 @@ impl State {
     /// `None` if the entry no longer fits.
     fn try_apply(&mut self, entry: &Entry) -> Option<()> {
         match entry {
-            Entry::LeaderStarted { .. } => {}
+            Entry::LeaderStarted { epoch, lease, .. } => {
+                self.epoch = self.epoch.max(*epoch);
+                self.lease_max = self.lease_max.max(*lease);
+            }
             Entry::PartAccepted {
                 part,
                 fence,
@@ -46,10 +59,13 @@ impl State {
                 is_shared,
                 window,
                 tenant,
+                terms,
+                resumes,
             } => {
                 if self.forgotten.contains(part) {
                     return None;
                 }
+                let is_new = !self.parts.contains_key(part);
                 let known = self.parts.entry(*part).or_insert_with(|| Part {
                     fence: *fence,
                     gate: *gate,
@@ -69,7 +85,14 @@ impl State {
                     ended: None,
                     tenant: tenant.clone(),
                     grants: Vec::new(),
+                    extended_by: Duration::ZERO,
+                    stocks: terms.stocks.iter().map(Stock::from).collect(),
+                    start_wait: terms.start_wait,
+                    may_move: terms.may_move,
                 });
+                if let Some((started, workflows)) = resumes.as_ref().filter(|_| is_new) {
+                    known.inherit(*started, workflows);
+                }
                 if *fence < known.fence {
                     return None;
                 }
@@ -90,12 +113,14 @@ impl State {
                 shards.iter().all(|placement| self.has_seat(*part, placement)).then_some(())?;
                 let workflow = self.live_workflow(*part, index)?;
                 workflow.context = context.clone();
-                workflow.shards = (shards.iter().zip(0..))
-                    .map(|(placement, shard)| {
-                        let shard = shard_id(*part, index, ShardIndex(shard));
-                        Shard::new(shard, placement, 0, None)
-                    })
-                    .collect();
+                let forerunners = u32::from(part.part.0) * ATTEMPTS_PER_PART;
+                let origin = workflow.resumes_at.map(|at| Origin { at, forerunners });
+                let ids = || (0..).map(|shard| shard_id(*part, index, ShardIndex(shard)));
+                let new = shards.iter().zip(ids()).map(|(it, id)| Shard::new(id, it, 0, origin));
+                workflow.shards = new.collect();
+                for shard in ids().take(shards.len()) {
+                    self.stock_up(AttemptId { shard, number: number_of(1) });
+                }
             }
             Entry::WorkflowStarted { part, workflow, at } => {
                 let workflow = self.live_workflow(*part, *workflow)?;
@@ -121,6 +146,7 @@ impl State {
                     previous.relieved_at = *relieves_at;
                 }
                 shard.attempts.push(Attempt::new(placement, seat, rows_from));
+                self.stock_up(*attempt);
             }
             Entry::ShardSplit { after, at, into } => self.split(*after, *at, into)?,
             Entry::DeadlineExtended { part, earlier, grant } => {
@@ -139,8 +165,18 @@ impl State {
                 (*until > attempt.rows.1 && attempt.relieved_at.is_none()).then_some(())?;
                 attempt.rows.1 = *until;
             }
+            Entry::Drawn { attempt, used, count } => self.draw(*attempt, *used, *count)?,
+            Entry::TakenBack { attempt, draws } => self.take_back(*attempt, *draws)?,
+            Entry::Ceded { part, stock, to, number, count } => {
+                self.cede((*part, *stock), (*to, *number), *count)?;
+            }
+            Entry::Received { part, stock, transfer } => self.receive(*part, *stock, transfer)?,
+            Entry::DeadlineAligned { part, by } => {
+                self.live(*part).filter(|part| part.extended_by < *by)?.extended_by = *by;
+            }
             Entry::AttemptClosed { attempt, closed } => {
                 self.open_attempt(*attempt)?.closed = Some(closed.clone());
+                self.clear_out(*attempt);
             }
             Entry::StopAsked { part, reason, mode, ends_by } => {
                 let part = self.live(*part)?;
@@ -189,13 +225,7 @@ impl State {
                     .all(|shard| shard.unclosed().next().is_none())
                     .then_some(())?;
                 workflow.ended = Some((status.clone(), *at));
-                let part = self.live(*part)?;
-                if part.is_shared {
-                    let workflow = part.workflows.get_mut(usize::from(index.0))?;
-                    workflow.published.clone_from(published);
-                } else if !published.is_empty() {
-                    part.context.layers.insert(index, published.clone());
-                }
+                self.live(*part)?.publish(index, published);
             }
             Entry::WorkflowSettled { part, workflow, status, at, published } => {
                 let part = self.live(*part).filter(|part| part.is_shared)?;
@@ -237,13 +267,16 @@ impl State {
             open.relieved_at = Some(at);
         }
         let forerunners = shard.origin.map_or(0, |it| it.forerunners) + after.number.0;
-        let new = into.iter().zip(numbers).map(|(placement, number)| {
+        let new = into.iter().zip(numbers.clone()).map(|(placement, number)| {
             let (id, origin) =
                 (shard_id(part, index, ShardIndex(number)), Origin { at, forerunners });
             Shard::new(id, placement, shard.rows_end_of(&placement.slice), Some(origin))
         });
         let new: Vec<Shard> = new.collect();
         self.live_workflow(part, index)?.shards.extend(new);
+        for shard in numbers.map(|number| shard_id(part, index, ShardIndex(number))) {
+            self.stock_up(AttemptId { shard, number: number_of(1) });
+        }
         Some(())
     }
 
@@ -281,5 +314,37 @@ impl State {
             .attempts
             .get_mut(index)
             .filter(|attempt| attempt.closed.is_none())
+    }
+}
+
+impl Part {
+    /// Stores the values of a workflow that has ended here.
+    fn publish(&mut self, index: WorkflowIndex, published: &BTreeMap<String, Value>) {
+        let is_reported = self.is_shared || self.may_move;
+        if let Some(workflow) = self.workflows.get_mut(usize::from(index.0)).filter(|_| is_reported)
+        {
+            workflow.published.clone_from(published);
+        }
+        if !self.is_shared && !published.is_empty() {
+            self.context.layers.insert(index, published.clone());
+        }
+    }
+
+    /// Takes over the timer and the progress of a part that was given up.
+    fn inherit(&mut self, started: WallTime, workflows: &[Inherited]) {
+        self.started = Some(started);
+        for (inherited, index) in workflows.iter().zip((0..).map(WorkflowIndex)) {
+            let Some(workflow) = self.workflows.get_mut(usize::from(index.0)) else { return };
+            match inherited {
+                Inherited::Waiting => {}
+                Inherited::Running { started, at } => {
+                    (workflow.started, workflow.resumes_at) = (Some(*started), Some(*at));
+                }
+                Inherited::Ended { started, status, at, published } => {
+                    (workflow.started, workflow.ended) = (*started, Some((status.clone(), *at)));
+                    self.publish(index, published);
+                }
+            }
+        }
     }
 }

@@ -5,19 +5,27 @@ use std::time::Duration;
 
 use super::{Closed, Grant, Placement};
 use hyperscale_model::{
-    AttemptId, BlobHash, EndStatus, Fence, NodeId, PartId, WallTime, WorkflowIndex,
+    AttemptId, BlobHash, EndStatus, Fence, NodeId, PartId, PartIndex, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Slice, Steering};
-use hyperscale_wire::{StopMode, StopReason, Tenant};
+use hyperscale_wire::{Inherited, PartTerms, StopMode, StopReason, Tenant, Transfer};
 use serde::{Deserialize, Serialize};
 
 /// An entry of the datacenter's ledger.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub enum Entry {
-    /// A manager became the leader; the index of this entry is its fencing token.
-    LeaderStarted { node: NodeId },
+    /// A manager became the leader; the index of this entry is its fencing token within the epoch.
+    LeaderStarted {
+        node: NodeId,
+        /// Raises the ledger's epoch to this one. It is 0 unless all managers know this field.
+        #[serde(default)]
+        epoch: u64,
+        /// The execution lease that it grants.
+        #[serde(default)]
+        lease: Duration,
+    },
     /// A part was accepted or, if it is known, its job has a new owner.
     PartAccepted {
         part: PartId,
@@ -36,6 +44,12 @@ pub enum Entry {
         window: Duration,
         #[serde(default)]
         tenant: Tenant,
+        #[serde(default)]
+        terms: PartTerms,
+        /// The start of the job's timer and the progress of its workflows, if the part continues
+        /// one that was given up.
+        #[serde(default)]
+        resumes: Option<(WallTime, Vec<Inherited>)>,
     },
     /// The timer of the part started.
     PartStarted { part: PartId, at: WallTime },
@@ -90,6 +104,21 @@ pub enum Entry {
         /// End of the lease, as a row number within the shard's share.
         until: u64,
     },
+    /// An attempt gets up to `count` more draws from its stocks.
+    Drawn {
+        attempt: AttemptId,
+        /// Its batches before this draw are no longer needed.
+        used: u64,
+        count: u64,
+    },
+    /// An attempt has skipped these draws, so their numbers are free again.
+    TakenBack { attempt: AttemptId, draws: (u64, u64) },
+    /// Up to `count` free numbers of a stock now belong to another datacenter.
+    Ceded { part: PartId, stock: usize, to: PartIndex, number: u32, count: u64 },
+    /// Numbers of a stock have arrived from another datacenter.
+    Received { part: PartId, stock: usize, transfer: Transfer },
+    /// Another datacenter has extended the job's deadline by this much in all.
+    DeadlineAligned { part: PartId, by: Duration },
     /// An attempt was closed. Later metrics do not count.
     AttemptClosed { attempt: AttemptId, closed: Closed },
     /// The part must stop.

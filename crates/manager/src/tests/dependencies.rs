@@ -94,7 +94,13 @@ impl FakeWorkers {
         let Some((worker, _)) = self.running.remove(&attempt) else { return };
         let value = self.publishes.get(&attempt.shard.workflow.0).cloned();
         let published = value.map(|value| ("token".to_owned(), value)).into_iter().collect();
-        let end = AttemptSummary { end, last_delta: DeltaSeq::NONE, published, draws_made: None };
+        let end = AttemptSummary {
+            end,
+            last_delta: DeltaSeq::NONE,
+            published,
+            draws_made: None,
+            gave_back: None,
+        };
         self.bench.message(
             worker,
             Message::WorkerToManager(WorkerToManager::AttemptEnded { attempt, end }),

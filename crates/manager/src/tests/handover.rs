@@ -34,6 +34,9 @@ impl Bench {
             name: String::new(),
             attempts: vec![attempt],
             health: Default::default(),
+            process: None,
+            revision: Default::default(),
+            silent_leader: None,
         };
         let renewal = WorkerToManager::RenewLease { sent_at: Time::ZERO, report };
         self.message(WORKER, Message::WorkerToManager(renewal));

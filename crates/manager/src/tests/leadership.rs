@@ -155,6 +155,9 @@ fn ldr_10_three_gates_that_offer_one_part_make_one_of_it() {
             window: Duration::from_secs(1),
             secrets: Secrets::default(),
             tenant: Default::default(),
+            is_known: false,
+            resumes: None,
+            terms: Default::default(),
         };
         bench.input(Input::GateConnected { gate: NodeId(gate) });
         bench.message(

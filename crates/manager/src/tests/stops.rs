@@ -295,6 +295,9 @@ fn tmo_03_a_decision_counts_once_and_one_of_a_deposed_gate_not_at_all() {
         window: Duration::from_secs(1),
         secrets: Secrets::default(),
         tenant: Default::default(),
+        is_known: false,
+        resumes: None,
+        terms: Default::default(),
     };
     bench.message(next_gate, Message::GateToManager(GateToManager::OfferPart(Box::new(offer))));
     let decision = |fence, mode| {

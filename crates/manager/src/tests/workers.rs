@@ -127,6 +127,9 @@ fn reg_02_a_worker_that_comes_back_is_a_new_one_in_every_way() {
         attempts: Vec::new(),
         health: Default::default(),
         leaves_in: None,
+        process: None,
+        revision: Default::default(),
+        silent_leader: None,
     };
     bench.message(
         WORKER,
@@ -474,4 +477,22 @@ fn a_part_whose_file_cannot_be_transferred_is_refused_with_the_reason() {
     let why = RefusePart::BadPlan { message: TransferError::TooLarge(65 << 20).to_string() };
     let refusal = ManagerToGate::PartRefused { part: part(), fence: FENCE, why };
     assert!(bench.take().contains(&(GATE, refusal.into())));
+}
+
+#[test]
+fn a_worker_of_the_first_release_gets_only_plans_that_it_knows() {
+    let placed = |plan: &Plan| {
+        let mut bench = Bench { software: "0.1.0", ..Bench::new() };
+        bench.connect_gate();
+        bench.connect_worker(WORKER);
+        bench.offer(plan);
+        bench.start();
+        bench.open().len()
+    };
+    let mut plan = plan(vec![workflow("a", After::default())]);
+    assert_eq!(placed(&plan), 1);
+
+    plan.net.tls.resume = true;
+
+    assert_eq!(placed(&plan), 0, "it would open full TLS sessions, and say nothing");
 }

@@ -487,6 +487,7 @@ impl Host for GateHost {
             }
             Change::Down(node) => {
                 self.transfers.disconnect(node);
+                self.ledger.handle(now, LedgerInput::Unlinked(node));
                 Input::Disconnected { node }
             }
             Change::Nothing => return,

@@ -1,5 +1,6 @@
 //! Driver of a manager.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,9 +8,12 @@ use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
 use hyperscale_manager::{Event, Input, Manager, ManagerConfig, Output};
 use hyperscale_model::{Class, JobId, NodeId, OwnHealth, Role, Time, TraceId, Version};
 use hyperscale_resilience::Crossing;
+use hyperscale_wire::{Process, Witness};
+use tokio::sync::mpsc;
 
 use crate::discovery::members::Rumor;
-use crate::roles::drive::{Host, NodeError, Progress};
+use crate::discovery::witness::{Kubernetes, has_ended_here};
+use crate::roles::drive::{Host, NodeError, Progress, deliver};
 use crate::roles::gate::{log_dropped, log_voters, open_ledger, unreadable};
 use crate::security::audit::Audit;
 use crate::storage::directory::Storage;
@@ -27,6 +31,11 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) enum Command {
     Gossip(Rumor),
+    /// What Kubernetes has said about the process with this token.
+    Examined {
+        token: u64,
+        has_ended: Result<bool, String>,
+    },
     Leave,
 }
 
@@ -42,6 +51,10 @@ pub(crate) struct ManagerHost {
     leaves_at: Option<Time>,
     audit: Audit,
     pub(crate) traces: Traces,
+    /// The API server, and the queue for its responses.
+    pub(crate) kubernetes: Option<(Kubernetes, mpsc::Sender<Command>)>,
+    /// The processes about which Kubernetes is being asked.
+    examined: BTreeSet<u64>,
 }
 
 impl ManagerHost {
@@ -74,6 +87,8 @@ impl ManagerHost {
             leaves_at: None,
             audit,
             traces: Traces::default(),
+            kubernetes: None,
+            examined: BTreeSet::new(),
         })
     }
 
@@ -113,6 +128,31 @@ impl ManagerHost {
         self.ledger.handle(now, LedgerInput::HandOver);
     }
 
+    fn examine(&mut self, now: Time, process: Process, asked_by: NodeId) {
+        let token = process.token;
+        if has_ended_here(&process) {
+            return self.on_ended(now, token, asked_by);
+        }
+        if let Some((container, (kubernetes, commands))) =
+            process.container.zip(self.kubernetes.clone())
+            && asked_by == self.node
+            && self.examined.insert(token)
+        {
+            tokio::task::spawn_local(async move {
+                let has_ended = kubernetes.has_ended(&container).await;
+                deliver(&commands, Command::Examined { token, has_ended }).await;
+            });
+        }
+    }
+
+    fn on_ended(&mut self, now: Time, token: u64, asked_by: NodeId) {
+        let message = Witness::ProcessEnded { token }.into();
+        match asked_by == self.node {
+            true => self.manager.handle(now, Input::Message { from: self.node, message }),
+            false => self.links.send(asked_by, &message),
+        }
+    }
+
     fn execute(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
             Output::Found { voters } => self.links.founding.request(voters),
@@ -131,6 +171,7 @@ impl ManagerHost {
                     None => self.links.send(to, &message),
                 }
             }
+            Output::Examine { process, asked_by } => self.examine(now, process, asked_by),
             Output::Propose { proposal, entry } => {
                 self.ledger.handle(now, LedgerInput::Propose { proposal, entry });
             }
@@ -255,6 +296,12 @@ fn log(observer: &Observer, event: &Event) {
             observer.count(Count::WorkerJoined);
             tracing::info!(%worker, %incarnation, "worker joined");
         }
+        Event::WorkerEnded { worker, witness } => {
+            tracing::warn!(%worker, %witness, "worker's process ended, its load moves at once");
+        }
+        Event::LedgerSucceeds { leader, fence } => {
+            tracing::warn!(%leader, %fence, "took the place of the datacenter's lost ledger");
+        }
         Event::StaleFence { from, fence, held } => {
             observer.count(Count::StaleFence);
             if let Some(held_back) = observer.trouble(Part::Manager, "stale fence", from) {
@@ -303,7 +350,10 @@ impl Host for ManagerHost {
                     None => return,
                 }
             }
-            Change::Down(node) => Input::Disconnected { node },
+            Change::Down(node) => {
+                self.ledger.handle(now, LedgerInput::Unlinked(node));
+                Input::Disconnected { node }
+            }
             Change::Nothing => return,
         };
         self.manager.handle(now, input);
@@ -316,6 +366,22 @@ impl Host for ManagerHost {
             }
             Command::Gossip(Rumor::Health { node, said, health }) => {
                 self.manager.handle(now, Input::MemberHealth { node, said, health });
+            }
+            Command::Examined { token, has_ended } => {
+                self.examined.remove(&token);
+                match has_ended {
+                    Ok(true) => self.on_ended(now, token, self.node),
+                    Ok(false) => {}
+                    Err(error) => {
+                        if let Some(held_back) = self.observer.trouble(Part::Manager, "pods", "") {
+                            tracing::warn!(
+                                error,
+                                held_back,
+                                "failed to ask Kubernetes about a worker"
+                            );
+                        }
+                    }
+                }
             }
             Command::Leave => self.leave(now),
         }

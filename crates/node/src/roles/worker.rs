@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use hyperscale_engine::{AttemptUpdate, CoreEvent, Engine, RunEnd, Stop, Work};
 use hyperscale_model::{AttemptId, JobId, OwnHealth, Role, Time};
+use hyperscale_system::VitalSign;
 use hyperscale_system::memory::{Memory, MemoryGauge, release};
-use hyperscale_wire::{AttemptEnd, StopMode};
+use hyperscale_wire::{AttemptEnd, StopMode, Witness};
 use hyperscale_worker::{
     EngineCommand, EngineEvent, Event, Input, Output, Preparation, Worker, WorkerConfig,
 };
 
 use crate::JOINED;
 use crate::discovery::members::GossipHandle;
+use crate::discovery::witness::has_ended_here;
 use crate::roles::drive::{Host, NodeError, Progress};
 use crate::roles::samples::Writers;
 use crate::storage::shared_blobs::SharedBlobs;
@@ -32,6 +34,8 @@ pub(crate) enum Command {
     Core(CoreEvent),
     /// Finish running attempts within the drain limit, then leave.
     Drain,
+    /// Cut running attempts, report them, then leave.
+    Hurry,
     Leave,
 }
 
@@ -52,6 +56,7 @@ pub(crate) struct WorkerHost {
     is_drained: bool,
     has_left: bool,
     pub(crate) traces: Traces,
+    pub(crate) vital_sign: Option<VitalSign>,
 }
 
 impl WorkerHost {
@@ -78,6 +83,7 @@ impl WorkerHost {
             is_drained: false,
             has_left: false,
             traces: Traces::default(),
+            vital_sign: None,
         }
     }
 
@@ -93,7 +99,9 @@ impl WorkerHost {
                 let draws_made = self.engine.draws_made(attempt);
                 EngineEvent::Window { attempt, window, figures, draws_made }
             }
-            AttemptUpdate::RowsWanted => EngineEvent::RowsWanted { attempt },
+            AttemptUpdate::RowsWanted => {
+                EngineEvent::RowsWanted { attempt, draws_made: self.engine.draws_made(attempt) }
+            }
             AttemptUpdate::Ended { end, published, draws_made } => {
                 let end = match end {
                     RunEnd::Finished => AttemptEnd::Finished,
@@ -147,6 +155,15 @@ impl WorkerHost {
             }
             EngineCommand::LeaseRows { attempt, until } => {
                 (attempt, self.engine.lease_rows(attempt, until))
+            }
+            EngineCommand::Supply { attempt, batches, supply } => {
+                (attempt, self.engine.supply(attempt, batches, supply))
+            }
+            EngineCommand::TakeBack { attempt, keep } => {
+                if let Some(draws) = self.engine.take_back(attempt, keep) {
+                    self.notify(now, EngineEvent::TakenBack { attempt, draws });
+                }
+                return;
             }
             EngineCommand::Stop { attempt, mode, within } => {
                 let stop = match mode {
@@ -309,6 +326,7 @@ impl Host for WorkerHost {
                 }
             }
             Command::Drain => self.worker.handle(now, Input::Drain),
+            Command::Hurry => self.worker.handle(now, Input::Hurry),
             Command::Leave => self.has_left = true,
         }
     }
@@ -382,6 +400,12 @@ impl Host for WorkerHost {
                                 self.worker.handle(now, Input::BlobShared { hash, bytes })
                             }
                             None => self.links.send(to, &message),
+                        }
+                    }
+                    Output::Examine { process, asked_by } => {
+                        if has_ended_here(&process) {
+                            let token = process.token;
+                            self.links.send(asked_by, &Witness::ProcessEnded { token }.into());
                         }
                     }
                     Output::Engine(command) => self.command(now, command),

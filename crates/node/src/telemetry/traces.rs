@@ -352,6 +352,8 @@ impl Recorder {
             | ManagerEvent::EndUnacknowledged { .. }
             | ManagerEvent::StopIgnored { .. }
             | ManagerEvent::WorkerJoined { .. }
+            | ManagerEvent::WorkerEnded { .. }
+            | ManagerEvent::LedgerSucceeds { .. }
             | ManagerEvent::StaleFence { .. }
             | ManagerEvent::LateDelta { .. }
             | ManagerEvent::AttemptSuspected { .. }

@@ -368,6 +368,7 @@ mod tests {
             number,
             removed: Vec::new(),
             wanted: None,
+            silent_leader: None,
         }));
         LinkEvent::Message { from: NodeId(7), outbox: outbox.clone(), message }
     }
@@ -451,6 +452,7 @@ mod tests {
                 number: 1,
                 removed: Vec::new(),
                 wanted: None,
+                silent_leader: None,
             }),
         );
 
@@ -480,6 +482,7 @@ mod tests {
                     number,
                     removed: Vec::new(),
                     wanted: None,
+                    silent_leader: None,
                 }),
             );
         }

@@ -229,8 +229,12 @@ impl Lines {
 }
 
 impl Format for Lines {
+    fn adds(&self) -> bool {
+        self.dialect != Dialect::Graphite
+    }
+
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
-        if batch.sent != AlreadySent::Nothing && self.dialect != Dialect::Graphite {
+        if batch.sent != AlreadySent::Nothing && self.adds() {
             return Vec::new();
         }
         self.steps(batch);

@@ -170,6 +170,10 @@ impl Point {
 }
 
 impl Format for Otlp {
+    fn adds(&self) -> bool {
+        self.temporality != Temporality::Cumulative
+    }
+
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         let is_cumulative = self.temporality == Temporality::Cumulative;
         for points in self.points.values_mut() {

@@ -186,6 +186,10 @@ fn find(value: &Value, name: &str) -> Option<Value> {
 }
 
 impl Format for Template {
+    fn adds(&self) -> bool {
+        ["new_requests", "new_failed"].iter().any(|name| self.body.contains(name))
+    }
+
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         if self.is_for_end {
             return Vec::new();

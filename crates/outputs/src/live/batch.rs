@@ -1,6 +1,7 @@
 //! Aggregates windows into per-second batches, and tracks what has already been sent.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_metrics::{CheckCounts, CoarseHistogram};
@@ -268,6 +269,10 @@ pub(crate) struct Windows {
     until_ms: u64,
     /// Job time up to which a previous owner gate has sent the metrics.
     pub(crate) sent_until_ms: u64,
+    /// From here on, it may have been lost before it could send them.
+    pub(crate) doubtful_from_ms: u64,
+    /// The requests between these times that have not been mentioned yet.
+    doubtful_requests: u64,
     seconds: BTreeMap<u64, Second>,
 }
 
@@ -296,6 +301,8 @@ impl Windows {
             outcomes: plan.outcomes.clone(),
             until_ms: 0,
             sent_until_ms: 0,
+            doubtful_from_ms: 0,
+            doubtful_requests: 0,
             seconds: BTreeMap::new(),
         }
     }
@@ -320,13 +327,22 @@ impl Windows {
         self.changes(self.until_ms)
     }
 
+    /// The requests that a previous owner may not have sent, with their times, once all are known.
+    pub(crate) fn take_doubt(&mut self) -> Option<(Range<u64>, u64)> {
+        let is_due = self.until_ms >= self.sent_until_ms && self.doubtful_requests > 0;
+        let times = self.doubtful_from_ms..self.sent_until_ms;
+        is_due.then(|| (times, std::mem::take(&mut self.doubtful_requests)))
+    }
+
     /// The remaining batches at the end of the job; the last second may be partial.
     pub(crate) fn rest(&mut self) -> Vec<Batch> {
         self.changes(u64::MAX)
     }
 
     fn changes(&mut self, until_ms: u64) -> Vec<Batch> {
-        let Self { run, outcomes, sent_until_ms, seconds, .. } = self;
+        let Self {
+            run, outcomes, sent_until_ms, doubtful_from_ms, doubtful_requests, seconds, ..
+        } = self;
         let is_due = |second: &&mut Second| second.is_new && second.until_ms <= until_ms;
         let batches = seconds.values_mut().filter(is_due).filter_map(|second| {
             second.is_new = false;
@@ -338,6 +354,9 @@ impl Windows {
                 false => AlreadySent::All,
             };
             let (mut steps, loads) = (second.steps(run, outcomes), second.loads(&run.datacenters));
+            if is_sent && second.until_ms > *doubtful_from_ms {
+                *doubtful_requests += steps.iter().map(|step| step.more.requests).sum::<u64>();
+            }
             let tags = TagStats::of(&steps);
             steps.retain(|step| step.more.requests > 0 || !step.more.checks.is_empty());
             let mut metrics = second.metrics.changes(second.windows.values());

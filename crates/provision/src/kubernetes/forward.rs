@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_client::Api;
+use hyperscale_client::{Api, Tunnel};
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -33,12 +33,13 @@ pub(super) struct Forward {
 }
 
 impl Forward {
-    pub(super) fn start(kubectl: Kubectl, pod: String, token: &str) -> Self {
+    /// `resource` is `pod/NAME` or `service/NAME`.
+    pub(super) fn start(kubectl: Kubectl, resource: String, token: &str) -> Self {
         let (sender, state) = watch::channel(State::default());
         let own_token = token.to_owned();
         let task = tokio::spawn(async move {
             loop {
-                let why = forward_once(&kubectl, &pod, &own_token, &sender).await;
+                let why = forward_once(&kubectl, &resource, &own_token, &sender).await;
                 tracing::info!(why, "the port forward has ended");
                 sender.send_modify(|state| state.last_error = Some(why));
                 sleep(RETRY_AFTER).await;
@@ -62,6 +63,25 @@ impl Drop for Forward {
     }
 }
 
+/// Forwards to the Service of a cluster's gates, for as long as the tunnel is used.
+#[must_use]
+pub fn forward_to_service(namespace: &str, service: &str) -> Tunnel {
+    let (sender, tunnel) = watch::channel(None);
+    let mut forward =
+        Forward::start(Kubectl::new(None, Some(namespace)), format!("service/{service}"), "");
+    tokio::spawn(async move {
+        while forward.state.changed().await.is_ok() {
+            if sender
+                .send(forward.last_error().map(Err).or(forward.state.borrow().port.map(Ok)))
+                .is_err()
+            {
+                break;
+            }
+        }
+    });
+    tunnel
+}
+
 fn api(port: u16, token: &str) -> Api {
     Api::new(vec![format!("127.0.0.1:{port}")], Some(token.to_owned()))
 }
@@ -69,12 +89,12 @@ fn api(port: u16, token: &str) -> Api {
 /// Forwards until that fails, and returns the reason.
 async fn forward_once(
     kubectl: &Kubectl,
-    pod: &str,
+    resource: &str,
     token: &str,
     state: &watch::Sender<State>,
 ) -> String {
     let local = state.borrow().port.map_or_else(String::new, |port| port.to_string());
-    let (pod, ports) = (format!("pod/{pod}"), format!("{local}:{API_PORT}"));
+    let ports = format!("{local}:{API_PORT}");
     let sender = state.clone();
     let on_line = move |line: &str| {
         let rest = line.strip_prefix("Forwarding from 127.0.0.1:").unwrap_or_default();
@@ -82,7 +102,8 @@ async fn forward_once(
             sender.send_replace(State { port: Some(port), last_error: None });
         }
     };
-    let started = kubectl.start(&["port-forward", "--address=127.0.0.1", &pod, &ports], on_line);
+    let started =
+        kubectl.start(&["port-forward", "--address=127.0.0.1", resource, &ports], on_line);
     let mut forward = match started {
         Ok(forward) => forward,
         Err(error) => return error.to_string(),

@@ -278,7 +278,7 @@ impl Site {
     /// Starts a port forward to the gate, if its pod has started.
     pub(super) fn forward(&self, token: &str) -> Option<Forward> {
         let (pod, _) = self.control.as_ref()?;
-        Some(Forward::start(self.kubectl.clone(), pod.clone(), token))
+        Some(Forward::start(self.kubectl.clone(), format!("pod/{pod}"), token))
     }
 
     /// Kubectl follows only the containers that run when it starts, so it is restarted for new

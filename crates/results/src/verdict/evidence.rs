@@ -6,8 +6,8 @@ use std::fmt;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, Comparison, DatacenterFilter, DatacenterMetrics, Figures, LoadCause, Source,
-    SparseHistogram, Threshold, ThresholdResult, Unit, judge, matches_any,
+    Aggregate, BuiltIn, Comparison, DatacenterFilter, DatacenterMetrics, Figures, LoadCause,
+    Source, SparseHistogram, Threshold, ThresholdResult, Unit, judge, matches_any,
 };
 use hyperscale_plan::Plan;
 
@@ -58,6 +58,8 @@ pub enum Doubt {
     NoRequests,
     /// It covers this datacenter, which was left out.
     LeftOut(String),
+    /// It may have failed only because this datacenter started later than the others.
+    Delayed(String),
     /// This number of its requests were overdue when they were cancelled.
     Unanswered(u64),
     /// This number of iterations ended before recording its metric.
@@ -81,6 +83,9 @@ impl fmt::Display for Doubt {
             }
             Self::NoRequests => f.write_str("no request was sent in its time"),
             Self::LeftOut(datacenter) => write!(f, "{datacenter} was left out"),
+            Self::Delayed(datacenter) => {
+                write!(f, "{datacenter} started late, which alone could break it")
+            }
             Self::Unanswered(count) => {
                 write!(f, "{} could break it", many(*count, "unanswered request"))
             }
@@ -180,6 +185,7 @@ impl Evidence<'_> {
         let is_script = self.plan.is_script();
         let mut assessment = Assessment { judged, doubt: None, warning: None };
         if has_failed {
+            assessment.doubt = self.delayed(threshold, (scopes, sent), &workflows, over);
             return assessment;
         }
         let is_unanswered = sampled.could_break((0.0, 0), true, over);
@@ -226,6 +232,33 @@ impl Evidence<'_> {
         assessment.doubt =
             missing.or_else(unsent).or_else(unanswered).or_else(unreported).or_else(silent);
         assessment
+    }
+
+    /// The late datacenter, if a lower limit on a rate or a count would hold without its delay.
+    fn delayed(
+        &self,
+        threshold: &Threshold,
+        (scopes, sent): (&[DatacenterMetrics<'_, SparseHistogram>], &[&DatacenterLoad]),
+        workflows: &BTreeSet<usize>,
+        over: Duration,
+    ) -> Option<Doubt> {
+        let loads = sent.iter().flat_map(|one| {
+            workflows.iter().filter_map(move |index| Some((one, one.workflows.get(*index)?)))
+        });
+        let (late, load) = loads.max_by_key(|(_, load)| load.behind)?;
+        let is_floor = matches!(threshold.op, Comparison::Greater | Comparison::GreaterEqual);
+        (is_floor && !load.behind.is_zero() && max_missing(self.plan) < 1.0).then_some(())?;
+        let could_hold = match (threshold.aggregate, threshold.during) {
+            (Aggregate::Rate, None) => {
+                let over = over.saturating_sub(load.behind);
+                judge(threshold, self.plan.names(), scopes, over, true).holds
+            }
+            (Aggregate::Rate | Aggregate::Count, Some((from, _))) => {
+                from < load.running.0 + load.behind
+            }
+            _ => false,
+        };
+        could_hold.then(|| Doubt::Delayed(late.datacenter.clone()))
     }
 
     /// The load that a threshold needs and did not get. `own` has the profiles of its workflows in

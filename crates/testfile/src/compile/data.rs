@@ -162,17 +162,11 @@ impl<'n> Compiler<'n> {
                 let arrivals = || workflow.load.arrivals().map(|arrivals| arrivals.total());
                 workflow.load.iterations().or_else(arrivals)
             });
-            let (most, parts) = (iterations.max().unwrap_or(0), readers.len() as u64);
-            if most.saturating_mul(parts) > rows {
+            let planned = iterations.fold(0, u64::saturating_add);
+            if planned > rows {
                 let message = format!("`{name}` has too few rows: {rows}");
-                let each = if parts == 1 {
-                    format!("the load plans {most} iterations, and each needs its own row")
-                } else {
-                    format!(
-                        "{parts} workflows that use it have equal parts of them, and one plans \
-                         {most} iterations, each with a row of its own"
-                    )
-                };
+                let each =
+                    format!("the load plans {planned} iterations, and each needs its own row");
                 self.collector.push(
                     Draft::warning(key.span, message)
                         .note(each)

@@ -950,7 +950,7 @@ fn the_share_of_load_that_may_be_missing_is_a_percentage() {
 }
 
 #[test]
-fn dat_01_workflows_that_share_rows_are_warned_of_their_part() {
+fn dat_01_workflows_that_share_rows_are_warned_if_they_need_more_together() {
     let file = |iterations: u32| {
         format!(
             "target: http://h\ndata: {{ users: {{ values: [ 1, 2, 3, 4 ], pick: unique }} }}\n\
@@ -965,8 +965,8 @@ fn dat_01_workflows_that_share_rows_are_warned_of_their_part() {
         format!("{:?}", compiled.warnings).contains("too few rows")
     };
 
-    assert!(!warned(2), "each workflow has two of the four rows");
-    assert!(warned(3), "all together four iterations, and `b` has no row for its third");
+    assert!(!warned(3), "`b` gets the rows that `a` leaves");
+    assert!(warned(4));
 }
 
 #[test]

@@ -127,6 +127,9 @@ pub(crate) struct NodeArgs {
     /// at 95 % [default: the limit of the container, or all]
     #[arg(long, value_name = "SIZE", value_parser = values::size, env = "HYPERSCALE_MEMORY")]
     pub(crate) memory: Option<u64>,
+    /// Container of a worker on Kubernetes. Managers that may `get` its pod replace it at once if it crashes
+    #[arg(long, value_name = "NAMESPACE/POD/CONTAINER", env = "HYPERSCALE_CONTAINER")]
+    pub(crate) container: Option<String>,
     /// Targets that a worker may connect to: names, IP addresses or networks, with or without a port,
     /// such as *.example.com or 10.0.0.0/8:443; repeatable [default: all except link-local addresses and
     /// the cluster itself]

@@ -1,0 +1,125 @@
+//! Hands the windows of a job to the gate's own outputs, so that none is added up twice.
+//!
+//! The owner first *claims* windows, and releases them once a majority of gates has stored the
+//! claim. The next owner thus knows all that may have been sent, and an owner that is frozen or cut
+//! off sends nothing more.
+
+use std::time::Duration;
+
+use hyperscale_api::RequestErrorKind;
+use hyperscale_model::{Fence, JobId};
+use hyperscale_wire::Revision;
+use serde::{Deserialize, Serialize};
+
+use crate::Gate;
+use crate::owner::OwnedJob;
+use crate::replicas::Change;
+use crate::reply::{Reply, RequestId};
+use crate::watching::{ChartCursor, ChartUpdate};
+
+/// How far the owners of a job have exported it, in job time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Exported {
+    /// The outputs have taken the windows up to here.
+    pub certainly: Duration,
+    /// No later window has left a gate.
+    pub at_most: Duration,
+}
+
+/// Response to [`Request::Export`](crate::Request::Export).
+#[derive(Debug, Clone, PartialEq)]
+pub struct Export {
+    /// The windows to send; `None` while there are none, or their claim is not stored yet.
+    pub update: Option<ChartUpdate>,
+    /// What earlier owners have sent.
+    pub inherited: Exported,
+    /// Set if the job has ended. Its result has the remaining windows.
+    pub is_over: bool,
+}
+
+/// The export of a job by its current owner.
+#[derive(Debug, Default)]
+pub(super) struct Exporting {
+    pub(super) inherited: Exported,
+    /// The last claim of any owner that replicas have got.
+    pub(super) claimed: Option<Exported>,
+    pending: Option<Claim>,
+}
+
+#[derive(Debug)]
+struct Claim {
+    after: ChartCursor,
+    update: ChartUpdate,
+    /// The position of the replicas that includes the claim, once it has one.
+    position: Option<u64>,
+}
+
+impl Exporting {
+    /// `shown` is the bound to assume if the claims are unknown, as they are after an owner of an
+    /// earlier release.
+    pub(super) fn taken_over(claimed: Option<Exported>, shown: Duration) -> Self {
+        let guess =
+            Exported { certainly: shown.saturating_sub(Duration::from_secs(2)), at_most: shown };
+        Self { inherited: claimed.unwrap_or(guess), claimed, pending: None }
+    }
+}
+
+impl OwnedJob {
+    fn claim(&mut self, after: ChartCursor, update: ChartUpdate, is_known_to_all: bool) {
+        let before = self.exporting.claimed.unwrap_or(self.exporting.inherited);
+        let at_most = before.at_most.max(update.seen.until);
+        // Late metrics change windows that were sent before; inherited ones are not sent again.
+        let first = Duration::from_millis(update.windows.first().map_or(0, |it| it.at_ms));
+        let inherited = Some(self.exporting.inherited.at_most).filter(|it| after.until < *it);
+        let claim = Exported { certainly: first.max(inherited.unwrap_or_default()), at_most };
+        if is_known_to_all {
+            self.exporting.claimed = Some(claim);
+            self.changes.push(Change::Exported(claim));
+        }
+        self.statistics.is_dirty = true;
+        self.exporting.pending = Some(Claim { after, update, position: None });
+    }
+
+    /// Notes that the changes so far have got their positions.
+    pub(crate) fn on_changes_added(&mut self) {
+        if let Some(claim) = &mut self.exporting.pending {
+            claim.position.get_or_insert(self.replication.position());
+        }
+    }
+}
+
+impl Gate {
+    pub(crate) fn list_owned(&mut self, id: RequestId) {
+        let owned = self.live.iter().map(|(job, live)| (*job, live.fence)).collect();
+        self.reply(id, Reply::Owned(owned));
+    }
+
+    pub(crate) fn export(&mut self, id: RequestId, job: JobId, fence: Fence, after: ChartCursor) {
+        let is_known_to_all = self.peers.revision() >= Revision::RECOVERY;
+        let live = self.live.get_mut(&job).filter(|live| live.fence == fence);
+        let Some((live, state)) = live.zip(self.state.jobs.get(&job)) else {
+            return self.reply_error(id, RequestErrorKind::NotFound, "another gate owns the job");
+        };
+        let is_over = state.ended.is_some();
+        let update = match live.exporting.pending.take().filter(|claim| claim.after == after) {
+            // No other owner can follow.
+            _ if is_over => Some(live.new_charts(job, state, after)),
+            Some(claim) if claim.position.is_some_and(|it| it <= live.replication.promised()) => {
+                Some(claim.update)
+            }
+            Some(claim) => {
+                live.exporting.pending = Some(claim);
+                None
+            }
+            None => {
+                let update = live.new_charts(job, state, after);
+                if !update.windows.is_empty() {
+                    live.claim(after, update, is_known_to_all);
+                }
+                None
+            }
+        };
+        let inherited = live.exporting.inherited;
+        self.reply(id, Reply::Export(Box::new(Export { update, inherited, is_over })));
+    }
+}

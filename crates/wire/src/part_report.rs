@@ -1,0 +1,182 @@
+//! What a leader tells the owner of a job about its part.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hyperscale_metrics::LoadCause;
+use hyperscale_model::{
+    AttemptId, AttemptNumber, DeltaSeq, EndStatus, Fence, NodeId, PartId, ProgressSeq, ShardId,
+    WallTime, WorkflowIndex,
+};
+use hyperscale_plan::{Context, DataIndex, LoadKind, Pauses};
+use serde::{Deserialize, Serialize};
+
+use crate::{PartShare, StockReport};
+
+/// The progress of a part. Each report is complete, not incremental.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PartReport {
+    /// The part described.
+    pub part: PartId,
+    /// The leader's fence.
+    pub fence: Fence,
+    /// Orders the reports under that fence.
+    pub seq: ProgressSeq,
+    /// The workflows, in the plan's order.
+    pub workflows: Vec<WorkflowReport>,
+    /// Load that was not sent, as far as that is known.
+    pub gaps: Vec<Gap>,
+    /// Consumption of unique rows.
+    pub rows: Vec<RowsUsed>,
+    /// Workers of the datacenter that take part.
+    pub workers: u32,
+    /// Cores that the part holds.
+    pub cores: u32,
+    /// Requests in deltas that came after their attempt had been closed, and were not counted.
+    pub late_requests: u64,
+    /// The start of the part's clock, if it has started.
+    pub started: Option<WallTime>,
+    /// Attempts whose counted progress a new leader requests from the gate.
+    pub inquire: Vec<AttemptId>,
+    /// What its workflows have published, if other datacenters wait for it.
+    pub published: Context,
+    /// Workflows that the leader knows to have ended in all datacenters.
+    pub settled: BTreeSet<WorkflowIndex>,
+    /// The version of the job's steering that is committed in this datacenter.
+    #[serde(default)]
+    pub steered: u64,
+    /// The pauses of its loads.
+    #[serde(default)]
+    pub pauses: Pauses,
+    /// The job time of this report, if the leader knows it for certain.
+    #[serde(default)]
+    pub job_time: Option<Duration>,
+    /// Estimated wait for its first cores, from the plans of the running and queued jobs; `None` if
+    /// it is not waiting or there is no estimate.
+    #[serde(default)]
+    pub wait: Option<Duration>,
+    /// What it was granted, and what it waits for.
+    #[serde(default)]
+    pub share: PartShare,
+    /// The execution lease of its workers: a lost worker may have kept sending load for this long.
+    #[serde(default)]
+    pub lease: Option<Duration>,
+    /// Its stocks, if it has any.
+    #[serde(default)]
+    pub stocks: Vec<StockReport>,
+    /// As committed from [`GateToManager::AlignPart`].
+    #[serde(default)]
+    pub extended_by: Duration,
+    /// As committed from [`PartTerms`].
+    #[serde(default)]
+    pub may_move: bool,
+    /// Set if it starts no new attempts until it is offered again, because it may have moved.
+    #[serde(default)]
+    pub needs_offer: bool,
+}
+
+/// The progress of a workflow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkflowReport {
+    /// Its lifecycle state.
+    pub state: WorkflowState,
+    /// The job's time at which it started, if it has.
+    pub started: Option<Duration>,
+    /// The job's time at which it ended, if it has.
+    pub ended: Option<Duration>,
+    /// Set if it could start, and waits for the other datacenters.
+    #[serde(default)]
+    pub is_prepared: bool,
+}
+
+/// The lifecycle state of a workflow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WorkflowState {
+    /// It waits for other workflows.
+    Waiting,
+    /// It waits for cores.
+    Ready,
+    /// Its shards have workers and are being prepared.
+    Placed,
+    /// It sends load.
+    Running,
+    /// It has a final status.
+    Ended(EndStatus),
+}
+
+/// Load that was planned and not sent.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Gap {
+    /// The affected shard.
+    pub shard: ShardId,
+    /// Start, in job time.
+    pub from: Duration,
+    /// End, in job time.
+    pub to: Duration,
+    /// Missing iterations, for an arrival rate or a fixed number of iterations.
+    pub starts: u64,
+    /// Missing VU-seconds, for looping VUs.
+    pub vu_seconds: f64,
+    /// The reason for the gap.
+    pub cause: LoadCause,
+    /// The worker that was lost.
+    pub worker: NodeId,
+    /// The worker's display name; empty if unknown.
+    #[serde(default)]
+    pub worker_name: String,
+    /// Its position in the planned load. Leaders before 0.2.0 do not report it.
+    #[serde(default)]
+    pub stretch: Option<GapRange>,
+}
+
+impl Gap {
+    /// Sets the missing amount, given in iterations or, for looping VUs, in VU-microseconds.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
+    pub fn with_amount(self, kind: LoadKind, amount: u64) -> Self {
+        match kind {
+            LoadKind::Looping => Self { starts: 0, vu_seconds: amount as f64 / 1e6, ..self },
+            LoadKind::Iterations | LoadKind::Arrivals => {
+                Self { starts: amount, vu_seconds: 0.0, ..self }
+            }
+        }
+    }
+}
+
+/// The position of a gap in the planned load of its shard, in iterations or VU-microseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct GapRange {
+    /// The attempt that the gap follows.
+    pub attempt: AttemptNumber,
+    /// Planned load before the beginning of that attempt.
+    pub begins_at: u64,
+    /// Planned load before the end of the gap.
+    pub until: u64,
+    /// The factor by which the user had scaled the planned load.
+    pub scale: f64,
+    /// The VUs of the shard, if it has a fixed number of iterations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vus: Option<u64>,
+}
+
+/// Consumption of a unique source with `on_end: stop`. All other rows are unused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowsUsed {
+    /// Index of the source in the plan.
+    pub source: DataIndex,
+    /// Rows that iterations have drawn.
+    pub sent: u64,
+    /// Leased rows that may or may not have been drawn. They are not used again.
+    pub possibly_sent: u64,
+}
+
+/// The final report of a part.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PartResult {
+    /// The last report.
+    pub report: PartReport,
+    /// Its final status.
+    pub status: EndStatus,
+    /// Each attempt with the last delta that counts.
+    pub attempts: Vec<(AttemptId, DeltaSeq)>,
+}

@@ -1,0 +1,17 @@
+//! What a node understands, so that a cluster uses only what all of its nodes do.
+
+use serde::{Deserialize, Serialize};
+
+/// Counts the additions to messages, entries, and plans that a node must not skip. Unlike the
+/// version of the software, it tells any two releases apart that need it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Revision(pub u32);
+
+impl Revision {
+    /// Stocks, common starts, successions of ledgers, and parts that continue elsewhere. Nodes of
+    /// 0.2.0 or older report no revision, which reads as 0.
+    pub const RECOVERY: Self = Self(1);
+    /// The revision of this node.
+    pub const CURRENT: Self = Self::RECOVERY;
+}
