@@ -116,7 +116,10 @@ impl World {
         self.changes.requests += 1;
         let id = RequestId(u64::MAX / 2 - self.changes.requests);
         let stimulus = Stimulus::Request { id, request };
-        self.schedule(Duration::from_millis(1), Event::AtGate { gate, boot, stimulus });
+        self.schedule(
+            Duration::from_millis(1),
+            Event::AtGate { gate, boot, stimulus: Box::new(stimulus) },
+        );
         Some(id)
     }
 

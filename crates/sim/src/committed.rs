@@ -232,7 +232,11 @@ impl DecisionChecker {
                 (shard.iterations_used(&planned.load), planned.load.due_in_all(&shard.slice));
             // VUs stop when the unique rows are used up.
             let draws = shard.slice.within(&part.rows);
-            let has_rows = shard.rows_end() < UniqueRows::of(&plan, index).draws(&draws);
+            let has_rows = match part.free_draws(index) {
+                // What others held may have come back since; WRK-2 covers these loads.
+                Some(_) => false,
+                None => shard.rows_end() < UniqueRows::of(&plan, index).draws(&draws),
+            };
             let is_whole = planned.load.kind() == LoadKind::Iterations
                 && has_rows
                 && *status == EndStatus::Completed
@@ -336,7 +340,8 @@ impl DecisionChecker {
                 continue;
             }
             let since = *self.waiting.entry(id).or_insert(now);
-            if now > trouble.all.max(since) + STARTED_WITHIN {
+            let others = state.parts.get(&id.shard.part_id()).map(|part| part.start_wait);
+            if now > trouble.all.max(since) + STARTED_WITHIN + others.unwrap_or_default() {
                 return Err(format!("{id} has waited for its start since {since}"));
             }
         }

@@ -17,11 +17,13 @@ mod clocks;
 mod distance;
 mod leases;
 mod partial;
+mod recovery;
 mod sharing;
 mod spillover;
 mod splits;
 mod verdicts;
 mod voters;
+mod work;
 
 fn users(vus: u32, duration: Duration) -> Load {
     Load::ConstantVus { vus, duration }

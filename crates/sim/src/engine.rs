@@ -8,15 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_metrics::{LoadCause, LoadCounts, Recorder, Sample, WindowFigures};
+use hyperscale_metrics::{Leftover, LoadCause, LoadCounts, Recorder, Sample, WindowFigures};
 use hyperscale_model::{AttemptId, Outcome, SplitMix, Time};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{
-    Arrivals, LoadKind, LoadSteering, RowLease, StepIndex, UniqueRows, Workflow,
-};
+use hyperscale_plan::{Arrivals, LoadKind, LoadSteering, StepIndex, Supply, Workflow};
 use hyperscale_wire::{AttemptEnd, StopMode};
 use hyperscale_worker::{EngineCommand, EngineEvent, Preparation};
 
+use crate::draws::{Draw, Draws};
 use crate::open_requests::OpenRequests;
 use crate::sharing::{Quirk, Quirks};
 use crate::target::Route;
@@ -69,8 +68,7 @@ pub(crate) struct SentLoad {
     pub(crate) starts: u64,
     /// The steering version in effect.
     pub(crate) steered: u64,
-    /// The draws of unique rows, numbered across the whole job.
-    pub(crate) draws: Vec<u64>,
+    pub(crate) draws: Vec<Draw>,
 }
 
 #[derive(Debug)]
@@ -117,33 +115,13 @@ struct Run {
     iterations: u64,
     has_published: bool,
     draws: Option<Draws>,
+    /// Since when it has had a free VU and no draw.
+    starved_since: Option<Time>,
     quirk: Option<Quirk>,
     /// Requests in flight, if the world has a target.
     flights: Option<OpenRequests>,
     /// The load is over, and the attempt only waits for requests in flight.
     is_finishing: bool,
-}
-
-/// An attempt's position in the unique rows.
-#[derive(Debug)]
-struct Draws {
-    lease: RowLease,
-    /// The next draw, numbered within the slice. `end` is the first draw that has no row.
-    next: u64,
-    end: u64,
-}
-
-impl Draws {
-    fn make(&mut self, count: u64) -> Vec<u64> {
-        let last = self.next.saturating_add(count).min(self.lease.until.min(self.end));
-        let made = (self.next..last).filter_map(|local| self.lease.slice.global(local)).collect();
-        self.next = self.next.max(last);
-        made
-    }
-
-    const fn waits(&self) -> bool {
-        self.next >= self.lease.until && self.next < self.end
-    }
 }
 
 impl Run {
@@ -159,8 +137,15 @@ impl Run {
         self.draws.as_ref().map_or(counted, |draws| draws.next - draws.lease.from)
     }
 
-    /// Iterations not yet started, if their number is fixed.
+    fn has_drawn_iterations(&self) -> bool {
+        self.draws.as_ref().is_some_and(Draws::has_iterations)
+    }
+
+    /// Iterations not yet started, if their number is fixed. Drawn ones have no limit of their own.
     fn left(&self) -> Option<u64> {
+        if self.has_drawn_iterations() {
+            return Some(u64::MAX);
+        }
         let assignment = &self.preparation.assignment;
         let all = self.workflow()?.load.iterations_of(&assignment.slice)?;
         Some(all.saturating_sub(assignment.iterations_done.saturating_add(self.iterations)))
@@ -189,7 +174,7 @@ impl Run {
     }
 
     /// Returns how many of the iterations get rows, and their draws.
-    fn draw(&mut self, iterations: u64) -> (u64, Vec<u64>) {
+    fn draw(&mut self, iterations: u64) -> (u64, Vec<Draw>) {
         let Some(draws) = &mut self.draws else { return (iterations, Vec::new()) };
         let made = draws.make(iterations);
         (made.len() as u64, made)
@@ -269,6 +254,15 @@ impl Engine {
         self.runs.values().map(|run| &*run.preparation)
     }
 
+    /// Each attempt that draws from stocks, with the time since which it has starved if it runs.
+    pub(crate) fn drawing(&self) -> impl Iterator<Item = (&Preparation, &Draws, Option<Time>)> {
+        self.runs.values().filter_map(|run| {
+            let draws = run.draws.as_ref().filter(|draws| draws.holding.is_some())?;
+            let since = run.starved_since.filter(|_| matches!(run.phase, Phase::Running));
+            Some((&*run.preparation, draws, since))
+        })
+    }
+
     pub(crate) fn stalled(&self, now: Time) -> impl Iterator<Item = AttemptId> {
         self.runs.iter().filter(move |(_, run)| run.is_stalled(now)).map(|(id, _)| *id)
     }
@@ -327,6 +321,21 @@ impl Engine {
                     draws.lease.until = draws.lease.until.max(until);
                 }
             }
+            EngineCommand::Supply { attempt, batches, supply } => {
+                self.step(now, attempt);
+                if let Some(run) = self.runs.get_mut(&attempt)
+                    && let Some(Draws { holding: Some(holding), lease, .. }) = &mut run.draws
+                {
+                    holding.add(&batches);
+                    (lease.until, lease.supply) = (lease.until.max(holding.until()), supply);
+                    run.starved_since.take_if(|_| !batches.is_empty());
+                }
+            }
+            EngineCommand::TakeBack { attempt, keep } => {
+                let run = self.runs.get_mut(&attempt);
+                let draws = run.and_then(|run| Some(run.draws.as_mut()?.take_back(keep)));
+                self.events.extend(draws.map(|draws| EngineEvent::TakenBack { attempt, draws }));
+            }
             EngineCommand::Stop { attempt, mode, within } => self.stop(now, attempt, mode, within),
             EngineCommand::HandOver { attempt, at, within: _ } => {
                 self.wake(now, attempt);
@@ -353,11 +362,6 @@ impl Engine {
         let plan = Arc::clone(&preparation.plan);
         let steps = plan.steps.iter().zip(0..);
         let steps = steps.filter(|(step, _)| step.workflow == attempt.shard.workflow);
-        let unique = UniqueRows::of(&plan, attempt.shard.workflow);
-        let load = plan.workflow(attempt.shard.workflow).map(|workflow| &workflow.load);
-        let count = load.and_then(|load| load.iterations_of(&preparation.assignment.slice));
-        let is_leased =
-            count.is_some_and(|count| (1..count).contains(&preparation.assignment.rows.until));
         let quirk = self.behavior.quirks.of(attempt);
         let slowness =
             if let Some(Quirk::Slow { takes, .. }) = quirk { takes } else { Duration::ZERO };
@@ -384,13 +388,8 @@ impl Engine {
             carry: 0.0,
             iterations: 0,
             has_published: false,
-            draws: (!unique.is_empty() || is_leased).then(|| {
-                let lease = preparation.assignment.rows.clone();
-                let end = count
-                    .filter(|_| unique.is_empty())
-                    .unwrap_or_else(|| unique.draws(&lease.slice));
-                Draws { next: lease.from, end, lease }
-            }),
+            draws: Draws::of(&preparation),
+            starved_since: None,
             preparation,
         };
         self.runs.insert(attempt, run);
@@ -541,7 +540,9 @@ impl Engine {
                 run.counts.miss(LoadCause::ScaledDown, due.saturating_sub(count));
                 run.counts.surplus += count.saturating_sub(due).cast_signed();
                 run.counts.miss(LoadCause::NoFreeVu, dropped);
-                run.counts.miss(LoadCause::RowsLate, count - dropped - iterations);
+                let is_ample = run.draws.as_ref().is_none_or(|it| it.lease.supply == Supply::Ample);
+                let cause = if is_ample { LoadCause::RowsLate } else { LoadCause::RowsUsedUp };
+                run.counts.miss(cause, count - dropped - iterations);
             }
             LoadKind::Looping => {
                 let micros = u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(0);
@@ -556,7 +557,16 @@ impl Engine {
             }
             LoadKind::Iterations => {}
         }
-        let is_short = is_active && run.draws.as_ref().is_some_and(Draws::waits);
+        // A real VU asks only when it finds no draw.
+        let is_refused = count - dropped > iterations;
+        let is_short = is_active
+            && run
+                .draws
+                .as_ref()
+                .is_some_and(|it| it.waits() && (is_refused || it.holding.is_none()));
+        if is_short {
+            run.starved_since.get_or_insert(now);
+        }
         let between = (run.last_step, sent_until);
         if run.flights.is_some() {
             run.exchange(iterations, between, now);
@@ -581,7 +591,7 @@ impl Engine {
             });
         }
         if is_short {
-            self.events.push(EngineEvent::RowsWanted { attempt: id });
+            self.events.push(EngineEvent::RowsWanted { attempt: id, draws_made: run.draws_made() });
         }
         run.last_step = now;
         run.next_step = now + STEP;
@@ -601,7 +611,7 @@ impl Engine {
             let window = std::mem::replace(&mut run.window, at);
             self.events.push(EngineEvent::Window { attempt: id, window, figures, draws_made });
         }
-        let has_rows = run.draws.as_ref().is_none_or(|draws| draws.next < draws.end);
+        let has_rows = run.draws.as_ref().is_none_or(|draws| !draws.are_used_up());
         let is_done = left.is_some_and(|left| left == iterations || !has_rows)
             || run.load_time(now) >= duration;
         if let Some(until) = is_stopping {
@@ -615,10 +625,14 @@ impl Engine {
         {
             run.phase = Phase::Stopping { until: run.waits_until(now).unwrap_or(now + STEP) };
         } else if is_done {
-            let left = run.left().unwrap_or(0);
-            run.counts.due += left;
-            run.counts
-                .miss(if has_rows { LoadCause::MaxDuration } else { LoadCause::RowsUsedUp }, left);
+            let cause = if has_rows { LoadCause::MaxDuration } else { LoadCause::RowsUsedUp };
+            if run.has_drawn_iterations() {
+                run.counts.leftover = Some(Box::new(Leftover { cause, counters: Vec::new() }));
+            } else {
+                let left = run.left().unwrap_or(0);
+                run.counts.due += left;
+                run.counts.miss(cause, left);
+            }
             match run.waits_until(now) {
                 Some(until) => (run.phase, run.is_finishing) = (Phase::Stopping { until }, true),
                 None => self.end(now, id, AttemptEnd::Finished, false),
@@ -700,7 +714,8 @@ fn attempt_of(event: &EngineEvent) -> Option<AttemptId> {
         EngineEvent::Prepared { attempt }
         | EngineEvent::Unprepared { attempt, .. }
         | EngineEvent::Window { attempt, .. }
-        | EngineEvent::RowsWanted { attempt }
+        | EngineEvent::RowsWanted { attempt, .. }
+        | EngineEvent::TakenBack { attempt, .. }
         | EngineEvent::Progress { attempt, .. }
         | EngineEvent::Ended { attempt, .. } => Some(*attempt),
         EngineEvent::CoreLost { .. } => None,

@@ -11,7 +11,7 @@ use hyperscale_manager::state::Entry;
 use hyperscale_manager::{Manager, ManagerConfig};
 use hyperscale_model::{AttemptId, ClientId, DatacenterId, Incarnation, NodeId, Role, Time};
 use hyperscale_results::JobResult;
-use hyperscale_wire::{Assembly, BetweenPeers, Message, decode_value, ledger_chunks};
+use hyperscale_wire::{Assembly, BetweenPeers, Message, Process, decode_value, ledger_chunks};
 use hyperscale_worker::{EngineCommand, Preparation, Worker, WorkerConfig};
 
 use crate::clock::Clock;
@@ -90,6 +90,11 @@ pub(crate) enum Effect {
     },
     /// The worker has nothing left to do and leaves.
     Drained,
+    /// The node looks whether the process with this token has ended.
+    Examine {
+        token: u64,
+        asked_by: NodeId,
+    },
     /// The gate requests another gate's history.
     FetchHistory {
         from: NodeId,
@@ -226,6 +231,11 @@ impl Host {
         Incarnation(self.disk.0.borrow().incarnation)
     }
 
+    /// Identifies the node's current or last process.
+    pub(crate) const fn token(&self) -> u64 {
+        self.id.0 * 1_000_000 + self.boot
+    }
+
     pub(crate) const fn is_up(&self) -> bool {
         self.node.is_some()
     }
@@ -326,7 +336,9 @@ impl Host {
                 }
             }
             Role::Worker => {
-                let worker = Worker::new(WorkerConfig::new(self.cores));
+                let host = (self.id.0 % 2).to_string();
+                let process = Some(Process { host, token: self.token(), container: None });
+                let worker = Worker::new(WorkerConfig { process, ..WorkerConfig::new(self.cores) });
                 let (worker, engine) = (Box::new(worker), Box::new(engine));
                 self.node = Some(Node::Worker { worker, engine });
             }
@@ -363,7 +375,10 @@ impl Host {
                     Stimulus::Opened { peer, .. } => {
                         gate.handle(now, I::ManagerConnected { manager: peer });
                     }
-                    Stimulus::Closed { peer } => gate.handle(now, I::Disconnected { node: peer }),
+                    Stimulus::Closed { peer } => {
+                        ledger.handle(now, hyperscale_ledger::Input::Unlinked(peer));
+                        gate.handle(now, I::Disconnected { node: peer });
+                    }
                     Stimulus::Message {
                         from,
                         message:
@@ -418,6 +433,7 @@ impl Host {
                             Message::BetweenPeers(BetweenPeers::Ledger { number, offset, total, bytes }),
                     } => channel.receive(now, ledger, from, (number, offset, total), bytes),
                     Stimulus::Closed { peer } => {
+                        ledger.handle(now, hyperscale_ledger::Input::Unlinked(peer));
                         manager.handle(now, I::Disconnected { node: peer });
                     }
                     Stimulus::Message { from, message } => {
@@ -721,6 +737,9 @@ impl Host {
                 O::Removed | O::Leave => return PumpResult::Stopped,
                 O::Halt(unreadable) => effects.push(Effect::Broken(format!("{unreadable:?}"))),
                 O::Send { to, message } => effects.push(Effect::Send { to, message }),
+                O::Examine { process, asked_by } => {
+                    effects.push(Effect::Examine { token: process.token, asked_by });
+                }
                 O::Propose { proposal, entry } => {
                     if self.has(Mutation::SkipBarrier) && is_barrier(&entry) {
                         let index = ledger.status().applied + 1;
@@ -785,6 +804,9 @@ impl Host {
         for output in outputs {
             match output {
                 O::Send { to, message } => effects.push(Effect::Send { to, message }),
+                O::Examine { process, asked_by } => {
+                    effects.push(Effect::Examine { token: process.token, asked_by });
+                }
                 O::Engine(command) => {
                     match &command {
                         EngineCommand::Prepare(preparation) => {
@@ -797,7 +819,10 @@ impl Host {
                         | EngineCommand::Discard { attempt } => {
                             effects.push(Effect::Commanded { attempt: *attempt });
                         }
-                        EngineCommand::Lease { .. } | EngineCommand::LeaseRows { .. } => {}
+                        EngineCommand::Lease { .. }
+                        | EngineCommand::LeaseRows { .. }
+                        | EngineCommand::Supply { .. }
+                        | EngineCommand::TakeBack { .. } => {}
                     }
                     engine.command(now, command);
                 }

@@ -19,10 +19,12 @@ mod departed;
 #[cfg(test)]
 mod directed;
 mod disk;
+mod draws;
 mod engine;
 mod faults;
 mod histories;
 mod host;
+mod lost_ledgers;
 mod mutation;
 mod network;
 mod open_requests;
@@ -32,6 +34,7 @@ mod sharing;
 mod staged;
 mod target;
 mod twins;
+mod work;
 mod world;
 
 use std::fmt;

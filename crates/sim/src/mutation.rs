@@ -11,10 +11,11 @@ use hyperscale_metrics::{LoadCause, WindowFigures};
 use hyperscale_model::{
     AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, ProgressSeq, Time, Verdict,
 };
+use hyperscale_plan::Supply;
 use hyperscale_results::{JobResult, max_missing, verdict};
 use hyperscale_wire::{
     BetweenPeers, DatacenterStatus, GateToGate, GateToManager, ManagerToGate, ManagerToWorker,
-    Message, PartResult, StopReason, WorkerToManager,
+    Message, PartResult, RefusePart, StopReason, WorkerToManager,
 };
 
 use crate::Kind;
@@ -146,6 +147,16 @@ mutations! {
     IgnoreUnanswered = "ignore-unanswered",
     /// A gate accepts a job without recording the datacenters that it left out.
     ForgetLeftOut = "forget-left-out",
+    /// A closed link counts as proof that its worker has died.
+    TrustClosedLinks = "trust-closed-links",
+    /// Attempts never give unused draws back.
+    KeepDraws = "keep-draws",
+    /// Datacenters never pass numbers on to others.
+    KeepStocks = "keep-stocks",
+    /// Attempts end when no work is free, although others hold some.
+    EndWhenScarce = "end-when-scarce",
+    /// Gates do not learn that a datacenter has lost its majority or its ledger.
+    AwaitLostLedger = "await-lost-ledger",
 }
 
 impl Mutation {
@@ -185,6 +196,9 @@ impl Mutation {
             | Self::ShedLeases
             | Self::RaiseTooFar
             | Self::HoardWindows
+            | Self::TrustClosedLinks
+            | Self::KeepDraws
+            | Self::EndWhenScarce
             | Self::ForgetLostRows => Kind::Local,
             Self::ServeUnconfirmed
             | Self::SkipBarrier
@@ -199,6 +213,8 @@ impl Mutation {
             | Self::ChangeUnsettled
             | Self::FetchNothing
             | Self::ForgetWitness
+            | Self::KeepStocks
+            | Self::AwaitLostLedger
             | Self::WaitAlone => Kind::Cluster,
             Self::IgnoreScope
             | Self::IgnorePeak
@@ -316,7 +332,7 @@ impl Tampering {
             (
                 Mutation::RepeatIterations,
                 Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)),
-            ) => {
+            ) if assignment.rows.batches.is_none() => {
                 (assignment.iterations_done, assignment.rows.until) = (0, 0);
             }
             (
@@ -372,7 +388,38 @@ impl Tampering {
             (
                 Mutation::DrawAgain,
                 Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)),
-            ) => assignment.rows.from = 0,
+            ) => {
+                let earlier = assignment.attempt.number.0 > 1;
+                let batches = assignment.rows.batches.iter_mut().flatten().filter(|_| earlier);
+                batches.for_each(|batch| batch.firsts.fill(0));
+            }
+            (
+                Mutation::KeepDraws | Mutation::EndWhenScarce,
+                Message::ManagerToWorker(ManagerToWorker::SupplyAttempt { order, .. }),
+            ) => match order.supply {
+                _ if self.is(Mutation::KeepDraws) => order.recall = None,
+                Supply::Scarce => order.supply = Supply::UsedUp,
+                Supply::UsedUp | Supply::Ample => {}
+            },
+            (
+                Mutation::KeepStocks,
+                Message::GateToManager(GateToManager::SupplyPart { orders, .. }),
+            ) => {
+                orders.iter_mut().for_each(|order| order.cede = None);
+            }
+            (
+                Mutation::AwaitLostLedger,
+                Message::ManagerToGate(
+                    ManagerToGate::DatacenterStatus(status)
+                    | ManagerToGate::ProbeAck { status, .. },
+                ),
+            ) => status.stranded = None,
+            (
+                Mutation::AwaitLostLedger,
+                Message::ManagerToGate(ManagerToGate::PartRefused {
+                    why: RefusePart::Unknown, ..
+                }),
+            ) => return None,
             (
                 Mutation::ForgetLostRows,
                 Message::ManagerToGate(ManagerToGate::PartReport(report)),
@@ -545,6 +592,9 @@ pub(crate) fn fence_of(message: &mut Message) -> Option<&mut Fence> {
         | Message::GateToManager(GateToManager::StopWorkflow { fence, .. })
         | Message::GateToManager(GateToManager::SteerPart { fence, .. })
         | Message::GateToManager(GateToManager::SettleWorkflow { fence, .. })
+        | Message::GateToManager(GateToManager::SupplyPart { fence, .. })
+        | Message::GateToManager(GateToManager::AlignPart { fence, .. })
+        | Message::ManagerToWorker(ManagerToWorker::SupplyAttempt { fence, .. })
         | Message::ManagerToWorker(ManagerToWorker::SteerAttempt { fence, .. })
         | Message::ManagerToWorker(ManagerToWorker::LeaseRows { fence, .. })
         | Message::ManagerToWorker(ManagerToWorker::LeaseGranted { fence, .. })

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyperscale_gate::state::{Job, JobEnd, State as GateState, Steer};
 use hyperscale_gate::{Reply, read_entry};
+use hyperscale_manager::state::index_of;
 use hyperscale_metrics::Delta;
 use hyperscale_model::{
     AttemptId, DatacenterId, EndStatus, Fence, JobId, NodeId, PartId, PartIndex, Role, Time,
@@ -12,7 +13,6 @@ use hyperscale_model::{
 };
 use hyperscale_plan::{
     Context, DataIndex, DataSource, Datacenters, Load, LoadKind, Plan, Slice, Split, Steering,
-    UniqueRows,
 };
 use hyperscale_results::{JobResult, RowsView};
 use hyperscale_wire::{GateToManager, ManagerToWorker, Message, decode_value};
@@ -24,6 +24,7 @@ use crate::committed::{DecisionChecker, SteeringChange, Trouble};
 use crate::departed::DepartedNodes;
 use crate::engine::SentLoad;
 use crate::host::{Host, Node, is_barrier};
+use crate::lost_ledgers::LostLedgers;
 use crate::mutation::fence_of;
 use crate::scenario::{Scenario, datacenter_name};
 use crate::sharing::{CheckContext, Quirks, Sharing, SharingChecker};
@@ -125,6 +126,8 @@ struct JobTruth {
     shown: Option<LastView>,
     /// The unique rows that were sent, by source.
     rows: BTreeMap<DataIndex, BTreeSet<u64>>,
+    /// The drawn iterations that have begun, with their part if each has the whole load.
+    iterations: BTreeSet<(Option<PartIndex>, WorkflowIndex, u64)>,
 }
 
 #[derive(Debug)]
@@ -152,6 +155,7 @@ pub(crate) struct Oracle {
     last_entry: u64,
     /// Minimum number of gates that hold data stored by a quorum of the current or previous voters.
     majority: usize,
+    pub(crate) lost_ledgers: LostLedgers,
     /// For each datacenter and fencing token: the leader, its boot number, and its start time.
     leaders: BTreeMap<(Option<usize>, Fence), (NodeId, u64, Time)>,
 }
@@ -175,6 +179,7 @@ impl Oracle {
             gates: GateState::default(),
             last_entry: 0,
             majority: scenario.gates / 2 + 1,
+            lost_ledgers: LostLedgers::default(),
             leaders: BTreeMap::new(),
         }
     }
@@ -345,21 +350,23 @@ impl Oracle {
         users.max().map_or(0, u64::from)
     }
 
-    /// Checks that no unique row is drawn twice.
+    /// Checks that no unique row and no shared iteration is drawn twice.
     fn on_rows(&mut self, plan: &Plan, sent: &SentLoad) -> CheckResult {
-        let shard = sent.attempt.shard;
-        let unique = UniqueRows::of(plan, shard.workflow);
+        let (attempt, shard) = (sent.attempt, sent.attempt.shard);
         let truth = self.jobs.entry(shard.job).or_default();
-        for (source, _) in unique.ending(&Slice::whole()) {
-            let rows = truth.rows.entry(source).or_default();
-            for draw in &sent.draws {
-                let Some(row) = unique.row(source, *draw) else {
-                    return Err(format!("DAT-01: draw {draw} of {} finds no row", sent.attempt));
-                };
-                if !rows.insert(row) {
-                    let attempt = sent.attempt;
-                    return Err(format!("DAT-01: row {row} is sent twice, now by {attempt}"));
-                }
+        for &(source, row) in sent.draws.iter().flat_map(|draw| &draw.rows) {
+            let Some(row) = row.filter(|row| *row < plan.data[source.get()].rows) else {
+                return Err(format!("DAT-01: a draw of {attempt} finds no row"));
+            };
+            if !truth.rows.entry(source).or_default().insert(row) {
+                return Err(format!("DAT-01: row {row} is sent twice, now by {attempt}"));
+            }
+        }
+        let total = plan.workflow(shard.workflow).and_then(|it| it.load.iterations());
+        let copy = (plan.run.split == Split::Each).then_some(shard.part);
+        for number in sent.draws.iter().filter_map(|draw| draw.iteration) {
+            if Some(number) >= total || !truth.iterations.insert((copy, shard.workflow, number)) {
+                return Err(format!("WRK-1: {attempt} runs iteration {number} of {total:?} again"));
             }
         }
         Ok(())
@@ -597,7 +604,8 @@ impl Oracle {
                 return Err(format!("INV-1: {node} and {} lead under {fence}", host.id));
             }
             let log = self.logs.get(&host.dc_index);
-            if !log.and_then(|log| log.get(&fence.0)).is_some_and(|entry| is_barrier(entry)) {
+            if !log.and_then(|log| log.get(&index_of(fence))).is_some_and(|entry| is_barrier(entry))
+            {
                 return Err(format!("INV-1: {} leads under {fence}, which is no barrier", host.id));
             }
             if manager.leading_at(host.clock.local(now)).is_some() {
@@ -657,6 +665,8 @@ impl Oracle {
         self.check_leases(now, hosts)?;
         self.check_reach(now, hosts)?;
         self.gone.check(now, hosts)?;
+        self.lost_ledgers.check((now, trouble.all), &self.gates)?;
+        crate::work::check_supply((now, trouble.all), &self.gates, hosts)?;
         let awake = || hosts.values().filter(|host| host.is_up() && !host.is_frozen);
         for (id, since) in awake().flat_map(|host| &host.owed) {
             if now > *since + RESPONDED_WITHIN {
@@ -692,6 +702,7 @@ impl Oracle {
                 Some(Node::Manager { manager, .. }) => Some(manager),
                 Some(Node::Gate { .. } | Node::Worker { .. }) | None => None,
             });
+            let managers = managers.filter(|_| !self.lost_ledgers.is_lost(dc_index));
             if let Some(manager) = managers.max_by_key(|manager| manager.leading()) {
                 let name = datacenter_name(dc_index);
                 decided.on_time(now, trouble, &self.gates, &name, manager.state(), plans)?;
@@ -709,6 +720,18 @@ impl Oracle {
             }
         }
         Ok(())
+    }
+
+    /// Records that a datacenter will never commit an entry again.
+    pub(crate) fn on_ledger_lost(&mut self, now: Time, dc_index: usize) {
+        self.lost_ledgers.on_loss(now, dc_index, &self.gates);
+    }
+
+    /// Records that new managers take the place of all earlier ones of a datacenter.
+    pub(crate) fn on_ledger_replaced(&mut self, dc_index: usize) {
+        self.lost_ledgers.on_replacement(dc_index);
+        self.logs.remove(&Some(dc_index));
+        self.leaders.retain(|(of, _), _| *of != Some(dc_index));
     }
 
     /// Records that a datacenter's leader responded to a gate's probe.
@@ -769,6 +792,8 @@ impl Oracle {
                     | Message::GateToManager(GateToManager::StopPart { part, .. })
                     | Message::GateToManager(GateToManager::StopWorkflow { part, .. })
                     | Message::GateToManager(GateToManager::SettleWorkflow { part, .. })
+                    | Message::GateToManager(GateToManager::SupplyPart { part, .. })
+                    | Message::GateToManager(GateToManager::AlignPart { part, .. })
                     | Message::GateToManager(GateToManager::SteerPart { part, .. }) => *part,
                     _ => return None,
                 };
@@ -813,8 +838,10 @@ impl Oracle {
                 workflow.is_some_and(|workflow| workflow.name == *name)
             }),
         };
-        let is_missing =
-            job.parts.iter().any(|(_, end)| end.as_ref().is_some_and(|e| e.is_missing));
+        let is_missing = job.parts.iter().any(|(target, end)| {
+            end.as_ref().is_some_and(|e| e.is_missing)
+                && !self.lost_ledgers.has_hit(&target.datacenter)
+        });
         if is_missing && truth.ended.is_none() && now > trouble + MISSED {
             return Err(format!("INV-6: a part of {id} is given up, and nothing was in its way"));
         }
@@ -865,7 +892,7 @@ impl Oracle {
             return Err(format!("INV-12: {id} ended without a stored result"));
         };
         self.check_rows(id, result)?;
-        let (kept, wanted) = (job.current_parts().count(), &result.plan.run.datacenters);
+        let (kept, wanted) = (job.latest_parts().count(), &result.plan.run.datacenters);
         let asked_for = match wanted {
             Datacenters::Choose(count) => kept.max(usize::from(*count)),
             Datacenters::All | Datacenters::Named(_) => kept + job.left_out.len(),

@@ -41,6 +41,8 @@ pub(crate) struct Scenario {
     pub(crate) drift: u64,
     /// Extra delay between gates and between datacenters. Jitter can double it.
     pub(crate) distance: Duration,
+    /// Set if nodes can prove the deaths of workers.
+    pub(crate) has_witnesses: bool,
     /// Wall-clock offsets of some nodes, in milliseconds.
     pub(crate) ahead: BTreeMap<NodeId, i64>,
     /// The target that all workers share. Without one, each request ends at once, according to
@@ -125,13 +127,15 @@ pub(crate) struct Faults {
     pub(crate) resize: bool,
     /// Gates and managers start from old copies of their disks.
     pub(crate) restore: bool,
+    /// Once, a datacenter loses the disks of all managers or of a majority, and later gets new ones.
+    pub(crate) lose_datacenter: bool,
     /// The mean time from one fault to the next, in milliseconds.
     pub(crate) pause: u64,
 }
 
 impl Faults {
     /// The name of each kind, in the order of `all`.
-    pub(crate) const NAMES: [&str; 23] = [
+    pub(crate) const NAMES: [&str; 24] = [
         "crash-gate",
         "crash-manager",
         "crash-worker",
@@ -155,9 +159,10 @@ impl Faults {
         "cut-some",
         "resize",
         "restore",
+        "lose-datacenter",
     ];
 
-    fn all(&mut self) -> [&mut bool; 23] {
+    fn all(&mut self) -> [&mut bool; 24] {
         [
             &mut self.crash_gate,
             &mut self.crash_manager,
@@ -182,6 +187,7 @@ impl Faults {
             &mut self.cut_some,
             &mut self.resize,
             &mut self.restore,
+            &mut self.lose_datacenter,
         ]
     }
 
@@ -210,6 +216,7 @@ impl Faults {
             cut_some: false,
             resize: false,
             restore: false,
+            lose_datacenter: false,
             cut_gate: false,
             pause: 0,
         };
@@ -262,6 +269,11 @@ impl Scenario {
         let mut operator = SplitMix::new(seed.rotate_left(56));
         faults.resize = with_faults && kind == Kind::Cluster && operator.chance(0.3);
         faults.restore = with_faults && kind == Kind::Cluster && operator.chance(0.25);
+        // The operator of the other three expects a ledger to last.
+        faults.lose_datacenter = with_faults
+            && kind == Kind::Cluster
+            && !(faults.resize || faults.restore || faults.replace)
+            && operator.chance(0.5);
         // This fault relies on other gates, and a resize may leave none.
         faults.cut_gate &= !faults.resize;
         let tests = between(&mut random, 1, if kind == Kind::Local { 4 } else { 7 });
@@ -289,6 +301,7 @@ impl Scenario {
             snapshot_after: [20, 200, 10_000][pick(&mut random, 3)],
             drift: if random.chance(0.5) { 300 } else { 0 },
             distance: draw_distance(seed, kind),
+            has_witnesses: operator.chance(0.5),
             ahead: BTreeMap::new(),
             target: None,
         }

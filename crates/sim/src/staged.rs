@@ -111,6 +111,7 @@ pub(crate) fn scenario(gates: usize, datacenters: Vec<Datacenter>, tests: Vec<Te
         distance: Duration::ZERO,
         ahead: BTreeMap::new(),
         target: None,
+        has_witnesses: false,
     }
 }
 

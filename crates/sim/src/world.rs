@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyperscale_gate::{Reply, Request, RequestId};
 use hyperscale_model::{AttemptId, NodeId, PartId, Role, SplitMix, Time};
 use hyperscale_wire::{
-    FrameDecoder, GateToManager, ManagerToGate, ManagerToWorker, Message, decode_message,
+    FrameDecoder, GateToManager, ManagerToGate, ManagerToWorker, Message, Witness, decode_message,
     encode_frame,
 };
 
@@ -24,7 +24,7 @@ use crate::host::{Effect, Host, Node, Settings, Stimulus};
 use crate::mutation::{Mutation, Tampering, fence_of};
 use crate::network::{Frame, Network};
 use crate::oracle::Oracle;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, pick};
 use crate::target::Route;
 
 /// Node IDs: gates count from 1; each datacenter has a block of 100 for its managers and workers.
@@ -49,11 +49,13 @@ pub(crate) enum Event {
     Arrive(Frame),
     Start { node: NodeId },
     ClientStep,
-    AtGate { gate: NodeId, boot: u64, stimulus: Stimulus },
+    AtGate { gate: NodeId, boot: u64, stimulus: Box<Stimulus> },
     AtClient { id: RequestId, reply: Box<Reply> },
     Fetched { gate: NodeId, boot: u64, from: NodeId, results: Results },
     Fault,
     CrashLeader,
+    LoseLedger,
+    ReplaceLedger { dc_index: usize },
     Resume { node: NodeId },
     Heal { edges: Vec<(NodeId, NodeId)> },
     Die { edge: (NodeId, NodeId), period: Duration },
@@ -223,6 +225,14 @@ impl World {
         world.schedule(calm - Time::ZERO, Event::Calm);
         world.network.loss = if world.scenario.faults.lossy { 0.05 } else { 0.0 };
         world.plan_fault();
+        if world.scenario.faults.lose_datacenter {
+            // While some test runs, and so that the new managers start before the calm phase.
+            let first = world.scenario.tests.iter().map(|test| test.submit_at).min();
+            let at = first.unwrap_or_default() + Duration::from_millis(world.random.below(20_000));
+            if at + Duration::from_secs(110) < calm {
+                world.schedule(at - Time::ZERO, Event::LoseLedger);
+            }
+        }
         if options.falls {
             world.schedule(LEADER_CRASH_INTERVAL, Event::CrashLeader);
         }
@@ -391,7 +401,7 @@ impl World {
             Event::ClientStep => self.step_client(),
             Event::AtGate { gate, boot, stimulus } => {
                 if self.hosts.get(&gate).is_some_and(|host| host.boot == boot && host.is_up()) {
-                    self.stimulate(gate, stimulus);
+                    self.stimulate(gate, *stimulus);
                 }
             }
             Event::AtClient { id, reply } => self.reply_to_client(id, &reply),
@@ -400,6 +410,13 @@ impl World {
             }
             Event::Fault => self.fault(),
             Event::CrashLeader => self.crash_leader(),
+            Event::LoseLedger => {
+                let count = self.scenario.datacenters.len();
+                let (dc_index, is_whole) = (pick(&mut self.random, count), self.random.chance(0.5));
+                let pause = Duration::from_millis(self.random.below(110_000));
+                self.lose_ledger(dc_index, is_whole, pause);
+            }
+            Event::ReplaceLedger { dc_index } => self.replace_ledger(dc_index),
             Event::Resume { node } => self.resume(node),
             Event::Heal { edges } => {
                 self.network.cuts.retain(|edge| !edges.contains(edge));
@@ -775,6 +792,7 @@ impl World {
                         self.fail(what);
                     }
                 }
+                Effect::Examine { token, asked_by } => self.examine(node, token, asked_by),
                 Effect::FetchHistory { from } => self.begin_fetch(node, from),
                 Effect::Outdated => self.on_outdated(node),
                 Effect::Stored(result) => {
@@ -806,6 +824,19 @@ impl World {
         }
         if is_undecided {
             self.check_decided(node);
+        }
+    }
+
+    /// Answers whether a process has ended. A third of the workers have no witness.
+    fn examine(&mut self, witness: NodeId, token: u64, asked_by: NodeId) {
+        let is_alive = self.hosts.values().any(|host| host.is_up() && host.token() == token);
+        let is_seen = self.scenario.has_witnesses && !token.is_multiple_of(3);
+        if is_seen && (!is_alive || self.tampering.is(Mutation::TrustClosedLinks)) {
+            let message = Message::from(Witness::ProcessEnded { token });
+            match encode_frame(&message) {
+                Ok(bytes) if witness != asked_by => self.send(witness, asked_by, bytes, false),
+                _ => self.stimulate(witness, Stimulus::Message { from: witness, message }),
+            }
         }
     }
 
@@ -872,7 +903,7 @@ impl World {
             if let Stimulus::Request { request: Request::Submit { .. }, .. } = &stimulus {
                 self.note(|| "the client submits".to_owned());
             }
-            self.schedule(delay, Event::AtGate { gate, boot, stimulus });
+            self.schedule(delay, Event::AtGate { gate, boot, stimulus: Box::new(stimulus) });
         }
     }
 
@@ -932,6 +963,8 @@ fn authority(host: &Host, message: &Message) -> Option<String> {
         | Message::GateToManager(GateToManager::StopPart { part, .. })
         | Message::GateToManager(GateToManager::StopWorkflow { part, .. })
         | Message::GateToManager(GateToManager::SettleWorkflow { part, .. })
+        | Message::GateToManager(GateToManager::SupplyPart { part, .. })
+        | Message::GateToManager(GateToManager::AlignPart { part, .. })
         | Message::GateToManager(GateToManager::SteerPart { part, .. }) => *part,
         _ => return None,
     };

@@ -29,6 +29,10 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::FakeProgress
         | Mutation::ShedLeases
         | Mutation::HoardWindows
+        | Mutation::TrustClosedLinks
+        | Mutation::KeepDraws
+        | Mutation::KeepStocks
+        | Mutation::AwaitLostLedger
         | Mutation::RaiseTooFar => return None,
         Mutation::ForgetBlobs | Mutation::EarlyCompletion => 0,
         Mutation::EarlyRedispatch
@@ -41,20 +45,19 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::ForgetCopies
         | Mutation::ProgressByFence => 1,
         Mutation::ForgetGaps => 2,
+        Mutation::EndWhenScarce => 47,
         Mutation::OldSteering
         | Mutation::IgnoreLeadershipLoss
         | Mutation::StretchLease
         | Mutation::OutliveStops => 3,
         Mutation::AcceptLowerFence | Mutation::SentProbeIsLife | Mutation::WaitAlone => 5,
         Mutation::LoseWrites | Mutation::LoseCheckpoints | Mutation::LoseChanges => 7,
-        Mutation::ServeUnconfirmed
-        | Mutation::ForgetAbort
-        | Mutation::DrawAgain
-        | Mutation::RelieveEarly => 8,
+        Mutation::ServeUnconfirmed | Mutation::DrawAgain | Mutation::RelieveEarly => 8,
         Mutation::StartEmpty => 9,
         Mutation::ForgetLostRows | Mutation::RecomputeContext | Mutation::IgnoreLease => 17,
-        Mutation::RepeatIterations => 32,
         Mutation::DropResult => 65,
+        Mutation::ForgetAbort => 114,
+        Mutation::RepeatIterations => 153,
         Mutation::IgnoreScope => 67_202,
         Mutation::IgnorePeak => 676_690,
         Mutation::IgnoreLostRequests => 1_078_128,

@@ -103,7 +103,7 @@ fn a_datacenter_that_is_left_out_stays_in_the_plan() {
 #[test]
 fn iterations_that_find_no_time_after_a_loss_are_missing_because_of_it() {
     let (vus, max_duration) = (2, seconds(20));
-    let shared = Load::SharedIterations { vus, total: 60, max_duration };
+    let shared = Load::SharedIterations { vus, total: 60, max_duration: seconds(17) };
     for load in [shared, Load::PerVuIterations { vus, iterations: 30, max_duration }] {
         let case = case(1, 2, load, latency_below_limit(95.0));
         let CaseRun { result, .. } = run(&case, Verdict::Passed, kill_a_worker(3));

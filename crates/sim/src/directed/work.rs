@@ -1,0 +1,100 @@
+//! Shared iterations go to whichever worker or datacenter has a free VU.
+
+use hyperscale_plan::expr::{Expr, Var};
+use hyperscale_plan::{Action, DataIndex, DataSource, OnEnd, Pause, Per, Pick, Step, Workflow};
+
+use super::*;
+
+/// Three VUs share 300 iterations, in datacenters whose workers have these cores.
+fn sharing(workers: &[&[u32]], mutation: Option<Mutation>) -> World {
+    let load = Load::SharedIterations { vus: 3, total: 300, max_duration: seconds(56) };
+    let datacenters = workers.iter().map(|cores| datacenter(1, cores)).collect();
+    let mut world = world(scenario(1, datacenters, vec![test(0, 3, load)]), 31, mutation);
+    world.trouble_until = Time::ZERO;
+    world
+}
+
+#[test]
+fn uneven_shares_of_vus_run_all_iterations_in_the_time_of_one_machine() {
+    // Each VU runs two iterations a second; alone, one would need 75 s for half of them.
+    for workers in [&[&[1, 1][..]][..], &[&[1], &[1]], &[&[1], &[1], &[1], &[1]]] {
+        let mut world = sharing(workers, None);
+
+        world.finish();
+
+        let account = &world.result("test-0").summary.account[0];
+        assert_eq!(
+            (account.iterations, account.causes.len()),
+            (300, 0),
+            "{workers:?}: {account:?}"
+        );
+    }
+}
+
+#[test]
+fn wrk_2_work_that_is_left_reaches_a_free_vu() {
+    let mut world = sharing(&[&[1], &[1]], Some(Mutation::KeepStocks));
+
+    world.run_until(at(70));
+
+    assert!(world.broken().is_some_and(|what| what.starts_with("WRK-2")), "{:?}", world.broken());
+}
+
+#[test]
+fn wrk_2_unused_draws_are_taken_from_a_slow_workflow() {
+    let broken = |mutation| {
+        let mut job = test(0, 3, users(1, seconds(40)));
+        let blob = bytes::Bytes::from(
+            "[1]
+"
+            .repeat(50),
+        );
+        job.plan.data.push(DataSource {
+            name: "d".to_owned(),
+            blob: hyperscale_blobs::hash_of(&blob),
+            rows: 50,
+            columns: None,
+            pick: Pick::Unique,
+            on_end: OnEnd::Stop,
+            per: Per::Iteration,
+        });
+        job.blobs.push(blob);
+        let slow = &mut job.plan.workflows[0];
+        let (when, action) = (
+            Some(Expr::Var(Var::Row(DataIndex(0)))),
+            Action::Pause(Pause::Constant(Duration::ZERO)),
+        );
+        slow.steps.push(Step { name: None, when, action });
+        let fast =
+            Workflow { name: "fast".to_owned(), load: arrivals(10.0, seconds(40)), ..slow.clone() };
+        job.plan.workflows.push(fast);
+        let mut scenario = scenario(1, vec![datacenter(1, &[1, 1])], vec![job]);
+        scenario.behavior.pace = 0.1;
+        let mut world = world(scenario, 32, mutation);
+        world.trouble_until = Time::ZERO;
+        world.run_until(at(60));
+        world.broken().map(str::to_owned)
+    };
+
+    assert_eq!(broken(None), None);
+    assert!(broken(Some(Mutation::KeepDraws)).is_some_and(|what| what.starts_with("WRK-2")));
+}
+
+#[test]
+fn the_wait_for_a_datacenter_that_has_no_work_left_is_not_part_of_the_test() {
+    let load = Load::SharedIterations { vus: 4, total: 80, max_duration: seconds(100) };
+    let datacenters = vec![datacenter(1, &[1]), datacenter(1, &[1])];
+    let mut world = world(scenario(1, datacenters, vec![test(0, 3, load)]), 33, None);
+    world.run_until(at(6));
+    let away: BTreeSet<_> =
+        world.hosts.values().filter(|it| it.dc_index == Some(1)).map(|it| it.id).collect();
+    world.split(|node| usize::from(away.contains(&node)));
+    world.run_until(at(40));
+    world.heal();
+
+    world.finish();
+
+    let summary = world.result("test-0").summary;
+    assert_eq!((summary.totals.iterations, summary.inconclusive), (80, None));
+    assert!((10_000..=11_000).contains(&summary.duration_ms), "{}", summary.duration_ms);
+}
