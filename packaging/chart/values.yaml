@@ -57,6 +57,8 @@ managers:
   resources:
     requests: { cpu: 100m, memory: 128Mi }
     limits: { memory: 1Gi }
+  # Lets managers `get` the pods of the namespace, so that they replace a crashed worker at once.
+  readPods: true
   # Each manager has a Service. For gates outside of this Kubernetes cluster, use the type LoadBalancer.
   service:
     type: ClusterIP

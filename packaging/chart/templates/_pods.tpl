@@ -91,7 +91,11 @@ metadata:
   {{- include "hyperscale.podMetadata" (list $labels (merge $checksum ($values.podAnnotations | default dict))) | nindent 2 }}
 spec:
   {{- include "hyperscale.pod" (list $root $values) | nindent 2 }}
+  {{- if and (eq $role "manager") $values.readPods }}
+  serviceAccountName: {{ $name }}-manager
+  {{- else }}
   automountServiceAccountToken: false
+  {{- end }}
   {{- if eq $role "worker" }}
   terminationGracePeriodSeconds: {{ add $values.drainSeconds 15 }}
   {{- end }}
@@ -136,6 +140,11 @@ spec:
       env:
         - name: POD_IP
           valueFrom: { fieldRef: { fieldPath: status.podIP } }
+        {{- if eq $role "worker" }}
+        - name: POD_NAME
+          valueFrom: { fieldRef: { fieldPath: metadata.name } }
+        - { name: HYPERSCALE_CONTAINER, value: "{{ $root.Release.Namespace }}/$(POD_NAME)/worker" }
+        {{- end }}
         {{- include "hyperscale.tokens" . | trim | nindent 8 }}
         {{- range $values.env }}
         {{- if hasKey . "value" }}
