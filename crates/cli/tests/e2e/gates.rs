@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyperscale_testkit::{
-    Process, WITHIN, World, free_addresses, get_json, is_whole, measured, now, try_http, until,
+    Process, WITHIN, World, free_addresses, get_json, is_whole, measured, now, read_json, try_http,
+    until,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -105,6 +106,27 @@ impl System {
         all
     }
 
+    /// After a takeover, StatsD must have no request twice, and lack no more than the run says.
+    #[track_caller]
+    fn expect_exported(&self, world: &World, all: u64) {
+        let exported = self.exported_requests();
+        let job = read_json(&world.path("summary.json"))["job"].as_str().unwrap().to_owned();
+        let path = format!("/api/v1/jobs/{job}/results?notes");
+        let events =
+            self.gates.iter().find_map(|gate| get_json(&gate.api, &path)).unwrap()["events"]
+                .to_string();
+        let admitted = events
+            .split("may lack ")
+            .skip(1)
+            .map(|rest| rest.split(' ').next().unwrap().parse::<u64>().unwrap());
+        let admitted: u64 = admitted.sum();
+        assert!(
+            (all - admitted..=all).contains(&exported),
+            "{exported} of {all} requests: {events}"
+        );
+        assert!((1..all / 3).contains(&admitted), "{events}");
+    }
+
     /// The index of the first gate outside `dead` whose log contains `words`.
     #[track_caller]
     fn owner(&self, words: &str, dead: &[usize]) -> usize {
@@ -187,9 +209,7 @@ fn orp_01_rpt_01_the_owner_of_a_job_is_killed_and_another_gate_takes_over() {
     job.end(2 * WITHIN).expect(0);
     is_whole(&world, target.counted().requests);
     assert!(taken_over < WITHIN / 6, "the job was taken over after {taken_over:?}");
-    // The new owner continues the export. Only what the first one had not sent yet is missing.
-    let (exported, all) = (system.exported_requests(), target.counted().requests);
-    assert!((all * 3 / 4..=all).contains(&exported), "{exported} of {all} requests");
+    system.expect_exported(&world, target.counted().requests);
 
     // The dead gate restarts without jobs. Then its successor can be killed.
     let System { addresses, managers, certificates, statsd, .. } = &system;
@@ -210,6 +230,23 @@ fn orp_01_rpt_01_the_owner_of_a_job_is_killed_and_another_gate_takes_over() {
             jobs.as_array().unwrap().iter().map(|job| &job["state"]).collect();
         assert_eq!(states.len(), 2, "gate {index}: {jobs:#}");
     }
+}
+
+#[test]
+fn an_owner_that_was_frozen_exports_nothing_again() {
+    let world = World::new();
+    let target = world.target();
+    let system = System::start(&world);
+    let job = system.submit(&world, &world.write("test.yaml", test_of(&target.url(""), 16)));
+    target.until_counted(300);
+    let first = system.owner("job accepted", &[]);
+
+    system.gates[first].process.signal(Signal::STOP);
+    system.owner("job taken over", &[first]);
+    system.gates[first].process.signal(Signal::CONT);
+
+    job.end(2 * WITHIN).expect(0);
+    system.expect_exported(&world, target.counted().requests);
 }
 
 #[test]
@@ -259,11 +296,11 @@ fn a_gate_that_lost_its_disk_is_replaced_by_its_successor() {
     };
     until("a spare in place of the dead", WITHIN, || {
         let cluster = get_json(&fresh.api, "/api/v1/cluster")?;
-        (cluster["gates"][0]["votes"] == false && cluster["quorum"]["can_decide"] == false)
+        (cluster["gates"][0]["votes"] == false && cluster["quorum"]["can_decide"] == true)
             .then_some(())
     });
 
-    let removed = world.run(["cluster", "remove", lost, "--gate", &system.gates[1].api]);
+    let removed = world.run(["cluster", "remove", lost, "--gate", &fresh.api]);
 
     removed.expect(0);
     assert!(removed.stdout.contains("gates 3"), "{removed}");

@@ -378,7 +378,7 @@ fn a_worker_finds_its_manager_in_a_file_that_is_written_later() {
 
 #[test]
 fn dat_01_no_row_is_sent_twice_though_a_worker_and_the_leading_manager_are_killed() {
-    let world = World::new().on_all_cores();
+    let world = World::new().on_all_cores().with_missing_load();
     let target = Recorder::start();
     let mut datacenter = Datacenter::with_cores(&world, 2);
     const ROWS: u64 = 20_000;
@@ -399,7 +399,7 @@ fn dat_01_no_row_is_sent_twice_though_a_worker_and_the_leading_manager_are_kille
     datacenter.workers[0].kill();
     datacenter.managers[leader].kill();
 
-    job.end(2 * WITHIN).expect(115);
+    job.end(2 * WITHIN).expect(0);
     let summary = read_json(&world.path("summary.json"));
     let mut received: BTreeMap<String, u64> = BTreeMap::new();
     target.paths().into_iter().for_each(|path| *received.entry(path).or_default() += 1);

@@ -380,7 +380,8 @@ fn the_summary_of_a_script_is_alone_on_standard_output() {
 
 #[test]
 fn a_script_runs_over_datacenters_with_one_setup_and_unique_numbers() {
-    let (world, server) = (World::new().on_all_cores(), RecordingServer::start());
+    let (world, server) =
+        (World::new().with_missing_load().on_all_cores(), RecordingServer::start());
     let playground = Playground::start(
         &world,
         &["--gates", "1", "--datacenters", "2", "--managers", "1", "--workers", "2"],
@@ -418,7 +419,7 @@ fn a_script_runs_over_datacenters_with_one_setup_and_unique_numbers() {
     play(&world, &["kill", "dc-1-worker-0"]).expect(0);
 
     let ended = submitted.end(WITHIN);
-    ended.expect(115);
+    ended.expect(0);
 
     let requests = server.sorted();
     let with = |start: &str| requests.iter().filter(|request| request.starts_with(start)).count();

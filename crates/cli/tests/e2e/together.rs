@@ -3,11 +3,14 @@
 //!
 //! `faults.rs` and `chaos.rs` test that a lost node is detected and its load is moved.
 
+use std::time::Duration;
+
 use hyperscale_testkit::{Ended, Process, WITHIN, World, get_json, read_json, until};
 use serde_json::Value;
 
 use crate::playground::{Playground, play};
 use crate::recorder::Recorder;
+use crate::small_cluster::pass;
 
 const SIZES: [&str; 8] =
     ["--gates", "1", "--datacenters", "2", "--managers", "1", "--workers", "1"];
@@ -311,7 +314,7 @@ fn test_of_one(world: &World, target: &Recorder) -> String {
 }
 
 #[test]
-fn datacenters_that_send_their_shares_one_after_the_other_pass_no_test() {
+fn a_datacenter_waits_for_the_cores_of_another() {
     let (world, target, playground) = ready();
     let run = |words: &[&str]| {
         let ended = world.run([words, &["--gate", &playground.gates()]].concat());
@@ -326,17 +329,17 @@ workflows: {{ w: {{ load: {{ vus: 64, duration: 5m }}, steps: [ get: '{}/other',
     world.write("other.yaml", other);
     let other = run(&["submit", "other.yaml", "--cores=64"]);
     until("the other job", WITHIN, || target.paths().pop());
-    let rest = "workflows: { w: { load: { rate: 2/s, duration: 6s }, steps: [ get: /w ] } }";
+    let rest = "thresholds: [ requests.rate > 1.5/s ]\nworkflows: { w: { load: { rate: 2/s, duration: 6s }, steps: [ get: /w ] } }";
     let (file, gates) = (test(&world, &target, rest), playground.gates());
     let flags = ["--watch", "--max-missing=10%", "--out=json=summary.json"];
     let client = world.start([&["submit", &file, "--gate", &gates], &flags[..]].concat());
     let sent = || target.paths().iter().filter(|path| *path == "/w").count();
-    until("the share of dc-0", WITHIN, || (sent() >= 5).then_some(()));
+    client.stderr.wait_for("is waiting for cores", &client.stdout);
+    pass(Duration::from_secs(3));
+    assert_eq!(sent(), 0, "dc-0 has cores, and waits");
 
     run(&["cancel", &other, "--now"]);
 
-    let ended = client.end(WITHIN);
-    ended.expect(115);
-    let reason = summary(&world, &ended)["inconclusive"].to_string();
-    assert!(reason.contains("of w did not run in all datacenters at once: dc-1 was"), "{ended}");
+    client.end(WITHIN).expect(0);
+    assert_eq!(sent(), 12);
 }

@@ -245,7 +245,7 @@ fn obs_01_a_log_that_ends_says_what_was_active() {
     let world = World::new();
     let target = world.target();
     let control = world.control();
-    let worker = world.worker(&control);
+    let _worker = world.worker(&control);
     control.until_free(1);
     let test = format!(
         "target: {}\nworkflows:\n  main:\n    load: {{ rate: 20/s, duration: 1m, max_vus: 20 }}\n    \
@@ -255,12 +255,10 @@ fn obs_01_a_log_that_ends_says_what_was_active() {
     let job = world.submit(&control, &world.write("long.yaml", test));
     target.until_counted(20);
 
-    worker.signal(Signal::TERM);
-    worker.stderr.wait_for("again to stop at once", &worker.stdout);
-    worker.signal(Signal::TERM);
-    let ended = worker.end(WITHIN);
+    control.process.signal(Signal::TERM);
+    let ended = control.process.end(WITHIN);
 
     ended.expect(0);
     let active = |line: &&str| line.contains(ACTIVE) && line.contains(&job);
-    assert_eq!(ended.stderr.lines().filter(active).count(), 1, "{ended}");
+    assert_eq!(ended.stderr.lines().filter(active).count(), 2, "the gate and the manager: {ended}");
 }

@@ -61,11 +61,12 @@ fn view_where(api: &str, job: &str, is_wanted: impl Fn(&Value) -> bool) -> Value
 #[test]
 fn a_job_whose_workers_all_die_is_inconclusive_everywhere_and_shows_no_false_rate() {
     let (world, target) = (World::new(), Recorder::start());
-    let mut cluster = SmallCluster::start(&world, 2);
+    let cluster = SmallCluster::start(&world, 2);
     let job = cluster.submit(&test(&world, &target, "rate: 40/s, duration: 12s", "{ get: /x }"));
     target.until_count("/x", 60);
 
-    cluster.workers.iter_mut().for_each(Process::kill);
+    // As if their machines had died: nothing proves it.
+    cluster.workers.iter().for_each(|worker| worker.signal(Signal::STOP));
 
     let api = &cluster.control.api;
     view_where(api, &job, |view| view["no_data"] == true);
@@ -259,7 +260,7 @@ fn a_setup_that_takes_all_the_time_is_inconclusive_and_what_never_ends_is_named(
 }
 
 #[test]
-fn iterations_of_a_datacenter_without_a_vu_are_missing() {
+fn a_datacenter_without_a_vu_passes_its_iterations_on() {
     let (world, target) = (World::new(), Recorder::start());
     let sizes = ["--gates", "1", "--datacenters", "2", "--managers", "1", "--workers", "1"];
     let playground = Playground::start(&world, &sizes);
@@ -269,10 +270,9 @@ fn iterations_of_a_datacenter_without_a_vu_are_missing() {
     let ended =
         Process::start(world.command().args(submission(&file, &playground.gates()))).end(WITHIN);
 
-    ended.expect(115);
+    ended.expect(0);
     let account = &read_json(&world.path("summary.json"))["account"][0];
-    assert_eq!(account["causes"][0]["cause"], "too_few_vus", "{account}");
-    assert_eq!(account["done"], target.count("/x"), "{account}");
+    assert_eq!((&account["done"], target.count("/x")), (&10.into(), 10), "{account}");
 }
 
 #[test]

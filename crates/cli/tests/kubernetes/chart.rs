@@ -215,8 +215,9 @@ fn a_datacenter_in_another_namespace_works_with_copies_of_its_two_secrets() {
         client.json(&["submit", &url, "--iterations=40", both, "--watch", "--out=json=-"]);
 
     let parts = summary["datacenters"].as_array().unwrap().iter();
-    let parts = parts.map(|part| (part["name"].as_str().unwrap(), part["requests"].clone()));
-    assert_eq!(parts.collect::<Value>(), json!({"local": 20, "us": 20}));
+    let parts =
+        parts.map(|part| (part["name"].as_str().unwrap(), part["requests"].as_u64() > Some(0)));
+    assert_eq!(parts.collect::<Value>(), json!({"local": true, "us": true}));
     assert_eq!(target.requests(), 40);
     assert!(nodes.contains("\"$(POD_IP) $$\""), "values must stay text: {nodes}");
 }

@@ -244,14 +244,26 @@ fn kubernetes_removes_everything_after_the_client_is_killed_and_not_before() {
 
 #[test]
 #[ignore = "needs a Kubernetes cluster"]
-fn a_lost_gate_is_named_and_its_workers_are_removed() {
+fn a_lost_gate_leaves_an_inconclusive_result_and_no_workers() {
     let user = User::new();
-    let run = user.run("http://127.0.0.1:1 --rate 5/s --duration 10m --force");
-    run.stderr.wait_for("main started", &run.stdout);
+    let target = user.namespace.target();
+    let outs = "--out json=result.json --out junit=junit.xml --out jsonl=live.jsonl";
+    let run = user.run(&format!("{} --rate 10/s --duration 10m --force {outs}", target.url("/")));
+    until("load", WITHIN, || (target.requests() > 100).then_some(()));
 
     user.namespace.kubectl(&["delete", "pods", "--selector=app.kubernetes.io/component=control"]);
 
-    run.end(WITHIN).refuses(112, &["lost with the gate in kubernetes: removed by the cluster"]);
+    let ended = run.end(WITHIN);
+    ended.expect(115);
+    assert!(
+        ended.stderr.contains("lost with the gate in kubernetes: removed by the cluster"),
+        "{ended}"
+    );
+    assert!(ended.stdout.starts_with("INCONCLUSIVE: the gate was lost"), "{ended}");
+    let requests = user.read("result.json")["totals"]["requests"].as_u64().unwrap();
+    assert!((50..=target.requests()).contains(&requests), "{ended}");
+    let junit = fs::read_to_string(user.namespace.path("junit.xml")).unwrap();
+    assert!(junit.contains("<error type=\"inconclusive\""), "{junit}");
     user.expect_nothing_left();
 }
 
@@ -354,8 +366,8 @@ fn each_context_is_a_datacenter_from_which_the_target_is_checked() {
     ended.expect(0);
     let result = user.read("result.json");
     let datacenters = result["datacenters"].as_array().unwrap().iter();
-    let sent: Vec<Value> = datacenters.map(|it| json!([it["name"], it["requests"]])).collect();
-    assert_eq!(json!(sent), json!([["eu", 50], ["west", 50]]));
+    let sent: Vec<Value> = datacenters.map(|it| json!([it["name"], it["requests"] != 0])).collect();
+    assert_eq!(json!(sent), json!([["eu", true], ["west", true]]));
     assert_eq!(target.requests(), 100);
 
     // The test plays the cloud provider that assigns the load balancer's address.
