@@ -185,7 +185,7 @@ pub enum AttemptEnd {
     Aborted {
         /// Human-readable reason.
         message: String,
-        /// As in [`FailureCause::Test`].
+        /// As in [`FailureCause::Test`](hyperscale_model::FailureCause::Test).
         #[serde(default)]
         abort: Option<Abort>,
     },

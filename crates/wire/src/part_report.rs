@@ -64,10 +64,10 @@ pub struct PartReport {
     /// Its stocks, if it has any.
     #[serde(default)]
     pub stocks: Vec<StockReport>,
-    /// As committed from [`GateToManager::AlignPart`].
+    /// As committed from [`AlignPart`](crate::GateToManager::AlignPart).
     #[serde(default)]
     pub extended_by: Duration,
-    /// As committed from [`PartTerms`].
+    /// As committed from [`PartTerms`](crate::PartTerms).
     #[serde(default)]
     pub may_move: bool,
     /// Set if it starts no new attempts until it is offered again, because it may have moved.
