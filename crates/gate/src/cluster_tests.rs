@@ -18,7 +18,7 @@ use hyperscale_plan::{Datacenters, Plan, RunSettings, Secrets, Slice, Split};
 use hyperscale_testkit::{plan, workflow};
 use hyperscale_wire::{
     BlobTransfer, DatacenterStatus, GateToGate, GateToManager, ManagerToGate, Message, NodeState,
-    NodeStatus, PartReport, PartResult, StopMode, Subject, WorkflowReport, WorkflowState,
+    NodeStatus, PartReport, PartResult, Revision, StopMode, Subject, WorkflowReport, WorkflowState,
 };
 
 use crate::Gate;
@@ -31,6 +31,7 @@ mod exports;
 mod leaders;
 mod limits;
 mod partial;
+mod releases;
 mod settling;
 mod spillover;
 mod submissions;
@@ -79,6 +80,8 @@ struct Cluster {
     reap: Option<Duration>,
     /// Managers of the first datacenter that follow without a vote.
     spares: BTreeSet<NodeId>,
+    /// The release of all workers, and the revision of all managers.
+    release: (&'static str, Revision),
 }
 
 impl Cluster {
@@ -108,6 +111,7 @@ impl Cluster {
             stopped: BTreeSet::new(),
             reap: None,
             spares: BTreeSet::new(),
+            release: ("", Revision::default()),
         };
         [A, B, C].into_iter().for_each(|gate| cluster.start(gate));
         cluster.wait(1);
@@ -199,7 +203,7 @@ impl Cluster {
             state,
             cores,
             free_cores: cores,
-            software: String::new(),
+            software: self.release.0.to_owned(),
             name: String::new(),
             load: Default::default(),
         };
@@ -225,7 +229,7 @@ impl Cluster {
             demand: Default::default(),
             pressure: Default::default(),
             chooses_workers: false,
-            revision: Default::default(),
+            revision: self.release.1,
             stranded: None,
         }
     }

@@ -198,7 +198,6 @@ impl Oracle {
     }
 
     /// Number of committed entries in the gates' ledger.
-    #[cfg(test)]
     pub(crate) const fn gate_entries(&self) -> u64 {
         self.last_entry
     }

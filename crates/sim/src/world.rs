@@ -34,6 +34,8 @@ const FIRST_WORKER: u64 = 10;
 const CLIENT_STEP: Duration = Duration::from_millis(200);
 /// Maximum time to clean up after finished jobs.
 const CLEANUP_TIME: Duration = Duration::from_secs(45);
+/// Without faults, all gates have applied an entry this long after the first.
+const SPREAD_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of queued events.
 const EVENTS_MAX: usize = 20_000;
 /// Interval between leader crashes with `Options::falls`.
@@ -296,8 +298,11 @@ impl World {
 
     /// Like [`World::run`], but keeps the world for inspection.
     pub(crate) fn run_to_end(&mut self) {
-        let mut limit = None;
+        let (mut limit, mut decided) = (None, (0, Time::ZERO));
         while self.broken.is_none() {
+            if self.oracle.gate_entries() != decided.0 {
+                decided = (self.oracle.gate_entries(), self.now);
+            }
             let next = self.next();
             self.now = self.now.max(next.map_or(self.now + FINISHED_WITHIN, Next::at));
             if self.is_calm {
@@ -307,7 +312,9 @@ impl World {
                 self.quiet_since = self.quiet_since.filter(|_| is_quiet);
                 if is_quiet {
                     let since = *self.quiet_since.get_or_insert(self.now);
-                    if self.now >= self.scenario.min_end && self.now >= since + CLEANUP_TIME {
+                    let end = self.scenario.min_end.max(since + CLEANUP_TIME);
+                    // An ended job expires whenever its time is up, so an entry may be on its way.
+                    if self.now >= (decided.1 + SPREAD_TIME).clamp(end, end + CLEANUP_TIME) {
                         break;
                     }
                 }

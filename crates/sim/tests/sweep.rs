@@ -61,6 +61,13 @@ fn a_spike_that_starts_late_passes_no_threshold_on_its_time() {
     assert!(twins.is_clear && twins.verdict == hyperscale_model::Verdict::Inconclusive, "{twins}");
 }
 
+/// One workflow uses up the rows while the only attempts of the other are lost before their start.
+#[test]
+fn iterations_that_never_got_a_row_have_their_cause() {
+    let options = Options { kind: Kind::Cluster, faults: true, ..Options::default() };
+    assert_no_violation(7_120_397..7_120_398, &options);
+}
+
 /// The trace's hash, as printed by a separate process.
 fn trace(world: &str, seed: u64) -> String {
     let seeds = format!("{seed}..{}", seed + 1);

@@ -160,7 +160,8 @@ impl OwnedJob {
     ) -> Vec<Option<(u64, Vec<SeriesKey>)>> {
         let mut dropped = vec![None; parts.len()];
         let is_own = |it: &Stock| it.is_of_iterations() && it.readers == [workflow];
-        let Some(stock) = Stock::of(&self.plan).iter().position(is_own) else { return dropped };
+        let stocks = Stock::of(&self.plan);
+        let Some(stock) = stocks.iter().position(is_own) else { return dropped };
         let report = |at: usize| self.report(usize::from(parts[at].index.0));
         // A leader of an earlier release ignores the stocks of a part that has moved to it.
         let share = parts.first().and_then(|part| part.target.stocks.get(stock));
@@ -182,7 +183,22 @@ impl OwnedJob {
             };
             let keeper = group.clone().find(|at| !is_known(at)).unwrap_or(first);
             let known: Vec<_> = group.clone().filter(is_known).collect();
-            let leftover = leftover(&evidence[group.clone()]);
+            let leftover = leftover(&evidence[group.clone()]).or_else(|| {
+                // No attempt has started, so none could say that another workflow took the rows.
+                let is_empty = |(stock, _): (usize, &Stock)| {
+                    group.clone().all(|at| {
+                        report(at)
+                            .and_then(|it| it.stocks.get(stock))
+                            .is_some_and(|it| it.free == 0)
+                    })
+                };
+                let mut rows = stocks
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, it)| !it.is_of_iterations() && it.readers.contains(&workflow));
+                rows.any(is_empty)
+                    .then(|| Leftover { cause: LoadCause::RowsUsedUp, counters: Vec::new() })
+            });
             let shares = known.into_iter().map(|at| (at, free(at).unwrap_or(0)));
             for (at, most) in shares.chain([(keeper, u64::MAX)]) {
                 let (own, one) = (most.min(rest), &mut evidence[at]);

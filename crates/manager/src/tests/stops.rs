@@ -228,6 +228,20 @@ fn stopped_at(bench: &mut Bench, attempt: AttemptId) -> Time {
 }
 
 #[test]
+fn a_part_gets_the_time_that_another_datacenter_was_granted() {
+    let (mut bench, attempt) = bench_before_its_limit();
+    let started = Time::from_millis(bench.part().started.unwrap().0 - 1_000);
+    let (start, start_in, extended_by) = (Vec::new(), Duration::ZERO, Duration::from_secs(5));
+    let align =
+        GateToManager::AlignPart { part: part(), fence: FENCE, start, start_in, extended_by };
+    bench.message(GATE, Message::GateToManager(align));
+    bench.wait(Duration::from_secs(8));
+    bench.renew(WORKER, vec![running(attempt)]);
+
+    assert_eq!(stopped_at(&mut bench, attempt).since(started).as_secs(), 15);
+}
+
+#[test]
 fn tmo_01_tmo_04_a_part_over_its_limit_is_stopped_by_its_leader_and_keeps_what_has_finished() {
     let (mut bench, attempt) = bench_before_its_limit();
     let started = bench.part().started.unwrap();

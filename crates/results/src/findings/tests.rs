@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{MetricKind, Phases, Recorder, Sample, SeriesKey, StepIndex, Unit};
+use hyperscale_metrics::{
+    Account, LoadCause, MetricKind, Phases, Recorder, Sample, SeriesKey, StepIndex, Unit,
+};
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Distribution, Load, Stage, Threshold};
 
@@ -137,6 +139,21 @@ fn a_stall_that_passes_does_not_end_a_ramp() {
         fails.is_none() && text.contains("except in some periods from 45.0/s to 65.0/s"),
         "{text}"
     );
+}
+
+#[test]
+fn a_ramp_blames_busy_vus_only_if_the_account_does() {
+    let text = |cause| {
+        let mut result = run(|_| 0);
+        result.series[12..].iter_mut().for_each(|point| point.figures.dropped = 50);
+        let account = Account { planned: 2_000, missing: vec![(cause, 400)], ..Account::default() };
+        result.summary.account =
+            vec![crate::AccountView::new(&result.plan, &result.plan.workflows[0], &account)];
+        Ramp::of(&result, &result.series).unwrap().text
+    };
+
+    assert!(text(LoadCause::NoFreeVu).contains("at 125/s all VUs were busy"));
+    assert!(!text(LoadCause::RowsUsedUp).contains("busy"));
 }
 
 #[test]

@@ -46,6 +46,7 @@ fn the_table_of_verdicts() {
         (&[true], &[(NoFreeVu, 60), (GeneratorLate, 60)], 0, 0.1, Inconclusive),
         (&[true], &[(MaxDuration, 500)], 0, 0.1, Inconclusive),
         (&[true], &[(Unexplained, 1)], 0, 0.0, Inconclusive),
+        (&[true], &[(LoadCause::EarlierRelease, 101)], 0, 0.1, Inconclusive),
         (&[true], &[(WorkerLost, 1_000)], 0, 1.0, Passed),
         (&[true], &[(BestEffort, 500), (Cancelled, 200), (RowsUsedUp, 200)], 0, 0.0, Passed),
         // 60 of the 500 that were still wanted.

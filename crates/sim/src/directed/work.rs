@@ -1,5 +1,6 @@
 //! Shared iterations go to whichever worker or datacenter has a free VU.
 
+use hyperscale_metrics::LoadCause;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, DataIndex, DataSource, OnEnd, Pause, Per, Pick, Step, Workflow};
 
@@ -12,6 +13,42 @@ fn sharing(workers: &[&[u32]], mutation: Option<Mutation>) -> World {
     let mut world = world(scenario(1, datacenters, vec![test(0, 3, load)]), 31, mutation);
     world.trouble_until = Time::ZERO;
     world
+}
+
+/// A test of which each iteration needs one of that many unique rows.
+fn reading_rows(load: Load, rows: u64) -> Test {
+    let mut job = test(0, 3, load);
+    let blob = bytes::Bytes::from("[1]\n".repeat(rows as usize));
+    job.plan.data.push(DataSource {
+        name: "d".to_owned(),
+        blob: hyperscale_blobs::hash_of(&blob),
+        rows,
+        columns: None,
+        pick: Pick::Unique,
+        on_end: OnEnd::Stop,
+        per: Per::Iteration,
+    });
+    job.blobs.push(blob);
+    let when = Some(Expr::Var(Var::Row(DataIndex(0))));
+    let action = Action::Pause(Pause::Constant(Duration::ZERO));
+    job.plan.workflows[0].steps.push(Step { name: None, when, action });
+    job
+}
+
+#[test]
+fn the_last_rows_are_too_few_and_not_late() {
+    for rows in [333, 350, 401] {
+        let datacenters = vec![datacenter(1, &[1, 1]), datacenter(1, &[1])];
+        let job = reading_rows(arrivals(60.0, seconds(15)), rows);
+        let mut world = world(scenario(1, datacenters, vec![job]), 34, None);
+        world.trouble_until = Time::ZERO;
+
+        world.finish();
+
+        let account = &world.result("test-0").summary.account[0];
+        let is_late = |it: &hyperscale_results::MissingView| it.cause == LoadCause::RowsLate;
+        assert!(account.iterations == rows && !account.causes.iter().any(is_late), "{account:?}");
+    }
 }
 
 #[test]
@@ -43,28 +80,8 @@ fn wrk_2_work_that_is_left_reaches_a_free_vu() {
 #[test]
 fn wrk_2_unused_draws_are_taken_from_a_slow_workflow() {
     let broken = |mutation| {
-        let mut job = test(0, 3, users(1, seconds(40)));
-        let blob = bytes::Bytes::from(
-            "[1]
-"
-            .repeat(50),
-        );
-        job.plan.data.push(DataSource {
-            name: "d".to_owned(),
-            blob: hyperscale_blobs::hash_of(&blob),
-            rows: 50,
-            columns: None,
-            pick: Pick::Unique,
-            on_end: OnEnd::Stop,
-            per: Per::Iteration,
-        });
-        job.blobs.push(blob);
-        let slow = &mut job.plan.workflows[0];
-        let (when, action) = (
-            Some(Expr::Var(Var::Row(DataIndex(0)))),
-            Action::Pause(Pause::Constant(Duration::ZERO)),
-        );
-        slow.steps.push(Step { name: None, when, action });
+        let mut job = reading_rows(users(1, seconds(40)), 50);
+        let slow = &job.plan.workflows[0];
         let fast =
             Workflow { name: "fast".to_owned(), load: arrivals(10.0, seconds(40)), ..slow.clone() };
         job.plan.workflows.push(fast);

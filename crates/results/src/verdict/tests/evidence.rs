@@ -351,6 +351,21 @@ fn a_datacenter_that_is_behind_misses_the_peak() {
 }
 
 #[test]
+fn a_rate_does_not_fail_for_the_delay_of_a_datacenter_alone() {
+    // 1,000 requests in 100 s; without a delay of 20 s, they are 12.5/s.
+    let state = |threshold, behind| {
+        let mut job = Job::healthy(STEADY, threshold, "");
+        job.sent[1].workflows[0].behind = seconds(behind);
+        job.state()
+    };
+
+    assert_eq!(state("requests.rate > 12", 20.0), "us started late, which alone could break it");
+    assert_eq!(state("requests.rate > 12", 0.0), "failed");
+    assert_eq!(state("requests.rate > 13", 20.0), "failed");
+    assert_eq!(state("requests.rate < 9", 20.0), "failed");
+}
+
+#[test]
 fn a_workflow_that_starts_late_is_missing_where_it_was_planned() {
     // `w` adds 9/s to the 1/s of `x`, and is planned from 60 s to 70 s.
     let state = |threshold: &str, late: f64| {
