@@ -41,7 +41,7 @@ pub use crate::account::{
 };
 pub use crate::annotations::{Mark, Remark, RunOutcome, notes_as_events};
 pub use crate::breakdown::{ServerTiming, SlowView};
-pub use crate::capacity::overload::Overload;
+pub use crate::capacity::overload::{Overload, TrialProgress};
 pub use crate::capacity::{conclude_trial, end_search, exact_rate, trial_text};
 pub use crate::charts::{
     ChartDatacenter, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,

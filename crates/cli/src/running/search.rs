@@ -7,7 +7,8 @@ use hyperscale_client::{Api, Follower, PROPAGATION_TIMEOUT, Progress};
 use hyperscale_model::JobId;
 use hyperscale_plan::{Order, Search, SearchEnd, Template, TrialKind};
 use hyperscale_results::{
-    JobResult, Overload, conclude_trial, end_search, exact_rate, job_time, plain, trial_text,
+    JobResult, Overload, TrialProgress, conclude_trial, end_search, exact_rate, job_time, plain,
+    trial_text,
 };
 use hyperscale_testfile::Compiled;
 use tokio::time::{Instant, sleep_until};
@@ -115,7 +116,7 @@ async fn watch(
         let is_ending = matches!(cancelled, Some(CancelReason::Ends(_)));
         let why = tokio::select! {
             progress = follower.next() => match progress {
-                Progress::View(view) if cancelled.is_none() && overload.is_clear(&view) => CancelReason::Overloaded,
+                Progress::View(view) if cancelled.is_none() && TrialProgress::of(&view).is_some_and(|it| overload.is_clear(it)) => CancelReason::Overloaded,
                 Progress::View(_) | Progress::Event(_) | Progress::Trouble(_) | Progress::Waiting(_) => continue,
                 Progress::End => return Ok(cancelled),
                 Progress::Lost(error) | Progress::Refused(error) => return Err(refused(&error)),

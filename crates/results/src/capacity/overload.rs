@@ -9,6 +9,37 @@ const SECONDS_MIN: f64 = 3.0;
 /// Requests that must have piled up or failed.
 const REQUESTS_MIN: u64 = 30;
 
+/// The state of a running trial.
+#[derive(Debug, Clone, Copy)]
+pub struct TrialProgress {
+    /// Time since the job's start.
+    pub elapsed_ms: u64,
+    /// Requests that have ended.
+    pub requests: u64,
+    /// Those that have failed.
+    pub failed: u64,
+    /// Requests that have started and not ended.
+    pub in_flight: u64,
+    /// Set if a threshold fails.
+    pub is_broken: bool,
+}
+
+impl TrialProgress {
+    /// `None` unless the load runs, and all workers report.
+    #[must_use]
+    pub fn of(view: &LiveView) -> Option<Self> {
+        let LiveView { elapsed_ms, requests, failed, in_flight, .. } = *view;
+        let is_broken = view.thresholds.iter().any(crate::live::ThresholdView::has_failed);
+        (view.planned_rate > 0.0 && !view.no_data).then_some(Self {
+            elapsed_ms,
+            requests,
+            failed,
+            in_flight,
+            is_broken,
+        })
+    }
+}
+
 /// Watches a trial, so that a target is not overloaded for longer than needed.
 #[derive(Debug)]
 pub struct Overload {
@@ -28,8 +59,8 @@ impl Overload {
 
     /// Whether, since the warm-up, a quarter of the requests have queued up, or half of them have
     /// failed and a threshold fails too.
-    pub fn is_clear(&mut self, view: &LiveView) -> bool {
-        if view.planned_rate <= 0.0 || view.no_data || self.order.kind == TrialKind::Recovery {
+    pub fn is_clear(&mut self, view: TrialProgress) -> bool {
+        if self.order.kind == TrialKind::Recovery {
             return false;
         }
         let since = view.elapsed_ms.saturating_sub(*self.began_ms.get_or_insert(view.elapsed_ms));
@@ -41,9 +72,8 @@ impl Overload {
         let ended = view.requests.saturating_sub(warm.0);
         let (failed, piled) =
             (view.failed.saturating_sub(warm.1), view.in_flight.saturating_sub(warm.2));
-        let is_broken = view.thresholds.iter().any(crate::live::ThresholdView::has_failed);
         (SECONDS_MIN..self.order.measured_s - 1.0).contains(&measured)
             && (piled >= REQUESTS_MIN.max(ended / 3)
-                || is_broken && failed >= REQUESTS_MIN.max(ended / 2))
+                || view.is_broken && failed >= REQUESTS_MIN.max(ended / 2))
     }
 }

@@ -359,10 +359,10 @@ fn a_rate_does_not_fail_for_the_delay_of_a_datacenter_alone() {
         job.state()
     };
 
-    assert_eq!(state("requests.rate > 12", 20.0), "us started late, which alone could break it");
-    assert_eq!(state("requests.rate > 12", 0.0), "failed");
-    assert_eq!(state("requests.rate > 13", 20.0), "failed");
-    assert_eq!(state("requests.rate < 9", 20.0), "failed");
+    assert_eq!(state("requests.rate > 12/s", 20.0), "us started late, which alone could break it");
+    assert_eq!(state("requests.rate > 12/s", 0.0), "failed");
+    assert_eq!(state("requests.rate > 13/s", 20.0), "failed");
+    assert_eq!(state("requests.rate < 9/s", 20.0), "failed");
 }
 
 #[test]

@@ -1,0 +1,140 @@
+//! Sends the load of a plan to a target, in virtual time.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::Duration;
+
+use hyperscale_metrics::{Reading, Scraped};
+use hyperscale_plan::Plan;
+use hyperscale_results::TrialProgress;
+
+use crate::target::{Response, Target};
+
+/// Seconds after which the client gives a request up.
+pub(crate) const TIMEOUT: f64 = 10.0;
+
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) step: usize,
+    pub(crate) start: f64,
+    pub(crate) response: Response,
+}
+
+impl Request {
+    pub(crate) const fn seconds(&self) -> f64 {
+        self.response.seconds.min(TIMEOUT)
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.response.status != 200 || self.response.seconds > TIMEOUT
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Iteration {
+    pub(crate) workflow: usize,
+    pub(crate) start: f64,
+    pub(crate) end: f64,
+    pub(crate) custom: f64,
+}
+
+/// All that happened in a job. Times are seconds from its start.
+#[derive(Debug, Default)]
+pub(crate) struct Log {
+    pub(crate) requests: Vec<Request>,
+    pub(crate) iterations: Vec<Iteration>,
+    pub(crate) scraped: Scraped,
+    pub(crate) stopped: Option<f64>,
+    pub(crate) end: f64,
+}
+
+/// Times are nanoseconds, so that they have an order.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Second,
+    Arrival {
+        workflow: usize,
+        number: u64,
+    },
+    /// An iteration goes on with the first of its steps from `step` on.
+    Next {
+        workflow: usize,
+        began: u64,
+        step: usize,
+    },
+    Ended {
+        has_failed: bool,
+    },
+}
+
+/// Runs a job. `stops` is asked each second while the load runs.
+pub(crate) fn run(
+    target: &mut Target,
+    plan: &Plan,
+    mut stops: impl FnMut(TrialProgress) -> bool,
+) -> Log {
+    let nanos = |seconds: f64| (seconds * 1e9) as u64;
+    let arrivals: Vec<_> = plan.workflows.iter().filter_map(|it| it.load.arrivals()).collect();
+    let arrival = |workflow: usize, number| {
+        let at = arrivals[workflow].time_of(number)?;
+        Some(Reverse((at.as_nanos() as u64, Event::Arrival { workflow, number })))
+    };
+    let mut events: BinaryHeap<_> = (0..arrivals.len()).filter_map(|it| arrival(it, 0)).collect();
+    events.push(Reverse((nanos(1.0), Event::Second)));
+    let (mut log, origin, mut counted) = (Log::default(), target.now, 0);
+    let (mut ended, mut failed) = (0, 0);
+    while let Some(Reverse((at, event))) = events.pop() {
+        let now = at as f64 / 1e9;
+        target.now = origin + now;
+        match event {
+            Event::Second if events.is_empty() => {}
+            Event::Second => {
+                let started = log.requests.len();
+                let during = [now - 1.0, now].map(Duration::from_secs_f64).into();
+                for (name, value) in target.tick((started - counted) as f64) {
+                    log.scraped.add(&Reading::Value { series: name.to_owned(), during, value });
+                }
+                counted = started;
+                let progress = TrialProgress {
+                    elapsed_ms: at / 1_000_000,
+                    requests: ended,
+                    failed,
+                    in_flight: started as u64 - ended,
+                    is_broken: failed * 100 > ended,
+                };
+                let is_loaded = now < plan.planned_duration().as_secs_f64();
+                if is_loaded && log.stopped.is_none() && stops(progress) {
+                    log.stopped = Some(now);
+                }
+                events.push(Reverse((at + nanos(1.0), Event::Second)));
+            }
+            Event::Arrival { .. } if log.stopped.is_some() => {}
+            Event::Arrival { workflow, number } => {
+                events.extend(arrival(workflow, number + 1));
+                events.push(Reverse((at, Event::Next { workflow, began: at, step: 0 })));
+            }
+            Event::Next { workflow, began, step } => {
+                let Target { steps, random, .. } = target;
+                let is_sent = |it: &usize| {
+                    steps[*it].workflow == workflow && random.chance(steps[*it].chance)
+                };
+                let Some(step) = (step..steps.len()).find(is_sent) else {
+                    let (start, end) = (began as f64 / 1e9, now + target.think);
+                    let custom = target.custom * target.noise();
+                    log.iterations.push(Iteration { workflow, start, end, custom });
+                    log.end = log.end.max(end);
+                    continue;
+                };
+                let request = Request { step, start: now, response: target.serve(step) };
+                let (end, has_failed) = (at + nanos(request.seconds()), request.has_failed());
+                events.push(Reverse((end, Event::Ended { has_failed })));
+                events.push(Reverse((end, Event::Next { workflow, began, step: step + 1 })));
+                log.requests.push(request);
+            }
+            Event::Ended { has_failed } => {
+                (ended, failed) = (ended + 1, failed + u64::from(has_failed));
+            }
+        }
+    }
+    log
+}
