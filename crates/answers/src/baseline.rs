@@ -42,7 +42,7 @@ impl Build {
         if self.is_cold {
             let seconds = random.between(0.5, WARM_UP - 1.0);
             target.troubles.push(draw::cold(random, 0, seconds));
-            //WARMUP
+            plan.run.warmup = std::time::Duration::from_secs_f64(WARM_UP);
         }
         if random.chance(0.2) {
             target.troubles.push(draw::pause(self.seconds * random.unit(), 0.2 * random.unit()));

@@ -12,7 +12,7 @@ use crate::{Case, Goal, report};
 pub(crate) const GOALS: [Goal; 3] = [
     Goal { name: "capacity: above the limit", allowed: 0.01 },
     Goal { name: "capacity: not within 10 % below the limit in 10 minutes", allowed: 0.05 },
-    Goal { name: "capacity: does not name what broke", allowed: 0.1 },
+    Goal { name: "capacity: does not name what broke, or names something unrelated", allowed: 0.1 },
 ];
 
 /// Seconds that a client needs from one trial to the next.
@@ -38,7 +38,7 @@ fn limit(target: &Target, nominal: f64, p95_max: f64) -> f64 {
     };
     // The thresholds allow a limiter to refuse some requests.
     let is_limiter = matches!(target.troubles[0].mechanism, Mechanism::Limiter { .. });
-    let (mut low, mut high) = (nominal * 0.7, nominal * if is_limiter { 1.5 } else { 1.0 });
+    let (mut low, mut high) = (nominal * 0.3, nominal * if is_limiter { 1.5 } else { 1.0 });
     if passes(high) {
         return high;
     }
@@ -79,14 +79,16 @@ pub(crate) fn case(seed: u64) -> Case<3> {
 
     let holds = capacity.as_ref().and_then(|it| it.holds).unwrap_or(0.0);
     let is_found = capacity.as_ref().is_some_and(|it| it.ended == Some(SearchEnd::Found));
-    let broke = capacity.as_ref().map(|it| it.text.clone()).unwrap_or_default();
+    let broke = capacity.as_ref().map(|it| it.broke.join(" ")).unwrap_or_default();
     let is_limiter = names.0 == "limiter";
     let cause = match target.timing {
         _ if is_limiter => "429".to_owned(),
         Timing::None => format!("`{}`", names.1),
         Timing::Flat | Timing::Nested => format!("`{}`", names.0),
     };
-    let is_named = broke.contains(&target.step_name(step)) && broke.contains(&cause);
+    let is_named = broke.contains(&target.step_name(step))
+        && broke.contains(&cause)
+        && !crate::target::UNRELATED.iter().any(|it| broke.contains(it));
     let trials = capacity.iter().flat_map(|it| &it.trials).map(|it| {
         format!("{}×{}s:{:?}", it.order.rate, it.order.warm_up_s + it.order.measured_s, it.outcome)
     });
@@ -116,6 +118,7 @@ fn search(
         iterations_min: template.iterations_min(),
         left_s: 900.0,
         trials: Vec::new(),
+        usual: None,
     };
     let mut capacity = None;
     while let Ok(order) = search.next() {

@@ -64,6 +64,7 @@ enum Event {
     },
     Ended {
         has_failed: bool,
+        after: u64,
     },
 }
 
@@ -82,7 +83,7 @@ pub(crate) fn run(
     let mut events: BinaryHeap<_> = (0..arrivals.len()).filter_map(|it| arrival(it, 0)).collect();
     events.push(Reverse((nanos(1.0), Event::Second)));
     let (mut log, origin, mut counted) = (Log::default(), target.now, 0);
-    let (mut ended, mut failed) = (0, 0);
+    let (mut ended, mut failed, mut time_us) = (0, 0, 0.0);
     while let Some(Reverse((at, event))) = events.pop() {
         let now = at as f64 / 1e9;
         target.now = origin + now;
@@ -100,6 +101,7 @@ pub(crate) fn run(
                     requests: ended,
                     failed,
                     in_flight: started as u64 - ended,
+                    time_us,
                     is_broken: failed * 100 > ended,
                 };
                 let is_loaded = now < plan.planned_duration().as_secs_f64();
@@ -127,11 +129,12 @@ pub(crate) fn run(
                 };
                 let request = Request { step, start: now, response: target.serve(step) };
                 let (end, has_failed) = (at + nanos(request.seconds()), request.has_failed());
-                events.push(Reverse((end, Event::Ended { has_failed })));
+                events.push(Reverse((end, Event::Ended { has_failed, after: end - at })));
                 events.push(Reverse((end, Event::Next { workflow, began, step: step + 1 })));
                 log.requests.push(request);
             }
-            Event::Ended { has_failed } => {
+            Event::Ended { has_failed, after } => {
+                time_us += after as f64 / 1e3;
                 (ended, failed) = (ended + 1, failed + u64::from(has_failed));
             }
         }

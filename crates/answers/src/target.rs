@@ -8,6 +8,17 @@ use hyperscale_model::SplitMix;
 
 use crate::draw::Draw as _;
 
+/// The gauges that move for other reasons than latency.
+pub(crate) const UNRELATED: [&str; 7] = [
+    "rate(http_requests)",
+    "cpu_percent",
+    "sessions_stored",
+    "uptime_seconds",
+    "young_heap_bytes",
+    "idle_connections",
+    "batch_jobs_running",
+];
+
 /// A kind of request.
 #[derive(Debug, Clone)]
 pub(crate) struct Step {
@@ -251,15 +262,15 @@ impl Target {
         let now = self.now;
         let own = self.troubles.iter().map(|it| (it.names.1, it.gauge(now)));
         let mut gauges: Vec<_> = own.collect();
-        gauges.extend([
-            ("rate(http_requests)", requests),
-            ("cpu_percent", (2.0 + requests / 10.0) * (1.0 + 0.1 * self.random.normal())),
-            ("sessions_stored", (self.served / 3.0).round()),
-            ("uptime_seconds", 20.0 + now),
-            ("young_heap_bytes", 2e7 + (self.served * 3e5) % 8e7),
-            ("idle_connections", self.connections.round()),
-            ("batch_jobs_running", if now > self.batch_at { 4.0 } else { 0.0 }),
-        ]);
+        gauges.extend(UNRELATED.into_iter().zip([
+            requests,
+            (2.0 + requests / 10.0) * (1.0 + 0.1 * self.random.normal()),
+            (self.served / 3.0).round(),
+            20.0 + now,
+            2e7 + (self.served * 3e5) % 8e7,
+            self.connections.round(),
+            if now > self.batch_at { 4.0 } else { 0.0 },
+        ]));
         gauges
     }
 

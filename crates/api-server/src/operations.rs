@@ -189,7 +189,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         summary: "Follow a job through server-sent events: `event` (EventRecord), `view` \
                   (LiveView), `end` (job ID), and `problem` (Problem). To resume a stream, send \
                   the `Last-Event-ID` header. With `?charts`, the stream also contains `plan` \
-                  (ChartPlan), `window` (ChartWindow; a repeated one replaces the first), and, once \
+                  (ChartPlan), `window` (ChartWindow; a repeated one replaces the first), `target` \
+                  (TargetMetrics so far), and, once \
                   the job has ended, `exchanges` (list of Exchange), `texts` (metrics and notes in \
                   words), and `summary` (Summary).",
         query: &[

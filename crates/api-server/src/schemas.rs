@@ -551,11 +551,21 @@ fn summary() -> Named {
             ("generator", reference("GeneratorView")),
             ("capacity", reference("Capacity")),
             ("ramp", reference("Ramp")),
-            ("findings", list(text("Sentence."), "What changed when latency rose.")),
+            ("findings", list(text("Sentence."), "What changed when a step got slower or failed.")),
             ("scrape_problems", list(text("Clause."), "Why metrics of the target are missing.")),
+            ("after_warmup", reference("AfterWarmup")),
+            (
+                "judged_metrics",
+                map(
+                    one_of("Its better direction.", &["lower", "higher", "same"]),
+                    "Metrics that have a threshold and are not built in.",
+                ),
+            ),
+            ("comparison", reference("Comparison")),
         ],
     );
     let summary = optional(summary, &["capacity", "ramp", "findings", "scrape_problems"]);
+    let summary = optional(summary, &["after_warmup", "judged_metrics", "comparison"]);
     optional(
         summary,
         &["abort", "inconclusive", "not_compared", "apart", "unjudged_failures", "never_ran"],
@@ -573,7 +583,7 @@ const ABORTS: [&str; 7] = [
 ];
 
 fn account_view() -> Named {
-    named(
+    let all = named(
         "AccountView",
         "Outcome of the planned load of a workflow: planned = done + cut + missing.",
         [
@@ -586,13 +596,15 @@ fn account_view() -> Named {
             ("repeated", number("Load that ran, or may have run, a second time.")),
             ("causes", list(reference("MissingView"), "Missing load by cause, the largest first.")),
             ("iterations", count("Number of iterations that ended in any way.")),
+            ("shape", reference("LoadShape")),
             ("has_setup", flag("VUs run a setup, whose time counts as done.")),
             (
                 "limits",
                 list(reference("LimitView"), "Iterations that reached a limit of Hyperscale."),
             ),
         ],
-    )
+    );
+    optional(all, &["shape"])
 }
 
 fn missing_view() -> Named {
@@ -926,7 +938,7 @@ fn event_record() -> Named {
 
 fn live_view() -> Named {
     let mixed = |doc: &str| list(json!({ "type": "array" }), doc);
-    named(
+    let all = named(
         "LiveView",
         "Live view of a job.",
         [
@@ -983,9 +995,14 @@ fn live_view() -> Named {
             ),
             ("paused", flag("The load is paused.")),
             ("idle", list(reference("IdleView"), "Times in which the job waited or was paused.")),
+            (
+                "warmup_ms",
+                list(count("Time of the job."), "Start and end of the warm-up, once it has begun."),
+            ),
             ("scales", list(reference("ScaleView"), "Current scale of each workflow.")),
         ],
-    )
+    );
+    optional(all, &["warmup_ms"])
 }
 
 fn idle_view() -> Named {
@@ -1159,8 +1176,10 @@ fn comparison() -> Named {
             ("tolerance", number("Share by which a latency may grow.")),
             ("conditions", list(text("Difference."), "What else differs between the runs.")),
             ("changes", list(reference("Change"), "All metrics, the largest real change first.")),
+            ("mismatches", list(reference("Mismatch"), "What only one of the runs did.")),
         ],
     );
+    let (name, schema) = optional((name, schema), &["mismatches"]);
     (name, or_null(schema))
 }
 
@@ -1177,6 +1196,7 @@ fn change() -> Named {
             ("is_real", flag("It changed by more than that.")),
             ("is_worse", flag("The second value is worse.")),
             ("is_uncertain", flag("Noise or too few requests could hide a change.")),
+            ("is_suspect", flag("It is uncertain, but got worse by more than is usual.")),
         ],
     )
 }

@@ -93,6 +93,7 @@ impl Api {
             update.charts = Some(new.seen);
             encoded.extend(new.plan.iter().map(|plan| self.sse_event(job, "plan", plan)));
             encoded.extend(new.windows.iter().map(|window| self.sse_event(job, "window", window)));
+            encoded.extend(new.target.iter().map(|target| self.sse_event(job, "target", target)));
         }
         for event in events {
             // A gap in the IDs means dropped events.

@@ -2,9 +2,8 @@
 
 use hyperscale_metrics::Unit;
 use hyperscale_plan::SearchEnd;
-use hyperscale_results::{Capacity, Summary};
+use hyperscale_results::{Capacity, Change, Comparison, Summary};
 
-use crate::comparison::{Change, Comparison};
 use crate::tolerance::{Tolerance, USUAL_MAX};
 
 /// `None` unless a run is the end of a search. Only the rates are compared, because the latencies
@@ -20,6 +19,7 @@ pub(crate) fn compare(runs: [&Summary; 2], tolerance: Option<Tolerance>) -> Opti
         tolerance,
         conditions: Vec::new(),
         changes: Vec::new(),
+        mismatches: Vec::new(),
     };
     let doubt = match runs.map(|run| run.capacity.as_ref().filter(|it| it.ended.is_some())) {
         [None, None] => return None,
@@ -75,6 +75,7 @@ fn change(before: &Capacity, after: &Capacity, tolerance: f64) -> (Change, Optio
         is_real: doubt.is_none() && (is_below(after, from) || is_below(before, to)),
         is_worse: to < from,
         is_uncertain: false,
+        is_suspect: false,
     };
     (change, doubt)
 }

@@ -1,40 +1,35 @@
 //! Comparison of two runs: changes beyond a tolerance that chance does not explain.
 //!
 //! Each metric has changed, has not, or is uncertain. The whole comparison is inconclusive if a run
-//! is unsound, if all medians are uncertain, or if one with enough requests is.
+//! is unsound, if all medians are uncertain or one with enough requests is, if a metric is suspect,
+//! or if the runs did not do the same.
 
+mod alike;
 mod capacity;
-mod comparison;
 mod measured;
+mod metrics;
 mod noise;
+mod percentiles;
 #[cfg(test)]
 #[path = "../../results/src/sample.rs"]
 mod sample;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_metrics::Unit;
 use hyperscale_model::Verdict;
-use hyperscale_results::{IDLE_SHOWN_MS, Summary, count, many};
+pub use hyperscale_results::{Change, Comparison, MismatchKind};
+use hyperscale_results::{IDLE_SHOWN_MS, Summary, count, short_percent};
 
-pub use self::comparison::{Change, Comparison};
-use self::comparison::{NOISE_UNKNOWN, SECONDS_MIN, percent};
 use self::measured::RunLatencies;
 pub use self::measured::Side;
-use self::noise::{Percentile, REQUESTS_MIN, Step};
+use self::noise::{Percentile, REQUESTS_MIN};
+use self::percentiles::{PercentileResult, latencies};
 pub use self::tolerance::{Tolerance, usual_change};
 use self::tolerance::{USUAL_MAX, USUAL_MIN};
-
-/// The comparison of one percentile of a step.
-struct PercentileResult {
-    change: Change,
-    percentile: Percentile,
-    has_enough_requests: bool,
-    tolerance: f64,
-}
 
 /// Reason why a comparison is inconclusive.
 enum Uncertainty<'a> {
@@ -43,6 +38,7 @@ enum Uncertainty<'a> {
     FewRequests,
     Unanswered(&'a str),
     Noise { change: &'a Change, tolerance: f64 },
+    Suspect(&'a Change),
 }
 
 /// Reason why the latencies of a run say nothing about its target.
@@ -106,9 +102,12 @@ impl Uncertainty<'_> {
                 "the noise of {} is {}, above the tolerance of {}; run the test longer, or raise \
                  --tolerance",
                 change.name,
-                percent(change.noise),
-                percent(*tolerance)
+                short_percent(change.noise),
+                short_percent(*tolerance)
             ),
+            Self::Suspect(change) => {
+                format!("{}, which may be chance; run the test longer", change.in_words())
+            }
         }
     }
 }
@@ -125,55 +124,116 @@ pub fn compare(
     if let Some(searches) = capacity::compare([before, after].map(Side::summary), tolerance) {
         return searches;
     }
-    let runs = [before, after].map(RunLatencies::of);
-    let latencies = latencies(&runs, tolerance, equal);
+    let names = alike::common_names([before, after].map(Side::summary));
+    let measured = [(before, 0), (after, 1)].map(|(run, side)| {
+        let mut summary = measured::without_warmup(run.summary());
+        alike::rename(&mut summary, &names[side]);
+        summary
+    });
+    let summaries = measured.each_ref();
+    let runs = [(before, 0), (after, 1)]
+        .map(|(run, side)| RunLatencies::of(run, summaries[side], &names[side]));
+    let equal: Vec<_> = equal.iter().map(|it| measured::without_warmup(it)).collect();
+    let latencies = latencies(&runs, tolerance, &equal.iter().collect::<Vec<_>>());
     let medians = || latencies.iter().filter(|judged| judged.percentile == Percentile::P50);
     let least = tolerance.map_or(USUAL_MIN, Tolerance::share);
+    let bounds = (least, tolerance.map_or(USUAL_MAX, Tolerance::share));
     let tolerance = medians().map(|judged| judged.tolerance).fold(least, f64::max);
-    let all = latencies.iter().map(|judged| judged.change.clone());
-    let mut changes: Vec<Change> = all.chain(failures(&runs)).collect();
+
+    let mut changes: Vec<Change> = latencies.iter().map(|it| it.change.clone()).collect();
+    let mut mismatches = alike::other_steps(summaries);
+    changes.extend(shares::failures(summaries));
+    // Iterations with other steps take another time.
+    if mismatches.is_empty() {
+        changes.extend(metrics::iterations(&runs, (tolerance, bounds.1)));
+    }
+    let (custom, lacking) = metrics::custom(&runs, bounds);
+    changes.extend(custom);
+    mismatches.extend(lacking.into_iter().chain(alike::other_load(summaries)));
     let size = |change: &Change| match change.is_real {
-        true => (change.after / change.before.max(1e-9)).ln().abs(),
+        true => (change.after.abs().max(1e-9) / change.before.abs().max(1e-9)).ln().abs(),
         false => 0.0,
     };
     changes.sort_by(|a, b| size(b).total_cmp(&size(a)));
 
+    let is_worse = changes.iter().any(|change| change.is_real && change.is_worse);
+    let suspect = changes.iter().find(|it| it.is_suspect && !is_worse).map(Uncertainty::Suspect);
+    let doubt =
+        doubt([before, after].map(Side::summary), &runs, &medians().collect::<Vec<_>>(), is_worse);
+    let doubt = doubt.or(suspect).map(|it| it.in_words());
+    let renamed = names.iter().flat_map(|it| it.iter().take(3));
+    let renamed = renamed.map(|(old, new)| format!("{old} is compared as {new}"));
+    let mut comparison = Comparison {
+        before: before.summary().job,
+        after: after.summary().job,
+        headline: String::new(),
+        is_worse: is_worse && doubt.is_none(),
+        inconclusive: doubt,
+        tolerance,
+        conditions: renamed.chain(conditions(before, after, &runs)).collect(),
+        changes,
+        mismatches,
+    };
+    conclude(&mut comparison);
+    comparison
+}
+
+/// Accepts that the runs differ in these ways. What they have in common then decides.
+pub fn accept(comparison: &mut Comparison, kinds: &[MismatchKind]) {
+    if !comparison.mismatches.iter().any(|it| kinds.contains(&it.kind)) {
+        return;
+    }
+    if comparison.inconclusive == open_mismatch(comparison) {
+        comparison.inconclusive = None;
+    }
+    comparison.mismatches.iter_mut().for_each(|it| it.is_accepted |= kinds.contains(&it.kind));
+    conclude(comparison);
+}
+
+fn open_mismatch(comparison: &Comparison) -> Option<String> {
+    let open = || comparison.mismatches.iter().filter(|it| !it.is_accepted);
+    let mut kinds: Vec<&str> = open().map(|it| it.kind.as_str()).collect();
+    kinds.dedup();
+    let texts: Vec<&str> = open().take(2).map(|it| it.text.as_str()).collect();
+    let (texts, kinds) = (texts.join(", and "), kinds.join(","));
+    open().next().map(|_| format!("{texts}; if that is intended, add --accept {kinds}"))
+}
+
+/// Sets the headline, and lets a mismatch decide if nothing else does.
+fn conclude(comparison: &mut Comparison) {
+    if !comparison.is_worse && comparison.inconclusive.is_none() {
+        comparison.inconclusive = open_mismatch(comparison);
+    }
+    let Comparison { changes, inconclusive, mismatches, .. } = &*comparison;
     let worst = changes.iter().find(|change| change.is_real && change.is_worse);
-    let doubt = doubt(&runs, &medians().collect::<Vec<_>>(), worst.is_some());
-    let headline = match (&doubt, worst, changes.iter().find(|change| change.is_real)) {
-        (Some(doubt @ Uncertainty::NoCommonStep), ..) => {
-            format!("NOT COMPARABLE: {}", doubt.in_words())
-        }
-        (Some(doubt), ..) => format!("NOT CONCLUSIVE: {}", doubt.in_words()),
+    let is_apart = |doubt: &String| {
+        *doubt == Uncertainty::NoCommonStep.in_words() || *inconclusive == open_mismatch(comparison)
+    };
+    let accepted = if mismatches.is_empty() { "" } else { ", apart from accepted differences" };
+    comparison.headline = match (inconclusive, worst, changes.iter().find(|change| change.is_real))
+    {
+        (Some(doubt), ..) if is_apart(doubt) => format!("NOT COMPARABLE: {doubt}"),
+        (Some(doubt), ..) => format!("NOT CONCLUSIVE: {doubt}"),
         (None, Some(worst), _) => format!("WORSE: {}", worst.in_words()),
-        (None, None, Some(best)) => format!("BETTER: {}", best.in_words()),
+        (None, None, Some(best)) => format!("BETTER: {}{accepted}", best.in_words()),
         (None, None, None) => match changes.iter().filter(|change| change.is_uncertain).count() {
-            0 => "NO CHANGE: all metrics are within the tolerance".to_owned(),
+            0 => format!("NO CHANGE: all metrics are within the tolerance{accepted}"),
             uncertain => format!(
-                "NO CHANGE: {} of {} metrics are within the tolerance, and {uncertain} cannot be judged",
+                "NO CHANGE: {} of {} metrics are within the tolerance{accepted}, and {uncertain} cannot be judged",
                 changes.len() - uncertain,
                 changes.len()
             ),
         },
     };
-    Comparison {
-        before: before.summary().job,
-        after: after.summary().job,
-        headline,
-        is_worse: worst.is_some() && doubt.is_none(),
-        inconclusive: doubt.map(|doubt| doubt.in_words()),
-        tolerance,
-        conditions: conditions(before, after, &runs),
-        changes,
-    }
 }
 
 fn doubt<'a>(
+    whole: [&'a Summary; 2],
     runs: &[RunLatencies<'a>; 2],
     medians: &[&'a PercentileResult],
     is_worse: bool,
 ) -> Option<Uncertainty<'a>> {
-    let [first, second] = runs.each_ref().map(|run| Flaw::of(run.summary));
+    let [first, second] = whole.map(Flaw::of);
     // Failures in the second run count as a regression, not as a flaw.
     let second =
         second.filter(|flaw| !(is_worse && matches!(flaw, Flaw::OnlyFailures | Flaw::Unanswered)));
@@ -202,88 +262,6 @@ fn doubt<'a>(
             .all(|median| median.change.is_uncertain)
             .then_some(Uncertainty::FewRequests),
     }
-}
-
-/// The percentiles of all steps that both runs have.
-fn latencies(
-    runs: &[RunLatencies<'_>; 2],
-    given: Option<Tolerance>,
-    equal: &[&Summary],
-) -> Vec<PercentileResult> {
-    let equal: Vec<_> = equal.iter().map(|summary| measured::steps(summary)).collect();
-    let mut all = Vec::new();
-    for (name, first) in &runs[0].steps {
-        let Some(second) = runs[1].steps.get(name) else { continue };
-        let steps =
-            [Step { run: &runs[0], latency: first }, Step { run: &runs[1], latency: second }];
-        for percentile in [Percentile::P50, Percentile::P95, Percentile::P99] {
-            let earlier = equal.iter().filter_map(|steps| Some(percentile.of(steps.get(name)?)));
-            let bounds = match given {
-                Some(given) => (given.share(), given.share()),
-                None => (tolerance::learned(&earlier.collect::<Vec<_>>()), USUAL_MAX),
-            };
-            let judged = judge(name, percentile, steps, bounds);
-            if judged.has_enough_requests || percentile == Percentile::P50 {
-                all.push(judged);
-            }
-        }
-    }
-    all
-}
-
-/// The tolerance grows with the noise from `least` to `most`.
-fn judge(
-    step: &str,
-    percentile: Percentile,
-    steps: [Step<'_>; 2],
-    (least, most): (f64, f64),
-) -> PercentileResult {
-    let [before, after] = steps.map(|step| percentile.of(step.latency));
-    let rise = (after / before).ln();
-    let chance = noise::by_chance(step, percentile, steps);
-    let has_enough_requests = steps.iter().all(|step| step.latency.count >= REQUESTS_MIN);
-    let tolerance = if has_enough_requests { chance.exp_m1().clamp(least, most) } else { least };
-    let allowed = |share: f64| share.max(SECONDS_MIN / before.min(after)).ln_1p();
-    let bar = match percentile {
-        Percentile::P50 => allowed(least).max(chance),
-        // High percentiles vary between runs by more than a run shows, so chance comes on top.
-        Percentile::P95 | Percentile::P99 => allowed(least) + chance,
-    };
-    let is_real = rise.abs() > bar;
-    let is_within = rise <= allowed(tolerance) && chance + rise.min(0.0) <= allowed(most);
-    let change = Change {
-        name: format!("p{} of {step}", percentile.percent()),
-        unit: Unit::SECONDS,
-        before,
-        after,
-        noise: bar.exp_m1().min(NOISE_UNKNOWN),
-        is_real,
-        is_worse: after > before,
-        is_uncertain: !is_real && !is_within,
-    };
-    PercentileResult { change, percentile, has_enough_requests, tolerance }
-}
-
-/// Change of the share of failed requests. It is real if chance hardly explains it.
-#[expect(clippy::cast_precision_loss, reason = "shares")]
-fn failures([before, after]: &[RunLatencies<'_>; 2]) -> Option<Change> {
-    let share = |run: &RunLatencies<'_>| {
-        let (requests, failed) = (run.summary.totals.ended(), run.summary.totals.failed);
-        (requests > 0).then(|| (failed as f64 / requests as f64, 1.0 / requests as f64))
-    };
-    let ((from, a), (to, b)) = (share(before)?, share(after)?);
-    let both = (from + to) / 2.0;
-    let noise = 4.0 * (both * (1.0 - both) * (a + b)).sqrt() + 0.001;
-    Some(Change {
-        name: "share of failed requests".to_owned(),
-        unit: Unit::SHARE,
-        before: from,
-        after: to,
-        noise,
-        is_real: (to - from).abs() > noise,
-        is_worse: to > from,
-        is_uncertain: false,
-    })
 }
 
 /// Summaries have no plans, so they are matched by name.
@@ -330,15 +308,7 @@ fn conditions(before: Side<'_>, after: Side<'_>, [a, b]: &[RunLatencies<'_>; 2])
     if (requests[0].max(1) as f64 / requests[1].max(1) as f64).ln().abs() > 0.05 {
         differ.push(format!("requests: {} and {}", count(requests[0]), count(requests[1])));
     }
-    for (run, other, which) in [(a, b, "first"), (b, a, "second")] {
-        let mut own = run.steps.keys().filter(|name| !other.steps.contains_key(*name));
-        if let Some(name) = own.next() {
-            let steps = match own.count() {
-                0 => name.clone(),
-                more => format!("{name} and {}", many(more as u64, "other step")),
-            };
-            differ.push(format!("only the {which} run has latencies of {steps}"));
-        }
+    for (run, which) in [(a, "first"), (b, "second")] {
         let idle = run.summary.waited_ms.saturating_add(run.summary.paused_ms);
         if idle >= IDLE_SHOWN_MS {
             differ.push(format!("the {which} run waited or was paused for {} s", idle / 1_000));

@@ -43,16 +43,21 @@ pub(crate) struct RunLatencies<'a> {
 }
 
 impl<'a> RunLatencies<'a> {
-    pub(crate) fn of(side: Side<'a>) -> Self {
+    /// `summary` is that of the run without its warm-up, and with these other names of steps.
+    pub(crate) fn of(
+        side: Side<'_>,
+        summary: &'a Summary,
+        names: &BTreeMap<String, String>,
+    ) -> Self {
         let slices = match side {
             Side::Summary(_) => Vec::new(),
-            Side::Result(result) => cut(result),
+            Side::Result(result) => cut(result, names),
         };
         let mut whole = TimeSlice::new();
         for (name, latency) in slices.iter().flatten() {
             whole.entry(name.clone()).or_default().merge_dense(latency);
         }
-        Self { summary: side.summary(), steps: steps(side.summary()), slices, whole }
+        Self { summary, steps: steps(summary), slices, whole }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a run's length")]
@@ -76,8 +81,28 @@ pub(crate) fn steps(summary: &Summary) -> BTreeMap<String, &Latency> {
     named.filter(|(_, latency)| latency.count > 0 && latency.p50 > 0.0).collect()
 }
 
-fn cut(result: &JobResult) -> Vec<TimeSlice> {
-    let points = || result.series.iter().filter(|point| point.figures.requests() > 0);
+/// A summary with the metrics after its warm-up. What happened only before, such as a login, stays.
+pub(crate) fn without_warmup(summary: &Summary) -> Summary {
+    fn replace<T: Clone>(all: &mut [T], later: &[T], is_same: impl Fn(&T, &T) -> bool) {
+        for item in all {
+            if let Some(found) = later.iter().find(|it| is_same(it, item)) {
+                item.clone_from(found);
+            }
+        }
+    }
+    let mut run = summary.clone();
+    if let Some(after) = &summary.after_warmup {
+        run.totals.clone_from(&after.totals);
+        replace(&mut run.steps, &after.steps, |a, b| a.name == b.name && a.totals.requests > 0);
+        replace(&mut run.checks, &after.checks, |a, b| (&a.step, &a.name) == (&b.step, &b.name));
+        replace(&mut run.metrics, &after.metrics, |a, b| (&a.name, &a.tags) == (&b.name, &b.tags));
+    }
+    run
+}
+
+fn cut(result: &JobResult, names: &BTreeMap<String, String>) -> Vec<TimeSlice> {
+    let warm = result.summary.after_warmup.as_ref().map_or(0, |it| it.during_ms.1);
+    let points = || result.series.iter().filter(|it| it.at_ms >= warm && it.figures.requests() > 0);
     let start = points().map(|point| point.at_ms).min().unwrap_or_default();
     let end = points().map(|point| point.at_ms.saturating_add(point.length_ms)).max();
     let length = u128::from(end.unwrap_or_default() - start).max(1);
@@ -87,6 +112,7 @@ fn cut(result: &JobResult) -> Vec<TimeSlice> {
         let slice = usize::try_from(middle * SLICES as u128 / length).unwrap_or(0).min(SLICES - 1);
         for (step, name, figures) in point.figures.steps_and_parts() {
             let name = result.plan.names().step_or_part(step, name);
+            let name = names.get(&name).cloned().unwrap_or(name);
             slices[slice].entry(name).or_default().merge(&figures.latency);
         }
     }

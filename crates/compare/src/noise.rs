@@ -6,6 +6,7 @@
 //! both alike, so only the differences between corresponding slices count. A summary has no slices;
 //! there, the number of requests bounds the error of a percentile's rank.
 
+use hyperscale_metrics::Histogram;
 use hyperscale_results::Latency;
 
 use crate::measured::{RunLatencies, TimeSlice};
@@ -29,6 +30,8 @@ const STEEPNESS: f64 = 5.0;
 const STALL: f64 = 0.25;
 /// A latency that certainly grew by this factor has changed, however few or noisy the requests are.
 const DRASTIC: f64 = 1.5;
+/// The deviation of the logarithms of latencies that is assumed if there are too few to tell.
+const SPREAD_UNKNOWN: f64 = 0.3;
 /// A smaller rise of a median, as a share, is not taken for a jump.
 const JUMP_MIN: f64 = 0.05;
 
@@ -64,6 +67,16 @@ impl Percentile {
         (self.rank() + STEEPNESS * (rank - self.rank())).clamp(rank.min(below), rank.max(above))
     }
 
+    /// The number of requests that are slower.
+    pub(crate) const fn beyond(self, latency: &Latency) -> u64 {
+        latency.count
+            / match self {
+                Self::P50 => 2,
+                Self::P95 => 20,
+                Self::P99 => 100,
+            }
+    }
+
     /// In seconds.
     pub(crate) fn of(self, latency: &Latency) -> f64 {
         at_rank(latency, self.rank())
@@ -85,8 +98,10 @@ pub(crate) fn by_chance(name: &str, percentile: Percentile, steps: [Step<'_>; 2]
     let requests = fast.latency.count.min(slow.latency.count);
     // The worst case: the faster run was lucky, the slower one unlucky.
     let at = |step: Step<'_>, rank: f64| {
-        // Old windows of a long run are gone, and steps can share a name.
-        match step.run.whole.get(name).filter(|all| all.len() == step.latency.count) {
+        // Old windows of a long run are gone, and steps can share a name. A few requests of the
+        // warm-up end after it.
+        let is_whole = |all: &&Histogram| all.len().abs_diff(step.latency.count) * 50 <= all.len();
+        match step.run.whole.get(name).filter(is_whole) {
             Some(all) => all.percentile(100.0 * rank.clamp(0.0, 1.0)).as_secs_f64(),
             None => at_rank(step.latency, percentile.steepest(rank)),
         }
@@ -116,6 +131,22 @@ pub(crate) fn by_chance(name: &str, percentile: Percentile, steps: [Step<'_>; 2]
         true => noise.max(2.0 * (high / low).ln()),
         false => noise,
     }
+}
+
+/// The largest rise of a median that is usual with too few requests for [`by_chance`].
+#[expect(clippy::cast_precision_loss, reason = "there are few requests")]
+pub(crate) fn usual_of_few(steps: [Step<'_>; 2]) -> f64 {
+    let [a, b] = steps.map(|step| step.latency.count as f64);
+    // The deviation of the logarithms, from the faster half: a single slow request is no measure.
+    let spread = steps.map(|Step { latency, .. }| match latency.count {
+        0..5 => SPREAD_UNKNOWN,
+        count => {
+            (latency.p50 / latency.min.max(1.0)).ln() / (2.0 * (count as f64).ln()).sqrt() * 1.4
+        }
+    });
+    let error = 1.25 * f64::midpoint(spread[0], spread[1]).max(0.1) * (1.0 / a + 1.0 / b).sqrt();
+    let stall = STALL / a.min(b).powi(2) / Percentile::P50.of(steps[0].latency);
+    (3.0 * error).max(stall.ln_1p())
 }
 
 /// Whether only the median rose. If half of the requests hit a cache, it jumps between both groups

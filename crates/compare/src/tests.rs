@@ -230,6 +230,113 @@ fn a_run_whose_own_comparison_was_inconclusive_is_sound() {
     assert_eq!(Flaw::of(&summary), None);
 }
 
+/// Compares two summaries of which the second, or both, were changed.
+fn changed(change: impl Fn(&mut [Summary; 2])) -> Comparison {
+    let mut runs = [(); 2].map(|()| steady(20, 50, 40.0).summary);
+    change(&mut runs);
+    compare(Side::Summary(&runs[0]), Side::Summary(&runs[1]), None, &[])
+}
+
+fn slow(request: &str) -> Vec<hyperscale_results::SlowView> {
+    vec![hyperscale_results::SlowView {
+        at_ms: 0,
+        latency_us: 1.0,
+        phases_us: Default::default(),
+        outcome: "ok".to_owned(),
+        status: None,
+        request: request.to_owned(),
+        trace_id: None,
+        trace_link: None,
+        server_timing_us: Vec::new(),
+        largest_part: None,
+    }]
+}
+
+#[test]
+fn a_renamed_step_is_matched_by_its_request_or_must_be_accepted() {
+    let renamed = |url| {
+        changed(|[before, after]| {
+            after.steps[1] = steady(20, 50, 160.0).summary.steps.remove(1);
+            after.steps[1].name = "browse/checkout".to_owned();
+            (before.steps[1].slowest, after.steps[1].slowest) =
+                (slow("GET http://a:1/pay"), slow(url));
+        })
+    };
+    let mut other = renamed("GET http://a:1/slow");
+
+    assert!(renamed("GET http://b:2/pay").reason().contains(" of browse/checkout rose"));
+    assert!(
+        other.is_alarming() && other.headline.ends_with("add --accept steps"),
+        "{}",
+        other.headline
+    );
+    accept(&mut other, &[MismatchKind::Load]);
+    assert!(other.is_alarming());
+    accept(&mut other, &[MismatchKind::Steps]);
+    assert_eq!(other.inconclusive, None);
+    assert!(other.headline.ends_with("apart from accepted differences"), "{}", other.headline);
+}
+
+#[test]
+fn steps_that_are_named_after_ids_are_compared_together() {
+    let items = |factor: f64| {
+        changed(|runs| {
+            for (run, (first, ms)) in runs.iter_mut().zip([(0, 40.0), (100, 40.0 * factor)]) {
+                let mut step = steady(1, 1, ms).summary.steps.remove(1);
+                (step.totals.requests, step.totals.failed) = (1, 0);
+                let named = |id| hyperscale_results::StepSummary {
+                    name: format!("browse/GET /item/{id}"),
+                    ..step.clone()
+                };
+                run.steps.extend((first..first + 50).map(named));
+            }
+        })
+    };
+
+    assert!(items(1.0).headline.starts_with("NO CHANGE"), "{}", items(1.0).in_words());
+    assert!(
+        items(2.0).headline.contains(" of browse/GET /item/* rose"),
+        "{}",
+        items(2.0).in_words()
+    );
+}
+
+#[test]
+fn a_step_that_fails_is_not_offset_by_one_that_was_repaired() {
+    let found = changed(|runs| {
+        for (run, failing) in runs.iter_mut().zip([0, 1]) {
+            run.steps.iter_mut().for_each(|step| step.totals.failed = 0);
+            run.steps[failing].totals.failed = run.steps[failing].totals.requests;
+        }
+    });
+
+    assert_eq!(
+        found.headline,
+        "WORSE: share of failed requests of browse/pay rose from 0.0 % to 100.0 %"
+    );
+}
+
+#[test]
+fn a_custom_metric_is_compared_in_the_direction_of_its_threshold() {
+    use hyperscale_results::Better::{Higher, Lower, Same};
+    let doubled = |better: Option<hyperscale_results::Better>| {
+        let found = changed(|runs| {
+            for (run, factor) in runs.iter_mut().zip([1.0, 2.0]) {
+                let cart = run.metrics.iter_mut().find(|it| it.name == "cart").unwrap();
+                cart.values.values_mut().for_each(|value| *value *= factor);
+                cart.values.insert("count".to_owned(), 500.0);
+                run.judged_metrics.extend(better.map(|it| ("cart".to_owned(), it)));
+            }
+        });
+        found.headline.split(" (").next().unwrap().to_owned()
+    };
+
+    assert_eq!(doubled(Some(Lower)), "WORSE: p50 of cart rose from 42 EUR to 84 EUR");
+    assert_eq!(doubled(Some(Same)), doubled(Some(Lower)));
+    assert_eq!(doubled(Some(Higher)), "BETTER: p50 of cart rose from 42 EUR to 84 EUR");
+    assert!(doubled(None).starts_with("NO CHANGE"));
+}
+
 #[test]
 fn a_long_wait_is_a_known_difference() {
     let (first, mut second) = (crate::sample::result(), crate::sample::result());
@@ -252,6 +359,8 @@ fn searches_compare_by_their_rates() {
             fails,
             ended: Some(if fails.is_some() { SearchEnd::Found } else { SearchEnd::MaxRate }),
             text: format!("Holds at {holds}/s"),
+            broke: Vec::new(),
+            failing_job: None,
             trials: Vec::new(),
         });
         result

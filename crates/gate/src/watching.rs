@@ -69,6 +69,9 @@ pub struct ChartUpdate {
     pub plan: Option<ChartPlan>,
     /// New and changed windows.
     pub windows: Vec<ChartWindow>,
+    /// The target's own metrics so far, in some updates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<hyperscale_metrics::TargetMetrics>,
     /// Position for the next request.
     pub seen: ChartCursor,
     /// Job time up to which a previous owner may have exported metrics; gates of 0.2.0 read it.
@@ -92,7 +95,7 @@ impl JobUpdate {
     fn smaller(self) -> Self {
         let charts = self.charts.map(|new| {
             let plan = new.plan.map(|plan| ChartPlan { file: None, ..plan });
-            Box::new(ChartUpdate { plan, windows: Vec::new(), ..*new })
+            Box::new(ChartUpdate { plan, windows: Vec::new(), target: None, ..*new })
         });
         Self { view: None, charts, ..self }
     }

@@ -232,6 +232,8 @@ impl History {
                 change.execute("INSERT OR IGNORE INTO imported VALUES (?1)", [job.to_string()])?;
             }
             change.commit()?;
+            drop(db);
+            self.apply_noted_verdicts(job)?;
             merged.added += 1;
         }
         Ok(merged)

@@ -1,7 +1,7 @@
 //! The choice of the run with which another is compared.
 
-use hyperscale_compare::{Comparison, Flaw, Side, Tolerance, compare};
-use hyperscale_model::JobId;
+use hyperscale_compare::{Comparison, Flaw, MismatchKind, Side, Tolerance, accept, compare};
+use hyperscale_model::{JobId, Verdict};
 use hyperscale_results::{JobResult, RunOutcome, Summary};
 use rusqlite::params;
 
@@ -56,7 +56,7 @@ impl History {
             let db = self.db();
             let mut query = db.prepare(
                 "SELECT job FROM runs WHERE name = ?1 AND job < ?2 AND cause IS NULL \
-                 AND outcome NOT IN ('stopped', 'inconclusive') ORDER BY job DESC LIMIT ?3",
+                 AND outcome != 'stopped' ORDER BY job DESC LIMIT ?3",
             )?;
             let values = params![run.name, run.job.to_string(), BEFORE_MAX];
             let jobs = query.query_map(values, |row| job_at(row, 0))?;
@@ -96,8 +96,14 @@ impl BaselineChain {
             Some(last) if Rank::of(last) != rank => rank > Rank::of(last),
             Some(_) if rank == Rank::Flawed => true,
             Some(last) => {
-                let comparison = self.compare(last, &next, tolerance)?;
-                replaces(&comparison, &last.summary, &next.summary)
+                let mut comparison = self.compare(last, &next, tolerance)?;
+                // A changed test becomes the norm, unless its own comparison has refused that.
+                if next.summary.verdict != Verdict::Inconclusive {
+                    accept(&mut comparison, &[MismatchKind::Steps, MismatchKind::Load]);
+                }
+                let is_refused =
+                    next.summary.verdict == Verdict::Inconclusive && comparison.is_alarming();
+                !is_refused && replaces(&comparison, &last.summary, &next.summary)
             }
         };
         if is_taken {

@@ -21,7 +21,9 @@ use hyperscale_blobs::hash_of;
 use hyperscale_metrics::Histogram;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::{JobId, NewerFormat, WallTime};
-use hyperscale_results::{JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary};
+use hyperscale_results::{
+    BaselineVerdict, JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary,
+};
 use rusqlite::{
     Connection, ErrorCode, OpenFlags, OptionalExtension as _, Transaction, TransactionBehavior,
     params,
@@ -164,6 +166,32 @@ impl History {
     ///
     /// If the disk is full or broken.
     pub fn put(&self, result: &JobResult) -> Result<()> {
+        self.store(result)?;
+        self.apply_noted_verdicts(result.summary.job)
+    }
+
+    /// Gives a run the verdicts of its comparisons with a baseline, which its client has noted. A
+    /// note and its run can arrive in any order.
+    fn apply_noted_verdicts(&self, job: JobId) -> Result<()> {
+        let notes = self.notes(job)?;
+        let is_verdict = |it: &Mark| matches!(&it.what, Remark::Note { text, .. } if BaselineVerdict::of_note(text).is_some());
+        if !notes.iter().any(is_verdict) {
+            return Ok(());
+        }
+        let mut result = match self.result(job) {
+            Ok(Some(result)) => result,
+            // Whoever reads a damaged run is told so.
+            Ok(None) | Err(HistoryError::Damaged(_)) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let mut has_changed = false;
+        for verdict in Vec::from_iter(BaselineVerdict::noted(&result, &notes)) {
+            has_changed |= verdict.apply(&mut result.summary);
+        }
+        if has_changed { self.store(&result) } else { Ok(()) }
+    }
+
+    fn store(&self, result: &JobResult) -> Result<()> {
         let json = serde_json::to_string(result)?;
         let test = test_of(result)?;
         let mut db = self.db();
@@ -216,7 +244,7 @@ impl History {
     ///
     /// If the disk is full or broken.
     pub fn mark(&self, Mark { job, by, at, what }: &Mark) -> Result<()> {
-        let (job, written) = (job.to_string(), as_int(at.as_millis()));
+        let (id, job, written) = (*job, job.to_string(), as_int(at.as_millis()));
         match what {
             Remark::Baseline { name } => self.db().execute(
                 "INSERT INTO baselines VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET job = excluded.job, \
@@ -228,7 +256,7 @@ impl History {
                 params![job, as_int(*at_ms), text, by.as_str(), written],
             )?,
         };
-        Ok(())
+        self.apply_noted_verdicts(id)
     }
 
     /// The baseline of the tests with this name.

@@ -63,6 +63,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         events: Vec::new(),
         charts: hyperscale_results::Charts::default(),
         target_metrics: None,
+        failing_trial: None,
         idle: Vec::new(),
     }
 }
@@ -390,4 +391,33 @@ fn an_archive_with_a_changed_result_adds_nothing() {
 
     assert!(matches!(merged, Err(HistoryError::Damaged(_))), "{merged:?}");
     assert!(history.list(&Query::default()).unwrap().runs.is_empty());
+}
+
+#[test]
+fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
+    let run = slow_run(1, 40);
+    let job = run.summary.job;
+    let note = |by: &str| {
+        let text = BaselineVerdict::worse("main.json", "it is slower").note();
+        Mark { job, by: by.into(), at: WallTime(NOW), what: Remark::Note { at_ms: 0, text } }
+    };
+    for (by, is_first, outcome) in [
+        ("ann", true, RunOutcome::Failed),
+        ("ann", false, RunOutcome::Failed),
+        ("bob", false, RunOutcome::Passed),
+    ] {
+        let history = History::in_memory().unwrap();
+
+        if is_first {
+            history.mark(&note(by)).unwrap();
+            history.put(&run).unwrap();
+        } else {
+            history.put(&run).unwrap();
+            [(); 2].into_iter().for_each(|()| history.mark(&note(by)).unwrap());
+        }
+
+        assert_eq!(history.run(job).unwrap().unwrap().outcome, outcome);
+        let thresholds = history.result(job).unwrap().unwrap().summary.thresholds;
+        assert_eq!(thresholds.len(), usize::from(by == "ann"), "once");
+    }
 }

@@ -487,6 +487,7 @@ mod tests {
             events: Vec::new(),
             charts: Charts::default(),
             target_metrics: None,
+            failing_trial: None,
             idle: Vec::new(),
         };
         (result, script)

@@ -770,6 +770,9 @@ pub struct RunSettings {
     /// Trace links and target metrics that help explain latency.
     #[serde(default, skip_serializing_if = "is_default")]
     pub observe: crate::Observe,
+    /// Time from the start of the load that thresholds, comparisons, and findings leave out.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub warmup: Duration,
     /// Set if the job is a trial of a capacity search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub searching: Option<Box<crate::SearchState>>,
@@ -811,6 +814,7 @@ impl Default for RunSettings {
             start_at: None,
             samples: 5,
             observe: crate::Observe::default(),
+            warmup: Duration::ZERO,
             searching: None,
         }
     }

@@ -45,6 +45,7 @@ pub mod units;
 mod validate;
 mod vu_rows;
 pub mod walk;
+mod warmup;
 
 pub use address::redact_credentials;
 pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};
@@ -59,8 +60,8 @@ pub use observe::{Observe, Scrape};
 pub use pass::Pass;
 pub use rows::{RowLease, UniqueRows};
 pub use search::{
-    Bound, Bounds, Order, Search, SearchEnd, SearchSetupError, SearchState, Template, Trial,
-    TrialKind, TrialOutcome,
+    Bound, Bounds, Excess, Order, Search, SearchEnd, SearchSetupError, SearchState, Template,
+    Trial, TrialKind, TrialOutcome, Usual, UsualStep,
 };
 pub use slice::Slice;
 pub use steering::{Amount, CEILING_MAX, LoadSteering, Pauses, ScaleError, Steering};

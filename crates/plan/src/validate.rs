@@ -335,7 +335,7 @@ fn are_bounded(mut times: impl Iterator<Item = Duration>) -> bool {
 
 fn settings_of(plan: &Plan) -> impl Iterator<Item = Duration> {
     let net = &plan.net;
-    let always = [plan.run.deadline, net.connect_timeout, net.tls_timeout];
+    let always = [plan.run.deadline, plan.run.warmup, net.connect_timeout, net.tls_timeout];
     let maybe = [
         net.first_byte_timeout,
         net.dns.ttl,

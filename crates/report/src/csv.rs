@@ -33,7 +33,8 @@ const AGGREGATES: [&str; 13] = [
 /// Custom metrics have rows of their own, with `metric:NAME{TAGS}` for the step, and their
 /// aggregates in columns of their own, in their own unit. If there are several datacenters, the
 /// last rows are those of each of them, with `STEP{datacenter=NAME}` for the step. `vus` and
-/// `busiest_core_permille` are those of the whole window and repeat in each of its rows.
+/// `busiest_core_permille` are those of the whole window and repeat in each of its rows. A run that
+/// was compared with a baseline has one more column, `baseline`.
 #[must_use]
 pub fn csv(result: &JobResult) -> String {
     let mut text = String::from(
@@ -50,7 +51,14 @@ pub fn csv(result: &JobResult) -> String {
         text.push_str(",metric_");
         text.push_str(aggregate);
     }
-    text.push_str(&format!(",{CHECK_COLUMNS}\n"));
+    let comparison = result.summary.comparison.as_ref();
+    text.push_str(&format!(",{CHECK_COLUMNS}{}\n", comparison.map_or("", |_| ",baseline")));
+    let mut compared = comparison.map(|it| it.in_words().trim_end().replace('\n', ";"));
+    // Only the first row has the comparison.
+    let mut end = || match &mut compared {
+        Some(words) => format!(",{}\n", csv_field(&std::mem::take(words))),
+        None => "\n".to_owned(),
+    };
     let clock = |at_ms: u64| {
         let started = result.started.map(|at| at.as_millis().saturating_add(at_ms));
         started.map_or_else(String::new, |at| at.to_string())
@@ -106,7 +114,7 @@ pub fn csv(result: &JobResult) -> String {
                 tags.chain(known.iter().flat_map(|step| step.tags.iter())),
                 &checks,
             ));
-            text.push('\n');
+            text.push_str(&end());
         }
         for (key, values) in &metrics_over_time(&result.plan, &point.figures) {
             let mut all = Values::<Histogram>::new(values.kind());
@@ -127,7 +135,7 @@ pub fn csv(result: &JobResult) -> String {
                 text.push_str(&value.unwrap_or_default());
             }
             text.push_str(&check_fields(key.tags.iter(), &BTreeMap::new()));
-            text.push('\n');
+            text.push_str(&end());
         }
     }
     let datacenters = &result.charts.datacenters;
@@ -143,12 +151,13 @@ pub fn csv(result: &JobResult) -> String {
             let figures = datacenter_columns(cell, window.length_ms, datacenter);
             let step = tags.get(cell.step.as_str());
             let checks = check_fields(step.iter().flat_map(|tags| tags.iter()), &cell.checks);
-            let row = writeln!(
+            let row = write!(
                 text,
-                "{},{},{clock},{name},{figures}{}{checks}",
+                "{},{},{clock},{name},{figures}{}{checks}{}",
                 window.at_ms,
                 window.length_ms,
                 ",".repeat(AGGREGATES.len()),
+                end(),
             );
             debug_assert!(row.is_ok(), "text takes whatever is written to it");
         }

@@ -69,7 +69,8 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
     let not_compared =
         summary.not_compared.as_ref().filter(|why| summary.inconclusive.as_ref() != Some(why));
     let skipped = skipped + not_compared.iter().count();
-    let tests = 1 + summary.thresholds.len() + summary.checks.len() + not_compared.iter().count();
+    let has_baseline = not_compared.is_some() || summary.comparison.is_some();
+    let tests = 1 + summary.thresholds.len() + summary.checks.len() + usize::from(has_baseline);
     let failures = broken + failed_checks;
     let error = match &summary.inconclusive {
         _ if !is_completed => {
@@ -113,9 +114,16 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
         None => writeln!(text, "/>")?,
         Some((kind, reason)) => end_with_problem(text, "error", &escape(kind), &escape(reason))?,
     }
-    if let Some(reason) = not_compared {
+    if has_baseline {
+        // A regression is the failure of a threshold's case.
         write!(text, "    <testcase classname=\"{name}\" name=\"baseline\">")?;
-        writeln!(text, "<skipped message=\"{}\"/></testcase>", escape(reason))?;
+        if let Some(reason) = not_compared {
+            write!(text, "<skipped message=\"{}\"/>", escape(reason))?;
+        }
+        if let Some(comparison) = &summary.comparison {
+            write!(text, "<system-out>{}</system-out>", escape(&comparison.in_words()))?;
+        }
+        writeln!(text, "</testcase>")?;
     }
     for (threshold, case) in summary.thresholds.iter().zip(&cases) {
         let (expression, message) = (escape(&threshold.label()), escape(&case.message));
@@ -140,6 +148,7 @@ fn write_junit(text: &mut String, result: &JobResult) -> std::fmt::Result {
     }
     let account: Vec<String> = account_sentences(&summary.account)
         .chain(limits.map(|it| it.3.clone()))
+        .chain(summary.capacity.iter().flat_map(|it| it.broke.clone()))
         .chain(unfinished_texts(result))
         .chain(step_texts(summary))
         .chain(unjudged_text(summary))

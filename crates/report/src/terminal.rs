@@ -7,7 +7,7 @@ use hyperscale_metrics::{MetricKind, Unit};
 use hyperscale_model::Verdict;
 use hyperscale_plan::{Load, Workflow};
 use hyperscale_results::IDLE_SHOWN_MS;
-use hyperscale_results::{StepSummary, Totals, nine_digits};
+use hyperscale_results::{StepSummary, Totals, millis, nine_digits};
 
 use crate::failures::write_failures;
 use hyperscale_results::{
@@ -212,6 +212,12 @@ pub(crate) fn step_texts(summary: &Summary) -> Vec<String> {
     never.into_iter().chain(redirected).collect()
 }
 
+/// A remark on the warm-up, without which thresholds and totals would seem to disagree.
+pub(crate) fn warmup_text(summary: &Summary) -> Option<String> {
+    let time = length(summary.after_warmup.as_ref()?.warmup_ms);
+    Some(format!("thresholds leave out the warm-up of {time}; the totals include it"))
+}
+
 /// A remark on iterations that sent no request.
 pub(crate) fn idle_text(summary: &Summary) -> Option<String> {
     let idle = summary.totals.iterations_idle;
@@ -302,6 +308,9 @@ fn write_summary(text: &mut Screen, result: &JobResult) -> std::fmt::Result {
             write_wrapped(text, "   ", &format!("not judged: {reason}"))?;
         }
     }
+    if let Some(warmup) = warmup_text(summary).filter(|_| summary.capacity.is_none()) {
+        write_wrapped(text, " ", &warmup)?;
+    }
     if let Some(ramp) = &summary.ramp {
         write_wrapped(text, " ", &ramp.text)?;
     }
@@ -373,11 +382,20 @@ fn write_capacity(text: &mut Screen, result: &JobResult, capacity: &Capacity) ->
     if !headline(&result.summary).contains(&capacity.text) {
         write_wrapped(text, " ", &capacity.text)?;
     }
+    for sentence in &capacity.broke {
+        write_wrapped(text, " ", sentence)?;
+    }
     let Some(last) = capacity.trials.last() else { return Ok(()) };
     let own = |it: &Workflow| Some(format!("{} {}", it.name, exact_rate(it.load.peak_rate()?)));
     let rates: Vec<String> = result.plan.workflows.iter().filter_map(own).collect();
     let rates = if rates.len() > 1 { rates.join(" + ") } else { exact_rate(last.order.rate) };
     let number = capacity.trials.len();
+    if capacity.ended.is_some() {
+        let time = Duration::try_from_secs_f64(capacity.trials.iter().map(|it| it.took_s).sum());
+        let time =
+            time.ok().filter(|it| !it.is_zero()).map(|it| format!(" in {}", length(millis(it))));
+        writeln!(text, " {}{}", many(number as u64, "trial"), time.unwrap_or_default())?;
+    }
     write_wrapped(
         text,
         " ",

@@ -5,7 +5,7 @@ use hyperscale_plan::{LoadKind, Plan, Workflow};
 use serde::{Deserialize, Serialize};
 
 use crate::format::{count, decimal, many, plain, share};
-use crate::number::whole_number;
+use crate::number::{millis, whole_number};
 
 /// A workflow's planned load by outcome: `planned = done + cut + missing`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -37,6 +37,21 @@ pub struct AccountView {
     pub limits: Vec<LimitView>,
     /// Set if VUs run a setup, whose time counts as done.
     pub has_setup: bool,
+    /// The planned load in other terms, which tell two loads of the same amount apart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<LoadShape>,
+}
+
+/// The height and the length of a planned load.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct LoadShape {
+    /// The highest arrival rate, or else the most VUs.
+    #[serde(serialize_with = "whole_number")]
+    pub peak: f64,
+    /// Set if `peak` is a rate.
+    pub is_rate: bool,
+    /// Absent for a fixed number of iterations.
+    pub duration_ms: Option<u64>,
 }
 
 /// The unit of a load account.
@@ -143,6 +158,7 @@ impl AccountView {
             let (text, advice) = (words.sentence.to_owned(), words.advice.to_owned());
             LimitView { limit, iterations, text, advice }
         });
+        let load = &workflow.load;
         Self {
             workflow: workflow.name.clone(),
             unit,
@@ -155,6 +171,11 @@ impl AccountView {
             iterations: account.iterations,
             limits: limits.collect(),
             has_setup: !workflow.vu_setup.is_empty(),
+            shape: Some(LoadShape {
+                peak: load.peak_rate().unwrap_or_else(|| load.vus_max().into()),
+                is_rate: load.peak_rate().is_some(),
+                duration_ms: load.iterations().is_none().then(|| millis(load.duration())),
+            }),
         }
     }
 

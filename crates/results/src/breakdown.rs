@@ -6,6 +6,7 @@ use hyperscale_metrics::{Fixed, Phases, SlowRequest, Spent};
 use hyperscale_plan::{Observe, Plan};
 use serde::{Deserialize, Serialize};
 
+use crate::format::us;
 use crate::number::{millis, nine_digits};
 
 /// One metric of the `Server-Timing` header.
@@ -40,6 +41,73 @@ pub struct SlowView {
     pub trace_link: Option<String>,
     /// The durations in the `Server-Timing` header, by name.
     pub server_timing_us: Vec<(String, f64)>,
+    /// The name of the largest of those that does not merely enclose others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub largest_part: Option<String>,
+}
+
+/// Minimum share of a time for a phase or a server timing to be mentioned.
+pub(crate) const NAMED_FROM: f64 = 0.2;
+/// Maximum number of server timings or metrics in one sentence.
+pub(crate) const NAMED_MAX: usize = 3;
+
+/// A part of `Server-Timing` at two times, in microseconds.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Growth {
+    pub(crate) name: String,
+    pub(crate) from: f64,
+    pub(crate) to: f64,
+}
+
+impl Growth {
+    /// The parts that explain an added time, the largest first. The header does not say which parts
+    /// enclose others, so they are taken from the smallest up. One that would count the same time
+    /// again is left out, unless it has enough time of its own.
+    pub(crate) fn explaining(added: f64, parts: impl Iterator<Item = Self>) -> Vec<Self> {
+        let mut parts: Vec<Self> = parts.collect();
+        parts.sort_by(|a, b| a.to.total_cmp(&b.to));
+        let total = parts.iter().find(|it| it.name.eq_ignore_ascii_case("total"));
+        let (least, whole) = (added * NAMED_FROM * 0.75, total.map_or(added, |it| it.to - it.from));
+        let (mut explained, mut named) = (0.0, Vec::new());
+        for part in parts.into_iter().filter(|it| it.to - it.from >= least) {
+            let grown = part.to - part.from;
+            let own = if explained + grown <= whole * 1.15 { grown } else { grown - explained };
+            if own >= least {
+                explained += own;
+                named.push((own, part));
+            }
+        }
+        named.sort_by(|a, b| b.0.total_cmp(&a.0));
+        named.into_iter().take(NAMED_MAX).map(|(_, part)| part).collect()
+    }
+
+    /// Like [`Self::explaining`], for requests of which some may have timed out without a header.
+    pub(crate) fn of_responses(added: f64, spent: &Spent, parts: Vec<Self>) -> Vec<Self> {
+        let has_timeouts = spent.responses * 20 < spent.requests * 19;
+        let most = parts.iter().map(|it| it.to - it.from).fold(added / 20.0, f64::max);
+        match added > 0.0 {
+            true => Self::explaining(
+                if has_timeouts { added.min(most) } else { added },
+                parts.into_iter(),
+            ),
+            false => Vec::new(),
+        }
+    }
+
+    /// The parts of some responses, each with its earlier mean.
+    pub(crate) fn of(spent: &Spent, before: impl Fn(&str) -> f64) -> impl Iterator<Item = Self> {
+        let parts = server_timing(spent).into_iter();
+        parts.map(move |it| Self { from: before(&it.name), to: it.mean_us, name: it.name })
+    }
+
+    /// A clause about these parts, if there are any.
+    pub(crate) fn clause(parts: &[Self]) -> Option<String> {
+        let clause =
+            |it: &Self| format!("`{}` went from {} to {}", it.name, us(it.from), us(it.to));
+        let clauses: Vec<_> = parts.iter().map(clause).collect();
+        (!parts.is_empty())
+            .then(|| format!("`Server-Timing`, {} per response", clauses.join(", and ")))
+    }
 }
 
 fn micros(time: Duration) -> f64 {
@@ -72,7 +140,11 @@ impl SlowView {
     pub(crate) fn of(plan: &Plan, slow: &SlowRequest) -> Self {
         let sampled = slow.trace.as_ref().filter(|(_, is_sampled)| *is_sampled);
         let link = plan.run.observe.trace_link.as_ref().zip(sampled);
+        let parts = slow.server.iter();
+        let parts = parts.map(|it| Growth { name: it.0.clone(), from: 0.0, to: micros(it.1) });
+        let largest = Growth::explaining(micros(slow.latency), parts).into_iter().next();
         Self {
+            largest_part: largest.map(|it| it.name),
             at_ms: millis(slow.at),
             latency_us: micros(slow.latency),
             phases_us: slow.phases.map(micros),

@@ -1,8 +1,10 @@
 //! The result of a capacity search.
 
+mod broke;
 pub(crate) mod overload;
 #[cfg(test)]
 mod tests;
+mod trend;
 mod trial;
 
 use hyperscale_model::Verdict;
@@ -12,6 +14,7 @@ use crate::format::{decimal, share, us};
 use crate::held::Capacity;
 use crate::live::ThresholdView;
 use crate::result::JobResult;
+use crate::stretch::Stretch;
 use crate::summary::Summary;
 
 /// The result mentions failures if more than one in this many requests failed at the passing rate.
@@ -31,9 +34,17 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     } else if matches!(result.summary.status.as_str(), "completed" | "cancelled") {
         let (trial, thresholds) = trial::judge(result, searching);
         set_verdict(&mut result.summary, &trial, thresholds);
+        if !trial.broke.is_empty() {
+            result.summary.findings.clone_from(&trial.broke);
+        }
         search.trials.push(trial);
     } else {
         return None;
+    }
+    if let Some(normal) = search.normal().filter(|it| it.job == result.summary.job) {
+        let (from, to) = trial::measured_time(result, &normal.order);
+        let measured = Stretch::of(Stretch::between(&result.series, from, to));
+        search.usual = Some(broke::usual(result, &measured));
     }
     result.summary.capacity = Some(Capacity::of(&search, None));
     if let Err(end) = search.next() {
@@ -59,6 +70,8 @@ pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
         SearchEnd::Stopped => ("cancelled".to_owned(), Some(capacity.text.clone())),
         _ => ("completed".to_owned(), None),
     };
+    // They are about the last trial, which says nothing about the limit.
+    summary.findings.clear();
     summary.capacity = Some(capacity);
 }
 
@@ -106,10 +119,10 @@ pub fn trial_text(trial: &Trial) -> String {
 impl Capacity {
     fn of(search: &Search, ended: Option<SearchEnd>) -> Self {
         let Bounds { holds, above } = search.bounds();
-        let fails = above.filter(|above| above.trial.outcome == TrialOutcome::Fails);
+        let fails = above.filter(|above| above.outcome == TrialOutcome::Fails);
         let held = holds.map(|holds| {
             let Trial { requests, failed, .. } = *holds.trial;
-            let rate = exact_rate(holds.rate());
+            let rate = exact_rate(holds.trial.order.rate);
             match () {
                 () if failed > requests / FAILING_NAMED => {
                     format!("{rate} (with {} failed requests)", share(failed, requests))
@@ -118,7 +131,7 @@ impl Capacity {
                 () => rate,
             }
         });
-        let at = above.map(|it| format!("at {} {}", exact_rate(it.rate()), it.trial.reason));
+        let at = above.map(|it| format!("at {} {}", exact_rate(it.order.rate), it.reason));
         let last = search.trials.last().map_or("", |trial| &trial.reason);
         let so_far = match (&held, &at) {
             (Some(held), Some(at)) => format!("it held at {held}; {at}"),
@@ -147,7 +160,14 @@ impl Capacity {
             Some(SearchEnd::TimeLimit) => format!("The time limit ended the search; {so_far}"),
             Some(SearchEnd::Stopped) => format!("The search was stopped; {so_far}"),
         };
-        let [holds, fails] = [holds, fails].map(|bound| bound.map(|bound| bound.rate()));
-        Self { holds, fails, ended, text, trials: search.trials.clone() }
+        Self {
+            holds: holds.map(|it| it.trial.order.rate),
+            fails: fails.map(|it| it.order.rate),
+            ended,
+            text,
+            broke: fails.map(|it| it.broke.clone()).unwrap_or_default(),
+            failing_job: fails.map(|it| it.job),
+            trials: search.trials.clone(),
+        }
     }
 }

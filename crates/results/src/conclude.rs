@@ -10,7 +10,9 @@ use crate::charts::{ChartWindow, metrics_over_time};
 use crate::held::Ramp;
 use crate::number::nine_digits;
 use crate::result::{JobResult, SeriesPoint};
+use crate::stretch::Stretch;
 use crate::totals::MetricSummary;
+use crate::warmup::AfterWarmup;
 
 impl JobResult {
     /// The chart windows, with the metrics that outputs need, which are stored only in `series`.
@@ -39,8 +41,11 @@ impl JobResult {
                 "the scrapes found no metric that changed; name those to keep with `metrics`";
             self.summary.scrape_problems.push(problem.to_owned());
         }
-        self.summary.findings = crate::findings::findings(self, by_due);
-        self.summary.ramp = Ramp::of(self, by_due);
+        self.summary.after_warmup = AfterWarmup::of(self, by_due);
+        let warm = self.summary.after_warmup.as_ref().map_or(0, |it| it.during_ms.1);
+        let judged = Stretch::between(by_due, warm, u64::MAX);
+        self.summary.ramp = Ramp::of(self, judged);
+        self.summary.findings = crate::findings::findings(self, judged);
         conclude_trial(self);
     }
 

@@ -160,7 +160,8 @@ pub fn decimal(value: f64) -> String {
 /// Microseconds as a [`duration`].
 #[must_use]
 pub fn us(value: f64) -> String {
-    duration(Duration::from_secs_f64(value.max(0.0) / 1e6))
+    // A damaged file can have any value.
+    duration(Duration::from_secs_f64((value.max(0.0) / 1e6).min(1e10)))
 }
 
 /// A wall time as `2026-11-24 02:09:45 UTC`.

@@ -1,5 +1,6 @@
 //! How much load a target held: in a ramp, and in a search for capacity.
 
+use hyperscale_model::JobId;
 use hyperscale_plan::{SearchEnd, Trial};
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +30,7 @@ pub enum RampUnit {
 /// The result of a capacity search. Rates are iterations per second.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Capacity {
-    /// The highest rate that passed.
+    /// The rate that the target holds: a margin below the highest that passed.
     pub holds: Option<f64>,
     /// The lowest rate above it that failed.
     pub fails: Option<f64>,
@@ -37,6 +38,12 @@ pub struct Capacity {
     pub ended: Option<SearchEnd>,
     /// The result as a sentence.
     pub text: String,
+    /// Sentences about what broke at the rate that fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub broke: Vec<String>,
+    /// The trial at that rate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing_job: Option<JobId>,
     /// All trials, in order.
     pub trials: Vec<Trial>,
 }

@@ -10,9 +10,12 @@ extern crate self as hyperscale_results;
 
 mod account;
 mod annotations;
+mod baseline_verdict;
 mod breakdown;
 mod capacity;
+mod chance;
 mod charts;
+mod comparison;
 mod conclude;
 mod findings;
 mod format;
@@ -33,20 +36,24 @@ mod summary;
 mod totals;
 mod verdict;
 mod views;
+mod warmup;
 
 pub use hyperscale_metrics::{LoadCause, OwnLimit};
 
 pub use crate::account::{
-    AccountRemark, AccountUnit, AccountView, LimitView, MissingView, account_sentences,
+    AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, account_sentences,
 };
 pub use crate::annotations::{Mark, Remark, RunOutcome, notes_as_events};
+pub use crate::baseline_verdict::BaselineVerdict;
 pub use crate::breakdown::{ServerTiming, SlowView};
 pub use crate::capacity::overload::{Overload, TrialProgress};
 pub use crate::capacity::{conclude_trial, end_search, exact_rate, trial_text};
+pub use crate::chance::{count_rise, share_rise};
 pub use crate::charts::{
     ChartDatacenter, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
     PlannedStep, ScaleChange, Schedule, Share, metrics_over_time, script_tags,
 };
+pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_percent};
 pub use crate::format::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, many, plain, rate,
     share, shortened, us, utc,
@@ -64,13 +71,14 @@ pub use crate::number::{millis, nine_digits};
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::step_summary::StepSummary;
 pub use crate::stretch::Stretch;
-pub use crate::summary::{CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
+pub use crate::summary::{Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
 pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::evidence::{Assessment, DatacenterLoad, Doubt, Evidence};
 pub use crate::verdict::failures::UnjudgedFailures;
 pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
 pub use crate::views::{DatacenterFigures, GapView, RowsView, gap_view, rows_views};
+pub use crate::warmup::AfterWarmup;
 
 /// Reports do not mention a shorter time without load.
 pub const IDLE_SHOWN_MS: u64 = 2_000;

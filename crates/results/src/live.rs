@@ -94,6 +94,9 @@ pub struct LiveView {
     /// Scale of each workflow's load, in the plan's order.
     #[serde(default)]
     pub scales: Vec<ScaleView>,
+    /// The job times at which the warm-up began and ends, once it has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warmup_ms: Option<(u64, u64)>,
 }
 
 /// Formats one of a view's rates, or `no data` while a worker is not reporting.

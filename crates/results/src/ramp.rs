@@ -69,6 +69,10 @@ impl<'a> LoadCurve<'a> {
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "VUs are whole")]
     pub(crate) fn format_load(&self, load: f64) -> String {
         match self.unit {
+            // The page of such a test also has rates of requests.
+            RampUnit::IterationsPerSecond if self.result.summary.steps.len() > 1 => {
+                rate(load).replace("/s", " iterations/s")
+            }
             RampUnit::IterationsPerSecond => rate(load),
             RampUnit::Vus => many(load as u64, "VU"),
         }
@@ -132,7 +136,7 @@ impl Ramp {
             .reduce(f64::max);
         let mut text = match holds {
             Some(holds) => format!("Thresholds held up to {}", curve.format_load(holds)),
-            None => "Thresholds held at no load".to_owned(),
+            None => "Thresholds failed from the start of the ramp".to_owned(),
         };
         if end == problems.len() {
             text += ", the end of the ramp";
@@ -148,25 +152,24 @@ impl Ramp {
         let (mut fails, from) = (None, loads.get(end).map(|load| curve.format_load(*load)));
         match (problems.get(end), from) {
             (Some(Some(Problem::Target(what))), Some(from)) => {
-                text += &format!("; at {from} {what}");
+                text += &match holds {
+                    Some(_) => format!("; above that, {what}"),
+                    None => format!(": at {from} {what}"),
+                };
                 fails = loads.get(end).copied();
             }
             (Some(Some(Problem::Missing(cause))), Some(from)) => {
                 let missing = format!("load is missing: {}", cause.words().sentence);
                 text = match holds {
-                    Some(_) => format!("{text}; at {from} {missing}"),
+                    Some(_) => format!("{text}; above that, {missing}"),
                     None => format!("The ramp shows no limit; from {from} on, {missing}"),
                 };
             }
             (_, Some(from)) if holds.is_none() => {
                 text = format!("The generator was the limit from the start, at {from}");
             }
-            (_, Some(from)) => text += &format!("; at {from} the generator was the limit"),
+            (_, Some(_)) => text += "; above that, the generator was the limit",
             (_, None) => {}
-        }
-        // The charts of such a test count requests.
-        if curve.unit == RampUnit::IterationsPerSecond && result.summary.steps.len() > 1 {
-            text += " (rates count iterations)";
         }
         Some(Self { unit: curve.unit, holds, fails, text })
     }

@@ -56,6 +56,10 @@ pub struct JobResult {
     /// The target's own metrics, if the test has scraped any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_metrics: Option<TargetMetrics>,
+    /// For a search for capacity, the trial at the lowest rate that failed. Only the client that ran
+    /// the search has it; a gate has it as a job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing_trial: Option<Box<JobResult>>,
 }
 
 /// Metrics of a time range.

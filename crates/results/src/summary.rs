@@ -1,16 +1,18 @@
 //! The summary of a job: schema 1, stable for scripts.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use hyperscale_metrics::{
     BuiltIn, DatacenterMetrics, Figures, Histogram, StepFigures, StepIndex, Values,
 };
 use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, Verdict};
-use hyperscale_plan::{Action, Plan, Step, walk};
+use hyperscale_plan::{Action, FlowMetric, Plan, Step, walk};
 use serde::{Deserialize, Serialize};
 
 use crate::account::AccountView;
 use crate::breakdown::{phases_us, server_timing};
+use crate::comparison::Comparison;
 use crate::generator::{GeneratorView, generator};
 use crate::held::{Capacity, Ramp};
 use crate::input::SummaryInput;
@@ -19,6 +21,7 @@ use crate::number::millis;
 use crate::step_summary::StepSummary;
 use crate::totals::{Latency, MetricSummary, Totals};
 use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
+use crate::warmup::AfterWarmup;
 
 /// The version of [`Summary`]'s layout.
 pub const SUMMARY_SCHEMA: u32 = 1;
@@ -116,6 +119,27 @@ pub struct Summary {
     /// Reasons for missing metrics of the target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scrape_problems: Vec<String>,
+    /// The metrics that comparisons use, if the test has a warm-up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_warmup: Option<AfterWarmup>,
+    /// The metrics that have a threshold and are not built in, each with its better direction.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub judged_metrics: BTreeMap<String, Better>,
+    /// The comparison with a baseline, if one was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<Comparison>,
+}
+
+/// The values of a metric that its thresholds prefer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Better {
+    /// It has an upper limit.
+    Lower,
+    /// It has a lower limit.
+    Higher,
+    /// It has both, so any change is for the worse.
+    Same,
 }
 
 /// Results of a check.
@@ -136,42 +160,10 @@ impl Summary {
     #[must_use]
     pub fn build(input: SummaryInput<'_>) -> Self {
         let SummaryInput { plan, figures, .. } = input;
-        let mut totals = Totals {
-            iterations: figures.iterations,
-            iterations_cut: figures.iterations_cut,
-            iterations_idle: figures.iterations_idle,
-            dropped: figures.dropped,
-            dropped_late: figures.dropped_late,
-            ..Totals::default()
-        };
-        totals.add(&StepFigures::default()); // Lists every outcome, even with a count of 0.
         let (mut latency, mut service_time) = (Histogram::new(), Histogram::new());
-        let mut steps = Vec::with_capacity(figures.steps.len());
         for (_, step) in &figures.steps {
-            totals.add(step);
             latency.merge_dense(&step.latency);
             service_time.merge_dense(&step.service_time);
-        }
-        for (index, part, step) in figures.steps_and_parts() {
-            let mut own = Totals::default();
-            own.add(step);
-            steps.push(StepSummary {
-                name: plan.names().step_or_part(index, part),
-                totals: own,
-                latency_us: Latency::of(&step.latency),
-                service_time_us: Latency::of(&step.service_time),
-                first_byte_us: Latency::of(&step.first_byte),
-                connect_us: Latency::of(&step.connect),
-                tls_us: Latency::of(&step.tls),
-                phases_us: phases_us(&step.spent),
-                server_timing: server_timing(&step.spent),
-                slowest: Vec::new(),
-                metrics: MetricSummary::of_step(step, input.time_of(index)),
-                tags: (plan.steps.get(index.get()).into_iter())
-                    .flat_map(|step| step.tags.iter())
-                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                    .collect(),
-            });
         }
         let lag_us = Latency::of(&figures.lag);
         Self {
@@ -212,24 +204,13 @@ impl Summary {
             paused_ms: 0,
             apart: None,
             generator: generator(&input),
-            totals,
+            totals: totals_of(figures),
             latency_us: Latency::of(&latency),
             service_time_us: Latency::of(&service_time),
             lag_us,
             datacenters: input.datacenters.to_vec(),
-            steps,
-            checks: (figures.checks.iter())
-                .filter_map(|(index, counts)| {
-                    let check = plan.checks.get(index.get())?;
-                    Some(CheckSummary {
-                        step: step_name(plan, check.step),
-                        name: check.name.clone(),
-                        passed: counts.passed,
-                        failed: counts.failed,
-                    })
-                })
-                .chain(checks_of_scripts(figures))
-                .collect(),
+            steps: steps_of(plan, figures, |step| input.time_of(step)),
+            checks: checks_of(plan, figures),
             metrics: MetricSummary::all(
                 plan,
                 DatacenterMetrics { datacenter: "", figures, vus: 0 },
@@ -240,8 +221,90 @@ impl Summary {
             ramp: None,
             findings: Vec::new(),
             scrape_problems: Vec::new(),
+            after_warmup: None,
+            judged_metrics: judged_metrics(plan),
+            comparison: None,
         }
     }
+}
+
+pub(crate) fn totals_of(figures: &Figures<Histogram>) -> Totals {
+    let mut totals = Totals {
+        iterations: figures.iterations,
+        iterations_cut: figures.iterations_cut,
+        iterations_idle: figures.iterations_idle,
+        dropped: figures.dropped,
+        dropped_late: figures.dropped_late,
+        ..Totals::default()
+    };
+    totals.add(&StepFigures::default()); // Lists every outcome, even with a count of 0.
+    figures.steps.iter().for_each(|(_, step)| totals.add(step));
+    totals
+}
+
+/// `time_of` gives the divisor of a step's rates.
+pub(crate) fn steps_of(
+    plan: &Plan,
+    figures: &Figures<Histogram>,
+    time_of: impl Fn(StepIndex) -> Duration,
+) -> Vec<StepSummary> {
+    let steps = figures.steps_and_parts().map(|(index, part, step)| {
+        let mut totals = Totals::default();
+        totals.add(step);
+        StepSummary {
+            name: plan.names().step_or_part(index, part),
+            totals,
+            latency_us: Latency::of(&step.latency),
+            service_time_us: Latency::of(&step.service_time),
+            first_byte_us: Latency::of(&step.first_byte),
+            connect_us: Latency::of(&step.connect),
+            tls_us: Latency::of(&step.tls),
+            phases_us: phases_us(&step.spent),
+            server_timing: server_timing(&step.spent),
+            slowest: Vec::new(),
+            metrics: MetricSummary::of_step(step, time_of(index)),
+            tags: (plan.steps.get(index.get()).into_iter())
+                .flat_map(|step| step.tags.iter())
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+        }
+    });
+    steps.collect()
+}
+
+pub(crate) fn checks_of(plan: &Plan, figures: &Figures<Histogram>) -> Vec<CheckSummary> {
+    let checks = figures.checks.iter().filter_map(|(index, counts)| {
+        let check = plan.checks.get(index.get())?;
+        Some(CheckSummary {
+            step: step_name(plan, check.step),
+            name: check.name.clone(),
+            passed: counts.passed,
+            failed: counts.failed,
+        })
+    });
+    checks.chain(checks_of_scripts(figures)).collect()
+}
+
+fn judged_metrics(plan: &Plan) -> BTreeMap<String, Better> {
+    use hyperscale_plan::Comparison::{Equal, Greater, GreaterEqual, Less, LessEqual, NotEqual};
+    // The figures of steps, checks, and iterations have all that these say.
+    let of_scripts = ["http_req", "data_", "vus", "dropped_", "checks{", "iterations"];
+    let is_own = |name: &str| {
+        BuiltIn::named(name).is_none()
+            && !name.starts_with(FlowMetric::IterationDuration.name())
+            && !(plan.is_script() && of_scripts.iter().any(|it| name.starts_with(it)))
+    };
+    let mut judged = BTreeMap::new();
+    for threshold in plan.thresholds.iter().filter(|it| is_own(&it.metric)) {
+        let better = match threshold.op {
+            Less | LessEqual => Better::Lower,
+            Greater | GreaterEqual => Better::Higher,
+            Equal | NotEqual => Better::Same,
+        };
+        let known = judged.entry(threshold.metric.clone()).or_insert(better);
+        *known = if *known == better { better } else { Better::Same };
+    }
+    judged
 }
 
 /// Request steps that never started a request. Script steps and the steps that clean up after a

@@ -8,7 +8,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use hyperscale_k6::{Files, Script};
-use hyperscale_testfile::{CompileOptions, Compiled, Diagnostics, compile};
+use hyperscale_testfile::{CompileOptions, Compiled, Diagnostics, check, compile};
 
 pub use upload::Upload;
 
@@ -43,6 +43,16 @@ pub enum LoadError {
     Certificate(String),
 }
 
+/// Why a test file is compiled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Purpose {
+    /// It will run.
+    #[default]
+    Run,
+    /// It is only checked, perhaps on a machine without its secrets.
+    Check,
+}
+
 /// Compiles the text of a test file. Its data files and scripts are relative to `directory`.
 ///
 /// # Errors
@@ -54,6 +64,7 @@ pub fn test_file(
     directory: &Path,
     sets: &[(String, String)],
     protocols: Registry,
+    purpose: Purpose,
 ) -> Result<Compiled, LoadError> {
     let read_file = |path: &str, bytes_max: usize| -> Result<Vec<u8>, String> {
         let file = std::fs::File::open(directory.join(path))
@@ -83,11 +94,21 @@ pub fn test_file(
             hyperscale_k6::code(&directory.join(path), &files, environment, &hyperscale_k6::fetch)
         },
     };
-    compile_file(text, &options)
+    match purpose {
+        Purpose::Run => compile_file(text, &options),
+        Purpose::Check => match check(text, &options).map_err(LoadError::Invalid)? {
+            // The key of a certificate may be among the missing ones.
+            compiled if compiled.secrets.0.values().any(String::is_empty) => Ok(compiled),
+            compiled => with_valid_certificate(compiled),
+        },
+    }
 }
 
 fn compile_file(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, LoadError> {
-    let compiled = compile(text, options).map_err(LoadError::Invalid)?;
+    with_valid_certificate(compile(text, options).map_err(LoadError::Invalid)?)
+}
+
+fn with_valid_certificate(compiled: Compiled) -> Result<Compiled, LoadError> {
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
         .map_err(LoadError::Certificate)?;
     Ok(compiled)

@@ -136,6 +136,23 @@ pub struct Compiled {
 ///
 /// Returns the errors in the file, sorted by position.
 pub fn compile(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, Diagnostics> {
+    compile_with(text, options, false)
+}
+
+/// Like [`compile`], for a test that will not run: a secret without a value is only a warning.
+///
+/// # Errors
+///
+/// Returns the errors in the file, sorted by position.
+pub fn check(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, Diagnostics> {
+    compile_with(text, options, true)
+}
+
+fn compile_with(
+    text: &[u8],
+    options: &CompileOptions<'_>,
+    may_lack_secrets: bool,
+) -> Result<Compiled, Diagnostics> {
     let mut collector = Collector::default();
     let text = &*decode(text, options.name, &mut collector);
     let set_texts: Vec<String> =
@@ -158,7 +175,7 @@ pub fn compile(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, Di
             return Err(failed(collector, &sources));
         }
     };
-    let mut compiler = Compiler::new(options, collector);
+    let mut compiler = Compiler { may_lack_secrets, ..Compiler::new(options, collector) };
     let plan = compiler.test(&root, text);
     let Compiler { mut collector, secrets, blobs, unset, outputs, detected, sets_max_vus, .. } =
         compiler;
@@ -299,6 +316,7 @@ struct Compiler<'n> {
     outputs: Vec<(String, String)>,
     detected: BTreeMap<String, String>,
     sets_max_vus: bool,
+    may_lack_secrets: bool,
 }
 
 impl<'n> Compiler<'n> {
@@ -338,6 +356,7 @@ impl<'n> Compiler<'n> {
             outputs: Vec::new(),
             detected: BTreeMap::new(),
             sets_max_vus: false,
+            may_lack_secrets: false,
         }
     }
 
@@ -664,6 +683,19 @@ impl<'n> Compiler<'n> {
         self.collector.push_once(draft.link("the-file"));
     }
 
+    fn lacks_secret(&mut self, node: &Node, message: String) {
+        let draft = match self.may_lack_secrets {
+            true => Draft::warning(node.span, message).note("the test needs it to run"),
+            false => Draft::error(node.span, message),
+        };
+        self.collector.push(draft.link("secrets"));
+    }
+
+    fn is_unreadable(&self, file: &Node) -> bool {
+        let path = self.consts.text(file);
+        path.is_ok_and(|path| (self.options.read_file)(&path, FILE_BYTES_MAX).is_err())
+    }
+
     fn secrets(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("secrets").iter() {
             let Some(name) = self.field_name(key, "a secret") else { continue };
@@ -672,16 +704,15 @@ impl<'n> Compiler<'n> {
                 (Some(node), None) => self.read(Some(node), Consts::text).and_then(|variable| {
                     let value = (self.options.environment)(&variable);
                     if value.is_none() {
-                        self.collector.push(
-                            Draft::error(
-                                node.span,
-                                format!("the environment variable `{variable}` of the secret `{name}` is not set"),
-                            )
-                            .link("secrets"),
-                        );
+                        let message = format!("the environment variable `{variable}` of the secret `{name}` is not set");
+                        self.lacks_secret(node, message);
                     }
                     value
                 }),
+                (None, Some(node)) if self.may_lack_secrets && self.is_unreadable(node) => {
+                    self.lacks_secret(node, format!("the file of the secret `{name}` cannot be read"));
+                    None
+                }
                 (None, Some(node)) => self.secret_file(node),
                 _ => {
                     self.collector.push_once(

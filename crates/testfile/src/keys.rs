@@ -145,6 +145,12 @@ pub(crate) static TEST: Section = Section {
             "",
             "Pass/fail criteria",
         ),
+        key(
+            "warmup",
+            Duration,
+            "0s",
+            "Time at the start of the load that thresholds, baselines, findings, and `capacity` [leave out](results.md#the-warm-up)",
+        ),
         key("run", sub("run"), "", "Settings for the whole job, such as datacenters and deadline"),
         key("observe", sub("observe"), "", "Traces and the target's own metrics, for the report"),
         key(

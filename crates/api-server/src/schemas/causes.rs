@@ -2,10 +2,25 @@
 
 use serde_json::{Value, json};
 
-use super::{Named, count, job_id, list, map, named, number, one_of, or_null, reference, text};
+use super::{
+    Named, count, flag, job_id, list, map, named, number, one_of, optional, or_null, reference,
+    text,
+};
 
 pub(super) fn schemas() -> Vec<Named> {
-    vec![capacity(), trial(), ramp(), phases(), server_timing(), slow_view(), target_metrics()]
+    vec![
+        capacity(),
+        trial(),
+        ramp(),
+        phases(),
+        server_timing(),
+        slow_view(),
+        target_metrics(),
+        excess(),
+        after_warmup(),
+        load_shape(),
+        mismatch(),
+    ]
 }
 
 fn capacity() -> Named {
@@ -19,22 +34,30 @@ fn capacity() -> Named {
         "time_limit",
         "stopped",
     ];
-    named(
+    let all = named(
         "Capacity",
         "Answer of a search for capacity, in iterations per second.",
         [
-            ("holds", or_null(number("Highest rate that held."))),
+            (
+                "holds",
+                or_null(number(
+                    "Rate that the target holds: a margin below the highest that passed.",
+                )),
+            ),
             ("fails", or_null(number("Lowest rate above it that failed."))),
             ("ended", or_null(one_of("Why the search ended; null in its earlier trials.", &ends))),
             ("text", text("The answer in a sentence.")),
+            ("broke", list(text("Sentence."), "What broke at the rate that fails.")),
+            ("failing_job", job_id()),
             ("trials", list(reference("Trial"), "All trials, in order.")),
         ],
-    )
+    );
+    optional(all, &["broke", "failing_job"])
 }
 
 fn trial() -> Named {
     let outcomes = ["holds", "fails", "generator", "disturbed", "unsettled"];
-    named(
+    let all = named(
         "Trial",
         "Trial of a search for capacity.",
         [
@@ -53,9 +76,13 @@ fn trial() -> Named {
             ("p50_us", number("Their median latency.")),
             ("p95_us", number("Its 95th percentile.")),
             ("p99_us", number("Its 99th percentile.")),
+            ("took_s", number("Seconds that its job took.")),
+            ("broke", list(text("Sentence."), "What broke, if it failed.")),
+            ("excess", reference("Excess")),
             ("settles_s", number("Seconds after which its load was steady.")),
         ],
-    )
+    );
+    optional(all, &["took_s", "broke", "excess"])
 }
 
 fn ramp() -> Named {
@@ -99,7 +126,7 @@ fn server_timing() -> Named {
 
 fn slow_view() -> Named {
     let pair: Value = json!({ "type": "array", "description": "Name and microseconds." });
-    named(
+    let all = named(
         "SlowView",
         "One of the slowest requests of a step.",
         [
@@ -111,9 +138,14 @@ fn slow_view() -> Named {
             ("request", text("Method and URL without the query; empty for other protocols.")),
             ("trace_id", or_null(text("ID of its trace."))),
             ("trace_link", or_null(text("Address of that trace."))),
+            (
+                "largest_part",
+                text("Largest part of `Server-Timing` that does not merely enclose others."),
+            ),
             ("server_timing_us", list(pair, "Parts of its `Server-Timing`.")),
         ],
-    )
+    );
+    optional(all, &["largest_part"])
 }
 
 fn target_metrics() -> Named {
@@ -124,6 +156,58 @@ fn target_metrics() -> Named {
         [
             ("step_ms", count("Time from one value to the next.")),
             ("series", map(values, "Series by name.")),
+        ],
+    )
+}
+
+fn excess() -> Named {
+    named(
+        "Excess",
+        "Overload in a trial that failed.",
+        [
+            ("climb", number("Seconds by which the latency of a step climbed in each second.")),
+            ("failures", number("Requests that failed in each second of its last third.")),
+            ("step_rate", number("Requests per second of the step that broke.")),
+            ("is_irregular", flag("Whether these came at random, as behind a condition.")),
+        ],
+    )
+}
+
+fn after_warmup() -> Named {
+    named(
+        "AfterWarmup",
+        "Metrics of all that was due after the warm-up.",
+        [
+            ("warmup_ms", count("Length of the warm-up.")),
+            ("during_ms", list(count("Time of the job."), "Its start and its end.")),
+            ("totals", reference("Totals")),
+            ("steps", list(reference("StepSummary"), "Steps that had requests after it.")),
+            ("checks", list(reference("CheckSummary"), "Checks that were evaluated after it.")),
+            ("metrics", list(reference("MetricSummary"), "As in the summary.")),
+        ],
+    )
+}
+
+fn load_shape() -> Named {
+    named(
+        "LoadShape",
+        "Height and length of a planned load.",
+        [
+            ("peak", number("Highest arrival rate, or else the most VUs.")),
+            ("is_rate", flag("`peak` is a rate.")),
+            ("duration_ms", or_null(count("Null for a fixed number of iterations."))),
+        ],
+    )
+}
+
+fn mismatch() -> Named {
+    named(
+        "Mismatch",
+        "Something that only one of two runs did.",
+        [
+            ("kind", one_of("What differs.", &["steps", "load"])),
+            ("text", text("The difference.")),
+            ("is_accepted", flag("`--accept` names its kind.")),
         ],
     )
 }

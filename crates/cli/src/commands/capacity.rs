@@ -29,6 +29,9 @@ use crate::running::search::Searcher;
 use crate::running::{cores, reach, watching};
 use crate::system::signals;
 
+/// The warm-up of each trial, unless the test or a flag has another.
+const WARM_UP: Duration = Duration::from_secs(2);
+
 /// Flags of `capacity`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -48,12 +51,12 @@ pub(crate) struct CapacityArgs {
     /// Maximum time of the search
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = values::duration)]
     time_limit: Duration,
-    /// Measured time of a trial that confirms a bound; others take a third. Low rates take longer, to have enough requests
+    /// Measured time of the trial at the answer; the longest takes four times that, the others a third. Low rates take longer, to have enough requests
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = trial)]
     trial: Duration,
-    /// Time at the start of each trial that does not count; it grows if iterations take longer
-    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = values::duration)]
-    warm_up: Duration,
+    /// Time at the start of each trial that does not count; it grows if iterations take longer. The test's `warmup` replaces the default [default: 2s]
+    #[arg(long, alias = "warmup", value_name = "DURATION", value_parser = values::duration)]
+    warm_up: Option<Duration>,
     /// Maximum number of VUs of each workflow [default: 10,000, or the test's if that is more]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     vus: Option<u32>,
@@ -120,8 +123,11 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     let baseline = Baseline::of(&args.outputs, Some(&first.plan))?;
     files::clear(&files::without_baseline(&outs, &args.outputs, &first)?)?;
     let show = async |mut result: JobResult, store: HistoryLocation<'_>, again: Option<String>| {
-        let compared = baseline::evaluate(baseline, &mut result, store).await?;
+        let compared = baseline::judge(baseline, &mut result, store).await?;
         let exit = files::finish(&outs, &result, args.outputs.is_colorless(), again.as_deref())?;
+        if let Some((again, failing)) = again.zip(result.failing_trial.as_ref()) {
+            say(&format!("the trial that failed: {again} {}", failing.summary.job));
+        }
         compared.show().map(|()| exit)
     };
     if is_at_gate {
@@ -131,15 +137,18 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
         return show(result, HistoryLocation::Gate(&api), Some(watching::results_of(&api))).await;
     }
     let history = history::usable();
-    let keep =
-        |result: &JobResult| history.iter().for_each(|history| history::keep(history, result));
+    let keep = |result: &JobResult| {
+        for result in result.failing_trial.as_deref().into_iter().chain([result]) {
+            history.iter().for_each(|history| history::keep(history, result));
+        }
+    };
     let again = history.is_some().then(|| "hyperscale results".to_owned());
     match location {
         RunLocation::Local { cores } => {
             if !args.force {
                 reach::check(&first.plan, &first.secrets, Checker::Client).await?;
             }
-            // Only the final result is stored in the history, not each trial.
+            // Only the answer and the failing trial are stored in the history.
             let local = Local::start(cores::of(cores), None, None).await?;
             let result = searcher.run(local.api(), async |trial| local.submit(trial).await).await?;
             keep(&result);
@@ -206,14 +215,16 @@ impl CapacityArgs {
             ));
         }
         let usual = template.own_rate().unwrap_or_else(|| (max_rate / 16.0).ceil());
+        let own = Some(test.plan.run.warmup).filter(|it| !it.is_zero());
         let search = Search {
             start_rate: self.start_rate.unwrap_or(usual.max(1.0).min(max_rate)),
             max_rate,
             trial_s: self.trial.as_secs_f64(),
-            warm_up_s: self.warm_up.as_secs_f64(),
+            warm_up_s: self.warm_up.or(own).unwrap_or(WARM_UP).as_secs_f64(),
             iterations_min: template.iterations_min(),
             left_s: self.time_limit.as_secs_f64(),
             trials: Vec::new(),
+            usual: None,
         };
         let order = search.next().map_err(|_end| {
             invalid("--time-limit is too short for the first trial; raise it, or --start-rate")

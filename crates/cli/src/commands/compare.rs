@@ -9,6 +9,7 @@ use hyperscale_results::plain;
 use crate::console::print::{print, print_json};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
+use crate::flags::outputs::AcceptArgs;
 use crate::gate;
 use crate::gate::refused;
 use crate::input::result_file;
@@ -27,13 +28,15 @@ pub(crate) struct CompareArgs {
     pub(crate) before: Option<String>,
     /// Job ID or result file of the second run [default: the last run on this machine]
     pub(crate) after: Option<String>,
-    /// End with exit code 99 if something got worse
+    /// End with exit code 99 if something got worse, and with 115 if it may have, or if the steps or the load differ
     #[arg(long)]
     pub(crate) check: bool,
     /// Share by which a latency may grow, such as 10%. With it or a file, end with exit code 115 if the comparison
     /// cannot tell [default: 5% to 10%, depending on the noise]
     #[arg(long, value_name = "SHARE")]
     pub(crate) tolerance: Option<Tolerance>,
+    #[command(flatten)]
+    pub(crate) accept: AcceptArgs,
     /// Output format: text or json
     #[arg(long, default_value = "text", value_parser = ["text", "json"])]
     pub(crate) output: String,
@@ -45,7 +48,7 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
     let (before, after) = (args.before.as_deref(), args.after.as_deref().unwrap_or("last"));
     let with_file = before.filter(|before| is_file(before) || is_file(after));
     let is_strict = with_file.is_some() || args.tolerance.is_some();
-    let comparison = match with_file {
+    let mut comparison = match with_file {
         Some(before) => {
             let (before, after) =
                 (stored(before, &args.gate).await?, stored(after, &args.gate).await?);
@@ -59,6 +62,7 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
             ),
         })?,
     };
+    hyperscale_compare::accept(&mut comparison, &args.accept.accept);
     if args.output == "json" {
         print_json(&comparison)?;
     } else {
@@ -67,6 +71,7 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
     Ok(match comparison {
         Comparison { is_worse: true, .. } if args.check => Exit::ThresholdFailed,
         Comparison { inconclusive: Some(_), .. } if is_strict => Exit::Inconclusive,
+        _ if args.check && comparison.is_alarming() => Exit::Inconclusive,
         _ => Exit::Passed,
     })
 }

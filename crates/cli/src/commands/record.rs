@@ -55,7 +55,15 @@ pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
         let stderr_text = std::fs::read(log).map_err(failed)?;
         let stderr_text =
             String::from_utf8_lossy(&stderr_text[stderr_text.len().saturating_sub(1_000)..]);
-        let message = format!("{} did not start:\n{}", browser.display(), stderr_text.trim());
+        let advice = match stderr_text.contains("sandbox") {
+            true => {
+                "\nIts sandbox does not work for root or in some containers. Record as an ordinary \
+                     user on a desktop, or save a HAR file in your browser and give it to `hyperscale import`"
+            }
+            false => "",
+        };
+        let message =
+            format!("{} did not start:\n{}{advice}", browser.display(), stderr_text.trim());
         return Err(Failure::new(Exit::Io, message));
     }
     say(

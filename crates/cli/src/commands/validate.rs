@@ -1,6 +1,7 @@
 //! `hyperscale validate`: checks tests without running them.
 
 use hyperscale_results::many;
+use hyperscale_test_loader::Purpose;
 use hyperscale_testfile::Compiled;
 
 use crate::console::print::print;
@@ -27,7 +28,8 @@ pub(crate) struct ValidateArgs {
 pub(crate) fn validate(args: &ValidateArgs) -> Result<Exit, Failure> {
     let mut invalid = None;
     for file in &args.files {
-        let load = LoadArgs { sets: args.sets.clone(), ..LoadArgs::default() };
+        let load =
+            LoadArgs { sets: args.sets.clone(), purpose: Purpose::Check, ..LoadArgs::default() };
         let test = source::of_path(file, &load).and_then(|test| {
             files::check_requests(file, &test.compiled.outputs)?;
             Ok(test)

@@ -56,6 +56,11 @@ pub(crate) struct LoadArgs {
     /// (exit code 115) [default: 10%, or as in the file]
     #[arg(long, value_name = "SHARE", value_parser = values::share, env = "HYPERSCALE_MAX_MISSING")]
     pub(crate) max_missing: Option<f64>,
+    /// Time at the start of the load that thresholds, baselines, and findings leave out [default: none, or as in the file]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    pub(crate) warmup: Option<std::time::Duration>,
+    #[arg(skip)]
+    pub(crate) purpose: hyperscale_test_loader::Purpose,
     #[command(flatten)]
     pub(crate) observe: ObserveArgs,
     #[command(flatten)]

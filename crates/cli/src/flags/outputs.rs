@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::builder::FalseyValueParser;
-use hyperscale_compare::Tolerance;
+use hyperscale_compare::{MismatchKind, Tolerance};
 
 use crate::console::print::Display;
 
@@ -23,6 +23,8 @@ pub(crate) struct OutputArgs {
     /// cannot tell [default: 5% to 10%, depending on the noise]
     #[arg(long, value_name = "SHARE")]
     pub(crate) tolerance: Option<Tolerance>,
+    #[command(flatten)]
+    pub(crate) accept: AcceptArgs,
     /// Show only the summary
     #[arg(long, alias = "no-tui", env = "HYPERSCALE_QUIET", value_parser = FalseyValueParser::new())]
     pub(crate) quiet: bool,
@@ -31,10 +33,24 @@ pub(crate) struct OutputArgs {
     pub(crate) no_color: bool,
 }
 
+/// The flag for intended differences from a baseline.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct AcceptArgs {
+    /// Compare what the runs have in common although their steps or their load differ, instead of ending with exit
+    /// code 115: steps, load, or steps,load
+    #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = mismatch_kind)]
+    pub(crate) accept: Vec<MismatchKind>,
+}
+
+fn mismatch_kind(text: &str) -> Result<MismatchKind, &'static str> {
+    let mut kinds = [MismatchKind::Steps, MismatchKind::Load].into_iter();
+    kinds.find(|it| it.as_str() == text.trim()).ok_or("expected steps or load")
+}
+
 impl OutputArgs {
     /// Whether the result is compared with a baseline.
     pub(crate) const fn compares(&self) -> bool {
-        self.baseline.is_some() || self.tolerance.is_some()
+        self.baseline.is_some() || self.tolerance.is_some() || !self.accept.accept.is_empty()
     }
 
     pub(crate) fn baseline_file(&self) -> Option<&Path> {

@@ -139,10 +139,12 @@ fn keys(text: &str) -> Result<BTreeMap<String, IgnoredAny>, ResultFileError> {
 
 /// Summaries of the first release count failures only by outcome.
 fn with_failures(mut summary: Summary) -> Summary {
-    let totals = &mut summary.totals;
-    let failures = Outcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
-    let failures = failures.filter_map(|outcome| totals.outcomes.get(outcome.as_str()));
-    totals.failed = totals.failed.max(failures.fold(0, |sum, count| count.saturating_add(sum)));
+    let steps = summary.steps.iter_mut().map(|step| &mut step.totals);
+    for totals in steps.chain([&mut summary.totals]) {
+        let failures = Outcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
+        let failures = failures.filter_map(|outcome| totals.outcomes.get(outcome.as_str()));
+        totals.failed = totals.failed.max(failures.fold(0, |sum, count| count.saturating_add(sum)));
+    }
     summary
 }
 
@@ -151,7 +153,8 @@ fn check(summary: &Summary) -> Result<(), ResultFileError> {
         let Latency { min, p50, p90, p95, p99, p99_9, max, .. } = *latency;
         [0.0, min, p50, p90, p95, p99, p99_9, max, MICROS_MAX].is_sorted()
     };
-    let steps = summary.steps.iter().map(|step| (step.name.as_str(), is_sound(&step.latency_us)));
+    let steps = summary.steps.iter().chain(summary.after_warmup.iter().flat_map(|it| &it.steps));
+    let steps = steps.map(|step| (step.name.as_str(), is_sound(&step.latency_us)));
     let others = [
         ("totals", summary.totals.failed <= summary.totals.requests),
         ("lag_us", is_sound(&summary.lag_us)),

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use hyperscale_plan::{Load, Plan};
-use hyperscale_test_loader::{LoadError, Test};
+use hyperscale_test_loader::{LoadError, Purpose, Test};
 use hyperscale_testfile::{Compiled, Diagnostic, Diagnostics, is_k6_script, url_without_scheme};
 use serde_json::{Value, json};
 use url::Url;
@@ -107,7 +107,13 @@ pub(crate) fn of_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure>
     test["workflows"] = json!({ "main": { "load": load, "steps": [step] } });
     // JSON is valid YAML, so the usual compiler can read it.
     let test = test.to_string();
-    let mut compiled = compiled(test.as_bytes(), source, Path::new("."), &args.sets, &flag_errors)?;
+    let mut compiled = compiled(
+        test.as_bytes(),
+        source,
+        Path::new("."),
+        (&args.sets, Purpose::Run),
+        &flag_errors,
+    )?;
     compiled.plan.source = None;
     // There is no file that could declare secrets.
     compiled.warnings.retain(|warning| warning.link != Some("secrets"));
@@ -119,7 +125,7 @@ pub(crate) fn of_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure>
 
 /// Compiles `text` as if it were a file in `directory`.
 pub(crate) fn of_text(text: &str, name: &str, directory: &Path) -> Result<Compiled, Failure> {
-    compiled(text.as_bytes(), name, directory, &[], &file_errors)
+    compiled(text.as_bytes(), name, directory, (&[], Purpose::Run), &file_errors)
 }
 
 /// Whether the diagnostic points at a `--set` value.
@@ -156,6 +162,8 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
         sets: _,
         cores: _,
         max_missing: _,
+        warmup: _,
+        purpose: _,
         observe: _,
         script,
     } = args;
@@ -321,6 +329,9 @@ pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     };
     let run = &mut test.compiled.plan.run;
     run.max_missing = args.max_missing.or(run.max_missing);
+    run.warmup = args.warmup.unwrap_or(run.warmup);
+    let invalid = |why| Failure::new(Exit::Invalid, format!("--warmup: {why}"));
+    args.warmup.map_or(Ok(()), |_| test.compiled.plan.check_warmup()).map_err(invalid)?;
     args.observe.apply(&mut test.compiled.plan).map_err(|why| Failure::new(Exit::Invalid, why))?;
     Ok(test)
 }
@@ -348,7 +359,7 @@ pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     if hyperscale_test_loader::is_script(source) {
         return script(source, None);
     }
-    let file = TestFile::read(source)?;
+    let file = TestFile { purpose: args.purpose, ..TestFile::read(source)? };
     if source == "-" && is_k6_script(&file.text) {
         return script("stdin.js", Some(file.text));
     }
@@ -464,6 +475,7 @@ pub(crate) struct TestFile {
     text: Vec<u8>,
     /// The directory of its data files.
     directory: PathBuf,
+    purpose: Purpose,
 }
 
 impl TestFile {
@@ -490,11 +502,16 @@ impl TestFile {
             let message = format!("cannot read the test file {name}: {error}{hint}");
             Failure::new(Exit::Invalid, message)
         })?;
-        Ok(Self { name: name.to_owned(), text, directory: directory.to_owned() })
+        Ok(Self {
+            name: name.to_owned(),
+            text,
+            directory: directory.to_owned(),
+            purpose: Purpose::Run,
+        })
     }
 
     pub(crate) fn compile(&self, sets: &[String]) -> Result<Compiled, Failure> {
-        compiled(&self.text, &self.name, &self.directory, sets, &file_errors)
+        compiled(&self.text, &self.name, &self.directory, (sets, self.purpose), &file_errors)
     }
 }
 
@@ -502,7 +519,7 @@ fn compiled(
     text: &[u8],
     name: &str,
     directory: &Path,
-    sets: &[String],
+    (sets, purpose): (&[String], Purpose),
     refused: &dyn Fn(&Diagnostics) -> Failure,
 ) -> Result<Compiled, Failure> {
     let sets = (sets.iter())
@@ -514,13 +531,20 @@ fn compiled(
             }
         })
         .collect::<Result<Vec<_>, _>>()?;
-    hyperscale_test_loader::test_file(text, name, directory, &sets, hyperscale_protocols::ALL)
-        .map_err(|error| match &error {
-            LoadError::Invalid(errors) => refused(errors),
-            LoadError::Certificate(_) => {
-                Failure::new(Exit::Invalid, format!("the test is invalid\n\n{error}"))
-            }
-        })
+    hyperscale_test_loader::test_file(
+        text,
+        name,
+        directory,
+        &sets,
+        hyperscale_protocols::ALL,
+        purpose,
+    )
+    .map_err(|error| match &error {
+        LoadError::Invalid(errors) => refused(errors),
+        LoadError::Certificate(_) => {
+            Failure::new(Exit::Invalid, format!("the test is invalid\n\n{error}"))
+        }
+    })
 }
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use hyperscale_api::Note;
 use hyperscale_client::Api;
-use hyperscale_compare::{Comparison, Flaw, Side, Tolerance};
-use hyperscale_model::{JobId, Verdict};
+use hyperscale_compare::{Comparison, Flaw, MismatchKind, Side, Tolerance};
+use hyperscale_model::JobId;
 use hyperscale_plan::Plan;
-use hyperscale_results::{JobResult, ThresholdView, plain};
+use hyperscale_results::{BaselineVerdict, JobResult, plain, shortened};
 
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
@@ -18,11 +19,15 @@ use crate::outputs::history;
 
 pub(crate) const NO_EARLIER_RUN: &str = "there is no earlier run of this test that completed";
 
+/// A gate refuses longer notes.
+const NOTE_CHARS_MAX: usize = 500;
+
 /// The baseline that the flags select.
 pub(crate) struct Baseline {
     /// Without it, the baseline is in the history that has the run.
     file: Option<(String, StoredRun)>,
     tolerance: Option<Tolerance>,
+    accepted: Vec<MismatchKind>,
     is_stdout_taken: bool,
 }
 
@@ -37,12 +42,42 @@ pub(crate) enum HistoryLocation<'a> {
 #[derive(Default)]
 pub(crate) struct BaselineOutcome {
     comparison: Option<Comparison>,
+    verdict: Option<BaselineVerdict>,
     is_of_file: bool,
     is_stdout_taken: bool,
 }
 
-/// Compares a result with the baseline, if there is one. A regression or an inconclusive comparison
-/// is recorded in the result, so that all outputs show it.
+/// Like [`evaluate`], for a run that has just ended. Its history then gets the same verdict.
+pub(crate) async fn judge(
+    baseline: Option<Baseline>,
+    result: &mut JobResult,
+    location: HistoryLocation<'_>,
+) -> Result<BaselineOutcome, Failure> {
+    let outcome = evaluate(baseline, result, location).await?;
+    let job = result.summary.job;
+    match (location, &outcome.verdict) {
+        (HistoryLocation::Local, verdict) if verdict.is_some() || outcome.comparison.is_some() => {
+            // If there is none, the run has said why.
+            if let Ok(Some(history)) = history::with_run(job) {
+                history::keep(&history, result);
+            }
+        }
+        (HistoryLocation::Gate(api), Some(verdict)) => {
+            let text = shortened(&verdict.note(), NOTE_CHARS_MAX);
+            let note = Note { at_ms: result.summary.duration_ms, text };
+            if let Err(error) = api.note(job, &note).await {
+                say(&format!(
+                    "warning: the gate's history lacks the verdict of the comparison: {error}"
+                ));
+            }
+        }
+        (HistoryLocation::Local | HistoryLocation::Gate(_), _) => {}
+    }
+    Ok(outcome)
+}
+
+/// Compares a result with the baseline, if there is one. The comparison and its verdict are recorded
+/// in the result, so that all outputs show them.
 pub(crate) async fn evaluate(
     baseline: Option<Baseline>,
     result: &mut JobResult,
@@ -68,6 +103,7 @@ impl Baseline {
         Ok(Some(Self {
             file: args.baseline_file().map(read).transpose()?,
             tolerance: args.tolerance,
+            accepted: args.accept.accept.clone(),
             is_stdout_taken: args.outs.iter().any(|out| out.ends_with("=-")),
         }))
     }
@@ -83,6 +119,7 @@ impl Baseline {
         location: HistoryLocation<'_>,
     ) -> Result<BaselineOutcome, Failure> {
         let job = result.summary.job;
+        result.summary.forget_comparison();
         let found = match (&self.file, location) {
             (Some((_, before)), _) => {
                 let after = Side::Result(result);
@@ -95,29 +132,30 @@ impl Baseline {
             }
         };
         let (doubt, comparison) = match found {
-            Ok(comparison) => (comparison.inconclusive.clone(), Some(comparison)),
+            Ok(mut comparison) => {
+                hyperscale_compare::accept(&mut comparison, &self.accepted);
+                (comparison.inconclusive.clone(), Some(comparison))
+            }
             Err(why) => (Some(why.to_owned()), None),
         };
         let summary = &mut result.summary;
-        if let Some(comparison) = comparison.as_ref().filter(|comparison| comparison.is_worse) {
-            let before = self.file.as_ref().map(|(name, _)| name.clone());
-            let before = before.unwrap_or_else(|| comparison.before.to_string());
-            let sentence = format!("worse than {before}: {}", comparison.reason());
-            summary.thresholds.push(ThresholdView::of_load(sentence));
-            summary.verdict = Verdict::Broken;
-        }
-        if let Some(doubt) = doubt {
-            let clause = format!("the run could not be compared with a baseline: {doubt}");
-            if self.is_strict()
-                && !matches!(summary.verdict, Verdict::Broken | Verdict::Inconclusive)
-            {
-                (summary.verdict, summary.inconclusive) =
-                    (Verdict::Inconclusive, Some(clause.clone()));
+        summary.not_compared =
+            doubt.map(|doubt| format!("the run could not be compared with a baseline: {doubt}"));
+        let verdict = match &comparison {
+            Some(comparison) if comparison.is_worse => {
+                let before = self.file.as_ref().map(|(name, _)| name.clone());
+                let before = before.unwrap_or_else(|| comparison.before.to_string());
+                Some(BaselineVerdict::worse(&before, comparison.reason()))
             }
-            summary.not_compared = Some(clause);
-        }
+            _ if self.is_strict() || comparison.as_ref().is_some_and(Comparison::is_alarming) => {
+                summary.not_compared.clone().map(BaselineVerdict::Inconclusive)
+            }
+            Some(_) | None => None,
+        };
+        let verdict = verdict.filter(|it| it.apply(summary));
+        summary.comparison.clone_from(&comparison);
         let (is_of_file, is_stdout_taken) = (self.file.is_some(), self.is_stdout_taken);
-        Ok(BaselineOutcome { comparison, is_of_file, is_stdout_taken })
+        Ok(BaselineOutcome { comparison, verdict, is_of_file, is_stdout_taken })
     }
 
     fn compare_here(&self, job: JobId) -> Result<Result<Comparison, &'static str>, Failure> {

@@ -98,7 +98,7 @@ pub(crate) async fn run(
         }
     };
     let conclude = async |mut result: JobResult| -> Result<_, Failure> {
-        let compared = baseline::evaluate(baseline, &mut result, HistoryLocation::Local).await?;
+        let compared = baseline::judge(baseline, &mut result, HistoryLocation::Local).await?;
         Ok((result, compared))
     };
     // The result comes first: it must not depend on how the page is closed.

@@ -51,6 +51,7 @@ impl Searcher {
         let (mut search, mut order) = (self.search.clone(), self.order);
         let (began, mut signals) = (Instant::now(), Signals::new()?);
         let limit = began + Duration::from_secs_f64(search.left_s);
+        let mut failing: Option<Box<JobResult>> = None;
         loop {
             let job = submit(self.trial(&search, order)).await?;
             self.print_progress(began, &announcement(order));
@@ -68,10 +69,15 @@ impl Searcher {
                 None if is_stopped => Err(SearchEnd::Stopped),
                 Some(CancelReason::Overloaded) | None => search.next(),
             };
+            let failing_job = result.summary.capacity.as_ref().and_then(|it| it.failing_job);
             match next {
+                Ok(next) if failing_job == Some(job) => {
+                    (order, failing) = (next, Some(result.into()))
+                }
                 Ok(next) => order = next,
                 Err(end) => {
                     end_search(&mut result, &search, end);
+                    result.failing_trial = failing.filter(|it| Some(it.summary.job) == failing_job);
                     return Ok(result);
                 }
             }

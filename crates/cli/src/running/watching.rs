@@ -54,7 +54,7 @@ pub(crate) async fn finish(
         streaming.finish(result.as_ref().ok()).await?;
     }
     let mut result = result.map_err(|error| refused(&error))?;
-    let compared = baseline::evaluate(baseline, &mut result, HistoryLocation::Gate(api)).await?;
+    let compared = baseline::judge(baseline, &mut result, HistoryLocation::Gate(api)).await?;
     let exit = ending::show(script, &result, &outs, viewing, Some(&results_of(api)))?;
     compared.show().map(|()| exit)
 }

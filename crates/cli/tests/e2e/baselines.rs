@@ -222,6 +222,104 @@ fn a_gate_takes_the_tolerance() {
     assert!(status == 400 && problem.contains("such as 10%"), "{status} {problem}");
 }
 
+/// The verdicts in the history, the newest first.
+fn outcomes(world: &World, flags: &str) -> Vec<String> {
+    let listed = hyperscale(world, format!("history --output json {flags}").trim());
+    let listed: Value = serde_json::from_str(&listed.stdout).unwrap_or_else(|_| panic!("{listed}"));
+    let runs = listed.get("runs").unwrap_or(&listed).as_array().unwrap();
+    runs.iter().map(|run| run["outcome"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn other_steps_or_another_load_never_pass_in_silence() {
+    let world = World::new();
+    let target = world.target();
+    write_test(&world, &target, "{ rate: 30/s, duration: 1s }", 40);
+    hyperscale(&world, "run shop.yaml --out json=main.json").expect(0);
+    let gate = "run shop.yaml --baseline=main.json --tolerance 900%";
+    let renamed = format!("{gate} --set workflows.main.steps.1.name=checkout");
+    let replaced = format!("{renamed} --set workflows.main.steps.1.get=/delay/160");
+    let files = "-o json=r.json -o junit=r.xml -o csv=r.csv -o html=r.html";
+
+    let matched = hyperscale(&world, &format!("{renamed} {files}"));
+    let refused = hyperscale(&world, &replaced);
+    let accepted = hyperscale(&world, &format!("{replaced} --accept steps"));
+    let lighter = hyperscale(&world, &format!("{gate} --set workflows.main.load.rate=22/s"));
+
+    matched.expect(0);
+    for file in ["r.json", "r.xml", "r.csv", "r.html"] {
+        assert!(text(&world, file).contains("main/pay is compared as main/checkout"), "{file}");
+    }
+    refused.expect(115);
+    assert!(first_line(&refused).contains("the step main/pay is gone"), "{refused}");
+    accepted.expect(0);
+    lighter.expect(115);
+    assert!(first_line(&lighter).contains("was 30/s for 1.0 s, and is now 22/s"), "{lighter}");
+    assert_eq!(
+        outcomes(&world, ""),
+        ["inconclusive", "passed", "inconclusive", "passed", "passed"]
+    );
+    hyperscale(&world, "results last").expect(115);
+    hyperscale(&world, "results last --baseline=main.json --tolerance 900% --accept load")
+        .expect(0);
+}
+
+#[test]
+fn the_checks_and_the_iterations_of_a_script_are_compared_and_its_gate_has_the_verdict() {
+    let world = World::new();
+    let (target, (control, _workers)) = (world.target(), world.system(1));
+    let script = format!(
+        "import http from 'k6/http'; import {{ check }} from 'k6';\n\
+         export const options = {{ vus: 15, iterations: 30 }};\nexport default function () {{\n\
+         for (let i = 0; i < (__ENV.POLLS || 1); i++) http.get('{}');\n\
+         check(1, {{ 'has a body': () => !__ENV.EMPTY }});\n}}",
+        target.url("/delay/100")
+    );
+    world.write("s.js", script);
+    let gate = format!("--gate {}", control.api);
+    hyperscale(&world, &format!("submit s.js {gate} --watch --out json=main.json")).expect(0);
+    let line = format!("submit s.js {gate} --watch --baseline=main.json --tolerance 200%");
+
+    for (variable, change) in [("EMPTY=1", "check `has a body`"), ("POLLS=8", " of iterations")] {
+        let ended = hyperscale(&world, &format!("{line} -e {variable}"));
+
+        ended.expect(99);
+        assert!(first_line(&ended).contains(change), "{ended}");
+    }
+
+    assert_eq!(outcomes(&world, &gate), ["failed", "failed", "finished"]);
+    hyperscale(&world, &format!("results last {gate}")).expect(99);
+}
+
+#[test]
+fn thresholds_and_baselines_leave_out_the_warm_up() {
+    let world = World::new();
+    let target = world.target();
+    let test = format!(
+        "target: {}\nwarmup: 2s\nthresholds:\n  - latency.max < 1400ms\n  - requests.count > 130\n  \
+         - {{ expect: latency.max < 9s, step: login/in }}\n\
+         workflows:\n  login: {{ load: once, steps: [ {{ name: in, get: /delay/300 }} ] }}\n  \
+         cold: {{ after: login, load: {{ rate: 20/s, duration: 1s }}, steps: [ {{ get: /delay/1500 }} ] }}\n  \
+         main: {{ after: login, load: {{ rate: 40/s, duration: 3s }}, steps: [ {{ get: / }} ] }}\n",
+        target.url("")
+    );
+    world.write("t.yaml", test);
+
+    let warm = hyperscale(&world, "run t.yaml -o json=warm.json");
+    let whole = hyperscale(&world, "run t.yaml --warmup 0s --baseline=warm.json");
+
+    warm.expect(0);
+    let summary = read_json(&world.path("warm.json"));
+    let after = summary["after_warmup"]["totals"]["requests"].as_u64().unwrap();
+    assert!(summary["totals"]["requests"] == 141 && (28..=80).contains(&after), "{summary}");
+    assert!(summary["thresholds"][2]["value"].as_f64().unwrap() >= 0.3, "{summary}");
+    whole.expect(99);
+    assert!(whole.stdout.contains("the warm-up was 2.0 s, and is now none"), "{whole}");
+    for line in ["run t.yaml --warmup 3s", "run t.yaml --set warmup=1m"] {
+        hyperscale(&world, line).refuses(104, &["leaves nothing to judge"]);
+    }
+}
+
 /// The seeded form is `earlier_regressions_hide_no_later_one` in the crate `history`.
 #[test]
 #[ignore = "measures real time for three minutes; see docs/benchmarks.md"]

@@ -35,15 +35,60 @@ fn the_limit_of_a_pool_is_found_within_ten_percent() {
     let line =
         format!("capacity t.yaml --max-rate {max_rate} -o json=c.json -o html=c.html{quick}");
 
-    let ended = world.start(words(&line)).end(Duration::from_secs(300));
+    let ended = world.start(words(&line)).end(Duration::from_secs(600));
 
     ended.expect(0);
     let capacity = &read_json(&world.path("c.json"))["capacity"];
     let [holds, fails] = ["holds", "fails"].map(|name| capacity[name].as_f64().unwrap());
-    assert!((108.0..=132.0).contains(&holds) && fails > holds, "the limit is 120/s: {ended}");
+    assert!((108.0..=120.0).contains(&holds) && fails > holds, "the limit is 120/s: {ended}");
     assert!(ended.stdout.starts_with(&format!("Holds at {holds}/s; at {fails}/s ")), "{ended}");
+    let broke = capacity["broke"].to_string();
+    assert!(broke.contains("`shop/order`") && broke.contains("`pool`"), "{ended}");
     let trials = capacity["trials"].as_array().unwrap().len();
-    assert_eq!(world.run(["history"]).stdout.matches("orders (").count(), 1, "of {trials} trials");
+    assert_eq!(world.run(["history"]).stdout.matches("orders (").count(), 2, "of {trials} trials");
+    if is_long() {
+        let rate = format!("{holds}/s");
+        let soak = world.start(["run", "t.yaml", "--rate", &rate, "--vus", "1000", "-d", "5m"]);
+        soak.end(Duration::from_secs(400)).expect(0);
+    }
+}
+
+#[needs(
+    "chromium",
+    "node",
+    "npm:playwright-core",
+    "python:fastapi",
+    "python:prometheus_client",
+    "python:uvicorn"
+)]
+#[test]
+fn a_search_says_that_a_limiter_refused_and_keeps_that_trial() {
+    let world = World::quiet();
+    let pool = Application::pool(&world, "30", "250");
+    let test = format!(
+        "name: limited\ntarget: http://{}\nthresholds: [ failed < 1% ]\nwarmup: 1s\nworkflows:\n  \
+         shop: {{ load: {{ rate: 75/s, duration: 9s }}, steps: [ {{ name: ping, get: /ping }} ] }}\n  \
+         pay: {{ load: {{ rate: 75/s, duration: 9s }}, steps: [ {{ name: pay, get: /limited }} ] }}\n",
+        pool.address
+    );
+    world.write("t.yaml", test);
+    let line =
+        "capacity t.yaml --max-rate 300 --trial 3s --time-limit 12s -o json=c.json -o html=c.html";
+
+    let ended = world.start(words(line)).end(2 * WITHIN);
+
+    ended.expect(115);
+    let capacity = &read_json(&world.path("c.json"))["capacity"];
+    assert!(
+        capacity["fails"].as_f64() > Some(200.0) && capacity["trials"][0]["warm_up_s"] == 1.0,
+        "{ended}"
+    );
+    let sentence = capacity["broke"][0].as_str().unwrap();
+    assert!(sentence.ends_with("of `pay/pay` failed, all with status 429."), "{ended}");
+    let trial = world.run(["results", capacity["failing_job"].as_str().unwrap()]);
+    assert!(trial.stdout.contains("429"), "{trial}");
+    let page = format!("file://{}", world.path("c.html").display());
+    expect_shown(&world, &page, &["all with status 429.</li>", " trials in 0:"]);
 }
 
 #[needs("chromium", "node", "npm:playwright-core")]
@@ -219,7 +264,12 @@ fn the_report_of_a_ramp_names_the_wait_for_a_pool() {
     expect_shown(
         &world,
         &page,
-        &[&link, "<h3 class=\"series\">mean(pool_wait_seconds)", "<code>pool</code> went from"],
+        &[
+            &link,
+            "mean(<wbr>pool_<wbr>wait_",
+            "<code>pool</code> went from",
+            "held up to here</span>",
+        ],
     );
 }
 
@@ -252,4 +302,44 @@ fn waits_after_a_redirect_and_for_a_timeout_are_waits() {
         let phase = |name: &str| summary["steps"][step]["phases_us"][name].as_f64().unwrap();
         assert!(phase("wait") > 200_000.0 && phase("receive") < 200_000.0, "{summary}");
     }
+}
+
+#[test]
+fn a_test_is_validated_without_its_secrets_and_with_one_endpoint_to_scrape() {
+    let world = World::new();
+    world.write(
+        "t.yaml",
+        "target: http://127.0.0.1:1\nsecrets: { a: { env: NO_SUCH_VARIABLE }, b: { file: none.txt } }\n\
+         observe: { scrape: { url: /metrics, bearer: '${secrets.a}' } }\n\
+         workflows: { w: { load: once, steps: [ { get: '/?key=${secrets.b}' } ] } }\n",
+    );
+
+    let checked = world.run(["validate", "t.yaml"]);
+
+    checked.expect(0);
+    assert!(checked.stdout.contains("valid, with 2 warnings"), "{checked}");
+    world.run(["run", "t.yaml"]).refuses(104, &["NO_SUCH_VARIABLE", "none.txt"]);
+}
+
+#[needs(
+    "chromium",
+    "node",
+    "npm:playwright-core",
+    "python:fastapi",
+    "python:prometheus_client",
+    "python:uvicorn"
+)]
+#[test]
+fn the_page_of_a_running_test_has_the_metrics_of_its_target() {
+    let world = World::new();
+    let (pool, (control, _workers)) = (Application::pool(&world, "10", "20"), world.system(1));
+    let observe = "secrets: { token: { file: token } }\nobserve: { scrape: { url: /metrics, bearer: '${secrets.token}' } }";
+    world.write("token", PASSWORD);
+    let file = world.write("t.yaml", test_of(&pool, "{ rate: 20/s, duration: 10m }", observe));
+    let job = world.submit(&control, &file);
+
+    let page = format!("http://{}/run.html?run={job}", control.api);
+    expect_shown(&world, &page, &["● running", "rate(<wbr>"]);
+
+    world.run(["cancel", &job, "--gate", &control.api]).expect(0);
 }

@@ -128,6 +128,21 @@ fn a_browser_that_does_not_start_is_reported_with_its_output() {
     assert!(ended.stderr.contains("./none did not start"), "{ended}");
 }
 
+#[test]
+fn a_browser_without_its_sandbox_gets_advice() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let world = World::new();
+    let text = "#!/bin/sh\necho 'Running as root without --no-sandbox is not supported.' >&2\n";
+    let browser = world.write("browser", text);
+    std::fs::set_permissions(browser, std::fs::Permissions::from_mode(0o755)).unwrap();
+
+    let ended =
+        world.run(["record", "http://127.0.0.1:1", "-o", "t.yaml", "--browser", "./browser"]);
+
+    ended.expect(113);
+    assert!(ended.stderr.contains("Record as an ordinary user"), "{ended}");
+}
+
 const RESPONSE_BODY: &str = r#"{"id":7,"digit":"7","text":"ab","none":null,"zero":0,"empty":"","list":["ab",2],"map":{"a-b":1}}"#;
 
 /// Responds with 200, and reports each request: its line, some headers, and its body.

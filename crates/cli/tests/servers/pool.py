@@ -1,8 +1,8 @@
 """A service with a connection pool, on a free port. Arguments: the token of its metrics, the size of the pool, and the
 milliseconds for which a request holds a connection.
 
-`/orders` waits for a connection and says so in `Server-Timing`; `/ping` needs none. `/traces` lists the `traceparent`
-and the wait of each order.
+`/orders` waits for a connection and says so in `Server-Timing`; `/ping` needs none. `/limited` allows 100 requests per
+second. `/traces` lists the `traceparent` and the wait of each order.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, Counter, Gauge, Histogram, ge
 
 TOKEN, SIZE, HOLD = sys.argv[1], int(sys.argv[2]), float(sys.argv[3]) / 1000
 app = FastAPI()
-free_at, traces = [0.0] * SIZE, []
+free_at, allowed_at, traces = [0.0] * SIZE, [0.0], []
 waiting = Gauge("pool_waiting", "Requests that wait for a connection")
 waited = Histogram("pool_wait_seconds", "Wait for a connection")
 served = Counter("orders", "Orders")
@@ -41,6 +41,15 @@ async def orders(response: Response, traceparent: Annotated[str, Header()] = "")
 
 @app.get("/ping")
 async def ping():
+    return {}
+
+
+@app.get("/limited")
+async def limited():
+    now = time.monotonic()
+    if allowed_at[0] > now + 0.2:
+        raise HTTPException(429)
+    allowed_at[0] = max(allowed_at[0], now) + 0.01
     return {}
 
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_metrics::Period;
-use hyperscale_plan::{DatacenterFilter, IdleCause, Pauses, TestClock, WorkflowTimes};
+use hyperscale_plan::{DatacenterFilter, IdleCause, Pauses, TestClock, Threshold, WorkflowTimes};
 use hyperscale_results::DatacenterSkew;
 use hyperscale_wire::PartReport;
 
@@ -17,12 +17,17 @@ type Span = (Duration, Duration);
 /// slightly different times.
 pub(super) const SKEW_MIN: Duration = Duration::from_secs(3);
 
+/// Longer than any test.
+const FOREVER: Duration = Duration::from_secs(1 << 31);
+
 /// The test's clock at one instant of its job.
 pub(super) struct Clock {
     pub(super) test: TestClock,
     /// Start and end of each workflow over all datacenters, in test time.
     pub(super) running: Vec<Option<Span>>,
     pub(super) now: Duration,
+    /// Start and end of the warm-up, once it has begun.
+    pub(super) warmup: Option<Span>,
     window: Duration,
     /// Whether any load has started. Its metrics can arrive before its report.
     has_begun: bool,
@@ -36,6 +41,11 @@ impl Clock {
     /// Converts a range of test time to metrics windows.
     pub(super) fn in_job(&self, (from, to): Span) -> Period {
         [from, to].map(|time| self.test.in_job(time, self.window)).into()
+    }
+
+    /// The test time after the warm-up. Until that has begun, it lies in the far future.
+    pub(super) fn after_warmup(&self) -> Span {
+        (self.warmup.map_or(FOREVER / 2, |(_, end)| end), FOREVER)
     }
 
     /// Total idle time for one cause.
@@ -69,9 +79,11 @@ impl OwnedJob {
         let window = self.statistics.series().window();
         let has_begun = times.iter().any(|it| it.started.is_some())
             || !self.statistics.series().newest().is_zero();
+        let running: Vec<Option<Span>> = times.iter().map(span).collect();
         Clock {
             has_begun,
-            running: times.iter().map(span).collect(),
+            warmup: self.plan.warmup(|index| Some((*running.get(index)?)?.0)),
+            running,
             now: test.at(elapsed),
             test,
             window,
@@ -81,10 +93,12 @@ impl OwnedJob {
     /// Retains the periods that thresholds evaluate; in the replicas too, if all gates support
     /// that.
     pub(super) fn keep_periods(&mut self, elapsed: Duration, gates_are_current: bool) {
-        let timed = || self.plan.thresholds.iter().filter(|it| it.during.is_some());
-        let ranges: BTreeSet<Span> = timed().filter_map(|it| it.during).collect();
-        let is_by_part = timed().any(|it| it.filter.datacenter != DatacenterFilter::All);
         let clock = self.clock(elapsed);
+        let is_timed = |it: &&Threshold| it.during.is_some() || self.plan.skips_warmup(it);
+        let timed = || self.plan.thresholds.iter().filter(is_timed);
+        let ranges: BTreeSet<Span> =
+            timed().map(|it| it.during.unwrap_or_else(|| clock.after_warmup())).collect();
+        let is_by_part = timed().any(|it| it.filter.datacenter != DatacenterFilter::All);
         let periods: Vec<Period> = ranges.into_iter().map(|range| clock.in_job(range)).collect();
         if self.statistics.keep_periods(&periods, is_by_part) && gates_are_current {
             // The periods shift every second of a wait, during which no checkpoint is triggered.

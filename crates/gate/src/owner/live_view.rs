@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, SparseHistogram, Values};
+use hyperscale_metrics::{Histogram, SparseHistogram, TargetMetrics, Values};
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
 use hyperscale_results::{
     ChartPlan, ChartWindow, Charts, DatacenterFigures, IdleView, Latency, Limited, LiveView,
@@ -22,6 +22,8 @@ const SATURATION_PERIOD: Duration = Duration::from_secs(10);
 /// A watcher whose charts lag by more than this gets the next page without waiting.
 const BEHIND: Duration = Duration::from_secs(3);
 /// Maximum cells (step × datacenter × window) in one response, which must fit in a message between
+/// The target's metrics are sent whole, with one in this many windows.
+const TARGET_EVERY: u64 = 8;
 /// gates.
 const CHART_CELLS_MAX: usize = 2_000;
 
@@ -171,6 +173,7 @@ impl Gate {
             generator_limited: limited.is_bottleneck(Duration::ZERO),
             examples: statistics.live_examples(plan),
             idle: IdleView::all(&clock.test),
+            warmup_ms: clock.warmup.map(|it| <[_; 2]>::from(clock.in_job(it)).map(millis).into()),
             paused: steering.is_paused,
             scales: (plan.workflows.iter().zip(0..))
                 .map(|(workflow, index)| {
@@ -263,8 +266,26 @@ impl OwnedJob {
         let is_first = seen.is_nothing();
         let plan =
             is_first.then(|| ChartPlan::of(job, &self.plan, state.started, datacenters.clone()));
-        ChartUpdate { plan, windows, seen: now, inherited: self.exporting.inherited.at_most }
+        let has_turn =
+            |it: &ChartWindow| (it.at_ms / it.length_ms.max(1)).is_multiple_of(TARGET_EVERY);
+        let is_due = !seen.has_metrics && (is_first || windows.iter().any(has_turn));
+        let target = is_due.then(|| self.statistics.scraped.values()).flatten().map(rounded);
+        ChartUpdate {
+            plan,
+            windows,
+            target,
+            seen: now,
+            inherited: self.exporting.inherited.at_most,
+        }
     }
+}
+
+/// The target's metrics with as many digits as a chart shows, which makes them smaller.
+fn rounded(mut metrics: TargetMetrics) -> TargetMetrics {
+    for value in metrics.series.values_mut().flatten().flatten() {
+        *value = format!("{value:.3e}").parse().unwrap_or(*value);
+    }
+    metrics
 }
 
 /// Size of a series in a response, in cells of a few hundred bytes.

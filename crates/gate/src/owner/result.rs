@@ -194,6 +194,7 @@ impl OwnedJob {
             events: self.events.iter().cloned().collect(),
             charts: self.all_charts(state),
             target_metrics: None,
+            failing_trial: None,
         };
         result.series.last_mut().into_iter().for_each(|it| it.figures.merge(&evidence.dropped));
         let given_up = state.latest_parts().find_map(|part| {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{DatacenterMetrics, Figures, SparseHistogram};
+use hyperscale_metrics::{DatacenterMetrics, Figures, SparseHistogram, judge};
 use hyperscale_model::{EndStatus, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Load, Threshold};
 use hyperscale_results::{
@@ -42,8 +42,13 @@ impl OwnedJob {
         let (mut stops, mut views, mut events) = (None, Vec::new(), Vec::new());
         let clock = self.clock(elapsed);
         let (knows_vus, load_end) = (self.knows_vus(elapsed), end.and_then(|_| self.load_end()));
-        for (index, threshold) in self.plan.thresholds.iter().enumerate() {
-            let times = Times { load_end, ..self.times(threshold, &clock, elapsed) };
+        for (index, written) in self.plan.thresholds.iter().enumerate() {
+            let warm = self.without_warmup(written, &names, (&clock, elapsed), end.map(|it| it.1));
+            let threshold = warm.as_ref().unwrap_or(written);
+            let mut times = Times { load_end, ..self.times(threshold, &clock, elapsed) };
+            if warm.is_some() {
+                times.run = self.time_after(written, &clock, clock.after_warmup().0);
+            }
             let Assessment { judged, doubt, warning } = match end {
                 Some((_, all)) => self.with_scopes(threshold, &names, times, all, |scopes| {
                     let evidence =
@@ -73,24 +78,24 @@ impl OwnedJob {
             };
             let is_broken = !judged.holds && counts && not_judged.is_none();
             let has_stopped = threshold.abort
-                && state.broken.as_ref().is_some_and(|it| *it == threshold_label(threshold));
+                && state.broken.as_ref().is_some_and(|it| *it == threshold_label(written));
             if has_stopped && !is_broken {
                 // It keeps the value at which it last failed.
                 let last = self.thresholds.get(index).cloned();
-                let last = last.unwrap_or_else(|| threshold_view(threshold, &judged, None));
+                let last = last.unwrap_or_else(|| threshold_view(written, &judged, None));
                 views.push(ThresholdView { passed: false, ..last });
                 continue;
             }
             let since = &mut self.broken_since[index];
             if is_broken && since.is_none() {
-                events.push(format!("threshold `{}` failed", threshold_label(threshold)));
+                events.push(format!("threshold `{}` failed", threshold_label(written)));
             }
             *since = is_broken.then(|| since.unwrap_or(elapsed));
             let lasts = since.map(|since| clock.now.saturating_sub(clock.test.at(since)));
             if threshold.abort && lasts >= Some(threshold.for_at_least) {
-                stops.get_or_insert_with(|| threshold_label(threshold));
+                stops.get_or_insert_with(|| threshold_label(written));
             }
-            let view = threshold_view(threshold, &judged, *since);
+            let view = threshold_view(written, &judged, *since);
             let value = view
                 .value
                 .filter(|_| counts || judged.holds || (has_begun && end.is_none() && !is_of_vus));
@@ -102,6 +107,27 @@ impl OwnedJob {
             self.note(elapsed, "threshold", text);
         }
         stops
+    }
+
+    /// A threshold with the time after the warm-up as its own. At the end, one without data in that
+    /// time, such as one on a login, is judged on the whole job.
+    fn without_warmup(
+        &self,
+        threshold: &Threshold,
+        names: &[&str],
+        (clock, elapsed): (&Clock, Duration),
+        end: Option<&FinalMetrics>,
+    ) -> Option<Threshold> {
+        let during = self.plan.skips_warmup(threshold).then(|| clock.after_warmup())?;
+        let warm = Threshold { during: Some(during), ..threshold.clone() };
+        let Some(all) = end else { return Some(warm) };
+        let probe = Threshold { as_counted: false, ..warm.clone() };
+        let times = self.times(&probe, clock, elapsed);
+        let has_data = self.with_scopes(&probe, names, times, all, |scopes| {
+            judge(&probe, self.plan.names(), scopes, times.run, true).value.is_some()
+        });
+        let is_over = clock.running.iter().flatten().any(|(_, end)| *end > during.0);
+        (has_data && is_over).then_some(warm)
     }
 
     /// Calls `judge` with the final metrics of a threshold's period.
@@ -190,12 +216,18 @@ impl OwnedJob {
             let run = clock.now.min(to).saturating_sub(from);
             return Times { elapsed, load_end: None, run, during: Some(clock.in_job((from, to))) };
         }
+        let run = self.time_after(threshold, clock, Duration::ZERO);
+        Times { elapsed, load_end: None, run, during: None }
+    }
+
+    /// The time from `from` on by which a threshold divides a count.
+    fn time_after(&self, threshold: &Threshold, clock: &Clock, from: Duration) -> Duration {
         // k6 divides by the time of the whole test.
         let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.as_counted;
         let steps = self.plan.steps.iter().filter(|step| is_rate && threshold.filter.chooses(step));
-        let run =
-            length_of(steps.filter_map(|step| *clock.running.get(usize::from(step.workflow.0))?));
-        Times { elapsed, load_end: None, run: run.unwrap_or(clock.now), during: None }
+        let running = steps.filter_map(|step| *clock.running.get(usize::from(step.workflow.0))?);
+        let run = length_of(running.map(|(start, end)| (start.max(from), end.max(from))));
+        run.unwrap_or(clock.now.saturating_sub(from))
     }
 
     /// Adds a failure if a test with requests has sent none, if all of them have failed and no

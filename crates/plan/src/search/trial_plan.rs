@@ -155,6 +155,7 @@ impl Template {
             workflow.load = Load::ConstantArrivalRate { rate, duration, max_vus, distribution };
             (workflow.start_after, workflow.ceiling) = (Duration::ZERO, None);
         }
+        plan.run.warmup = Duration::from_secs_f64(order.warm_up_s);
         plan.run.deadline = plan.run.deadline.max(DEADLINE_DEFAULT + duration);
         plan.name = format!("{}{}", plan.name.chars().take(180).collect::<String>(), Self::SUFFIX);
         plan.run.searching = Some(Box::new(SearchState { search: search.clone(), order }));

@@ -1,4 +1,4 @@
-//! Searches against simulated queues whose limits are known.
+//! How searches against a simulated queue end. The crate `answers` scores their accuracy.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,8 +21,6 @@ struct Queue {
     /// Mean service time, in seconds.
     service: f64,
     random: SplitMix,
-    /// Probability of a one-second stall in a trial.
-    hiccups: f64,
     /// The rate above which the generator is saturated.
     generator: f64,
     /// The factor by which an overload slows the servers down permanently.
@@ -35,15 +33,7 @@ impl Queue {
     fn new(servers: u32, limit: f64, seed: u64) -> Self {
         let (free_at, random) = ((0..servers).map(|_| 0.0).collect(), SplitMix::new(seed));
         let service = f64::from(servers) / limit;
-        Self {
-            free_at,
-            service,
-            random,
-            hiccups: 0.0,
-            generator: f64::MAX,
-            damage: 1.0,
-            burst: 0.0,
-        }
+        Self { free_at, service, random, generator: f64::MAX, damage: 1.0, burst: 0.0 }
     }
 
     /// Requests start evenly. Service times vary by 50 % per request, and by 2 % per trial.
@@ -55,13 +45,9 @@ impl Queue {
     fn serve(&mut self, Order { rate, warm_up_s, measured_s, .. }: Order) -> Vec<SeriesPoint> {
         let (seconds, random) = (warm_up_s + measured_s, &mut self.random);
         let service = self.service * (0.98 + 0.04 * random.unit());
-        let mut hiccup = random.chance(self.hiccups).then(|| seconds * random.unit());
         self.free_at.iter_mut().for_each(|at| *at = at.max(self.burst));
         let mut windows: Vec<Recorder> = Vec::new();
         for start in (0..(rate * seconds) as u32).map(|number| f64::from(number) / rate) {
-            if hiccup.take_if(|at| *at <= start).is_some() {
-                self.free_at.iter_mut().for_each(|at| *at = at.max(start) + 1.0);
-            }
             let end =
                 self.free_at.pop_front().unwrap().max(start) + service * (0.5 + random.unit());
             self.free_at.insert(self.free_at.partition_point(|at| *at < end), end);
@@ -118,6 +104,7 @@ impl Queue {
             iterations_min,
             left_s,
             trials,
+            usual: None,
         };
         loop {
             let order = search.next().unwrap();
@@ -126,6 +113,7 @@ impl Queue {
                 series: self.serve(order),
                 ..blank.clone()
             };
+            result.summary.job = hyperscale_model::JobId::from_parts(search.trials.len() as u64, 0);
             result.summary.duration_ms = result.series.last().unwrap().at_ms;
             search = conclude_trial(&mut result).unwrap();
             if result.summary.capacity.as_ref().unwrap().ended.is_some() {
@@ -139,50 +127,21 @@ fn capacity_of(result: &JobResult) -> &Capacity {
     result.summary.capacity.as_ref().unwrap()
 }
 
-/// Number of searches to run; `HYPERSCALE_SEARCHES` overrides it.
-fn searches() -> u64 {
-    std::env::var("HYPERSCALE_SEARCHES").map_or(20, |count| count.parse().unwrap())
-}
-
-#[test]
-#[expect(clippy::print_stdout, reason = "the test prints its measurements")]
-fn nineteen_of_twenty_searches_are_within_five_percent_of_a_noisy_limit() {
-    let mut misses = Vec::new();
-    for seed in 0..searches() {
-        let mut random = SplitMix::new(seed);
-        let limit = 12.0 * 25f64.powf(random.unit());
-        let servers = [1, 2, 4][usize::try_from(random.below(3)).unwrap()];
-        let queue = Queue { hiccups: 0.05, ..Queue::new(servers, limit, seed) };
-        // With the lenient threshold, only the growing queue reveals the limit.
-        let p95 = if random.chance(0.5) { 60.0 } else { queue.service * 8.0 };
-
-        let result = queue.search(p95, 10_000.0, 3_600.0);
-
-        let Capacity { holds, ended, text, .. } = capacity_of(&result);
-        if *ended != Some(SearchEnd::Found) || (holds.unwrap() / limit - 1.0).abs() > 0.05 {
-            misses.push(format!("seed {seed}, limit {limit:.1}: {text}"));
-        }
-    }
-    println!("{} of {} searches missed: {misses:#?}", misses.len(), searches());
-    assert!(misses.len() as u64 * 20 <= searches());
-}
-
 #[test]
 fn a_search_has_confirmed_bounds_and_the_metrics_of_the_passing_rate() {
     let result = Queue::new(4, 90.0, 1).search(0.3, 1_000.0, 900.0);
 
     let Capacity { holds, fails, trials, .. } = capacity_of(&result);
     let (holds, fails) = (holds.unwrap(), fails.unwrap());
-    assert_eq!(
-        capacity_of(&result).text,
-        format!("Holds at {holds}/s; at {fails}/s latency.p95 fails")
+    assert!(capacity_of(&result).text.starts_with(&format!("Holds at {holds}/s; at {fails}/s ")));
+    assert!((81.0..90.0).contains(&holds), "{holds}");
+    let is_proof = |it: &Trial| it.outcome == TrialOutcome::Holds && it.order.measured_s >= 60.0;
+    assert!(trials.iter().any(|it| is_proof(it) && it.order.rate >= holds * 1.03), "{trials:#?}");
+    let failed = trials.iter().filter(|it| it.outcome == TrialOutcome::Fails);
+    assert!(
+        failed.filter(|it| it.order.kind != TrialKind::Recovery).all(|it| it.order.rate >= fails)
     );
-    for (rate, outcome) in [(holds, TrialOutcome::Holds), (fails, TrialOutcome::Fails)] {
-        let same = |it: &&Trial| {
-            (it.order.kind, it.order.rate, it.outcome) == (TrialKind::Long, rate, outcome)
-        };
-        assert!(trials.iter().filter(same).count() >= 2, "{trials:#?}");
-    }
+    assert!(capacity_of(&result).broke[0].contains("`browse/list` came to take"));
     assert_eq!(result.plan.workflows[0].load.peak_rate(), Some(holds));
     assert_eq!(result.summary.verdict, Verdict::Passed);
 }
@@ -222,6 +181,21 @@ fn a_search_without_two_bounds_says_why() {
     for (result, verdict, start) in rows {
         assert!(capacity_of(&result).text.starts_with(start), "{}", capacity_of(&result).text);
         assert_eq!(result.summary.verdict, verdict, "{start}");
+    }
+}
+
+#[test]
+fn a_search_that_runs_out_of_time_offers_no_refuted_rate_and_ends_on_no_rest() {
+    for left_s in (30..200).step_by(34) {
+        let result = Queue::new(4, 90.0, 2).search(60.0, 500.0, f64::from(left_s));
+
+        let Capacity { holds, fails, trials, .. } = capacity_of(&result);
+        assert!(holds.unwrap_or(0.0) < fails.unwrap_or(f64::MAX), "{trials:#?}");
+        let last = trials.last().unwrap();
+        assert!(
+            last.order.kind != TrialKind::Recovery || last.outcome == TrialOutcome::Fails,
+            "{trials:#?}"
+        );
     }
 }
 

@@ -3,8 +3,13 @@
 use std::time::Duration;
 
 use hyperscale_metrics::LoadCause;
-use hyperscale_plan::{Load, Search, SearchState, Trial, TrialKind, TrialOutcome};
+use hyperscale_plan::{
+    Aggregate, Load, Order, Search, SearchState, Threshold, Trial, TrialKind, TrialOutcome,
+};
 
+use super::broke::{Failed, is_of_failures};
+use super::trend::Thirds;
+use crate::chance::share_rise;
 use crate::format::{share, us};
 use crate::live::ThresholdView;
 use crate::number::millis;
@@ -22,11 +27,16 @@ const NORMAL_WITHIN: (f64, f64) = (2.0, 5_000.0);
 /// After an overload, the share of failed requests may exceed the normal one by this much.
 const FAILED_WITHIN: f64 = 0.05;
 
+const STOPPED: &str = "the trial was stopped";
 /// Minimum measured time for a stopped trial to count.
 const STOPPED_COUNTS_FROM: Duration = Duration::from_secs(2);
 /// Maximum number of times that a rate is repeated with a longer warm-up because its backlog
 /// shrinks.
-const UNSETTLED_MAX: usize = 2;
+const UNSETTLED_MAX: usize = 3;
+/// Failures in the last third count alone if they are these standard deviations above the first.
+const LATE_FAILURES: f64 = 3.0;
+/// A latency that climbs by this factor is no chance.
+const CLEAR_CLIMB: f64 = 1.5;
 
 /// The trend of the requests in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,9 +47,8 @@ enum Queue {
     Shrinks,
 }
 
-/// Evaluates a trial, and its thresholds without the warm-up.
-pub(super) fn judge(result: &JobResult, searching: &SearchState) -> (Trial, Vec<ThresholdView>) {
-    let SearchState { search, order } = searching;
+/// The job times between which a trial is measured.
+pub(super) fn measured_time(result: &JobResult, order: &Order) -> (u64, u64) {
     let loads = result.plan.workflows.iter().zip(&result.workflow_starts_ms);
     let starts = loads.filter(|(it, _)| !matches!(it.load, Load::Once { .. })).map(|it| *it.1);
     let after = |ms: u64, seconds: f64| {
@@ -47,15 +56,22 @@ pub(super) fn judge(result: &JobResult, searching: &SearchState) -> (Trial, Vec<
     };
     let from = after(starts.max().flatten().unwrap_or(u64::MAX), order.warm_up_s);
     let stop = result.events.iter().find(|event| event.kind == "stopping").map(|event| event.at_ms);
-    let to = after(from, order.measured_s).min(stop.unwrap_or(u64::MAX));
+    (from, after(from, order.measured_s).min(stop.unwrap_or(u64::MAX)))
+}
+
+/// Evaluates a trial, and its thresholds without the warm-up.
+pub(super) fn judge(result: &JobResult, searching: &SearchState) -> (Trial, Vec<ThresholdView>) {
+    let SearchState { search, order } = searching;
+    let (from, to) = measured_time(result, order);
     // The slowest requests end after the load.
     let ended = Stretch::of(Stretch::between(&result.series, from, u64::MAX));
     let loaded = Stretch::of(Stretch::between(&result.series, from, to));
+    let thirds = Thirds::of(&result.series, from, to);
     let thresholds = thresholds(result, &ended);
     let (latency, outcomes) = (Latency::of(&ended.latency), ended.figures.outcomes());
-    let (slow, queue) = (iteration_seconds(result, 90.0), queue(&result.series, from, to));
+    let (slow, summary) = (iteration_seconds(result, 90.0), &result.summary);
     let mut trial = Trial {
-        job: result.summary.job,
+        job: summary.job,
         order: *order,
         outcome: TrialOutcome::Holds,
         reason: String::new(),
@@ -65,64 +81,147 @@ pub(super) fn judge(result: &JobResult, searching: &SearchState) -> (Trial, Vec<
         p95_us: latency.p95,
         p99_us: latency.p99,
         settles_s: slow,
+        took_s: Duration::from_millis(summary.waited_ms + summary.duration_ms).as_secs_f64(),
+        broke: Vec::new(),
+        excess: None,
     };
-    let fails = |reason: String| (TrialOutcome::Fails, reason);
     let failed = result.plan.thresholds.iter().zip(&thresholds).filter(|(_, view)| !view.passed);
     let [broken, silent] = [true, false].map(|has_value| {
-        failed
-            .clone()
-            .find(|(_, view)| view.value.is_some() == has_value)
-            .map(|it| metric_label(it.0))
+        failed.clone().find(|(_, view)| view.value.is_some() == has_value).map(|it| it.0)
     });
-    let is_stopped = result.summary.status != "completed";
-    let is_same = |it: &&Trial| {
-        it.outcome == TrialOutcome::Unsettled && it.order.rate.total_cmp(&order.rate).is_eq()
+    let is_stopped = summary.status != "completed";
+    let signs = Signs {
+        result,
+        ended: &ended,
+        thirds: &thirds,
+        queue: queue(&result.series, from, to),
+        broken,
+        of_load: thresholds.iter().find(|view| view.is_about_load),
+        is_long: order.kind == TrialKind::Long,
     };
+    // The client ends a trial that looks overloaded. Once may be chance.
+    let is_stopped_again =
+        is_stopped && search.trials.iter().any(|it| it.reason == STOPPED && it.order == *order);
+    let again =
+        || is_stopped_again.then(|| ("the target falls behind again and again".to_owned(), None));
+    let limit = loaded.generator_limit().or_else(|| unsent(result).map(str::to_owned));
     let found = if is_stopped && loaded.length() < STOPPED_COUNTS_FROM {
-        Some((TrialOutcome::Disturbed, "the trial was stopped".to_owned()))
+        Some((TrialOutcome::Disturbed, STOPPED.to_owned()))
     } else if order.kind == TrialKind::Recovery {
-        not_recovered_reason(search, &trial).map(fails)
-    } else if let Some(why) = loaded.generator_limit() {
+        not_recovered_reason(search, &trial, &signs).map(|it| (TrialOutcome::Fails, it))
+    } else if let Some(why) = limit {
         let reason = format!("the generator is the limit, because {why}; add workers");
         Some((TrialOutcome::Generator, reason))
-    } else if let Some(why) = unsent(result) {
-        Some((
-            TrialOutcome::Generator,
-            format!("the generator is the limit, because {why}; add workers"),
-        ))
     } else if let Some(reason) = disturbance(result) {
         Some((TrialOutcome::Disturbed, reason))
-    } else if broken.is_some()
-        && queue == Queue::Shrinks
-        && search.trials.iter().filter(is_same).count() < UNSETTLED_MAX
-    {
-        trial.settles_s = order.warm_up_s + order.measured_s;
-        Some((
-            TrialOutcome::Unsettled,
-            "the target still worked off the start of the trial".to_owned(),
-        ))
-    } else if let Some(metric) = broken {
-        Some(fails(format!("{metric} fails")))
-    } else if let Some(failure) = thresholds.iter().find(|view| view.is_about_load) {
-        Some(fails(failure.expression.clone()))
-    } else if result.plan.thresholds.iter().any(|it| ended.is_undecided(result, it)) {
-        Some(fails("requests go unanswered".to_owned()))
-    } else if queue == Queue::Grows {
-        Some(fails("requests pile up".to_owned()))
+    } else if let Some((reason, broken)) = signs.failure().or_else(again) {
+        let is_same = |it: &&Trial| {
+            it.outcome == TrialOutcome::Unsettled
+                && (it.order.kind, it.order.rate.to_bits()) == (order.kind, order.rate.to_bits())
+        };
+        let is_below_proof = search.trials.iter().any(|it| {
+            (it.order.kind, it.outcome) == (TrialKind::Long, TrialOutcome::Holds)
+                && it.order.rate > order.rate
+                && it.order.measured_s > order.measured_s
+        });
+        let tries = search.trials.iter().filter(is_same).count();
+        if signs.improves() && tries < UNSETTLED_MAX {
+            // A backlog that is there again comes with each start.
+            trial.settles_s = if tries > 0 { order.warm_up_s + order.measured_s } else { 0.0 };
+            Some((TrialOutcome::Unsettled, "the target was still working off a backlog".to_owned()))
+        } else if tries == 0 && !is_stopped && (is_below_proof || !signs.are_clear()) {
+            trial.settles_s = 0.0;
+            Some((TrialOutcome::Unsettled, format!("{reason}, perhaps by chance")))
+        } else {
+            let (rate, measured, thirds) = (order.rate, &ended, &thirds);
+            let failed = Failed { result, search, rate, measured, thirds, broken };
+            (trial.broke, trial.excess) = (failed.sentences(), Some(failed.excess()));
+            Some((TrialOutcome::Fails, reason))
+        }
     } else if let Some(reason) = dropped(&loaded, order.rate * order.measured_s) {
         Some((TrialOutcome::Generator, reason.to_owned()))
     } else if slow > order.warm_up_s.max(1.0) {
         let reason = format!("iterations take {}, longer than the warm-up", us(slow * 1e6));
         Some((TrialOutcome::Unsettled, reason))
-    } else if let Some(metric) = silent.filter(|_| order.kind == TrialKind::Long) {
+    } else if let Some(metric) = silent.filter(|_| signs.is_long).map(metric_label) {
         Some((TrialOutcome::Disturbed, format!("{metric} has no data; raise --trial")))
     } else {
-        is_stopped.then(|| (TrialOutcome::Disturbed, "the trial was stopped".to_owned()))
+        is_stopped.then(|| (TrialOutcome::Disturbed, STOPPED.to_owned()))
     };
     if let Some(found) = found {
         (trial.outcome, trial.reason) = found;
     }
     (trial, thresholds)
+}
+
+/// What speaks against the rate of a trial.
+struct Signs<'a> {
+    result: &'a JobResult,
+    /// All requests that ended after the warm-up.
+    ended: &'a Stretch<'a>,
+    thirds: &'a Thirds<'a>,
+    queue: Queue,
+    broken: Option<&'a Threshold>,
+    of_load: Option<&'a ThresholdView>,
+    is_long: bool,
+}
+
+impl<'a> Signs<'a> {
+    /// A threshold that fails in a third of the trial. Counts and rates need the whole.
+    fn broken_in(&self, third: usize) -> Option<&'a Threshold> {
+        let period = &self.thirds.0[third];
+        self.result.plan.thresholds.iter().find(|it| {
+            let is_amount =
+                matches!(it.aggregate, Aggregate::Count | Aggregate::Rate) && it.value > 0.0;
+            !is_amount && period.judge(self.result, it).is_some_and(|it| !it.holds)
+        })
+    }
+
+    /// Why the rate does not hold, with the threshold that says so.
+    fn failure(&self) -> Option<(String, Option<&'a Threshold>)> {
+        let (result, plain) = (self.result, |it: &str| Some((it.to_owned(), None)));
+        if let Some(broken) = self.broken {
+            Some((format!("{} fails", metric_label(broken)), Some(broken)))
+        } else if let Some(failure) = self.of_load {
+            plain(&failure.expression)
+        } else if result.plan.thresholds.iter().any(|it| self.ended.is_undecided(result, it)) {
+            plain("requests go unanswered")
+        } else if self.queue == Queue::Grows {
+            plain("requests pile up")
+        } else if self.thirds.climb().is_some() {
+            plain("latency keeps climbing")
+        } else {
+            // A limiter may first spend its burst.
+            let [first, _, last] = self.thirds.0.each_ref().map(|it| it.figures.outcomes());
+            let rise = share_rise((first.failed(), first.ended()), (last.failed(), last.ended()));
+            let is_new = |it: &&Threshold| !is_of_failures(it) || rise > LATE_FAILURES;
+            let late = self.broken_in(2).filter(is_new).filter(|_| self.is_long)?;
+            Some((format!("{} fails toward the end", metric_label(late)), Some(late)))
+        }
+    }
+
+    /// Whether the target got better during the trial.
+    fn improves(&self) -> bool {
+        self.broken.is_some()
+            && self.thirds.climb().is_none()
+            && (self.queue == Queue::Shrinks || self.thirds.falls())
+    }
+
+    /// Whether no stall and no chance explains a failure.
+    fn are_clear(&self) -> bool {
+        let climbs = |factor| self.thirds.climb().is_some_and(|it| it.factor() > factor);
+        match self.is_long {
+            true => {
+                let is_no_stall =
+                    |it: &Threshold| is_of_failures(it) || self.broken_in(1).is_some();
+                climbs(1.0) || self.broken_in(2).is_some_and(is_no_stall)
+            }
+            false => {
+                climbs(CLEAR_CLIMB) && self.queue == Queue::Grows
+                    || (0..3).all(|it| self.broken_in(it).is_some())
+            }
+        }
+    }
 }
 
 /// A threshold without a value after the warm-up, such as one on a login, is evaluated over the
@@ -233,14 +332,23 @@ fn added_by_latency(early: &Stretch<'_>, late: &Stretch<'_>) -> f64 {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "shares")]
-fn not_recovered_reason(search: &Search, trial: &Trial) -> Option<String> {
-    let normal = search.normal()?;
+fn not_recovered_reason(search: &Search, trial: &Trial, signs: &Signs<'_>) -> Option<String> {
+    let Some(normal) = search.normal() else {
+        let broken = signs.broken.map(|it| format!("{} still fails", metric_label(it)));
+        return broken
+            .or_else(|| (trial.p50_us > 1e6).then(|| format!("p50 is {}", us(trial.p50_us))));
+    };
     let failed = |trial: &Trial| trial.failed as f64 / trial.requests.max(1) as f64;
     if trial.requests == 0 || failed(trial) > failed(normal) + FAILED_WITHIN {
-        Some(format!("{} of the requests still fail", share(trial.failed, trial.requests)))
-    } else if trial.p50_us > normal.p50_us * NORMAL_WITHIN.0 + NORMAL_WITHIN.1 {
-        Some(format!("p50 is still {}, up from {}", us(trial.p50_us), us(normal.p50_us)))
-    } else {
-        None
+        return Some(format!("{} of the requests still fail", share(trial.failed, trial.requests)));
     }
+    // The median of all requests would hide the backlog of one step.
+    let steps = signs.ended.figures.steps_and_parts().filter_map(|(index, part, step)| {
+        let name = signs.result.plan.names().step_or_part(index, part);
+        let usual = search.usual.as_ref()?.steps.get(&name).filter(|_| step.latency.len() > 1)?;
+        Some((format!(" of {name}"), Latency::of(&step.latency).p50, usual.p50_us))
+    });
+    let mut all = [(String::new(), trial.p50_us, normal.p50_us)].into_iter().chain(steps);
+    let (of, now, usual) = all.find(|it| it.1 > it.2 * NORMAL_WITHIN.0 + NORMAL_WITHIN.1)?;
+    Some(format!("p50{of} is still {}, up from {}", us(now), us(usual)))
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Account, LoadCause, MetricKind, Phases, Recorder, Sample, SeriesKey, StepIndex, Unit,
+    Account, LoadCause, MetricKind, Phases, Recorder, Sample, SeriesKey, StepIndex, TargetMetrics,
+    Unit,
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Distribution, Load, Stage, Threshold};
@@ -29,40 +30,181 @@ fn run(extra: impl Fn(u64) -> u64) -> JobResult {
     result.plan.thresholds =
         vec![Threshold::of(BuiltIn::Latency, p95, less, 0.1, "latency.p95 < 100ms")];
     result.summary.gaps.clear();
+    let series = series_of(20, |second| {
+        vec![(0, 50, vec![("pool", 0), ("", 10)]), (1, 50, vec![("pool", extra(second)), ("", 10)])]
+    });
+    JobResult { series, ..result }
+}
+
+/// A step, its requests in a second, and their milliseconds by part of `Server-Timing`. The header
+/// lacks the part without a name, and `total` and `app` enclose the others.
+type Second = Vec<(u16, usize, Vec<(&'static str, u64)>)>;
+
+fn series_of(seconds: u64, of: impl Fn(u64) -> Second) -> Vec<SeriesPoint> {
     let point = |second: u64| {
         let mut recorder = Recorder::new(2, 0);
-        for (step, pool) in [(0, 0), (1, extra(second))].repeat(50) {
-            let (step, pool) = (StepIndex(step), Duration::from_millis(pool));
-            let latency = pool + Duration::from_millis(10);
-            let (outcome, status, first_byte, connect, tls) = (Outcome::Ok, None, None, None, None);
-            recorder.request(
-                step,
-                &Sample {
-                    outcome,
-                    status,
-                    latency,
-                    service_time: latency,
-                    first_byte,
-                    connect,
-                    tls,
-                    bytes_in: 0,
-                    bytes_out: 0,
-                },
-            );
-            recorder.spend(step, None, |spent| {
-                spent.record(&Phases { wait: latency, ..Phases::default() }, true);
-                spent.record_server("pool", pool);
-            });
+        for (step, requests, parts) in of(second) {
+            let inner = parts.iter().filter(|it| !["total", "app"].contains(&it.0));
+            let latency = Duration::from_millis(inner.map(|it| it.1).sum());
+            let is_refused = parts.iter().any(|it| it.0 == "refused");
+            let sample = Sample {
+                outcome: if is_refused { Outcome::Http4xx } else { Outcome::Ok },
+                status: Some(if is_refused { 429 } else { 200 }),
+                latency,
+                service_time: latency,
+                first_byte: None,
+                connect: None,
+                tls: None,
+                bytes_in: 0,
+                bytes_out: 0,
+            };
+            for _ in 0..requests {
+                recorder.request(StepIndex(step), &sample);
+                recorder.spend(StepIndex(step), None, |spent| {
+                    spent.record(&Phases { wait: latency, ..Phases::default() }, true);
+                    for (name, ms) in parts.iter().filter(|it| !it.0.is_empty()) {
+                        spent.record_server(name, Duration::from_millis(*ms));
+                    }
+                });
+            }
         }
-        SeriesPoint {
-            at_ms: second * 1_000,
-            length_ms: 1_000,
-            figures: recorder.take(),
-            ..result.series[0].clone()
-        }
+        let (at_ms, figures, strain) = (second * 1_000, recorder.take(), Default::default());
+        SeriesPoint { at_ms, length_ms: 1_000, vus: 5, busiest_core: 410, figures, strain }
     };
-    let series = (0..20).map(point).collect();
-    JobResult { series, ..result }
+    (0..seconds).map(point).collect()
+}
+
+/// A run of 30 s with a constant load.
+fn steady(of: impl Fn(u64) -> Second) -> JobResult {
+    JobResult { series: series_of(30, of), ..sample::result() }
+}
+
+#[test]
+fn a_cold_start_hides_no_later_rise() {
+    let ms = |second| match second {
+        0..4 => 400,
+        4..20 => 50,
+        _ => 500,
+    };
+    let mut result = steady(|second| vec![(0, 25, vec![("db", ms(second))])]);
+
+    let found = findings(&result);
+
+    assert_eq!(
+        found[0],
+        "Latency rose at +00:20 in `browse/list`: p95 was 50.0 ms before, and 500 ms from then on; \
+         in `Server-Timing`, `db` went from 50.0 ms to 500 ms per response."
+    );
+    assert!(found.last().unwrap().ends_with("`warmup: 4s` leaves that out."), "{found:?}");
+    result.plan.run.warmup = Duration::from_secs(4);
+    result.explain(&result.series.clone(), &[], &Default::default());
+    assert_eq!(result.summary.findings, found[..found.len() - 1]);
+    assert_eq!(result.summary.after_warmup.unwrap().totals.requests, 26 * 25);
+}
+
+#[test]
+fn slow_requests_just_before_a_rise_do_not_count_as_normal() {
+    let found = findings(&steady(|second| {
+        let slow = match second {
+            0..19 => 0,
+            19 => 8,
+            _ => 25,
+        };
+        vec![(0, 25 - slow, vec![("db", 50)]), (0, slow, vec![("db", 500)])]
+    }));
+
+    assert!(found[0].ends_with("`db` went from 50.0 ms to 500 ms per response."), "{found:?}");
+}
+
+#[test]
+fn a_lasting_rise_comes_before_a_larger_blip() {
+    let found = findings(&steady(|second| {
+        let (gc, pool) =
+            (400 * u64::from((8..11).contains(&second)), 300 * u64::from(second >= 24));
+        vec![(0, 25, vec![("db", 50), ("gc", gc), ("pool", pool)])]
+    }));
+
+    assert!(
+        found[0].starts_with("Latency rose at +00:24") && found[0].contains("`pool`"),
+        "{found:?}"
+    );
+    let blip = found.last().unwrap();
+    assert!(
+        blip.starts_with("A blip at +00:08") && blip.contains("recovered") && blip.contains("`gc`"),
+        "{blip}"
+    );
+}
+
+#[test]
+fn a_rare_step_is_judged_by_itself_and_the_largest_rise_comes_first() {
+    let found = findings(&steady(|second| {
+        let (list, pay) =
+            (if second < 8 { 100 } else { 220 }, if second < 15 { 50 } else { 2_000 });
+        vec![(0, 25, vec![("search", list)]), (1, 1, vec![("db", pay)])]
+    }));
+
+    let rises =
+        found.iter().filter_map(|it| it.strip_prefix("Latency rose at ")?.split(": ").next());
+    assert_eq!(Vec::from_iter(rises), ["+00:15 in `browse/pay`", "+00:08 in `browse/list`"]);
+}
+
+#[test]
+fn a_second_rise_of_a_step_has_its_own_cause() {
+    let found = findings(&steady(|second| {
+        let (db, pool) = (if second < 8 { 50 } else { 200 }, 800 * u64::from(second >= 20));
+        vec![(0, 25, vec![("db", db), ("pool", pool)])]
+    }));
+
+    let rises = Vec::from_iter(found.iter().filter(|it| it.starts_with("Latency rose")));
+    assert!(
+        rises[0].contains("+00:20") && rises[0].contains("`pool`") && !rises[0].contains("`db`")
+    );
+    assert!(
+        rises[1].contains("+00:08") && rises[1].contains("`db`") && !rises[1].contains("`pool`")
+    );
+}
+
+#[test]
+fn enclosing_parts_hide_no_inner_one() {
+    let found = findings(&steady(|second| {
+        let (db, cache) = if second < 15 { (40, 10) } else { (240, 150) };
+        let app = db + cache + 5;
+        vec![(0, 25, vec![("db", db), ("cache", cache), ("", 8), ("app", app), ("total", app + 2)])]
+    }));
+
+    let parts =
+        "`db` went from 40.0 ms to 240 ms, and `cache` went from 10.0 ms to 150 ms per response.";
+    assert!(found[0].ends_with(parts), "{found:?}");
+}
+
+#[test]
+fn a_gauge_that_grows_at_the_same_pace_is_not_named() {
+    let mut result = steady(|second| vec![(0, 25, vec![("", if second < 15 { 50 } else { 300 })])]);
+    let series = |value: fn(u32) -> u32| (0..30).map(|at| Some(f64::from(value(at)))).collect();
+    let series = [
+        ("pool_waiting", series(|at| 5 * u32::from(at >= 15))),
+        ("sessions_stored", series(|at| 20 * at)),
+        ("audit_rows", series(|at| 60 * at)),
+        ("heap_bytes", series(|at| 1_000_000 * (at + 20 * at.saturating_sub(15)))),
+    ];
+    let series = series.map(|(name, values)| (name.to_owned(), values)).into();
+    result.target_metrics = Some(TargetMetrics { step_ms: 1_000, series });
+
+    let found = findings(&result);
+
+    let named = "`pool_waiting` went from 0 to 5, and `heap_bytes` went from 6.68 MiB to 154 MiB.";
+    assert!(found[0].ends_with(named), "{found:?}");
+}
+
+#[test]
+fn a_step_that_begins_to_fail_is_reported_with_its_status() {
+    let found = findings(&steady(|second| {
+        let refused = if second < 10 { 0 } else { 5 };
+        vec![(1, 25 - refused, vec![("", 50)]), (1, refused, vec![("refused", 1)])]
+    }));
+
+    let sentence = "Failures rose at +00:10 in `browse/pay`: 0.0 % before, and 20.0 % from then on, all with status 429.";
+    assert_eq!(found, [sentence]);
 }
 
 #[test]
@@ -81,19 +223,17 @@ fn a_rise_is_reported_with_its_step_and_correlated_changes() {
     assert_eq!(
         findings(&result),
         [
-            "Latency rose at +00:12, at a load of 125/s: p95 was 10.0 ms before, and 500 ms from then on.",
-            "The step `browse/pay` has 100 % of the added time.",
+            "Latency rose at +00:12 in `browse/pay`, at a load of 125 iterations/s: p95 was 10.0 ms before, and 500 ms \
+             from then on; in `Server-Timing`, `pool` went from 0 µs to 490 ms per response.",
             "Its requests took 490 ms longer on average; of that, 100 % was the wait for the response.",
-            "In `Server-Timing`, `pool` went from 0 µs to 490 ms per response.",
-            "In the target's metrics, `waiting` went from 0 to 30; `free` went from 8 to 1.",
+            "In the target's metrics, `waiting` went from 0 to 30, and `free` went from 8 to 1.",
         ]
     );
     let Ramp { holds, fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
     assert_eq!((holds, fails), (Some(114.9), Some(125.0)));
-    assert_eq!(
-        text,
-        "Thresholds held up to 115/s; at 125/s latency.p95 failed (rates count iterations)"
-    );
+    assert_eq!(text, "Thresholds held up to 115 iterations/s; above that, latency.p95 failed");
+    result.explain(&result.series.clone(), &[], &Default::default());
+    assert!(!result.summary.findings[0].contains("/s"), "a result has one limit");
 }
 
 #[test]
@@ -105,7 +245,7 @@ fn a_single_slow_second_is_no_rise_and_ends_no_ramp() {
     let text = Ramp::of(&result, &result.series).unwrap().text;
     assert_eq!(
         text,
-        "Thresholds held up to 195/s, the end of the ramp, except briefly at 75.0/s (rates count iterations)"
+        "Thresholds held up to 195 iterations/s, the end of the ramp, except briefly at 75.0 iterations/s"
     );
 }
 
@@ -125,7 +265,7 @@ fn a_busy_generator_is_not_taken_for_the_target() {
 
     let Ramp { fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
 
-    assert!(fails.is_none() && text.contains("at 125/s the generator was the limit"), "{text}");
+    assert!(fails.is_none() && text.contains("above that, the generator was the limit"), "{text}");
     assert!(findings(&result)[1].starts_with("The generator was at its limit"));
 }
 
@@ -136,7 +276,8 @@ fn a_stall_that_passes_does_not_end_a_ramp() {
     let Ramp { fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
 
     assert!(
-        fails.is_none() && text.contains("except in some periods from 45.0/s to 65.0/s"),
+        fails.is_none()
+            && text.contains("except in some periods from 45.0 iterations/s to 65.0 iterations/s"),
         "{text}"
     );
 }
@@ -152,7 +293,7 @@ fn a_ramp_blames_busy_vus_only_if_the_account_does() {
         Ramp::of(&result, &result.series).unwrap().text
     };
 
-    assert!(text(LoadCause::NoFreeVu).contains("at 125/s all VUs were busy"));
+    assert!(text(LoadCause::NoFreeVu).contains("above that, all VUs were busy"));
     assert!(!text(LoadCause::RowsUsedUp).contains("busy"));
 }
 

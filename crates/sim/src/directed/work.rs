@@ -18,7 +18,7 @@ fn sharing(workers: &[&[u32]], mutation: Option<Mutation>) -> World {
 /// A test of which each iteration needs one of that many unique rows.
 fn reading_rows(load: Load, rows: u64) -> Test {
     let mut job = test(0, 3, load);
-    let blob = bytes::Bytes::from("[1]\n".repeat(rows as usize));
+    let blob = bytes::Bytes::from("[1]\n".repeat(usize::try_from(rows).unwrap()));
     job.plan.data.push(DataSource {
         name: "d".to_owned(),
         blob: hyperscale_blobs::hash_of(&blob),

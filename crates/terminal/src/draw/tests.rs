@@ -57,6 +57,7 @@ fn view() -> LiveView {
         broken_since_ms: since,
     };
     LiveView {
+        warmup_ms: None,
         no_data: false,
         in_flight: 0,
         oldest_request_ms: 0,

@@ -41,6 +41,7 @@ fn a_test_file_gives_the_same_plan_as_from_the_disk() {
         &folder.path().join("shop"),
         &[],
         Registry::default(),
+        crate::Purpose::Run,
     );
     let (expected, compiled) = (expected.unwrap(), upload.compile(Registry::default()).0.unwrap());
 

@@ -220,9 +220,13 @@ impl<'n> Compiler<'n> {
             cores: None,
             workers: None,
             observe: self.observe(file, plan),
+            warmup: self.read(file.get("warmup"), Consts::duration).unwrap_or_default(),
             searching: None,
         };
         let unlimited = Plan { run: settings.clone(), ..plan.clone() };
+        if let (Some(node), Err(why)) = (file.get("warmup"), unlimited.check_warmup()) {
+            self.error(node.span, why);
+        }
         let planned = unlimited.planned_duration();
         let stop = plan.workflows.iter().map(|workflow| workflow.graceful_stop).max();
         let least = planned.saturating_add(stop.unwrap_or_default());

@@ -40,7 +40,7 @@ pub(crate) static OBSERVE: Section = Section {
         ),
         key(
             "scrape",
-            OneOf(&[Text, List(&OneOf(&[Text, sub("scrape")]))]),
+            OneOf(&[Text, sub("scrape"), List(&OneOf(&[Text, sub("scrape")]))]),
             "",
             "Endpoints with the target's own metrics, in the text format of Prometheus",
         ),

@@ -2,16 +2,9 @@
 
 use hyperscale_metrics::Unit;
 use hyperscale_model::JobId;
-use hyperscale_results::amount;
 use serde::{Deserialize, Serialize};
 
-use crate::tolerance::USUAL_MIN;
-
-/// Placeholder for the noise of a metric with too few requests.
-pub(crate) const NOISE_UNKNOWN: f64 = 9.99;
-
-/// Smallest latency change that counts; the generator's own machine varies by this much.
-pub(crate) const SECONDS_MIN: f64 = 1e-4;
+use crate::format::amount;
 
 /// Maximum lines of each kind in a terminal.
 const LINES_MAX: usize = 12;
@@ -38,11 +31,46 @@ pub struct Comparison {
     pub conditions: Vec<String>,
     /// All metrics, the largest real change first.
     pub changes: Vec<Change>,
+    /// What could not be compared, because the runs did not do the same.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mismatches: Vec<Mismatch>,
+}
+
+/// Something that only one of two runs did.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mismatch {
+    /// What differs.
+    pub kind: MismatchKind,
+    /// The difference, as a clause.
+    pub text: String,
+    /// Set if the user has accepted this kind. Otherwise, the comparison is inconclusive.
+    pub is_accepted: bool,
+}
+
+/// The kinds of mismatches that a user can accept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MismatchKind {
+    /// A step, a check, or a metric is in only one run.
+    Steps,
+    /// The load or the warm-up differs.
+    Load,
+}
+
+impl MismatchKind {
+    /// The value of `--accept` for it.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Steps => "steps",
+            Self::Load => "load",
+        }
+    }
 }
 
 /// The tolerance of gates before 0.2.0, which do not report it.
 const fn unstated_tolerance() -> f64 {
-    USUAL_MIN
+    0.05
 }
 
 /// Change of one metric between two runs.
@@ -65,9 +93,17 @@ pub struct Change {
     /// Set if noise or too few requests could hide a change beyond the tolerance.
     #[serde(default)]
     pub is_uncertain: bool,
+    /// Set if it is uncertain, but got worse by more than chance usually explains.
+    #[serde(default)]
+    pub is_suspect: bool,
 }
 
 impl Change {
+    /// Placeholder for the noise of a metric with too few requests.
+    pub const NOISE_UNKNOWN: f64 = 9.99;
+    /// Smallest latency change that counts; the generator's own machine varies by this much.
+    pub const SECONDS_MIN: f64 = 1e-4;
+
     /// A sentence with the metric, both values, and the relative change.
     #[must_use]
     pub fn in_words(&self) -> String {
@@ -86,6 +122,15 @@ impl Change {
 }
 
 impl Comparison {
+    /// Whether it cannot tell, and there is a reason to think that a build is not as good: a metric
+    /// is suspect, or the runs did not do the same.
+    #[must_use]
+    pub fn is_alarming(&self) -> bool {
+        self.inconclusive.is_some()
+            && (self.changes.iter().any(|it| it.is_suspect)
+                || self.mismatches.iter().any(|it| !it.is_accepted))
+    }
+
     /// The headline without its verdict.
     #[must_use]
     pub fn reason(&self) -> &str {
@@ -96,13 +141,17 @@ impl Comparison {
     #[must_use]
     pub fn tolerance_in_words(&self) -> String {
         let is_tiny = |change: &Change| {
-            change.unit == Unit::SECONDS && change.before * self.tolerance < SECONDS_MIN
+            change.unit == Unit::SECONDS && change.before * self.tolerance < Change::SECONDS_MIN
         };
         match self.changes.iter().any(is_tiny) {
             true => {
-                format!("{} or {}", percent(self.tolerance), amount(SECONDS_MIN, &Unit::SECONDS))
+                format!(
+                    "{} or {}",
+                    short_percent(self.tolerance),
+                    amount(Change::SECONDS_MIN, &Unit::SECONDS)
+                )
             }
-            false => percent(self.tolerance),
+            false => short_percent(self.tolerance),
         }
     }
 
@@ -110,6 +159,10 @@ impl Comparison {
     #[must_use]
     pub fn in_words(&self) -> String {
         let mut text = format!("{}\n", self.headline);
+        for mismatch in self.mismatches.iter().take(LINES_MAX) {
+            let accepted = if mismatch.is_accepted { " (accepted)" } else { "" };
+            text.push_str(&format!(" ! {}{accepted}\n", mismatch.text));
+        }
         for condition in &self.conditions {
             text.push_str(&format!(" ! {condition}\n"));
         }
@@ -117,9 +170,11 @@ impl Comparison {
             let sign = if change.is_worse { "✗" } else { "✓" };
             text.push_str(&format!(" {sign} {}\n", change.in_words()));
         }
-        for change in self.changes.iter().filter(|change| change.is_uncertain).take(LINES_MAX) {
-            let why = match change.noise < NOISE_UNKNOWN {
-                true => format!("noise {}", percent(change.noise)),
+        let mut uncertain: Vec<_> = self.changes.iter().filter(|it| it.is_uncertain).collect();
+        uncertain.sort_by_key(|it| !it.is_suspect);
+        for change in uncertain.into_iter().take(LINES_MAX) {
+            let why = match change.noise < Change::NOISE_UNKNOWN {
+                true => format!("noise {}", short_percent(change.noise)),
                 false => "too few requests".to_owned(),
             };
             text.push_str(&format!(" ? {}: {why}\n", change.in_words()));
@@ -136,7 +191,8 @@ impl Comparison {
 }
 
 /// A share as `5 %` or `7.5 %`.
-pub(crate) fn percent(share: f64) -> String {
+#[must_use]
+pub fn short_percent(share: f64) -> String {
     let digits = if share < 0.01 { 1e3 } else { 10.0 };
     format!("{} %", (share * 100.0 * digits).round() / digits)
 }
