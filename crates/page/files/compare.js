@@ -4,7 +4,7 @@
 import { ChartRows } from "./chart-rows.js";
 import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
-import { clock, count, day, duration, moment, rate, share } from "./format.js";
+import { amount, clock, count, day, duration, moment, rate, share } from "./format.js";
 import { copy, failed, query } from "./frame.js";
 import { chapters } from "./idle.js";
 import { drawLanes } from "./lanes.js";
@@ -75,8 +75,9 @@ async function load(source, id) {
   };
 }
 
-function draw({ headline, conditions, changes, tolerance }, runs, others) {
+function draw({ headline, conditions: known, mismatches = [], changes, tolerance }, runs, others) {
   const [first, second] = runs,
+    conditions = [...mismatches.map(({ text }) => text), ...known],
     { tone, word, text } = comparison({ headline }),
     worst = changes.find(({ isReal, isWorse }) => isReal && isWorse),
     named = name => second.plan.steps.findIndex(step => name.endsWith(" of " + step.name)),
@@ -135,7 +136,7 @@ function drawChanges(changes, isAll, tolerance) {
   const real = changes.filter(({ isReal }) => isReal),
     tone = ({ isReal, isWorse }) => (isReal ? (isWorse ? "bad" : "data") : "quiet"),
     toned = text => change => h("span", { class: tone(change) }, text(change)),
-    value = name => change => ({ ms: latency, rate, share })[change.unit](change[name]);
+    value = name => change => ({ ms: latency, rate, share, amount })[change.unit](change[name]);
   show("changes", table([
     ["metric", "", ({ name }) => rowHead(name)],
     ["first run", "n", value("a")],

@@ -3,13 +3,13 @@
 import { GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
 import { moment } from "./format.js";
-import { shownLoad } from "./model.js";
+import { unitOf } from "./model.js";
 import { clamp } from "./scale.js";
 
 export const SIGNS = { bad: "✗ ", ours: "! ", did: "▸ " };
 
 /** `title` stands there if there are no stages. */
-export function drawLanes(run, { rows, climbs }, title) {
+export function drawLanes(run, { rows, limit }, title) {
   const { plan, events, peak } = run,
     [from, to] = run.span,
     { width } = rows.time[0],
@@ -23,11 +23,8 @@ export function drawLanes(run, { rows, climbs }, title) {
   show("lanes", title && h("b", title), stages, labels.map(label => drawLabel(run, label, width + GUTTER)));
   for (const lane of ["lanes", "climbs"]) $(lane).classList.toggle("high", labels.some(({ row }) => row > 0));
 
-  const place = {
-    title: "From this load on, p95 is more than 1.5 times its median at lower loads",
-    style: `right:${100 - (100 * climbs) / peak}%`,
-  };
-  show("climbs", h("b", "By planned load"), climbs && h("span.knee", place, `latency rises from ${shownLoad(plan, climbs)}`));
+  const place = limit && { title: limit.title, style: `right:${100 - (100 * limit.at) / peak}%` };
+  show("climbs", h("b", "By planned " + unitOf(plan)), limit && h("span.knee", place, limit.text));
 }
 
 /** Gives each label the first place where it fits: right or left of its line, in one of two rows. Ours come first. */

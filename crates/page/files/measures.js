@@ -19,15 +19,15 @@ function stacked(causes) {
 }
 
 /** `top(points)` is what the scale must reach, `parts` how many ticks divide it. */
-export function measuresOf({ plan, view, step, datacenter }) {
+export function measuresOf({ plan, view, total, step, datacenter }) {
   // The plan of all datacenters, also while one of them is silent.
   const planned = m => (step === ALL && datacenter === ALL ? m.load : m.planned),
-    limit = step === ALL && view.thresholds.find(t => t.figure === "failed" && t.step == null)?.limit,
+    limit = step === ALL && total.failures > 0 && view.thresholds.find(t => t.figure === "failed" && t.step == null)?.limit,
     most = value => points => Math.max(1, ...points.map(point => value(point) || 0)),
     black = width => ({ tone: "ink", width }),
     dashed = { tone: "quiet", width: 1.25, dash: [4, 3] };
   const allowed = {
-    name: `${+(limit * 100).toFixed(3)} % of all`,
+    name: `limit, ${+(limit * 100).toFixed(3)} %`,
     value: m => (m.sent / m.seconds) * limit,
     tone: "bad",
     width: 1,

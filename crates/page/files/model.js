@@ -142,7 +142,7 @@ export function because(plan, view, climbsAt) {
     ? `Failed since ${moment(broken[0].since)}${others}.`
     : near && !isSilent(near) && `Closest to its limit: ${near.name} at ${shown(near)} of ${shown(near, near.limit)}.`;
   const limit = view.ramp ?? (view.capacity?.ended ? null : view.capacity);
-  return [limit && limit.text + ".", first, !view.findings?.length && climbs].filter(Boolean).join(" ");
+  return [limit && limit.text + ".", first, !limit && !view.findings?.length && climbs].filter(Boolean).join(" ");
 }
 
 // ---- Trust: always these, always in this order ----
@@ -154,16 +154,17 @@ const ours = (strong, text) => h("span.ours", h("b", "! " + strong), text),
 export function trust(run) {
   const { view, link, events } = run,
     gaps = events.filter(event => event.gap).length,
-    lacksLoad = view.account?.some(({ causes }) => causes.some(({ counts }) => counts)),
-    good = gaps ? `good, except for ${gaps > 1 ? gaps + " gaps" : "one gap"}` : lacksLoad ? "good, except for missing load" : "good";
+    lacksLoad = view.account?.some(({ causes }) => causes.some(({ side }) => side !== "user")) || view.dropped > 0,
+    flaw = gaps ? (gaps > 1 ? gaps + " gaps" : "one gap") + " in the load" : lacksLoad ? "some load is missing"
+      : view.notes?.length ? "see the notes below" : null;
   const bad = view.inconclusive ? "the test did not take place as written"
     : view.thresholds.some(threshold => threshold.notJudged) ? "not enough for all thresholds"
     : view.unanswered ? `${many(view.unanswered, "request")} without an answer`
     : view.late ? "latency is not reliable"
     : link ? "these metrics are outdated"
     : silentOnes(run).length ? "one datacenter is missing" : view.lacks;
-  const rows = { Load: load, Generator: generator, Gaps: gapsOf, Data: data, ...(view.baseline !== undefined && { Baseline: baselineOf }) };
-  return { rows: Object.entries(rows).map(([name, text]) => [name, text(run)]), says: bad ?? good, isBad: !!bad };
+  const rows = { Load: load, Generator: generator, Gaps: gapsOf, Data: data, ...(view.baseline !== undefined && !view.comparison && { Baseline: baselineOf }) };
+  return { rows: Object.entries(rows).map(([name, text]) => [name, text(run)]), says: bad ?? flaw ?? "good", isBad: !!(bad ?? flaw) };
 }
 
 function load(run) {

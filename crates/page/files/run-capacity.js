@@ -3,14 +3,18 @@
 import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
 import { count, duration, rate, share } from "./format.js";
-import { latency, rowHead, table } from "./parts.js";
+import { coded, latency, rowHead, table } from "./parts.js";
 import { logRange, logTicks, wholeTicks } from "./scale.js";
 
 /**
  * @typedef {{ job: string, kind: string, rate: number, outcome: string, reason: string, measured_s: number, requests: number,
- *   failed: number, p50_us: number, p95_us: number, p99_us: number }} Trial
+ *   failed: number, p50_us: number, p95_us: number, p99_us: number, took_s?: number }} Trial
  */
-/** @typedef {{ holds: number | null, fails: number | null, ended: string | null, text: string, trials: Trial[] }} Capacity */
+/**
+ * @typedef {{ holds: number | null, fails: number | null, ended: string | null, text: string, broke?: string[],
+ *   failing_job?: string, trials: Trial[] }} Capacity
+ */
+/** @typedef {{ failingTrial: (job: string) => string | null, search?: string | false }} TrialLinks */
 /** @typedef {{ figure: string, limit: number | null, step: number | null }} Goal */
 
 /** @type {Record<string, string>} */
@@ -20,13 +24,18 @@ const CURVES = /** @type {const} */ ([["p50_us", "quiet"], ["p95_us", "data"], [
 /** @type {Chart | null} */
 let capacityChart = null;
 
-/** @param {{ view: { capacity?: Capacity, thresholds: Goal[] } }} run */
-export function drawCapacity({ view: { capacity, thresholds } }) {
+/** @param {{ plan: { id: string }, view: { capacity?: Capacity, thresholds: Goal[] } }} run @param {TrialLinks} source */
+export function drawCapacity({ plan, view: { capacity, thresholds } }, source) {
   $("capacity-part")?.toggleAttribute("hidden", !capacity);
   if (!capacity) return;
-  const { trials } = capacity;
-  show("capacity-say", "Latency of each trial over its rate, in iterations. ",
-    h("b", `All else on this page is the trial at ${rate(trials.at(-1)?.rate)}.`));
+  const { trials, ended, broke = [], failing_job: failing } = capacity,
+    href = failing && failing !== plan.id && source.failingTrial(failing);
+  show("broke",
+    ended && broke.map(text => h("li", coded(text))),
+    href && h("li", h("a.data", { href }, `Open the trial at ${rate(capacity.fails)}`)),
+    source.search && h("li", h("a.data", { href: source.search }, "Back to the whole search")));
+  show("capacity-say", "Latency of each trial over its rate, in iterations per second. ",
+    h("b", `The thresholds and all below are of the trial at ${rate(trials.at(-1)?.rate)}.`));
   show("trials-say", `All ${trials.length} trials`);
   show("trials", table([
     ["rate", "", (/** @type {Trial} */ trial) => rowHead(rate(trial.rate))],

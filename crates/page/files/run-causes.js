@@ -2,21 +2,22 @@
 
 import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
-import { duration, moment, share } from "./format.js";
+import { digits, duration, moment, share } from "./format.js";
 import { coded, latency, longCell, longHead, rowHead, svg, table } from "./parts.js";
 import { roundUp, timeTicks } from "./scale.js";
+import { shadeWarmup } from "./warmup.js";
 
 /** @typedef {Record<string, number>} Phases In microseconds. */
 /**
  * @typedef {{ at_ms: number, latency_us: number, phases_us: Phases, outcome: string, status: number | null, request: string,
- *   trace_id: string | null, trace_link: string | null, server_timing_us: [string, number][] }} Slow
+ *   trace_id: string | null, trace_link: string | null, server_timing_us: [string, number][], largest_part?: string }} Slow
  */
 /** @typedef {{ name: string, mean_us: number, max_us: number }} ServerPart */
 /** @typedef {{ name: string, phases_us?: Phases, server_timing?: ServerPart[], slowest?: Slow[] }} StepTimes */
 /** @typedef {{ step_ms: number, series: Record<string, (number | null)[]> }} TargetMetrics */
 /**
- * @typedef {{ view: { findings?: string[], times?: StepTimes[], target?: TargetMetrics | null, own?: TargetMetrics | null },
- *   step: number,
+ * @typedef {{ view: { findings?: string[], times?: StepTimes[], target?: TargetMetrics | null, own?: TargetMetrics | null,
+ *   warmup?: [number, number] | null }, step: number,
  *   plan: { steps: { name: string }[] }, span: number[], around: (at: number) => void, changed: () => void }} Explained
  */
 /** @typedef {{ x: number, value: number | null }} TargetPoint */
@@ -89,33 +90,44 @@ function drawSlowest(run, all) {
   const trace = ({ trace_id: id, trace_link: href }) =>
     href && /^https?:\/\//.test(href) ? h("a", { href, target: "_blank", rel: "noreferrer" }, h("code", id)) : h("code", id);
   /** @param {Row} row */
-  const mostly = ({ phases_us: phases, server_timing_us: server }) => {
+  const mostly = ({ phases_us: phases, server_timing_us: server, largest_part: largest }) => {
     const [[phase, time]] = Object.entries(phases).sort((a, b) => b[1] - a[1]),
-      [part] = server.toSorted((a, b) => b[1] - a[1]);
+      part = server.find(([name]) => name === largest) ?? server.toSorted((a, b) => b[1] - a[1]).at(0);
     return [`${phase} ${duration(time / 1000)}`, part && [" · ", h("code", part[0]), " " + duration(part[1] / 1000)]];
   };
   $("slowest-part")?.toggleAttribute("hidden", !rows.length);
   show("slowest", table([
     ["started", "", (/** @type {Row} */ { at_ms: at }) => h("button.plain", { onclick: () => run.around(at / 1000) }, moment(at / 1000))],
-    ["request", "", (/** @type {Row} */ { name, request }) => longCell(request ? `${name}: ${request}` : name)],
+    ["request", "", (/** @type {Row} */ { name, request }) => h("td.request", { title: request }, name, h("span.quiet", " ", request.replace(/ \w+:\/\/[^/]*/, " ")))],
     ["latency", "n", (/** @type {Row} */ row) => timeCell(row.latency_us)],
     ["result", "w2", (/** @type {Row} */ { outcome, status }) => h("span", { class: outcome !== "ok" && "bad" }, status ?? outcome)],
     ["largest parts", "w2", mostly],
-    ...(rows.some(row => row.trace_id) ? [["trace", "", trace]] : []),
+    ...(rows.some(row => row.trace_id) ? [["trace", "w2", trace]] : []),
   ], rows));
 }
 
-/** @param {number | null | undefined} value */
-function targetValue(value) {
-  if (value == null) return "–";
-  const notation = Math.abs(value) >= 1e5 ? "compact" : "standard";
-  return value.toLocaleString("en-US", { notation, maximumSignificantDigits: 3 });
+/**
+ * By Prometheus's convention, the name of a series has its unit.
+ * @param {string} name @param {number | null | undefined} value
+ */
+export function targetValue(name, value) {
+  if (value == null || !Number.isFinite(value)) return "–";
+  const isBytes = /^[^{]*_bytes/.test(name),
+    power = Math.min(4, Math.floor(Math.log10(Math.abs(value) || 1) / 3));
+  if (isBytes && power < 1) return `${+value.toPrecision(3)} B`;
+  if (isBytes || Math.abs(value) >= 1e5) return `${+digits(value / 1000 ** power)} ${" kMGT"[power]}${isBytes ? "B" : ""}`;
+  return value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
 }
+
+/** A name that breaks between its words. @param {string} name */
+const breakable = name => name.split(/(?<=[_({,/])/).flatMap((word, i) => (i ? [h("wbr"), word] : word));
 
 /** The metrics of the test or of the target, below the charts of the run and on their time axis. */
 export class TargetCharts {
-  /** @type {Map<string, { margin: HTMLElement, chart: Chart, points: TargetPoint[] }>} */
+  /** @type {Map<string, { margin: HTMLElement, chart: Chart, points: TargetPoint[], range: number[] }>} */
   #rows = new Map();
+  /** @type {TargetMetrics | null} */
+  #shown = null;
   #isAll = false;
 
   /** @param {Explained} run @param {{ at: number | null }} cursor @param {"own" | "target"} part */
@@ -132,7 +144,21 @@ export class TargetCharts {
     const isNamed = (/** @type {string} */ name) => +findings.some(text => text.includes("`" + name + "`")),
       names = Object.keys(target.series).sort((a, b) => isNamed(b) - isNamed(a)),
       more = this.#isAll ? 0 : names.length - TARGETS_SHOWN;
-    for (const name of more > 0 ? names.slice(0, TARGETS_SHOWN) : names) if (!this.#rows.has(name)) this.#add(name, target);
+    const wanted = more > 0 ? names.slice(0, TARGETS_SHOWN) : names;
+    // The findings come at the end, and can name other series than the first.
+    if ([...this.#rows.keys()].some((name, i) => name !== wanted[i])) {
+      this.#rows.clear();
+      $(this.part)?.replaceChildren();
+    }
+    for (const name of wanted) {
+      const isNew = !this.#rows.has(name),
+        row = this.#rows.get(name) ?? this.#add(name);
+      if (!isNew && target === this.#shown) continue;
+      row.points = target.series[name].map((value, i) => ({ x: ((i + 0.5) * target.step_ms) / 1000, value }));
+      const values = row.points.flatMap(({ value }) => value ?? []);
+      row.range = [Math.min(0, ...values), roundUp(Math.max(0, ...values)) || 1];
+    }
+    this.#shown = target;
     const onclick = () => {
       this.#isAll = true;
       this.run.changed();
@@ -147,32 +173,32 @@ export class TargetCharts {
       step = (this.run.view[this.part]?.step_ms ?? 1000) / 1000;
     for (const [name, { margin, chart, points }] of this.#rows) {
       const value = at == null ? Math.max(...points.map(point => point.value ?? -Infinity)) : points[Math.floor(at / step)]?.value;
-      show(margin, h("h3.series", name), h("span.small.quiet", at == null ? "max " : moment(at) + " "), h("span.small", targetValue(value)));
+      show(margin, h("h3.series", breakable(name)), h("span.small.quiet", at == null ? "max " : moment(at) + " "), h("span.small", targetValue(name, value)));
       chart.redraw();
     }
   }
 
-  /** @param {string} name @param {TargetMetrics} target */
-  #add(name, { step_ms: step, series }) {
+  /** @param {string} name */
+  #add(name) {
     const cell = (/** @type {string} */ className) => {
       const node = Object.assign(document.createElement("div"), { className });
       $(this.part)?.append(node);
       return node;
     };
-    const points = series[name].map((value, i) => ({ x: ((i + 0.5) * step) / 1000, value })),
-      values = points.flatMap(({ value }) => value ?? []),
-      [low, high] = [Math.min(0, ...values), roundUp(Math.max(0, ...values)) || 1],
-      margin = cell("read");
+    const data = { margin: cell("read"), points: /** @type {TargetPoint[]} */ ([]), range: [0, 1] };
     const draw = (/** @type {Chart} */ c) => {
-      c.grid([0, high], targetValue);
+      c.inside(() => shadeWarmup(c, this.run.view));
+      c.grid([0, data.range[1]], (/** @type {number} */ value) => targetValue(name, value));
       c.inside(() => {
-        c.line(points, (/** @type {TargetPoint} */ point) => point.value, { tone: "data", width: 1.5 });
+        c.line(data.points, (/** @type {TargetPoint} */ point) => point.value, { tone: "data", width: 1.5 });
         if (this.cursor.at != null) c.upright(this.cursor.at, { tone: "ink" });
       });
       if (c.foot) c.axis(timeTicks([this.run.span[0], this.run.span[1]], c.width / 70), moment);
     };
     const foot = this.#rows.size % TARGETS_SHOWN === 0 ? 22 : 0,
-      chart = new Chart(cell("plot"), { height: 48, foot, gutter: GUTTER, span: () => this.run.span, range: () => [low, high * 1.04], draw });
-    this.#rows.set(name, { margin, chart, points });
+      range = () => [data.range[0], data.range[1] * 1.04],
+      row = Object.assign(data, { chart: new Chart(cell("plot"), { height: 48, foot, gutter: GUTTER, span: () => this.run.span, range, draw }) });
+    this.#rows.set(name, row);
+    return row;
   }
 }

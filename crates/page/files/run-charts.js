@@ -3,10 +3,12 @@
 import { ChartRows } from "./chart-rows.js";
 import { $, h, show } from "./dom.js";
 import { clock, moment } from "./format.js";
+import { limitMark } from "./limit.js";
 import { drawMarks, measuresOf } from "./measures.js";
 import { isOver, knee, shownLoad } from "./model.js";
 import { keys } from "./parts.js";
 import { logRange, logTicks, roundTime, roundUp, timeTicks } from "./scale.js";
+import { shadeWarmup } from "./warmup.js";
 import { ALL, Figures } from "./windows.js";
 
 const DASHED = [3, 2];
@@ -20,7 +22,7 @@ export class RunCharts {
       range: () => this.ranges[row],
       ticks: () => this.#ticks(row),
       label: value => (this.measures[row].label ?? this.measures[row].show)(value),
-      under: (c, isTime) => (isTime ? this.#underTime(c, isLog) : this.#underLoad(c, isLog)),
+      under: (c, isTime) => (isTime ? this.#underTime(c, isLog, row) : this.#underLoad(c, isLog)),
       draw: (c, isTime) => (isTime ? this.#drawTime(c, row) : this.#drawLoad(c, row)),
     }));
     this.rows = new ChartRows($("charts"), rows, {
@@ -40,7 +42,7 @@ export class RunCharts {
       size = roundTime(span, 600); // More points would hardly be seen, and take long to draw.
     this.points = windows.parts(span[0] - size, span[1] + size, size, step, datacenter);
     this.byLoad = this.run.byLoad(step, datacenter);
-    this.climbs = knee(this.byLoad);
+    this.limit = limitMark(this.run.plan, this.run.view, knee(this.byLoad));
     this.measures = measuresOf(this.run);
     this.ranges = this.measures.map(({ isLog, top }) => {
       if (isLog) return total.longest ? logRange(total.percentile(0.0001), total.longest * 1.2) : [1, 1000];
@@ -56,8 +58,9 @@ export class RunCharts {
     return ticks ?? Array.from({ length: parts + 1 }, (_, i) => ((i / parts) * range[1]) / 1.04);
   }
 
-  #underTime(c, isLog) {
-    const { plan, span, stages } = this.run;
+  #underTime(c, isLog, row) {
+    const { plan, view, span, stages } = this.run;
+    shadeWarmup(c, view, row === 0);
     if (isLog) c.heat(this.#columns(c.width), plan.buckets);
     for (const [at] of stages) if (at > span[0]) c.upright(at, { tone: "rule" });
   }
@@ -91,7 +94,7 @@ export class RunCharts {
   }
   #drawLoad(c, row) {
     drawMarks(c, this.measures[row].marks, this.byLoad);
-    if (this.climbs) c.upright(this.climbs, { tone: "ink", dash: DASHED });
+    if (this.limit) c.upright(this.limit.at, { tone: "ink", dash: DASHED });
   }
 
   /** What is planned from now on, as points like the others. */

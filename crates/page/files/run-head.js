@@ -1,7 +1,7 @@
 // The head of a run: its verdict, its thresholds, how far to trust it, and what the rest is narrowed to.
 
 import { $, h, show } from "./dom.js";
-import { clock, day, moment, span } from "./format.js";
+import { clock, day, many, moment, span } from "./format.js";
 import { idleTotals, inJob } from "./idle.js";
 import { because, distance, isBroken, isOver, isSentence, isSilent, shown, thresholdsSay, trust, used, verdict } from "./model.js";
 import { coded, facts, line, rowHead, svg, table, unseen } from "./parts.js";
@@ -32,6 +32,9 @@ function progress({ plan, view, stages, windows: { end } }, at) {
   if (view.state === "waiting") return "";
   const [from, to] = [at(0), at(end)].map(time => time.slice(0, 5));
   const idle = idleTotals(view.idle).map(([cause, time]) => `${span(Math.round(time))} ${cause}`).join(", ");
+  const { ended, trials = [] } = view.capacity ?? {},
+    searched = ended && trials.reduce((sum, trial) => sum + (trial.took_s ?? 0), 0);
+  if (searched) return `after ${many(trials.length, "trial")} in ${span(searched)}, ${day(plan.started, Date.now())} ${to} UTC`;
   if (isOver(view)) return `after ${span(end)}${idle && ` (${idle})`}, ${day(plan.started, Date.now())} ${from} to ${to} UTC`;
   const now = view.state === "running" ? end : view.elapsed, // Without cores, no window arrives.
     [, , stage] = stages.findLast(([since, until]) => since < now && until > now - 1) ?? [],
@@ -55,7 +58,8 @@ export function drawThresholds(run) {
   const rule = t => rowHead(h("span", { class: "sign " + tone(t, "") }, isBroken(t) ? "✗" : t.notJudged ? "?" : isSilent(t) ? "…" : "✓"),
     isSentence(t) ? t.expect : t.line ? h("a", { href: "#line-" + t.line }, h("code", t.expect)) : h("code", t.expect),
     h("span.quiet", " " + t.where, t.during && inCharts(t)));
-  show("thresholds-say", thresholdsSay(view));
+  const says = [thresholdsSay(view), view.warmup && view.thresholds.length && "without the warm-up"];
+  show("thresholds-say", says.filter(Boolean).join(", "));
   show("thresholds", view.thresholds.length > 0 && table([
     ["threshold", "", rule],
     [isOver(view) ? "result" : "now", "n", measured(t => h("b", { class: tone(t) }, shown(t)))],

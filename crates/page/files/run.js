@@ -8,6 +8,7 @@ import { drawLanes } from "./lanes.js";
 import { isOver, isSteady, knee, peakRate, plannedRate } from "./model.js";
 import { facts } from "./parts.js";
 import { drawActions, note, pause } from "./run-actions.js";
+import { drawBaseline } from "./run-baseline.js";
 import { drawCapacity } from "./run-capacity.js";
 import { TargetCharts, drawCauses } from "./run-causes.js";
 import { RunCharts } from "./run-charts.js";
@@ -200,7 +201,8 @@ function partsOf(run, source) {
     painter($("charts"), drawCharts),
     painter($("steps"), () => drawSteps(run)),
     painter($("failures"), () => drawFailures(run)),
-    () => drawCapacity(run),
+    () => drawCapacity(run, source),
+    () => drawBaseline(run),
     () => drawCauses(run),
     () => others.forEach(part => part.update()),
     () => drawChecks(run),

@@ -4,6 +4,7 @@ import { $, h, show } from "./dom.js";
 import { about, capital, clock, day, many, share, span } from "./format.js";
 import { ask, failed, live, onKeys, query, remember } from "./frame.js";
 import { coded, latency, line, rowHead, svg, table, unseen } from "./parts.js";
+import { drawTrend } from "./runs-trend.js";
 import { clamp } from "./scale.js";
 
 const STATES = {
@@ -65,6 +66,7 @@ function drawAll(running, past, choice, source) {
   show("verdict", active ? `${many(active, "test")} running` : "No test is running");
   drawLive(running, source);
   drawPast(past, choice);
+  drawTrend(past.runs);
   drawFacets(past, choice);
   drawChosen(choice);
 }

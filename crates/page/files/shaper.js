@@ -131,6 +131,8 @@ export class Shaper {
       dropped: d.dropped,
       inFlight: d.no_data ? null : { requests: d.in_flight, oldest: d.oldest_request_ms },
       datacenters: this.#datacenters(d.datacenters, d.elapsed_ms),
+      warmup: d.warmup_ms?.map(seconds),
+      target: this.scraped,
       scales,
       scale: Object.fromEntries(scale),
       examples: d.examples.map(({ step, outcome, at_ms, error }) => this.#example(step, outcome, at_ms, { error })),
@@ -155,6 +157,11 @@ export class Shaper {
     return { cause, step: this.steps.get(step) ?? 0, at: seconds(at), ...texts };
   }
 
+  /** The target's metrics so far, which the next view shows. */
+  target(d) {
+    this.scraped = d;
+    return [];
+  }
   /** What is said in words: own metrics, and what limits how far the figures can be trusted. */
   texts(d) {
     this.words = d;
@@ -205,6 +212,8 @@ export class Shaper {
       examples: this.examples ?? [],
       checks: d.checks,
       capacity: d.capacity,
+      comparison: d.comparison,
+      warmup: d.after_warmup?.during_ms.map(seconds),
       ramp: d.ramp,
       findings: d.findings,
       times: d.steps,

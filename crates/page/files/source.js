@@ -83,7 +83,7 @@ export async function compare(before, after) {
   const found = await get(`jobs/${after}/compare${before ? "?with=" + before : ""}`);
   const change = ({ name, unit, before: a, after: b, noise, is_real: isReal, is_worse: isWorse, is_uncertain: isUncertain }) => {
     const factor = inMs(unit) ? 1000 : 1;
-    return { name, unit: inMs(unit) ? "ms" : unit === "/s" ? "rate" : "share", a: a * factor, b: b * factor, noise, isReal, isWorse, isUncertain };
+    return { name, unit: inMs(unit) ? "ms" : unit === "/s" ? "rate" : unit === "share" ? "share" : "amount", a: a * factor, b: b * factor, noise, isReal, isWorse, isUncertain };
   };
   return found && { ...found, changes: found.changes.map(change) };
 }
@@ -249,3 +249,6 @@ async function* messages(body) {
 
 /** Where a run lies as a file: its `report` in HTML, or its `results` in JSON. */
 export const file = (id, kind) => `/api/v1/jobs/${id}/${kind}`;
+
+/** The page of the trial of a search that failed. */
+export const failingTrial = id => "run.html?run=" + id;

@@ -18,13 +18,13 @@ pub const FILES: &[(&str, &str)] = files!(
     "index.html" "run.html" "compare.html" "cluster.html" "new.html" "icon.svg" "tokens.css" "style.css" "theme.js"
     "main.js" "chart-rows.js" "chart.js" "cluster-model.js" "cluster.js" "compare.js" "cursor.js" "dom.js"
     "format.js" "frame.js" "histogram.js" "idle.js" "lanes.js" "measures.js" "model.js" "new.js" "parts.js"
-    "run-actions.js" "run-capacity.js" "run-causes.js" "run-charts.js" "run-head.js" "run-tables.js" "run.js" "runs.js" "scale.js" "shaper.js"
-    "source.js" "strip.js" "uploads.js" "windows.js"
+    "run-actions.js" "run-baseline.js" "run-capacity.js" "run-causes.js" "run-charts.js" "run-head.js" "run-tables.js" "run.js" "runs.js" "scale.js" "shaper.js"
+    "source.js" "strip.js" "limit.js" "runs-trend.js" "warmup.js" "uploads.js" "windows.js"
 );
 
 /// The modules of a run's page, each after its dependencies. A report joins them into one script,
 /// so their top-level names must be unique.
-const MODULES: [&str; 24] = [
+const MODULES: [&str; 27] = [
     "format.js",
     "scale.js",
     "histogram.js",
@@ -32,6 +32,8 @@ const MODULES: [&str; 24] = [
     "windows.js",
     "dom.js",
     "model.js",
+    "limit.js",
+    "warmup.js",
     "parts.js",
     "chart.js",
     "cursor.js",
@@ -43,6 +45,7 @@ const MODULES: [&str; 24] = [
     "run-charts.js",
     "run-head.js",
     "run-tables.js",
+    "run-baseline.js",
     "run-capacity.js",
     "run-causes.js",
     "run-actions.js",
@@ -68,11 +71,14 @@ pub fn html(result: &JobResult) -> String {
     let theme = text("theme.js");
     let script: String = MODULES.iter().map(|name| without_module_syntax(text(name))).collect();
     // Escape `<`, so that no text in the data can close the element or open a comment.
-    let data =
-        serde_json::Value::from_iter(messages(result).map(|(name, value)| {
-            serde_json::Value::from(vec![serde_json::Value::from(name), value])
-        }));
-    let data = data.to_string().replace('<', "\\u003c");
+    let json = |result: &JobResult| {
+        let all = messages(result).map(|(name, value)| serde_json::json!([name, value]));
+        serde_json::Value::from_iter(all).to_string().replace('<', "\\u003c")
+    };
+    let data = json(result);
+    let failing = result.failing_trial.as_deref().map(|trial| {
+        format!("<script type=\"application/json\" id=\"failing\">{}</script>\n", json(trial))
+    });
     let summary = &result.summary;
     let title = escape(&format!("{}: {}", summary.name, headline(summary)));
     // Defense in depth: even if text were parsed as markup, it could not load, send, or run
@@ -105,6 +111,7 @@ pub fn html(result: &JobResult) -> String {
             page.push('\n');
         }
     }
+    page.extend(failing);
     page.push_str(&format!(
         "<script type=\"application/json\" id=\"messages\">{data}</script>\n\
          <script type=\"module\">{script}</script>\n"

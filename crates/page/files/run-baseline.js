@@ -1,0 +1,53 @@
+// The comparison with a baseline that a result carries.
+
+import { $, h, show } from "./dom.js";
+import { amount, duration, rate, share } from "./format.js";
+import { comparison as sentenceOf } from "./model.js";
+import { coded, rowHead, table, unseen } from "./parts.js";
+
+/**
+ * @typedef {{ name: string, unit: string, before: number, after: number, is_real: boolean, is_worse: boolean,
+ *   is_uncertain?: boolean, is_suspect?: boolean }} Change
+ */
+/**
+ * @typedef {{ headline: string, conditions: string[], changes: Change[],
+ *   mismatches?: { text: string, is_accepted: boolean }[] }} Comparison
+ */
+
+/** @param {string} unit @param {number} value */
+function changeValue(unit, value) {
+  if (unit === "seconds") return duration(value * 1000);
+  return unit === "share" ? share(value) : unit === "/s" ? rate(value) : `${amount(value)} ${unit}`.trim();
+}
+
+/** @param {Change[]} changes */
+function changeTable(changes) {
+  /** @param {Change} change */
+  const verdictOf = ({ is_real: isReal, is_worse: isWorse, is_uncertain: isUncertain }) =>
+    isReal ? h(isWorse ? "span.bad" : "span.data", isWorse ? "✗ worse" : "✓ better")
+    : h("span.quiet", isUncertain ? "? cannot tell" : "no change");
+  return changes.length > 0 && table([
+    ["metric", "", (/** @type {Change} */ { name }) => rowHead(coded(name))],
+    ["baseline", "n", (/** @type {Change} */ { unit, before }) => changeValue(unit, before)],
+    ["this run", "n", (/** @type {Change} */ { unit, after }) => changeValue(unit, after)],
+    [unseen("verdict"), "", verdictOf],
+  ], changes);
+}
+
+/** @param {{ view: { comparison?: Comparison } }} run */
+export function drawBaseline({ view: { comparison } }) {
+  $("baseline-part")?.toggleAttribute("hidden", !comparison);
+  if (!comparison) return;
+  const { tone, word, text } = sentenceOf(comparison),
+    { changes, conditions, mismatches = [] } = comparison,
+    isNotable = (/** @type {Change} */ change) => change.is_real || change.is_suspect,
+    others = changes.filter(change => !isNotable(change));
+  show("baseline",
+    h("li", h("span", { class: tone }, word), coded(": " + text)),
+    mismatches.map(({ text, is_accepted: isAccepted }) => h("li.ours", "! ", coded(text), isAccepted && " (accepted)")),
+    conditions.map(text => h("li.quiet", coded(text))));
+  show("baseline-changes", changeTable(changes.filter(isNotable)));
+  $("baseline-more")?.toggleAttribute("hidden", !others.length);
+  show("baseline-more-say", others.length < changes.length ? `${others.length} more metrics` : `All ${others.length} metrics`);
+  show("baseline-others", changeTable(others));
+}
