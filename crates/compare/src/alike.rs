@@ -3,14 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_metrics::SparseHistogram;
+use hyperscale_metrics::{FlowMetric, SparseHistogram};
 use hyperscale_results::{
     AccountUnit, AccountView, Latency, LoadShape, Mismatch, MismatchKind, StepSummary, Summary,
-    decimal, length, many, us,
+    count_rise, decimal, length, many, us,
 };
+
+use crate::shares::REAL;
 
 /// A step behind a condition can miss a run by chance if the other has at most this many requests.
 const BY_CHANCE_MAX: u64 = 6;
+/// The requests of a step in an iteration may differ by this share.
+const MIX_WITHIN: f64 = 0.2;
 /// Planned loads may differ by this share, and those that were sent by twice as much.
 const LOAD_WITHIN: f64 = 0.05;
 
@@ -122,6 +126,35 @@ pub(crate) fn other_steps([before, after]: [&Summary; 2]) -> Vec<Mismatch> {
         texts.extend(checks.map(|it| format!("the check `{}` of {} {verb}", it.name, it.step)));
     }
     texts.into_iter().map(|text| mismatch(MismatchKind::Steps, text)).collect()
+}
+
+/// The iterations of a step's workflow.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn iterations_of(run: &Summary, step: &str) -> f64 {
+    let workflow = step.split('/').next();
+    let own = run.metrics.iter().find(|it| {
+        it.name == FlowMetric::IterationDuration.name()
+            && it.tags.get("workflow").map(String::as_str) == workflow
+    });
+    own.and_then(|it| it.values.get("count").copied()).unwrap_or(run.totals.iterations as f64)
+}
+
+/// The steps that ran more or less often in an iteration, as when a condition no longer holds.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+pub(crate) fn other_mix([before, after]: [&Summary; 2]) -> Vec<Mismatch> {
+    let differ = |a: f64, b: f64| (a - b).abs() > MIX_WITHIN * a.max(b);
+    let texts = after.steps.iter().filter_map(|new| {
+        let old = before.steps.iter().find(|it| it.name == new.name)?;
+        let [a, b] = [old, new].map(|it| it.totals.requests as f64);
+        let [of_a, of_b] = [before, after].map(|run| iterations_of(run, &new.name));
+        // A login of each VU has as many requests, however many iterations follow.
+        let is_other = of_a.min(of_b) > 0.0 && differ(a, b) && differ(a / of_a, b / of_b);
+        (is_other && count_rise((a, of_a), (b, of_b)).abs() > REAL).then(|| {
+            let [from, to] = [a / of_a, b / of_b].map(|it| decimal((100.0 * it).round()));
+            format!("in 100 iterations, the step {} ran {from} times, and now {to}", new.name)
+        })
+    });
+    texts.map(|text| mismatch(MismatchKind::Steps, text)).collect()
 }
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "VUs are whole")]

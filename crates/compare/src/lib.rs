@@ -9,6 +9,7 @@ mod capacity;
 mod measured;
 mod metrics;
 mod noise;
+mod outliers;
 mod percentiles;
 #[cfg(test)]
 #[path = "../../results/src/sample.rs"]
@@ -143,13 +144,18 @@ pub fn compare(
     let mut changes: Vec<Change> = latencies.iter().map(|it| it.change.clone()).collect();
     let mut mismatches = alike::other_steps(summaries);
     changes.extend(shares::failures(summaries));
+    changes.extend(outliers::unanswered(&runs));
+    if !changes.iter().any(|it| it.is_real && it.is_worse) {
+        changes.extend(outliers::slow(&runs, tolerance));
+    }
     // Iterations with other steps take another time.
     if mismatches.is_empty() {
         changes.extend(metrics::iterations(&runs, (tolerance, bounds.1)));
     }
     let (custom, lacking) = metrics::custom(&runs, bounds);
     changes.extend(custom);
-    mismatches.extend(lacking.into_iter().chain(alike::other_load(summaries)));
+    mismatches.extend(lacking.into_iter().chain(alike::other_mix(summaries)));
+    mismatches.extend(alike::other_load(summaries));
     let size = |change: &Change| match change.is_real {
         true => (change.after.abs().max(1e-9) / change.before.abs().max(1e-9)).ln().abs(),
         false => 0.0,

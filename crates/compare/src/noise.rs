@@ -27,7 +27,7 @@ const TAIL_REQUESTS: f64 = 10.0;
 /// How much steeper than on average latencies can rise between two high percentiles.
 const STEEPNESS: f64 = 5.0;
 /// A stall of either machine, in seconds, that must not count as a change.
-const STALL: f64 = 0.25;
+pub(crate) const STALL: f64 = 0.25;
 /// A latency that certainly grew by this factor has changed, however few or noisy the requests are.
 const DRASTIC: f64 = 1.5;
 /// The deviation of the logarithms of latencies that is assumed if there are too few to tell.

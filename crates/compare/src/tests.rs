@@ -338,6 +338,65 @@ fn a_custom_metric_is_compared_in_the_direction_of_its_threshold() {
 }
 
 #[test]
+fn a_few_requests_that_are_far_slower_count_unless_one_stall_explains_them() {
+    let with = |is_slow: fn(u64, u64) -> bool| {
+        let mut number = 0;
+        run_of(15, 20, |step, second| {
+            number += step as u64;
+            if step == 1 && is_slow(number, second) { 8_000.0 } else { 250.0 }
+        })
+    };
+    let before = with(|_, _| false);
+
+    let [spread, _] = both_ways(&before, &with(|number, _| number % 25 == 0), Some("10%"));
+    let [_, of_files] = both_ways(&before, &with(|number, _| number % 8 == 0), Some("900%"));
+    let [stall, _] = both_ways(&before, &with(|it, second| second == 7 && it % 2 == 0), None);
+
+    let words = "WORSE: share of the requests of browse/pay that took over ";
+    assert!(spread.headline.starts_with(words), "{}", spread.in_words());
+    assert!(of_files.is_worse || of_files.is_alarming(), "{}", of_files.in_words());
+    assert!(stall.headline.starts_with("NO CHANGE"), "{}", stall.in_words());
+}
+
+#[test]
+fn shorter_delays_throughout_a_run_never_pass() {
+    let mut number = 0;
+    let after = run_of(34, 10, |step, _| {
+        number += step;
+        if step == 1 && number % 13 == 0 { 50.0 } else { 10.0 }
+    });
+
+    let found =
+        compare(Side::Summary(&steady(34, 10, 10.0).summary), Side::Result(&after), None, &[]);
+
+    assert!(found.is_worse || found.is_alarming(), "{}", found.in_words());
+}
+
+#[test]
+fn a_step_that_hangs_at_times_or_runs_less_often_is_not_the_same() {
+    let with = |requests, unanswered| {
+        let mut run = steady(10, 15, 100.0);
+        (run.summary.totals.requests, run.summary.totals.iterations) = (450, 150);
+        run.summary.metrics.clear();
+        let totals = &mut run.summary.steps[1].totals;
+        (totals.requests, totals.unanswered, totals.failed) = (requests, unanswered, 0);
+        run
+    };
+    let rows = [
+        (with(140, 0), "NO CHANGE"),
+        (with(150, 3), "share of unanswered requests of browse/pay rose from 0.0 % to 2.0 %"),
+        (with(15, 0), "in 100 iterations, the step browse/pay ran 100 times, and now 10;"),
+    ];
+
+    for (after, words) in rows {
+        let [found, _] = both_ways(&with(150, 0), &after, None);
+
+        assert!(found.headline.contains(words), "{}", found.in_words());
+        assert_eq!(found.is_alarming(), words != "NO CHANGE");
+    }
+}
+
+#[test]
 fn a_long_wait_is_a_known_difference() {
     let (first, mut second) = (crate::sample::result(), crate::sample::result());
     second.summary.waited_ms = 20_000;

@@ -2,7 +2,7 @@
 
 import { $, h, show } from "./dom.js";
 import { amount, duration, rate, share } from "./format.js";
-import { comparison as sentenceOf } from "./model.js";
+import { comparison } from "./model.js";
 import { coded, rowHead, table, unseen } from "./parts.js";
 
 /**
@@ -35,11 +35,11 @@ function changeTable(changes) {
 }
 
 /** @param {{ view: { comparison?: Comparison } }} run */
-export function drawBaseline({ view: { comparison } }) {
-  $("baseline-part")?.toggleAttribute("hidden", !comparison);
-  if (!comparison) return;
-  const { tone, word, text } = sentenceOf(comparison),
-    { changes, conditions, mismatches = [] } = comparison,
+export function drawBaseline({ view: { comparison: compared } }) {
+  $("baseline-part")?.toggleAttribute("hidden", !compared);
+  if (!compared) return;
+  const { tone, word, text } = comparison(compared),
+    { changes, conditions, mismatches = [] } = compared,
     isNotable = (/** @type {Change} */ change) => change.is_real || change.is_suspect,
     others = changes.filter(change => !isNotable(change));
   show("baseline",

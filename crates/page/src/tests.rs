@@ -24,6 +24,16 @@ fn no_file_refers_to_an_external_url() {
     }
 }
 
+/// A report drops the imports, and with them a new name.
+#[test]
+fn no_module_of_a_report_renames_an_import() {
+    for module in MODULES {
+        let text = if module == "report.js" { REPORT } else { file(module).unwrap() };
+        let imports = text.split("\nimport ").skip(1).filter_map(|it| it.split(';').next());
+        assert!(imports.into_iter().all(|it| !it.contains(" as ")), "{module}");
+    }
+}
+
 /// A report joins all modules into one script.
 #[test]
 fn top_level_names_of_report_modules_are_unique() {
