@@ -1,7 +1,7 @@
 //! Sends the load of a plan to a target, in virtual time.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
 use hyperscale_metrics::{Reading, Scraped};
@@ -84,6 +84,8 @@ pub(crate) fn run(
     events.push(Reverse((nanos(1.0), Event::Second)));
     let (mut log, origin, mut counted) = (Log::default(), target.now, 0);
     let (mut ended, mut failed, mut time_us) = (0, 0, 0.0);
+    // A worker reports only the metrics that change.
+    let mut unsent = BTreeMap::new();
     while let Some(Reverse((at, event))) = events.pop() {
         let now = at as f64 / 1e9;
         target.now = origin + now;
@@ -93,7 +95,13 @@ pub(crate) fn run(
                 let started = log.requests.len();
                 let during = [now - 1.0, now].map(Duration::from_secs_f64).into();
                 for (name, value) in target.tick((started - counted) as f64) {
-                    log.scraped.add(&Reading::Value { series: name.to_owned(), during, value });
+                    let (readings, first, has_changed) =
+                        unsent.entry(name).or_insert((Vec::new(), value, false));
+                    readings.push(Reading::Value { series: name.to_owned(), during, value });
+                    *has_changed |= value.to_bits() != first.to_bits();
+                    if *has_changed {
+                        readings.drain(..).for_each(|it| log.scraped.add(&it));
+                    }
                 }
                 counted = started;
                 let progress = TrialProgress {

@@ -6,7 +6,7 @@
 mod next;
 mod trial_plan;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::JobId;
 use serde::{Deserialize, Serialize};
@@ -44,8 +44,10 @@ pub struct Search {
 pub struct Usual {
     /// The steps with the most requests, by name.
     pub steps: BTreeMap<String, UsualStep>,
-    /// The lowest and the highest value of each of the target's metrics that does not always grow.
+    /// The lowest and the highest value of the target's metrics. One that is constant is not reported.
     pub metrics: BTreeMap<String, (f64, f64)>,
+    /// Those of them that always grow.
+    pub growing: BTreeSet<String>,
 }
 
 /// The latency of a step, in microseconds.

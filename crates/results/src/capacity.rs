@@ -161,7 +161,7 @@ impl Capacity {
             Some(SearchEnd::Stopped) => format!("The search was stopped; {so_far}"),
         };
         Self {
-            holds: holds.map(|it| it.trial.order.rate),
+            holds: holds.map(|it| it.rate),
             fails: fails.map(|it| it.order.rate),
             ended,
             text,

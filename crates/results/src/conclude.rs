@@ -11,8 +11,8 @@ use crate::held::Ramp;
 use crate::number::nine_digits;
 use crate::result::{JobResult, SeriesPoint};
 use crate::stretch::Stretch;
+use crate::summary::AfterWarmup;
 use crate::totals::MetricSummary;
-use crate::warmup::AfterWarmup;
 
 impl JobResult {
     /// The chart windows, with the metrics that outputs need, which are stored only in `series`.

@@ -71,14 +71,13 @@ pub use crate::number::{millis, nine_digits};
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::step_summary::StepSummary;
 pub use crate::stretch::Stretch;
-pub use crate::summary::{Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
+pub use crate::summary::{AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
 pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::evidence::{Assessment, DatacenterLoad, Doubt, Evidence};
 pub use crate::verdict::failures::UnjudgedFailures;
 pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
 pub use crate::views::{DatacenterFigures, GapView, RowsView, gap_view, rows_views};
-pub use crate::warmup::AfterWarmup;
 
 /// Reports do not mention a shorter time without load.
 pub const IDLE_SHOWN_MS: u64 = 2_000;

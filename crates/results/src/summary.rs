@@ -21,7 +21,6 @@ use crate::number::millis;
 use crate::step_summary::StepSummary;
 use crate::totals::{Latency, MetricSummary, Totals};
 use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
-use crate::warmup::AfterWarmup;
 
 /// The version of [`Summary`]'s layout.
 pub const SUMMARY_SCHEMA: u32 = 1;
@@ -140,6 +139,23 @@ pub enum Better {
     Higher,
     /// It has both, so any change is for the worse.
     Same,
+}
+
+/// A job's warm-up, and the metrics of all that was due after it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AfterWarmup {
+    /// The length of the warm-up, as the test has it.
+    pub warmup_ms: u64,
+    /// The job times at which the warm-up began and ended.
+    pub during_ms: (u64, u64),
+    /// All steps together.
+    pub totals: Totals,
+    /// The steps that had requests after it.
+    pub steps: Vec<StepSummary>,
+    /// The checks that were evaluated after it.
+    pub checks: Vec<CheckSummary>,
+    /// As in the summary.
+    pub metrics: Vec<MetricSummary>,
 }
 
 /// Results of a check.

@@ -2,32 +2,12 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use crate::idle::IdleView;
 use crate::number::millis;
 use crate::result::{JobResult, SeriesPoint};
-use crate::step_summary::StepSummary;
 use crate::stretch::Stretch;
-use crate::summary::{CheckSummary, checks_of, steps_of, totals_of};
-use crate::totals::{MetricSummary, Totals};
-
-/// A job's warm-up, and the metrics of all that was due after it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct AfterWarmup {
-    /// The length of the warm-up, as the test has it.
-    pub warmup_ms: u64,
-    /// The job times at which the warm-up began and ended.
-    pub during_ms: (u64, u64),
-    /// All steps together.
-    pub totals: Totals,
-    /// The steps that had requests after it.
-    pub steps: Vec<StepSummary>,
-    /// The checks that were evaluated after it.
-    pub checks: Vec<CheckSummary>,
-    /// As in the summary.
-    pub metrics: Vec<MetricSummary>,
-}
+use crate::summary::{AfterWarmup, checks_of, steps_of, totals_of};
+use crate::totals::MetricSummary;
 
 impl AfterWarmup {
     /// `None` if the job has no warm-up, or ended during it.

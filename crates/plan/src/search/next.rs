@@ -58,6 +58,8 @@ pub struct Bound<'a> {
     pub trial: &'a Trial,
     /// Set if a proof has passed at this rate or above it, and the margin is kept.
     pub is_confirmed: bool,
+    /// The rate to offer. Unless it is confirmed, it lies the margin below that of the trial.
+    pub rate: f64,
 }
 
 const fn rate_of(trial: &Trial) -> f64 {
@@ -111,8 +113,15 @@ impl Search {
             let rate = self.answer_below(proof);
             self.held().rfind(|it| it.order.kind == TrialKind::Long && is_at(it, rate))
         });
-        let holds = answer.or_else(|| self.best());
-        Bounds { holds: holds.map(|trial| Bound { trial, is_confirmed: answer.is_some() }), above }
+        let holds = match answer {
+            Some(trial) => Some(Bound { trial, is_confirmed: true, rate: rate_of(trial) }),
+            None => self.best().map(|trial| Bound {
+                trial,
+                is_confirmed: false,
+                rate: self.answer_below(trial),
+            }),
+        };
+        Bounds { holds, above }
     }
 
     /// The trial that shows the target's normal latency: the fastest that passed.
@@ -249,6 +258,7 @@ impl Search {
             // A proof at the estimate has passed, so the limit is likely just above it.
             Some(best)
                 if refutations > 0
+                    && self.above().and_then(|it| it.excess).is_none_or(|it| !it.is_irregular)
                     && self.estimate().is_some_and(|it| (it / best - 1.0).abs() < 0.03) =>
             {
                 between(best, above).min(rounded(best * (WIDTH_OF_PROOFS - 0.01), 3))
@@ -270,9 +280,11 @@ impl Search {
         let long = self.measured().rev().filter(|it| it.order.kind == TrialKind::Long);
         let since = long.take_while(|it| it.outcome != TrialOutcome::Holds);
         let failed = since.filter(|it| it.outcome == TrialOutcome::Fails).count();
-        // Chance hides a small step if requests come at random.
-        let is_irregular = self.above().and_then(|it| it.excess).is_some_and(|it| it.is_irregular);
-        let steps = &STEPS_DOWN[usize::from(is_irregular)..];
+        // Chance hides a small step if requests come at random, and a collapse needs a large one.
+        let skipped = self.above().and_then(|it| it.excess).map_or(0, |it| {
+            usize::from(it.is_irregular) + usize::from(it.failures > it.step_rate / 2.0)
+        });
+        let steps = &STEPS_DOWN[skipped..];
         let stepped = above / steps[failed.clamp(1, steps.len()) - 1];
         let estimate = self.estimate().map(|it| (it * 0.99).max(above / 2.0));
         let rate = match estimate {

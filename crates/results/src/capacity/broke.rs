@@ -37,16 +37,18 @@ pub(super) fn usual(result: &JobResult, measured: &Stretch<'_>) -> Usual {
     let steps = steps.into_iter().take(STEPS_MAX).map(|(index, part, step)| {
         (result.plan.names().step_or_part(index, part), usual_step(step))
     });
-    let metrics = result.target_metrics.iter().flat_map(|metrics| {
-        metrics.series.iter().filter_map(|(name, values)| {
-            let values = values_in(metrics, values, measured);
-            let rises = values.windows(2).filter(|it| it[1] > it[0]).count();
-            let always_grows = values.len() > 2 && rises * 4 >= (values.len() - 1) * 3;
-            let range = |pick: fn(f64, f64) -> f64| values.iter().copied().reduce(pick);
-            Some((name.clone(), range(f64::min).zip(range(f64::max)).filter(|_| !always_grows)?))
-        })
-    });
-    Usual { steps: steps.collect(), metrics: metrics.collect() }
+    let mut usual = Usual { steps: steps.collect(), ..Usual::default() };
+    let Some(metrics) = &result.target_metrics else { return usual };
+    for (name, values) in &metrics.series {
+        let values = values_in(metrics, values, measured);
+        let rises = values.windows(2).filter(|it| it[1] > it[0]).count();
+        if values.len() > 2 && rises * 4 >= (values.len() - 1) * 3 {
+            usual.growing.insert(name.clone());
+        }
+        let range = |pick: fn(f64, f64) -> f64| values.iter().copied().reduce(pick);
+        usual.metrics.extend(range(f64::min).zip(range(f64::max)).map(|it| (name.clone(), it)));
+    }
+    usual
 }
 
 pub(super) fn is_of_failures(threshold: &Threshold) -> bool {
@@ -190,9 +192,11 @@ impl Failed<'_> {
             return Vec::new();
         };
         let load = (self.rate / normal.order.rate).max(1.0);
-        let moved = metrics.series.iter().filter_map(|(name, values)| {
-            let ((low, high), first) =
-                (*usual.metrics.get(name)?, *values.iter().flatten().next()?);
+        let series = metrics.series.iter().filter(|it| !usual.growing.contains(it.0));
+        let moved = series.filter_map(|(name, values)| {
+            let first = *values.iter().flatten().next()?;
+            let ((low, high), load) =
+                usual.metrics.get(name).map_or(((first, first), 1.0), |it| (*it, load));
             let to = median(values_in(metrics, values, &self.thirds.0[2]))?;
             // One more of a thing that is counted is no large change.
             let is_up =

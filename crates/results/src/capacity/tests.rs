@@ -170,7 +170,7 @@ fn a_search_without_two_bounds_says_why() {
         (
             Queue { damage: 10.0, ..queue() }.search(0.3, 500.0, 900.0),
             Inconclusive,
-            "The target did not recover: p50 is still",
+            "The target did not recover: p50 of browse/list is still",
         ),
         (
             Queue { damage: 1.6, ..queue() }.search(0.3, 500.0, 900.0),
@@ -204,6 +204,24 @@ fn the_backlog_of_a_start_is_waited_for() {
     let result = Queue { burst: 1.0, ..Queue::new(4, 90.0, 1) }.search(0.2, 500.0, 900.0);
 
     assert!(capacity_of(&result).holds.unwrap() >= 81.0, "{}", capacity_of(&result).text);
+}
+
+#[test]
+fn refusals_that_go_on_are_no_backlog_although_latency_falls() {
+    let mut result = Queue::new(4, 90.0, 1).search(9.0, 50.0, 900.0);
+    let order = result.plan.run.searching.as_ref().unwrap().order;
+    result.series = Queue { burst: 5.0, ..Queue::new(4, 90.0, 1) }.serve(order);
+    for (_, step) in result.series.iter_mut().flat_map(|it| &mut it.figures.steps) {
+        let all = std::mem::take(&mut step.outcomes[Outcome::Ok]);
+        (step.outcomes[Outcome::Ok], step.outcomes[Outcome::Http4xx]) = (all - all / 3, all / 3);
+    }
+    let (share, less) = (Aggregate::Share, Comparison::Less);
+    result.plan.thresholds = vec![Threshold::of(BuiltIn::Failed, share, less, 0.01, "failed < 1%")];
+    result.summary.capacity = None;
+
+    let trial = conclude_trial(&mut result).unwrap().trials.pop().unwrap();
+
+    assert_eq!(trial.outcome, TrialOutcome::Fails, "{trial:?}");
 }
 
 #[test]

@@ -192,17 +192,24 @@ impl<'a> Signs<'a> {
             plain("latency keeps climbing")
         } else {
             // A limiter may first spend its burst.
-            let [first, _, last] = self.thirds.0.each_ref().map(|it| it.figures.outcomes());
-            let rise = share_rise((first.failed(), first.ended()), (last.failed(), last.ended()));
-            let is_new = |it: &&Threshold| !is_of_failures(it) || rise > LATE_FAILURES;
+            let is_new =
+                |it: &&Threshold| !is_of_failures(it) || self.failure_rise() > LATE_FAILURES;
             let late = self.broken_in(2).filter(is_new).filter(|_| self.is_long)?;
             Some((format!("{} fails toward the end", metric_label(late)), Some(late)))
         }
     }
 
+    /// The standard deviations by which the last third has more failures than the first.
+    fn failure_rise(&self) -> f64 {
+        let [first, _, last] = self.thirds.0.each_ref().map(|it| it.figures.outcomes());
+        share_rise((first.failed(), first.ended()), (last.failed(), last.ended()))
+    }
+
     /// Whether the target got better during the trial.
     fn improves(&self) -> bool {
-        self.broken.is_some()
+        // Failures that go on are no backlog, whatever the latency does.
+        let fails_less = || self.failure_rise() < -LATE_FAILURES;
+        self.broken.is_some_and(|it| !is_of_failures(it) || fails_less())
             && self.thirds.climb().is_none()
             && (self.queue == Queue::Shrinks || self.thirds.falls())
     }
@@ -342,13 +349,17 @@ fn not_recovered_reason(search: &Search, trial: &Trial, signs: &Signs<'_>) -> Op
     if trial.requests == 0 || failed(trial) > failed(normal) + FAILED_WITHIN {
         return Some(format!("{} of the requests still fail", share(trial.failed, trial.requests)));
     }
-    // The median of all requests would hide the backlog of one step.
+    // The median of all requests would hide the backlog of one step, and can jump between two steps.
     let steps = signs.ended.figures.steps_and_parts().filter_map(|(index, part, step)| {
         let name = signs.result.plan.names().step_or_part(index, part);
         let usual = search.usual.as_ref()?.steps.get(&name).filter(|_| step.latency.len() > 1)?;
         Some((format!(" of {name}"), Latency::of(&step.latency).p50, usual.p50_us))
     });
-    let mut all = [(String::new(), trial.p50_us, normal.p50_us)].into_iter().chain(steps);
-    let (of, now, usual) = all.find(|it| it.1 > it.2 * NORMAL_WITHIN.0 + NORMAL_WITHIN.1)?;
+    let mut all: Vec<_> = steps.collect();
+    if all.is_empty() {
+        all.push((String::new(), trial.p50_us, normal.p50_us));
+    }
+    let (of, now, usual) =
+        all.into_iter().find(|it| it.1 > it.2 * NORMAL_WITHIN.0 + NORMAL_WITHIN.1)?;
     Some(format!("p50{of} is still {}, up from {}", us(now), us(usual)))
 }
