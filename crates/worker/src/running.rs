@@ -45,7 +45,7 @@ impl Worker {
     }
 
     /// Applies only newer versions, because changes can arrive twice and out of order.
-    pub(super) fn steer(&mut self, now: Time, id: AttemptId, steering: LoadSteering) {
+    pub(super) fn steer(&mut self, now: Time, id: AttemptId, mut steering: LoadSteering) {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         if steering.version <= attempt.assignment.steering.version {
             return;
@@ -53,6 +53,11 @@ impl Worker {
         if let Some(job_time) = attempt.job_time(now) {
             let sent = attempt.assignment.steering.pauses.load_time(attempt.load_started, job_time);
             attempt.load_sent = attempt.load_sent.max(sent);
+        }
+        // A pause may begin a little later. More load that was ordered during it waits for its end.
+        let share = |it: &LoadSteering| it.amount.map_or(1.0, |amount| amount.share());
+        if steering.pauses.is_open() && share(&steering) > share(&attempt.assignment.steering) {
+            steering.amount = attempt.assignment.steering.amount;
         }
         attempt.assignment.steering = steering.clone();
         match attempt.phase {

@@ -484,6 +484,30 @@ fn dat_02_a_worker_applies_the_newest_steering_from_any_message() {
     assert_eq!(steered(&bench.receive(below)), [0; 0], "a deposed leader steers nothing");
 }
 
+#[test]
+fn more_load_that_arrives_with_a_pause_waits_for_its_end() {
+    use hyperscale_plan::{Amount, LoadSteering, Pauses};
+    let mut bench = Bench::new();
+    bench.run(2);
+    let mut steer = |version, pauses: &Pauses, share| {
+        let amount = Some(Amount::Share(share));
+        let steering = LoadSteering { version, pauses: pauses.clone(), amount };
+        let message = ManagerToWorker::SteerAttempt { attempt: attempt(1), fence: FENCE, steering };
+        let outputs = bench.receive(Message::ManagerToWorker(message));
+        outputs.into_iter().find_map(|output| match output {
+            Output::Engine(EngineCommand::Steer { steering, .. }) => steering.amount,
+            _ => None,
+        })
+    };
+    let mut pauses = Pauses::default();
+
+    assert_eq!(steer(1, &pauses, 360_000), Some(Amount::Share(360_000)));
+    pauses.pause(Duration::from_secs(9));
+    assert_eq!(steer(2, &pauses, 970_000), Some(Amount::Share(360_000)));
+    pauses.resume(Duration::from_secs(12));
+    assert_eq!(steer(3, &pauses, 970_000), Some(Amount::Share(970_000)));
+}
+
 /// The ends of the leased and the requested rows in the last report.
 fn rows_reported(outputs: &[Output]) -> Option<(u64, u64)> {
     outputs.iter().rev().find_map(|output| match output {
