@@ -28,7 +28,7 @@ fn steady(target: &Target, rate: f64, seconds: f64) -> Log {
     run(&mut target.clone(), &report::plan(target, (rate, rate), seconds), |_| false)
 }
 
-/// The highest rate at which no queue grows for ever, and the thresholds pass for five minutes. It
+/// The highest rate at which no queue grows permanently, and the thresholds pass for five minutes. It
 /// is found in the model's log, without the product's rules.
 fn limit(target: &Target, nominal: f64, p95_max: f64) -> f64 {
     let passes = |rate: f64| {

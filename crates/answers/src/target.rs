@@ -76,7 +76,7 @@ impl Mechanism {
         Self::Pool { free_at, hold: size as f64 / rate, patience }
     }
 
-    /// The requests per second that it can serve for ever.
+    /// The requests per second that it can sustain.
     pub(crate) fn rate(&self) -> f64 {
         match self {
             Self::Pool { free_at, hold, .. } => free_at.len() as f64 / hold,

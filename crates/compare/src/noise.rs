@@ -137,7 +137,7 @@ pub(crate) fn by_chance(name: &str, percentile: Percentile, steps: [Step<'_>; 2]
 #[expect(clippy::cast_precision_loss, reason = "there are few requests")]
 pub(crate) fn usual_of_few(steps: [Step<'_>; 2]) -> f64 {
     let [a, b] = steps.map(|step| step.latency.count as f64);
-    // The deviation of the logarithms, from the faster half: a single slow request is no measure.
+    // The deviation of the logarithms, from the faster half: a single slow request says little.
     let spread = steps.map(|Step { latency, .. }| match latency.count {
         0..5 => SPREAD_UNKNOWN,
         count => {

@@ -180,7 +180,7 @@ impl History {
         }
         let mut result = match self.result(job) {
             Ok(Some(result)) => result,
-            // Whoever reads a damaged run is told so.
+            // Reading a damaged run reports the error.
             Ok(None) | Err(HistoryError::Damaged(_)) => return Ok(()),
             Err(error) => return Err(error),
         };

@@ -158,7 +158,7 @@ impl Failed<'_> {
         self.steps(period).max_by(|a, b| added(a).total_cmp(&added(b)))
     }
 
-    /// Whether the last third is no worse than the whole, or has no responses to tell.
+    /// Whether the last third is as fast as the whole, or has no responses to tell.
     fn is_steady(&self) -> bool {
         self.thirds.0[2].latency.mean() <= self.measured.latency.mean()
     }
@@ -198,7 +198,7 @@ impl Failed<'_> {
             let ((low, high), load) =
                 usual.metrics.get(name).map_or(((first, first), 1.0), |it| (*it, load));
             let to = median(values_in(metrics, values, &self.thirds.0[2]))?;
-            // One more of a thing that is counted is no large change.
+            // One more of a thing that is counted is not a large change.
             let is_up =
                 to > (high.abs() * load).max(first) * 2.0 && (to.fract() > 0.0 || to > high + 1.0);
             let is_down = low > 0.0 && to <= low / 20.0 && to < first;

@@ -35,7 +35,7 @@ const STOPPED_COUNTS_FROM: Duration = Duration::from_secs(2);
 const UNSETTLED_MAX: usize = 3;
 /// Failures in the last third count alone if they are these standard deviations above the first.
 const LATE_FAILURES: f64 = 3.0;
-/// A latency that climbs by this factor is no chance.
+/// Chance does not make a latency climb by this factor.
 const CLEAR_CLIMB: f64 = 1.5;
 
 /// The trend of the requests in flight.

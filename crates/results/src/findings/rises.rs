@@ -158,7 +158,7 @@ fn of_subject(subject: &Subject, samples: &Samples<'_>) -> Vec<Rise> {
     let least = (requests / 30).clamp(3, 20);
     for (figure, least) in [(Figure::Median, least), (Figure::Tail, 60), (Figure::Failed, least)] {
         let mut found = Track::of(subject, samples, figure, least).rises();
-        // A request that times out is slow first, and its failure is told with that rise.
+        // A request that times out is slow first, and that rise mentions its failure.
         found.retain(|new| {
             let is_slow = new.after.outcomes[Outcome::Timeout] * 2 > new.after.outcomes.failed();
             let is_new = |it: &Rise| new.kind == Kind::Lasting && it.kind != Kind::Lasting;
