@@ -167,7 +167,7 @@ fn all_trials_of_a_search_run_on_the_same_pods() {
     let user = User::new();
     let target = user.namespace.target();
     let flags =
-        "--set thresholds=failed<1% --start-rate 100 --max-rate 100 --trial 4s --out json=c.json";
+        "--set thresholds=failed<1% --start-rate 50 --max-rate 100 --trial 4s --out json=c.json";
 
     let ended =
         user.on_kubernetes("capacity", &format!("{} {flags}", target.url("/"))).end(2 * WITHIN);

@@ -10,6 +10,7 @@ pub struct Redirect {
     /// The URL that it leads to.
     pub url: Url,
     becomes_get: bool,
+    drops_body: bool,
     /// Whether `content-*` headers are dropped.
     drops_content: bool,
     leaves_origin: bool,
@@ -48,14 +49,20 @@ impl Redirect {
             _ => false,
         };
         let leaves_origin = url.origin() != from.origin();
-        Ok(Self { url, becomes_get, drops_content: becomes_get, leaves_origin })
+        let (drops_body, drops_content) = (becomes_get, becomes_get);
+        Ok(Self { url, becomes_get, drops_body, drops_content, leaves_origin })
     }
 
     /// Applies the rules of Go's client, which k6 uses: after 301, 302, and 303, any method but
-    /// HEAD becomes GET, which drops the body but keeps the `content-*` headers.
+    /// HEAD becomes GET. Each drops the body, but keeps the `content-*` headers.
     pub(super) fn by_rules_of_go(self, method: &str, status: u16) -> Self {
-        let becomes_get = matches!(status, 301..=303) && method != "HEAD";
-        Self { becomes_get, drops_content: false, ..self }
+        let drops_body = matches!(status, 301..=303);
+        Self {
+            becomes_get: drops_body && method != "HEAD",
+            drops_body,
+            drops_content: false,
+            ..self
+        }
     }
 
     /// The method of the next request.
@@ -67,7 +74,7 @@ impl Redirect {
     /// Whether the body is sent again.
     #[must_use]
     pub const fn keeps_body(&self) -> bool {
-        !self.becomes_get
+        !self.drops_body
     }
 
     /// Whether a header is sent again: credentials and `host` are for one origin only.
@@ -127,7 +134,7 @@ mod tests {
             let redirect = redirect.by_rules_of_go(method, status);
 
             assert_eq!(redirect.method(method), next, "{method} after {status}");
-            assert_eq!(redirect.keeps_body(), method == next, "{method} after {status}");
+            assert_eq!(redirect.keeps_body(), status > 303, "{method} after {status}");
             assert!(redirect.keeps_header("Content-Type"));
         }
     }
