@@ -246,3 +246,24 @@ fn a_trial_without_data_fails_no_rate() {
         );
     }
 }
+
+#[test]
+fn the_answer_keeps_a_margin_that_is_wider_if_few_requests_come_at_random() {
+    let result = Queue::new(4, 90.0, 1).search(0.3, 1_000.0, 900.0);
+    // The search before its last trial, which is at the answer.
+    let mut search = result.plan.run.searching.unwrap().search;
+    let margin = |search: &Search| {
+        let holds = search.bounds().holds.unwrap();
+        assert!(!holds.is_confirmed);
+        1.0 - holds.rate / holds.trial.order.rate
+    };
+
+    let usual = margin(&search);
+    for excess in search.trials.iter_mut().filter_map(|it| it.excess.as_mut()) {
+        (excess.step_rate, excess.is_irregular) = (5.0, true);
+    }
+
+    assert!((0.029..0.031).contains(&usual), "{usual}");
+    // Two standard deviations of the 300 requests in a proof.
+    assert!((0.114..0.117).contains(&margin(&search)), "{}", margin(&search));
+}
