@@ -9,6 +9,7 @@ const BASE = __ENV.BASE_URL || 'http://127.0.0.1:8080';
 const checkout = new Trend('checkout_time', true);
 
 export const options = {
+  ext: { hyperscale: { likeK6: true } }, // The behavior of k6, with every command.
   scenarios: {
     browse: { executor: 'ramping-vus', startVUs: 1, stages: [{ duration: '5s', target: 10 }, { duration: '5s', target: 0 }] },
     buy: { executor: 'constant-arrival-rate', exec: 'buy', rate: 5, duration: '10s', preAllocatedVUs: 10 },

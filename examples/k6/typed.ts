@@ -9,7 +9,12 @@ interface User { name: string }
 
 const users = new SharedArray<User>('users', () => JSON.parse(open('./users.json')));
 
-export const options: Options = { vus: 2, duration: '5s', thresholds: { checks: ['rate>0.99'] } };
+export const options: Options = {
+  vus: 2,
+  duration: '5s',
+  thresholds: { checks: ['rate>0.99'] },
+  ext: { hyperscale: { likeK6: true } },
+};
 
 export default function (): void {
   // Iterations have unique numbers over all machines.

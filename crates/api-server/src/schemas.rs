@@ -553,6 +553,10 @@ fn summary() -> Named {
             ("ramp", reference("Ramp")),
             ("findings", list(text("Sentence."), "What changed when a step got slower or failed.")),
             ("scrape_problems", list(text("Clause."), "Why metrics of the target are missing.")),
+            (
+                "script_warnings",
+                list(text("Warning."), "What did not work as a script may expect."),
+            ),
             ("after_warmup", reference("AfterWarmup")),
             (
                 "judged_metrics",
@@ -565,7 +569,8 @@ fn summary() -> Named {
         ],
     );
     let summary = optional(summary, &["capacity", "ramp", "findings", "scrape_problems"]);
-    let summary = optional(summary, &["after_warmup", "judged_metrics", "comparison"]);
+    let summary =
+        optional(summary, &["script_warnings", "after_warmup", "judged_metrics", "comparison"]);
     optional(
         summary,
         &["abort", "inconclusive", "not_compared", "apart", "unjudged_failures", "never_ran"],

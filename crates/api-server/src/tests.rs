@@ -22,8 +22,7 @@ use super::*;
 const COMPILER: DraftCompiler = DraftCompiler {
     is_plain: |_| true,
     compile: |hyperscale_api::Draft { name, text, variables, .. }| {
-        let upload =
-            hyperscale_test_loader::Upload { name, text, variables, files: Default::default() };
+        let upload = hyperscale_test_loader::Upload { name, text, variables, ..Default::default() };
         upload.compile(hyperscale_protocol::Registry(&[]))
     },
 };

@@ -105,6 +105,9 @@ pub struct Draft {
     /// Values of the environment variables that it declares.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
+    /// Gives a script the behavior of k6 where that of Hyperscale differs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub like_k6: bool,
     /// Submitting it again with the same key returns the same job.
     #[serde(default)]
     pub key: String,

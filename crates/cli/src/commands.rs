@@ -178,7 +178,7 @@ impl Command {
             Self::Browser(command) => block_on(browser::browser(command)),
             Self::Record(args) => block_on(record::record(args)),
             Self::Import(args) => block_on(import::import(args)),
-            Self::Plan(args) => plan::plan(&args),
+            Self::Plan(mut args) => plan::plan(&mut args),
             Self::Ping(args) => block_on(ping::ping(args)),
             Self::Playground(args) => block_on(playground::playground(*args)),
             Self::Completions(args) => completions::completions(&args, Args::command()),

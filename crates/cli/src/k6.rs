@@ -17,7 +17,7 @@ pub(crate) use summary::{report_errors, show as show_summary};
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
-use crate::flags::load::{LoadArgs, ScriptArgs};
+use crate::flags::load::{BehaviorArgs, LoadArgs, ScriptArgs};
 
 /// Compiles a script for `run` and `submit`. Its content may have been read already.
 pub(crate) fn of_args(
@@ -43,6 +43,8 @@ pub(crate) fn of_args(
     let mut settings =
         Settings::new(Dialect::Own, hyperscale_protocols::ALL, flags, environment(), true)
             .map_err(to_failure)?;
+    let BehaviorArgs { like_k6, not_secret, is_local } = args.script.behavior.clone();
+    (settings.is_like_k6, settings.not_secret, settings.is_local) = (like_k6, not_secret, is_local);
     settings.read_file(None).map_err(to_failure)?;
     let loaded = Loaded::new(Path::new(source), piped, settings, &hyperscale_k6::fetch);
     compile(loaded.map_err(|error| failure(Dialect::Own, error))?, Dialect::Own, &args.sets)
@@ -59,11 +61,12 @@ pub(crate) fn compile(
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
         .map_err(|why| failure(dialect, CompileError::Options(why)))?;
     for notice in &script.notices {
-        if let (Notice::Refusal(why), Dialect::K6) = (notice, dialect) {
+        if let (Notice::Refusal(why), Dialect::K6) = (notice, script.dialect()) {
             return Err(Failure::new(Exit::Invalid, why));
         }
     }
     warn(&script.notices);
+    console::show_log_of_arrays(&script, &compiled.secrets);
     Ok((compiled, script))
 }
 
@@ -135,6 +138,7 @@ fn flags(args: &LoadArgs) -> Result<Values, String> {
         tags: _,
         no_thresholds,
         env,
+        behavior: _,
         no_setup,
         no_teardown,
         summary_mode,

@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_model::{EndStatus, JobId, PartId, WorkflowIndex};
+use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, PartId, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Plan, Split};
-use hyperscale_wire::{PartReport, WorkflowState, end_publishing};
+use hyperscale_wire::{PartReport, StopMode, StopReason, WorkflowState, end_publishing};
 
 use crate::Gate;
 use crate::state::PartEnd;
@@ -39,6 +39,27 @@ impl Gate {
             return false;
         };
         live.plan().run.split != Split::Each && state.latest_parts().count() > 1
+    }
+
+    /// The stop for all datacenters, if a script has called `exec.test.abort()` in one of them.
+    pub(super) fn abort_of_script(&self, job: JobId) -> Option<(StopReason, StopMode)> {
+        let (state, live) = (self.state.jobs.get(&job)?, self.live.get(&job)?);
+        if live.plan().scripts.is_empty() || !self.is_shared(job) {
+            return None;
+        }
+        let mut ends = state.parts.iter().enumerate().flat_map(|(index, (_, end))| {
+            let workflows = (0..).map(WorkflowIndex).take(live.plan().workflows.len());
+            workflows.filter_map(move |it| end_in(it, live.report(index), end.as_ref()))
+        });
+        ends.find_map(|end| match end.status {
+            EndStatus::Failed { cause: FailureCause::Test { message, abort } }
+                if *abort == Some(Abort::Script) =>
+            {
+                let reason = StopReason::Test { message: message.clone(), abort: *abort };
+                Some((reason, StopMode::Graceful))
+            }
+            _ => None,
+        })
     }
 
     /// The workflows that have ended in all datacenters, and whose result this part still lacks.

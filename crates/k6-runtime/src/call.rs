@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hyperscale_engine::{Flow, Run, Stop, Vu};
@@ -13,7 +14,7 @@ use hyperscale_metrics::OwnLimit;
 use hyperscale_model::{Abort, extension_after};
 use hyperscale_net::clock;
 use hyperscale_plan::{LoadKind, ScriptPart};
-use hyperscale_script::{Ask, Host, Level, Next, Place, Reply, Tags, Thrown, ThrownCause};
+use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown, ThrownCause};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
@@ -31,9 +32,6 @@ const SETUP_SILENCE: Duration = Duration::from_secs(10);
 /// The value that is published if `setup()` returns `null`. If it returns nothing, `null` is
 /// published.
 const SETUP_NULL: &str = r#"{"hyperscale:setup":null}"#;
-
-const LEAK_WARNING: &str = "the script has changed a builtin that its VUs share, so they see each \
-    other's changes; set the option `ext: { hyperscale: { isolate: true } }`";
 
 /// Calls a function of a script. `state` holds the VU's script instance between calls.
 ///
@@ -77,6 +75,7 @@ pub async fn call_script(
     script.host.place.set(place_of(vu, &run, op));
     let wants_result = op.step.result.is_some();
     let called = match op.step.part {
+        ScriptPart::Setup if op.source.bundle.has_empty_setup => script.vu.call_nothing(),
         ScriptPart::Step => script.vu.call_exactly(&op.step.function, argument, wants_result),
         _ => script.vu.call(&op.step.function, argument, wants_result),
     };
@@ -92,6 +91,9 @@ pub async fn call_script(
     };
     if op.step.part == ScriptPart::Iteration {
         let took = clock::now().saturating_duration_since(begun).as_secs_f64();
+        if run.workflow().load.kind() == LoadKind::Iterations {
+            op.source.shared.iterations.fetch_add(1, Ordering::Relaxed);
+        }
         script.vu.with_tags(&[], |tags| {
             let tags = Tags { group: "", ..*tags };
             script.host.count_one(K6Metric::Iterations, 1.0, &tags);
@@ -101,9 +103,6 @@ pub async fn call_script(
             let least = Duration::try_from_secs_f64(least / 1e3).unwrap_or_default();
             clock::sleep_until(begun + least).await;
         }
-    }
-    if run.workflow().load.vus_max() > 1 && op.source.has_leaked() {
-        script.host.log(Level::Warn, LEAK_WARNING);
     }
     let flow = match result {
         Ok(result) => {
@@ -191,6 +190,7 @@ async fn load_script(vu: &mut Vu, op: &ScriptOp) -> Result<Box<ScriptVu>, Thrown
         place: Cell::new(place_of(vu, &run, op)),
         source: Rc::clone(&op.source),
         tags: op.step.tags.iter().map(own).collect(),
+        met: Cell::default(),
         run,
     });
     if op.step.part == ScriptPart::Iteration && op.numbers(&vu.run).is_added(vu.position.vu) {
@@ -201,15 +201,13 @@ async fn load_script(vu: &mut Vu, op: &ScriptOp) -> Result<Box<ScriptVu>, Thrown
     if let Some(why) = &op.source.bundle.init_failure {
         return Err(failed(why.clone()));
     }
-    let (program, probe) = op.source.program_for(vu.position.vu).await.map_err(failed)?;
+    let program = op.source.program(vu.position.vu).map_err(failed)?;
     let as_host: Rc<dyn Host> = Rc::<VuHost>::clone(&host);
     let js = program.vu(as_host).map_err(|error| failed(error.to_string()))?;
     let mut script = Box::new(ScriptVu { vu: js, host, source: Rc::clone(&op.source) });
     let environment = Rc::clone(&op.source.environment);
     script.vu.load(environment).map_err(|error| no_stack(&error))?;
-    let loaded = drive_script(vu, &mut script, op).await;
-    op.source.on_loaded(probe);
-    match loaded {
+    match drive_script(vu, &mut script, op).await {
         Ok(_) => Ok(script),
         Err(thrown) => {
             script.host.count_error(&thrown);
@@ -230,9 +228,7 @@ async fn drive_with_timeout(
     };
     let limit = limit.and_then(|limit| Duration::try_from_secs_f64(limit / 1e3).ok());
     // A timeout that the script sets is never extended, nor is the default if the dialect keeps it.
-    let may_extend = op.step.part == ScriptPart::Setup
-        && limit.is_none()
-        && !op.source.policies.keeps_setup_timeout;
+    let may_extend = op.step.part == ScriptPart::Setup && limit.is_none() && !op.source.is_k6;
     let (run, mut limit) = (Rc::clone(&vu.run), limit.unwrap_or(Duration::from_secs(60)));
     {
         let (began, mut driving) = (clock::now(), pin!(drive_script(vu, script, op)));

@@ -31,7 +31,7 @@ pub(crate) fn use_cookies(
     op: &ScriptOp,
 ) -> Reply {
     let jar = jar.and_then(JarSlot::contents::<Jar>).unwrap_or(vu.net.sessions.jar());
-    let uses_go_cookies = op.source.policies.uses_go_cookies;
+    let uses_go_cookies = op.source.is_k6;
     match what {
         CookieAsk::Get => Reply::Cookies(jar.get(url)),
         CookieAsk::Set(new) => {

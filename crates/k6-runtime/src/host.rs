@@ -4,15 +4,17 @@
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hyperscale_engine::{Run, Stop, in_sample_unit};
-use hyperscale_metrics::MetricKind;
+use hyperscale_metrics::{MetricKind, SCRIPT_WARNINGS};
 use hyperscale_model::{Abort, BlobHash};
 use hyperscale_net::clock;
 use hyperscale_plan::Load;
 use hyperscale_script::{
-    Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags, Thrown, Vu as JsVu,
+    Difference, Differences, Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags, Thrown,
+    Vu as JsVu,
 };
 
 use crate::meters::K6Metric;
@@ -36,6 +38,8 @@ pub(crate) struct VuHost {
     pub(crate) place: Cell<Place>,
     pub(crate) source: Rc<Source>,
     pub(crate) tags: Vec<(String, String)>,
+    /// The differences from k6 that its requests have met, until the script gets a response.
+    pub(crate) met: Cell<Differences>,
 }
 
 impl VuHost {
@@ -97,7 +101,29 @@ impl VuHost {
     }
 
     fn is_k6_log(&self) -> bool {
-        self.source.policies.prefixes_log_levels && self.run.transcript().is_some()
+        self.source.is_k6 && !self.source.bundle.has_plain_log && self.run.transcript().is_some()
+    }
+
+    /// Notes that a request has met a difference, if `is_met` says so and a warning may be due.
+    pub(crate) fn meet(&self, difference: Difference, is_met: impl FnOnce() -> bool) {
+        if self.source.bundle.warns_of_differences && is_met() {
+            self.met.update(|met| met.with(difference));
+        }
+    }
+
+    /// The share of its scenario that is done: of the iterations that this worker has, or else of
+    /// the time.
+    #[expect(clippy::cast_precision_loss, reason = "shares")]
+    fn progress(&self, elapsed: Duration) -> f64 {
+        let (load, work) = (&self.run.workflow().load, &self.run.work);
+        let share = match load.iterations_of(&work.slice) {
+            Some(all) => {
+                let done = self.source.shared.iterations.load(Ordering::Relaxed);
+                (work.iterations_done + done) as f64 / all.max(1) as f64
+            }
+            None => elapsed.as_secs_f64() / load.duration().as_secs_f64().max(1e-9),
+        };
+        share.min(1.0)
     }
 
     /// Logs each line of a text.
@@ -132,7 +158,7 @@ impl Host for VuHost {
     fn scenario(&self) -> ScenarioInfo {
         let (run, workflow) = (&self.run, self.run.workflow());
         let now = clock::now();
-        let (elapsed, whole) = (run.clock.load_time(now), workflow.load.duration());
+        let elapsed = run.clock.load_time(now);
         let started = Duration::from_millis(clock::wall_millis()).saturating_sub(elapsed);
         let executor = match workflow.load {
             Load::Once { .. } => "shared-iterations", // k6's name for a single iteration.
@@ -142,7 +168,7 @@ impl Host for VuHost {
             name: workflow.name.clone(),
             executor: executor.to_owned(),
             started: (started.as_secs_f64() * 1e3).floor(),
-            progress: (elapsed.as_secs_f64() / whole.as_secs_f64().max(1e-9)).min(1.0),
+            progress: self.progress(elapsed),
         }
     }
 
@@ -151,7 +177,7 @@ impl Host for VuHost {
     }
 
     fn has_system_tag(&self, name: &str) -> bool {
-        !self.source.policies.limits_context_tags || self.source.settings.has_tag(name)
+        !self.source.is_k6 || self.source.settings.has_tag(name)
     }
 
     fn set_metadata(&self, name: String, value: Option<String>) -> Result<(), String> {
@@ -226,6 +252,32 @@ impl Host for VuHost {
         }
     }
 
+    fn warn(&self, text: &str) {
+        let text = self.run.work.secrets.mask(text);
+        let (mut recorder, mut meters) =
+            (self.run.recorder.borrow_mut(), self.source.meters.borrow_mut());
+        if meters.error(&mut recorder, SCRIPT_WARNINGS, &text, self.now()) {
+            match self.run.transcript() {
+                Some(transcript) => transcript.warn(self.run.work.workflow(), text),
+                None => self.run.log(&format!("warning: {text}")),
+            }
+        }
+    }
+
+    fn take_differences(&self) -> Differences {
+        self.met.take()
+    }
+
+    fn on_building(&self, is_building: bool) {
+        if is_building {
+            self.warn("a SharedArray did not travel with the test, so each scenario and worker builds its own");
+        }
+    }
+
+    fn scenario_environment(&self) -> Option<String> {
+        self.source.scenario_environment.clone()
+    }
+
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, String> {
         let files = &self.source.bundle.files;
         let found = [format!("{module}\n{path}"), path.to_owned()]
@@ -239,6 +291,18 @@ impl Host for VuHost {
             )
         };
         found.map(|bytes| bytes.to_vec()).ok_or_else(why)
+    }
+
+    fn save(&self, path: String, content: Vec<u8>) -> Result<(), String> {
+        match self.run.transcript().filter(|it| it.takes_files) {
+            Some(transcript) => transcript.file(path, content),
+            None => {
+                self.warn(
+                    "screenshot() writes to `path` only if the test runs on the client's machine",
+                );
+                Ok(())
+            }
+        }
     }
 
     fn secret(&self, name: &str) -> Option<String> {

@@ -16,8 +16,8 @@ use hyperscale_protocol::decode::encode;
 use hyperscale_protocol::{Keep, KeptResponse, whole_body};
 use hyperscale_protocol_http::{Address, PlainRequest, Ready};
 use hyperscale_script::{
-    BodyAs, CallTags, Host, HttpOptions, HttpRequest, HttpResponse, Level, Reply, Tags, Timings,
-    Vu as JsVu,
+    BodyAs, CallTags, Difference, Host, HttpOptions, HttpRequest, HttpResponse, Level, Reply, Tags,
+    Timings, Vu as JsVu,
 };
 use tokio::task::yield_now;
 
@@ -159,6 +159,11 @@ async fn fetch_with(
     let (run, settings) = (Rc::clone(&vu.run), &op.source.settings);
     let mut headers = params.headers.clone();
     let sent_cookies = sent_cookies(params, vu.net.sessions.jar(), &request.url);
+    if !sent_cookies.is_empty() {
+        let (host, jar) = (origin.host, &*vu.net.sessions.jar());
+        host.meet(Difference::SecureCookie, || jar.sends_secure_without_tls(&request.url));
+        host.meet(Difference::CookieValue, || jar.has_cookie_that_k6_drops());
+    }
     if !params.cookies.is_empty() {
         let own = own_cookies(params).join("; ");
         match headers.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case("cookie")) {
@@ -181,11 +186,11 @@ async fn fetch_with(
     if let Some(encodings) = &params.compression {
         match encode(encodings, &body) {
             Some(encoded) => body = encoded,
-            None => origin.host.log(Level::Warn, &format!("cannot compress with {encodings}")),
+            None => origin.host.warn(&format!("cannot compress with {encodings}")),
         }
         headers.push(("Content-Encoding".to_owned(), encodings.clone()));
     }
-    let (method, policies) = (&request.method, op.source.policies);
+    let (method, is_k6) = (&request.method, op.source.is_k6);
     let ready = op.source.address(&request.url).and_then(|address| {
         let (address, replaced_cookies) = (&address, replaced_cookies(params).cloned().collect());
         Ready::plain(PlainRequest {
@@ -195,7 +200,7 @@ async fn fetch_with(
             body,
             is_digest,
             replaced_cookies,
-            uses_go_cookies: policies.uses_go_cookies,
+            uses_go_cookies: is_k6,
         })
     });
     let mut ready = match ready {
@@ -206,13 +211,16 @@ async fn fetch_with(
             }
             Box::pin(vu.count_unsent(op.step.step, &[], why.clone())).await;
             // For k6, a URL without a scheme has an unknown protocol.
-            let is_relative = policies.rejects_invalid_urls && !request.url.contains("://");
+            let is_relative = is_k6 && !request.url.contains("://");
             let kind = match is_relative || Address::is_url(&request.url) {
                 true => FailureKind::Other,
                 false => FailureKind::InvalidUrl,
             };
+            origin.host.meet(Difference::InvalidUrl, || {
+                kind == FailureKind::InvalidUrl && request.url.contains("://")
+            });
             // k6 records no metrics for a URL that it cannot parse.
-            if policies.rejects_invalid_urls && kind == FailureKind::InvalidUrl {
+            if is_k6 && kind == FailureKind::InvalidUrl {
                 origin.host.log(Level::Warn, &format!("a request was not sent: {why}"));
                 request.method.clear();
                 return Box::new(HttpResponse {
@@ -244,12 +252,8 @@ async fn fetch_with(
             limits_first_byte: false,
             keep: Keep::All(if is_read { BODY_BYTES_MAX } else { 0 }),
         };
-        let (result, measurements) = exchange(
-            vu,
-            &ready,
-            &Fetch { options, params, is_read, is_utf8: policies.reads_text_as_utf8 },
-        )
-        .await;
+        let fetch = Fetch { options, params, is_read, host: origin.host };
+        let (result, measurements) = exchange(vu, &ready, &fetch).await;
         timeout = timeout.saturating_sub(measurements.took);
         let next = match &result {
             Ok((status, _)) if redirects > 0 => ready.redirected(*status, &vu.net.kept),
@@ -257,8 +261,11 @@ async fn fetch_with(
         };
         // Scripts and thresholds expect the URL as written, but it must not show a password.
         let is_as_written = !is_redirected && !request.url.contains('@');
-        if policies.shows_encoded_urls && is_as_written && url != request.url {
-            request.url = as_k6_shows(&request.url);
+        if is_as_written && url != request.url {
+            origin.host.meet(Difference::EncodedUrl, || as_k6_shows(&request.url) != request.url);
+            if is_k6 {
+                request.url = as_k6_shows(&request.url);
+            }
         }
         let url = if is_as_written { &request.url } else { url };
         let mut response = run.as_due_at(measurements.due.unwrap_or_else(clock::now), || {
@@ -332,8 +339,7 @@ struct Fetch<'a> {
     params: &'a HttpOptions,
     /// Whether the script can read the body.
     is_read: bool,
-    /// k6 reads every text as UTF-8, and keeps a byte order mark.
-    is_utf8: bool,
+    host: &'a VuHost,
 }
 
 /// The status with the body, or the failure.
@@ -398,8 +404,12 @@ impl Caller for Fetch<'_> {
         let (body, limit) = match self.is_read.then(|| whole_body(kept)) {
             None => (Body::Unwanted, None),
             Some(Ok(body)) => {
-                let is_text = !self.is_utf8 && self.params.body_as != Some(BodyAs::Binary);
-                match (is_text.then(|| as_utf8(kept, &body)).flatten(), body) {
+                let decodes =
+                    !self.host.source.is_k6 && self.params.body_as != Some(BodyAs::Binary);
+                let decoded = decodes.then(|| as_utf8(kept, &body)).flatten();
+                self.host
+                    .meet(Difference::Charset, || decoded.as_ref().is_some_and(|it| **it != *body));
+                match (decoded, body) {
                     (Some(decoded), _) | (None, Cow::Owned(decoded)) => {
                         (Body::Decoded(decoded), None)
                     }

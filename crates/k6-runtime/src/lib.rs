@@ -24,4 +24,4 @@ pub use crate::host::ScriptVu;
 pub use crate::http_metrics::sample_step;
 pub use crate::op::ScriptOp;
 pub use crate::runtime::K6Runtime;
-pub use crate::source::Sources;
+pub use crate::source::{SharedByCores, Sources};

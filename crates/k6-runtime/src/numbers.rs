@@ -1,59 +1,144 @@
 //! The values of `__VU`.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::time::Duration;
 
-/// The VU counts of a workflow, and the time in which it runs.
+use hyperscale_plan::{Load, Stage, Workflow};
+
+/// Consecutive VUs of a workflow, and the time in which they may run.
 #[derive(Debug, Clone, Copy)]
+struct Span {
+    count: u64,
+    from: Duration,
+    until: Duration,
+}
+
+/// The VUs of a workflow.
+#[derive(Debug, Clone)]
 pub(crate) struct Vus {
-    /// VUs that exist from the start.
-    pub(crate) first: u64,
-    pub(crate) all: u64,
-    pub(crate) from: Duration,
-    pub(crate) until: Duration,
+    /// Those that exist from the start.
+    first: Vec<Span>,
+    /// Those that an arrival rate adds on demand.
+    added: Span,
+}
+
+impl Vus {
+    pub(crate) fn of(workflow: &Workflow, preallocated: Option<u64>) -> Self {
+        let (all, from) = (u64::from(workflow.load.vus_max()), workflow.start_after);
+        let until = from + workflow.load.duration() + workflow.graceful_stop;
+        let whole = Span { count: preallocated.unwrap_or(all), from, until };
+        let first = match &workflow.load {
+            Load::RampingVus { start_vus, stages, graceful_ramp_down } => {
+                of_ramp(whole, *start_vus, stages, *graceful_ramp_down)
+            }
+            _ => vec![whole],
+        };
+        Self { first, added: Span { count: all - whole.count, ..whole } }
+    }
+}
+
+/// A VU of a ramp keeps its number from its first start until `grace` after its last stop.
+fn of_ramp(whole: Span, start: u32, stages: &[Stage<u32>], grace: Duration) -> Vec<Span> {
+    let mut spans = vec![Span { count: 1, ..whole }; start as usize];
+    let (mut begin, mut from) = (whole.from, start);
+    for stage in stages {
+        let steps = stage.to.abs_diff(from);
+        let after = |steps_done: f64| begin + stage.over.mul_f64(steps_done / f64::from(steps));
+        for step in 1..=steps {
+            if stage.to < from {
+                spans[(from - step) as usize].until = whole.until.min(after(step.into()) + grace);
+            } else if let Some(known) = spans.get_mut((from + step - 1) as usize) {
+                known.until = whole.until;
+            } else {
+                // A ramp rounds to the nearest number of VUs.
+                spans.push(Span { count: 1, from: after(f64::from(step) - 0.5), ..whole });
+            }
+        }
+        (begin, from) = (begin + stage.over, stage.to);
+    }
+    spans
+}
+
+/// The number, from 0, of each VU that does not continue the numbers of the one before it.
+#[derive(Debug, Clone, Default)]
+struct Runs {
+    starts: Vec<(u64, u64)>,
+    count: u64,
+}
+
+impl Runs {
+    fn of(&self, vu: u64) -> u64 {
+        let before = &self.starts[..self.starts.partition_point(|(start, _)| *start <= vu)];
+        before.last().map_or(vu, |(start, number)| number + vu - start)
+    }
+
+    fn add(&mut self, number: u64, count: u64) {
+        if self.of(self.count) != number {
+            self.starts.push((self.count, number));
+        }
+        self.count += count;
+    }
+}
+
+/// Gives each VU, in the order of their starts, the lowest number that is free. So there are as
+/// many numbers as VUs run at once at most, which is the second result.
+fn assign<'a>(workflows: impl Iterator<Item = &'a [Span]>) -> (Vec<Runs>, u64) {
+    let (mut all, mut spans) = (Vec::new(), Vec::new());
+    for (at, own) in workflows.enumerate() {
+        all.push(Runs::default());
+        spans.extend(own.iter().map(|span| (at, *span)));
+    }
+    spans.sort_by_key(|(_, span)| span.from);
+    let mut free = BinaryHeap::from([Reverse((0, u64::MAX))]);
+    let mut taken: BinaryHeap<Reverse<(Duration, u64, u64)>> = BinaryHeap::new();
+    let mut highest = 0;
+    for (at, Span { mut count, from, until }) in spans {
+        while let Some(&Reverse((_, start, end))) = taken.peek().filter(|it| it.0.0 <= from) {
+            taken.pop();
+            free.push(Reverse((start, end)));
+        }
+        while count > 0
+            && let Some(Reverse((start, end))) = free.pop()
+        {
+            let split = end.min(start + count);
+            free.extend((split < end).then_some(Reverse((split, end))));
+            taken.push(Reverse((until, start, split)));
+            all[at].add(start, split - start);
+            (count, highest) = (count - (split - start), highest.max(split));
+        }
+    }
+    (all, highest)
 }
 
 /// Numbers a workflow's VUs from 1, as k6 does: first the initial VUs of all workflows, then those
 /// that are added on demand.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Numbers {
-    /// The count of initial VUs, and the offset of their numbers.
-    first: u64,
-    before_first: u64,
-    /// The offset of the numbers of added VUs.
-    before_others: u64,
+    first: Runs,
+    added: Runs,
+    /// The highest number of an initial VU of any workflow.
+    pub(crate) vus_max: u64,
 }
 
 impl Numbers {
-    /// Returns the numbering of each workflow, unique among workflows that overlap in time, and the
-    /// highest number of an initial VU.
-    pub(crate) fn of_all(workflows: &[Vus]) -> (Vec<Self>, u64) {
-        let mut all: Vec<Self> = Vec::new();
-        for next in workflows {
-            let meets =
-                |(other, _): &(&Vus, &Self)| next.from < other.until && other.from < next.until;
-            let before = || workflows.iter().zip(&all).filter(meets);
-            let firsts = before().map(|(_, known)| known.before_first + known.first);
-            let others =
-                before().map(|(other, known)| known.before_others + other.all - other.first);
-            let (before_first, before_others) =
-                (firsts.max().unwrap_or(0), others.max().unwrap_or(0));
-            all.push(Self { first: next.first, before_first, before_others });
-        }
-        let firsts = all.iter().map(|known| known.before_first + known.first).max().unwrap_or(0);
-        all.iter_mut().for_each(|numbers| numbers.before_others += firsts);
-        (all, firsts)
+    /// The numbering of each workflow. No two VUs have the same number at the same time.
+    pub(crate) fn of_all(workflows: &[Vus]) -> Vec<Self> {
+        let (first, vus_max) = assign(workflows.iter().map(|it| &it.first[..]));
+        let (added, _) = assign(workflows.iter().map(|it| std::slice::from_ref(&it.added)));
+        first.into_iter().zip(added).map(|(first, added)| Self { first, added, vus_max }).collect()
     }
 
     /// Returns whether a VU is added on demand.
     pub(crate) const fn is_added(&self, vu: u64) -> bool {
-        vu >= self.first
+        vu >= self.first.count
     }
 
     /// The value of `__VU` for a VU that is counted from 0 within its workflow.
-    pub(crate) const fn of(&self, vu: u64) -> u64 {
-        match vu.checked_sub(self.first) {
-            None => self.before_first + vu + 1,
-            Some(other) => self.before_others + other + 1,
+    pub(crate) fn of(&self, vu: u64) -> u64 {
+        match vu.checked_sub(self.first.count) {
+            None => self.first.of(vu) + 1,
+            Some(other) => self.vus_max + self.added.of(other) + 1,
         }
     }
 }
@@ -62,24 +147,50 @@ impl Numbers {
 mod tests {
     use super::*;
 
+    fn span(count: u64, from: u64, until: u64) -> Span {
+        Span { count, from: Duration::from_secs(from), until: Duration::from_secs(until) }
+    }
+
+    fn vus(first: u64, all: u64, from: u64, until: u64) -> Vus {
+        Vus { first: vec![span(first, from, until)], added: span(all - first, from, until) }
+    }
+
+    fn numbers(workflows: &[Vus]) -> (Vec<Vec<u64>>, u64) {
+        let all = Numbers::of_all(workflows);
+        let of = |it: &Numbers| (0..it.first.count + it.added.count).map(|vu| it.of(vu)).collect();
+        (all.iter().map(of).collect(), all[0].vus_max)
+    }
+
     #[test]
     fn vus_that_exist_from_the_start_have_the_first_numbers() {
-        let vus = |first, all, from, until| {
-            let (from, until) = (Duration::from_secs(from), Duration::from_secs(until));
-            Vus { first, all, from, until }
-        };
         let workflows = [vus(2, 50, 0, 5), vus(3, 3, 0, 5), vus(3, 50, 0, 5), vus(3, 3, 5, 9)];
 
-        let (numbers, first) = Numbers::of_all(&workflows);
+        let (of, first) = numbers(&workflows);
 
-        let of = |at: usize| -> Vec<u64> {
-            (0..workflows[at].all).map(|vu| numbers[at].of(vu)).collect()
-        };
         assert_eq!(first, 8);
-        assert_eq!((&of(0)[..3], &of(1)[..]), (&[1, 2, 9][..], &[3, 4, 5][..]));
-        assert_eq!((&of(2)[..4], &of(3)[..]), (&[6, 7, 8, 57][..], &[1, 2, 3][..]));
-        let mut all = [of(0), of(1), of(2)].concat();
+        assert_eq!((&of[0][..3], &of[1][..]), (&[1, 2, 9][..], &[3, 4, 5][..]));
+        assert_eq!((&of[2][..4], &of[3][..]), (&[6, 7, 8, 57][..], &[1, 2, 3][..]));
+        let mut all = of[..3].concat();
         all.sort_unstable();
         assert!(all.is_sorted_by(|a, b| a < b), "a number comes twice: {all:?}");
+    }
+
+    #[test]
+    fn a_later_scenario_takes_the_numbers_that_are_free() {
+        let workflows = [vus(4, 4, 2, 9), vus(3, 3, 0, 1), vus(2, 2, 0, 3)];
+
+        assert_eq!(numbers(&workflows), (vec![vec![1, 2, 3, 6], vec![1, 2, 3], vec![4, 5]], 6));
+    }
+
+    #[test]
+    fn a_ramp_holds_a_number_only_while_it_needs_it() {
+        let stage = |to, seconds| Stage { to, over: Duration::from_secs(seconds) };
+        let stages = [stage(1, 4), stage(3, 4), stage(1, 2), stage(1, 9)];
+        let first = of_ramp(span(3, 0, 19), 1, &stages, Duration::from_secs(1));
+        let ramp = Vus { first, added: span(0, 0, 19) };
+
+        let found = numbers(&[vus(2, 2, 0, 4), ramp, vus(2, 2, 11, 15)]);
+
+        assert_eq!(found, (vec![vec![1, 2], vec![3, 1, 2], vec![1, 2]], 3));
     }
 }

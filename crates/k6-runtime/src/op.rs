@@ -88,25 +88,20 @@ impl ScriptOp {
     }
 
     /// The numbering of its VUs. The first call also records `vus_max`.
-    pub(crate) fn numbers(&self, run: &Run) -> Numbers {
-        *self.numbers.get_or_init(|| {
+    pub(crate) fn numbers(&self, run: &Run) -> &Numbers {
+        self.numbers.get_or_init(|| {
             let is_load = |known: &&Workflow| match known.steps.first().map(|step| &step.action) {
                 Some(Action::Script(step)) => step.part == ScriptPart::Iteration,
                 _ => true,
             };
-            let vus = |workflow: &Workflow| {
-                let all = u64::from(workflow.load.vus_max());
-                let from = workflow.start_after;
-                let until = from + workflow.load.duration() + workflow.graceful_stop;
-                Vus { first: self.first_vus_of(workflow).unwrap_or(all), all, from, until }
-            };
+            let vus = |workflow| Vus::of(workflow, self.first_vus_of(workflow));
             let loads = || run.plan().workflows.iter().filter(is_load);
-            let (numbers, first) = Numbers::of_all(&loads().map(vus).collect::<Vec<_>>());
+            let numbers = Numbers::of_all(&loads().map(vus).collect::<Vec<_>>());
             if self.step.part != ScriptPart::Step {
-                record_vus_max(run, &self.source, first);
+                record_vus_max(run, &self.source, numbers.first().map_or(0, |it| it.vus_max));
             }
             let own = loads().position(|known| known.name == run.workflow().name);
-            own.and_then(|own| numbers.get(own).copied()).unwrap_or_default()
+            own.and_then(|own| numbers.into_iter().nth(own)).unwrap_or_default()
         })
     }
 }

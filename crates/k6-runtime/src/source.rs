@@ -4,15 +4,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use hyperscale_engine::{Run, Work};
 use hyperscale_expr::EvalError;
-use hyperscale_plan::ScriptStep;
+use hyperscale_model::BlobHash;
+use hyperscale_plan::{ScriptPart, ScriptStep};
 use hyperscale_protocol_http::Address;
-use hyperscale_script::{Bundle, HttpOptions, Limits, Policies, Program, SharedArrays, Watch};
+use hyperscale_script::{Bundle, Dialect, HttpOptions, Limits, Program, SharedArray, SharedArrays};
 use serde::Deserialize;
-use tokio::sync::{Mutex, MutexGuard};
 
 use crate::metadata::SampledVus;
 use crate::meters::Meters;
@@ -26,35 +27,36 @@ const ADDRESS_BYTES_MAX: usize = 1 << 10;
 /// Maximum memory per VU that a script can request.
 const MEMORY_MIB_MAX: usize = 4 << 10;
 
+/// What the scripts of all cores of an attempt share.
+#[derive(Debug, Default)]
+pub struct SharedByCores {
+    arrays: Arc<SharedArrays>,
+    /// Finished iterations, if the load is a number of them. Nothing else is published with it.
+    pub(crate) iterations: AtomicU64,
+}
+
 /// A script on one core.
 pub(crate) struct Source {
     pub(crate) bundle: Rc<Bundle>,
-    pub(crate) policies: Policies,
+    /// Whether it has the dialect of k6.
+    pub(crate) is_k6: bool,
     /// These two are the same for all scripts of a workflow.
     pub(crate) meters: Rc<RefCell<Meters>>,
     pub(crate) sampled_vus: Rc<RefCell<SampledVus>>,
     pub(crate) settings: Settings,
     pub(crate) environment: Rc<str>,
+    /// What its scenario adds to that, as JSON.
+    pub(crate) scenario_environment: Option<String>,
     /// The options of requests that have none of their own.
     pub(crate) no_options: HttpOptions,
-    shared: Arc<SharedArrays>,
+    pub(crate) shared: Arc<SharedByCores>,
     /// Cache of parsed URLs.
     addresses: RefCell<HashMap<String, Rc<Address>>>,
     /// One program for every `VUS_PER_REALM` VUs.
     programs: RefCell<BTreeMap<u64, Rc<Program>>>,
-    /// True until the init code of one VU has run in the first program.
-    is_untried: Mutex<bool>,
-    /// The builtins of that program, as long as VUs share them and have not changed them.
-    watch: RefCell<Option<Watch>>,
-    calls: Cell<u64>,
-    /// Whether each VU needs builtins of its own.
-    changes_builtins: Cell<bool>,
     /// The earliest time of the next request, with the option `rps`.
     pub(crate) next_request: Cell<Option<Instant>>,
 }
-
-/// The right to run the first init code of a core.
-pub(crate) struct Probe<'a>(Option<MutexGuard<'a, bool>>);
 
 /// The script options that this runtime applies.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -100,7 +102,7 @@ struct Extensions {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 struct Own {
-    /// Always give each VU its own builtins.
+    /// Gives each VU a realm of its own.
     isolate: Option<bool>,
     /// MiB for the values of a VU.
     memory: Option<usize>,
@@ -111,14 +113,14 @@ struct Own {
 /// The scripts that the steps of a workflow call, each read once.
 pub struct Sources {
     by_index: BTreeMap<usize, Rc<Source>>,
-    shared: Arc<SharedArrays>,
+    shared: Arc<SharedByCores>,
     meters: Rc<RefCell<Meters>>,
     sampled_vus: Rc<RefCell<SampledVus>>,
 }
 
 impl Sources {
     /// Adds k6's metrics to a run. `shared` is the same for all cores of the attempt.
-    pub fn new(run: &Run, shared: Arc<SharedArrays>) -> Self {
+    pub fn new(run: &Run, shared: Arc<SharedByCores>) -> Self {
         let (workflow, recorder) = (&run.workflow().name, &mut run.recorder.borrow_mut());
         let meters =
             Rc::new(RefCell::new(Meters::new(run.plan(), workflow, &run.work.secrets, recorder)));
@@ -137,22 +139,28 @@ impl Sources {
             .map_err(|error| EvalError(format!("invalid script: {error}")))?;
         let settings = Settings::deserialize(&bundle.options)
             .map_err(|error| EvalError(format!("invalid options: {error}")))?;
-        let mut variables = plan.env.clone();
+        let mut variables = bundle.environment.inherited.clone();
+        variables.extend(plan.env.clone());
         let is_variable = |name: &String| plan.net.secrets().all(|own| own != name);
         let secrets = secrets.0.iter().filter(|(name, _)| is_variable(name));
         variables.extend(secrets.map(|(name, value)| (name.clone(), value.clone())));
-        variables.extend(step.env.clone());
+        for (name, hashes) in &bundle.arrays {
+            if self.shared.arrays.get(name).is_none() {
+                let chunk = |hash: &String| blobs.get(&hash.parse::<BlobHash>().ok()?).cloned();
+                let chunks = hashes.iter().map(chunk).collect::<Option<_>>();
+                let chunks = chunks.ok_or_else(|| unknown("data of a SharedArray"))?;
+                let array = SharedArray::unpack(chunks, &variables).map_err(EvalError)?;
+                self.shared.arrays.add(name.clone(), array).map_err(EvalError)?;
+            }
+        }
+        let has_own = step.part == ScriptPart::Iteration && !step.env.is_empty();
         let environment = serde_json::json!(variables).to_string();
-        let is_isolated = bundle.changes_builtins || settings.ext.hyperscale.isolate == Some(true);
         let source = Source {
-            changes_builtins: Cell::new(is_isolated),
-            is_untried: Mutex::new(!is_isolated),
-            watch: RefCell::default(),
-            calls: Cell::new(0),
-            policies: bundle.dialect.policies(),
+            is_k6: bundle.dialect == Dialect::K6,
             bundle: Rc::new(bundle),
             settings,
             environment: environment.into(),
+            scenario_environment: has_own.then(|| serde_json::json!(step.env).to_string()),
             no_options: HttpOptions::default(),
             shared: Arc::clone(&self.shared),
             meters: Rc::clone(&self.meters),
@@ -162,12 +170,7 @@ impl Sources {
             next_request: Cell::new(None),
         };
         // Compile now, so that invalid code is reported before the load begins.
-        let first = source.program(0).map_err(EvalError)?;
-        if !is_isolated {
-            let watch =
-                first.watch(&source.bundle).map_err(|error| EvalError(error.to_string()))?;
-            source.watch.replace(Some(watch));
-        }
+        source.program(0).map_err(EvalError)?;
         let source = Rc::new(source);
         self.by_index.insert(at, Rc::clone(&source));
         Ok(source)
@@ -194,39 +197,13 @@ impl Source {
         Ok(address)
     }
 
-    /// The program for a new VU. Other VUs wait until the first one has passed its [`Probe`] to
-    /// [`Self::on_loaded`], or has dropped it.
-    pub(crate) async fn program_for(&self, vu: u64) -> Result<(Rc<Program>, Probe<'_>), String> {
-        let probe = self.is_untried.lock().await;
-        match *probe {
-            true => Ok((self.program(0)?, Probe(Some(probe)))),
-            false => Ok((self.program(vu)?, Probe(None))),
-        }
-    }
-
-    pub(crate) fn on_loaded(&self, probe: Probe<'_>) {
-        let Some(mut is_untried) = probe.0 else { return };
-        *is_untried = false;
-        if self.watch.borrow_mut().take_if(|watch| watch.has_changed()).is_some() {
-            self.changes_builtins.set(true);
-            self.programs.take();
-        }
-    }
-
-    /// Counts a finished call. Returns true, once, if VUs have changed builtins that they share.
-    /// The check costs as much as many iterations, so its interval doubles each time.
-    pub(crate) fn has_leaked(&self) -> bool {
-        self.calls.set(self.calls.get() + 1);
-        self.calls.get().is_power_of_two()
-            && self.watch.borrow_mut().take_if(|watch| watch.has_changed()).is_some()
-    }
-
-    fn program(&self, vu: u64) -> Result<Rc<Program>, String> {
+    /// The program for a new VU.
+    pub(crate) fn program(&self, vu: u64) -> Result<Rc<Program>, String> {
         let number = vu / VUS_PER_REALM;
         if let Some(program) = self.programs.borrow().get(&number) {
             return Ok(Rc::clone(program));
         }
-        let Own { memory, stretch, .. } = self.settings.ext.hyperscale;
+        let Own { isolate, memory, stretch } = self.settings.ext.hyperscale;
         let usual = Limits::default();
         let limits = Limits {
             memory: memory.map_or(usual.memory, |mib| mib.min(MEMORY_MIB_MAX) << 20),
@@ -234,9 +211,9 @@ impl Source {
                 Duration::try_from_secs_f64(seconds).unwrap_or(usual.stretch)
             }),
         };
-        let program = Program::new(&self.bundle, limits, Arc::clone(&self.shared));
+        let program = Program::new(&self.bundle, limits, Arc::clone(&self.shared.arrays));
         let program = Rc::new(program.map_err(|error| error.to_string())?);
-        if !self.changes_builtins.get() {
+        if isolate != Some(true) {
             self.programs.borrow_mut().insert(number, Rc::clone(&program));
         }
         Ok(program)

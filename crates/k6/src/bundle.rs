@@ -28,6 +28,7 @@ use oxc_resolver::{ResolveOptions, ResolverGeneric, TsconfigDiscovery};
 use serde_json::json;
 use url::Url;
 
+use crate::environment::Usage;
 use crate::files::Files;
 
 type Resolver = ResolverGeneric<Files>;
@@ -62,10 +63,7 @@ const LIBRARIES: &[(&str, &str)] = &[
 /// A bundle, with the results of static analysis.
 pub(crate) struct Bundled {
     pub(crate) bundle: Bundle,
-    /// Environment variables that it reads by name.
-    pub(crate) variables: BTreeSet<String>,
-    /// Whether it also reads variables by computed names.
-    pub(crate) reads_any_variable: bool,
+    pub(crate) usage: Usage,
     /// The folder of each module that is a file.
     pub(crate) folders: BTreeMap<String, PathBuf>,
 }
@@ -114,8 +112,7 @@ pub(crate) fn bundle(
     let first = Location::File(entry);
     let mut all = Bundled {
         bundle: Bundle { entry: name_of(&first), ..Bundle::default() },
-        variables: BTreeSet::new(),
-        reads_any_variable: false,
+        usage: Usage::default(),
         folders: BTreeMap::new(),
     };
     let mut open = vec![first];
@@ -144,7 +141,6 @@ pub(crate) fn bundle(
             analysis.specifiers.push((specifier.clone(), 0));
             analysis.optional.insert(specifier.clone());
         }
-        all.bundle.changes_builtins |= analysis.changes_builtins && !name.contains("node_modules");
         if analysis.reads_meta {
             all.bundle.folder = Url::from_directory_path(&root).ok().map(String::from);
         }
@@ -174,22 +170,16 @@ pub(crate) fn bundle(
             };
             module.imports.insert(specifier, target);
         }
-        all.variables.extend(analysis.variables);
-        all.reads_any_variable |= analysis.reads_any_variable;
+        all.usage.names.extend(analysis.variables);
+        all.usage.writes |= analysis.writes_variable;
+        // This also finds `globalThis.__ENV`, and the text for `eval()`.
+        all.usage.reads_any |= module.code.matches("__ENV").count() > analysis.named_accesses;
         all.bundle.modules.insert(name, module);
     }
-    if all.reads_any_variable {
-        // With `const env = (name) => __ENV[name]`, the names are elsewhere in the code.
-        all.variables
-            .extend(all.bundle.modules.values().flat_map(|module| upper_case_words(&module.code)));
+    if all.usage.reads_any {
+        all.bundle.modules.values().for_each(|module| all.usage.add_words(&module.code));
     }
     Ok(all)
-}
-
-fn upper_case_words(code: &str) -> impl Iterator<Item = String> {
-    code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .filter(|word| word.starts_with(char::is_uppercase) && !word.contains(char::is_lowercase))
-        .map(str::to_owned)
 }
 
 /// `line:column` of an offset, both from 1.

@@ -1,10 +1,11 @@
 //! Runs a script's init code once to discover its options, functions, metrics, and opened files.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyperscale_script::{
     Ask, Bundle, Host, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits, Next,
@@ -19,6 +20,8 @@ use crate::files::Files;
 
 /// Maximum total size of the files that a script opens.
 const FILES_BYTES_MAX: usize = 256 << 20;
+/// Maximum number of lines that the functions of `SharedArray`s can log.
+const LOG_LINES_MAX: usize = 1_000;
 
 /// The results of running a script's init code.
 #[derive(Debug, Default)]
@@ -32,6 +35,13 @@ pub(crate) struct Inspection {
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     /// Resolved path of each file, under the same keys.
     pub(crate) paths: BTreeMap<String, PathBuf>,
+    /// The keys of the files that it opens outside of the function of a `SharedArray`.
+    pub(crate) opened_by_vus: BTreeSet<String>,
+    /// Whether its init code has left calls to a worker.
+    pub(crate) needs_network: bool,
+    pub(crate) arrays: Arc<SharedArrays>,
+    /// What those functions have logged. No VU calls them again.
+    pub(crate) log_of_arrays: Vec<(Level, String)>,
 }
 
 /// Where the files of a script are.
@@ -73,9 +83,14 @@ struct Inspector {
     paths: RefCell<BTreeMap<String, PathBuf>>,
     lacking: RefCell<ComputedImports>,
     entry: String,
+    limits: Limits,
     metrics: RefCell<Vec<(String, Kind, bool)>>,
     files: RefCell<BTreeMap<String, Vec<u8>>>,
     secrets: BTreeMap<String, String>,
+    is_building: Cell<bool>,
+    needs_network: Cell<bool>,
+    opened_by_vus: RefCell<BTreeSet<String>>,
+    log_of_arrays: RefCell<Vec<(Level, String)>>,
 }
 
 impl Inspector {
@@ -119,10 +134,26 @@ impl Host for Inspector {
         if let Some(outside) = self.outside.as_ref().filter(|_| level > Level::Debug) {
             outside.log(text);
         }
+        let mut lines = self.log_of_arrays.borrow_mut();
+        if self.is_building.get() && level > Level::Debug && lines.len() < LOG_LINES_MAX {
+            lines.push((level, text.to_owned()));
+        }
+    }
+
+    fn leaves_to_workers(&self) -> bool {
+        self.needs_network.set(true);
+        true
+    }
+
+    fn on_building(&self, is_building: bool) {
+        self.is_building.set(is_building);
     }
 
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, String> {
         let name = format!("{module}\n{path}");
+        if !self.is_building.get() {
+            self.opened_by_vus.borrow_mut().insert(name.clone());
+        }
         if let Some(known) = self.files.borrow().get(&name) {
             return Ok(known.clone());
         }
@@ -208,7 +239,7 @@ fn started(
     variables: &BTreeMap<String, String>,
     shared: Arc<SharedArrays>,
 ) -> Result<Vu, String> {
-    let program = Program::new(bundle, Limits::default(), shared);
+    let program = Program::new(bundle, inspector.limits, shared);
     let program = program.map_err(|error| error.to_string())?;
     let mut vu = program.vu(inspector).map_err(|error| error.to_string())?;
     let environment = serde_json::json!(variables).to_string();
@@ -232,18 +263,18 @@ pub(crate) fn inspect(
 /// any.
 pub(crate) fn try_vus(
     bundle: &Bundle,
-    files: &BTreeMap<String, Vec<u8>>,
+    Inspection { files, arrays, .. }: &Inspection,
     variables: &BTreeMap<String, String>,
     last: u64,
 ) -> Result<Option<String>, CompileError> {
     if last == 0 || !bundle.modules.values().any(|module| module.code.contains("__VU")) {
         return Ok(None);
     }
-    let (bundle, shared) = (Rc::new(bundle.clone()), Arc::<SharedArrays>::default());
+    let bundle = Rc::new(bundle.clone());
     for vu in BTreeSet::from([1, last]) {
         let files = RefCell::new(files.clone());
         let inspector = Rc::new(Inspector { vu, files, ..Inspector::new(&bundle, variables) });
-        if let Err(why) = started(&bundle, Rc::clone(&inspector), variables, Arc::clone(&shared)) {
+        if let Err(why) = started(&bundle, Rc::clone(&inspector), variables, Arc::clone(arrays)) {
             return match inspector.failure(why) {
                 CompileError::Code(why) => Ok(Some(format!("VU {vu}: {why}"))),
                 aborted => Err(aborted),
@@ -258,7 +289,8 @@ fn read(
     inspector: &Rc<Inspector>,
     variables: &BTreeMap<String, String>,
 ) -> Result<Inspection, String> {
-    let mut vu = started(bundle, Rc::<Inspector>::clone(inspector), variables, Arc::default())?;
+    let arrays = Arc::<SharedArrays>::default();
+    let mut vu = started(bundle, Rc::clone(inspector), variables, Arc::clone(&arrays))?;
     vu.export("options").map_err(|error| error.to_string())?;
     let options = match finish(&mut vu, None).map_err(|thrown| thrown.to_string())? {
         Some(json) => serde_json::from_str(&json).map_err(|error| error.to_string())?,
@@ -269,25 +301,35 @@ fn read(
     let functions: Vec<String> =
         serde_json::from_str(&functions).map_err(|error| error.to_string())?;
     drop(vu);
-    let (metrics, files) = (inspector.metrics.take(), inspector.files.take());
-    Ok(Inspection { options, functions, metrics, files, paths: inspector.paths.take() })
+    Ok(Inspection {
+        options,
+        functions,
+        metrics: inspector.metrics.take(),
+        files: inspector.files.take(),
+        paths: inspector.paths.take(),
+        opened_by_vus: inspector.opened_by_vus.take(),
+        needs_network: inspector.needs_network.get(),
+        arrays,
+        log_of_arrays: inspector.log_of_arrays.take(),
+    })
 }
 
 /// Calls a script function outside of any load, and returns its result as JSON.
 pub(crate) fn call(
     bundle: &Rc<Bundle>,
-    files: &BTreeMap<String, Vec<u8>>,
+    Inspection { files, arrays, .. }: &Inspection,
     variables: &BTreeMap<String, String>,
-    function: &str,
+    (function, stretch): (&str, Duration),
     argument: &Value,
     outside: Option<Rc<dyn ScriptIo>>,
 ) -> Result<Option<String>, String> {
     let inspector = Rc::new(Inspector {
         outside: outside.clone(),
+        limits: Limits { stretch, ..Limits::default() },
         files: RefCell::new(files.clone()),
         ..Inspector::new(bundle, variables)
     });
-    let mut vu = started(bundle, inspector, variables, Arc::default())?;
+    let mut vu = started(bundle, inspector, variables, Arc::clone(arrays))?;
     let argument = Some(Arc::from(argument.to_string()));
     vu.call(function, argument, true).map_err(|error| error.to_string())?;
     finish(&mut vu, outside.as_deref()).map_err(|thrown| thrown.to_string())

@@ -7,10 +7,12 @@
 mod archive;
 mod bundle;
 mod describe;
+mod environment;
 mod files;
 mod form;
 mod inspect;
 mod load;
+mod machine_readable;
 mod options;
 mod outside;
 mod read;
@@ -21,11 +23,12 @@ mod settings;
 mod summary;
 mod table;
 mod threshold;
+mod travel;
 
 pub use archive::K6_VERSION;
 pub use files::Files;
 pub use form::{Form, stages};
-pub use hyperscale_script::{Dialect, HttpOptions, HttpRequest, HttpResponse};
+pub use hyperscale_script::{Dialect, HttpOptions, HttpRequest, HttpResponse, Level};
 pub use inspect::ScriptIo;
 pub use options::{HttpDebug, Script, code, compile, variables};
 pub use outside::{fetch, send};

@@ -194,13 +194,17 @@ fn scenario(name: &str, mut fields: Fields) -> Result<Scenario, String> {
         entries.map(|(name, value)| (name.clone(), text(value))).collect()
     };
     let function = fields.get("exec").and_then(Value::as_str).unwrap_or("default");
+    let load = load(fields)?;
+    // k6 has no graceful stop for this executor.
+    let is_controlled = matches!(load, Load::ExternallyControlled { .. });
+    let usual_grace = if is_controlled { Duration::ZERO } else { 30 * SECOND };
     Ok(Scenario {
         name: name.to_owned(),
-        load: load(fields)?,
+        load,
         preallocated: vus(fields, "preAllocatedVUs")?,
         function: function.to_owned(),
         start: time_or(fields, "startTime", Duration::ZERO)?,
-        graceful_stop: time_or(fields, "gracefulStop", 30 * SECOND)?,
+        graceful_stop: time_or(fields, "gracefulStop", usual_grace)?,
         env: texts("env"),
         tags: texts("tags"),
     })

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_metrics::{StepIndex, StepName, Tags};
-use hyperscale_model::{BlobHash, WorkflowIndex};
+use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::limits::METRICS_MAX;
 use hyperscale_plan::{
@@ -14,22 +14,22 @@ use hyperscale_plan::{
     Plan, Publish, ScriptIndex, ScriptPart, ScriptStep, Secrets, Step, TlsVersion, Workflow,
 };
 use hyperscale_protocol_http::{Cookies, HttpSettings};
-use hyperscale_script::{Bundle, Dialect};
+use hyperscale_script::{Bundle, Dialect, Difference, Level};
 use hyperscale_testfile::{
     CompileOptions, Compiled, ScriptCode, compile as compile_test, no_scripts,
 };
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use sha2::{Digest as _, Sha256};
 
 use crate::bundle::{ComputedImports, Fetch, bundle};
 use crate::files::Files;
-use crate::inspect::{Disk, inspect, try_vus};
+use crate::inspect::{Disk, Inspection, inspect, try_vus};
 use crate::load::{Scenario, time};
 use crate::read::{CompileError, Loaded};
 use crate::segment::Segment;
 use crate::settings::{Notice, Settings};
 use crate::threshold::{refusals, thresholds, watched};
-use crate::{describe, load, secrets};
+use crate::{describe, load, secrets, travel};
 
 /// The name under which `setup()` publishes what it returns.
 const SETUP_DATA: &str = "data";
@@ -38,6 +38,8 @@ const DEADLINE_MARGIN: Duration = Duration::from_secs(300);
 /// `setup()` and `teardown()` enforce their own timeouts; this margin covers a worker that fails
 /// to.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(10);
+/// The default of `handleSummaryTimeout`.
+pub(crate) const SUMMARY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Name of the secret that holds the `tlsAuth` key.
 const CLIENT_KEY: &str = "tlsAuth.key";
 
@@ -61,8 +63,10 @@ pub struct Script {
     pub setup_data: Option<Value>,
     pub(crate) bundle: Rc<Bundle>,
     pub(crate) variables: BTreeMap<String, String>,
-    pub(crate) files: BTreeMap<String, Vec<u8>>,
+    pub(crate) inspected: Inspection,
     pub(crate) has_summary: bool,
+    /// How long `handleSummary()` can compute.
+    pub(crate) summary_timeout: Duration,
     /// Names of the custom metrics that are declared as times.
     pub(crate) times: BTreeSet<String>,
     pub(crate) options: Map<String, Value>,
@@ -75,10 +79,22 @@ impl Script {
         self.has_summary
     }
 
+    /// Whose behavior it has.
+    #[must_use]
+    pub fn dialect(&self) -> Dialect {
+        self.bundle.dialect
+    }
+
+    /// What the functions of its `SharedArray`s have logged, with secrets.
+    #[must_use]
+    pub fn log_of_arrays(&self) -> &[(Level, String)] {
+        &self.inspected.log_of_arrays
+    }
+
     /// Whether its summary may use a tag such as `group`.
     pub(crate) fn has_system_tag(&self, name: &str) -> bool {
         let tags = self.options.get("systemTags").and_then(Value::as_array);
-        !self.bundle.dialect.policies().limits_context_tags
+        self.bundle.dialect == Dialect::Own
             || tags.is_none_or(|tags| tags.iter().any(|tag| tag == name))
     }
 
@@ -110,6 +126,7 @@ pub fn compile(
     sets: &[(String, String)],
 ) -> Result<(Compiled, Script), CompileError> {
     let segment = Segment::of(&loaded.options)?;
+    let summary_timeout = loaded.summary_timeout()?;
     let scenarios = load::part(loaded.scenarios()?, segment.as_ref());
     let Loaded {
         mut notices,
@@ -145,23 +162,22 @@ pub fn compile(
     }
     options.insert("scenarios".to_owned(), Value::Object(derived));
 
-    // Files are sent as separate blobs.
-    let mut blobs = BTreeMap::new();
-    let mut add = |bytes: Vec<u8>| {
-        let hash = BlobHash(Sha256::digest(&bytes).into());
-        blobs.insert(hash, bytes);
-        hash
-    };
-    let mut files = BTreeSet::new();
-    for (name, bytes) in &inspected.files {
-        let hash = add(bytes.clone());
-        made.files.insert(name.clone(), hash.to_string());
-        files.insert(hash);
-    }
     // Private keys are secrets, but the bundle is sent unmasked.
     let client_certificates = options.remove("tlsAuth");
-    made.dialect = settings.dialect;
-    made.shown_options = Some(describe::for_script(&options, settings.dialect));
+    let chosen = dialect_of(&settings, &options)?;
+    (made.dialect, made.warns_of_differences) = (chosen.unwrap_or_default(), chosen.is_none());
+    made.has_plain_log = made.dialect != settings.dialect;
+    let tags = options.get("systemTags").and_then(Value::as_array).filter(|_| chosen.is_none());
+    if tags.is_some_and(|tags| ["group", "scenario"].iter().any(|it| !tags.contains(&json!(it)))) {
+        warnings.push(Difference::SystemTags.warning());
+    }
+    made.shown_options = Some(describe::for_script(&options, made.dialect));
+    let not_secret = not_secret(&settings, &options)?;
+    let values = variables.for_vus(settings.is_local);
+    let (hidden, mut plain): (BTreeMap<_, _>, BTreeMap<_, _>) = (values.clone().into_iter())
+        .partition(|(name, value)| secrets::is_secret(name, value) && !not_secret.contains(name));
+    let inherited = plain.extract_if(.., |name, _| !variables.named.contains_key(name));
+    made.environment.inherited = inherited.collect();
     for name in ["minIterationDuration", "setupTimeout", "teardownTimeout"] {
         if let Some(given) = options.get_mut(name) {
             let limit = time(given).map_err(|why| format!("{name}: {why}"))?;
@@ -171,21 +187,38 @@ pub fn compile(
     made.options = Value::Object(options.clone());
     let has = |function: &str| inspected.functions.iter().any(|known| known == function);
     let is_set = |name: &str| options.get(name) == Some(&Value::Bool(true));
+    let has_setup = has("setup") && !is_set("noSetup");
+    made.has_empty_setup = inspected.needs_network && !has_setup;
     let mut lifecycle = Lifecycle {
-        setup: has("setup") && !is_set("noSetup"),
+        setup: has_setup || made.has_empty_setup,
         teardown: has("teardown") && !is_set("noTeardown"),
     };
     // k6 initializes its VUs before setup(), so nothing is set up for a test that cannot start.
     if made.dialect == Dialect::K6 && (lifecycle.setup || lifecycle.teardown) {
         let first_vus = |it: &Scenario| it.preallocated.unwrap_or_else(|| it.load.vus_max());
         let last = scenarios.iter().map(first_vus).max().map_or(0, u64::from);
-        made.init_failure = try_vus(&made, &inspected.files, &variables, last)?;
+        made.init_failure = try_vus(&made, &inspected, &values, last)?;
     }
     if made.init_failure.is_some() {
         lifecycle = Lifecycle { setup: false, teardown: false };
     }
+    let has_arrays =
+        settings.is_local || travel::bytes_with_arrays(&inspected) <= travel::SUBMITTED_BYTES_MAX;
+    if !has_arrays && !inspected.arrays.all().is_empty() {
+        let most = travel::SUBMITTED_BYTES_MAX >> 20;
+        warnings.push(format!(
+            "the SharedArrays do not travel: with the files, they exceed {most} MiB"
+        ));
+    }
+    let mut blobs = travel::pack(&mut made, &inspected, &hidden, has_arrays)?;
     let code = serde_json::to_vec(&made).map_err(|error| error.to_string())?;
-    let script = hyperscale_plan::Script { bundle: add(code), files: files.into_iter().collect() };
+    let script = hyperscale_plan::Script {
+        files: blobs.keys().copied().collect(),
+        bundle: travel::add(&mut blobs, code),
+        has_additions: inspected.needs_network
+            || !made.arrays.is_empty()
+            || !made.environment.withheld.is_empty(),
+    };
 
     let (mut plan, mut secrets) = base_plan(&name, &options, sets, &settings.files)?;
     plan.scripts = vec![script];
@@ -202,6 +235,11 @@ pub fn compile(
             .push(format!("only {METRICS_MAX} of the `thresholds` without conditions are shown"));
     }
     add_workflows(&mut plan, &scenarios, lifecycle, &options)?;
+    for step in plan.workflows.iter_mut().flat_map(|workflow| &mut workflow.steps) {
+        if let Action::Script(call) = &mut step.action {
+            call.is_cut_on_cancel = made.dialect == Dialect::K6;
+        }
+    }
     connection_settings(&mut plan, &options, &mut warnings)?;
     for address in settings.list("localIPs") {
         plan.net.source_ips.push(address.parse().map_err(|error| format!("{address}: {error}"))?);
@@ -230,13 +268,8 @@ pub fn compile(
         secrets.0.insert(CLIENT_KEY.to_owned(), text("key").unwrap_or_default());
     }
     secrets.0.extend(secrets::of_sources(&settings.list("secretSource"))?);
-    for (name, value) in &variables {
-        if secrets::is_secret(name, value) {
-            secrets.0.insert(name.clone(), value.clone());
-        } else {
-            plan.env.insert(name.clone(), value.clone());
-        }
-    }
+    secrets.0.extend(hidden);
+    plan.env.extend(plain);
     let is_new = |name: &&String| !plan.secrets.contains(name);
     let names: Vec<String> = secrets.0.keys().filter(is_new).cloned().collect();
     plan.secrets.extend(names);
@@ -256,13 +289,40 @@ pub fn compile(
         settings,
         setup_data: None,
         bundle: Rc::new(made),
-        variables,
-        files: inspected.files,
+        // `handleSummary()` runs on this machine.
+        variables: variables.for_vus(true),
         has_summary: has("handleSummary"),
-        times: inspected.metrics.into_iter().filter(|it| it.2).map(|it| it.0).collect(),
+        summary_timeout: summary_timeout.unwrap_or(SUMMARY_TIMEOUT),
+        times: inspected.metrics.iter().filter(|it| it.2).map(|it| it.0.clone()).collect(),
+        inspected,
         options,
     };
     Ok((compiled, script))
+}
+
+/// An option under `ext.hyperscale`.
+fn own_option<T: DeserializeOwned>(
+    options: &Map<String, Value>,
+    name: &str,
+) -> Result<Option<T>, String> {
+    let given = options.get("ext").map_or(&Value::Null, |ext| &ext["hyperscale"][name]);
+    serde_json::from_value(given.clone()).map_err(|why| format!("`ext.hyperscale.{name}`: {why}"))
+}
+
+/// The dialect that the command, a flag, or the script chooses, in this order.
+fn dialect_of(
+    settings: &Settings,
+    options: &Map<String, Value>,
+) -> Result<Option<Dialect>, String> {
+    let of_script = own_option(options, "likeK6")?;
+    let is_forced = settings.dialect == Dialect::K6 || settings.is_like_k6;
+    Ok(is_forced.then_some(Dialect::K6).or(of_script))
+}
+
+/// The variables that a flag or the script declares not secret.
+fn not_secret(settings: &Settings, options: &Map<String, Value>) -> Result<Vec<String>, String> {
+    let of_script: Option<Vec<String>> = own_option(options, "notSecret")?;
+    Ok([of_script.unwrap_or_default(), settings.not_secret.clone()].concat())
 }
 
 /// Warnings about nested option keys that have no effect.
@@ -274,7 +334,7 @@ fn unread_keys(options: &Map<String, Value>) -> Vec<String> {
         warnings.extend(unknown.map(|key| format!("`{place}`: `{key}` has no effect here")));
     };
     let option = |name: &str| options.get(name).unwrap_or(&Value::Null);
-    let own = ["run", "defaults", "labels", "isolate", "memory", "stretch"];
+    let own = ["run", "defaults", "labels", "likeK6", "notSecret", "isolate", "memory", "stretch"];
     check("ext.hyperscale", &option("ext")["hyperscale"], &own);
     check("tlsVersion", option("tlsVersion"), &["min", "max"]);
     for (name, scenario) in option("scenarios").as_object().into_iter().flatten() {
@@ -306,7 +366,7 @@ fn segment_warnings(bundle: &Bundle, scenarios: &[Scenario]) -> Vec<String> {
 #[must_use]
 pub fn variables(path: &Path, files: &Files, fetch: Fetch<'_>) -> BTreeSet<String> {
     let bundled = bundle(path, None, files, fetch, &ComputedImports::new());
-    bundled.map_or_else(|_unreadable| BTreeSet::new(), |bundled| bundled.variables)
+    bundled.map_or_else(|_unreadable| BTreeSet::new(), |bundled| bundled.usage.names)
 }
 
 /// Compiles a script whose functions are steps of a test file.
@@ -322,18 +382,20 @@ pub fn code(
 ) -> Result<ScriptCode, String> {
     let bundled = bundle(path, None, files, fetch, &ComputedImports::new())?;
     let value = |name: &String| Some((name.clone(), environment(name)?));
-    let variables: BTreeMap<String, String> = bundled.variables.iter().filter_map(value).collect();
+    let variables: BTreeMap<String, String> =
+        bundled.usage.names.iter().filter_map(value).collect();
     let mut made = bundled.bundle;
     let disk = Disk { folders: bundled.folders, root: None, files: files.clone() };
     let inspected =
         inspect(&Rc::new(made.clone()), disk, &variables).0.map_err(|error| error.to_string())?;
-    for (name, bytes) in &inspected.files {
-        made.files.insert(name.clone(), BlobHash(Sha256::digest(bytes).into()).to_string());
-    }
+    let has_arrays = travel::bytes_with_arrays(&inspected) <= travel::SUBMITTED_BYTES_MAX;
+    // The test file may declare any of the variables secret.
+    let blobs = travel::pack(&mut made, &inspected, &variables, has_arrays)?;
     made.options = json!({});
     Ok(ScriptCode {
         bundle: serde_json::to_vec(&made).map_err(|error| error.to_string())?,
-        files: inspected.files.into_values().collect(),
+        files: blobs.into_values().collect(),
+        has_additions: !made.arrays.is_empty(),
         functions: inspected.functions,
     })
 }
@@ -495,6 +557,7 @@ fn workflow(
         result: None,
         part,
         env: BTreeMap::new(),
+        is_cut_on_cancel: false,
         tags: Tags::default(),
     };
     Workflow {

@@ -4,12 +4,14 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
 use hyperscale_script::Bundle;
 use serde_json::{Value, json};
 
 use crate::archive::{Contents, Unpacked, is_archive};
 use crate::bundle::{ComputedImports, Fetch, MISSING, bundle};
+use crate::environment::Variables;
 use crate::inspect::{Disk, Inspection, inspect};
 use crate::load::{Scenario, scenarios};
 use crate::segment::Segment;
@@ -55,8 +57,7 @@ pub struct Loaded {
     pub(crate) name: String,
     pub(crate) bundle: Bundle,
     pub(crate) inspected: Inspection,
-    /// The values of `__ENV`.
-    pub(crate) variables: BTreeMap<String, String>,
+    pub(crate) variables: Variables,
     /// The options from all sources.
     pub(crate) options: Values,
     of_script: Values,
@@ -104,16 +105,15 @@ impl Loaded {
         // Only running the init code shows which modules it requires by computed names.
         let mut computed = ComputedImports::new();
         let (bundled, variables, mut inspected) = loop {
-            let bundled = bundle(entry, text.as_deref(), files, &recording, &computed)
+            let mut bundled = bundle(entry, text.as_deref(), files, &recording, &computed)
                 .map_err(CompileError::Unreadable)?;
-            let mut variables = archive.as_ref().map(|it| it.env.clone()).unwrap_or_default();
-            let named =
-                settings.system.iter().filter(|(name, _)| bundled.variables.contains(*name));
-            variables
-                .extend(named.chain(&settings.env).map(|(name, it)| (name.clone(), it.clone())));
+            let packed = archive.as_ref().map(|it| it.env.clone()).unwrap_or_default();
+            let variables = Variables::of(&settings, &bundled.usage, packed);
+            variables.guard(&mut bundled.bundle, &bundled.usage, settings.is_local);
             let root = archive.as_ref().map(|archive| archive.root.clone());
             let disk = Disk { folders: bundled.folders.clone(), root, files: files.clone() };
-            let (inspected, lacking) = inspect(&Rc::new(bundled.bundle.clone()), disk, &variables);
+            let values = variables.for_vus(settings.is_local);
+            let (inspected, lacking) = inspect(&Rc::new(bundled.bundle.clone()), disk, &values);
             if lacking.is_subset(&computed) {
                 break (bundled, variables, inspected?);
             }
@@ -126,7 +126,7 @@ impl Loaded {
             }
         };
 
-        let mut notices = settings.notices(|name| bundled.variables.contains(name));
+        let mut notices = settings.notices(|name| bundled.usage.names.contains(name));
         let exported = match (&archive, inspected.options.take()) {
             (Some(archive), _) => archive.options.clone(),
             (None, Value::Object(options)) => options,
@@ -137,9 +137,6 @@ impl Loaded {
         let code = bundled.bundle.modules.get(&bundled.bundle.entry).map(|entry| &entry.code);
         if exported.is_empty() && code.is_some_and(|code| declares_options(code)) {
             warn("`options` is not exported and has no effect; write `export const options`");
-        }
-        if bundled.reads_any_variable {
-            warn("the script only gets environment variables that it names; pass others with -e");
         }
         let of_script = settings.known(exported, "the script", &[Scope::Script], &mut notices);
         let options = settings.options(&of_script, &mut notices);
@@ -176,6 +173,13 @@ impl Loaded {
             "scenario {name}: the script exports no function `{function}`; write `{start} {{ … }}`"
         );
         Err(if functions.is_empty() { CompileError::Empty(why) } else { why.into() })
+    }
+
+    /// The option `handleSummaryTimeout`, which `exec.test.options` of k6 1.2 does not have.
+    pub(crate) fn summary_timeout(&self) -> Result<Option<Duration>, String> {
+        const KEY: &str = "handleSummaryTimeout";
+        let given = self.settings.get(KEY).or_else(|| self.of_script.get(KEY));
+        given.map(load::time).transpose().map_err(|why| format!("{KEY}: {why}"))
     }
 
     /// The script's own options, as `k6 inspect` prints them.
@@ -247,7 +251,7 @@ impl Loaded {
         for (name, path) in &self.inspected.paths {
             files.extend(self.inspected.files.get(name).map(|bytes| (path.clone(), bytes.clone())));
         }
-        let env = if has_env { self.variables.clone() } else { BTreeMap::new() };
+        let env = if has_env { self.variables.named.clone() } else { BTreeMap::new() };
         let options = describe::options(&self.options);
         let contents = Contents { entry: &entry, options, env, files, remote };
         contents.pack().map_err(|error| unreadable(format!("cannot pack it: {error}")))

@@ -43,6 +43,12 @@ pub enum SettingsError {
 pub struct Settings {
     /// The command that runs the script.
     pub dialect: Dialect,
+    /// Set by `--like-k6`, which gives the script k6's dialect whatever the command.
+    pub is_like_k6: bool,
+    /// Set if the VUs run in this process, where they can see the whole environment.
+    pub is_local: bool,
+    /// Variables that are not secret, whatever their names suggest.
+    pub not_secret: Vec<String>,
     /// The files that the script can import and open.
     pub files: Files,
     flags: Values,
@@ -100,7 +106,7 @@ impl Settings {
         let warning = |why: &str| Some(Notice::Warning(format!("{subject} has no effect{why}")));
         let notice = match Setting::of_variable(name) {
             _ if text.is_empty() => None,
-            None => warning(": k6 1.2.3 does not know it"),
+            None => warning(": k6 2.2 does not know it"),
             Some(Setting { scope: Scope::Output, .. }) if self.env.contains_key(name) => {
                 warning(" on outputs if -e gives it; set it in the environment")
             }
@@ -190,7 +196,7 @@ impl Settings {
     }
 
     /// The value of a setting that is not a script option.
-    fn get(&self, key: &str) -> Option<&Value> {
+    pub(crate) fn get(&self, key: &str) -> Option<&Value> {
         debug_assert!(Setting::of_key(key).is_some(), "{key} is not in the table");
         [&self.flags, &self.variables, &self.file].into_iter().find_map(|layer| layer.get(key))
     }

@@ -2,24 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_metrics::{
-    Aggregate, BuiltIn, DatacenterMetrics, Figures, Filter, Histogram, LoadCause, MetricKind, Unit,
-    Values, read,
+    Aggregate, BuiltIn, DatacenterMetrics, Figures, Filter, Histogram, LoadCause, MetricKind,
+    SCRIPT_WARNINGS, Unit, Values, read,
 };
 use hyperscale_model::Abort;
-use hyperscale_results::JobResult;
+use hyperscale_results::{JobResult, utc};
 use hyperscale_script::{Bundle, Dialect, Module, ModuleKind};
 use serde_json::{Map, Value, json};
 
 use crate::describe::TREND_STATS;
-use crate::inspect::{ScriptIo, call};
-use crate::options::Script;
+use crate::inspect::{Inspection, ScriptIo, call};
+use crate::options::{SUMMARY_TIMEOUT, Script};
 
 /// Internal series that are not k6 metrics.
-const OWN: &[&str] = &["script_errors", "test_failed"];
+const OWN: &[&str] = &["script_errors", "test_failed", SCRIPT_WARNINGS];
 /// How the summary is shown.
 #[derive(Debug, Clone, Default)]
 pub struct SummaryOptions {
@@ -273,7 +273,14 @@ pub fn text_summary(
         "data": data,
         "options": { "enableColors": options.has_colors, "isFull": options.is_full },
     });
-    let text = call(&Rc::new(bundle), &BTreeMap::new(), &BTreeMap::new(), "show", &argument, None)?;
+    let text = call(
+        &Rc::new(bundle),
+        &Inspection::default(),
+        &BTreeMap::new(),
+        ("show", SUMMARY_TIMEOUT),
+        &argument,
+        None,
+    )?;
     serde_json::from_str(&text.unwrap_or_default()).map_err(|error| error.to_string())
 }
 
@@ -285,6 +292,9 @@ pub fn text_summary(
 /// If it cannot be written as JSON.
 pub fn export(result: &JobResult, script: &Script) -> Result<String, String> {
     let mut data = data(result, Some(script));
+    if let Some(summary) = machine_readable(&data, script) {
+        return serde_json::to_string_pretty(&summary).map_err(|error| error.to_string());
+    }
     let metrics = data["metrics"].as_object().into_iter().flatten().map(|(name, metric)| {
         let mut flat = metric["values"].as_object().cloned().unwrap_or_default();
         if metric["type"] == "rate" {
@@ -310,6 +320,14 @@ pub fn export(result: &JobResult, script: &Script) -> Result<String, String> {
         exported["setup_data"] = setup_data.clone();
     }
     serde_json::to_string_pretty(&exported).map_err(|error| error.to_string())
+}
+
+/// The summary in the newer format, if that is selected.
+fn machine_readable(data: &Value, script: &Script) -> Option<Value> {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let at = utc(now.as_secs() * 1_000).replace(" UTC", "Z").replace(' ', "T");
+    (script.settings.is_on("newMachineReadableSummary"))
+        .then(|| crate::machine_readable::summary(data, &script.bundle.entry, &at))
 }
 
 /// Writes `5.0` as `5`: programs read counts into integers, and compare them as text.
@@ -351,11 +369,20 @@ pub fn handle_summary(
         return Ok(None);
     }
     let mut data = data(result, Some(script));
-    if let Some(setup_data) = &script.setup_data {
+    if let Some(summary) = machine_readable(&data, script) {
+        data = summary;
+    } else if let Some(setup_data) = &script.setup_data {
         data["setup_data"] = setup_data.clone();
     }
-    let Script { bundle, files, variables, .. } = script;
-    let text = call(bundle, files, variables, "handleSummary", &data, Some(outside))?;
+    let Script { bundle, inspected, variables, .. } = script;
+    let text = call(
+        bundle,
+        inspected,
+        variables,
+        ("handleSummary", script.summary_timeout),
+        &data,
+        Some(outside),
+    )?;
     let Some(text) = text else { return Ok(None) };
     let found: Map<String, Value> = serde_json::from_str(&text)
         .map_err(|_other| "it must return an object with texts by file".to_owned())?;

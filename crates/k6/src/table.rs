@@ -185,7 +185,7 @@ pub const SETTINGS: &[Setting] = {
     row(Later, "once", "once", "", Switch, Refused("it is from after k6 1.2; use --iterations 1")),
     row(Later, "scenario", "scenario", "", Each, Refused("it is from after k6 1.2; choose scenarios in the script, with __ENV")),
     row(Later, "features", "features", "K6_FEATURES", Each, Ignored("it is from after k6 1.2")),
-    row(Later, "newMachineReadableSummary", "new-machine-readable-summary", "K6_NEW_MACHINE_READABLE_SUMMARY", Switch, Refused("the summary has the format of k6 1.2")),
-    row(Later, "handleSummaryTimeout", "", "K6_HANDLE_SUMMARY_TIMEOUT", Time, Ignored("it is from after k6 1.2")),
+    row(Later, "newMachineReadableSummary", "new-machine-readable-summary", "K6_NEW_MACHINE_READABLE_SUMMARY", Switch, Applied("Give --summary-export and handleSummary() the format of k6 1.5")),
+    row(Later, "handleSummaryTimeout", "", "K6_HANDLE_SUMMARY_TIMEOUT", Time, Applied("")),
     ]
 };

@@ -19,6 +19,7 @@ const KNOWN: &[(&str, MetricKind, bool)] = &[
     ("browser_http_req_failed", MetricKind::Rate, false),
     ("browser_web_vital_cls", MetricKind::Distribution, false),
     ("browser_web_vital_fcp", MetricKind::Distribution, true),
+    ("browser_web_vital_fid", MetricKind::Distribution, true),
     ("browser_web_vital_inp", MetricKind::Distribution, true),
     ("browser_web_vital_lcp", MetricKind::Distribution, true),
     ("browser_web_vital_ttfb", MetricKind::Distribution, true),

@@ -25,7 +25,7 @@ pub(crate) enum Release {
     #[default]
     First,
     Second,
-    /// Draws from stocks.
+    /// Draws from stocks, and reads the arrays that travel with a script.
     Recovery,
 }
 

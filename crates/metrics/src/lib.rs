@@ -76,3 +76,6 @@ pub use threshold::{
 };
 pub use timeline::{Period, Point, Shift, Stretch, Timeline};
 pub use watermark::{Arrival, Watermark};
+
+/// The counter of a script's warnings, whose tag `error` has their text.
+pub const SCRIPT_WARNINGS: &str = "script_warnings";

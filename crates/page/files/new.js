@@ -24,6 +24,7 @@ export function page(source) {
   const draft = () => ({
     text: input.value,
     ...(name && { name }),
+    ...(isCode() && $("like-k6").checked && { like_k6: true }),
     variables: Object.fromEntries(names.filter(name => name in values).map(name => [name, values[name]])),
     files: Object.fromEntries(files.map(file => [file.path, (file.base64 ??= base64(file.bytes))])),
   });
@@ -57,6 +58,7 @@ export function page(source) {
     checking?.abort();
     clearTimeout(pause);
     pause = setTimeout(check, wait);
+    $("like-k6-row").hidden = !isCode();
     ink();
     drawFiles(name, files, { rename, remove, edit });
   }
@@ -142,6 +144,7 @@ export function page(source) {
     await take(await dropped(event.dataTransfer), added => testAmong(added.filter(({ path }) => !name || !mentions(input.value, path))));
   });
   $("start").onclick = start;
+  $("like-k6").onchange = () => changed();
   input.oninput = () => changed(CHECK_AFTER);
   addEventListener("resize", () => found?.plan && drawLoad(found.plan));
 }

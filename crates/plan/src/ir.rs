@@ -268,9 +268,12 @@ impl Plan {
 pub struct Script {
     /// Its compiled modules.
     pub bundle: BlobHash,
-    /// Files that it opens.
+    /// Files that it opens, and the chunks of its `SharedArray`s.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<BlobHash>,
+    /// Set if its bundle has parts that a worker of 0.2.0 would ignore, such as arrays.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_additions: bool,
 }
 
 /// A call of a script's function.
@@ -280,6 +283,9 @@ pub struct ScriptStep {
     pub step: StepIndex,
     /// Index of the script in the plan.
     pub script: ScriptIndex,
+    /// Whether cancelling the job interrupts the call, as in k6.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_cut_on_cancel: bool,
     /// Name under which the script exports the function.
     pub function: String,
     /// The function's argument, if any.

@@ -15,6 +15,8 @@ pub struct Transcript {
     /// Whether requests are wanted besides the lines of `log` steps. Meant for one VU: load waits
     /// for the receiver.
     pub has_requests: bool,
+    /// Whether the reader writes files, which it may only for a test that its user has started.
+    pub takes_files: bool,
 }
 
 /// An entry of a [`Transcript`].
@@ -27,6 +29,10 @@ pub enum TranscriptEntry {
         /// The text.
         text: String,
     },
+    /// A warning about a script, which every core may repeat.
+    Warning(WorkflowIndex, String),
+    /// The path and the content of a file that a script wants written.
+    File(String, Vec<u8>),
     /// What `setup()` of a script returned, as JSON.
     SetupData(String),
     /// A request with everything that came of it.
@@ -78,6 +84,21 @@ impl Transcript {
         let entry = TranscriptEntry::Log { workflow, text };
         // Load does not wait for a slow terminal.
         drop(self.entries.try_send(entry));
+    }
+
+    /// Adds a warning, or drops it if the reader is behind. The result of the test has it too.
+    pub fn warn(&self, workflow: WorkflowIndex, text: String) {
+        drop(self.entries.try_send(TranscriptEntry::Warning(workflow, text)));
+    }
+
+    /// Adds a file.
+    ///
+    /// # Errors
+    ///
+    /// If the reader is behind, or has stopped.
+    pub fn file(&self, path: String, content: Vec<u8>) -> Result<(), String> {
+        let sent = self.entries.try_send(TranscriptEntry::File(path, content));
+        sent.map_err(|_full| "the file was not written, because too much is logged".to_owned())
     }
 
     /// Adds the result of `setup()`.

@@ -60,7 +60,7 @@ pub fn to_stdout(key: &str) -> Result<Transcript, Error> {
             }
         }
     });
-    Ok(Transcript { entries, has_requests: false })
+    Ok(Transcript { entries, has_requests: false, takes_files: false })
 }
 
 fn line(
@@ -74,7 +74,11 @@ fn line(
         TranscriptEntry::SetupData(json) => {
             Content::SetupData(STANDARD.encode(seal.seal(json.as_bytes())?))
         }
-        TranscriptEntry::Request(_) | TranscriptEntry::End => return Ok(String::new()),
+        // The client finds warnings in the result.
+        TranscriptEntry::Warning(..)
+        | TranscriptEntry::File(..)
+        | TranscriptEntry::Request(_)
+        | TranscriptEntry::End => return Ok(String::new()),
     };
     Ok(serde_json::to_string(&Line { transcript, number, content })? + "\n")
 }
@@ -134,7 +138,8 @@ mod tests {
     fn lines_arrive_once_and_the_data_of_setup_is_unreadable_on_its_way() {
         let keys = Keys::new(&["eu".to_owned()]).unwrap();
         let (entries, receiver) = sync_channel(10);
-        let reader = Reader::new(&keys, Transcript { entries, has_requests: false });
+        let reader =
+            Reader::new(&keys, Transcript { entries, has_requests: false, takes_files: false });
         let seal = Seal::new(&keys.transcript);
         let log =
             |text: &str| TranscriptEntry::Log { workflow: WorkflowIndex(1), text: text.into() };

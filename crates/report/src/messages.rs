@@ -47,6 +47,7 @@ fn notes(result: &JobResult) -> Vec<String> {
         account_sentences(&summary.account).map(|text| text + ".").collect();
     notes.extend(flow_lines(result).into_iter().map(|(_, line)| line + "."));
     notes.extend(summary.scrape_problems.iter().map(|problem| format!("{problem}.")));
+    notes.extend(summary.script_warnings.iter().map(|warning| format!("{warning}.")));
     notes.extend(summary.apart.iter().map(|apart| format!("{apart}.")));
     if summary.late_requests > 0 {
         let late = many(summary.late_requests, "request");

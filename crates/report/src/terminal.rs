@@ -365,7 +365,7 @@ fn write_summary(text: &mut Screen, result: &JobResult) -> std::fmt::Result {
         let late = many(summary.late_requests, "request");
         text.warn(format!("reported too late to be counted: {late}"))?;
     }
-    for problem in &summary.scrape_problems {
+    for problem in summary.scrape_problems.iter().chain(&summary.script_warnings) {
         write_wrapped(text, " ! ", problem)?;
         text.warnings.push(plain(problem));
     }

@@ -1,10 +1,10 @@
 //! The summary of a job: schema 1, stable for scripts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, DatacenterMetrics, Figures, Histogram, StepFigures, StepIndex, Values,
+    BuiltIn, DatacenterMetrics, Figures, Histogram, SCRIPT_WARNINGS, StepFigures, StepIndex, Values,
 };
 use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, Verdict};
 use hyperscale_plan::{Action, FlowMetric, Plan, Step, walk};
@@ -118,6 +118,9 @@ pub struct Summary {
     /// Reasons for missing metrics of the target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scrape_problems: Vec<String>,
+    /// What did not work as a script may expect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub script_warnings: Vec<String>,
     /// The metrics that comparisons use, if the test has a warm-up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_warmup: Option<AfterWarmup>,
@@ -237,11 +240,20 @@ impl Summary {
             ramp: None,
             findings: Vec::new(),
             scrape_problems: Vec::new(),
+            script_warnings: script_warnings(figures),
             after_warmup: None,
             judged_metrics: judged_metrics(plan),
             comparison: None,
         }
     }
+}
+
+/// Each distinct warning of the test's scripts.
+fn script_warnings(figures: &Figures<Histogram>) -> Vec<String> {
+    let keys = figures.series.iter().map(|(key, _)| key);
+    let texts =
+        keys.filter(|key| key.metric == SCRIPT_WARNINGS).filter_map(|it| it.tags.get("error"));
+    texts.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
 }
 
 pub(crate) fn totals_of(figures: &Figures<Histogram>) -> Totals {

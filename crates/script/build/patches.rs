@@ -6,7 +6,7 @@
 //! buffer.
 
 /// A function name, code whose first occurrence in it is replaced, and the replacement, in which
-/// `@` is the original code.
+/// `@` is the original code. Without a name, it is the first occurrence in the file.
 type Patch = (&'static str, &'static str, &'static str);
 
 /// The source files of QuickJS.
@@ -21,6 +21,47 @@ const QUICKJS: &[Patch] = &[
          if (!pr && !JS_IsUninitialized(val = hyperscale_parse_json(ctx, buf, buf_len))) return val; \
          val = JS_UNDEFINED; @",
     ),
+    // Every way to change an object first gives the VU its own copy of a shared one. See sharing.c.
+    ("", "    bool in_free;", "@ struct HyperscaleOwn *own;"),
+    ("", "uint8_t is_HTMLDDA : 1;", "@ uint8_t is_shared : 1;"),
+    ("JS_NewObjectFromShape", "p->is_HTMLDDA = 0;", "@ p->is_shared = !ctx->rt->own;"),
+    (
+        "JS_AutoInitProperty",
+        "val = func(realm, p, prop, pr->u.init.opaque);",
+        "void *own = ctx->rt->own; if (p->is_shared) ctx->rt->own = NULL; @ ctx->rt->own = own;",
+    ),
+    (
+        "JS_CallInternal",
+        "if (!prs)\n                        goto put_field_slow_path;",
+        "if (unlikely(p->is_shared)) goto put_field_slow_path; @",
+    ),
+    ("JS_SetPropertyInternal2", "p = JS_VALUE_GET_OBJ(this_obj);", "@ OWN(p, goto fail);"),
+    ("JS_DefineProperty", "p = JS_VALUE_GET_OBJ(this_obj);", "@ OWN(p, return -1);"),
+    ("delete_property", " redo:", "OWN(p, return -1); @"),
+    ("JS_SetPrototypeInternal", "sh = p->shape;", "OWN(p, return -1); @"),
+    ("JS_PreventExtensions", "p->extensible = false;", "OWN(p, return -1); @"),
+    ("JS_DefinePrivateField", "prs = find_own_property(", "OWN(p, goto fail); @"),
+    ("JS_SetPrivateField", "prs = find_own_property(", "OWN(p, goto fail); @"),
+    (
+        "JS_AddBrand",
+        "p1 = JS_VALUE_GET_OBJ(obj);",
+        "@ OWN(p1, { JS_FreeAtom(ctx, brand_atom); return -1; });",
+    ),
+    // The error for a method that is missing names it. See members.c.
+    ("", "    bool in_free;", "@ JSValue *missing_at; JSAtom missing;"),
+    (
+        "JS_CallInternal",
+        "*sp++ = val;\n            }\n            BREAK;\n\n        CASE(OP_put_field):",
+        "if (unlikely(JS_IsUndefined(val))) hyperscale_note_missing(ctx, sp, atom); @",
+    ),
+    (
+        "JS_CallInternal",
+        "goto exception;\n                if (opcode == OP_tail_call_method)",
+        "{ hyperscale_name_missing(ctx, call_argv - 1); goto exception; } if (opcode == OP_tail_call_method)",
+    ),
+    // `list.push(...other)`. The arguments are on the heap, where the VU's memory limit applies.
+    ("build_arg_list", "len > JS_MAX_LOCAL_VARS", "len > ARGUMENTS_MAX"),
+    ("build_arg_list", "JS_MAX_LOCAL_VARS);", "ARGUMENTS_MAX);"),
     ("JS_ThrowOutOfMemory", "if (", "hyperscale_out_of_memory = 1; @"),
     // Poll by time, not by the number of calls: a single call can take long. See src/ticker.rs.
     ("js_poll_interrupts", "--ctx->interrupt_counter <= 0", "IS_POLL_DUE"),
@@ -105,6 +146,13 @@ static _Thread_local int hyperscale_out_of_memory;
 #define TICK __atomic_load_n(&hyperscale_quickjs_tick, __ATOMIC_RELAXED)
 #define IS_POLL_DUE (ctx->interrupt_counter != TICK)
 #define POLL(on_interrupt) do { if (js_poll_interrupts(ctx)) on_interrupt; } while (0)
+#define ARGUMENTS_MAX (1 << 22)
+struct JSContext;
+struct JSObject;
+static int hyperscale_make_own(struct JSContext *, struct JSObject *);
+static void hyperscale_note_missing(struct JSContext *, void *, unsigned);
+static void hyperscale_name_missing(struct JSContext *, void *);
+#define OWN(p, on_failure) do { if (unlikely(p->is_shared) && hyperscale_make_own(ctx, p)) on_failure; } while (0)
 #line 1
 ";
 
@@ -120,13 +168,17 @@ pub(crate) fn apply(mut source: String, patches: &[Patch]) -> String {
 
 /// The position of `code` in the definition of `function`.
 fn find(source: &str, function: &str, code: &str) -> Option<usize> {
+    if function.is_empty() {
+        return source.find(code);
+    }
     let is_definition = |at: &usize| {
         let line = source[..*at].rsplit('\n').next().unwrap_or_default();
         let has_body = source[*at..].matches([';', '{']).next() == Some("{");
         line.starts_with(char::is_alphabetic) && has_body
     };
-    let start =
-        source.match_indices(&format!(" {function}(")).map(|(at, _)| at).find(is_definition)?;
+    let is_whole = |at: &usize| source[..*at].ends_with([' ', '*']);
+    let calls = format!("{function}(");
+    let start = source.match_indices(&calls).map(|it| it.0).filter(is_whole).find(is_definition)?;
     let definition = source[start..].split_inclusive("\n}").next()?;
     Some(start + definition.find(code)?)
 }

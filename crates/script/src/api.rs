@@ -4,15 +4,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rquickjs::function::{IntoJsFunc, Opt};
-use rquickjs::{ArrayBuffer, Ctx, Exception, Function, Object, Result, Value};
+use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Value};
 
 use crate::ask::Ask;
-use crate::data::lossy;
+use crate::data::{all_bytes, lossy};
+use crate::differences::Difference;
+use crate::native::parse_json;
 use crate::params::{milliseconds, tags_of};
-use crate::realm::{ask, seed, state, stop};
+use crate::realm::{Host, ask, for_all_vus, seed, state, stop};
 use crate::response::{self, USER_AGENT};
-use crate::state::{Kind, Level, Place, State};
-use crate::{calls, data, events, html, library, requests};
+use crate::state::{Kind, Level, Place, State, caller};
+use crate::{calls, data, decoder, events, html, jar, library, requests};
 
 /// The longest text that becomes a tag or a name.
 const NAME_BYTES_MAX: usize = 1 << 10;
@@ -34,7 +36,11 @@ pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     calls::add(&host)?;
     events::add(&host)?;
     response::add(&host)?;
+    decoder::add(&host.within("decoder")?)?;
     html::add(&host.within("dom")?)?;
+    // Their prototypes would otherwise belong to the first VU that needs them.
+    Class::<Host<jar::Jar>>::prototype(ctx)?;
+    Class::<Host<html::Document>>::prototype(ctx)?;
     host.set("userAgent", USER_AGENT)?;
     host.set("csv", crate::csv::host(ctx)?)?;
     Ok(host.object)
@@ -90,13 +96,13 @@ fn add_metrics<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
             return Err(Exception::throw_message(&ctx, &why));
         }
         let state = state(&ctx)?;
-        if state.policies.enforces_init_context && !state.runs.get() {
+        if !state.runs.get() && state.meets(&ctx, Difference::RunContext) {
             return Err(Exception::throw_message(
                 &ctx,
                 "check() is not available in the init context",
             ));
         }
-        let own = tags_of(&tags, state.policies).map_err(|error| error.thrown(&ctx))?;
+        let own = tags_of(&tags, &state).map_err(|error| error.thrown(&ctx))?;
         state.with_tags(&own, |tags| state.host.check(&name, passed, tags));
         Ok(())
     };
@@ -109,13 +115,16 @@ fn add_metrics<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
             _ => Kind::Trend,
         };
         let state = state(&ctx)?;
-        refused(&ctx, check_metric_name(&name, state.policies.rejects_short_metric_names))?;
+        if name.len() == 1 {
+            state.meets(&ctx, Difference::ShortMetricName);
+        }
+        refused(&ctx, check_metric_name(&name, state.behavior.is_k6))?;
         refused(&ctx, state.host.metric(&name, kind, is_time))
     };
     host.add("metric", metric)?;
     let record = |ctx: Ctx<'js>, metric: usize, value: f64, tags: Value<'js>| {
         let state = state(&ctx)?;
-        let own = tags_of(&tags, state.policies).map_err(|error| error.thrown(&ctx))?;
+        let own = tags_of(&tags, &state).map_err(|error| error.thrown(&ctx))?;
         state.with_tags(&own, |tags| state.host.record(metric, value, tags));
         Ok::<_, rquickjs::Error>(())
     };
@@ -224,6 +233,17 @@ fn add_execution<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
         state(&ctx)?.host.log(level, &text);
         Ok::<_, rquickjs::Error>(())
     })?;
+    host.add("warn", |ctx: Ctx<'js>, text: String| state(&ctx).map(|it| it.host.warn(&text)))?;
+    host.add("leavesToWorkers", |ctx: Ctx<'js>| state(&ctx).map(|it| it.host.leaves_to_workers()))?;
+    host.add("caller", |ctx: Ctx<'js>| caller(&ctx))?;
+    host.add("meets", |ctx: Ctx<'js>, name: String| {
+        let unknown = || format!("there is no difference {name}");
+        let difference = refused(&ctx, Difference::of_name(&name).ok_or_else(unknown))?;
+        state(&ctx).map(|state| state.meets(&ctx, difference))
+    })?;
+    host.add("scenarioEnvironment", |ctx: Ctx<'js>| {
+        state(&ctx).map(|state| state.host.scenario_environment())
+    })?;
     host.add("shared", |ctx: Ctx<'js>, name: String| {
         let found = state(&ctx)?.shared(&name);
         Ok::<_, rquickjs::Error>(found.map_or(-1.0, |number| number as f64))
@@ -238,17 +258,20 @@ fn add_execution<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
     })?;
     host.add("element", |ctx: Ctx<'js>, array: usize, at: usize| {
         let array = state(&ctx)?.array(array);
-        let element = array.as_ref().and_then(|array| array.get(at)).map_or("null", |json| json);
-        rquickjs::String::from_str(ctx, element)
+        parse_json(&ctx, &lossy(array.as_ref().and_then(|it| it.get(at)).unwrap_or(b"null")))
     })?;
     host.add("randomSeed", |ctx: Ctx<'js>, number: f64| seed(&ctx, number.to_bits()))
 }
 
 fn add_files<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
     host.add("library", library::compile)?;
+    host.add("forAllVus", for_all_vus)?;
     host.add("moduleFile", |ctx: Ctx<'js>, name: String| {
         let unknown = || format!("the module {name} is not available");
         refused(&ctx, library::file_of(&name).ok_or_else(unknown))
+    })?;
+    host.add("saveFile", |ctx: Ctx<'js>, path: String, content: Value<'js>| {
+        refused(&ctx, state(&ctx)?.host.save(path, all_bytes(&content)?))
     })?;
     host.add("readFile", |ctx: Ctx<'js>, path: String| {
         let bytes = refused(&ctx, state(&ctx)?.host.open("", &path))?;
@@ -291,7 +314,7 @@ pub(crate) fn open<'js>(
     mode: Opt<Option<String>>,
 ) -> Result<Value<'js>> {
     let state: Rc<State> = state(&ctx)?;
-    if state.policies.enforces_init_context && state.runs.get() {
+    if state.runs.get() && state.meets(&ctx, Difference::InitContext) {
         return Err(Exception::throw_message(&ctx, "open() is only available in the init context"));
     }
     let bytes = refused(&ctx, state.host.open(&module, &path))?;

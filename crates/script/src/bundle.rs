@@ -15,16 +15,28 @@ pub struct Bundle {
     /// Content hashes of the files that it opens, by path.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
+    /// Content hashes of the chunks of each `SharedArray`, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub arrays: BTreeMap<String, Vec<String>>,
+    /// What it needs for `__ENV`, besides the variables of its plan.
+    #[serde(default)]
+    pub environment: Environment,
     /// The options of the test, with all defaults.
     #[serde(default)]
     pub options: serde_json::Value,
     /// The URL of the script's folder, if a module reads `import.meta`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
-    /// Whether its code assigns to a builtin, so that its VUs cannot share them.
+    /// Set if no dialect was chosen, so that the user may expect that of k6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub changes_builtins: bool,
-    /// The command line that it was compiled for.
+    pub warns_of_differences: bool,
+    /// Set if it has k6's dialect, but its log is read by a command other than `hyperscale k6`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_plain_log: bool,
+    /// Set if its plan has a `setup()` only so that VU 0 runs the init code on a worker.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_empty_setup: bool,
+    /// Its behavior.
     #[serde(rename = "is_strict", default, skip_serializing_if = "Dialect::is_own")]
     pub dialect: Dialect,
     /// The exception of a VU's init code, if it is known before the test. Then no VU is loaded.
@@ -33,6 +45,20 @@ pub struct Bundle {
     /// The options in the form of `exec.test.options`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown_options: Option<serde_json::Value>,
+}
+
+/// The client's environment, for a script that may compute the names of variables.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Environment {
+    /// Set if the script does more with `__ENV` than read members by name.
+    pub is_guarded: bool,
+    /// The variables that it does not name, if it runs on the client's machine. They are not in the
+    /// plan, because results store that.
+    pub inherited: BTreeMap<String, String>,
+    /// The names of these variables, if it runs elsewhere.
+    pub withheld: Vec<String>,
+    /// Those of them that start with a word of the script, which may look for them in a list.
+    pub withheld_by_prefix: Vec<String>,
 }
 
 /// A module, compiled to a function that instantiates it for one VU.

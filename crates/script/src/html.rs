@@ -11,8 +11,9 @@ use rquickjs::{Class, Ctx, Exception, Result};
 
 use crate::api::HostObject;
 use crate::data::check_size;
+use crate::differences::Difference;
 use crate::realm::{Host, checkpoint, may_continue, state};
-use crate::state::{Held, Level};
+use crate::state::Held;
 
 /// Larger documents are refused: as a tree they take several times as much.
 const HTML_BYTES_MAX: usize = 4 << 20;
@@ -27,7 +28,7 @@ thread_local! {
 }
 
 /// A document that a script holds.
-struct Document {
+pub(crate) struct Document {
     tree: Tree,
     _held: Held,
 }
@@ -61,7 +62,8 @@ fn matching(
     text: String,
     nodes: impl Iterator<Item = usize>,
 ) -> Result<Vec<usize>> {
-    let key = (text, state(ctx)?.policies.rejects_browser_selectors);
+    let state = state(ctx)?;
+    let key = (text, state.behavior.is_k6);
     let selector = match SELECTORS.with_borrow(|known| known.get(&key).cloned()) {
         Some(known) => known,
         None => {
@@ -70,7 +72,9 @@ fn matching(
             if selector.is_none() && !text.is_empty() {
                 let shown = &text[..text.floor_char_boundary(200)];
                 let warning = format!("the selector {shown:?} is invalid, and matches nothing");
-                state(ctx)?.host.log(Level::Warn, &warning);
+                state.host.warn(&warning);
+            } else if !only_of_k6 && !text.is_empty() && Selector::k6(text, true).is_none() {
+                state.meets(ctx, Difference::BrowserSelector);
             }
             SELECTORS.with_borrow_mut(|known| {
                 if known.len() >= SELECTORS_MAX {

@@ -12,7 +12,9 @@ mod calls;
 mod clock;
 mod csv;
 mod data;
+mod decoder;
 mod dialect;
+mod differences;
 mod digests;
 mod digits;
 mod events;
@@ -27,6 +29,7 @@ mod program;
 mod realm;
 mod requests;
 mod response;
+mod shared_arrays;
 mod state;
 mod subtle;
 mod swap;
@@ -38,13 +41,13 @@ pub use ask::{
     Ask, BodyAs, CallResponse, CookieAsk, HttpOptions, HttpRequest, HttpResponse, JarSlot,
     NewCookie, Operation, ProtocolAsk, ProtocolEvent, Reply, StreamAsk, StreamPart, Timings, Wait,
 };
-pub use bundle::{Bundle, Module, ModuleKind};
-pub use dialect::{Dialect, Policies};
+pub use bundle::{Bundle, Environment, Module, ModuleKind};
+pub use dialect::Dialect;
+pub use differences::{Difference, Differences};
 #[cfg(fuzzing)]
 pub use json_path::compare_with_libraries;
 pub use library::is_built_in;
-pub use program::{Limits, LoadError, Next, Program, Thrown, ThrownCause, Vu, Watch};
+pub use program::{Limits, LoadError, Next, Program, Thrown, ThrownCause, Vu};
 pub use realm::RealmError;
-pub use state::{
-    CallTags, Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, SharedArrays, Tags,
-};
+pub use shared_arrays::{SharedArray, SharedArrays};
+pub use state::{CallTags, Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags};

@@ -5,7 +5,7 @@ use rquickjs::{Ctx, Exception, Function};
 
 /// Every module that scripts can import, and its file. Libraries of jslib have the names that the
 /// bundler gives to their URLs.
-const MODULES: &[(&str, &str)] = &[
+pub(crate) const MODULES: &[(&str, &str)] = &[
     ("k6", "k6/index.js"),
     ("k6/browser", "k6/browser.js"),
     ("k6/crypto", "k6/crypto.js"),
@@ -55,7 +55,6 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &str)] = &files![
-    "builtins.js",
     "chai/amounts.js",
     "chai/assert.js",
     "chai/assertion.js",
@@ -72,6 +71,7 @@ const FILES: &[(&str, &str)] = &files![
     "chai/util.js",
     "chai/values.js",
     "chai/words.js",
+    "environment.js",
     "files.js",
     "globals/console.js",
     "globals/crypto.js",
@@ -90,6 +90,7 @@ const FILES: &[(&str, &str)] = &files![
     "jslib/summary/junit.js",
     "jslib/summary/text.js",
     "jslib/summary/values.js",
+    "jslib/testing/browser.js",
     "jslib/testing/chain.js",
     "jslib/testing/describe.js",
     "jslib/testing/equal.js",
@@ -101,6 +102,7 @@ const FILES: &[(&str, &str)] = &files![
     "jslib/url/search-params.js",
     "jslib/utils/stages.js",
     "k6/browser.js",
+    "k6/browser/events.js",
     "k6/browser/link.js",
     "k6/browser/objects.js",
     "k6/crypto.js",
@@ -113,6 +115,7 @@ const FILES: &[(&str, &str)] = &files![
     "k6/experimental/fs.js",
     "k6/experimental/streams/index.js",
     "k6/experimental/streams/state.js",
+    "k6/experimental/streams/writable.js",
     "k6/grpc/client.js",
     "k6/grpc/index.js",
     "k6/grpc/schemas.js",

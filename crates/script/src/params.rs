@@ -5,7 +5,7 @@ use rquickjs::{Array, Coerced, Ctx, Exception, Object, Result, Value};
 use crate::api::seconds;
 use crate::ask::{BodyAs, HttpOptions, HttpRequest};
 use crate::data::{all_bytes, lossy, string};
-use crate::dialect::Policies;
+use crate::differences::Difference;
 use crate::jar;
 use crate::state::State;
 
@@ -60,8 +60,11 @@ pub(crate) fn request<'js>(
                    move it into setup() or the default function";
         return Err(Exception::throw_message(ctx, why).into());
     }
-    if state.policies.rejects_invalid_urls {
-        check_url(&url).map_err(ArgumentError::InvalidUrl)?;
+    if state.behavior.minds(Difference::RepairedUrl)
+        && let Err(why) = check_url(&url)
+        && state.meets(ctx, Difference::RepairedUrl)
+    {
+        return Err(ArgumentError::InvalidUrl(why));
     }
     let has_body = !body.is_undefined();
     let body = if has_body { all_bytes(body)? } else { Vec::new() };
@@ -112,7 +115,7 @@ fn options<'js>(
     if let Some(params) = params {
         for pair in params.props::<String, Value<'js>>() {
             let (name, value) = pair?;
-            read(&name, &value, state.policies, &mut options)?;
+            read(&name, &value, state, &mut options)?;
         }
     }
     if let Some(of_body) = of_body
@@ -135,23 +138,22 @@ fn text(value: &Value<'_>) -> Result<String> {
     }
 }
 
-fn read(name: &str, value: &Value<'_>, policies: Policies, options: &mut HttpOptions) -> Read<()> {
+fn read(name: &str, value: &Value<'_>, state: &State, options: &mut HttpOptions) -> Read<()> {
     let ctx = value.ctx();
-    if name == "responseCallback"
-        && (value.is_null() || (policies.converts_arguments && value.is_undefined()))
-    {
+    let converts = || state.meets(ctx, Difference::EmptyParameter);
+    if name == "responseCallback" && (value.is_null() || (value.is_undefined() && converts())) {
         options.expected = Some(Vec::new());
     }
     // k6 converts these even if they have no value.
     let is_converted =
         matches!(name, "timeout" | "compression" | "responseType" | "redirects" | "throw");
-    if (value.is_undefined() || value.is_null()) && !(policies.converts_arguments && is_converted) {
+    if (value.is_undefined() || value.is_null()) && !(is_converted && converts()) {
         return Ok(());
     }
     let mistake = |why: String| Err(ArgumentError::Mistake(why));
     match name {
         "headers" => each(value, |name, value| {
-            if value.is_undefined() && !policies.converts_arguments {
+            if value.is_undefined() && !state.meets(ctx, Difference::UndefinedHeader) {
                 return Ok(0);
             }
             // Names that differ only in case are the same header.
@@ -159,12 +161,16 @@ fn read(name: &str, value: &Value<'_>, policies: Policies, options: &mut HttpOpt
             Ok(options.headers.push_mut((name, text(&value)?)).1.len())
         })?,
         "tags" => {
-            options.tags = tags_of(value, policies)?;
+            options.tags = tags_of(value, state)?;
+            let is_url = |(name, _): &(String, String)| name == "url";
+            if options.tags.iter().any(is_url) && state.meets(ctx, Difference::UrlTag) {
+                options.tags.retain(|tag| !is_url(tag));
+            }
             let name = options.tags.extract_if(.., |(name, _)| name == "name").last();
             options.name = name.map(|(_, name)| name).or(options.name.take());
         }
         "cookies" => each(value, |name, value| {
-            let Some((value, replaces)) = cookie(&value, policies)? else { return Ok(0) };
+            let Some((value, replaces)) = cookie(&value, state)? else { return Ok(0) };
             Ok(options.cookies.push_mut((name, value, replaces)).1.len())
         })?,
         "timeout" => {
@@ -204,7 +210,7 @@ fn read(name: &str, value: &Value<'_>, policies: Policies, options: &mut HttpOpt
         }
         "responseType" => {
             options.body_as = match text(value)?.as_str() {
-                "" if !policies.converts_arguments => None,
+                "" if !converts() => None,
                 "text" => Some(BodyAs::Text),
                 "binary" => Some(BodyAs::Binary),
                 "none" => Some(BodyAs::Nothing),
@@ -236,7 +242,7 @@ fn read(name: &str, value: &Value<'_>, policies: Policies, options: &mut HttpOpt
 
 /// The value of a cookie among the parameters, and whether it replaces that of the jar. A list, as
 /// from `cookiesForURL()`, stands for its values.
-fn cookie(given: &Value<'_>, policies: Policies) -> Result<Option<(String, bool)>> {
+fn cookie(given: &Value<'_>, state: &State) -> Result<Option<(String, bool)>> {
     let (mut value, mut replaces) = (String::new(), false);
     match given.as_object().filter(|_| !given.is_array() && !given.is_function()) {
         _ if given.is_null() || given.is_undefined() => return Ok(None),
@@ -253,21 +259,26 @@ fn cookie(given: &Value<'_>, policies: Policies) -> Result<Option<(String, bool)
         }
     }
     let mut written = Vec::new();
-    hyperscale_charset::cookie::write(value.as_bytes(), policies.uses_go_cookies, &mut written);
+    let is_ascii_only = !value.is_ascii() && state.meets(given.ctx(), Difference::CookieValue);
+    hyperscale_charset::cookie::write(value.as_bytes(), is_ascii_only, &mut written);
     Ok(Some((lossy(&written).into_owned(), replaces)))
 }
 
 /// The tags in an object of a script. Those without a value are left out, unless arguments are
 /// converted as in k6.
-pub(crate) fn tags_of(tags: &Value<'_>, policies: Policies) -> Read<Vec<(String, String)>> {
-    if policies.converts_arguments && tags.is_string() {
+pub(crate) fn tags_of(tags: &Value<'_>, state: &State) -> Read<Vec<(String, String)>> {
+    if tags.is_string() && state.meets(tags.ctx(), Difference::TextAsTags) {
         // k6 takes the keys of any value.
         let tag = |(at, char): (usize, char)| (at.to_string(), char.to_string());
         return Ok(text(tags)?.chars().enumerate().take(MEMBERS_MAX).map(tag).collect());
     }
     let mut pairs = Vec::new();
     each(tags, |name, value| match value {
-        _ if (value.is_null() || value.is_undefined()) && !policies.converts_arguments => Ok(0),
+        _ if (value.is_null() || value.is_undefined())
+            && !state.meets(tags.ctx(), Difference::EmptyTag) =>
+        {
+            Ok(0)
+        }
         _ if !value.is_string()
             && !value.is_number()
             && !value.is_bool()

@@ -12,13 +12,15 @@ use crate::api;
 use crate::ask::{Ask, Reply};
 use crate::bundle::Bundle;
 use crate::clock::now;
-use crate::dialect::{Dialect, Policies};
+use crate::dialect::Dialect;
+use crate::differences::Behavior;
 use crate::digits::Digits;
 use crate::handles::{PersistentValue, Realm};
-use crate::library::{self, is_built_in};
-use crate::native::{parse_json, take_out_of_memory};
+use crate::library;
+use crate::native::{guard_arrays, parse_json, take_out_of_memory};
 use crate::realm::{self, Job, RealmError, Step, User};
-use crate::state::{CallTags, Host, SharedArrays, State, Tags};
+use crate::shared_arrays::SharedArrays;
+use crate::state::{CallTags, Host, State, Tags};
 
 /// Compute limit for loading, and the lowest one for `setup`, `teardown`, and `handleSummary`.
 const LOADING_MAX: Duration = Duration::from_secs(60);
@@ -44,7 +46,7 @@ pub struct Program {
     limits: Limits,
     shared: Arc<SharedArrays>,
     zero: Instant,
-    policies: Policies,
+    behavior: Rc<Behavior>,
     functions: Rc<Functions>,
 }
 
@@ -55,22 +57,6 @@ struct Functions {
     pump: PersistentValue<Function<'static>>,
     instantiate: PersistentValue<Function<'static>>,
     result_as_json: PersistentValue<Function<'static>>,
-    watch: PersistentValue<Function<'static>>,
-}
-
-/// The builtins of a [`Program`] as they were before its first VU.
-pub struct Watch {
-    has_changed: PersistentValue<Function<'static>>,
-    realm: Realm,
-}
-
-impl Watch {
-    /// Whether a VU has changed one of them. No VU may be running; others may wait.
-    #[must_use]
-    pub fn has_changed(&self) -> bool {
-        // If the comparison itself fails, they were changed.
-        self.realm.with(|ctx| self.has_changed.get(ctx).and_then(|it| it.call(())).unwrap_or(true))
-    }
 }
 
 /// Why a script cannot be run at all.
@@ -87,7 +73,7 @@ pub enum LoadError {
 /// The error that ended a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Thrown {
-    /// The exception, such as `TypeError: not a function`.
+    /// The exception, such as `TypeError: send is not a function`.
     pub message: String,
     /// The stack trace, one frame per entry, with positions in the script's source files.
     pub stack: Vec<String>,
@@ -148,25 +134,8 @@ impl Program {
             limits,
             shared,
             zero: now(),
-            policies: bundle.dialect.policies(),
+            behavior: Rc::new(Behavior::new(bundle.dialect, bundle.warns_of_differences)),
         })
-    }
-
-    /// Takes a snapshot of the builtins to detect changes. Must be called before any VU is created.
-    ///
-    /// # Errors
-    ///
-    /// If a built-in module cannot be loaded.
-    pub fn watch(&self, bundle: &Bundle) -> Result<Watch, LoadError> {
-        let imports = bundle.modules.values().flat_map(|module| module.imports.values());
-        let names: Vec<&str> = imports.map(String::as_str).filter(|it| is_built_in(it)).collect();
-        let has_changed = self.realm.with(|ctx| {
-            let made = self.functions.watch.get(ctx).and_then(|watch| watch.call((names,)));
-            let made =
-                made.catch(ctx).map_err(|error| LoadError::Script(thrown(error).to_string()));
-            made.map(|function| self.realm.keep(function))
-        });
-        Ok(Watch { has_changed: has_changed?, realm: self.realm.clone() })
     }
 
     /// A new VU, whose script has not begun.
@@ -176,7 +145,8 @@ impl Program {
     /// If there is no memory for it.
     pub fn vu(&self, host: Rc<dyn Host>) -> Result<Vu, RealmError> {
         let Limits { memory, stretch } = self.limits;
-        let state = State::new(host, Arc::clone(&self.shared), self.zero, memory, self.policies);
+        let (shared, behavior) = (Arc::clone(&self.shared), Rc::clone(&self.behavior));
+        let state = State::new(host, shared, self.zero, memory, behavior);
         let user = self.realm.user(memory, Rc::new(state))?;
         Ok(Vu { job: None, user, functions: Rc::clone(&self.functions), stretch })
     }
@@ -202,6 +172,9 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
     let nothing = Value::new_undefined(ctx.clone());
     let host = api::host(ctx)?;
     host.set("followsK6", bundle.dialect == Dialect::K6)?;
+    host.set("guardsEnvironment", bundle.environment.is_guarded)?;
+    host.set("withheld", bundle.environment.withheld.clone())?;
+    host.set("withheldByPrefix", bundle.environment.withheld_by_prefix.clone())?;
     let given = (files.clone(), nothing, host);
     library::compile(ctx.clone(), "files.js".to_owned())?.call::<_, ()>(given)?;
     let load: Function<'js> = files.get::<_, Object<'js>>("exports")?.get("load")?;
@@ -236,13 +209,13 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
     };
     outside.set("locate", Function::new(ctx.clone(), locate)?)?;
     let instantiate: Function<'js> = link.call((modules, entry, outside))?;
+    guard_arrays(ctx)?;
     Ok(Functions {
         enter: realm.keep(k6.get("enter")?),
         call: realm.keep(k6.get("call")?),
         pump: realm.keep(pump),
         instantiate: realm.keep(instantiate),
         result_as_json: realm.keep(k6.get("resultAsJson")?),
-        watch: realm.keep(k6.get("watch")?),
     })
 }
 
@@ -416,6 +389,15 @@ impl Vu {
         wants_result: bool,
     ) -> std::io::Result<()> {
         self.call_with(function, argument, wants_result, None)
+    }
+
+    /// Like [`Self::call`] of a function that does nothing.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::load`].
+    pub fn call_nothing(&mut self) -> std::io::Result<()> {
+        self.start(self.stretch, |_| Ok(None))
     }
 
     /// Like [`Self::call`], for a step of a test file, whose numbers keep their digits: integers

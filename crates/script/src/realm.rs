@@ -17,6 +17,7 @@ use rquickjs::{ArrayBuffer, Context, Ctx, Exception, Function, Persistent, Runti
 
 use crate::ask::{Ask, Reply};
 use crate::clock::{now, thread_busy};
+use crate::native;
 use crate::state::State;
 use crate::swap::{self, JsUser};
 use crate::ticker::Ticker;
@@ -57,6 +58,8 @@ struct Running {
     /// Time computed since the script last waited for something.
     computed: Cell<Duration>,
     stretch_max: Cell<Duration>,
+    /// Set while it creates objects for all VUs, which no other may see half done.
+    is_sharing: Cell<bool>,
     state: Rc<State>,
 }
 
@@ -118,6 +121,7 @@ impl Realm {
             busy: Cell::new(None),
             computed: Cell::new(Duration::ZERO),
             stretch_max: Cell::new(Duration::MAX),
+            is_sharing: Cell::new(false),
             state,
         };
         let own = own.ok_or(RealmError::Memory)?;
@@ -293,7 +297,7 @@ pub(crate) fn state(ctx: &Ctx<'_>) -> rquickjs::Result<Rc<State>> {
 
 /// Suspends the running VU until there is a reply. Only for host functions.
 pub(crate) fn ask(ctx: &Ctx<'_>, ask: Ask) -> rquickjs::Result<Reply> {
-    let Some(running) = running() else {
+    let Some(running) = running().filter(|it| !it.is_sharing.get()) else {
         return Err(Exception::throw_message(ctx, "a script cannot wait while it is loaded"));
     };
     if running.cut.get() == Cut::No {
@@ -304,6 +308,16 @@ pub(crate) fn ask(ctx: &Ctx<'_>, ask: Ask) -> rquickjs::Result<Reply> {
         }
     }
     Err(uncatchable(ctx))
+}
+
+/// Calls a function that creates objects for all VUs, without a pause.
+#[expect(clippy::needless_pass_by_value, reason = "QuickJS calls it")]
+pub(crate) fn for_all_vus(function: Function<'_>) -> rquickjs::Result<Value<'_>> {
+    let Some(running) = running() else { return function.call(()) };
+    let was_sharing = running.is_sharing.replace(true);
+    let result = native::call_shared(&function);
+    running.is_sharing.set(was_sharing);
+    result
 }
 
 /// An exception that no script can catch.
@@ -327,7 +341,7 @@ extern "C" fn interrupt(_: *mut qjs::JSContext, _: *mut std::ffi::c_void) -> std
 /// Yields to other VUs if this one has used up its time slice; false if it must end. Host functions
 /// call this in loops whose length a script or a server controls.
 pub(crate) fn may_continue() -> bool {
-    let Some(running) = running() else { return true };
+    let Some(running) = running().filter(|it| !it.is_sharing.get()) else { return true };
     if running.cut.get() != Cut::No {
         return false;
     }

@@ -9,6 +9,7 @@ use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Val
 use crate::api::HostObject;
 use crate::ask::{BodyAs, HttpRequest, HttpResponse, Timings};
 use crate::data::lossy;
+use crate::differences::Difference;
 use crate::json_path;
 use crate::native::{copy_model, parse_json};
 use crate::realm::{Host, state};
@@ -36,7 +37,11 @@ impl<'js> JsClass<'js> for Host<Response> {
 }
 
 pub(crate) fn create<'js>(ctx: &Ctx<'js>, answer: Box<HttpResponse>) -> Result<Value<'js>> {
-    let (status, _held) = (answer.status, state(ctx)?.hold(ctx, answer.bytes())?);
+    let state = state(ctx)?;
+    for difference in state.host.take_differences().iter() {
+        state.meets(ctx, difference);
+    }
+    let (status, _held) = (answer.status, state.hold(ctx, answer.bytes())?);
     let response = Response { answer, _held };
     let response = Class::instance(ctx.clone(), Host(response))?;
     copy_model(&response, status)?;
@@ -170,10 +175,10 @@ fn canonical(name: &str) -> String {
 
 /// Omits the headers that Go's HTTP client removes after processing them.
 fn headers<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
-    let hides_close = state(ctx)?.policies.hides_connection_close;
+    let state = state(ctx)?;
     let is_shown = |(name, value): &(String, String)| match name.as_str() {
         "Transfer-Encoding" => false,
-        "Connection" => !(hides_close && value.eq_ignore_ascii_case("close")),
+        "Connection" => !(value.eq_ignore_ascii_case("close") && state.behavior.is_k6),
         _ => true,
     };
     joined(ctx, lines(head).filter(is_shown))
@@ -241,9 +246,11 @@ fn cookies<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
 
 /// The value of a cookie in a header, unless the cookie is ignored.
 fn cookie_value<'a>(ctx: &Ctx<'_>, name: &str, value: &'a str) -> Result<Option<&'a str>> {
-    let value = match state(ctx)?.policies.uses_go_cookies {
-        true => cookie::read(name.as_bytes(), value.as_bytes()),
-        false => Some(cookie::unquoted(value.as_bytes())),
+    let value = match cookie::read(name.as_bytes(), value.as_bytes()) {
+        None if !state(ctx)?.meets(ctx, Difference::CookieValue) => {
+            Some(cookie::unquoted(value.as_bytes()))
+        }
+        read => read,
     };
     Ok(value.map(std::str::from_utf8).transpose()?)
 }
@@ -271,7 +278,7 @@ fn has_body(answer: &HttpResponse) -> bool {
 }
 
 fn body<'js>(ctx: &Ctx<'js>, answer: &HttpResponse) -> Result<Value<'js>> {
-    if answer.request.method.is_empty() && state(ctx)?.policies.rejects_invalid_urls {
+    if answer.request.method.is_empty() && state(ctx)?.behavior.is_k6 {
         return Ok(rquickjs::Array::new(ctx.clone())?.into_value()); // As in k6.
     }
     if !has_body(answer) {
@@ -334,10 +341,7 @@ fn request<'js>(ctx: &Ctx<'js>, answer: &HttpResponse) -> Result<Value<'js>> {
 /// The whole body as a value, or what a path finds in it.
 fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>> {
     let answer = &me.borrow().0.answer;
-    if answer.request.method.is_empty()
-        && path.0.is_some()
-        && state(&ctx)?.policies.rejects_invalid_urls
-    {
+    if answer.request.method.is_empty() && path.0.is_some() && state(&ctx)?.behavior.is_k6 {
         return Ok(Value::new_undefined(ctx)); // Its body is empty, not null.
     }
     if !has_body(answer) {
@@ -349,7 +353,7 @@ fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>
 }
 
 fn find<'js>(ctx: Ctx<'js>, text: &str, path: Opt<String>) -> Result<Value<'js>> {
-    if path.0.as_deref() == Some("") && state(&ctx)?.policies.ignores_empty_json_path {
+    if path.0.as_deref() == Some("") && state(&ctx)?.meets(&ctx, Difference::EmptyJsonPath) {
         return Ok(Value::new_undefined(ctx));
     }
     let Some(path) = path.0.filter(|path| !path.is_empty()) else { return parse_json(&ctx, text) };

@@ -1,15 +1,15 @@
 //! The state of a VU outside of QuickJS, and the interface to its host.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Instant;
 
 use rquickjs::{Ctx, Exception, Object};
 
-use crate::dialect::Policies;
+use crate::differences::{Behavior, Difference, Differences};
 use crate::handles::PersistentValue;
+use crate::shared_arrays::{SharedArray, SharedArrays};
 
 /// The runtime that runs a VU: it receives metrics and logs, and provides data without blocking.
 pub trait Host {
@@ -49,12 +49,39 @@ pub trait Host {
     fn group_ended(&self, milliseconds: f64, tags: &Tags<'_>);
     /// Logs a message of the script.
     fn log(&self, level: Level, text: &str);
+    /// Warns of something that does not work as the script expects. It may say the same again.
+    fn warn(&self, text: &str) {
+        self.log(Level::Warn, text);
+    }
+    /// The differences from k6 that the VU's requests have met since the last call.
+    fn take_differences(&self) -> Differences {
+        Differences::default()
+    }
+    /// Init code wants the network. Returns true if there is none here, so that a worker must run
+    /// that code.
+    fn leaves_to_workers(&self) -> bool {
+        false
+    }
+    /// The VU begins or ends to build a `SharedArray`.
+    fn on_building(&self, _is_building: bool) {}
+    /// The variables that the VU's scenario adds to `__ENV`, as JSON.
+    fn scenario_environment(&self) -> Option<String> {
+        None
+    }
     /// Opens a file from a module of the script.
     ///
     /// # Errors
     ///
     /// If the file cannot be read.
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, String>;
+    /// Has the client write a file.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot get there.
+    fn save(&self, _path: String, _content: Vec<u8>) -> Result<(), String> {
+        Err("no file can be written here".to_owned())
+    }
     /// A module has required another one by a computed name, which the bundle lacks.
     fn lacks_module(&self, _module: &str, _wanted: &str) {}
     /// The value of a secret.
@@ -175,39 +202,6 @@ impl CallTags {
 
 /// Bytes that a VU can hold without triggering a garbage collection.
 const COLLECT_BYTES_MIN: usize = 8 << 20;
-/// Memory for all data that VUs share.
-const SHARED_BYTES_MAX: usize = 1 << 30;
-
-/// Data that all VUs of a process share: each element as JSON.
-#[derive(Debug, Default)]
-pub struct SharedArrays {
-    arrays: Mutex<BTreeMap<String, Arc<[Box<str>]>>>,
-    /// Alive while a VU builds one.
-    builder: Mutex<Weak<()>>,
-}
-
-impl SharedArrays {
-    fn get(&self, name: &str) -> Option<Arc<[Box<str>]>> {
-        self.arrays.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
-    }
-
-    /// If the name is taken, the first array stays.
-    fn add(&self, name: String, elements: Vec<String>) -> Result<Arc<[Box<str>]>, String> {
-        let size =
-            |elements: &[Box<str>]| elements.iter().map(|json| json.len() + 32).sum::<usize>();
-        let elements: Arc<[Box<str>]> = elements.into_iter().map(String::into_boxed_str).collect();
-        let mut all = self.arrays.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = all.get(&name) {
-            return Ok(Arc::clone(known));
-        }
-        if all.values().map(|known| size(known)).sum::<usize>() + size(&elements) > SHARED_BYTES_MAX
-        {
-            return Err(format!("all SharedArrays can have {} MiB", SHARED_BYTES_MAX >> 20));
-        }
-        all.insert(name, Arc::clone(&elements));
-        Ok(elements)
-    }
-}
 
 /// The state of a VU outside of QuickJS.
 pub(crate) struct State {
@@ -217,10 +211,10 @@ pub(crate) struct State {
     shared: Arc<SharedArrays>,
     /// Its lock on building shared arrays, held once for each nested call.
     building: RefCell<Vec<Arc<()>>>,
-    arrays: RefCell<Vec<Arc<[Box<str>]>>>,
+    arrays: RefCell<Vec<Arc<SharedArray>>>,
     /// Unhandled promise rejections: the address of the promise, and the reason.
     pub(crate) rejected: RefCell<Vec<(usize, String)>>,
-    pub(crate) policies: Policies,
+    pub(crate) behavior: Rc<Behavior>,
     /// False in the init context, true once an exported function has been called.
     pub(crate) runs: Cell<bool>,
     /// The statuses that the script expects, as [`HttpOptions`](crate::HttpOptions) has them.
@@ -259,10 +253,10 @@ impl State {
         shared: Arc<SharedArrays>,
         zero: Instant,
         held_max: usize,
-        policies: Policies,
+        behavior: Rc<Behavior>,
     ) -> Self {
         Self {
-            policies,
+            behavior,
             tags: RefCell::new(host.tags()),
             host,
             group: RefCell::default(),
@@ -302,6 +296,14 @@ impl State {
         Ok(Held { bytes, total: Rc::clone(&self.held) })
     }
 
+    /// Must be called only if a call meets the difference. Returns whether to do as k6 does.
+    pub(crate) fn meets(&self, ctx: &Ctx<'_>, difference: Difference) -> bool {
+        if self.behavior.is_news(difference) {
+            self.host.warn(&(caller(ctx) + &difference.warning()));
+        }
+        self.behavior.is_k6
+    }
+
     /// False in `setup()` and `teardown()`.
     pub(crate) fn is_in_scenario(&self) -> bool {
         self.host.place().vu > 0
@@ -339,32 +341,39 @@ impl State {
     /// Takes the lock on building shared arrays; false if another VU holds it.
     pub(crate) fn begin_building(&self) -> bool {
         let mut own = self.building.borrow_mut();
-        if let Some(right) = own.last().cloned() {
-            own.push(right);
-            return true;
-        }
-        let mut builder = self.shared.builder.lock().unwrap_or_else(PoisonError::into_inner);
-        if builder.strong_count() == 0 {
-            *builder = Arc::downgrade(own.push_mut(Arc::default()));
+        let right = own.last().cloned().or_else(|| self.shared.right_to_build());
+        own.extend(right);
+        if own.len() == 1 {
+            self.host.on_building(true);
         }
         !own.is_empty()
     }
 
     pub(crate) fn end_building(&self) {
-        self.building.borrow_mut().pop();
+        let mut own = self.building.borrow_mut();
+        if own.pop().is_some() && own.is_empty() {
+            self.host.on_building(false);
+        }
     }
 
     pub(crate) fn share(&self, name: String, elements: Vec<String>) -> Result<usize, String> {
-        self.shared.add(name, elements).map(|array| self.number(array))
+        self.shared.add(name, SharedArray::of_elements(elements)).map(|array| self.number(array))
     }
 
-    fn number(&self, array: Arc<[Box<str>]>) -> usize {
+    fn number(&self, array: Arc<SharedArray>) -> usize {
         let mut arrays = self.arrays.borrow_mut();
         arrays.push(array);
         arrays.len() - 1
     }
 
-    pub(crate) fn array(&self, number: usize) -> Option<Arc<[Box<str>]>> {
+    pub(crate) fn array(&self, number: usize) -> Option<Arc<SharedArray>> {
         self.arrays.borrow().get(number).cloned()
     }
+}
+
+/// The place in the script that has called, as `file:line:column: `; empty if there is none.
+pub(crate) fn caller(ctx: &Ctx<'_>) -> String {
+    let stack = Exception::from_message(ctx.clone(), "").ok().and_then(|it| it.stack());
+    let place = stack.as_deref().and_then(|it| it.lines().nth(1)?.split_once(" ("));
+    place.map_or_else(String::new, |(_, place)| format!("{}: ", place.trim_end_matches(')')))
 }

@@ -1,5 +1,7 @@
 //! Tests of scripts, including careless and hostile ones, with many VUs in one realm.
 
+mod leaks;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;

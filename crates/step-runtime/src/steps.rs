@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use hyperscale_engine::{Run, flow_series};
 use hyperscale_expr::{CompiledCapture, EvalError};
-use hyperscale_k6_runtime::{ScriptOp, Sources};
+use hyperscale_k6_runtime::{ScriptOp, SharedByCores, Sources};
 use hyperscale_metrics::{Exchange, FlowMetric, SeriesIndex, SeriesKey};
 use hyperscale_plan::expr::{Expr, Template};
 use hyperscale_plan::{
@@ -16,7 +16,6 @@ use hyperscale_plan::{
 use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
 use hyperscale_protocol_http::{OAuth2, PageCall, Planned, metrics_of};
-use hyperscale_script::SharedArrays;
 
 use crate::rows::{LastRows, Rows};
 use crate::streams::StepSeries;
@@ -27,7 +26,7 @@ use crate::tokens::Tokens;
 struct Shared {
     /// Read by the first core that needs them.
     rows: OnceLock<Result<Arc<Rows>, String>>,
-    arrays: Arc<SharedArrays>,
+    of_scripts: Arc<SharedByCores>,
 }
 
 /// A compiled workflow.
@@ -143,10 +142,9 @@ impl Steps {
                 has_tokens |= OAuth2::of(&request.call).is_some();
             }
         });
-        let arrays = &shared.arrays;
         let mut compiler = Compiler {
             run,
-            arrays,
+            of_scripts: &shared.of_scripts,
             plan,
             workflow,
             sample_bytes,
@@ -226,7 +224,7 @@ impl Op {
 
 struct Compiler<'a> {
     run: &'a Run,
-    arrays: &'a Arc<SharedArrays>,
+    of_scripts: &'a Arc<SharedByCores>,
     plan: &'a Plan,
     workflow: &'a Workflow,
     sample_bytes: usize,
@@ -268,7 +266,7 @@ impl Compiler<'_> {
         Ok(match &step.action {
             Action::Request(request) => OpKind::Request(Box::new(self.request(request)?)),
             Action::Script(step) => {
-                let new = || Sources::new(self.run, Arc::clone(self.arrays));
+                let new = || Sources::new(self.run, Arc::clone(self.of_scripts));
                 OpKind::Script(Box::new(ScriptOp::new(
                     step,
                     self.run,

@@ -28,6 +28,8 @@ pub struct Upload {
     pub variables: BTreeMap<String, String>,
     /// Other files by their paths.
     pub files: BTreeMap<String, Vec<u8>>,
+    /// Gives a script the behavior of k6.
+    pub is_like_k6: bool,
 }
 
 impl Upload {
@@ -115,11 +117,16 @@ impl Upload {
         let mut settings =
             Settings::new(Dialect::Own, files.protocols, flags, BTreeMap::new(), false)
                 .map_err(|error| error.to_string())?;
-        settings.files = files;
+        (settings.files, settings.is_like_k6) = (files, self.is_like_k6);
         let (mut compiled, script) = Loaded::new(Path::new(self.name()), None, settings, &no_fetch)
             .and_then(|loaded| hyperscale_k6::compile(loaded, &[]))
             .map_err(|error| error.to_string())?;
         hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)?;
+        for notice in &script.notices {
+            if let (Notice::Refusal(why), Dialect::K6) = (notice, script.dialect()) {
+                return Err(why.clone());
+            }
+        }
         let notices =
             script.notices.iter().map(|(Notice::Warning(it) | Notice::Refusal(it))| &**it);
         let summary = script.has_summary().then_some(

@@ -32,10 +32,11 @@ fn draft() -> Named {
         ("name", text(name)),
         ("files", map(text("Content in Base64."), files)),
         ("variables", map(text("Value."), "Values of the variables that it declares.")),
+        ("like_k6", flag("Gives a script the behavior of k6 where that of Hyperscale differs.")),
         ("key", text("Idempotency key, needed to submit it.")),
     ];
     let draft = named("Draft", "Test file or k6 script as text, with its files.", all);
-    strict(optional(draft, &["name", "files", "variables", "key"]))
+    strict(optional(draft, &["name", "files", "variables", "like_k6", "key"]))
 }
 
 fn checked() -> Named {

@@ -11,7 +11,7 @@ use hyperscale_testfile::Compiled;
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
-use crate::flags::load::LoadArgs;
+use crate::flags::load::{BehaviorArgs, LoadArgs};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::outputs::OutputArgs;
 use crate::flags::platform::PlatformArgs;
@@ -69,6 +69,8 @@ pub(crate) struct CapacityArgs {
     /// Variable for __ENV of a script, such as BASE_URL=http://localhost; repeatable
     #[arg(long = "env", short = 'e', value_name = "NAME=VALUE")]
     env: Vec<String>,
+    #[command(flatten)]
+    behavior: BehaviorArgs,
     /// Skip TLS certificate verification
     #[arg(long)]
     insecure: bool,
@@ -182,6 +184,8 @@ impl CapacityArgs {
         let (sets, observe) = (self.sets.clone(), std::mem::take(&mut self.observe));
         let mut load = LoadArgs { sets, observe, insecure: self.insecure, ..LoadArgs::default() };
         load.script.env.clone_from(&self.env);
+        let is_local = self.gate.gate.is_empty() && self.engine.on.is_none();
+        load.script.behavior = BehaviorArgs { is_local, ..self.behavior.clone() };
         Ok(source::of(&self.source, &load)?.compiled)
     }
 

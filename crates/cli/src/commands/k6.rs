@@ -113,6 +113,7 @@ fn settings(matches: &ArgMatches, shares_environment: bool) -> Result<Settings, 
         shares_environment,
     )
     .map_err(to_failure)?;
+    settings.is_local = true; // Unless `run` finds another place.
     start_log(&settings)?;
     let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
     let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));

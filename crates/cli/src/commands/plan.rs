@@ -32,7 +32,8 @@ pub(crate) struct PlanArgs {
     pub(crate) output: String,
 }
 
-pub(crate) fn plan(args: &PlanArgs) -> Result<Exit, Failure> {
+pub(crate) fn plan(args: &mut PlanArgs) -> Result<Exit, Failure> {
+    args.load.script.behavior.is_local = true;
     let compiled = source::of(&args.source, &args.load)?.compiled;
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));

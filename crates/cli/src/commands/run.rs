@@ -47,7 +47,8 @@ pub(crate) struct RunArgs {
     pub(crate) engine: PlatformArgs,
 }
 
-pub(crate) async fn run(args: Box<RunArgs>) -> Result<Exit, Failure> {
+pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
+    args.load.script.behavior.is_local = args.engine.on.is_none();
     let mut test = source::of(&args.source, &args.load)?;
     let outs = files::parse_with(&args.outputs.outs, &test.compiled.outputs, &args.source)?;
     test.script.iter().for_each(|script| k6::warn_of_outs(script, &args.outputs.outs));

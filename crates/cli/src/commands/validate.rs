@@ -28,8 +28,9 @@ pub(crate) struct ValidateArgs {
 pub(crate) fn validate(args: &ValidateArgs) -> Result<Exit, Failure> {
     let mut invalid = None;
     for file in &args.files {
-        let load =
+        let mut load =
             LoadArgs { sets: args.sets.clone(), purpose: Purpose::Check, ..LoadArgs::default() };
+        load.script.behavior.is_local = true;
         let test = source::of_path(file, &load).and_then(|test| {
             files::check_requests(file, &test.compiled.outputs)?;
             Ok(test)

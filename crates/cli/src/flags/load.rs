@@ -96,6 +96,8 @@ pub(crate) struct ScriptArgs {
     /// Variable for __ENV, such as BASE_URL=http://localhost; repeatable
     #[arg(long = "env", short = 'e', help_heading = SCRIPTS, value_name = "NAME=VALUE")]
     pub(crate) env: Vec<String>,
+    #[command(flatten)]
+    pub(crate) behavior: BehaviorArgs,
     /// Do not call setup()
     #[arg(long, help_heading = SCRIPTS)]
     pub(crate) no_setup: bool,
@@ -136,6 +138,20 @@ pub(crate) struct ScriptArgs {
     pub(crate) include_system_env_vars: Option<bool>,
     #[command(flatten)]
     pub(crate) options: ScriptOptionArgs,
+}
+
+/// How a script runs.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct BehaviorArgs {
+    /// Give the script the behavior of k6 where that of Hyperscale differs
+    #[arg(long, help_heading = SCRIPTS)]
+    pub(crate) like_k6: bool,
+    /// Variable that is not a secret, although its name suggests one; repeatable
+    #[arg(long, help_heading = SCRIPTS, value_name = "NAME")]
+    pub(crate) not_secret: Vec<String>,
+    /// Set by a command whose VUs run in its own process.
+    #[arg(skip)]
+    pub(crate) is_local: bool,
 }
 
 /// Options of scripts that k6 also takes as flags.

@@ -20,7 +20,7 @@ pub(crate) fn compile_for_gate(line: &[OsString]) -> Option<Result<(), Failure>>
         .then(|| compile_draft(COMPILER).map_err(failed))
 }
 
-fn upload(Draft { name, text, variables, files, key: _ }: Draft) -> Upload {
+fn upload(Draft { name, text, variables, files, like_k6, key: _ }: Draft) -> Upload {
     let files = files.into_iter().map(|(path, blob)| (path, blob.0)).collect();
-    Upload { name, text, variables, files }
+    Upload { name, text, variables, files, is_like_k6: like_k6 }
 }

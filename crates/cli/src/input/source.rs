@@ -172,6 +172,7 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
         tags,
         no_thresholds,
         env,
+        behavior,
         no_setup,
         no_teardown,
         summary_mode,
@@ -208,6 +209,8 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
     const BATCH: &str = "in a test file, `parallel` sends requests at the same time";
     let of_scripts = [
         ("--env", !env.is_empty(), "set an environment variable: `NAME=VALUE hyperscale run …`"),
+        ("--like-k6", behavior.like_k6, "a test file has only one behavior"),
+        ("--not-secret", !behavior.not_secret.is_empty(), "a test file declares its `secrets`"),
         ("--no-setup", *no_setup, "only scripts have setup()"),
         ("--no-teardown", *no_teardown, "only scripts have teardown()"),
         ("--summary-mode", summary_mode.is_some(), SUMMARY),

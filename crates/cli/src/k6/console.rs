@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Write as _;
 
 use hyperscale_k6::{Dialect, HttpDebug, Script};
+use hyperscale_plan::Secrets;
 use hyperscale_results::plain;
 use hyperscale_terminal::Log;
 
@@ -74,4 +75,18 @@ impl Console {
 fn show(workflow: &str, text: &str) {
     // If standard error is closed, the error cannot be reported.
     drop(Log.write_all(format!("log {workflow}: {text}\n").as_bytes()));
+}
+
+/// Shows what the functions of `SharedArray`s have logged while the script was compiled.
+pub(super) fn show_log_of_arrays(script: &Script, secrets: &Secrets) {
+    let mut console = Console::default();
+    for (level, text) in script.log_of_arrays() {
+        let prefix = match level {
+            hyperscale_k6::Level::Error => "error: ",
+            hyperscale_k6::Level::Warn => "warning: ",
+            _ if K6Log::started().is_some() => "info: ",
+            _ => "",
+        };
+        console.line("init", &format!("{prefix}{}", secrets.mask(text)));
+    }
 }

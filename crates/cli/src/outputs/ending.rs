@@ -45,7 +45,7 @@ pub(crate) fn show(
     let is_marked = !k6::report_errors(result).fails.is_empty();
     k6::show_summary(script, result, viewing.is_colorless)?;
     if dialect == Dialect::K6 {
-        log_caveats(result, exit);
+        log_caveats(result, exit, script.settings.is_local);
     }
     Ok(match (exit, dialect, summary.status.as_str()) {
         (Exit::Passed | Exit::Inconclusive, ..) if is_marked => Exit::MarkedFailed,
@@ -57,8 +57,10 @@ pub(crate) fn show(
 }
 
 /// Logs what k6's summary lacks: why the metrics may mislead, and why the test did not pass.
-fn log_caveats(result: &JobResult, exit: Exit) {
-    for warning in summary_warnings(result) {
+fn log_caveats(result: &JobResult, exit: Exit, is_local: bool) {
+    // A script that ran here has already logged its own.
+    let is_shown = |it: &String| is_local && result.summary.script_warnings.contains(it);
+    for warning in summary_warnings(result).into_iter().filter(|it| !is_shown(it)) {
         say(&format!("warning: {warning}"));
     }
     for threshold in &result.summary.thresholds {

@@ -65,7 +65,7 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer)
         }
         Ok(printer)
     });
-    let transcript = Transcript { entries, has_requests: true };
+    let transcript = Transcript { entries, has_requests: true, takes_files: false };
     let local = Local::start(1, None, Some(transcript.clone())).await?;
     let result = local.run(compiled, Display::Quiet, &[], false).await?;
     local.stop()?;
@@ -164,7 +164,10 @@ impl Printer {
                 let name = workflow.map_or("", |workflow| workflow.name.as_str());
                 format!("{} {}\n", self.painted(CYAN, &format!("log {name}:")), plain(text))
             }
-            TranscriptEntry::SetupData(_) | TranscriptEntry::End => String::new(),
+            TranscriptEntry::Warning(_, text) => format!("warning: {}\n", plain(text)),
+            TranscriptEntry::File(..) | TranscriptEntry::SetupData(_) | TranscriptEntry::End => {
+                String::new()
+            }
             TranscriptEntry::Request(entry) => self.request(entry),
         }
     }

@@ -1,5 +1,7 @@
 //! Runs a test on nodes that exist for it alone, and shows its result.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 
@@ -159,10 +161,21 @@ fn log_steps(plan: &Plan, mut console: Console) -> (Transcript, JoinHandle<Optio
     let logging = std::thread::spawn(move || {
         let name =
             |workflow: WorkflowIndex| names.get(usize::from(workflow.0)).map_or("", String::as_str);
-        let mut setup_data = None;
+        let (mut setup_data, mut warnings) = (None, BTreeSet::new());
         for entry in receiver {
             match entry {
                 TranscriptEntry::Log { workflow, text } => console.line(name(workflow), &text),
+                TranscriptEntry::Warning(workflow, text) => {
+                    if warnings.insert(text.clone()) {
+                        console.line(name(workflow), &format!("warning: {text}"));
+                    }
+                }
+                TranscriptEntry::File(path, content) => {
+                    let folder = Path::new(&path).parent().map_or(Ok(()), std::fs::create_dir_all);
+                    if let Err(error) = folder.and_then(|()| std::fs::write(&path, content)) {
+                        say(&format!("error: cannot write {path:?}: {error}"));
+                    }
+                }
                 TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
                 TranscriptEntry::Request(entry) => {
                     for (request, response) in &entry.exchanges {
@@ -174,5 +187,5 @@ fn log_steps(plan: &Plan, mut console: Console) -> (Transcript, JoinHandle<Optio
         }
         setup_data
     });
-    (Transcript { entries, has_requests }, logging)
+    (Transcript { entries, has_requests, takes_files: true }, logging)
 }

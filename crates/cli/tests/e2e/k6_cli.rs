@@ -75,7 +75,7 @@ fn every_flag_of_k6_is_known() {
 #[test]
 fn what_is_not_applied_is_reported_or_refused() {
     let world = world();
-    let options = "handleSummaryTimeout: '1s', vu: 3, ext: { hyperscale: { memroy: 1 } }";
+    let options = "vu: 3, ext: { hyperscale: { memroy: 1 } }";
     world.write("a.js", format!("export const options = {{ {options} }}; {EMPTY}"));
     world.write("b.js", format!("export const options = {{ noCookiesReset: 'yes' }}; {EMPTY}"));
     world.write("c.json", r#"{ "lingre": true, "vus": null }"#);
@@ -84,7 +84,7 @@ fn what_is_not_applied_is_reported_or_refused() {
     let warned =
         own(&world, &format!("K6_FEATURES=a K6_VSU=1 K6_OTEL_HEADERS=a $K6 run {flags} a.js"));
 
-    let named = "`handleSummaryTimeout` `vu` `memroy` `lingre` K6_FEATURES K6_VSU --linger --address \
+    let named = "`vu` `memroy` `lingre` K6_FEATURES K6_VSU --linger --address \
                  --traces-output --compatibility-mode K6_OTEL_HEADERS";
     warned.refuses(0, &named.split(' ').collect::<Vec<_>>());
     own(&world, "$K6 run --paused a.js").refuses(104, &["--paused"]);

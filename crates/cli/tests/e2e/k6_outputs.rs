@@ -90,7 +90,9 @@ fn run(world: &World, tool: Tool, outs: &[&str], variables: &[(&str, &str)]) -> 
     }
     let ended = Process::start(&mut command).end(WITHIN);
     ended.expect(0);
-    assert!(!ended.stderr.contains("warning"), "{ended}");
+    // Without `group` in `systemTags`, thresholds would differ from k6, but samples do not.
+    let is_unexpected = |line: &str| line.contains("warning") && !line.contains("`systemTags`");
+    assert!(!ended.stderr.lines().any(is_unexpected), "{ended}");
     ended
 }
 

@@ -1,6 +1,7 @@
 //! Metrics and exit codes of scripts that could be wrong without any visible sign.
 
-use hyperscale_testkit::{Ended, Process, WITHIN, World};
+use hyperscale_testkit::{Ended, Process, WITHIN, World, read_json};
+use serde_json::json;
 
 use crate::recorder::Recorder;
 
@@ -106,7 +107,7 @@ fn setup_and_teardown_are_not_iterations() {
 }
 
 #[test]
-fn a_change_of_builtins_that_reaches_other_vus_is_reported_and_can_be_prevented() {
+fn a_change_of_builtins_stays_with_its_vu() {
     let world = World::new();
     let script = |isolate: bool| {
         format!(
@@ -116,10 +117,11 @@ fn a_change_of_builtins_that_reaches_other_vus_is_reported_and_can_be_prevented(
         )
     };
 
-    let [shared, own] = [false, true].map(|it| run(&world, &script(it), &["--cores", "1"]).stderr);
+    for isolate in [false, true] {
+        let log = run(&world, &script(isolate), &["--cores", "1"]).stderr;
 
-    assert!(shared.contains("saw another") && shared.contains("isolate: true"), "{shared}");
-    assert!(!own.contains("saw another") && !own.contains("isolate"), "{own}");
+        assert_eq!(log.matches("saw undefined").count(), 2, "{log}");
+    }
 }
 
 #[test]
@@ -165,4 +167,27 @@ fn a_request_with_an_invalid_url_shows_its_cookies() {
     let ended = run(&World::new(), script, &[]);
 
     assert!(ended.stderr.contains("a=b"), "{ended}");
+}
+
+#[test]
+fn the_machine_readable_summary_has_the_schema_of_k6() {
+    let world = World::new();
+    let script = "import { check } from 'k6';
+        const it = { f() {} }; it.all = [it];
+        export default () => (check(__ITER, { first: (it) => it === 0 }), console.log(it));
+        export const handleSummary = (data) => ({ stdout: data.version });";
+    world.write("test.js", script);
+
+    let flags = ["-i", "4", "--new-machine-readable-summary", "--summary-export", "out.json"];
+    let ended = world.run(["k6", "run", "-q", "--log-format=raw", "test.js"].iter().chain(&flags));
+
+    ended.expect(0);
+    assert_eq!(ended.stdout, "1.0.0");
+    assert!(ended.stderr.contains(r#"{"f":"[object Function]","all":["[Circular]"]}"#), "{ended}");
+    let results = &read_json(&world.path("out.json"))["results"];
+    assert_eq!(results["checks"]["results"], json!([{ "fails": 3, "name": "first", "passes": 1 }]));
+    let failed = json!({ "matches": 3, "rate": 0.75, "total": 4 });
+    assert_eq!(results["checks"]["metrics"][1]["values"], failed);
+    let mut metrics = results["metrics"].as_array().unwrap().iter();
+    assert_eq!(metrics.find(|it| it["name"] == "iterations").unwrap()["values"]["count"], 4.0);
 }

@@ -38,6 +38,7 @@ mod keys;
 mod language;
 mod libraries;
 mod managers;
+mod many_vus;
 mod others;
 mod overload;
 mod packages;

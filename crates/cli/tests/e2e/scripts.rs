@@ -209,9 +209,10 @@ fn run(world: &World, script: &Path, with_k6: bool) -> (Outcome, Ended) {
     (Outcome { exit: ended.status.code(), requests: server.sorted(), export_counts }, ended)
 }
 
-/// Libraries are fetched by k6, and there may be no network.
-fn needs_network(script: &Path) -> bool {
-    std::fs::read_to_string(script).unwrap().contains("https://jslib")
+/// k6 would fetch libraries, and there may be no network. It also lacks what later versions added.
+fn is_beyond_k6(script: &Path) -> bool {
+    script.ends_with("newer.js")
+        || std::fs::read_to_string(script).unwrap().contains("https://jslib")
 }
 
 /// Checks all scripts, two at a time. `check` describes what is wrong with one.
@@ -259,7 +260,7 @@ fn scripts_end_with_their_exit_codes() {
 #[test]
 fn scripts_do_here_what_they_do_in_k6() {
     check_scripts(|world, script| {
-        if needs_network(script) {
+        if is_beyond_k6(script) {
             return None;
         }
         let (own, theirs) = (run(world, script, false).0, run(world, script, true).0);
@@ -656,7 +657,7 @@ fn scripts_find_named_secret_sources_and_variables_behind_helpers() {
 
     let ended = Process::start(&mut command).end(WITHIN);
 
-    assert!(ended.to_string().contains("found eu false 5 6"), "{ended}");
+    assert!(ended.to_string().contains("found eu true 5 6"), "{ended}");
 }
 
 #[test]

@@ -16,5 +16,5 @@ export default function () {
   const page = parseHTML(htmlReport(DATA, { title: 'a <b>' }));
   same('title', page.find('h1').text(), 'a <b>');
   same('first value', page.find('td').first().text(), humanizeValue(1500, wait));
-  same('failures', page.find('.failed th').map((at, cell) => cell.text()), ['late', '::shop::<paid>']);
+  same('failures', page.find('.failed th').map((at, cell) => cell.text()), ['late', 'late: value<1', '::shop::<paid>']);
 }

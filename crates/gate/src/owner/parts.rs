@@ -312,6 +312,7 @@ impl Gate {
         let elapsed = state.started.map(|_| self.elapsed(now, part.job));
         let (wall, has_settled) = (self.wall(now), !self.settled(part).is_empty());
         let sooner = self.spillover_target(now, part);
+        let stop = state.stop().or_else(|| self.abort_of_script(part.job));
 
         let live = self.live.get_mut(&part.job)?;
         let run = &live.plan.run;
@@ -340,7 +341,6 @@ impl Gate {
         let is_answered = known.commanded_at.is_none_or(|sent| now >= sent + resend);
         let report = known.report.as_ref();
         let is_steered = known.is_steered(state.steering_version());
-        let stop = state.stop();
         Some(PartFacts {
             is_ended: end.is_some(),
             needs_statistics: known.needs_offer

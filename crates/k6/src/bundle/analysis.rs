@@ -1,41 +1,14 @@
-//! Static analysis of a module: its imports, environment variables, and changes to builtins.
+//! Static analysis of a module: its imports and environment variables.
 
 use std::collections::BTreeSet;
 
 use oxc::ast::ast::{
     Argument, ArrowFunctionExpression, AssignmentExpression, AwaitExpression, BindingPattern,
-    CallExpression, ComputedMemberExpression, Expression, ForOfStatement, Function, IfStatement,
-    ImportExpression, ImportMeta, MemberExpression, PropertyKey, SpreadElement,
-    StaticMemberExpression, VariableDeclarator,
+    CallExpression, ComputedMemberExpression, Expression, ForOfStatement, Function,
+    ImportExpression, ImportMeta, StaticMemberExpression, VariableDeclarator,
 };
 use oxc::ast_visit::{Visit, walk};
-use oxc::syntax::operator::AssignmentOperator;
 use oxc::syntax::scope::ScopeFlags;
-
-/// The globals whose members scripts replace.
-const BUILTINS: &[&str] = &[
-    "Array",
-    "ArrayBuffer",
-    "BigInt",
-    "Boolean",
-    "Date",
-    "Error",
-    "Function",
-    "JSON",
-    "Map",
-    "Math",
-    "Number",
-    "Object",
-    "Promise",
-    "Reflect",
-    "RegExp",
-    "Set",
-    "String",
-    "Symbol",
-    "Uint8Array",
-    "console",
-    "crypto",
-];
 
 /// The visitor and its findings for one module.
 #[derive(Default)]
@@ -47,17 +20,10 @@ pub(super) struct ModuleAnalysis {
     /// Specifiers that are only resolved at run time, and so may be missing.
     pub(super) optional: BTreeSet<String>,
     pub(super) reads_meta: bool,
-    /// Whether it certainly modifies a builtin, possibly only in an iteration. Workers detect other
-    /// modifications by init code themselves.
-    pub(super) changes_builtins: bool,
-    /// Variables that were declared with a builtin as their value.
-    aliases: BTreeSet<String>,
-    /// Number of accesses to members of builtins so far.
-    builtin_accesses: usize,
-    /// Inside a branch whose condition tests a builtin, as in polyfills.
-    is_guarded: bool,
     pub(super) variables: BTreeSet<String>,
-    pub(super) reads_any_variable: bool,
+    /// How often it accesses members of `__ENV` by name.
+    pub(super) named_accesses: usize,
+    pub(super) writes_variable: bool,
     depth: usize,
 }
 
@@ -65,45 +31,7 @@ fn is_environment(expression: &Expression<'_>) -> bool {
     matches!(expression, Expression::Identifier(name) if name.name == "__ENV")
 }
 
-impl ModuleAnalysis {
-    /// Whether this is a builtin or its prototype.
-    fn is_builtin(&self, expression: &Expression<'_>) -> bool {
-        match expression.get_inner_expression() {
-            Expression::Identifier(name) => {
-                BUILTINS.contains(&name.name.as_str()) || self.aliases.contains(name.name.as_str())
-            }
-            Expression::StaticMemberExpression(member) => {
-                member.property.name == "prototype" && self.is_builtin(&member.object)
-            }
-            _ => false,
-        }
-    }
-}
-
 impl<'a> Visit<'a> for ModuleAnalysis {
-    fn visit_member_expression(&mut self, member: &MemberExpression<'a>) {
-        self.builtin_accesses += usize::from(self.is_builtin(member.object()));
-        walk::walk_member_expression(self, member);
-    }
-
-    fn visit_if_statement(&mut self, statement: &IfStatement<'a>) {
-        let (builtin_accesses, was_guarded) = (self.builtin_accesses, self.is_guarded);
-        self.visit_expression(&statement.test);
-        self.is_guarded |= self.builtin_accesses > builtin_accesses;
-        self.visit_statement(&statement.consequent);
-        statement.alternate.iter().for_each(|branch| self.visit_statement(branch));
-        self.is_guarded = was_guarded;
-    }
-
-    fn visit_assignment_expression(&mut self, assignment: &AssignmentExpression<'a>) {
-        let is_sure = assignment.operator == AssignmentOperator::Assign
-            && !matches!(assignment.right, Expression::LogicalExpression(_))
-            && !self.is_guarded;
-        let target = assignment.left.as_member_expression();
-        self.changes_builtins |= is_sure && target.is_some_and(|it| self.is_builtin(it.object()));
-        walk::walk_assignment_expression(self, assignment);
-    }
-
     fn visit_import_meta(&mut self, _: &ImportMeta) {
         self.reads_meta = true;
     }
@@ -145,63 +73,43 @@ impl<'a> Visit<'a> for ModuleAnalysis {
             self.specifiers.push((what.value.to_string(), what.span.start));
             self.optional.insert(what.value.to_string());
         }
-        let defines = ["defineProperty", "defineProperties", "assign"];
-        if defines.iter().any(|name| call.callee.is_specific_member_access("Object", name)) {
-            let target = call.arguments.first().and_then(Argument::as_expression);
-            self.changes_builtins |=
-                !self.is_guarded && target.is_some_and(|it| self.is_builtin(it));
-        }
-        let mut arguments = call.arguments.iter().filter_map(Argument::as_expression);
-        self.reads_any_variable |= arguments.any(is_environment);
         walk::walk_call_expression(self, call);
     }
 
-    fn visit_spread_element(&mut self, spread: &SpreadElement<'a>) {
-        self.reads_any_variable |= is_environment(&spread.argument);
-        walk::walk_spread_element(self, spread);
+    fn visit_assignment_expression(&mut self, assignment: &AssignmentExpression<'a>) {
+        let target = assignment.left.as_member_expression();
+        self.writes_variable |= target.is_some_and(|it| is_environment(it.object()));
+        walk::walk_assignment_expression(self, assignment);
     }
 
     fn visit_static_member_expression(&mut self, member: &StaticMemberExpression<'a>) {
-        if is_environment(&member.object) {
+        // `__ENV.hasOwnProperty(name)` reads another variable.
+        if is_environment(&member.object) && member.property.name != "hasOwnProperty" {
             self.variables.insert(member.property.name.to_string());
+            self.named_accesses += 1;
         }
         walk::walk_static_member_expression(self, member);
     }
 
     fn visit_computed_member_expression(&mut self, member: &ComputedMemberExpression<'a>) {
-        if is_environment(&member.object) {
-            match &member.expression {
-                Expression::StringLiteral(name) => {
-                    self.variables.insert(name.value.to_string());
-                }
-                _ => self.reads_any_variable = true,
-            }
+        if let Expression::StringLiteral(name) = &member.expression
+            && is_environment(&member.object)
+        {
+            self.variables.insert(name.value.to_string());
+            self.named_accesses += 1;
         }
         walk::walk_computed_member_expression(self, member);
     }
 
     fn visit_variable_declarator(&mut self, declarator: &VariableDeclarator<'a>) {
-        if let (BindingPattern::BindingIdentifier(name), Some(value)) =
-            (&declarator.id, &declarator.init)
+        if let BindingPattern::ObjectPattern(pattern) = &declarator.id
+            && declarator.init.as_ref().is_some_and(is_environment)
         {
-            // Minified code reuses names for other values.
-            match self.is_builtin(value) {
-                true => self.aliases.insert(name.name.to_string()),
-                false => self.aliases.remove(name.name.as_str()),
-            };
-        }
-        if declarator.init.as_ref().is_some_and(is_environment) {
-            match &declarator.id {
-                BindingPattern::ObjectPattern(pattern) => {
-                    for property in &pattern.properties {
-                        if let PropertyKey::StaticIdentifier(name) = &property.key {
-                            self.variables.insert(name.name.to_string());
-                        }
-                    }
-                    self.reads_any_variable |= pattern.rest.is_some();
-                }
-                _ => self.reads_any_variable = true,
-            }
+            let names = pattern.properties.iter().filter_map(|it| it.key.static_name());
+            let names: Vec<String> = names.map(String::from).collect();
+            let has_all = names.len() == pattern.properties.len() && pattern.rest.is_none();
+            self.named_accesses += usize::from(has_all);
+            self.variables.extend(names);
         }
         walk::walk_variable_declarator(self, declarator);
     }

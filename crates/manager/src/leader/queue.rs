@@ -92,6 +92,7 @@ impl Manager {
             allowance: part.tenant.cores_max,
             needs: match self.additions.contains(&part.plan) {
                 _ if !part.stocks.is_empty() => Release::Recovery,
+                _ if plan.scripts.iter().any(|script| script.has_additions) => Release::Recovery,
                 true => Release::Second,
                 false => Release::First,
             },

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Abort, AttemptId, EndStatus, FailureCause, PartId, Time, WorkflowIndex};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Action, Context, Load, Plan, Step, Supply, TestClock};
+use hyperscale_plan::{Action, Context, Load, Plan, ScriptPart, Step, Supply, TestClock};
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, end_publishing};
 
 use super::dispatch::Dispatch;
@@ -51,7 +51,23 @@ impl WorkflowView<'_> {
         let has_started = self.part.started.is_some();
         let runs_anyway =
             has_started && self.planned.after.any_end && !self.planned.after.is_nothing();
-        (*mode >= StopMode::Now || !runs_anyway).then(|| (reason.end_status(), *mode))
+        let own = if self.is_interrupted_by(reason) { StopMode::Now.max(*mode) } else { *mode };
+        (*mode >= StopMode::Now || !runs_anyway).then(|| (reason.end_status(), own))
+    }
+
+    /// As in k6, these stops interrupt `setup()` and the scenarios of a script, and `teardown()`
+    /// runs at once.
+    fn is_interrupted_by(&self, reason: &StopReason) -> bool {
+        let Some(Action::Script(call)) = self.planned.steps.first().map(|it| &it.action) else {
+            return false;
+        };
+        matches!(call.part, ScriptPart::Setup | ScriptPart::Iteration)
+            && match reason {
+                StopReason::Threshold { .. } => true,
+                StopReason::Test { abort, .. } => *abort == Some(Abort::Script),
+                StopReason::Cancelled { .. } => call.is_cut_on_cancel,
+                StopReason::TimedOut | StopReason::Returned => false,
+            }
     }
 
     /// Whether its dependencies have ended and its start delay has passed.

@@ -30,7 +30,7 @@ pub(super) struct Cookie {
     /// Seconds since the Unix epoch; `None` for a cookie that lasts as long as its jar.
     pub(super) expires: Option<i64>,
     is_host_only: bool,
-    is_secure: bool,
+    pub(super) is_secure: bool,
     rules: Rules,
 }
 

@@ -69,6 +69,27 @@ impl Jar {
         pairs
     }
 
+    /// Whether a request to this URL would carry a `Secure` cookie without TLS, as to loopback.
+    #[must_use]
+    pub fn sends_secure_without_tls(&self, url: &str) -> bool {
+        let mut is_sent = false;
+        if url.starts_with("http:")
+            && self.0.borrow().iter().any(|cookie| cookie.is_secure)
+            && let Ok(url) = Url::parse(url)
+        {
+            self.each(Site::new(&url, &[]), |cookie| is_sent |= cookie.is_secure);
+        }
+        is_sent
+    }
+
+    /// Whether it has a cookie whose name or value k6 would not keep.
+    #[must_use]
+    pub fn has_cookie_that_k6_drops(&self) -> bool {
+        let is_dropped =
+            |it: &Cookie| hyperscale_charset::cookie::read(&it.name, &it.value).is_none();
+        self.0.borrow().iter().any(is_dropped)
+    }
+
     /// The value of the cookie of a name that has the longest path, on any site.
     #[must_use]
     pub fn value(&self, name: &str) -> Option<String> {

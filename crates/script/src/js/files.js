@@ -3,8 +3,6 @@
 
 /** @typedef {{ exports?: any }} Module */
 
-/** @type {Record<string, ReturnType<typeof host.library>>} */
-const compiled = Object.create(null);
 /** @type {Record<string, Module>} */
 const shared = Object.assign(Object.create(null), { 'files.js': module });
 
@@ -21,41 +19,22 @@ function resolve(from, relative) {
   return parts.join('/');
 }
 
-/**
- * @param {string} path
- * @param {Module} made
- * @param {(path: string) => any} find
- */
-function run(path, made, find) {
-  (compiled[path] ??= host.library(path))(made, (relative) => find(resolve(path, relative)), host);
-  return made;
+/** @param {string} path */
+function run(path) {
+  // Only whole files are kept: one can fail for lack of memory.
+  const made = {};
+  host.library(path)(made, (relative) => load(resolve(path, relative)), host);
+  shared[path] = made;
 }
 
 /**
- * The exports of a file that all VUs of the realm share.
+ * The exports of a file, which all VUs of the realm share.
  * @param {string} path
  * @returns {any}
  */
 function load(path) {
-  if (!(path in shared)) {
-    // A VU can pause or end within a file, so only whole files are kept, and the first one counts.
-    const made = run(path, {}, load);
-    shared[path] ??= made;
-  }
+  if (!(path in shared)) host.forAllVus(() => run(path));
   return shared[path].exports;
 }
 
-/**
- * A new instance of a library and all its files.
- * @param {string} entry
- * @returns {any}
- */
-function fresh(entry) {
-  /** @type {Record<string, Module>} */
-  const own = {};
-  /** @type {(path: string) => any} */
-  const find = (path) => (own[path] ?? run(path, (own[path] = {}), find)).exports;
-  return find(entry);
-}
-
-module.exports = { load, fresh };
+module.exports = { load };

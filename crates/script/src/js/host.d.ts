@@ -96,8 +96,17 @@ interface CsvRecord {
 }
 
 declare const host: {
-  /** Whether arguments that k6 refuses are refused, although their meaning is plain. */
+  /** Whether the script has k6's dialect. Use `meets()` where a warning would help. */
   readonly followsK6: boolean;
+  /** The call has met a difference of `differences.rs`. Returns whether to do as k6 does, and may warn. */
+  meets(difference: string): boolean;
+
+  // `__ENV`: see `Environment` in `bundle.rs`.
+  readonly guardsEnvironment: boolean;
+  readonly withheld: string[];
+  readonly withheldByPrefix: string[];
+  /** As JSON. */
+  scenarioEnvironment(): string | undefined;
 
   // Requests
   readonly userAgent: string;
@@ -163,15 +172,27 @@ declare const host: {
   failTest(why: string): void;
   /** The levels are debug, info, warning, and error. */
   log(level: 0 | 1 | 2 | 3, text: string): void;
+  /** Unlike the log, this is shown once, and reaches the client and the report. */
+  warn(text: string): void;
+  /** The place in the script that has called, as `file:line:column: `. */
+  caller(): string;
+  /** True on the client, which has no network for init code. A worker then runs that code as VU 0. */
+  leavesToWorkers(): boolean;
   randomSeed(seed: number): void;
 
-  // SharedArray: elements are JSON, and -1 stands for no array.
+  // SharedArray: elements are given as JSON, and -1 stands for no array.
   shared(name: string): number;
   beginBuilding(): boolean;
   endBuilding(): void;
   share(name: string, elements: string[]): number;
   sharedLength(array: number): number;
-  element(array: number, at: number): string;
+  element(array: number, at: number): unknown;
+
+  readonly decoder: {
+    create(label: string, isFatal: boolean, keepsMark: boolean): object;
+    name(decoder: object): string;
+    decode(decoder: object, data: HostBytes, isLast: boolean): string;
+  };
 
   // Data
   bytes(data: HostBytes): ArrayBuffer;
@@ -196,8 +217,15 @@ declare const host: {
     read(text: string, dialect: CsvDialect): CsvRecord[];
     write(fields: string[], quoted: boolean[], dialect: CsvDialect): string;
   };
+  /** Has the client write a file, or warns if it cannot. */
+  saveFile(path: string, content: HostBytes): void;
   /** The file of a module that `library.rs` lists. */
   moduleFile(name: string): string;
+  /**
+   * Calls a function that creates objects for all VUs. It sees none of the VU's globals or changes, and cannot wait.
+   * A VU that changes a property of such an object gets its own copy. Variables and the contents of a `Map` stay shared.
+   */
+  forAllVus<T>(create: () => T): T;
   /** Compiles a file that `library.rs` lists. */
   library(path: string): (module: { exports?: unknown }, require: (file: string) => unknown, host: unknown) => void;
 };

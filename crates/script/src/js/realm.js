@@ -1,7 +1,8 @@
 // What Rust calls in a realm: see `program.rs`.
 'use strict';
+const { enterScenario } = require('./environment.js');
 const { load } = require('./files.js');
-const { my, enter, inInit } = require('./vu.js');
+const { my, enter, strictlyInInit } = require('./vu.js');
 const { pump, reset } = require('./loop.js');
 require('./globals/index.js');
 
@@ -32,6 +33,7 @@ function builtin(name) {
  */
 function call(called, argument, iteration, group, hasLeftovers) {
   const vu = my();
+  if (!vu.runs) enterScenario();
   vu.runs = true;
   vu.group = group;
   if (hasLeftovers) reset();
@@ -39,19 +41,9 @@ function call(called, argument, iteration, group, hasLeftovers) {
   return called(argument);
 }
 
-/**
- * Begins to watch what the VUs share, with these built-in modules.
- * @param {string[]} names
- */
-function watch(names) {
-  const modules = names.map((name) => load(host.moduleFile(name)));
-  const iterators = [[].values(), ''[Symbol.iterator](), new Map().values(), new Set().values()];
-  return require('./builtins.js').watch([globalThis, ...modules, ...iterators.map(Object.getPrototypeOf)]);
-}
-
 /** @type {(name: 'setup' | 'handleSummary', result: unknown) => string | undefined} */
 const resultAsJson = (name, result) => load('results.js')[name](result);
 
-const checkRequire = () => void (host.followsK6 && inInit('require()'));
+const checkRequire = () => strictlyInInit('require()');
 
-module.exports = { builtin, checkRequire, enter, call, pump, watch, resultAsJson };
+module.exports = { builtin, checkRequire, enter, call, pump, resultAsJson };

@@ -17,7 +17,7 @@ const FILE_FIELDS = { Data: 'data', Filename: 'filename', ContentType: 'content_
 function renamed(value, fields) {
   if (Object.keys(value).join() !== Object.values(fields).join()) return value;
   const others = Object.fromEntries(Object.entries(fields).map(([name, own]) => [name, value[own]]));
-  return host.followsK6 ? others : { ...value, ...others };
+  return host.meets('SetupFields') ? others : { ...value, ...others };
 }
 
 /**
@@ -27,7 +27,7 @@ function renamed(value, fields) {
  */
 function replacer(key, value) {
   if (value === undefined) return null;
-  if (host.followsK6 && typeof value === 'number' && !Number.isFinite(value)) {
+  if (typeof value === 'number' && !Number.isFinite(value) && host.meets('SetupNumber')) {
     throw new TypeError(`its result contains ${value}, which JSON does not have`);
   }
   if (typeof value === 'string' && this[key] instanceof Date) return value.replace(/\.?0*Z$/, 'Z');
@@ -45,7 +45,7 @@ function replacer(key, value) {
 function file(content) {
   if (isBytes(content)) return [host.b64encode(content, 'std')];
   if (typeof content === 'string') return content;
-  if (host.followsK6) throw new TypeError('the content of a file must be a string or an ArrayBuffer');
+  if (host.meets('SummaryFile')) throw new TypeError('the content of a file must be a string or an ArrayBuffer');
   return JSON.stringify(content);
 }
 

@@ -25,7 +25,7 @@ const text = (value) => (value === null || value === undefined ? '' : String(val
  */
 function data(value, what) {
   if (typeof value === 'string' || isBytes(value)) return value;
-  if (!host.followsK6 && ['number', 'boolean', 'bigint'].includes(typeof value)) return String(value);
+  if (['number', 'boolean', 'bigint'].includes(typeof value) && !host.meets('NumberAsData')) return String(value);
   const found = value === null ? 'null' : Array.isArray(value) ? 'an array' : typeof value;
   throw new TypeError(`${what} needs a string or an ArrayBuffer, found ${found}`);
 }
@@ -52,7 +52,7 @@ const WARNINGS_MAX = 100;
 function warnOnce(warning) {
   if (warnings.has(warning) || warnings.size >= WARNINGS_MAX) return;
   warnings.add(warning);
-  host.log(2, warning);
+  host.warn(warning);
 }
 
 /**

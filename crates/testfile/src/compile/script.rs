@@ -55,6 +55,7 @@ impl<'n> Compiler<'n> {
         Some(ScriptStep {
             step: step?,
             script: known.index,
+            is_cut_on_cancel: false,
             function,
             argument,
             result: into.and_then(|name| self.local_index(name)),
@@ -78,7 +79,7 @@ impl<'n> Compiler<'n> {
             code.files.into_iter().map(|bytes| self.blob(node.span, bytes)).collect();
         let bundle = self.blob(node.span, code.bundle);
         let index = ScriptIndex(u16::try_from(self.scripts.len()).unwrap_or(u16::MAX));
-        self.scripts.push(Script { bundle, files });
+        self.scripts.push(Script { bundle, files, has_additions: code.has_additions });
         let known = KnownScript { index, functions: code.functions };
         self.known_scripts.insert(path.to_owned(), known.clone());
         Some(known)

@@ -28,6 +28,9 @@ pub(super) struct OwnArgs {
     /// Override a setting that test files have, such as run.datacenters=all; repeatable
     #[arg(long = "set", value_name = "PATH=VALUE")]
     sets: Vec<String>,
+    /// Variable that is not a secret, although its name suggests one; repeatable
+    #[arg(long, value_name = "NAME")]
+    not_secret: Vec<String>,
     /// Number of cores that send load [default: all]
     #[arg(long, value_name = "N", env = "HYPERSCALE_CORES")]
     cores: Option<u32>,
@@ -41,8 +44,10 @@ pub(super) struct OwnArgs {
     engine: PlatformArgs,
 }
 
-pub(super) async fn run(matches: &ArgMatches, settings: Settings) -> Result<Exit, Failure> {
+pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<Exit, Failure> {
     let own = OwnArgs::from_arg_matches(matches).map_err(|error| usage(error.to_string()))?;
+    settings.is_local = own.gate.gate.is_empty() && own.engine.on.is_none();
+    settings.not_secret.clone_from(&own.not_secret);
     let outs = outs::of(&settings).map_err(usage)?;
     // Progress lines would corrupt the other formats, which programs parse.
     let is_text = K6Log::started().is_some_and(|log| log.format == Format::Text);

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::{metric, requests};
 use crate::applications::{Application, PASSWORD};
+use crate::small_cluster::SmallCluster;
 
 const VITALS: [&str; 4] = ["ttfb", "fcp", "lcp", "cls"];
 
@@ -130,6 +131,25 @@ fn the_methods_of_k6_work() {
 
 #[needs("chromium", "node")]
 #[test]
+fn several_vus_have_events_routes_tags_and_matchers_also_on_two_workers() {
+    let world = set_up(World::quiet());
+    let target = world.target();
+    let script = repository("crates/cli/tests/browser/k6-events.js");
+    let (script, url) = (script.to_str().unwrap(), format!("TARGET={}", target.url("")));
+    let cluster = SmallCluster::start(&world, 2);
+
+    let there = ["submit", script, "-e", &url, "--watch", "--gate", &cluster.control.api];
+    let there = world.start(there).end(5 * WITHIN);
+    let here = world.start(["run", script, "-e", &url]).end(5 * WITHIN);
+
+    there.expect(0);
+    assert!(there.stdout.contains("screenshot() writes to `path` only"), "{there}");
+    here.expect(0);
+    assert!(std::fs::read(world.path("shots/3.png")).unwrap().starts_with(b"\x89PNG"));
+}
+
+#[needs("chromium", "node")]
+#[test]
 fn a_browser_reaches_only_allowed_targets_and_no_files() {
     let world = set_up(World::new());
     let (allowed, other) = (world.target(), world.target());
@@ -157,7 +177,7 @@ fn a_browser_reaches_only_allowed_targets_and_no_files() {
             ['option `path`', () => page.context().addInitScript({{ path }})],
             ['not paths', () => page.setInputFiles('[type=file]', path)],
             ['only supported as code', () => page.waitForURL(() => true)],
-            ['Page.route() of k6/browser', async () => page.route('*', () => 1)],
+            ['Page.workers() of k6/browser', async () => page.workers()],
           ]) {{
             const said = await call().then(() => '', String);
             check(said, {{ [words]: () => said.includes(words) }});

@@ -5,6 +5,7 @@ import { CODEC_SNAPPY, Connection, Reader, SCHEMA_TYPE_JSON, SchemaRegistry, Wri
 const [brokers, topic] = [[__ENV.BROKER], 'scripts'];
 const writer = new Writer({ brokers, topic, autoCreateTopic: true, compression: CODEC_SNAPPY });
 const reader = new Reader({ brokers, topic, partition: 1 });
+if (__VU === 0) new Connection({ address: brokers[0] }).listTopics();
 const registry = new SchemaRegistry();
 
 export const options = {

@@ -2,11 +2,14 @@
 'use strict';
 const { setTimeout: sleep } = require('node:timers/promises');
 const { within } = require('./failure.cjs');
+const { RequestTags } = require('./tags.cjs');
 
 /** @typedef {[metric: string, value: number, tags: Record<string, string>]} Sample Times are in seconds. */
 /** @typedef {{ id: unknown, number: number, url: string, latest: Map<string, Sample>, told: Set<string>, isSettled: boolean }} Loaded */
 
-const VITALS = ['TTFB', 'FCP', 'LCP', 'CLS', 'INP'];
+const OF_LIBRARY = ['TTFB', 'FCP', 'LCP', 'CLS', 'INP'];
+/** The library and k6 2 have dropped FID, but scripts still have thresholds on it. */
+const VITALS = [...OF_LIBRARY, 'FID'];
 /** These do not change after their first value. */
 const EARLY = ['TTFB', 'FCP'];
 /** Samples that wait for the next call. Only a page that floods its server has more. */
@@ -20,7 +23,11 @@ const reporter = (library) => `if (window === top && location.protocol.startsWit
   ${library}
   const [id, url] = [performance.timeOrigin, location.href];
   const tell = ({ name, value, rating }) => __hyperscaleVital({ id, url, name, value, rating });
-  for (const name of ${JSON.stringify(VITALS)}) webVitals['on' + name](tell, { reportAllChanges: true, durationThreshold: 16 });
+  for (const name of ${JSON.stringify(OF_LIBRARY)}) webVitals['on' + name](tell, { reportAllChanges: true, durationThreshold: 16 });
+  new PerformanceObserver((entries) => entries.getEntries().forEach(({ processingStart, startTime }) => {
+    const value = processingStart - startTime;
+    tell({ name: 'FID', value, rating: value > 300 ? 'poor' : value > 100 ? 'needs-improvement' : 'good' });
+  })).observe({ type: 'first-input', buffered: true });
 })();`;
 
 let documents = 0;
@@ -31,6 +38,11 @@ class Meter {
   /** @type {Map<any, Loaded>} The document of each page. */
   #documents = new Map();
   #library;
+  /** @type {Set<Promise<unknown>>} */
+  #sizing = new Set();
+  tags = new RequestTags();
+  /** Scripts count the bytes of each request, and steps those of the connections. */
+  isForScript = false;
   /** @type {any} The last response to a navigation. */
   navigation;
   /** @type {Map<number, [number, string, number]> | undefined} For steps: new values of vitals that can still change. */
@@ -66,10 +78,26 @@ class Meter {
    */
   #request(request, status, hasFailed = false) {
     if (!request.url().startsWith('http')) return;
-    const tags = { url: request.url(), method: request.method(), status: String(status) };
+    const tags = this.tags.ofResponse(request, status);
+    if (this.isForScript && status) this.#measure(request, tags);
     const { requestStart, responseEnd } = request.timing();
     if (status && responseEnd >= 0) this.#add(['browser_http_req_duration', Math.max(0, responseEnd - Math.max(0, requestStart)) / 1e3, tags]);
     this.#add(['browser_http_req_failed', Number(hasFailed || status >= 400), tags]);
+  }
+
+  /**
+   * @param {any} request
+   * @param {Record<string, string>} tags
+   */
+  #measure(request, tags) {
+    /** @param {Record<string, number>} sizes */
+    const add = ({ requestHeadersSize, requestBodySize, responseHeadersSize, responseBodySize }) => {
+      this.#add(['browser_data_sent', requestHeadersSize + requestBodySize, this.tags.ofRequest(request)]);
+      this.#add(['browser_data_received', responseHeadersSize + Math.max(0, responseBodySize), tags]);
+    };
+    // A page that has closed meanwhile no longer knows them.
+    const sizing = request.sizes().then(add, () => {}).finally(() => this.#sizing.delete(sizing));
+    this.#sizing.add(sizing);
   }
 
   /**
@@ -77,14 +105,14 @@ class Meter {
    * @param {any} vital Any script of the page can send one.
    */
   #vital(page, { id, url, name, value, rating }) {
-    if (!VITALS.includes(name) || !Number.isFinite(value) || value < 0) return;
+    if (!(this.isForScript ? VITALS : OF_LIBRARY).includes(name) || !Number.isFinite(value) || value < 0) return;
     let loaded = this.#documents.get(page);
     if (!loaded || loaded.id !== id) {
       if (loaded) this.#tell(loaded, VITALS);
       loaded = { id, number: ++documents, url: String(url), latest: new Map(), told: new Set(), isSettled: false };
       this.#documents.set(page, loaded);
     }
-    const tags = { url: loaded.url, rating: String(rating) };
+    const tags = { url: loaded.url, name: loaded.url, rating: String(rating) };
     const [metric, amount] = [`browser_web_vital_${name.toLowerCase()}`, name === 'CLS' ? value : value / 1e3];
     loaded.latest.set(name, [metric, amount, tags]);
     if (!this.changes || EARLY.includes(name)) return;
@@ -118,6 +146,7 @@ class Meter {
       return loaded && (loaded.isSettled || (loaded.latest.has('LCP') && loaded.latest.has('CLS')));
     };
     await within(PAINT_MS, page.evaluate(IDLE));
+    await within(PAINT_MS, Promise.all(this.#sizing));
     while (!isKnown() && !page.isClosed() && performance.now() < end) await sleep(20);
     const loaded = this.#documents.get(page);
     if (loaded) loaded.isSettled = true;

@@ -23,20 +23,20 @@ const WITH_TEXT = words('fill type press pressSequentially insertText');
 const NAVIGATIONS = words('goto reload goBack goForward waitForNavigation');
 const METHODS = new Set([...WITH_CODE, ...WITH_DATA, ...NAVIGATIONS, ...words(`$ $$ allHeaders allInnerTexts
   allTextContents blur body boundingBox bringToFront check childFrames clear clearCookies clearPermissions click close
-  content contentFrame context cookies count dblclick dispose down dragTo emulateMedia fill focus frame frames
+  content contentFrame context cookies count dblclick dispose down dragTo emulateMedia failure fill focus frame frames
   getAttribute getProperty grantPermissions headerValue headerValues headers headersArray hover innerHTML innerText
   inputValue insertText isChecked isClosed isDetached isDisabled isEditable isEnabled isHidden isNavigationRequest
-  isVisible json jsonValue mainFrame method move name newPage ok opener ownerFrame page pages parentFrame postData press
+  isVisible json jsonValue mainFrame method move name newPage ok opener ownerFrame page pages parentFrame postData postDataBuffer press
   pressSequentially request resourceType response screenshot scrollIntoViewIfNeeded securityDetails selectText serverAddr
   setChecked setContent setDefaultNavigationTimeout setDefaultTimeout setGeolocation setInputFiles setOffline
-  setViewportSize status statusText tap text textContent timing title type uncheck up url viewportSize waitFor
+  setViewportSize status statusText tap text textContent timing title type uncheck unroute unrouteAll up url viewportSize waitFor
   waitForElementState waitForEvent waitForLoadState waitForRequest waitForResponse waitForSelector waitForURL wheel`)]);
 const OPTIONS = words(`accuracy button bypassCSP checked clickCount clip colorScheme content delay deviceScaleFactor
   disabled exact expanded extraHTTPHeaders force fullPage geolocation has hasNot hasNotText hasText hasTouch height
   httpCredentials ignoreHTTPSErrors includeHidden isMobile javaScriptEnabled latitude level locale longitude media
   modifiers name noWaitAfter offline omitBackground origin permissions position pressed quality reducedMotion referer
   screen selected state steps strict timeout timezoneId trial type url userAgent viewport visible waitUntil width`);
-const KINDS = words('BrowserContext Page Frame ElementHandle JSHandle Request Response');
+const KINDS = words('BrowserContext Page Frame ElementHandle JSHandle Request Response Route');
 /** Marks what JSON does not have. */
 const TAG = '__hyperscale';
 const OBJECTS_MAX = 100_000;
@@ -59,6 +59,7 @@ function decode(visit, value) {
   switch (value[TAG]) {
     case undefined: return mapped(value, (item) => decode(visit, item));
     case 'undefined': return undefined;
+    case 'bytes': return value.text;
     case 'regexp': return new RegExp(value.source, value.flags);
     case 'place': return find(visit, value);
     default: throw new Error('a function is only supported as code for the page');
@@ -112,10 +113,44 @@ async function emulate(page, command, values) {
   await session.send(command, values);
 }
 
+/**
+ * As in k6, pages do not learn that the browser is headless.
+ * @type {(visit: Visit, options?: { userAgent?: string }) => Promise<any>}
+ */
+function newContext(visit, options) {
+  const version = `${visit.means.browser.version().split('.')[0]}.0.0.0`;
+  const usual = `Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/${version} Safari/537.36`;
+  visit.meter.isForScript = true;
+  return visit.newContext({ ...options, userAgent: options?.userAgent ?? usual });
+}
+
+/** @type {(context: any, visit: Visit) => Promise<any>} */
+async function newPage(context, visit) {
+  const page = await context.newPage();
+  await visit.meter.tags.watch(page);
+  return page;
+}
+
+/**
+ * The options of a route's method. Bytes stay bytes.
+ * @type {(visit: Visit, given: any, known: string[]) => any}
+ */
+function ofRoute(visit, given, known) {
+  const options = decode(visit, given) ?? {};
+  const unknown = Object.keys(options).find((key) => !known.includes(key));
+  if (unknown) throw new Error(`the option \`${unknown}\` of a route is not supported`);
+  for (const key of ['body', 'postData']) if (given?.[key]?.[TAG] === 'bytes') options[key] = Buffer.from(options[key], 'base64');
+  return options;
+}
+
+/** Runs in the page. */
+const VISIBLE_SHARE = 'new Promise((go) => new IntersectionObserver(([it], self) => (self.disconnect(), go(it.intersectionRatio))).observe(element))';
+
 /** @type {Record<string, (visit: Visit, values: any[]) => unknown>} */
 const OF_BROWSER = {
-  newContext: (visit, [options]) => visit.newContext(options),
-  newPage: async (visit, [options]) => (await visit.newContext(options)).newPage(),
+  newContext: (visit, [options]) => newContext(visit, options),
+  newPage: async (visit, [options]) => newPage(await newContext(visit, options), visit),
+  events: (visit) => visit.events.wait(),
   context: (visit) => visit.contexts.at(-1) ?? null,
   version: (visit) => visit.means.browser.version(),
   device: (visit, [name]) => Object.hasOwn(visit.means.devices, name) ? { ...visit.means.devices[name], defaultBrowserType: undefined } : undefined,
@@ -123,13 +158,27 @@ const OF_BROWSER = {
 
 /** @type {Record<string, (target: any, values: any[], visit: Visit) => unknown>} Those that Playwright lacks, or that could name a file. */
 const SPECIAL = {
+  newPage: (context, _, visit) => newPage(context, visit),
+  on: (page, [name, handler], visit) => visit.events.listen(page, name, handler),
+  async route(page, [url, handler], visit) {
+    await page.route(decode(visit, url), (/** @type {any} */ route) => visit.events.add(handler, route));
+  },
+  abort: (route, [reason], visit) => route.abort(decode(visit, reason)),
+  continue: (route, [options], visit) => route.continue(ofRoute(visit, options, ['url', 'method', 'headers', 'postData'])),
+  fulfill: (route, [options], visit) => route.fulfill(ofRoute(visit, options, ['status', 'headers', 'contentType', 'body'])),
+  async isInViewport(locator, [options], visit) {
+    const { ratio = 0, timeout } = decode(visit, options) ?? {};
+    const code = Object.assign(() => {}, { toString: () => `(element) => ${VISIBLE_SHARE}` });
+    const share = await locator.evaluate(code, undefined, { timeout });
+    return share > 0 && share >= ratio;
+  },
   throttleCPU: (page, [{ rate }]) => emulate(page, 'Emulation.setCPUThrottlingRate', { rate }),
   throttleNetwork: (page, [{ latency = 0, download = -1, upload = -1 }]) =>
     emulate(page, 'Network.emulateNetworkConditions', { offline: false, latency, downloadThroughput: download, uploadThroughput: upload }),
   goto: (page, [url, ...rest], visit) => navigate(page, url, checked(visit, 'goto', rest)[0]),
   setInputFiles(target, values, visit) {
     const selector = ['Page', 'Frame'].includes(target._type) ? [String(values.shift())] : [];
-    const files = [values.shift()].flat().map(({ name, mimeType, buffer }) => {
+    const files = [decode(visit, values.shift())].flat().map(({ name, mimeType, buffer }) => {
       if (typeof buffer !== 'string') throw new Error('setInputFiles() takes { name, mimeType, buffer }, not paths');
       return { name, mimeType, buffer: Buffer.from(buffer, 'base64') };
     });
@@ -158,7 +207,11 @@ async function operate(visit, { name, values, title, ...place }) {
     await Promise.all((target?.pages?.() ?? (page ? [page] : [])).map((/** @type {any} */ it) => visit.meter.settle(it)));
   }
   const start = performance.now();
-  let result, failed, hasThrown = false;
+  /** @type {any} */
+  let result;
+  /** @type {any} */
+  let failed;
+  let hasThrown = false;
   try {
     result = await invoke(visit, target, name, values);
     failed = NAVIGATIONS.has(name) && result ? badStatus(result) : undefined;
@@ -168,13 +221,15 @@ async function operate(visit, { name, values, title, ...place }) {
     const { navigation } = visit.meter;
     if (navigation && failed.error.includes('HTTP_RESPONSE_CODE')) failed = badStatus(navigation) ?? failed;
   }
+  const us = (performance.now() - start) * 1e3;
+  const body = () => ({ value: encode(visit, result), samples: failed ? [] : visit.meter.take(), events: encode(visit, visit.events.take()) });
   return {
     ...failed,
-    us: (performance.now() - start) * 1e3,
+    us,
     is_whole: !hasThrown,
     status: result?._type === 'Response' && !isPlain(result) ? result.status() : undefined,
     screenshot: failed && title ? await screenshot(page, failed, name === 'goto' ? name : title) : undefined,
-    body: hasThrown ? undefined : { value: encode(visit, result), samples: failed ? [] : visit.meter.take() },
+    body: hasThrown ? undefined : body(),
   };
 }
 

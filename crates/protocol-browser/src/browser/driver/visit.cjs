@@ -1,5 +1,6 @@
 // What one iteration of a VU has of the browser.
 'use strict';
+const { Events } = require('./events.cjs');
 const { within } = require('./failure.cjs');
 const { Meter } = require('./meter.cjs');
 
@@ -12,6 +13,7 @@ class Visit {
   contexts = [];
   /** @type {Map<number, any>} The objects that a script has, by number. */
   objects = new Map();
+  events = new Events();
   /** @type {any} The page of steps. */
   page;
   /** @type {Promise<unknown>} The last step, which may go on after Hyperscale has given it up. */

@@ -192,6 +192,7 @@ fn as_script(plan: &mut Plan) {
     plan.workflows[1].steps[0].action = Action::Script(Box::new(ScriptStep {
         step: StepIndex(2),
         script: ScriptIndex(0),
+        is_cut_on_cancel: false,
         function: "default".to_owned(),
         argument: None,
         result: None,

@@ -12,8 +12,8 @@ require('./amounts.js');
 require('./contents.js');
 require('./functions.js');
 
-/** @type {Set<Function>} */
-const plugins = new Set();
+/** @type {Function[]} Unlike a `Set`, an array is copied for each VU that changes it. */
+const plugins = [];
 
 const chai = {
   // The version that scripts and plug-ins find in k6chaijs.
@@ -33,8 +33,9 @@ const chai = {
    * @returns {object}
    */
   use(plugin) {
-    if (!plugins.has(plugin)) plugin(chai, util);
-    plugins.add(plugin);
+    if (plugins.includes(plugin)) return chai;
+    plugin(chai, util);
+    plugins.push(plugin);
     return chai;
   },
 };

@@ -1,11 +1,15 @@
 // The library `k6-testing`, and the older `expect`. A failure ends the whole test; a soft one marks it as failed.
 'use strict';
 const execution = require('../k6/execution.js');
+const { addTimer } = require('../loop.js');
+const { BROWSER_MATCHERS, look } = require('./testing/browser.js');
 const { FunkBrokenChainException, describe } = require('./testing/chain.js');
 const { MATCHERS } = require('./testing/matchers.js');
 
 /**
  * @typedef {object} Config
+ * @property {number} timeout Milliseconds for which a matcher of the browser is repeated.
+ * @property {number} interval
  * @property {boolean} soft
  * @property {string} softMode `fail` or `throw`.
  * @property {typeof assert} assertFn
@@ -49,6 +53,13 @@ class Expectation {
       };
       Object.defineProperty(this.prototype, name, { value, writable: true, configurable: true });
     }
+    for (const [name, { values }] of Object.entries(BROWSER_MATCHERS)) {
+      /** @type {(this: Expectation, ...given: any[]) => Promise<void>} */
+      const value = function (...given) {
+        return this.#await(name, given.slice(0, values), { ...this.#config, ...given[values] });
+      };
+      Object.defineProperty(this.prototype, name, { value, writable: true, configurable: true });
+    }
   }
 
   /**
@@ -68,16 +79,36 @@ class Expectation {
   }
 
   /**
+   * Repeats a matcher of the browser until it passes, or its time is over.
+   * @param {string} name
+   * @param {unknown[]} expected
+   * @param {Config} options
+   */
+  async #await(name, expected, options) {
+    const end = host.time() + options.timeout;
+    for (;;) {
+      const seen = await look(name, this.#value, options, expected);
+      const holds = seen?.holds ?? this.#isNegated;
+      if (holds !== this.#isNegated || host.time() + options.interval > end) {
+        const subject = !seen ? 'a locator with no element' : typeof seen.found === 'boolean' ? 'the element' : shown(seen.found);
+        return this.#judge(holds, BROWSER_MATCHERS[name].words, expected, subject);
+      }
+      await new Promise((resolve) => addTimer(resolve, options.interval, 0));
+    }
+  }
+
+  /**
    * @param {boolean} holds
    * @param {string} words
    * @param {unknown[]} expected
+   * @param {string} [subject]
    */
-  #judge(holds, words, expected) {
+  #judge(holds, words, expected, subject) {
     const { assertFn, soft, softMode } = this.#config;
     const passed = holds !== this.#isNegated;
     if (passed && assertFn === assert) return; // Messages are slow to make.
     const claim = `${this.#isNegated ? 'not ' : ''}${words} ${expected.map(shown).join(', ')}`.trimEnd();
-    assertFn(passed, `${this.#title ? `${this.#title}: ` : ''}expected ${shown(this.#value)} ${claim}`, soft, softMode);
+    assertFn(passed, `${this.#title ? `${this.#title}: ` : ''}expected ${subject ?? shown(this.#value)} ${claim}`, soft, softMode);
   }
 }
 

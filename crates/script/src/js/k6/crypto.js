@@ -4,10 +4,10 @@ const { data, text } = require('../values.js');
 
 const ALGORITHMS = ['md4', 'md5', 'sha1', 'sha256', 'sha384', 'sha512', 'sha512_224', 'sha512_256', 'ripemd160'];
 
-const DEFAULT_OUTPUT = host.followsK6 ? '' : 'hex';
+const defaultOutput = () => (host.meets('HashEncoding') ? '' : 'hex');
 
 /** @type {(algorithm: string, key: HostBytes, input: HostBytes, output: unknown) => string | ArrayBuffer} */
-const digest = (algorithm, key, input, output) => host.hash(algorithm, key, input, text(output) || DEFAULT_OUTPUT);
+const digest = (algorithm, key, input, output) => host.hash(algorithm, key, input, text(output) || defaultOutput());
 
 /**
  * @param {unknown} name

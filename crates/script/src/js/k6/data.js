@@ -3,6 +3,9 @@
 const { inInit } = require('../vu.js');
 const { isAsync } = require('../values.js');
 
+// That of the script could write line breaks, which separate the elements.
+const { stringify } = JSON;
+
 /** @type {(value: any) => any} */
 const frozen = (value) => {
   if (value !== null && typeof value === 'object') {
@@ -29,7 +32,7 @@ function shared(name, make) {
     if ((id = host.shared(name)) >= 0) return id; // Another core has just finished it.
     const values = make();
     if (!Array.isArray(values)) throw new TypeError('the function of a SharedArray must return an array');
-    return host.share(name, Array.from(values, (value) => JSON.stringify(value) ?? 'null'));
+    return host.share(name, Array.from(values, (value) => stringify(value) ?? 'null'));
   } finally {
     host.endBuilding();
   }
@@ -47,11 +50,11 @@ function view(id) {
     return Number.isInteger(index) && index >= 0 && index < length ? index : -1;
   };
   /** @param {number} index */
-  const element = (index) => frozen(JSON.parse(host.element(id, index)));
+  const element = (index) => frozen(host.element(id, index));
   return new Proxy([], {
     get(target, key) {
       if (key === 'length') return length;
-      if (key === 'sort' && host.followsK6 && length > 0) return readOnly; // Also if nothing would move.
+      if (key === 'sort' && length > 0 && host.meets('SortedSharedArray')) return readOnly;
       const index = at(key);
       return index < 0 ? Reflect.get(target, key) : element(index);
     },

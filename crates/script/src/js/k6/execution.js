@@ -43,13 +43,15 @@ const METADATA = {
  */
 function live(getters, check) {
   /** @param {() => unknown} get */
-  const checked = (get) => (check && host.followsK6 ? () => (check(), get()) : get);
+  const checked = (get) => (check ? () => (check(), get()) : get);
   const fields = Object.entries(getters).map(([name, get]) => [name, { enumerable: true, get: checked(get) }]);
   return /** @type {any} */ (Object.defineProperties({}, Object.fromEntries(fields)));
 }
 
 function inScenario() {
-  if (!my().runs || host.place.vu() === 0) throw new Error('exec.scenario is only available in an iteration');
+  if ((!my().runs || host.place.vu() === 0) && host.meets('ScenarioContext')) {
+    throw new Error('exec.scenario is only available in an iteration');
+  }
 }
 
 const scenario = live({
@@ -81,11 +83,23 @@ const vu = live({
 const abort = (why) => host.abort(why === undefined ? 'test aborted' : `test aborted: ${why}`);
 /** @type {(why?: unknown) => void} */
 const fail = (why) => host.failTest(why === undefined ? '' : String(why));
+
+function shownOptions() {
+  const options = JSON.parse(host.options());
+  for (const name of host.followsK6 ? [] : ['vus', 'iterations', 'duration', 'stages']) {
+    let value = options[name];
+    if (value === null || value === undefined) continue;
+    const get = () => (host.meets('ShownOptions'), value);
+    Object.defineProperty(options, name, { get, set(other) { value = other; } });
+  }
+  return options;
+}
+
 const test = live({
   abort: () => abort,
   fail: () => fail,
   // The init code does not see the final ones.
-  options: () => (my().runs ? (my().options ??= JSON.parse(host.options())) : JSON.parse(host.options())),
+  options: () => (my().runs ? (my().options ??= shownOptions()) : shownOptions()),
 });
 
 module.exports = { instance, scenario, test, vu };

@@ -12,11 +12,14 @@ const { isBytes } = require('../values.js');
  * @property {{ cookies?: HostJar }} [jar]
  */
 
-/** @type {Record<string, number>} */
-const ids = {};
+/** @type {Map<string, number>} */
+const ids = new Map();
 /** @type {(name: string, isTime: boolean, value: number, tags: HostTags) => void} */
-const record = (name, isTime, value, tags) =>
-  host.record((ids[name] ??= host.metric(name, isTime ? 3 : 0, isTime)), value, tags);
+const record = (name, isTime, value, tags) => {
+  const id = ids.get(name) ?? host.metric(name, isTime ? 3 : 0, isTime);
+  ids.set(name, id);
+  host.record(id, value, tags);
+};
 
 class Connection {
   id = nextId();

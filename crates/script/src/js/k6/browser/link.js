@@ -43,7 +43,7 @@ function encode(value) {
   if (typeof value !== 'object' || value === null || typeof value.toJSON === 'function') return value;
   if (value instanceof Remote) return { [TAG]: 'place', path: [], ...placeOf(value) };
   if (value instanceof RegExp) return { [TAG]: 'regexp', source: value.source, flags: value.flags };
-  if (value instanceof ArrayBuffer) return host.b64encode(value, 'std');
+  if (value instanceof ArrayBuffer) return { [TAG]: 'bytes', text: host.b64encode(value, 'std') };
   return Array.isArray(value) ? value.map(encode) : mapped(value, encode);
 }
 
@@ -63,19 +63,18 @@ function record(name, value, tags) {
   host.record(host.metric(name, kind, isTime), isTime ? value * 1e3 : value, tags);
 }
 
-/** @type {(answer: HostAnswer, group: string) => any} */
-function bodyOf({ error, body, values = [] }, group) {
-  for (const [name, value] of values) record(name, value, { group });
+/** @type {(answer: HostAnswer) => any} */
+function bodyOf({ error, body }) {
   // A page with the status of an error counts as a failure, but has a body if it was loaded.
   if (typeof body !== 'string' || body === '') throw new Error(error);
   return JSON.parse(body);
 }
 
-/** @type {(group: string) => number} As in k6, a browser that does not start ends the test. */
-function begin(group) {
+/** @type {() => number} As in k6, a browser that does not start ends the test. */
+function begin() {
   const answer = host.call({ protocol: 'browser', keys: { begin: true }, timeout: TIMEOUT_MS });
   if (answer.error) host.abort(`test aborted: ${answer.error}`);
-  return bodyOf(answer, group);
+  return bodyOf(answer);
 }
 
 /**
@@ -88,7 +87,7 @@ function begin(group) {
 function prepare({ owner, object, path = [] }, name, values, subject) {
   inRun('k6/browser');
   const { group } = my();
-  const known = owner ?? begin(group);
+  const known = owner ?? begin();
   const title = subject === undefined ? undefined : `${name} ${subject}`;
   const operation = { object, path, name, values: values.map(encode), title };
   const timeout = TIMEOUT_MS + (Number(values.at(-1)?.timeout) || 0);
@@ -96,8 +95,13 @@ function prepare({ owner, object, path = [] }, name, values, subject) {
     call: { protocol: 'browser', keys: { call: title && name, to: subject || undefined, owner: known, operation }, timeout },
     /** @param {HostAnswer} answer */
     result(answer) {
-      const { value, samples } = bodyOf(answer, group);
-      for (const [metric, amount, tags] of samples) record(metric, amount, { group, ...tags });
+      const { value, samples, events } = bodyOf(answer);
+      const { browser } = my();
+      for (const [metric, amount, tags] of samples) {
+        browser?.taggers.forEach((tag) => tag(tags));
+        record(metric, amount, { group, ...tags });
+      }
+      browser?.dispatch(decode(known, events));
       return decode(known, value);
     },
   };
@@ -106,7 +110,9 @@ function prepare({ owner, object, path = [] }, name, values, subject) {
 /** @type {(...all: Parameters<typeof prepare>) => Promise<any>} */
 async function ask(...all) {
   const { call, result } = prepare(...all);
-  return result(await promised((id) => host.start(id, call)));
+  const answer = promised((id) => host.start(id, call));
+  my().browser?.poll();
+  return result(await answer);
 }
 
 /** @type {(...all: Parameters<typeof prepare>) => any} For what k6 answers without a promise. */

@@ -2,6 +2,7 @@
 'use strict';
 const { addTimer } = require('../../loop.js');
 const { my } = require('../../vu.js');
+const { on, route } = require('./events.js');
 const { Remote, classes, placeOf, encode, ask, now, define, refuse } = require('./link.js');
 
 /** What waits for an element. */
@@ -22,10 +23,19 @@ class Device extends Remote {}
 class Frame extends Remote {
   /** @param {number} ms */
   waitForTimeout(ms) {
+    my().browser?.poll();
     return new Promise((resolve) => addTimer(resolve, Number(ms) || 0, 0));
   }
 }
 class Page extends Frame {
+  /** @type {(event: string, handler: (value: any) => unknown) => void} */
+  on(event, handler) {
+    on(this, event, handler);
+  }
+  /** @type {(url: unknown, handler: unknown) => Promise<void>} */
+  route(url, handler) {
+    return route(this, url, handler);
+  }
   get keyboard() {
     return new Device(further(this, 'keyboard', []));
   }
@@ -45,7 +55,8 @@ class JSHandle extends Remote {
 class ElementHandle extends JSHandle {}
 class Request extends Remote {}
 class Response extends Remote {}
-Object.assign(classes, { BrowserContext, Page, Frame, JSHandle, ElementHandle, Request, Response });
+class Route extends Remote {}
+Object.assign(classes, { BrowserContext, Page, Frame, JSHandle, ElementHandle, Request, Response, Route });
 
 /** @type {(self: Remote, name: string, values: unknown[]) => import('./link.js').Place} */
 function further(self, name, values) {
@@ -85,13 +96,11 @@ const KINDS = {
     const polling = typeof options?.polling === 'number' ? options.polling : undefined;
     return ask(placeOf(self), name, [spreading(code), values, { timeout: options?.timeout, polling }], '');
   },
-  screenshot(self, name, [options]) {
+  async screenshot(self, name, [options]) {
     const { path, ...rest } = options ?? {};
-    if (path && !my().hasScreenshotPath) {
-      my().hasScreenshotPath = true;
-      /** @type {any} */ (globalThis).console.warn('screenshot() returns its image, but does not write it to `path`');
-    }
-    return ask(placeOf(self), name, [/\.jpe?g$/i.test(path ?? '') ? { type: 'jpeg', ...rest } : rest]);
+    const image = await ask(placeOf(self), name, [/\.jpe?g$/i.test(path ?? '') ? { type: 'jpeg', ...rest } : rest]);
+    if (path) host.saveFile(String(path), image);
+    return image;
   },
 };
 
@@ -108,14 +117,14 @@ const METHODS = [
   }],
   [Page, {
     request: 'goBack goForward reload waitForEvent waitForRequest waitForResponse',
-    promise: 'bringToFront close emulateMedia opener setExtraHTTPHeaders setViewportSize throttleCPU throttleNetwork',
+    promise: 'bringToFront close emulateMedia opener setExtraHTTPHeaders setViewportSize throttleCPU throttleNetwork unroute unrouteAll',
     value: 'context frames isClosed mainFrame setDefaultNavigationTimeout setDefaultTimeout viewportSize',
     screenshot: 'screenshot',
-    lacks: 'emulateVisionDeficiency on route unroute unrouteAll workers',
+    lacks: 'emulateVisionDeficiency workers',
   }],
   [Locator, {
     request: `${OF_ELEMENTS} blur clear dragTo pressSequentially scrollIntoViewIfNeeded selectText waitFor`,
-    promise: 'allInnerTexts allTextContents boundingBox count isHidden isVisible',
+    promise: 'allInnerTexts allTextContents boundingBox count isHidden isInViewport isVisible',
     code: `${CODE} evaluateAll`,
     locator: `${FINDERS} and contentFrame filter first last nth or`,
     screenshot: 'screenshot',
@@ -135,9 +144,10 @@ const METHODS = [
   }],
   [Request, {
     promise: 'allHeaders headerValue headersArray response',
-    value: 'frame headers isNavigationRequest method postData resourceType timing url',
-    lacks: 'postDataBuffer size',
+    value: 'failure frame headers isNavigationRequest method postData postDataBuffer resourceType timing url',
+    lacks: 'size',
   }],
+  [Route, { promise: 'abort continue fulfill', value: 'request' }],
   [Response, {
     promise: 'allHeaders body headerValue headerValues headersArray json securityDetails serverAddr text',
     value: 'frame headers ok request status statusText url',

@@ -1,6 +1,6 @@
 // The module `k6/experimental/csv`.
 'use strict';
-const { inInit, my } = require('../../vu.js');
+const { strictlyInInit, my } = require('../../vu.js');
 const { SharedArray } = require('../data.js');
 const { CsvReader } = require('./csv-reader.js');
 const { cursorOf } = require('./file.js');
@@ -82,7 +82,7 @@ class Parser {
    * @param {Options | null} [options]
    */
   constructor(file, options) {
-    if (host.followsK6) inInit('creating a CSV parser');
+    strictlyInInit('creating a CSV parser');
     this.#next = recordsOf(file, options ?? {});
   }
 

@@ -11,7 +11,7 @@ const failure = (name, message) => Object.assign(new Error(message), { name });
 
 /** @param {unknown} given */
 async function open(given) {
-  if (my().runs && host.followsK6) throw failure('ForbiddenError', 'open() is only available in the init context');
+  if (my().runs && host.meets('InitContext')) throw failure('ForbiddenError', 'open() is only available in the init context');
   const path = String(given ?? '');
   if (path === '') throw new TypeError('open() needs a path');
   try {

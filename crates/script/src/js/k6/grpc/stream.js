@@ -45,7 +45,7 @@ class Stream {
   on(event, work) {
     if (typeof work !== 'function') throw new TypeError(`on("${event}") needs a function to call`);
     if (!this.#listeners[event]?.push(work))
-      host.log(2, `a gRPC stream has no event "${event}": use data, error, or end`);
+      host.warn(`a gRPC stream has no event "${event}": use data, error, or end`);
   }
 
   /** @param {unknown} message */

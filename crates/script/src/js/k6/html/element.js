@@ -154,17 +154,19 @@ let readersByTag;
 
 /** @param {string} tag */
 function typeOf(tag) {
-  if (!readersByTag) {
+  readersByTag ??= host.forAllVus(() => {
     const { BY_TAG, FOR_ALL } = require('./types/index.js');
     Element.define(Element, FOR_ALL);
-    readersByTag = BY_TAG;
-  }
+    return BY_TAG;
+  });
   const readers = readersByTag.get(tag);
   if (!readers) return Element;
-  const Type = class extends Element {};
-  Element.define(Type, readers);
-  typesByTag.set(tag, Type);
-  return Type;
+  return host.forAllVus(() => {
+    const Type = class extends Element {};
+    Element.define(Type, readers);
+    typesByTag.set(tag, Type);
+    return Type;
+  });
 }
 
 /**

@@ -127,6 +127,11 @@ class Selection {
   }
 
   /** @param {unknown} by */
+  single(by) {
+    return this.find(by).first();
+  }
+
+  /** @param {unknown} by */
   add(by) {
     const [page, ids] = Selection.#partsOf(typeof by === 'string' ? this.#like([ROOT]).find(by) : by);
     if (page !== this.#page) throw new Error('add() cannot combine two documents: call html() only once');

@@ -21,10 +21,10 @@ class FileData {
  * @param {unknown} [type]
  */
 function file(content, filename = Date.now() * 1e6, type = 'application/octet-stream') {
-  if (host.followsK6 && ArrayBuffer.isView(content)) {
+  if (ArrayBuffer.isView(content) && host.meets('ViewAsFile')) {
     throw new TypeError('http.file() needs a string or an ArrayBuffer, found a view of one');
   }
-  if (host.followsK6 && arguments.length > 2) type = arguments[2];
+  if (arguments.length > 2 && arguments[2] === undefined && host.meets('UndefinedFileType')) type = undefined;
   return new FileData(data(content, 'http.file()'), text(filename), text(type));
 }
 
@@ -106,7 +106,9 @@ function multipart(fields) {
 function bodyOf(body) {
   if (body === null || body === undefined) return {};
   if (typeof body === 'string' || isBytes(body)) return { content: body };
-  if (typeof body !== 'object' && typeof body !== 'function' && !host.followsK6) return { content: String(body) };
+  if (typeof body !== 'object' && typeof body !== 'function' && !host.meets('NumberAsData')) {
+    return { content: String(body) };
+  }
   if (body instanceof FileData) {
     return { mistake: 'http.file() is a field of a form; pass { name: file }, or file.data' };
   }

@@ -46,7 +46,7 @@ function prepared(method, target, body, params) {
   // What `setup()` returns is a copy without its class.
   const named = target !== null && typeof target === 'object' && 'url' in target ? target : undefined;
   const url = named ? named.url : target;
-  const lacksUrl = host.followsK6 && typeof url !== 'string';
+  const lacksUrl = typeof url !== 'string' && host.meets('InvalidUrl');
   const { content, type, mistake } = bodyOf(body);
   return [text(method) || 'GET', String(url), content, params, { type, name: named?.name, mistake, lacksUrl }];
 }
@@ -106,7 +106,8 @@ function expectedStatuses(...statuses) {
 }
 
 /** @param {any} [callback] */
-function setResponseCallback(callback = host.followsK6 ? undefined : null) {
+function setResponseCallback(callback) {
+  if (callback === undefined && (arguments.length === 0 || !host.meets('EmptyParameter'))) callback = null;
   if (callback !== null && !Array.isArray(callback?.ranges)) {
     throw new TypeError('setResponseCallback() needs what http.expectedStatuses() returns, or null');
   }

@@ -18,7 +18,7 @@ function attributesOf(options) {
   if (path) cookie += `; Path=${path}`;
   if (expires) {
     const date = new Date(expires);
-    if (Number.isNaN(date.getTime()) || (host.followsK6 && !RFC_1123.test(expires))) {
+    if (Number.isNaN(date.getTime()) || (!RFC_1123.test(expires) && host.meets('CookieDate'))) {
       throw new Error(`invalid "expires" of a cookie: expected a date as from toUTCString(), found "${expires}"`);
     }
     cookie += `; Expires=${date.toUTCString()}`;
@@ -36,8 +36,9 @@ function attributesOf(options) {
  * @param {string} name
  */
 function remove(jar, url, name) {
-  if (host.followsK6) host.setCookie(jar, url, name, '', '; Max-Age=0');
-  else host.removeCookie(jar, url, name);
+  host.setCookie(jar, url, name, '', '; Max-Age=0');
+  const isLeft = host.cookies(jar, url).some(([known]) => known === name);
+  if (isLeft && !host.meets('CookieRemoval')) host.removeCookie(jar, url, name);
 }
 
 class CookieJar {

@@ -70,8 +70,8 @@ const parsed = kept(parse);
 /** @type {Record<string, (this: any, argument?: unknown) => unknown>} */
 const methods = {
   json(path) {
-    if (host.followsK6 && arguments.length > 0) return parse(this, text(path));
-    return path === undefined || path === null ? parsed.call(this) : parse(this, text(path));
+    const isWhole = (path === undefined || path === null) && !(arguments.length > 0 && host.meets('EmptyJsonPath'));
+    return isWhole ? parsed.call(this) : parse(this, text(path));
   },
 };
 for (const name of ['clickLink', 'html', 'submitForm']) {

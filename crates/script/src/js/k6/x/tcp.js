@@ -69,7 +69,7 @@ class Socket {
    */
   on(event, work) {
     if (!['connect', 'data', 'close', 'error', 'timeout'].includes(event))
-      host.log(2, `a TCP socket has no event "${event}"`);
+      host.warn(`a TCP socket has no event "${event}"`);
     this.#handlers[event] = work;
   }
 

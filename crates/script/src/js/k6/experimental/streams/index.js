@@ -133,4 +133,4 @@ class CountQueuingStrategy {
   }
 }
 
-module.exports = { CountQueuingStrategy, ReadableStream, ReadableStreamDefaultReader };
+module.exports = { CountQueuingStrategy, ReadableStream, ReadableStreamDefaultReader, ...require('./writable.js') };

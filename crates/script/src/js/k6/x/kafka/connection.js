@@ -1,6 +1,6 @@
 // The connection of a writer, a reader, or an administrator of `k6/x/kafka`.
 'use strict';
-const { inRun } = require('../../../vu.js');
+const { my, inRun } = require('../../../vu.js');
 const { nextId } = require('../../../loop.js');
 const { warnOfOthers } = require('../../../values.js');
 const { record } = require('../messages.js');
@@ -24,7 +24,9 @@ function connection(config, known) {
   const login = algorithm === 'none' ? {} : { user: username, password, sasl: MECHANISMS[algorithm] };
   const server = { socket: nextId(), url: `${config.tls?.enableTls ? 'kafkas' : 'kafka'}://${first}`, brokers, ...login };
   return (keys, timeout) => {
-    inRun('a call of Kafka');
+    if (!('admin' in keys)) inRun('a call of Kafka');
+    // The client only reads the script. The init code runs again on a worker, as VU 0, before the scenarios.
+    else if (!my().runs && host.leavesToWorkers()) return [];
     const answer = host.call({ protocol: 'kafka', keys: { ...server, ...keys }, timeout });
     record(answer);
     if (answer.error) throw new Error(answer.error);

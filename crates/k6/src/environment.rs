@@ -1,0 +1,78 @@
+//! Which environment variables a script gets.
+//!
+//! Those that its code names travel with the test. A script that may compute names also gets all
+//! others if it runs on this machine. For a cluster, it gets only their names, to report a miss.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hyperscale_script::Bundle;
+
+use crate::settings::Settings;
+
+/// How a script uses `__ENV`, as far as its code shows.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    /// The variables that it names.
+    pub(crate) names: BTreeSet<String>,
+    /// Set if it does more with `__ENV` than access members by name.
+    pub(crate) reads_any: bool,
+    pub(crate) writes: bool,
+}
+
+impl Usage {
+    /// With `const env = (name) => __ENV[name]`, the names are elsewhere in the code: any word in
+    /// upper case or in quotes may be one.
+    pub(crate) fn add_words(&mut self, code: &str) {
+        let is_part = |char: char| char.is_ascii_alphanumeric() || char == '_';
+        let is_upper = |word: &&str| {
+            word.starts_with(char::is_uppercase) && !word.contains(char::is_lowercase)
+        };
+        let upper = code.split(|char| !is_part(char)).filter(is_upper);
+        let quoted = code.split(['"', '\'', '`']).filter(|word| word.chars().all(is_part));
+        self.names.extend(upper.chain(quoted).filter(|it| it.len() > 1).map(str::to_owned));
+    }
+
+    /// Whether a name starts with one of its words, such as `HEADER_`.
+    fn has_prefix_of(&self, name: &str) -> bool {
+        name.match_indices('_').any(|(at, _)| at > 1 && self.names.contains(&name[..=at]))
+    }
+}
+
+/// The values of `__ENV`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Variables {
+    /// Those of `-e`, and those that the script names.
+    pub(crate) named: BTreeMap<String, String>,
+    /// The others of the environment, if the script may read them.
+    pub(crate) others: BTreeMap<String, String>,
+}
+
+impl Variables {
+    /// `named` has those of an archive.
+    pub(crate) fn of(
+        settings: &Settings,
+        usage: &Usage,
+        mut named: BTreeMap<String, String>,
+    ) -> Self {
+        let (system, mut others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            settings.system.clone().into_iter().partition(|(name, _)| usage.names.contains(name));
+        named.extend(system.into_iter().chain(settings.env.clone()));
+        others.retain(|name, _| usage.reads_any && !named.contains_key(name));
+        Self { named, others }
+    }
+
+    /// Those that the VUs get.
+    pub(crate) fn for_vus(&self, is_local: bool) -> BTreeMap<String, String> {
+        let others = self.others.clone().into_iter().filter(|_| is_local);
+        others.chain(self.named.clone()).collect()
+    }
+
+    /// Tells a bundle which variables it lacks.
+    pub(crate) fn guard(&self, bundle: &mut Bundle, usage: &Usage, is_local: bool) {
+        let environment = &mut bundle.environment;
+        environment.is_guarded = usage.reads_any || usage.writes;
+        environment.withheld = self.others.keys().filter(|_| !is_local).cloned().collect();
+        let by_prefix = environment.withheld.iter().filter(|name| usage.has_prefix_of(name));
+        environment.withheld_by_prefix = by_prefix.cloned().collect();
+    }
+}
