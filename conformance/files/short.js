@@ -1,6 +1,6 @@
 // Cuts a foreign script to a short, repeatable run. Runs in k6 and in Hyperscale.
 
-const LOAD = { executor: 'per-vu-iterations', vus: 1, iterations: 3, maxDuration: '8s', gracefulStop: '0s' };
+const LOAD = { executor: 'per-vu-iterations', iterations: 3, maxDuration: '8s', gracefulStop: '0s' };
 const SHORTCUTS = ['vus', 'vusMax', 'duration', 'iterations', 'stages', 'minIterationDuration', 'rps'];
 const LONGEST_SLEEP = 0.005;
 const MOST_SLEEPS = 60;
@@ -24,14 +24,14 @@ export function random() {
   return state / 2147483647;
 }
 
-/** @param {any} options */
-export function shorten(options) {
+/** @param {any} options @param {number} [vus] */
+export function shorten(options, vus = 1) {
   const kept = Object.entries(options ?? {}).filter(([name]) => !SHORTCUTS.includes(name));
   /** @type {[string, any][]} */
   const given = Object.entries(options?.scenarios ?? {});
   const scenarios = (given.length > 0 ? given : [['default', {}]]).map(([name, scenario]) => {
     const { exec, env, tags, options } = scenario ?? {};
-    return [name, { ...LOAD, ...JSON.parse(JSON.stringify({ exec, env, tags, options })) }];
+    return [name, { ...LOAD, vus, ...JSON.parse(JSON.stringify({ exec, env, tags, options })) }];
   });
   const statistics = options?.summaryTrendStats ?? ['avg', 'min', 'med', 'max', 'p(90)', 'p(95)'];
   return {

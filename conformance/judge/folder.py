@@ -34,6 +34,7 @@ class Plan:
     variables: Sequence[str]
     only: str
     most_shown: int
+    vus: int
 
     def entries(self) -> list[Path]:
         if self.listing:
@@ -127,7 +128,7 @@ def last_line(text: str) -> str:
 def compare(stage: Stage, tools: Tools, plan: Plan, entries: Sequence[Path]) -> bool:
     table, counts = Table("folder"), Counter[str]()
     for entry in entries:
-        name, prepared = entry.relative_to(plan.folder), prepare(entry, plan.folder, stage.scratch)
+        name, prepared = entry.relative_to(plan.folder), prepare(entry, plan.folder, stage.scratch, plan.vus)
         k6 = stage.run(tools.k6, prepared)
         if not k6.has_summary:
             print(f"skipped    {name}: exit code {k6.facts['exit code']} in k6: {last_line(k6.stderr)}", flush=True)

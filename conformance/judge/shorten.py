@@ -44,11 +44,11 @@ def sources(entry: Path, folder: Path) -> list[Path]:
     return found
 
 
-def prepare(entry: Path, folder: Path, scratch: Path) -> Prepared:
+def prepare(entry: Path, folder: Path, scratch: Path, vus: int) -> Prepared:
     short_k6, prelude, report = scratch / "k6.js", scratch / "prelude.js", scratch / "report.json"
     short_k6.write_text(SHORT_K6)
     prelude.write_text(PRELUDE)
-    overlaps_requests = False
+    overlaps_requests = vus > 1
     for path in sources(entry, folder):
         text = K6_IMPORT.sub(lambda match: match[1] + json.dumps(str(short_k6)), read(path))
         # Changing the text leaves the builtins alone, as most scripts do.
@@ -64,7 +64,7 @@ def prepare(entry: Path, folder: Path, scratch: Path) -> Prepared:
         f"import * as script from {name};\n"
         f"export * from {name};\n"
         "export default script.default;\n"
-        "export const options = shorten(script.options);\n"
+        f"export const options = shorten(script.options, {vus});\n"
         "export async function handleSummary(data) {\n"
         f"  return {{ {json.dumps(str(report))}: await report(script, data) }};\n"
         "}\n"

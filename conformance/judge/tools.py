@@ -4,7 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -34,7 +34,15 @@ class Tool:
         path = os.path.abspath(path)
         return Tool((path,) if Path(path).name == "k6" else (path, "k6"))
 
-    def call(self, words: Sequence[str], folder: Path, scratch: Path, env: Mapping[str, str], limit: float) -> Ending:
+    def call(
+        self,
+        words: Sequence[str],
+        folder: Path,
+        scratch: Path,
+        env: Mapping[str, str],
+        limit: float,
+        on_start: Callable[[int], None] | None = None,
+    ) -> Ending:
         """Passes on none of the caller's variables, so proxies and K6_… settings have no effect."""
         fixed = {"PATH": os.defpath, "HOME": str(scratch), "TZ": "UTC", "K6_NO_USAGE_REPORT": "true"}
         with subprocess.Popen(
@@ -49,6 +57,8 @@ class Tool:
             start_new_session=True,
         ) as process:
             try:
+                if on_start:
+                    on_start(process.pid)
                 stdout, stderr = process.communicate(timeout=limit)
                 return Ending(process.returncode, stdout, stderr)
             except subprocess.TimeoutExpired:
