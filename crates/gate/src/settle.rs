@@ -51,14 +51,13 @@ impl Gate {
             let workflows = (0..).map(WorkflowIndex).take(live.plan().workflows.len());
             workflows.filter_map(move |it| end_in(it, live.report(index), end.as_ref()))
         });
-        ends.find_map(|end| match end.status {
-            EndStatus::Failed { cause: FailureCause::Test { message, abort } }
-                if *abort == Some(Abort::Script) =>
-            {
-                let reason = StopReason::Test { message: message.clone(), abort: *abort };
-                Some((reason, StopMode::Graceful))
-            }
-            _ => None,
+        ends.find_map(|end| {
+            let EndStatus::Failed { cause: FailureCause::Test { message, abort } } = end.status
+            else {
+                return None;
+            };
+            let reason = StopReason::Test { message: message.clone(), abort: *abort };
+            (*abort == Some(Abort::Script)).then_some((reason, StopMode::Graceful))
         })
     }
 

@@ -12,7 +12,9 @@ use hyperscale_expr::EvalError;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{ScriptPart, ScriptStep};
 use hyperscale_protocol_http::Address;
-use hyperscale_script::{Bundle, Dialect, HttpOptions, Limits, Program, SharedArray, SharedArrays};
+use hyperscale_script::{
+    ARRAYS_KEY, Bundle, Dialect, HttpOptions, Limits, Program, SharedArray, SharedArrays,
+};
 use serde::Deserialize;
 
 use crate::metadata::SampledVus;
@@ -141,7 +143,9 @@ impl Sources {
             .map_err(|error| EvalError(format!("invalid options: {error}")))?;
         let mut variables = bundle.environment.inherited.clone();
         variables.extend(plan.env.clone());
-        let is_variable = |name: &String| plan.net.secrets().all(|own| own != name);
+        let is_variable =
+            |name: &String| name != ARRAYS_KEY && plan.net.secrets().all(|own| own != name);
+        let key = secrets.0.get(ARRAYS_KEY).map(String::as_str);
         let secrets = secrets.0.iter().filter(|(name, _)| is_variable(name));
         variables.extend(secrets.map(|(name, value)| (name.clone(), value.clone())));
         for (name, hashes) in &bundle.arrays {
@@ -149,7 +153,7 @@ impl Sources {
                 let chunk = |hash: &String| blobs.get(&hash.parse::<BlobHash>().ok()?).cloned();
                 let chunks = hashes.iter().map(chunk).collect::<Option<_>>();
                 let chunks = chunks.ok_or_else(|| unknown("data of a SharedArray"))?;
-                let array = SharedArray::unpack(chunks, &variables).map_err(EvalError)?;
+                let array = SharedArray::unpack(chunks, key).map_err(EvalError)?;
                 self.shared.arrays.add(name.clone(), array).map_err(EvalError)?;
             }
         }

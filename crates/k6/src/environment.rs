@@ -25,16 +25,12 @@ impl Usage {
     pub(crate) fn add_words(&mut self, code: &str) {
         let is_part = |char: char| char.is_ascii_alphanumeric() || char == '_';
         let is_upper = |word: &&str| {
-            word.starts_with(char::is_uppercase) && !word.contains(char::is_lowercase)
+            word.trim_start_matches('_').starts_with(char::is_uppercase)
+                && !word.contains(char::is_lowercase)
         };
         let upper = code.split(|char| !is_part(char)).filter(is_upper);
         let quoted = code.split(['"', '\'', '`']).filter(|word| word.chars().all(is_part));
         self.names.extend(upper.chain(quoted).filter(|it| it.len() > 1).map(str::to_owned));
-    }
-
-    /// Whether a name starts with one of its words, such as `HEADER_`.
-    fn has_prefix_of(&self, name: &str) -> bool {
-        name.match_indices('_').any(|(at, _)| at > 1 && self.names.contains(&name[..=at]))
     }
 }
 
@@ -67,12 +63,24 @@ impl Variables {
         others.chain(self.named.clone()).collect()
     }
 
+    /// Whether a script may look for a variable in a list or a copy of `__ENV`: its name starts with
+    /// a word such as `HEADER_`, or it is a word or a value followed by a word such as `_HOST`.
+    fn is_likely(&self, name: &str, usage: &Usage) -> bool {
+        let is_known = |start: &str| {
+            usage.names.iter().chain(self.named.values()).any(|it| it.eq_ignore_ascii_case(start))
+        };
+        name.match_indices('_').any(|(at, _)| {
+            (at > 1 && usage.names.contains(&name[..=at]))
+                || (usage.names.contains(&name[at..]) && is_known(&name[..at]))
+        })
+    }
+
     /// Tells a bundle which variables it lacks.
     pub(crate) fn guard(&self, bundle: &mut Bundle, usage: &Usage, is_local: bool) {
         let environment = &mut bundle.environment;
         environment.is_guarded = usage.reads_any || usage.writes;
         environment.withheld = self.others.keys().filter(|_| !is_local).cloned().collect();
-        let by_prefix = environment.withheld.iter().filter(|name| usage.has_prefix_of(name));
-        environment.withheld_by_prefix = by_prefix.cloned().collect();
+        let likely = environment.withheld.iter().filter(|name| self.is_likely(name, usage));
+        environment.likely = likely.cloned().collect();
     }
 }

@@ -14,7 +14,7 @@ use hyperscale_plan::{
     Plan, Publish, ScriptIndex, ScriptPart, ScriptStep, Secrets, Step, TlsVersion, Workflow,
 };
 use hyperscale_protocol_http::{Cookies, HttpSettings};
-use hyperscale_script::{Bundle, Dialect, Difference, Level};
+use hyperscale_script::{ARRAYS_KEY, Bundle, Dialect, Difference, Level, SharedArray};
 use hyperscale_testfile::{
     CompileOptions, Compiled, ScriptCode, compile as compile_test, no_scripts,
 };
@@ -29,6 +29,7 @@ use crate::read::{CompileError, Loaded};
 use crate::segment::Segment;
 use crate::settings::{Notice, Settings};
 use crate::threshold::{refusals, thresholds, watched};
+use crate::travel::Cargo;
 use crate::{describe, load, secrets, travel};
 
 /// The name under which `setup()` publishes what it returns.
@@ -202,15 +203,17 @@ pub fn compile(
     if made.init_failure.is_some() {
         lifecycle = Lifecycle { setup: false, teardown: false };
     }
-    let has_arrays =
-        settings.is_local || travel::bytes_with_arrays(&inspected) <= travel::SUBMITTED_BYTES_MAX;
-    if !has_arrays && !inspected.arrays.all().is_empty() {
+    let cargo = if settings.is_local { Cargo::All } else { Cargo::for_gate(&inspected) };
+    if cargo == Cargo::Files {
         let most = travel::SUBMITTED_BYTES_MAX >> 20;
         warnings.push(format!(
             "the SharedArrays do not travel: with the files, they exceed {most} MiB"
         ));
     }
-    let mut blobs = travel::pack(&mut made, &inspected, &hidden, has_arrays)?;
+    // An array may have parts of a secret, or values that were computed from one.
+    let may_tell = !settings.is_local && !hidden.is_empty() && !inspected.arrays.all().is_empty();
+    let key = may_tell.then(SharedArray::new_key).transpose()?;
+    let mut blobs = cargo.pack(&mut made, &inspected, key.as_deref())?;
     let code = serde_json::to_vec(&made).map_err(|error| error.to_string())?;
     let script = hyperscale_plan::Script {
         files: blobs.keys().copied().collect(),
@@ -268,7 +271,7 @@ pub fn compile(
         secrets.0.insert(CLIENT_KEY.to_owned(), text("key").unwrap_or_default());
     }
     secrets.0.extend(secrets::of_sources(&settings.list("secretSource"))?);
-    secrets.0.extend(hidden);
+    secrets.0.extend(hidden.into_iter().chain(key.map(|key| (ARRAYS_KEY.to_owned(), key))));
     plan.env.extend(plain);
     let is_new = |name: &&String| !plan.secrets.contains(name);
     let names: Vec<String> = secrets.0.keys().filter(is_new).cloned().collect();
@@ -388,9 +391,9 @@ pub fn code(
     let disk = Disk { folders: bundled.folders, root: None, files: files.clone() };
     let inspected =
         inspect(&Rc::new(made.clone()), disk, &variables).0.map_err(|error| error.to_string())?;
-    let has_arrays = travel::bytes_with_arrays(&inspected) <= travel::SUBMITTED_BYTES_MAX;
-    // The test file may declare any of the variables secret.
-    let blobs = travel::pack(&mut made, &inspected, &variables, has_arrays)?;
+    // The test file may declare any of the variables secret, and an array may have its value.
+    let cargo = if variables.is_empty() { Cargo::for_gate(&inspected) } else { Cargo::Files };
+    let blobs = cargo.pack(&mut made, &inspected, None)?;
     made.options = json!({});
     Ok(ScriptCode {
         bundle: serde_json::to_vec(&made).map_err(|error| error.to_string())?,

@@ -14,36 +14,78 @@ pub(crate) const SUBMITTED_BYTES_MAX: usize = 64 << 20;
 /// Blobs by their hashes.
 pub(crate) type Blobs = BTreeMap<BlobHash, Vec<u8>>;
 
+/// What travels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cargo {
+    All,
+    /// The arrays, and the files that are opened outside of their functions.
+    Arrays,
+    /// Workers build the arrays again.
+    Files,
+}
+
+impl Cargo {
+    /// The most that a gate accepts.
+    pub(crate) fn for_gate(inspected: &Inspection) -> Self {
+        let arrays: usize = inspected.arrays.all().values().map(|it| it.bytes()).sum();
+        let fits = |cargo: &Self| {
+            let files: usize = cargo.files(inspected).map(|(_, bytes)| bytes.len()).sum();
+            arrays == 0 || files + arrays <= SUBMITTED_BYTES_MAX
+        };
+        [Self::All, Self::Arrays].into_iter().find(fits).unwrap_or(Self::Files)
+    }
+
+    fn files(self, inspected: &Inspection) -> impl Iterator<Item = (&String, &Vec<u8>)> {
+        let files = inspected.files.iter();
+        files.filter(move |(name, _)| {
+            self != Self::Arrays || inspected.opened_by_vus.contains(*name)
+        })
+    }
+
+    /// Returns the blobs, and names them in the bundle. With a key, the arrays are encrypted.
+    pub(crate) fn pack(
+        self,
+        bundle: &mut Bundle,
+        inspected: &Inspection,
+        key: Option<&str>,
+    ) -> Result<Blobs, String> {
+        let mut blobs = Blobs::new();
+        for (name, bytes) in self.files(inspected) {
+            bundle.files.insert(name.clone(), add(&mut blobs, bytes.clone()).to_string());
+        }
+        for (name, array) in inspected.arrays.all().into_iter().filter(|_| self != Self::Files) {
+            let chunks = array.pack(key)?.into_iter();
+            bundle.arrays.insert(name, chunks.map(|it| add(&mut blobs, it).to_string()).collect());
+        }
+        Ok(blobs)
+    }
+}
+
 pub(crate) fn add(blobs: &mut Blobs, bytes: Vec<u8>) -> BlobHash {
     let hash = BlobHash(Sha256::digest(&bytes).into());
     blobs.insert(hash, bytes);
     hash
 }
 
-/// The bytes that [`pack`] returns if the arrays travel.
-pub(crate) fn bytes_with_arrays(inspected: &Inspection) -> usize {
-    let files = inspected.files.iter().filter(|it| inspected.opened_by_vus.contains(it.0));
-    let arrays: usize = inspected.arrays.all().values().map(|it| it.bytes()).sum();
-    files.map(|(_, bytes)| bytes.len()).sum::<usize>() + arrays
-}
+#[cfg(test)]
+mod tests {
+    use hyperscale_script::SharedArray;
 
-/// Returns the blobs, and names them in the bundle. If the arrays travel, the files that only
-/// their functions open do not. No blob of an array has a value of `secrets`.
-pub(crate) fn pack(
-    bundle: &mut Bundle,
-    inspected: &Inspection,
-    secrets: &BTreeMap<String, String>,
-    has_arrays: bool,
-) -> Result<Blobs, String> {
-    let mut blobs = Blobs::new();
-    for (name, bytes) in &inspected.files {
-        if !has_arrays || inspected.opened_by_vus.contains(name) {
-            bundle.files.insert(name.clone(), add(&mut blobs, bytes.clone()).to_string());
-        }
+    use super::*;
+
+    #[test]
+    fn files_that_only_arrays_need_are_the_first_to_stay_behind() {
+        let cargo = |array_mib: usize, file_mib: usize, is_opened_by_vus: bool| {
+            let mut inspected = Inspection::default();
+            inspected.files.insert("rows".to_owned(), vec![0; file_mib << 20]);
+            inspected.opened_by_vus.extend(is_opened_by_vus.then(|| "rows".to_owned()));
+            let array = SharedArray::unpack(vec![vec![0; array_mib << 20].into()], None).unwrap();
+            inspected.arrays.add("rows".to_owned(), array).unwrap();
+            Cargo::for_gate(&inspected)
+        };
+
+        let found = [cargo(1, 63, true), cargo(2, 63, false), cargo(2, 63, true)];
+
+        assert_eq!(found, [Cargo::All, Cargo::Arrays, Cargo::Files]);
     }
-    for (name, array) in inspected.arrays.all().into_iter().filter(|_| has_arrays) {
-        let chunks = array.pack(secrets)?.into_iter();
-        bundle.arrays.insert(name, chunks.map(|it| add(&mut blobs, it).to_string()).collect());
-    }
-    Ok(blobs)
 }

@@ -57,8 +57,8 @@ pub struct Environment {
     pub inherited: BTreeMap<String, String>,
     /// The names of these variables, if it runs elsewhere.
     pub withheld: Vec<String>,
-    /// Those of them that start with a word of the script, which may look for them in a list.
-    pub withheld_by_prefix: Vec<String>,
+    /// Those of them that the script may look for in a list or a copy of `__ENV`.
+    pub likely: Vec<String>,
 }
 
 /// A module, compiled to a function that instantiates it for one VU.
@@ -111,6 +111,8 @@ impl Module {
         for step in self.places.chunks_exact(4) {
             at.iter_mut().zip(step).for_each(|(sum, step)| *sum += step);
             if (at[0], at[1]) > wanted {
+                // A position before the first mapping of its line belongs to that.
+                found = found.or((at[0] == wanted.0).then_some((at[2], at[3])));
                 break;
             }
             // Only a mapping on the same line applies.
@@ -135,6 +137,7 @@ mod tests {
         assert_eq!(module.source_place(1, 10), Some((5, 3)));
         assert_eq!(module.source_place(1, 11), Some((5, 7)));
         assert_eq!(module.source_place(2, 1), None);
+        assert_eq!(module.source_place(3, 1), Some((12, 5)));
         assert_eq!(module.source_place(3, 9), Some((12, 5)));
     }
 }

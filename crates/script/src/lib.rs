@@ -49,5 +49,5 @@ pub use json_path::compare_with_libraries;
 pub use library::is_built_in;
 pub use program::{Limits, LoadError, Next, Program, Thrown, ThrownCause, Vu};
 pub use realm::RealmError;
-pub use shared_arrays::{SharedArray, SharedArrays};
+pub use shared_arrays::{ARRAYS_KEY, SharedArray, SharedArrays};
 pub use state::{CallTags, Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags};

@@ -174,7 +174,7 @@ fn prepare<'js>(ctx: &Ctx<'js>, realm: &Realm, bundle: &Rc<Bundle>) -> rquickjs:
     host.set("followsK6", bundle.dialect == Dialect::K6)?;
     host.set("guardsEnvironment", bundle.environment.is_guarded)?;
     host.set("withheld", bundle.environment.withheld.clone())?;
-    host.set("withheldByPrefix", bundle.environment.withheld_by_prefix.clone())?;
+    host.set("likelyWithheld", bundle.environment.likely.clone())?;
     let given = (files.clone(), nothing, host);
     library::compile(ctx.clone(), "files.js".to_owned())?.call::<_, ()>(given)?;
     let load: Function<'js> = files.get::<_, Object<'js>>("exports")?.get("load")?;

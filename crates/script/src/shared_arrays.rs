@@ -4,14 +4,20 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use aes_gcm::aead::Aead as _;
+use aes_gcm::{Aes256Gcm, KeyInit as _};
 use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
 
+use crate::digests::hex;
+
+/// The name of the secret that has the key of a test's arrays, if they are encrypted.
+pub const ARRAYS_KEY: &str = "SharedArray.key";
 /// Memory for all data that VUs share.
 const SHARED_BYTES_MAX: usize = 1 << 30;
 /// A chunk ends after the element that reaches this size, so that it fits into a blob.
 const CHUNK_BYTES: usize = 16 << 20;
-/// Encloses the name of a variable that stands for its value. JSON never contains this byte.
-const MARK: u8 = 0;
+const NONCE_BYTES: usize = 12;
 
 /// The elements of one array.
 #[derive(Debug)]
@@ -43,55 +49,46 @@ impl SharedArray {
         Self { chunks: chunks.map(with_ends).collect() }
     }
 
-    /// The chunks that travel. They are stored unencrypted, so each value of `secrets` in them is
-    /// replaced by its name.
+    /// The chunks that travel, and that gates and managers store. With a key, they are encrypted.
     ///
     /// # Errors
     ///
-    /// If the secrets are too large to search for.
-    pub fn pack(&self, secrets: &BTreeMap<String, String>) -> Result<Vec<Vec<u8>>, String> {
-        let given = secrets.iter().filter(|(_, value)| !value.is_empty());
-        let names: BTreeMap<String, &String> = given.map(|it| (in_json(it.1), it.0)).collect();
-        if names.is_empty() {
-            return Ok(self.chunks.iter().map(|(chunk, _)| chunk.to_vec()).collect());
-        }
-        // In reverse order, a value comes before those that it starts with.
-        let values: Vec<String> = names.keys().rev().map(|it| regex::escape(it)).collect();
-        let any = regex::bytes::Regex::new(&values.join("|"))
-            .map_err(|_large| "the secrets are too large to keep them out of a SharedArray")?;
-        let name_of = |found: &regex::bytes::Captures<'_>| {
-            let name = names.get(&*String::from_utf8_lossy(&found[0]));
-            [&[MARK][..], name.map_or(&[][..], |it| it.as_bytes()), &[MARK]].concat()
+    /// If the system has no random numbers.
+    pub fn pack(&self, key: Option<&str>) -> Result<Vec<Vec<u8>>, String> {
+        let pack = |(chunk, _): &(Bytes, _)| {
+            let Some(key) = key else { return Ok(chunk.to_vec()) };
+            let mut nonce = [0; NONCE_BYTES];
+            getrandom::fill(&mut nonce).map_err(|error| error.to_string())?;
+            let sealed = cipher(key).encrypt(&nonce.into(), &**chunk);
+            Ok([nonce.to_vec(), sealed.map_err(|error| error.to_string())?].concat())
         };
-        Ok(self.chunks.iter().map(|(chunk, _)| any.replace_all(chunk, name_of).into()).collect())
+        self.chunks.iter().map(pack).collect()
     }
 
-    /// The array that [`Self::pack`] has packed. It copies only chunks that contain a secret.
+    /// The array that [`Self::pack`] has packed. Without a key, it copies nothing.
     ///
     /// # Errors
     ///
-    /// If one of the secrets is not among `variables`.
-    pub fn unpack(
-        chunks: Vec<Bytes>,
-        variables: &BTreeMap<String, String>,
-    ) -> Result<Self, String> {
-        let revealed = chunks.into_iter().map(|chunk| {
-            if memchr::memchr(MARK, &chunk).is_none() {
-                return Ok(chunk);
-            }
-            let mut whole = Vec::with_capacity(chunk.len());
-            for (at, part) in chunk.split(|byte| *byte == MARK).enumerate() {
-                if at % 2 == 0 {
-                    whole.extend_from_slice(part);
-                    continue;
-                }
-                let name = String::from_utf8_lossy(part);
-                let missing = || format!("a SharedArray needs the variable {name}");
-                whole.extend(in_json(variables.get(&*name).ok_or_else(missing)?).bytes());
-            }
-            Ok(whole.into())
-        });
-        Ok(Self::of_lines(revealed.collect::<Result<Vec<_>, String>>()?.into_iter()))
+    /// If the key is wrong.
+    pub fn unpack(chunks: Vec<Bytes>, key: Option<&str>) -> Result<Self, String> {
+        let open = |chunk: Bytes| {
+            let Some(key) = key else { return Some(chunk) };
+            let (nonce, sealed) = chunk.split_first_chunk::<NONCE_BYTES>()?;
+            cipher(key).decrypt(&(*nonce).into(), sealed).ok().map(Bytes::from)
+        };
+        let chunks: Option<Vec<_>> = chunks.into_iter().map(open).collect();
+        Ok(Self::of_lines(chunks.ok_or("cannot decrypt a SharedArray")?.into_iter()))
+    }
+
+    /// A random key for [`Self::pack`].
+    ///
+    /// # Errors
+    ///
+    /// If the system has no random numbers.
+    pub fn new_key() -> Result<String, String> {
+        let mut key = [0; 32];
+        getrandom::fill(&mut key).map_err(|error| error.to_string())?;
+        Ok(hex(&key))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -116,10 +113,8 @@ impl SharedArray {
     }
 }
 
-/// A text as it stands within a string of JSON.
-fn in_json(text: &str) -> String {
-    let quoted = serde_json::Value::from(text).to_string();
-    quoted[1..quoted.len() - 1].to_owned()
+fn cipher(key: &str) -> Aes256Gcm {
+    Aes256Gcm::new(&Sha256::digest(key))
 }
 
 /// The arrays of a script, by name, for the VUs of any number of cores.
@@ -183,21 +178,20 @@ mod tests {
     }
 
     #[test]
-    fn elements_survive_the_trip_and_secrets_stay_behind() {
-        let secrets =
-            [("TOKEN", "a\"b\nc"), ("LONG_TOKEN", "a\"b\ncd"), ("KEY", "TOKEN"), ("NONE", "")];
-        let secrets = secrets.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let large = format!("\"{}\"", "x".repeat(CHUNK_BYTES));
-        let elements = [r#"{"k":"a\"b\ncd"}"#, &large, r#"["a\"b\nc","TOKEN"]"#, "null"];
+    fn elements_survive_the_trip_also_encrypted() {
+        let (large, key) =
+            (format!("\"{}\"", "x".repeat(CHUNK_BYTES)), SharedArray::new_key().unwrap());
+        for (key, middle, count) in [(None, &*large, 2), (Some(&*key), "1", 1)] {
+            let elements = [r#"{"k":"hunter22"}"#, middle, "null"];
 
-        let chunks = SharedArray::of_elements(elements.map(String::from).into()).pack(&secrets);
+            let chunks = SharedArray::of_elements(elements.map(String::from).into()).pack(key);
 
-        let chunks: Vec<Bytes> = chunks.unwrap().into_iter().map(Bytes::from).collect();
-        assert!(chunks[0].starts_with(b"{\"k\":\"\0LONG_TOKEN\0\"}\n"));
-        assert_eq!(chunks[1], &b"[\"\0TOKEN\0\",\"\0KEY\0\"]\nnull\n"[..]);
-        assert!(elements_of(&SharedArray::unpack(chunks.clone(), &secrets).unwrap()) == elements);
-        let lacking = SharedArray::unpack(chunks, &BTreeMap::new()).unwrap_err();
-        assert_eq!(lacking, "a SharedArray needs the variable LONG_TOKEN");
+            let chunks: Vec<Bytes> = chunks.unwrap().into_iter().map(Bytes::from).collect();
+            assert_eq!(chunks.len(), count);
+            assert_eq!(memchr::memmem::find(&chunks[0], b"hunter22").is_none(), key.is_some());
+            assert!(elements_of(&SharedArray::unpack(chunks.clone(), key).unwrap()) == elements);
+            assert!(key.is_none() || SharedArray::unpack(chunks, Some("other")).is_err());
+        }
     }
 
     #[test]

@@ -35,12 +35,13 @@ fn files_with(folder: &std::path::Path, text: &str) -> usize {
 }
 
 #[test]
-fn a_shared_array_travels_without_its_secrets_and_its_file() {
+fn a_shared_array_is_built_once_and_stored_encrypted_if_the_script_has_secrets() {
     let (world, target) = (World::new(), Recorder::start());
     let cluster = SmallCluster::start(&world, 2);
     world.write("names.txt", "ANN,BOB,CAT,DAN");
     let script = "const users = new SharedArray('users', () => (console.log('built'), open('names.txt')
             .toLowerCase().split(',').map((name) => `${name}-${__ENV.API_TOKEN}-${Math.random()}`)));
+        new SharedArray('derived', () => [__ENV.API_TOKEN.toUpperCase()]);
         export const options = { vus: 2, iterations: 4 };
         export const setup = () => void users.forEach((it) => http.get(`$U/setup/${it}`));
         export default () => http.get(`$U/use/${users[exec.scenario.iterationInTest]}`);";
@@ -55,9 +56,36 @@ fn a_shared_array_travels_without_its_secrets_and_its_file() {
     assert!(made[0].starts_with("/setup/ann-hunter22-0."), "{made:?}");
     assert_eq!(used, made.iter().map(|it| it.replace("setup", "use")).collect::<Vec<_>>());
     assert_eq!(ended.stderr.matches("built").count(), 1, "{ended}");
-    let stored =
-        ["dan-", "hunter22", "ANN,BOB"].map(|text| files_with(&world.path("data"), text) > 0);
-    assert_eq!(stored, [true, false, false]);
+    let stored = ["HUNTER22", "hunter22", "ANN,BOB"].map(|it| files_with(&world.path("data"), it) > 0);
+    assert_eq!(stored, [false, false, true]);
+}
+
+#[test]
+fn an_array_of_each_vu_can_read_its_file_and_is_reported() {
+    let (world, target) = (World::new(), Recorder::start());
+    world.write("name.txt", "ann");
+    let script = "const own = new SharedArray(`of ${__VU}`, () => [open('name.txt') + __VU]);
+        export default () => http.get(`$U/${own[0]}`);";
+
+    let ended = run(&world, script, &target, &["run"], &[]);
+
+    ended.expect(0);
+    assert_eq!(target.paths(), ["/ann1"]);
+    assert!(ended.stderr.contains("a SharedArray did not travel"), "{ended}");
+}
+
+#[test]
+fn a_copy_of_the_environment_on_a_cluster_causes_a_warning() {
+    let (world, target) = (World::new(), Recorder::start());
+    let cluster = SmallCluster::start(&world, 1);
+    let script = "const all = { ...__ENV }; export default () => http.get(`$U/${all.SHOP}`);";
+
+    let words = ["submit", "--watch", "--gate", &cluster.control.api];
+    let ended = run(&world, script, &target, &words, &[("SHOP", "eu")]);
+
+    ended.expect(0);
+    assert_eq!(target.paths(), ["/eu"]);
+    assert!(ended.stdout.contains("on a cluster, `__ENV` lists only"), "{ended}");
 }
 
 #[test]
@@ -68,6 +96,7 @@ fn a_variable_that_did_not_travel_ends_the_test_and_names_the_flag() {
     let env = [("DEV_HOST", "dev")];
     let reads = [
         "__ENV['dev_host'.toUpperCase()]",
+        "({ ...__ENV })['dev'.toUpperCase() + '_HOST']",
         "Object.entries(__ENV).find(([name]) => name.startsWith('DEV_'))?.[1]",
     ];
     for read in reads {
@@ -85,7 +114,7 @@ fn a_variable_that_did_not_travel_ends_the_test_and_names_the_flag() {
             .expect(0);
         run(&world, &later, &target, &["run"], &env).expect(0);
     }
-    assert_eq!(target.paths(), ["/dev"; 4]);
+    assert_eq!(target.paths(), ["/dev"; 6]);
 }
 
 #[test]

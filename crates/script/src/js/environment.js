@@ -23,7 +23,7 @@ const GUARD = {
   // As in k6, values are text.
   set: (values, name, value) => Reflect.set(values, name, String(value)),
   ownKeys(values) {
-    for (const name of host.withheldByPrefix) ask(values, name);
+    for (const name of host.likelyWithheld) ask(values, name);
     if (withheld.size > 0) host.warn('on a cluster, `__ENV` lists only the variables that the script names; pass others with -e');
     return Reflect.ownKeys(values);
   },

@@ -104,7 +104,7 @@ declare const host: {
   // `__ENV`: see `Environment` in `bundle.rs`.
   readonly guardsEnvironment: boolean;
   readonly withheld: string[];
-  readonly withheldByPrefix: string[];
+  readonly likelyWithheld: string[];
   /** As JSON. */
   scenarioEnvironment(): string | undefined;
 
