@@ -21,6 +21,7 @@ from .server import Request, Response, serving
 from .tools import HOME, RUN, CannotJudge, Tool, Tools
 
 LIMIT_SECONDS = 4 * HELD
+MOST_K6_RUNS = 8
 
 
 class Witness:
@@ -74,7 +75,15 @@ def examine(tools: Tools, case: Case, gate: str | None) -> dict[str, list[Differ
             places["two workers"] = ["--gate", gate, *case.flags_for_cluster]
         k6 = observe(tools.k6, case, folder, [], vus_max)
         ours = {place: observe(tools.ours, case, folder, flags, vus_max) for place, flags in places.items()}
-    return {place: differences(k6, facts, lambda _: case.module) for place, facts in ours.items()}
+        found = {place: differences(k6, facts, lambda _: case.module) for place, facts in ours.items()}
+        # k6 sometimes loses a VU that was interrupted in one scenario. A fact on which its runs disagree has no judge.
+        for _ in range(MOST_K6_RUNS - 1):
+            open_places = {difference.place for each in found.values() for difference in each}
+            again = observe(tools.k6, case, folder, [], vus_max) if open_places else k6
+            if varying := sorted(place for place in open_places if again.get(place) != k6.get(place)):
+                print(f"case {case.seed}: not compared, because k6 varies: {', '.join(varying)}", flush=True)
+                found = {place: [it for it in each if it.place not in varying] for place, each in found.items()}
+    return found
 
 
 def run(tools: Tools, seeds: range, at_once: int, *, shows_cases: bool) -> bool:
