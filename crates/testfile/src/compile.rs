@@ -98,7 +98,7 @@ pub struct ScriptCode {
     pub bundle: Vec<u8>,
     /// Files that it opens.
     pub files: Vec<Vec<u8>>,
-    /// As in [`Script`].
+    /// As in [`hyperscale_plan::Script`].
     pub has_additions: bool,
     /// Names of the functions that it exports.
     pub functions: Vec<String>,

@@ -327,6 +327,8 @@ fn page() -> String {
 fn flags_of_our_own_are_not_among_those_of_scripts() {
     let of_scripts = [
         "env",
+        "like_k6",
+        "not_secret",
         "no_setup",
         "no_teardown",
         "summary_mode",

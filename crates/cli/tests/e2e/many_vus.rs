@@ -56,7 +56,8 @@ fn a_shared_array_is_built_once_and_stored_encrypted_if_the_script_has_secrets()
     assert!(made[0].starts_with("/setup/ann-hunter22-0."), "{made:?}");
     assert_eq!(used, made.iter().map(|it| it.replace("setup", "use")).collect::<Vec<_>>());
     assert_eq!(ended.stderr.matches("built").count(), 1, "{ended}");
-    let stored = ["HUNTER22", "hunter22", "ANN,BOB"].map(|it| files_with(&world.path("data"), it) > 0);
+    let stored =
+        ["HUNTER22", "hunter22", "ANN,BOB"].map(|it| files_with(&world.path("data"), it) > 0);
     assert_eq!(stored, [false, false, true]);
 }
 
