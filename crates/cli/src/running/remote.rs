@@ -198,6 +198,7 @@ impl<P: Platform> Remote<P> {
 
 /// Keeps the result that a job would have if its only gate were lost.
 async fn keep_interim(api: &Api, job: JobId, latest: &mut Option<JobResult>) -> Infallible {
+    let mut took_before = Duration::ZERO;
     loop {
         let began = Instant::now();
         match timeout(INTERIM_TIMEOUT, api.results_so_far(job)).await {
@@ -206,7 +207,10 @@ async fn keep_interim(api: &Api, job: JobId, latest: &mut Option<JobResult>) -> 
             Err(_late) => tracing::debug!("no interim result in time"),
         }
         // A large result must not keep the gate busy.
-        sleep((began.elapsed() * 10).clamp(INTERIM_EVERY, INTERIM_TIMEOUT)).await;
+        // One slow response may be a stall. Two in a row show that the result is costly.
+        let took = began.elapsed();
+        let cost = took.min(std::mem::replace(&mut took_before, took));
+        sleep((cost * 10).clamp(INTERIM_EVERY, INTERIM_TIMEOUT)).await;
     }
 }
 
