@@ -17,11 +17,11 @@ from .crowd_cases import HELD, Case, case_of
 from .crowd_facts import Report, facts_of
 from .differences import Difference, Table, differences
 from .facts import Facts
+from .folder import MOST_K6_RUNS
 from .server import Request, Response, serving
 from .tools import HOME, RUN, CannotJudge, Tool, Tools
 
 LIMIT_SECONDS = 4 * HELD
-MOST_K6_RUNS = 8
 
 
 class Witness:
@@ -76,7 +76,7 @@ def examine(tools: Tools, case: Case, gate: str | None) -> dict[str, list[Differ
         k6 = observe(tools.k6, case, folder, [], vus_max)
         ours = {place: observe(tools.ours, case, folder, flags, vus_max) for place, flags in places.items()}
         found = {place: differences(k6, facts, lambda _: case.module) for place, facts in ours.items()}
-        # k6 sometimes loses a VU that was interrupted in one scenario. A fact on which its runs disagree has no judge.
+        # A fact on which runs of k6 disagree has no judge.
         for _ in range(MOST_K6_RUNS - 1):
             open_places = {difference.place for each in found.values() for difference in each}
             again = observe(tools.k6, case, folder, [], vus_max) if open_places else k6
