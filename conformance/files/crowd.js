@@ -77,10 +77,12 @@ function iterate(data) {
 export default iterate;
 
 /** @param {{ list: number[] }} data */
-export async function later(data) {
+async function iterateLater(data) {
   await new Promise((resolve) => setTimeout(resolve, 1));
   iterate(data);
 }
+
+export const later = __ENV.NO_AWAIT ? iterate : iterateLater;
 
 /** Stops the test once all VUs are within an iteration. The server sends the signals. */
 export function guard() {

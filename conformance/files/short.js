@@ -24,8 +24,16 @@ export function random() {
   return state / 2147483647;
 }
 
-/** @param {any} options @param {number} [vus] */
-export function shorten(options, vus = 1) {
+/**
+ * Makes an iteration independent of those that its VU has run before.
+ * @param {number} iteration
+ */
+export function startOver(iteration) {
+  [state, sleeps] = [20250101 + 7919 * iteration, 0];
+}
+
+/** @param {any} options @param {number} [vus] @param {object} [own] Scenarios to use instead of the usual ones. */
+export function shorten(options, vus = 1, own = undefined) {
   const kept = Object.entries(options ?? {}).filter(([name]) => !SHORTCUTS.includes(name));
   /** @type {[string, any][]} */
   const given = Object.entries(options?.scenarios ?? {});
@@ -36,7 +44,7 @@ export function shorten(options, vus = 1) {
   const statistics = options?.summaryTrendStats ?? ['avg', 'min', 'med', 'max', 'p(90)', 'p(95)'];
   return {
     ...Object.fromEntries(kept),
-    scenarios: Object.fromEntries(scenarios),
+    scenarios: own ?? Object.fromEntries(scenarios),
     summaryTrendStats: [...new Set([...statistics, 'count'])],
   };
 }

@@ -76,13 +76,14 @@ def examine(tools: Tools, case: Case, gate: str | None) -> dict[str, list[Differ
         k6 = observe(tools.k6, case, folder, [], vus_max)
         ours = {place: observe(tools.ours, case, folder, flags, vus_max) for place, flags in places.items()}
         found = {place: differences(k6, facts, lambda _: case.module) for place, facts in ours.items()}
-        # A fact on which runs of k6 disagree has no judge.
-        for _ in range(MOST_K6_RUNS - 1):
-            open_places = {difference.place for each in found.values() for difference in each}
-            again = observe(tools.k6, case, folder, [], vus_max) if open_places else k6
-            if varying := sorted(place for place in open_places if again.get(place) != k6.get(place)):
-                print(f"case {case.seed}: not compared, because k6 varies: {', '.join(varying)}", flush=True)
-                found = {place: [it for it in each if it.place not in varying] for place, each in found.items()}
+        # Some facts vary between runs of k6. Ours must be what one of them gives.
+        for turn in range(MOST_K6_RUNS - 1):
+            if not any(found.values()):
+                break
+            # A VU that k6 has interrupted after an `await` loses iterations in its next scenario.
+            again = observe(tools.k6, case, folder, ["-e", "NO_AWAIT=1"] * (turn % 2), vus_max)
+            for place, each in found.items():
+                found[place] = [it for it in each if again.get(it.place) != ours[place].get(it.place)]
     return found
 
 

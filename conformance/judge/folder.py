@@ -24,6 +24,8 @@ ENTRY = re.compile(r"export\s+(default\s+(async\s+)?(function|\()|(const|let|var
 IMPORTS_K6 = re.compile(r"""['"]k6(/[\w/]+)?['"]""")
 # A value that k6 picks at random from two is the same in so many runs with a probability below 1 %.
 MOST_K6_RUNS = 8
+# They also count the idle iterations that fill a duration.
+OF_TIMING = ("iterations", "iteration_duration", "dropped_iterations")
 
 
 @dataclass(frozen=True)
@@ -35,6 +37,7 @@ class Plan:
     only: str
     most_shown: int
     vus: int
+    keeps_executors: bool
 
     def entries(self) -> list[Path]:
         if self.listing:
@@ -106,6 +109,8 @@ class Stage:
         facts = {"exit code": str(ending.code), "summary": "written" if report else "missing"}
         if report:
             facts |= request_facts(requests, is_ordered=report["scenarios"] == 1 and not prepared.overlaps_requests)
+            for name in OF_TIMING if prepared.keeps_executors else ():
+                report["summary"]["metrics"].pop(name, None)
             facts |= summary_facts(report["summary"]) | flatten("outputs of handleSummary", report["outputs"])
         return Outcome(facts, bool(report), len(requests), ending.stderr)
 
@@ -128,7 +133,8 @@ def last_line(text: str) -> str:
 def compare(stage: Stage, tools: Tools, plan: Plan, entries: Sequence[Path]) -> bool:
     table, counts = Table("folder"), Counter[str]()
     for entry in entries:
-        name, prepared = entry.relative_to(plan.folder), prepare(entry, plan.folder, stage.scratch, plan.vus)
+        name = entry.relative_to(plan.folder)
+        prepared = prepare(entry, plan.folder, stage.scratch, plan.vus, keeps_executors=plan.keeps_executors)
         k6 = stage.run(tools.k6, prepared)
         if not k6.has_summary:
             print(f"skipped    {name}: exit code {k6.facts['exit code']} in k6: {last_line(k6.stderr)}", flush=True)
