@@ -221,6 +221,7 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         events: stop.into_iter().collect(),
         charts: Default::default(),
         target_metrics: None,
+        screenshots: Vec::new(),
         failing_trial: None,
     };
     result.explain(&series(target, log, true), &[], &log.scraped);

@@ -487,9 +487,16 @@ fn job_result() -> Named {
             ("events", list(reference("EventRecord"), "Events of the job, in order.")),
             ("charts", any_object("Metrics over time by datacenter, for charts.")),
             ("target_metrics", reference("TargetMetrics")),
+            (
+                "screenshots",
+                list(
+                    any_object("Its `path`, and its `content` in base64."),
+                    "Images that a script has saved.",
+                ),
+            ),
         ],
     );
-    optional(result, &["target_metrics"])
+    optional(result, &["target_metrics", "screenshots"])
 }
 
 fn summary() -> Named {

@@ -6,5 +6,6 @@ pub(crate) mod ending;
 pub(crate) mod files;
 pub(crate) mod history;
 pub(crate) mod samples;
+pub(crate) mod screenshots;
 pub(crate) mod stream;
 pub(crate) mod worker_samples;

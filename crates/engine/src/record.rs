@@ -8,6 +8,7 @@ pub(crate) mod open_requests;
 pub(crate) mod reporter;
 pub(crate) mod sampler;
 pub(crate) mod scrapes;
+pub(crate) mod screenshots;
 pub(crate) mod slowest;
 pub(crate) mod strain;
 pub(crate) mod tally;

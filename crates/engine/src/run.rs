@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Recorder, SeriesIndex};
+use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Recorder, Screenshot, SeriesIndex};
 use hyperscale_model::{Abort, Outcome, SplitMix};
 use hyperscale_net::{Dialer, Targets, clock};
 use hyperscale_plan::expr::Value;
@@ -177,6 +177,11 @@ impl Run {
     /// Receives logs and requests, if a client displays them.
     pub fn transcript(&self) -> Option<&Transcript> {
         self.common.transcript.as_ref()
+    }
+
+    /// Sends a screenshot to the gate, unless its path has one. False if a job has no room for it.
+    pub fn save(&self, screenshot: Screenshot) -> bool {
+        self.extras.screenshots.borrow_mut().keep(screenshot)
     }
 
     /// The worker's memory for large responses.

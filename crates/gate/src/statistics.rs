@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use hyperscale_metrics::{
     Arrival, AttemptTotals, ChartPoint, DatacenterMetrics, Delta, Exchange, Figures, Histogram,
-    LoadCause, Period, Scraped, Shortfall, Shortfalls, SlowRequest, SparseHistogram, Timeline,
-    Watermark, WindowFigures, judge,
+    LoadCause, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest, SparseHistogram,
+    Timeline, Watermark, WindowFigures, judge,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, StepIndex, Threshold};
@@ -126,6 +126,8 @@ pub(crate) struct Statistics {
     pub(crate) slowest: Vec<SlowRequest>,
     #[serde(default)]
     pub(crate) scraped: Scraped,
+    #[serde(default, skip_serializing_if = "Screenshots::is_empty")]
+    pub(crate) screenshots: Screenshots,
     busiest_core: u16,
     /// Periods of missing load that attempts have reported, in job time.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -154,6 +156,7 @@ impl Statistics {
             exchanges: Vec::new(),
             slowest: Vec::new(),
             scraped: Scraped::default(),
+            screenshots: Screenshots::default(),
             busiest_core: 0,
             shortfalls: BTreeMap::new(),
             standstills: BTreeMap::new(),
@@ -206,6 +209,10 @@ impl Statistics {
             Arrival::TooFar => return false,
         }
         self.is_dirty = true;
+        if let [piece] = &delta.figures.screenshots[..] {
+            self.screenshots.add(delta.attempt, piece);
+            return true;
+        }
         source.iterations += delta.figures.figures.iterations;
         let end = delta.window.saturating_add(u64::from(delta.span));
         let end = self.series.window().saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));

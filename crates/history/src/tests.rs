@@ -63,6 +63,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         events: Vec::new(),
         charts: hyperscale_results::Charts::default(),
         target_metrics: None,
+        screenshots: Vec::new(),
         failing_trial: None,
         idle: Vec::new(),
     }

@@ -7,8 +7,9 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_engine::{Run, Stop, in_sample_unit};
-use hyperscale_metrics::{MetricKind, SCRIPT_WARNINGS};
+use hyperscale_metrics::{MetricKind, SCRIPT_WARNINGS, Screenshot};
 use hyperscale_model::{Abort, BlobHash};
 use hyperscale_net::clock;
 use hyperscale_plan::Load;
@@ -106,7 +107,9 @@ impl VuHost {
 
     /// Notes that a request has met a difference, if `is_met` says so and a warning may be due.
     pub(crate) fn meet(&self, difference: Difference, is_met: impl FnOnce() -> bool) {
-        if self.source.bundle.warns_of_differences && is_met() {
+        let is_due =
+            self.source.bundle.warns_of_differences && !self.source.warned.get().has(difference);
+        if is_due && is_met() {
             self.met.update(|met| met.with(difference));
         }
     }
@@ -265,7 +268,9 @@ impl Host for VuHost {
     }
 
     fn take_differences(&self) -> Differences {
-        self.met.take()
+        let met = self.met.take();
+        self.source.warned.update(|warned| warned.and(met));
+        met
     }
 
     fn on_building(&self, is_building: bool) {
@@ -294,15 +299,17 @@ impl Host for VuHost {
     }
 
     fn save(&self, path: String, content: Vec<u8>) -> Result<(), String> {
-        match self.run.transcript().filter(|it| it.takes_files) {
-            Some(transcript) => transcript.file(path, content),
-            None => {
-                self.warn(
-                    "screenshot() writes to `path` only if the test runs on the client's machine",
-                );
-                Ok(())
-            }
+        if let Some(transcript) = self.run.transcript().filter(|it| it.takes_files) {
+            return transcript.file(path, content);
         }
+        if path.len() > Screenshot::PATH_BYTES_MAX {
+            return Err("the path of the screenshot is too long".to_owned());
+        }
+        let path = self.run.work.secrets.mask(&path);
+        if !self.run.save(Screenshot { path, content: BASE64_STANDARD.encode(content) }) {
+            self.warn(Screenshot::OVER_LIMIT);
+        }
+        Ok(())
     }
 
     fn secret(&self, name: &str) -> Option<String> {

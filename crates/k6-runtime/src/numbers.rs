@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use hyperscale_plan::{Load, Stage, Workflow};
+use hyperscale_plan::{Load, Rounding, Stage, Workflow};
 
 /// Consecutive VUs of a workflow, and the time in which they may run.
 #[derive(Debug, Clone, Copy)]
@@ -29,8 +29,8 @@ impl Vus {
         let until = from + workflow.load.duration() + workflow.graceful_stop;
         let whole = Span { count: preallocated.unwrap_or(all), from, until };
         let first = match &workflow.load {
-            Load::RampingVus { start_vus, stages, graceful_ramp_down } => {
-                of_ramp(whole, *start_vus, stages, *graceful_ramp_down)
+            Load::RampingVus { start_vus, stages, graceful_ramp_down, rounding } => {
+                of_ramp(whole, *start_vus, stages, *rounding, *graceful_ramp_down)
             }
             _ => vec![whole],
         };
@@ -39,20 +39,26 @@ impl Vus {
 }
 
 /// A VU of a ramp keeps its number from its first start until `grace` after its last stop.
-fn of_ramp(whole: Span, start: u32, stages: &[Stage<u32>], grace: Duration) -> Vec<Span> {
+fn of_ramp(
+    whole: Span,
+    start: u32,
+    stages: &[Stage<u32>],
+    rounding: Rounding,
+    grace: Duration,
+) -> Vec<Span> {
     let mut spans = vec![Span { count: 1, ..whole }; start as usize];
     let (mut begin, mut from) = (whole.from, start);
     for stage in stages {
         let steps = stage.to.abs_diff(from);
-        let after = |steps_done: f64| begin + stage.over.mul_f64(steps_done / f64::from(steps));
+        let time_of = |step, rounding: Rounding| begin + rounding.time_of(step, steps, stage.over);
         for step in 1..=steps {
             if stage.to < from {
-                spans[(from - step) as usize].until = whole.until.min(after(step.into()) + grace);
+                let stopped = time_of(step, Rounding::Reached);
+                spans[(from - step) as usize].until = whole.until.min(stopped + grace);
             } else if let Some(known) = spans.get_mut((from + step - 1) as usize) {
                 known.until = whole.until;
             } else {
-                // A ramp rounds to the nearest number of VUs.
-                spans.push(Span { count: 1, from: after(f64::from(step) - 0.5), ..whole });
+                spans.push(Span { count: 1, from: time_of(step, rounding), ..whole });
             }
         }
         (begin, from) = (begin + stage.over, stage.to);
@@ -81,9 +87,12 @@ impl Runs {
     }
 }
 
+/// VUs with consecutive numbers, and the first of these.
+type Numbered = (u64, Span);
+
 /// Gives each VU, in the order of their starts, the lowest number that is free. So there are as
-/// many numbers as VUs run at once at most, which is the second result.
-fn assign<'a>(workflows: impl Iterator<Item = &'a [Span]>) -> (Vec<Runs>, u64) {
+/// many numbers as VUs run at once at most.
+fn assign<'a>(workflows: impl Iterator<Item = &'a [Span]>) -> (Vec<Runs>, Vec<Numbered>) {
     let (mut all, mut spans) = (Vec::new(), Vec::new());
     for (at, own) in workflows.enumerate() {
         all.push(Runs::default());
@@ -92,7 +101,7 @@ fn assign<'a>(workflows: impl Iterator<Item = &'a [Span]>) -> (Vec<Runs>, u64) {
     spans.sort_by_key(|(_, span)| span.from);
     let mut free = BinaryHeap::from([Reverse((0, u64::MAX))]);
     let mut taken: BinaryHeap<Reverse<(Duration, u64, u64)>> = BinaryHeap::new();
-    let mut highest = 0;
+    let mut numbered = Vec::new();
     for (at, Span { mut count, from, until }) in spans {
         while let Some(&Reverse((_, start, end))) = taken.peek().filter(|it| it.0.0 <= from) {
             taken.pop();
@@ -105,10 +114,28 @@ fn assign<'a>(workflows: impl Iterator<Item = &'a [Span]>) -> (Vec<Runs>, u64) {
             free.extend((split < end).then_some(Reverse((split, end))));
             taken.push(Reverse((until, start, split)));
             all[at].add(start, split - start);
-            (count, highest) = (count - (split - start), highest.max(split));
+            numbered.push((start, Span { count: split - start, from, until }));
+            count -= split - start;
         }
     }
-    (all, highest)
+    (all, numbered)
+}
+
+/// Gives VUs the lowest numbers that no others have at any time of their span.
+fn fill(span: Span, numbered: &mut Vec<Numbered>) -> Runs {
+    let others = numbered.iter().filter(|(_, it)| it.from < span.until && span.from < it.until);
+    let mut taken: Vec<_> = others.map(|(start, it)| (*start, start + it.count)).collect();
+    taken.sort_unstable();
+    let (mut runs, mut next) = (Runs::default(), 0);
+    for (start, end) in taken.into_iter().chain([(u64::MAX, u64::MAX)]) {
+        let count = start.saturating_sub(next).min(span.count - runs.count);
+        if count > 0 {
+            runs.add(next, count);
+            numbered.push((next, Span { count, ..span }));
+        }
+        next = next.max(end);
+    }
+    runs
 }
 
 /// Numbers a workflow's VUs from 1, as k6 does: first the initial VUs of all workflows, then those
@@ -124,8 +151,9 @@ pub(crate) struct Numbers {
 impl Numbers {
     /// The numbering of each workflow. No two VUs have the same number at the same time.
     pub(crate) fn of_all(workflows: &[Vus]) -> Vec<Self> {
-        let (first, vus_max) = assign(workflows.iter().map(|it| &it.first[..]));
-        let (added, _) = assign(workflows.iter().map(|it| std::slice::from_ref(&it.added)));
+        let (first, mut numbered) = assign(workflows.iter().map(|it| &it.first[..]));
+        let vus_max = numbered.iter().map(|(start, it)| start + it.count).max().unwrap_or(0);
+        let added = workflows.iter().map(|it| fill(it.added, &mut numbered));
         first.into_iter().zip(added).map(|(first, added)| Self { first, added, vus_max }).collect()
     }
 
@@ -138,7 +166,7 @@ impl Numbers {
     pub(crate) fn of(&self, vu: u64) -> u64 {
         match vu.checked_sub(self.first.count) {
             None => self.first.of(vu) + 1,
-            Some(other) => self.vus_max + self.added.of(other) + 1,
+            Some(other) => self.added.of(other) + 1,
         }
     }
 }
@@ -183,10 +211,17 @@ mod tests {
     }
 
     #[test]
+    fn vus_that_are_added_take_the_numbers_of_other_times() {
+        let workflows = [vus(1, 3, 0, 1), vus(1, 2, 0, 9), vus(3, 3, 2, 9)];
+
+        assert_eq!(numbers(&workflows), (vec![vec![1, 3, 4], vec![2, 5], vec![1, 3, 4]], 4));
+    }
+
+    #[test]
     fn a_ramp_holds_a_number_only_while_it_needs_it() {
         let stage = |to, seconds| Stage { to, over: Duration::from_secs(seconds) };
         let stages = [stage(1, 4), stage(3, 4), stage(1, 2), stage(1, 9)];
-        let first = of_ramp(span(3, 0, 19), 1, &stages, Duration::from_secs(1));
+        let first = of_ramp(span(3, 0, 19), 1, &stages, Rounding::Nearest, Duration::from_secs(1));
         let ramp = Vus { first, added: span(0, 0, 19) };
 
         let found = numbers(&[vus(2, 2, 0, 4), ramp, vus(2, 2, 11, 15)]);

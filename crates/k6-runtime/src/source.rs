@@ -13,7 +13,8 @@ use hyperscale_model::BlobHash;
 use hyperscale_plan::{ScriptPart, ScriptStep};
 use hyperscale_protocol_http::Address;
 use hyperscale_script::{
-    ARRAYS_KEY, Bundle, Dialect, HttpOptions, Limits, Program, SharedArray, SharedArrays,
+    ARRAYS_KEY, Bundle, Dialect, Differences, HttpOptions, Limits, Program, SharedArray,
+    SharedArrays,
 };
 use serde::Deserialize;
 
@@ -52,6 +53,8 @@ pub(crate) struct Source {
     /// The options of requests that have none of their own.
     pub(crate) no_options: HttpOptions,
     pub(crate) shared: Arc<SharedByCores>,
+    /// The differences from k6 that requests need not look for again.
+    pub(crate) warned: Cell<Differences>,
     /// Cache of parsed URLs.
     addresses: RefCell<HashMap<String, Rc<Address>>>,
     /// One program for every `VUS_PER_REALM` VUs.
@@ -169,6 +172,7 @@ impl Sources {
             shared: Arc::clone(&self.shared),
             meters: Rc::clone(&self.meters),
             sampled_vus: Rc::clone(&self.sampled_vus),
+            warned: Cell::default(),
             addresses: RefCell::default(),
             programs: RefCell::default(),
             next_request: Cell::new(None),

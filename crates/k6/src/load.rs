@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_plan::units;
-use hyperscale_plan::{Distribution, Load, Stage};
+use hyperscale_plan::{Distribution, Load, Rounding, Stage};
 use serde_json::{Map, Value, json};
 
 use crate::segment::Segment;
@@ -228,6 +228,7 @@ fn load(fields: &Fields) -> Result<Load, String> {
                 u32::try_from(target).map_err(|_large| "a target is too large".to_owned())
             })?,
             graceful_ramp_down: time_or(fields, "gracefulRampDown", 30 * SECOND)?,
+            rounding: Rounding::Nearest,
         },
         "per-vu-iterations" => Load::PerVuIterations {
             vus: count("vus")?,

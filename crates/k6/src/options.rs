@@ -11,7 +11,8 @@ use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::limits::METRICS_MAX;
 use hyperscale_plan::{
     Action, Address, After, Dns, DnsFamily, DnsSelect, JsonTemplate, Load, LocalIndex, OnError,
-    Plan, Publish, ScriptIndex, ScriptPart, ScriptStep, Secrets, Step, TlsVersion, Workflow,
+    Plan, Publish, Rounding, ScriptIndex, ScriptPart, ScriptStep, Secrets, Step, TlsVersion,
+    Workflow,
 };
 use hyperscale_protocol_http::{Cookies, HttpSettings};
 use hyperscale_script::{ARRAYS_KEY, Bundle, Dialect, Difference, Level, SharedArray};
@@ -128,7 +129,7 @@ pub fn compile(
 ) -> Result<(Compiled, Script), CompileError> {
     let segment = Segment::of(&loaded.options)?;
     let summary_timeout = loaded.summary_timeout()?;
-    let scenarios = load::part(loaded.scenarios()?, segment.as_ref());
+    let mut scenarios = load::part(loaded.scenarios()?, segment.as_ref());
     let Loaded {
         mut notices,
         settings,
@@ -168,6 +169,12 @@ pub fn compile(
     let chosen = dialect_of(&settings, &options)?;
     (made.dialect, made.warns_of_differences) = (chosen.unwrap_or_default(), chosen.is_none());
     made.has_plain_log = made.dialect != settings.dialect;
+    let mut has_ramp_of_k6 = false;
+    for scenario in scenarios.iter_mut().filter(|_| made.dialect == Dialect::K6) {
+        if let Load::RampingVus { rounding, .. } = &mut scenario.load {
+            (*rounding, has_ramp_of_k6) = (Rounding::Reached, true);
+        }
+    }
     let tags = options.get("systemTags").and_then(Value::as_array).filter(|_| chosen.is_none());
     if tags.is_some_and(|tags| ["group", "scenario"].iter().any(|it| !tags.contains(&json!(it)))) {
         warnings.push(Difference::SystemTags.warning());
@@ -219,6 +226,7 @@ pub fn compile(
         files: blobs.keys().copied().collect(),
         bundle: travel::add(&mut blobs, code),
         has_additions: inspected.needs_network
+            || has_ramp_of_k6
             || !made.arrays.is_empty()
             || !made.environment.withheld.is_empty(),
     };

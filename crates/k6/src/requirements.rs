@@ -30,7 +30,7 @@ pub(crate) fn of(scenarios: &[Scenario]) -> (Duration, i64) {
 fn reservations(Scenario { load, graceful_stop, .. }: &Scenario) -> Vec<Reservation> {
     let end = load.duration() + *graceful_stop;
     match load {
-        Load::RampingVus { start_vus, stages, graceful_ramp_down } => {
+        Load::RampingVus { start_vus, stages, graceful_ramp_down, .. } => {
             of_ramp(*start_vus, stages, *graceful_ramp_down, end)
         }
         Load::ExternallyControlled { max_vus, duration, .. } => {

@@ -9,8 +9,8 @@ use hyperscale_metrics::{
     Aggregate, BuiltIn, DatacenterMetrics, Figures, Filter, Histogram, LoadCause, MetricKind,
     SCRIPT_WARNINGS, Unit, Values, read,
 };
-use hyperscale_model::Abort;
-use hyperscale_results::{JobResult, utc};
+use hyperscale_model::{Abort, calendar};
+use hyperscale_results::JobResult;
 use hyperscale_script::{Bundle, Dialect, Module, ModuleKind};
 use serde_json::{Map, Value, json};
 
@@ -325,7 +325,7 @@ pub fn export(result: &JobResult, script: &Script) -> Result<String, String> {
 /// The summary in the newer format, if that is selected.
 fn machine_readable(data: &Value, script: &Script) -> Option<Value> {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let at = utc(now.as_secs() * 1_000).replace(" UTC", "Z").replace(' ', "T");
+    let at = calendar::format(i64::try_from(now.as_millis()).unwrap_or(i64::MAX), "%FT%TZ");
     (script.settings.is_on("newMachineReadableSummary"))
         .then(|| crate::machine_readable::summary(data, &script.bundle.entry, &at))
 }
@@ -514,6 +514,7 @@ mod tests {
             events: Vec::new(),
             charts: Charts::default(),
             target_metrics: None,
+            screenshots: Vec::new(),
             failing_trial: None,
             idle: Vec::new(),
         };

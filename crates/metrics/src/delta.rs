@@ -6,7 +6,9 @@ use hyperscale_model::{AttemptId, DeltaSeq, Outcome};
 use serde::{Deserialize, Serialize};
 
 use crate::figures::entry;
-use crate::{Figures, LoadCounts, Reading, SlowRequest, SparseHistogram, StepIndex, Strain};
+use crate::{
+    Figures, LoadCounts, Reading, ScreenshotPiece, SlowRequest, SparseHistogram, StepIndex, Strain,
+};
 
 /// The metrics of one attempt in one interval of job time.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -43,6 +45,9 @@ pub struct WindowFigures {
     /// Values scraped from the target's own metrics.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readings: Vec<Reading>,
+    /// What scripts have saved. A worker sends each piece in a delta of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub screenshots: Vec<ScreenshotPiece>,
 }
 
 /// [`WindowFigures`] with its position in the attempt and in job time.
@@ -66,6 +71,7 @@ impl WindowFigures {
     pub fn is_empty(&self) -> bool {
         self.figures == Figures::default()
             && self.exchanges.is_empty()
+            && self.screenshots.is_empty()
             && self.vus == 0
             && self.load.is_none()
     }
@@ -96,6 +102,7 @@ impl WindowFigures {
         SlowRequest::trim_to_limits(&mut self.slowest, SlowRequest::PER_DELTA_MAX);
         self.readings.extend(later.readings);
         Reading::limit(&mut self.readings);
+        self.screenshots.extend(later.screenshots);
     }
 }
 

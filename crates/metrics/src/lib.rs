@@ -38,6 +38,7 @@ pub mod protobuf;
 mod recorder;
 mod samples;
 mod scraped;
+mod screenshots;
 mod series;
 mod shortfalls;
 mod slowest;
@@ -67,6 +68,7 @@ pub use samples::{
     SampledTest, TagWriter,
 };
 pub use scraped::{Reading, Scraped, TargetMetrics};
+pub use screenshots::{Screenshot, ScreenshotPiece, Screenshots};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
 pub use shortfalls::{Shortfall, Shortfalls};
 pub use slowest::SlowRequest;

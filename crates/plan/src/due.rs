@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::{Load, LoadKind, Slice, Stage};
+use crate::{Load, LoadKind, Rounding, Slice, Stage};
 
 impl Load {
     /// A slice's iterations, if their number is fixed.
@@ -43,20 +43,32 @@ impl Load {
         }
         let within = (from.as_micros(), to.as_micros());
         let time = match self {
-            Self::RampingVus { start_vus, stages, .. } => {
-                vu_time(*start_vus, stages, slice, within)
+            Self::RampingVus { start_vus, stages, rounding, .. } => {
+                vu_time(*start_vus, stages, *rounding, slice, within)
             }
             _ => {
                 let vus = self.vus_at(Duration::ZERO).unwrap_or(0);
-                vu_time(vus, &[Stage { to: vus, over: self.duration() }], slice, within)
+                vu_time(
+                    vus,
+                    &[Stage { to: vus, over: self.duration() }],
+                    Rounding::Nearest,
+                    slice,
+                    within,
+                )
             }
         };
         u64::try_from(time).unwrap_or(u64::MAX)
     }
 }
 
-/// The area under a ramp that is rounded to the nearest whole number of VUs.
-fn vu_time(start: u32, stages: &[Stage<u32>], slice: &Slice, (from, to): (u128, u128)) -> u128 {
+/// The area under a ramp that is rounded to a whole number of VUs.
+fn vu_time(
+    start: u32,
+    stages: &[Stage<u32>],
+    rounding: Rounding,
+    slice: &Slice,
+    (from, to): (u128, u128),
+) -> u128 {
     let (mut time, mut begin, mut first) = (0, 0, start);
     for stage in stages {
         let (length, changes) = (stage.over.as_micros(), stage.to.abs_diff(first));
@@ -64,7 +76,7 @@ fn vu_time(start: u32, stages: &[Stage<u32>], slice: &Slice, (from, to): (u128, 
         let level_begins = |level: u32| match level {
             0 => begin,
             _ if level > changes => end,
-            _ => begin + length * (2 * u128::from(level) - 1) / (2 * u128::from(changes)),
+            _ => begin + rounding.time_of(level, changes, stage.over).as_micros(),
         };
         if from < end && begin < to && length > 0 {
             let passed = from.saturating_sub(begin) * u128::from(changes) / length;
@@ -87,10 +99,10 @@ mod tests {
 
     use super::*;
 
-    fn ramp(start_vus: u32, stages: &[(u32, u64)]) -> Load {
+    fn ramp(start_vus: u32, stages: &[(u32, u64)], rounding: Rounding) -> Load {
         let stage = |&(to, ms): &(u32, u64)| Stage { to, over: Duration::from_millis(ms) };
         let stages = stages.iter().map(stage).collect();
-        Load::RampingVus { start_vus, stages, graceful_ramp_down: Duration::ZERO }
+        Load::RampingVus { start_vus, stages, graceful_ramp_down: Duration::ZERO, rounding }
     }
 
     proptest! {
@@ -100,8 +112,9 @@ mod tests {
             stages in proptest::collection::vec((0u32..40, 0u64..900), 1..4),
             weights in proptest::collection::vec(1u32..4, 1..4),
             cut in 0u64..3_000_000,
+            rounding in proptest::sample::select(&[Rounding::Nearest, Rounding::Reached][..]),
         ) {
-            let (load, whole) = (ramp(start, &stages), Slice::whole());
+            let (load, whole) = (ramp(start, &stages, rounding), Slice::whole());
             let (cut, end) = (Duration::from_micros(cut), Duration::from_secs(9));
             let all = load.due_in_all(&whole);
 
@@ -114,6 +127,16 @@ mod tests {
             let sampled: u64 = samples.map(|vus| u64::from(vus.unwrap()) * 100).sum();
             prop_assert!(sampled.abs_diff(all) <= 120 * 100, "{} by samples, {}", sampled, all);
         }
+    }
+
+    #[test]
+    fn a_ramp_of_k6_changes_when_it_has_reached_the_next_number() {
+        let load = ramp(0, &[(2, 2_000), (0, 2_000)], Rounding::Reached);
+
+        let vus = [999, 1_000, 1_999, 2_000, 2_999, 3_000, 3_999, 4_000]
+            .map(|ms| load.vus_at(Duration::from_millis(ms)).unwrap());
+
+        assert_eq!(vus, [0, 1, 1, 2, 2, 1, 1, 0]);
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
 pub use flow::failed_step_reason;
 pub use ir::*;
-pub use load::{Arrivals, Distribution, Load, LoadKind, Stage};
+pub use load::{Arrivals, Distribution, Load, LoadKind, Rounding, Stage};
 pub use need::{CORE_RATE, CORE_VUS, Need};
 pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, TlsVersion};
 pub use numbers::Numbers;

@@ -29,6 +29,9 @@ pub enum Load {
         stages: Vec<Stage<u32>>,
         /// Time for a VU to finish its iteration when the ramp removes it.
         graceful_ramp_down: Duration,
+        /// When a VU starts or stops.
+        #[serde(default, skip_serializing_if = "Rounding::is_nearest")]
+        rounding: Rounding,
     },
     /// Each VU runs a fixed number of iterations.
     PerVuIterations {
@@ -95,6 +98,31 @@ pub struct Stage<T> {
     pub to: T,
     /// Its duration. Zero is a jump.
     pub over: Duration,
+}
+
+/// How a ramp becomes a whole number of VUs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Rounding {
+    /// To the nearest number.
+    #[default]
+    Nearest,
+    /// To the last number that the ramp has reached, as in k6.
+    Reached,
+}
+
+impl Rounding {
+    fn is_nearest(&self) -> bool {
+        *self == Self::Nearest
+    }
+
+    /// The time within a stage of `steps` changes at which change number `step`, from 1, happens.
+    #[must_use]
+    pub fn time_of(self, step: u32, steps: u32, over: Duration) -> Duration {
+        let halves = 2 * u128::from(step) - u128::from(self.is_nearest());
+        let micros = over.as_micros() * halves / (2 * u128::from(steps));
+        Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
+    }
 }
 
 /// The spacing of iteration starts under an arrival rate.
@@ -183,7 +211,9 @@ impl Load {
             | Self::ExternallyControlled { vus, duration, .. } => {
                 Some(if at < *duration { *vus } else { 0 })
             }
-            Self::RampingVus { start_vus, stages, .. } => Some(ramp_at(*start_vus, stages, at)),
+            Self::RampingVus { start_vus, stages, rounding, .. } => {
+                Some(ramp_at(*start_vus, stages, *rounding, at))
+            }
             Self::PerVuIterations { vus, max_duration, .. }
             | Self::SharedIterations { vus, max_duration, .. } => {
                 Some(if at < *max_duration { *vus } else { 0 })
@@ -247,7 +277,7 @@ impl Load {
     clippy::cast_sign_loss,
     reason = "a value between two u32 is one"
 )]
-fn ramp_at(start: u32, stages: &[Stage<u32>], at: Duration) -> u32 {
+fn ramp_at(start: u32, stages: &[Stage<u32>], rounding: Rounding, at: Duration) -> u32 {
     let mut from = f64::from(start);
     let mut begin = Duration::ZERO;
     for stage in stages {
@@ -255,7 +285,10 @@ fn ramp_at(start: u32, stages: &[Stage<u32>], at: Duration) -> u32 {
         let to = f64::from(stage.to);
         if at < end {
             let share = (at - begin).as_secs_f64() / stage.over.as_secs_f64();
-            return (from + (to - from) * share).round() as u32;
+            return match rounding {
+                Rounding::Nearest => (from + (to - from) * share).round() as u32,
+                Rounding::Reached => (from + ((to - from) * share).trunc()) as u32,
+            };
         }
         from = to;
         begin = end;
@@ -437,6 +470,7 @@ mod tests {
                 Stage { to: 0, over: Duration::ZERO },
             ],
             graceful_ramp_down: Duration::ZERO,
+            rounding: Rounding::Nearest,
         };
 
         assert_eq!(load.vus_at(Duration::ZERO), Some(0));

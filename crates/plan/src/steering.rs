@@ -383,7 +383,12 @@ mod tests {
     fn amounts_fit_their_load() {
         let external = Load::ExternallyControlled { vus: 5, max_vus: 40, duration: secs(10) };
         let line = vec![Stage { to: 9, over: secs(1) }];
-        let ramp = Load::RampingVus { start_vus: 1, stages: line, graceful_ramp_down: secs(0) };
+        let ramp = Load::RampingVus {
+            start_vus: 1,
+            stages: line,
+            graceful_ramp_down: secs(0),
+            rounding: crate::Rounding::Nearest,
+        };
         let once = Load::Once { max_duration: secs(1) };
 
         assert_eq!(Amount::parse("40", &external, None), Ok(Amount::Users(40)));

@@ -79,6 +79,14 @@ impl Transcript {
         drop(self.entries.send(TranscriptEntry::End)); // The reader may have stopped by itself.
     }
 
+    /// As [`Self::end`], after warnings for which it waits for the reader.
+    pub fn end_with(&self, warnings: &[String]) {
+        for text in warnings {
+            drop(self.entries.send(TranscriptEntry::Warning(WorkflowIndex(0), text.clone())));
+        }
+        self.end();
+    }
+
     /// Adds a log line, or drops it if the reader is behind.
     pub fn log(&self, workflow: WorkflowIndex, text: String) {
         let entry = TranscriptEntry::Log { workflow, text };

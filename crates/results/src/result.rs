@@ -1,7 +1,7 @@
 //! Everything that a report shows.
 
 use hyperscale_metrics::{
-    Exchange, Figures, Point, SparseHistogram, Strain, TargetMetrics, Timeline,
+    Exchange, Figures, Point, Screenshot, SparseHistogram, Strain, TargetMetrics, Timeline,
 };
 use hyperscale_model::{ClientId, Format, WallTime};
 use hyperscale_plan::Plan;
@@ -56,6 +56,9 @@ pub struct JobResult {
     /// The target's own metrics, if the test has scraped any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_metrics: Option<TargetMetrics>,
+    /// What a script has saved with `screenshot({ path })` on a cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub screenshots: Vec<Screenshot>,
     /// For a search for capacity, the trial at the lowest rate that failed. Only the client that ran
     /// the search has it; a gate has it as a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]

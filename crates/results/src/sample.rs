@@ -174,6 +174,7 @@ pub(crate) fn result() -> JobResult {
         }],
         charts: hyperscale_results::Charts::default(),
         target_metrics: None,
+        screenshots: Vec::new(),
         failing_trial: None,
         idle: Vec::new(),
     }

@@ -129,6 +129,9 @@ fn add_metrics<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
         Ok::<_, rquickjs::Error>(())
     };
     host.add("record", record)?;
+    host.add("checkTags", |ctx: Ctx<'js>, tags: Value<'js>| {
+        tags_of(&tags, &*state(&ctx)?).map(drop).map_err(|error| error.thrown(&ctx))
+    })?;
     // Returns the start time, which the script passes to `leave`.
     host.add("enter", |ctx: Ctx<'js>, group: String| {
         let state = state(&ctx)?;

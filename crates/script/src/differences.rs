@@ -66,6 +66,7 @@ differences! {
     SetupNumber: "`NaN` or `Infinity` in the result of `setup()`", "throws", "gives `null`";
     SummaryFile: "an object as a file of `handleSummary()`", "throws", "writes it as JSON";
     SystemTags: "`systemTags` without `group` or `scenario`", "removes these tags", "keeps them";
+    Ramp: "a ramp of VUs", "starts or stops a VU when the ramp reaches the next number", "does so half a step earlier, which can raise `vus_max`";
     SetupTimeout: "a `setup()` that still sends requests after 60 s", "ends it", "waits longer, unless `setupTimeout` is set";
     Interrupt: "Ctrl-C and `hyperscale cancel`", "interrupts running iterations", "lets them finish within `gracefulStop`";
     InitOrder: "init code that throws only for some VUs", "does not call `setup()`", "calls `setup()` first";
@@ -100,7 +101,15 @@ impl Differences {
         Self(self.0 | 1 << difference as u32)
     }
 
-    const fn has(self, difference: Difference) -> bool {
+    /// The union of two sets.
+    #[must_use]
+    pub const fn and(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Whether the set contains it.
+    #[must_use]
+    pub const fn has(self, difference: Difference) -> bool {
         self.0 & 1 << difference as u32 != 0
     }
 

@@ -14,7 +14,30 @@ pub(crate) fn find<'a>(text: &'a str, path: &str) -> Option<Cow<'a, str>> {
         return found.map(Cow::Borrowed);
     }
     serde_json::from_str::<IgnoredAny>(text).ok()?;
-    look_up(text, path).map(Cow::Owned)
+    look_up(text, &with_bare_names(path)?).map(Cow::Owned)
+}
+
+/// Turns `{"x":a}` into `{x:a}`, because the library takes the quotes for a part of the name. `None`
+/// if a name cannot do without them.
+fn with_bare_names(path: &str) -> Option<String> {
+    let (mut bare, mut rest) = (String::new(), path);
+    while let Some((before, quoted)) = rest.split_once('"')
+        && let Some((name, after)) = quoted.split_once('"')
+    {
+        let modifier =
+            before.rsplit_once('@').map(|(_, it)| it.trim_start_matches(char::is_alphabetic));
+        if modifier.is_some_and(|it| it.starts_with(':')) {
+            break; // The argument of a modifier is JSON.
+        }
+        let is_name = before.ends_with(['{', ',']) && after.starts_with(':');
+        if is_name && name.contains([',', ':', '\\', '(', ')', '[', ']', '{', '}']) {
+            return None;
+        }
+        let quote = if is_name { "" } else { "\"" };
+        bare.extend([before, quote, name, quote]);
+        rest = after;
+    }
+    Some(bare + rest)
 }
 
 /// Follows a path of plain names and indexes, in a third of the time that the libraries need. `None`
@@ -79,7 +102,9 @@ fn look_up(text: &str, path: &str) -> Option<String> {
 pub(crate) fn is_simple(path: &str) -> bool {
     let steps = path.matches(['.', '|', '[', '{', '(']).count();
     let copies = path.split(['[', '{']).map(|list| list.matches(',').count() + 1);
-    steps <= STEPS_MAX && copies.fold(1, usize::saturating_mul) <= COPIES_MAX
+    steps <= STEPS_MAX
+        && copies.fold(1, usize::saturating_mul) <= COPIES_MAX
+        && (!path.contains('"') || with_bare_names(path).is_some())
 }
 
 /// Panics unless one pass finds what the libraries find. Returns whether it found a value.
@@ -127,6 +152,20 @@ mod tests {
             1 => format!("[{} ]", members(false)),
             _ => format!("{{{}}}", members(true)),
         }
+    }
+
+    #[test]
+    fn names_of_a_multipath_lose_their_quotes() {
+        let text = r#"{"items":[{"id":7,"n":"a,b"}]}"#;
+        for (path, found) in [
+            (r#"{"x":items.0.id}"#, r#"{"x":7}"#),
+            (r#"{"x y":{"z":items.#},"w":items.#(n=="a,b").id}"#, r#"{"x y":{"z":1},"w":7}"#),
+            (r#"{"x":items.0.id}|x"#, "7"),
+            (r#"items.0.{id}|@pretty:{"indent":""}"#, "{\n\"id\": 7\n}"),
+        ] {
+            assert_eq!(find(text, path).as_deref().map(str::trim), Some(found), "{path}");
+        }
+        assert!(!is_simple(r#"{"a,b":items}"#));
     }
 
     #[test]

@@ -115,6 +115,7 @@ const FILES: &[(&str, &str)] = &files![
     "k6/experimental/fs.js",
     "k6/experimental/streams/index.js",
     "k6/experimental/streams/state.js",
+    "k6/experimental/streams/callback.js",
     "k6/experimental/streams/writable.js",
     "k6/grpc/client.js",
     "k6/grpc/index.js",

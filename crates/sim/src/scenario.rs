@@ -575,7 +575,12 @@ fn load(random: &mut SplitMix) -> Load {
         1 => {
             let stages = [vus, small(random, 0, 12)];
             let stages = stages.map(|to| Stage { to, over: half }).to_vec();
-            Load::RampingVus { start_vus: 1, stages, graceful_ramp_down: Duration::ZERO }
+            Load::RampingVus {
+                start_vus: 1,
+                stages,
+                graceful_ramp_down: Duration::ZERO,
+                rounding: hyperscale_plan::Rounding::Nearest,
+            }
         }
         2 => {
             let iterations = between(random, 1, 10);

@@ -32,8 +32,34 @@ struct Entry {
 }
 
 impl Outbox {
-    /// Adds a window, merging it into the newest delta if that is unsent and has room.
+    /// Adds a window, and after it each piece of its screenshots.
     pub(crate) fn push(
+        &mut self,
+        attempt: AttemptId,
+        window: u64,
+        mut figures: WindowFigures,
+        span_max: u32,
+    ) {
+        let pieces = std::mem::take(&mut figures.screenshots);
+        self.push_metrics(attempt, window, figures, span_max);
+        for piece in pieces {
+            self.seal();
+            self.last = self.last.next();
+            // Older nodes drop the piece. With counts, what is left changes no account.
+            let (screenshots, load) = (vec![piece], Some(LoadCounts::default()));
+            let figures = WindowFigures { screenshots, load, ..WindowFigures::default() };
+            let delta = Delta { attempt, seq: self.last, window, span: 1, figures };
+            self.waiting.push_back(Entry {
+                delta,
+                span_max: u32::MAX,
+                is_sealed: true,
+                sent_at: None,
+            });
+        }
+    }
+
+    /// Merges metrics into the newest delta if that is unsent and has room.
+    fn push_metrics(
         &mut self,
         attempt: AttemptId,
         window: u64,

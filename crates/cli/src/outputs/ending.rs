@@ -8,8 +8,8 @@ use crate::console::print::{Display, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::outputs::OutputArgs;
 use crate::k6;
-use crate::outputs::files;
 use crate::outputs::files::Out;
+use crate::outputs::{files, screenshots};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ViewOptions {
@@ -32,6 +32,7 @@ pub(crate) fn show(
     viewing: ViewOptions,
     again: Option<&str>,
 ) -> Result<Exit, Failure> {
+    screenshots::write_all(result);
     let Some(script) = script else {
         return files::finish(outs, result, viewing.is_colorless, again);
     };

@@ -76,6 +76,7 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer)
     let printer = printed.map_err(|error| Failure::caused(Exit::Io, "cannot write", &error))?;
     let summary = &result.summary;
     let cause = summary.cause.as_deref().filter(|_| summary.status != "completed");
+    crate::outputs::screenshots::write_all(&result);
     k6::report_errors(&result);
     flow_lines(&result).iter().for_each(|(_, line)| say(line));
     say(&printer.last_line(cause));

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 
+use hyperscale_k6::Dialect;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{Plan, Transcript, TranscriptEntry};
 use hyperscale_provision::kubernetes::{Kubernetes, Settings};
@@ -23,7 +24,7 @@ use crate::k6::Console;
 use crate::outputs::baseline::{Baseline, BaselineOutcome, HistoryLocation};
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::files::Out;
-use crate::outputs::{baseline, ending, history};
+use crate::outputs::{baseline, ending, history, screenshots};
 use crate::running::cores;
 use crate::running::local::Local;
 use crate::running::remote::Remote;
@@ -106,7 +107,12 @@ pub(crate) async fn run(
     // The result comes first: it must not depend on how the page is closed.
     let keep_page = async || if opens { signals::until_stopped().await } else { Ok(()) };
     let show = |(result, compared): (JobResult, BaselineOutcome)| {
-        log.iter().for_each(Transcript::end);
+        // The reader skips those that it has shown, and a full queue may have dropped others.
+        let is_k6 = script
+            .as_ref()
+            .is_some_and(|it| it.settings.is_local && it.settings.dialect == Dialect::K6);
+        let warnings = if is_k6 { &result.summary.script_warnings[..] } else { &[] };
+        log.iter().for_each(|log| log.end_with(warnings));
         match logging.map(JoinHandle::join) {
             Some(Err(_panic)) => {
                 return Err(Failure::new(
@@ -171,10 +177,7 @@ fn log_steps(plan: &Plan, mut console: Console) -> (Transcript, JoinHandle<Optio
                     }
                 }
                 TranscriptEntry::File(path, content) => {
-                    let folder = Path::new(&path).parent().map_or(Ok(()), std::fs::create_dir_all);
-                    if let Err(error) = folder.and_then(|()| std::fs::write(&path, content)) {
-                        say(&format!("error: cannot write {path:?}: {error}"));
-                    }
+                    screenshots::write(Path::new(&path), &content)
                 }
                 TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
                 TranscriptEntry::Request(entry) => {

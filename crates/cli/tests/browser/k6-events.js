@@ -13,6 +13,7 @@ export const options = {
     [`browser_web_vital_ttfb{name:${TARGET}/form}`]: ['max>0'],
     'browser_data_received{resource_type:Fetch,url:slow}': ['count>0'],
     'browser_data_sent{resource_type:Fetch}': ['count>0'],
+    [`browser_http_req_duration{resource_type:Fetch,url:${TARGET}/favicon.ico}`]: ['max>0'],
     browser_web_vital_fid: ['max>0'],
   },
 };
@@ -51,9 +52,17 @@ export default async function () {
   const status = (path) => page.evaluate((it) => fetch(it).then(({ status }) => status, () => 0), path);
   expect([await status('/blocked'), await status('/moved')]).toEqual([0, 404]);
   await page.unrouteAll();
+  await page.evaluate(() => fetch('/favicon.ico').then((response) => response.text()));
   expect(await page.evaluate(() => navigator.userAgent)).not.toContain('Headless');
   expect(await page.locator('h1').isInViewport()).toBe(true);
+  // Noise makes an image of several frames.
+  await page.evaluate(() => {
+    const canvas = document.body.appendChild(Object.assign(document.createElement('canvas'), { width: 800, height: 500 }));
+    const pixels = Uint8ClampedArray.from({ length: 800 * 500 * 4 }, () => Math.random() * 256);
+    canvas.getContext('2d').putImageData(new ImageData(pixels, 800), 0, 0);
+  });
   await page.screenshot({ path: `shots/${__VU}.png` });
+  await page.evaluate(() => fetch('/delay/20000', { signal: AbortSignal.timeout(3000) }).catch(() => {}));
   await page.close();
   for (const event of ['200 /form', 'clicked 7', `200 /delay/200?vu=${__VU}`, 'failed GET']) expect(seen).toContain(event);
   finished.add(1);

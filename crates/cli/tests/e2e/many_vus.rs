@@ -183,6 +183,81 @@ fn a_difference_from_k6_is_named_once_with_its_line_unless_a_dialect_is_chosen()
 }
 
 #[test]
+fn each_call_that_meets_a_difference_is_named_with_its_line() {
+    let (world, target) = (World::new(), Recorder::start());
+    let get = |params: &str| format!("http.get('$U', {params})");
+    let of_init = [
+        ("import { Counter } from 'k6/metrics'; new Counter('a')".to_owned(), "a metric whose"),
+        ("exec.vu.idInTest".to_owned(), "`check()`, `group()`"),
+        ("exec.scenario.name".to_owned(), "`exec.scenario`"),
+    ];
+    let of_iteration = [
+        (get("{ headers: { a: undefined } }"), "a header whose"),
+        (get("{ timeout: null }"), "a parameter such as"),
+        (get("{ tags: { a: null } }"), "a tag that is"),
+        (get("{ tags: { url: 'a' } }"), "a request with its own tag"),
+        (get("{ tags: 'a' }"), "a string in place of tags"),
+        (get("{ cookies: { a: 'é' } }"), "a cookie with JSON"),
+        ("http.post('$U', 7)".to_owned(), "a number or a boolean"),
+        ("http.get('http://[')".to_owned(), "a URL that cannot"),
+        ("http.get('$U/100%')".to_owned(), "a URL with a line break"),
+        ("http.get('$U/é')".to_owned(), "a URL with a space"),
+        ("jar.set('$U', 's', '1', { secure: true }); http.get('$U')".to_owned(), "a `Secure`"),
+        (
+            "jar.set('$U', 'p', '1', { path: '/' }); jar.delete('$U/a/b', 'p')".to_owned(),
+            "`delete()`",
+        ),
+        ("jar.set('$U', 'e', '1', { expires: '2099-01-01T00:00:00Z' })".to_owned(), "an ISO date"),
+        ("http.file(new Uint8Array(1))".to_owned(), "`http.file()` with a typed"),
+        ("http.file('a', 'a', undefined)".to_owned(), "`http.file()` with `undefined`"),
+        ("http.get('$U').json('')".to_owned(), "`res.json('')`"),
+        ("parseHTML('<p>').find('[id=7]')".to_owned(), "a selector such as"),
+        ("sha1('a')".to_owned(), "a hash without"),
+        ("open('test.js')".to_owned(), "`open()`, `require()`"),
+        ("rows.sort()".to_owned(), "`sort()`"),
+        ("exec.test.options.iterations".to_owned(), "`vus`, `iterations`"),
+    ];
+    let mut lines = vec![
+        "import { parseHTML } from 'k6/html'; import { sha1 } from 'k6/crypto';".to_owned(),
+        "export const options = { iterations: 2 }; const rows = new SharedArray('a', () => [1]);"
+            .to_owned(),
+    ];
+    let mut wanted = Vec::new();
+    for (at, (code, subject)) in of_init.iter().chain(&of_iteration).enumerate() {
+        if at == of_init.len() {
+            lines.push("export default () => { const jar = http.cookieJar();".to_owned());
+        }
+        lines.push(if at == 0 {
+            format!("{code};")
+        } else {
+            format!("try {{ {code} }} catch {{}}")
+        });
+        wanted.push((format!("test.js:{}:", lines.len() + 2), format!("k6 differs for {subject}")));
+    }
+
+    let ended = run(&world, &(lines.join("\n") + "}"), &target, &["run", "-q"], &[]);
+
+    wanted.retain(|(place, words)| {
+        ended.stderr.lines().filter(|it| it.contains(place) && it.contains(words)).count() != 1
+    });
+    assert!(wanted.is_empty(), "{wanted:#?}\n{ended}");
+}
+
+#[test]
+fn a_ramp_needs_no_more_vus_than_in_k6() {
+    let (world, target) = (World::new(), Recorder::start());
+    let script = "export const options = { scenarios: {
+            early: { executor: 'constant-vus', vus: 1, duration: '0.8s', gracefulStop: '0s' },
+            ramp: { executor: 'ramping-vus', startVUs: 0, gracefulStop: '0s',
+                stages: [{ duration: '1s', target: 1 }, { duration: '2s', target: 1 }] } } };
+        export default () => { http.get(`$U/${exec.scenario.name}/${__VU}`); sleep(9) };";
+
+    let ended = run(&world, script, &target, &["run", "-q", "--like-k6"], &[]);
+
+    assert_eq!(target.paths().last().unwrap(), "/ramp/1", "{ended}");
+}
+
+#[test]
 fn an_abort_in_one_datacenter_interrupts_the_others() {
     let (world, target) = (World::new(), Recorder::start());
     let sizes = ["--gates", "1", "--datacenters", "2", "--managers", "1", "--workers", "1"];

@@ -5,6 +5,7 @@ import { SharedArray } from 'k6/data';
 import exec from 'k6/execution';
 import { parseHTML } from 'k6/html';
 import http from 'k6/http';
+import ws from 'k6/ws';
 
 const T = __ENV.TARGET;
 const attempt = (work) => {
@@ -48,6 +49,7 @@ export default function (data) {
     () => [http.get(`${T}/line\n`).error_code, http.get(null).error_code, http.get(null).json('a')],
     () => http.get(`${T}/a b`, { tags: 'ab' }).request.url.slice(T.length),
     () => http.post(`${T}/length`, 'a', { headers: { 'Content-Length': '1' } }).request.headers['Content-Length'],
+    () => ws.connect(`${T.replace('http', 'ws')}/socket`, { tags: { a: undefined } }, (socket) => socket.close()).status,
   ];
   http.post(`${T}/results`, JSON.stringify([early, ...results.map(attempt)]));
 }

@@ -291,7 +291,12 @@ fn constant_vus_finish_the_iteration_that_outlasts_their_time() {
 #[test]
 fn vus_follow_a_ramp() {
     let stages = vec![Stage { to: 40, over: 4 * SECOND }, Stage { to: 0, over: 4 * SECOND }];
-    let load = Load::RampingVus { start_vus: 0, stages, graceful_ramp_down: SECOND };
+    let load = Load::RampingVus {
+        start_vus: 0,
+        stages,
+        graceful_ramp_down: SECOND,
+        rounding: hyperscale_plan::Rounding::Nearest,
+    };
 
     let observed = Case::new(load, 10).run();
 

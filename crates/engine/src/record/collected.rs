@@ -7,6 +7,7 @@ use hyperscale_metrics::Reading;
 
 use crate::record::examples::Examples;
 use crate::record::open_requests::OpenRequests;
+use crate::record::screenshots::SavedScreenshots;
 use crate::record::slowest::Slowest;
 use crate::record::window::OpenWindow;
 
@@ -17,6 +18,7 @@ pub(crate) struct WindowExtras {
     pub(crate) open_requests: RefCell<OpenRequests>,
     pub(crate) slowest: RefCell<Slowest>,
     pub(crate) examples: RefCell<Examples>,
+    pub(crate) screenshots: RefCell<SavedScreenshots>,
     /// Scraped since the last window.
     pub(crate) readings: RefCell<Vec<Reading>>,
     /// The end of the last window in which a request ended.

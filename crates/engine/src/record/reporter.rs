@@ -82,6 +82,7 @@ impl Reporter {
             is_last,
             slowest,
             readings: run.extras.readings.take(),
+            screenshots: run.extras.screenshots.borrow_mut().take(),
             ..counted
         };
         if figures.figures.requests() > 0 {

@@ -194,8 +194,13 @@ impl OwnedJob {
             events: self.events.iter().cloned().collect(),
             charts: self.all_charts(state),
             target_metrics: None,
+            screenshots: self.statistics.screenshots.whole().cloned().collect(),
             failing_trial: None,
         };
+        let warnings = &mut result.summary.script_warnings;
+        let is_news = |warning: &&str| !warnings.iter().any(|known| known == warning);
+        let over_limit = self.statistics.screenshots.warning().filter(is_news);
+        warnings.extend(over_limit.map(str::to_owned));
         result.series.last_mut().into_iter().for_each(|it| it.figures.merge(&evidence.dropped));
         let given_up = state.latest_parts().find_map(|part| {
             let (target, end) = state.parts.get(usize::from(part.0))?;

@@ -496,3 +496,21 @@ fn a_worker_of_the_first_release_gets_only_plans_that_it_knows() {
 
     assert_eq!(placed(&plan), 0, "it would open full TLS sessions, and say nothing");
 }
+
+#[test]
+fn a_worker_of_0_2_0_gets_no_script_with_additions() {
+    let placed = |has_additions| {
+        let mut bench = Bench { software: "0.2.0", ..Bench::new() };
+        let mut plan = plan(vec![workflow("a", After::default())]);
+        bench.connect_gate();
+        bench.connect_worker(WORKER);
+        let bundle = hyperscale_blobs::hash_of(b"code");
+        bench.input(Input::Blob { bytes: Bytes::from_static(b"code") });
+        plan.scripts.push(hyperscale_plan::Script { bundle, files: Vec::new(), has_additions });
+        bench.offer(&plan);
+        bench.start();
+        bench.open().len()
+    };
+
+    assert_eq!([placed(false), placed(true)], [1, 0]);
+}

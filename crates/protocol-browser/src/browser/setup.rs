@@ -13,9 +13,10 @@ use crate::browser::cpu::Watch;
 const PACKAGES: [&str; 2] = ["playwright-core@1.66.1", "web-vitals@6.2.3"];
 const FILE: &str = "setup.json";
 const COMMAND: &str = "run `hyperscale browser setup` on each machine that sends this load";
-const DRIVER: [(&str, &[u8]); 8] = [
+const DRIVER: [(&str, &[u8]); 9] = [
     ("main.cjs", include_bytes!("driver/main.cjs")),
     ("events.cjs", include_bytes!("driver/events.cjs")),
+    ("requests.cjs", include_bytes!("driver/requests.cjs")),
     ("tags.cjs", include_bytes!("driver/tags.cjs")),
     ("failure.cjs", include_bytes!("driver/failure.cjs")),
     ("meter.cjs", include_bytes!("driver/meter.cjs")),

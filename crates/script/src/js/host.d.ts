@@ -147,6 +147,8 @@ declare const host: {
   /** The kinds are counter, gauge, rate, and trend. Returns the number for `record()`. */
   metric(name: string, kind: 0 | 1 | 2 | 3, isTime: boolean): number;
   record(metric: number, value: number, tags: HostTags): void;
+  /** Throws as `record()` would, so that a call with invalid tags is not sent. */
+  checkTags(tags: unknown): void;
   /** Returns the time for `leave()`. */
   enter(group: string): number;
   leave(outerGroup: string, since: number): void;
@@ -217,7 +219,7 @@ declare const host: {
     read(text: string, dialect: CsvDialect): CsvRecord[];
     write(fields: string[], quoted: boolean[], dialect: CsvDialect): string;
   };
-  /** Has the client write a file, or warns if it cannot. */
+  /** Has the client write a file. */
   saveFile(path: string, content: HostBytes): void;
   /** The file of a module that `library.rs` lists. */
   moduleFile(name: string): string;

@@ -211,6 +211,7 @@ fn load(random: &mut SplitMix, Times { length, peak, .. }: &Times, vus: u32) -> 
             start_vus: base,
             stages: stages.to_vec(),
             graceful_ramp_down: Duration::ZERO,
+            rounding: hyperscale_plan::Rounding::Nearest,
         },
         _ => {
             let stages =

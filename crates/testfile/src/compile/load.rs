@@ -9,7 +9,7 @@ use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 use hyperscale_plan::limits::{STAGES_MAX, VUS_MAX};
 use hyperscale_plan::units::show_duration;
-use hyperscale_plan::{Distribution, Load, Stage};
+use hyperscale_plan::{Distribution, Load, Rounding, Stage};
 
 /// Bounds of the default `max_vus` of an arrival rate.
 const DEFAULT_VUS_MIN: u32 = 10;
@@ -71,7 +71,12 @@ impl<'n> Compiler<'n> {
                 let graceful_ramp_down = self
                     .read(fields.get("graceful_ramp_down"), Consts::duration)
                     .unwrap_or(RAMP_DOWN_DEFAULT);
-                Load::RampingVus { start_vus, stages, graceful_ramp_down }
+                Load::RampingVus {
+                    start_vus,
+                    stages,
+                    graceful_ramp_down,
+                    rounding: Rounding::Nearest,
+                }
             }
             "per-vu-iterations" => Load::PerVuIterations {
                 vus: vus.unwrap_or(1),

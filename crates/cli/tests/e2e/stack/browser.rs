@@ -140,12 +140,19 @@ fn several_vus_have_events_routes_tags_and_matchers_also_on_two_workers() {
 
     let there = ["submit", script, "-e", &url, "--watch", "--gate", &cluster.control.api];
     let there = world.start(there).end(5 * WITHIN);
-    let here = world.start(["run", script, "-e", &url]).end(5 * WITHIN);
+    let has_written_screenshots = |ended: &hyperscale_testkit::Ended| {
+        ended.expect(0);
+        assert!(ended.stdout.contains("a page dropped requests to"), "{ended}");
+        for vu in 1..=3 {
+            let image = std::fs::read(world.path(&format!("shots/{vu}.png"))).unwrap();
+            assert!(image.starts_with(b"\x89PNG") && image.ends_with(b"IEND\xaeB`\x82"));
+            assert!(image.len() > 800_000, "{}", image.len());
+        }
+        std::fs::remove_dir_all(world.path("shots")).unwrap();
+    };
 
-    there.expect(0);
-    assert!(there.stdout.contains("screenshot() writes to `path` only"), "{there}");
-    here.expect(0);
-    assert!(std::fs::read(world.path("shots/3.png")).unwrap().starts_with(b"\x89PNG"));
+    has_written_screenshots(&there);
+    has_written_screenshots(&world.start(["run", script, "-e", &url]).end(5 * WITHIN));
 }
 
 #[needs("chromium", "node")]

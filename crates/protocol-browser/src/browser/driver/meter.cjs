@@ -2,7 +2,7 @@
 'use strict';
 const { setTimeout: sleep } = require('node:timers/promises');
 const { within } = require('./failure.cjs');
-const { RequestTags } = require('./tags.cjs');
+const { Requests, isBroken } = require('./requests.cjs');
 
 /** @typedef {[metric: string, value: number, tags: Record<string, string>]} Sample Times are in seconds. */
 /** @typedef {{ id: unknown, number: number, url: string, latest: Map<string, Sample>, told: Set<string>, isSettled: boolean }} Loaded */
@@ -38,9 +38,7 @@ class Meter {
   /** @type {Map<any, Loaded>} The document of each page. */
   #documents = new Map();
   #library;
-  /** @type {Set<Promise<unknown>>} */
-  #sizing = new Set();
-  tags = new RequestTags();
+  requests = new Requests((sample) => this.#add(sample));
   /** Scripts count the bytes of each request, and steps those of the connections. */
   isForScript = false;
   /** @type {any} The last response to a navigation. */
@@ -61,8 +59,10 @@ class Meter {
       statuses.set(response.request(), response.status());
       if (response.request().isNavigationRequest()) this.navigation = response;
     });
-    context.on('requestfinished', (/** @type {any} */ request) => this.#request(request, statuses.get(request) ?? 0));
-    context.on('requestfailed', (/** @type {any} */ request) => isBroken(request) && this.#request(request, statuses.get(request) ?? 0, true));
+    /** @type {(request: any, hasFailed: boolean) => void} */
+    const count = (request, hasFailed) => this.requests.count(request, { status: statuses.get(request) ?? 0, hasFailed, isForScript: this.isForScript });
+    context.on('requestfinished', (/** @type {any} */ request) => count(request, false));
+    context.on('requestfailed', (/** @type {any} */ request) => isBroken(request) && count(request, true));
     await context.exposeBinding('__hyperscaleVital', (/** @type {any} */ { page }, /** @type {any} */ vital) => this.#vital(page, vital));
     await context.addInitScript(reporter(this.#library));
   }
@@ -70,34 +70,6 @@ class Meter {
   /** @param {Sample} sample */
   #add(sample) {
     if (this.#samples.length < SAMPLES_MAX) this.#samples.push(sample);
-  }
-
-  /**
-   * @param {any} request
-   * @param {number} status 0 without a response.
-   */
-  #request(request, status, hasFailed = false) {
-    if (!request.url().startsWith('http')) return;
-    const tags = this.tags.ofResponse(request, status);
-    if (this.isForScript && status) this.#measure(request, tags);
-    const { requestStart, responseEnd } = request.timing();
-    if (status && responseEnd >= 0) this.#add(['browser_http_req_duration', Math.max(0, responseEnd - Math.max(0, requestStart)) / 1e3, tags]);
-    this.#add(['browser_http_req_failed', Number(hasFailed || status >= 400), tags]);
-  }
-
-  /**
-   * @param {any} request
-   * @param {Record<string, string>} tags
-   */
-  #measure(request, tags) {
-    /** @param {Record<string, number>} sizes */
-    const add = ({ requestHeadersSize, requestBodySize, responseHeadersSize, responseBodySize }) => {
-      this.#add(['browser_data_sent', requestHeadersSize + requestBodySize, this.tags.ofRequest(request)]);
-      this.#add(['browser_data_received', responseHeadersSize + Math.max(0, responseBodySize), tags]);
-    };
-    // A page that has closed meanwhile no longer knows them.
-    const sizing = request.sizes().then(add, () => {}).finally(() => this.#sizing.delete(sizing));
-    this.#sizing.add(sizing);
   }
 
   /**
@@ -146,7 +118,7 @@ class Meter {
       return loaded && (loaded.isSettled || (loaded.latest.has('LCP') && loaded.latest.has('CLS')));
     };
     await within(PAINT_MS, page.evaluate(IDLE));
-    await within(PAINT_MS, Promise.all(this.#sizing));
+    await within(PAINT_MS, this.requests.settled());
     while (!isKnown() && !page.isClosed() && performance.now() < end) await sleep(20);
     const loaded = this.#documents.get(page);
     if (loaded) loaded.isSettled = true;
@@ -168,10 +140,4 @@ class Meter {
   }
 }
 
-/**
- * Whether a request failed, and was not just dropped by a page that went on.
- * @param {any} request
- */
-const isBroken = (request) => request.failure()?.errorText !== 'net::ERR_ABORTED';
-
-module.exports = { Meter, isBroken };
+module.exports = { Meter };

@@ -115,19 +115,23 @@ async function emulate(page, command, values) {
 
 /**
  * As in k6, pages do not learn that the browser is headless.
- * @type {(visit: Visit, options?: { userAgent?: string }) => Promise<any>}
+ * @param {Visit} visit
  */
-function newContext(visit, options) {
+function userAgent(visit) {
   const version = `${visit.means.browser.version().split('.')[0]}.0.0.0`;
-  const usual = `Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/${version} Safari/537.36`;
+  return `Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/${version} Safari/537.36`;
+}
+
+/** @type {(visit: Visit, options?: { userAgent?: string }) => Promise<any>} */
+function newContext(visit, options) {
   visit.meter.isForScript = true;
-  return visit.newContext({ ...options, userAgent: options?.userAgent ?? usual });
+  return visit.newContext({ ...options, userAgent: options?.userAgent ?? userAgent(visit) });
 }
 
 /** @type {(context: any, visit: Visit) => Promise<any>} */
 async function newPage(context, visit) {
   const page = await context.newPage();
-  await visit.meter.tags.watch(page);
+  await visit.meter.requests.watch(page);
   return page;
 }
 
@@ -153,6 +157,7 @@ const OF_BROWSER = {
   events: (visit) => visit.events.wait(),
   context: (visit) => visit.contexts.at(-1) ?? null,
   version: (visit) => visit.means.browser.version(),
+  userAgent,
   device: (visit, [name]) => Object.hasOwn(visit.means.devices, name) ? { ...visit.means.devices[name], defaultBrowserType: undefined } : undefined,
 };
 
@@ -222,7 +227,12 @@ async function operate(visit, { name, values, title, ...place }) {
     if (navigation && failed.error.includes('HTTP_RESPONSE_CODE')) failed = badStatus(navigation) ?? failed;
   }
   const us = (performance.now() - start) * 1e3;
-  const body = () => ({ value: encode(visit, result), samples: failed ? [] : visit.meter.take(), events: encode(visit, visit.events.take()) });
+  const body = () => ({
+    value: encode(visit, result),
+    samples: failed ? [] : visit.meter.take(),
+    events: encode(visit, visit.events.take()),
+    warnings: visit.meter.requests.takeWarnings(),
+  });
   return {
     ...failed,
     us,

@@ -2,7 +2,7 @@
 'use strict';
 const { setTimeout: sleep } = require('node:timers/promises');
 const { badStatus, describe, screenshot, within } = require('./failure.cjs');
-const { isBroken } = require('./meter.cjs');
+const { isBroken } = require('./requests.cjs');
 const { navigate } = require('./visit.cjs');
 
 /** @typedef {import('./visit.cjs').Visit} Visit */

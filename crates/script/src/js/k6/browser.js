@@ -16,8 +16,7 @@ const browser = {
   },
   isConnected: () => Boolean(browser.version()),
   version: () => now({}, 'version', []),
-  userAgent: () =>
-    `Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/${browser.version().split('.')[0]}.0.0.0 Safari/537.36`,
+  userAgent: () => now({}, 'userAgent', []),
 };
 define(browser, 'on close', refuse('browser'));
 const chromium = {};

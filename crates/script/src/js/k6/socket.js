@@ -48,6 +48,7 @@ class Connection {
     /** @type {HostCall} */
     this.opening = { protocol: 'websocket', keys, jar: params?.jar?.cookies };
     /** @type {Record<string, unknown>} Its group may have ended when it records a value. */
+    host.checkTags(params?.tags);
     this.tags = { group: my().group, url, name: url, ...params?.tags };
   }
 

@@ -95,7 +95,8 @@ function prepare({ owner, object, path = [] }, name, values, subject) {
     call: { protocol: 'browser', keys: { call: title && name, to: subject || undefined, owner: known, operation }, timeout },
     /** @param {HostAnswer} answer */
     result(answer) {
-      const { value, samples, events } = bodyOf(answer);
+      const { value, samples, events, warnings } = bodyOf(answer);
+      for (const warning of warnings) host.warn(warning);
       const { browser } = my();
       for (const [metric, amount, tags] of samples) {
         browser?.taggers.forEach((tag) => tag(tags));

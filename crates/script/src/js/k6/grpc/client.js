@@ -105,6 +105,7 @@ class Client {
    */
   static step(client, path, params, keys) {
     if (!client.#server) throw new Error('the gRPC client has no address yet: call connect() before this');
+    host.checkTags(params.tags);
     const call = String(path).replace(/^\//, '');
     const [service, method] = call.split('/');
     const url = `${client.#server.url.replace(/^\w+:\/\//, '')}/${call}`;

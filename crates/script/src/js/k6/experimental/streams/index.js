@@ -1,21 +1,11 @@
 // The module `k6/experimental/streams`: the part of the WHATWG Streams standard that k6 has.
 'use strict';
+const { callback } = require('./callback.js');
 const { State } = require('./state.js');
 
 /** @param {string} what */
 const unsupported = (what) => Object.assign(new Error(`${what} is not supported`), { name: 'NotSupportedError' });
 const released = () => new TypeError('the reader has released its stream');
-
-/**
- * @param {any} owner
- * @param {string} name
- * @returns {Function | undefined}
- */
-function callback(owner, name) {
-  const value = owner[name];
-  if (value !== undefined && typeof value !== 'function') throw new TypeError(`\`${name}\` must be a function`);
-  return value;
-}
 
 /**
  * Its functions do not need `this`, as in k6.

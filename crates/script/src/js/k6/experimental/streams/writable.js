@@ -1,5 +1,6 @@
 // `WritableStream` and its writer, as in the WHATWG Streams standard.
 'use strict';
+const { callback } = require('./callback.js');
 
 const released = () => new TypeError('the writer has released its stream');
 const ignore = () => {};
@@ -179,11 +180,8 @@ class WritableStream {
   constructor(sink = {}, strategy) {
     if (Object(sink) !== sink) throw new TypeError('the sink of a stream must be an object');
     if (sink.type !== undefined) throw new RangeError(`invalid stream type "${sink.type}"`);
-    const { start, write, close, abort } = sink;
-    const { highWaterMark = 1, size = () => 1 } = strategy ?? {};
-    for (const [name, value] of Object.entries({ start, write, close, abort, size })) {
-      if (value !== undefined && typeof value !== 'function') throw new TypeError(`\`${name}\` must be a function`);
-    }
+    const [start, write, close, abort] = ['start', 'write', 'close', 'abort'].map((name) => callback(sink, name));
+    const [{ highWaterMark = 1 }, size] = [strategy ?? {}, /** @type {(chunk: unknown) => unknown} */ (callback(strategy ?? {}, 'size') ?? (() => 1))];
     if (!(Number(highWaterMark) >= 0)) throw new RangeError(`invalid highWaterMark ${highWaterMark}: expected a number of 0 or more`);
     const controller = { error: (/** @type {unknown} */ error) => this.#outlet.fail(error) };
     /** @type {Sink} */

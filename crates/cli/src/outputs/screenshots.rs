@@ -1,0 +1,68 @@
+//! Writes the screenshots that a script has saved.
+
+use std::path::{Component, Path, PathBuf};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hyperscale_results::JobResult;
+
+use crate::console::print::say;
+
+/// As in k6, a file that cannot be written does not change the exit code.
+pub(crate) fn write(path: &Path, content: &[u8]) {
+    let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+    if let Err(error) = folder.and_then(|()| std::fs::write(path, content)) {
+        say(&format!("error: cannot write {path:?}: {error}"));
+    }
+}
+
+/// Writes those that have come from a cluster.
+pub(crate) fn write_all(result: &JobResult) {
+    // Of two spellings of a path, the first one is written last.
+    for screenshot in result.screenshots.iter().rev() {
+        let (given, path) = (&screenshot.path, confined(&screenshot.path));
+        if path != Path::new(given.trim_start_matches("./")) {
+            say(&format!("warning: the screenshot {given:?} is written to {path:?}"));
+        }
+        match BASE64_STANDARD.decode(&screenshot.content) {
+            Ok(content) => write(&path, &content),
+            Err(error) => say(&format!("error: the screenshot {given:?} is damaged: {error}")),
+        }
+    }
+}
+
+/// The job may be someone else's, so it can only name an image below the working directory.
+fn confined(given: &str) -> PathBuf {
+    let mut path = PathBuf::new();
+    for part in Path::new(given).components() {
+        match part {
+            Component::Normal(name) => path.push(name),
+            Component::ParentDir => _ = path.pop(),
+            Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
+        }
+    }
+    let is_image = |it: &std::ffi::OsStr| {
+        ["png", "jpg", "jpeg"].iter().any(|known| it.eq_ignore_ascii_case(known))
+    };
+    match path.extension().is_some_and(is_image) {
+        true => path,
+        false => format!("{}.png", path.display()).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_can_only_name_images_below_the_working_directory() {
+        for (given, written) in [
+            ("./shots/a.JPG", "shots/a.JPG"),
+            ("/tmp/a.png", "tmp/a.png"),
+            ("a/../../b.png", "b.png"),
+            ("Makefile", "Makefile.png"),
+            ("..", ".png"),
+        ] {
+            assert_eq!(confined(given), Path::new(written));
+        }
+    }
+}
