@@ -51,14 +51,14 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     say(&format!("target at {url}"));
 
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
-    let exit = runner::run(
+    let exit = Box::pin(runner::run(
         RunLocation::Local { cores: None },
         baseline,
         test,
         (&args.outputs).into(),
         &outs,
         false,
-    )
+    ))
     .await?;
 
     say(&format!("the target counted {} requests", counts.stats().requests));

@@ -73,5 +73,5 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     if !args.force && matches!(location, RunLocation::Local { .. }) {
         reach::check(&test.compiled.plan, &test.compiled.secrets, Checker::Client).await?;
     }
-    runner::run(location, baseline, test, (&args.outputs).into(), &outs, args.open).await
+    Box::pin(runner::run(location, baseline, test, (&args.outputs).into(), &outs, args.open)).await
 }

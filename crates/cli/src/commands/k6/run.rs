@@ -85,6 +85,13 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
         return Ok(Exit::Passed);
     };
     files::clear(&outs)?;
-    runner::run(location, None, Test { compiled, script: Some(script) }, viewing, &outs, false)
-        .await
+    Box::pin(runner::run(
+        location,
+        None,
+        Test { compiled, script: Some(script) },
+        viewing,
+        &outs,
+        false,
+    ))
+    .await
 }
