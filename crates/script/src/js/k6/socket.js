@@ -47,8 +47,8 @@ class Connection {
     const keys = { socket: this.id, connect: url, headers, subprotocols, compression, pings: true, redirects: 0 };
     /** @type {HostCall} */
     this.opening = { protocol: 'websocket', keys, jar: params?.jar?.cookies };
-    /** @type {Record<string, unknown>} Its group may have ended when it records a value. */
     host.checkTags(params?.tags);
+    /** @type {Record<string, unknown>} Its group may have ended when it records a value. */
     this.tags = { group: my().group, url, name: url, ...params?.tags };
   }
 
