@@ -3,7 +3,7 @@
 use hyperscale_model::AttemptId;
 use serde::{Deserialize, Serialize};
 
-/// An image that a script has saved, or a piece of it.
+/// An image that a script has saved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Screenshot {
     /// The path that the script gave.
