@@ -31,7 +31,10 @@ pub(crate) fn title_rows(sample: &[Record<'_>], options: &Options) -> usize {
     for (at, record) in candidates.enumerate() {
         let is_comment = record.names().next().is_some_and(|name| name.starts_with('#'));
         let next = sample.get(at + 1);
-        let is_stray = is_comment && next.is_some_and(|it| it.cells.len() != record.cells.len());
+        // Above a single column, a sentence such as `# Exported: May` is as wide as the header.
+        let is_sentence = used.len() == 1 && record.names().any(|name| name.starts_with("# "));
+        let is_stray = is_comment
+            && next.is_some_and(|it| is_sentence || it.cells.len() != record.cells.len());
         if names_all(record) && !is_stray {
             let is_header = (are_titles || record.follows_blank) && can_be_header(record);
             return if is_header { at } else { 0 };

@@ -29,6 +29,16 @@ fn named(columns: &[&str]) -> Options {
 }
 
 #[test]
+fn comments_above_a_single_column_are_not_its_header() {
+    let read = |file: &str| shown(file.as_bytes(), &Options::default());
+
+    assert_eq!(
+        read("# Exported: 2026-05-01\n# Rows: 2\nuser\nann\nbob\n"),
+        read("user\nann\nbob\n")
+    );
+}
+
+#[test]
 fn files_as_programs_save_them_give_the_rows_of_the_clean_file() {
     let forms = [
         "user,pw\nann,one\nbob,two",

@@ -6,7 +6,7 @@ use hyperscale_protocol::{KEPT_BYTES_MAX, decode};
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::Any;
 use prost_reflect::{
-    DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, ReflectMessage as _,
+    DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, ReflectMessage as _,
     SerializeOptions, Value as Field,
 };
 use serde_json::Value;
@@ -39,6 +39,34 @@ pub(super) fn framed(
     Ok(body)
 }
 
+/// Reads the texts `true` and `false` in fields of the type `bool`, as numbers are read from text:
+/// all values of a CSV file are text.
+fn with_booleans(descriptor: &MessageDescriptor, message: &Value) -> Value {
+    fn converted(kind: &Kind, value: &Value) -> Value {
+        match (kind, value) {
+            (_, Value::Array(all)) => all.iter().map(|it| converted(kind, it)).collect(),
+            (Kind::Bool, Value::String(text)) => {
+                text.to_lowercase().parse().map_or_else(|_other| value.clone(), Value::Bool)
+            }
+            (Kind::Message(inner), _) if inner.full_name() == "google.protobuf.BoolValue" => {
+                converted(&Kind::Bool, value)
+            }
+            (Kind::Message(inner), _) => with_booleans(inner, value),
+            _ => value.clone(),
+        }
+    }
+    let member = |(name, value): (&String, &Value)| {
+        let field = match descriptor.is_map_entry() {
+            true => Some(descriptor.map_entry_value_field()),
+            false => descriptor
+                .get_field_by_name(name)
+                .or_else(|| descriptor.get_field_by_json_name(name)),
+        };
+        (name.clone(), field.map_or_else(|| value.clone(), |it| converted(&it.kind(), value)))
+    };
+    message.as_object().map_or_else(|| message.clone(), |all| all.iter().map(member).collect())
+}
+
 /// Appends a length-prefixed message.
 pub(super) fn frame(
     input: &MessageDescriptor,
@@ -46,6 +74,7 @@ pub(super) fn frame(
     body: &mut Vec<u8>,
 ) -> Result<(), String> {
     let message = DynamicMessage::deserialize(input.clone(), message)
+        .or_else(|_first| DynamicMessage::deserialize(input.clone(), with_booleans(input, message)))
         .map_err(|error| format!("invalid `message`: {error}"))?;
     let bytes = message.encode_to_vec();
     let length = u32::try_from(bytes.len()).map_err(|_error| "the message is too large")?;
@@ -236,4 +265,40 @@ pub(crate) struct MethodTypes {
     pub(crate) limits: Limits,
     /// Set if the request exceeds the send limit, and is therefore not sent.
     pub(crate) too_large: Option<Status>,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::grpc::schema::compile;
+
+    #[test]
+    fn a_boolean_can_be_text_as_in_a_csv_file() {
+        let source =
+            "syntax = \"proto3\"; message A { bool on = 1; string name = 2; repeated A more = 3; }";
+        let files = compile(vec![("a.proto".to_owned(), source.to_owned())]).unwrap();
+        let input = DescriptorPool::from_file_descriptor_set(files)
+            .unwrap()
+            .get_message_by_name("A")
+            .unwrap();
+        let bytes = |on: Value| {
+            let mut body = Vec::new();
+            frame(&input, &json!({ "on": on, "name": "true", "more": [{ "on": on }] }), &mut body)
+                .map(|()| body)
+        };
+
+        assert_eq!(bytes(json!("TRUE")).unwrap(), bytes(json!(true)).unwrap());
+        assert!(bytes(json!("yes")).is_err());
+    }
+
+    #[test]
+    fn an_import_that_is_not_listed_gets_advice() {
+        let source = "syntax = \"proto3\"; import \"b.proto\";".to_owned();
+
+        let error = compile(vec![("a.proto".to_owned(), source)]).unwrap_err();
+
+        assert!(error.contains("b.proto") && error.contains("list each imported file"), "{error}");
+    }
 }

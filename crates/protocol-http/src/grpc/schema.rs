@@ -120,7 +120,10 @@ pub(crate) fn compile(mut sources: Vec<(String, String)>) -> Result<FileDescript
     resolver.add(GoogleFileResolver::new());
     let mut compiler = Compiler::with_file_resolver(resolver);
     compiler.include_imports(true);
-    compiler.open_files(opened).map_err(|error| error.to_string())?;
+    compiler.open_files(opened).map_err(|error| match error.is_file_not_found() {
+        true => format!("{error}; list each imported file in `proto`, after the first"),
+        false => error.to_string(),
+    })?;
     Ok(compiler.file_descriptor_set())
 }
 
