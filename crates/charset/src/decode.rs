@@ -35,6 +35,25 @@ impl Encoding {
         known.map(|encoding| Self(Scheme::Web(encoding)))
     }
 
+    /// Text in this encoding, with `?` for each character that it lacks. UTF-16 and UTF-32 give
+    /// UTF-8, as in browsers.
+    #[must_use]
+    pub fn encode(self, mut text: &str) -> Vec<u8> {
+        let Scheme::Web(encoding) = self.0 else { return text.into() };
+        let (mut encoder, mut bytes) = (encoding.new_encoder(), Vec::new());
+        loop {
+            bytes.reserve(text.len() + 16);
+            let (result, read) =
+                encoder.encode_from_utf8_to_vec_without_replacement(text, &mut bytes, true);
+            text = &text[read..];
+            match result {
+                encoding_rs::EncoderResult::InputEmpty => return bytes,
+                encoding_rs::EncoderResult::Unmappable(_) => bytes.push(b'?'),
+                encoding_rs::EncoderResult::OutputFull => {}
+            }
+        }
+    }
+
     fn of_mark(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0xff, 0xfe, 0, 0, ..] => Some(Self(Scheme::Utf32Le)),

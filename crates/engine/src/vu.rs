@@ -191,7 +191,7 @@ impl Vu {
     }
 
     /// Closes the connections of its requests, also those of its helpers. Cookies and sockets stay.
-    pub(crate) fn drop_connections(&mut self) {
+    pub fn drop_connections(&mut self) {
         let (sessions, mut none) = (&mut self.net.sessions, Sessions::default());
         // Lending replaces the shared connections, and the jar with them.
         *none.jar() = sessions.jar().clone();

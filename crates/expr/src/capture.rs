@@ -23,6 +23,8 @@ enum From {
     Bytes,
     Status,
     Url,
+    /// The caller evaluates it, because that needs the variables.
+    Value,
 }
 
 impl std::fmt::Debug for CompiledCapture {
@@ -49,6 +51,7 @@ impl CompiledCapture {
             CaptureFrom::Bytes => From::Bytes,
             CaptureFrom::Status => From::Status,
             CaptureFrom::Url => From::Url,
+            CaptureFrom::Value(_) => From::Value,
         }))
     }
 
@@ -98,6 +101,7 @@ impl CompiledCapture {
             From::Cookie(name) => {
                 choose(response.cookie(name).as_deref().map(Value::text).into_iter(), index, random)
             }
+            From::Value => None,
             From::Status => {
                 let status = Value::Int(i64::from(response.status()));
                 choose(std::iter::once(status), index, random)

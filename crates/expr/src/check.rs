@@ -913,13 +913,21 @@ fn check_constants(
         Some(pattern) => names.budget.take_pattern(&asts[0].at, kind, pattern),
         None => refused(0, format!("the {} must be constant text", kind.name_and_max().0)),
     };
+    let regex = || {
+        text(1).map_or(Ok(()), |it| names.budget.take_pattern(&asts[1].at, PatternKind::Regex, it))
+    };
     match function {
-        Function::Json => constant(PatternKind::Json),
+        Function::Json | Function::JsonHas => constant(PatternKind::Json),
+        Function::JsonMatches => constant(PatternKind::Json).and_then(|()| regex()),
+        Function::Sequence if text(0).is_none() => {
+            refused(0, "the name of a sequence must be constant text".to_owned())
+        }
+        Function::Row | Function::Rows if !matches!(args.first(), Some(Expr::Var(Var::Row(_)))) => {
+            refused(0, "expected the name of a data source".to_owned())
+        }
         Function::Css | Function::CssAll => constant(PatternKind::Css),
         Function::Xpath | Function::XpathAll => constant(PatternKind::XPath),
-        Function::Matches => text(1).map_or(Ok(()), |regex| {
-            names.budget.take_pattern(&asts[1].at, PatternKind::Regex, regex)
-        }),
+        Function::Matches | Function::Groups | Function::ReplaceMatches => regex(),
         Function::Hash | Function::Hmac | Function::HashBytes | Function::HmacBytes => {
             match text(0) {
                 Some(name) if !DIGESTS.contains(&name) => {

@@ -433,6 +433,40 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
             let error = graphql_error(response(scope)?.json().map_err(EvalError)?);
             Ok(error.as_deref().map_or(Value::Null, Value::text))
         }
+        (Function::Sequence, [name]) => {
+            let name = given(name, scope)?;
+            Ok(Value::Int(scope.sequence(&name)?.cast_signed()))
+        }
+        (Function::Rows, [Expr::Var(Var::Row(source))]) => scope.row(*source, None),
+        (Function::Row, [Expr::Var(Var::Row(source)), at]) => match at.eval(scope)?.plain() {
+            Value::Int(at @ 0..) => scope.row(*source, Some(at.cast_unsigned())),
+            other => failed(format!("row needs a whole number from 0, found `{other}`")),
+        },
+        (Function::Headers, []) => {
+            let head = String::from_utf8_lossy(response(scope)?.head()).replace("\r\n", "\n");
+            Ok(Value::text(&format!("{}\n", head.trim_end())))
+        }
+        (Function::Groups, [of, pattern]) => {
+            let regex = kept_regex(&given(pattern, scope)?).map_err(EvalError)?;
+            with_text(of, scope, |of| text::groups(of.unwrap_or_default(), &regex))?
+        }
+        (Function::ReplaceMatches, [of, pattern, new]) => {
+            let regex = kept_regex(&given(pattern, scope)?).map_err(EvalError)?;
+            text::replace_matches(&given(of, scope)?, &regex, &given(new, scope)?)
+        }
+        (Function::JsonHas, [path, wanted]) => {
+            let (path, wanted) = (given(path, scope)?, wanted.eval(scope)?);
+            any_at(response(scope)?, &path, |value| value.equals(&wanted))
+        }
+        (Function::JsonMatches, [path, pattern]) => {
+            let path = given(path, scope)?;
+            let regex = kept_regex(&given(pattern, scope)?).map_err(EvalError)?;
+            any_at(response(scope)?, &path, |value| match value.clone().plain() {
+                Value::Text(text) => regex.is_match(&text),
+                Value::Float(number) => regex.is_match(&format!("{number:?}")),
+                _ => regex.is_match(&value.json_text()),
+            })
+        }
         (Function::Stamp, []) => scope.stamp().map(|stamp| Value::text(&stamp)),
         (Function::HtmlDecode, [text]) => {
             with_text(text, scope, |text| Value::text(&html::unescape(text.unwrap_or_default())))
@@ -696,4 +730,20 @@ impl Render for JsonTemplate {
         }
         Ok(())
     }
+}
+
+/// Whether a value that the path finds in a response, or an element of it, passes a test.
+fn any_at(
+    response: &dyn crate::ResponseFields,
+    path: &str,
+    passes: impl Fn(&Value) -> bool,
+) -> Result<Value, EvalError> {
+    let path = crate::pattern::kept_path(path).map_err(EvalError)?;
+    for found in path.all(response.json().map_err(EvalError)?)? {
+        let value = crate::json::value_of(found)?;
+        if passes(&value) || matches!(&value, Value::List(items) if items.iter().any(&passes)) {
+            return Ok(Value::Bool(true));
+        }
+    }
+    Ok(Value::Bool(false))
 }

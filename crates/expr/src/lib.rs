@@ -22,6 +22,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use hyperscale_model::SplitMix;
+use hyperscale_plan::DataIndex;
 use hyperscale_plan::expr::{
     BinaryOp, EXPR_DEPTH_MAX, Expr, Function, Piece, Template, UnaryOp, Value, Var,
 };
@@ -105,6 +106,24 @@ pub trait Scope {
         Err(EvalError("a stamp is not known before the test runs".to_owned()))
     }
 
+    /// The next number of a sequence.
+    ///
+    /// # Errors
+    ///
+    /// If the scope has no VU.
+    fn sequence(&self, _name: &str) -> Result<u64, EvalError> {
+        Err(EvalError("a sequence is not known before the test runs".to_owned()))
+    }
+
+    /// The row of a data source at a position, or without one the number of its rows.
+    ///
+    /// # Errors
+    ///
+    /// If the scope has no VU.
+    fn row(&self, _source: DataIndex, _at: Option<u64>) -> Result<Value, EvalError> {
+        Err(EvalError("rows are not known before the test runs".to_owned()))
+    }
+
     /// Adds a warning to the report: the expression has a value, but perhaps not the intended one.
     fn warn(&self, _warning: &'static str) {}
 
@@ -140,6 +159,10 @@ pub trait ResponseFields {
     fn note_unread(&self, cause: Unreadable, why: &str);
     /// Calls `each` with the value of every header line of that name, ignoring case.
     fn headers<'a>(&'a self, name: &str, each: &mut dyn FnMut(Cow<'a, str>));
+    /// The status line and the headers as received; empty if they are not known.
+    fn head(&self) -> &[u8] {
+        &[]
+    }
     /// The values of that header, joined with commas (RFC 9110, section 5.3).
     fn header(&self, name: &str) -> Option<Cow<'_, str>> {
         let mut all: Option<Cow<'_, str>> = None;

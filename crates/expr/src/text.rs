@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use hyperscale_plan::expr::{TEXT_BYTES_MAX, Value};
+use hyperscale_plan::expr::{NODES_MAX, TEXT_BYTES_MAX, Value};
 
 use crate::{EvalError, parse_json};
 
@@ -27,6 +27,31 @@ pub(crate) fn replace(text: &str, old: &str, new: &str) -> Result<Value, EvalErr
         return Err(refusal("the text is too long"));
     }
     Ok(Value::text(&text.replace(old, new)))
+}
+
+pub(crate) fn groups(text: &str, regex: &regex::Regex) -> Result<Value, EvalError> {
+    let (mut matches, mut left) = (Vec::new(), NODES_MAX);
+    for found in regex.captures_iter(text) {
+        left = left.checked_sub(found.len()).ok_or_else(|| refusal("groups: too many matches"))?;
+        let groups = found.iter().map(|it| it.map_or(Value::Null, |it| Value::text(it.as_str())));
+        matches.push(Value::List(groups.collect::<Vec<_>>().into()));
+    }
+    Value::List(matches.into()).bounded().ok_or_else(|| refusal("groups: too many matches"))
+}
+
+pub(crate) fn replace_matches(
+    text: &str,
+    regex: &regex::Regex,
+    new: &str,
+) -> Result<Value, EvalError> {
+    let mut out = String::new();
+    for (at, part) in regex.split(text).enumerate() {
+        out.extend([if at > 0 { new } else { "" }, part]);
+        if out.len() > TEXT_BYTES_MAX {
+            return Err(refusal("the text is too long"));
+        }
+    }
+    Ok(Value::text(&out))
 }
 
 /// Decodes base64 of either alphabet, with or without padding and line breaks.

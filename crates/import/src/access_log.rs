@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use hyperscale_model::SplitMix;
 use hyperscale_model::calendar::parse_instant;
 
-use crate::model::{Step, Test, Workflow};
+use crate::model::{Test, Workflow};
 use crate::names::{identifier, is_id_segment, is_jwt, is_secret, subject};
 use crate::request::Request;
+use crate::step::Step;
 use crate::text::Text;
 use crate::yaml::Yaml;
 pub(crate) use replay::use_paths_of_rows;
@@ -137,7 +138,7 @@ fn step(test: &mut Test<'_>, (method, shape): (&str, &str), kind: &PathPattern<'
             test.data.push((
                 name,
                 Yaml::map([
-                    ("csv", Yaml::fixed(&path)),
+                    ("csv", Yaml::path(&path)),
                     ("delimiter", Yaml::fixed(",")),
                     ("pick", Yaml::plain("random")),
                 ]),

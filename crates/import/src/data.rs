@@ -6,9 +6,8 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::names::is_secret;
-use crate::secrets::is_distinct;
-use crate::text::{Piece, Text, as_text, quoted};
+use crate::names::{is_distinct, is_secret};
+use crate::text::{Piece, Slot, Text, as_text, in_quotes, quoted};
 
 /// Deepest nesting of a `json` body in a test file.
 const DEPTH_MAX: usize = 20;
@@ -158,6 +157,57 @@ impl Data {
         }
     }
 
+    /// Like [`Self::visit`], with the slots of a request.
+    pub(crate) fn texts(&mut self, visit: &mut dyn FnMut(Slot, &str, &mut Text)) {
+        self.visit("", &mut |name, text, is_number| {
+            visit(if is_number { Slot::JsonNumber } else { Slot::JsonText }, name, text);
+        });
+    }
+
+    /// The text that it was parsed from, with the strings that have changed since. `None` if one of
+    /// them has escapes or placeholders there.
+    pub(crate) fn respelled(&self, mut original: Text) -> Option<Text> {
+        let leaves = |mut data: Self| {
+            let mut all = Vec::new();
+            data.visit("", &mut |_, text, _| all.push(text.clone()));
+            all
+        };
+        let pairs = leaves(Self::parse(&original)?).into_iter().zip(leaves(self.clone()));
+        let mut done = BTreeSet::new();
+        for (old, new) in pairs.filter(|(old, new)| old != new) {
+            let old = in_quotes(old.as_fixed().filter(|it| in_quotes(it).len() == it.len() + 2)?);
+            let new = Text::from("\"").and(new).and("\"");
+            let replaced = original.map_fixed(|fixed| {
+                let parts = fixed.split(&old).map(Text::from);
+                parts.reduce(|all, next| all.and(new.clone()).and(next)).unwrap_or_default()
+            });
+            if done.insert(old) && replaced == original {
+                return None;
+            }
+            original = replaced;
+        }
+        Some(original)
+    }
+
+    /// As JSON without white space, if it has no placeholders.
+    pub(crate) fn compact(&self) -> Option<String> {
+        let string = |text: &str| serde_json::Value::from(text).to_string();
+        Some(match self {
+            Self::Plain(written) => written.clone(),
+            Self::Text(text) => string(text.as_fixed()?),
+            Self::Typed(_) => return None,
+            Self::List(items) => {
+                let items: Option<Vec<String>> = items.iter().map(Self::compact).collect();
+                format!("[{}]", items?.join(","))
+            }
+            Self::Map(members) => {
+                let member = |(key, it): &(String, Self)| Some(string(key) + ":" + &it.compact()?);
+                let members: Option<Vec<String>> = members.iter().map(member).collect();
+                format!("{{{}}}", members?.join(","))
+            }
+        })
+    }
+
     /// As one expression.
     pub(crate) fn expression(&self) -> String {
         match self {
@@ -180,5 +230,5 @@ impl Data {
 pub(crate) fn member_path(path: &str, key: &str) -> String {
     let is_word = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
         && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    if is_word { format!("{path}.{key}") } else { format!("{path}[{}]", quoted(key)) }
+    if is_word { format!("{path}.{key}") } else { format!("{path}[{}]", in_quotes(key)) }
 }

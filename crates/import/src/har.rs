@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde_json::value::RawValue;
 
-use crate::model::{Step, Test, Workflow};
-use crate::names::{is_id_segment, is_secret, looks_random, numbered_word, subject};
+use crate::model::{Test, Workflow};
+use crate::names::{is_id_segment, is_secret, looks_random, numbered_word, topic};
 use crate::recording::format::{Archive, Entry, PostData};
 use crate::recording::select;
 use crate::recording::select::Exchange;
 use crate::request::{Body, Part, Request};
+use crate::step::Step;
 use crate::text::{Text, quoted};
 use crate::yaml::Yaml;
 use crate::{correlate, multipart};
@@ -20,7 +22,9 @@ const PAUSES_MS: std::ops::RangeInclusive<u64> = 500..=60_000;
 
 /// Whether a header describes the browser's state rather than the request.
 fn is_browser_header(name: &str) -> bool {
-    const NAMES: [&str; 12] = [
+    const NAMES: [&str; 14] = [
+        "accept-encoding",
+        "connection",
         "host",
         "cache-control",
         "pragma",
@@ -93,36 +97,41 @@ fn ends_at(url: &str) -> Option<String> {
 fn add_checks(request: &mut Request, exchange: &Exchange<'_>) {
     // The test has no cache, so it gets the whole response.
     let status = if exchange.status() == 304 { 200 } else { exchange.status() };
-    request.checks.push((None, format!("status == {status}")));
+    request.checks.push(format!("status == {status}").into());
     if exchange.hops.len() > 1 {
         request.redirects = Some((exchange.hops.len() - 1).min(100));
-        request.checks.extend(ends_at(exchange.url()).map(|check| (None, check)));
+        request.checks.extend(ends_at(exchange.url()).map(Into::into));
     }
-    let kind = exchange.media_type();
-    if exchange.status() != 304 && exchange.last().response.header("content-type").is_some() {
-        let check =
-            format!("string(header(\"content-type\")).lower().startsWith({})", quoted(&kind));
-        request.shape.push((format!("is {kind}, as recorded"), check));
-    }
-    if kind.contains("json") {
-        let keys: BTreeMap<String, serde::de::IgnoredAny> =
-            serde_json::from_str(&exchange.text).unwrap_or_default();
-        for key in keys.keys().filter(|key| !is_id_segment(key)).take(20) {
-            request.shape.push((
-                format!("has `{key}`, as recorded"),
-                format!("{} in json(\"$\")", quoted(key)),
-            ));
-        }
+    // Some applications report a failure only in the body.
+    let keys: BTreeMap<String, &RawValue> =
+        serde_json::from_str(&exchange.text).unwrap_or_default();
+    for key in ["success", "ok"]
+        .into_iter()
+        .filter(|it| keys.get(*it).is_some_and(|it| it.get() == "true"))
+    {
+        request.checks.push(format!("json(\"$.{key}\") == true").into());
     }
 }
 
+/// What a request is about. Many applications have one script, and choose by a parameter.
+fn subject_of(request: &Request, url: &str) -> String {
+    let body = if let Body::Form(fields) = &request.body { &fields[..] } else { &[] };
+    let path = url::Url::parse(url).map(|it| it.path().to_owned()).unwrap_or_default();
+    let value = |(name, value): &(String, Text)| {
+        let value = value
+            .as_fixed()
+            .filter(|it| (2..40).contains(&it.len()) && (it.contains('/') || !is_id_segment(it)))?;
+        let is_script = path.ends_with('/') || path.contains('.');
+        (is_script && ["controller", "action", "rest_route", "route"].contains(&&**name)).then(
+            || topic(value.split('?').next().unwrap_or_default().trim_end_matches("Controller")),
+        )
+    };
+    let chosen: Vec<String> = request.query.iter().chain(body).filter_map(value).take(2).collect();
+    if chosen.is_empty() { topic(&path) } else { chosen.join(" ") }
+}
+
 /// The cookies of a request that no response of the recording sets.
-fn earlier_cookies(
-    test: &mut Test<'_>,
-    place: &str,
-    entry: &Entry<'_>,
-    set: &BTreeSet<&str>,
-) -> String {
+fn earlier_cookies(test: &mut Test<'_>, entry: &Entry<'_>, set: &BTreeSet<&str>) -> String {
     let lines = entry.request.headers.iter().filter(|it| it.name.eq_ignore_ascii_case("cookie"));
     let pairs =
         lines.flat_map(|line| line.value.split(';')).filter_map(|pair| pair.trim().split_once('='));
@@ -132,11 +141,10 @@ fn earlier_cookies(
             || name.to_ascii_lowercase().contains("sess")
             || (looks_random(value) && !name.starts_with('_'))
         {
-            test.report.note(name, "a cookie is older than the recording, so all VUs share it; record from before the login");
             kept.push(format!("{name}={value}"));
         } else {
             test.report
-                .note(place, &format!("left out: the cookie `{name}`, which no response sets"));
+                .remark(name, "left out: cookies that no response sets, such as those of scripts");
         }
     }
     kept.join("; ")
@@ -167,16 +175,21 @@ fn request_of(
             test.report.note(&exchange.place, &why);
         }
     }
-    let earlier = earlier_cookies(test, &exchange.place, entry, cookies);
+    let earlier = earlier_cookies(test, entry, cookies);
     if !earlier.is_empty()
         && let Err(why) = request.add_header("cookie", earlier.as_str().into())
     {
         test.report.note(&exchange.place, &why);
     }
     entry.request.post_data.iter().for_each(|data| set_body(test, &mut request, data));
-    let length = entry.request.header("content-length").unwrap_or("0");
-    if request.body == Body::None && length != "0" {
-        test.report.note(&exchange.place, "the recording lacks the body of a request");
+    let has_type = request.method != "GET" && request.header("content-type").is_some();
+    if request.body == Body::None
+        && entry.request.header("content-length").map_or(has_type, |it| it != "0")
+    {
+        let hint =
+            if exchange.is_redirected() { "; Safari omits it before a redirect" } else { "" };
+        test.report
+            .note(&exchange.place, &format!("the recording lacks the body of a request{hint}"));
     }
     let verb = match (&*request.method, exchange.is_page()) {
         _ if exchange.status() == 101 => "socket".to_owned(),
@@ -184,8 +197,7 @@ fn request_of(
         ("POST", true) => "submit".to_owned(),
         (method, _) => method.to_lowercase(),
     };
-    request.name =
-        format!("{verb} {}", subject(url::Url::parse(&url).as_ref().map_or("", url::Url::path)));
+    request.name = format!("{verb} {}", subject_of(&request, &url));
     request.has_resources = test.options.has_resources && exchange.is_page();
     add_checks(&mut request, exchange);
     test.admit(request)
@@ -215,9 +227,16 @@ fn grouped(timed: Vec<(&Exchange<'_>, Step)>) -> Vec<Step> {
     let (mut steps, mut group, mut busy_until) = (Vec::new(), Vec::<Step>::new(), None);
     let close = |group: &mut Vec<Step>, steps: &mut Vec<Step>| match &mut group[..] {
         [first, _, ..] => {
-            let name =
-                first.request().and_then(|it| it.name.split_once(' ')).map_or("", |(_, rest)| rest);
-            steps.push(Step::Group(name.to_owned(), std::mem::take(group)));
+            let name = first
+                .request()
+                .and_then(|it| Some(it.name.split_once(' ')?.1.to_owned()))
+                .unwrap_or_default();
+            for request in group.iter_mut().filter_map(Step::request) {
+                if let Some((verb, _)) = request.name.split_once(' ').filter(|it| it.1 == name) {
+                    request.name = verb.to_owned();
+                }
+            }
+            steps.push(Step::Group(name, std::mem::take(group)));
         }
         _ => steps.append(group),
     };
@@ -229,9 +248,10 @@ fn grouped(timed: Vec<(&Exchange<'_>, Step)>) -> Vec<Step> {
         }
         if is_pause {
             let unit = if waited < 3_000 { 100 } else { 1_000 };
-            steps.push(Step::Pause(Yaml::millis(
-                (waited.min(*PAUSES_MS.end()) + unit / 2) / unit * unit,
-            )));
+            steps.push(Step::Plain(
+                "pause",
+                Yaml::millis((waited.min(*PAUSES_MS.end()) + unit / 2) / unit * unit),
+            ));
         }
         group.push(step);
         busy_until = busy_until.max(Some(exchange.end));
@@ -266,12 +286,23 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
         test.report.note("", "the recording has no cookies; Chrome leaves them and `authorization` out unless you export with sensitive data");
     }
     correlate::correlate(&exchanges, &mut requests, test);
+    let pairs = requests
+        .iter()
+        .filter_map(|it| it.header("cookie"))
+        .flat_map(|it| it.split(';', usize::MAX));
+    for (name, _) in pairs
+        .map(|it| it.split_once('='))
+        .filter(|it| it.1.as_ref().and_then(Text::as_fixed).is_some())
+    {
+        let what = "a cookie is older than the recording, so all VUs share it; record from before the login";
+        test.report.note(name.start(), what);
+    }
     let timed = exchanges
         .iter()
         .zip(requests)
         .map(|(exchange, request)| (exchange, step_of(test, exchange, request)));
     let mut workflow = Workflow::single("session", grouped(timed.collect()));
-    workflow.on_error = Some("end-iteration");
+    workflow.keys.push(("on_error", Yaml::plain("end-iteration")));
     test.workflows.push(workflow);
     // A redirect that was not recorded, such as to a login, is a failure.
     test.http = vec![("cookies", Yaml::plain("per-iteration")), ("redirects", Yaml::plain(0))];

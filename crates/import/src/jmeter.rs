@@ -1,423 +1,408 @@
 //! JMeter plans: thread groups become workflows, and controllers become nested steps.
+//!
+//! The rules are those of JMeter 5.5. Reading a property marks it, and each one that is neither
+//! read nor at its default is listed at the end.
 
+mod assertion;
+mod condition;
+mod controller;
+mod data;
+mod extractor;
+mod function;
+mod jdbc;
 mod load;
-mod response;
+mod pattern;
 mod sampler;
+mod script;
+mod session;
 mod template;
+mod timer;
 mod tree;
+mod unread;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::tree::Element;
-use crate::model::{ONCE, Step, Test, UNKNOWN, Workflow};
-use crate::names::identifier;
-use crate::text::{Text, as_text, quoted, variable};
+use crate::model::{Test, Workflow};
+use crate::step::Step;
+use crate::text::{Piece, Text, variable, variables_in};
 use crate::yaml::Yaml;
 
-/// Maximum nesting of loops and conditions; leaves room for groups within a test file's limit.
-const NESTED_MAX: usize = 3;
+/// The variable in which JMeter keeps the result of the last sampler.
+const LAST_OK: &str = "JMeterThread.last_sample_ok";
+/// Maximum nesting of Include and Module Controllers.
+const INCLUDES_MAX: usize = 8;
 
-/// Listeners, debugging aids, and other elements that a test does not need.
+/// Listeners and other elements that a test does not need.
 fn is_needless(kind: &str) -> bool {
-    const KINDS: [&str; 8] = [
-        "ResultCollector",
+    const KINDS: [&str; 7] = [
         "BackendListener",
-        "Summariser",
-        "DebugSampler",
         "DebugPostProcessor",
-        "CacheManager",
-        "DNSCacheManager",
+        "HttpMirrorControl",
+        "ResultSaver",
+        "Summariser",
+        "TestFragmentController",
         "WorkBench",
     ];
     KINDS.contains(&kind) || kind.ends_with("ProxyControl") || kind.ends_with("ResultCollector")
 }
 
-struct Reader<'t, 'o> {
-    test: &'t mut Test<'o>,
-    /// Steps that give variables a new value in each iteration.
-    first: Vec<Step>,
-    /// Set if the plan has no enabled HTTP sampler, so the disabled ones are all there is to
-    /// import.
-    keeps_disabled: bool,
+/// Whether a text can have another value each time that it is computed.
+fn varies(text: &Text) -> bool {
+    let calls = ["uuid(", "random_", "now", "pick(", "sequence("];
+    text.pieces()
+        .iter()
+        .any(|it| matches!(it, Piece::Value(expr) if calls.iter().any(|call| expr.contains(call))))
 }
 
-/// The elements that apply to all samplers in a subtree of the plan, outermost first.
+/// The variables that an element sets while the plan runs. A data set also counts for its file,
+/// after a line break.
+fn variables_set(element: &Element) -> Vec<String> {
+    let key = match element.kind() {
+        "CSVDataSet" | "RandomCSVDataSetConfig" | "JDBCSampler" => "variableNames".to_owned(),
+        "CounterConfig" => "CounterConfig.name".to_owned(),
+        "RandomVariableConfig" => "variableName".to_owned(),
+        "ForeachController" => "ForeachController.returnVal".to_owned(),
+        kind => extractor::prefix(kind)
+            .map_or("JSONPostProcessor.referenceNames".to_owned(), |it| format!("{it}.refname")),
+    };
+    let named = element.text(&key).split([',', ';']);
+    let mut all: Vec<&str> =
+        named.chain(element.list("UserParameters.names").map(Element::own_text)).collect();
+    all.extend(script::variables_set(element));
+    for text in element.templates() {
+        let calls = text.match_indices("${__").filter_map(|(at, _)| template::call(&text[at..]));
+        all.extend(
+            calls.filter_map(|(name, arguments, _)| function::result_variable(name, &arguments)),
+        );
+    }
+    let file =
+        element.kind().contains("CSVDataSet").then(|| format!("\n{}", element.text("filename")));
+    all.into_iter().map(|it| it.trim().to_owned()).filter(|it| !it.is_empty()).chain(file).collect()
+}
+
+/// What is known of the thread group that is being read.
+#[derive(Default)]
+struct Group<'e> {
+    name: String,
+    threads: u64,
+    /// Of each thread, if they are certain.
+    iterations: Option<u64>,
+    is_new_user: bool,
+    /// Whether an iteration can end early.
+    restarts: bool,
+    /// Steps at the start of each iteration.
+    first: Vec<Step>,
+    columns: BTreeMap<String, String>,
+    /// How many of its elements set each variable.
+    writers: BTreeMap<String, usize>,
+    /// The lists that each iteration has extracted by now.
+    certain: BTreeSet<String>,
+    /// The Cookie and Cache Managers that its samplers use.
+    managers: Vec<&'e Element>,
+    /// How often an iteration advances each shared position; `None` if that varies.
+    draws: BTreeMap<String, Option<u64>>,
+}
+
+struct Reader<'t, 'o, 'e> {
+    test: &'t mut Test<'o>,
+    plan: &'e Element,
+    /// Set if the plan has no enabled sampler, so the disabled ones are all there is to import.
+    keeps_disabled: bool,
+    /// The variables that the plan reads, and those that its elements set while it runs.
+    mentioned: BTreeSet<String>,
+    assigned: BTreeSet<String>,
+    /// The variables of extractors that take all matches. One whose list holds the groups of each
+    /// match has the template for an element.
+    lists: BTreeMap<String, Option<String>>,
+    /// Steps that the text read last needs before it.
+    before: Vec<Step>,
+    /// Variables that hold the state of elements and functions, by the address of their text.
+    states: BTreeMap<usize, String>,
+    /// The data source and its fields, by file and order.
+    files: BTreeMap<String, (String, Vec<String>)>,
+    /// Where earlier thread groups have left each shared position, if that is known.
+    positions: BTreeMap<String, Option<u64>>,
+    has_cookies: bool,
+    group: Group<'e>,
+}
+
+/// The elements that apply to all samplers in a subtree of the plan.
 #[derive(Clone, Default)]
 struct Scope<'e> {
-    elements: Vec<&'e Element>,
-    nested: usize,
-    is_in_loop: bool,
+    /// By level, outermost first.
+    levels: Vec<Vec<&'e Element>>,
+    /// Whether an iteration may run the subtree other than once.
+    is_irregular: bool,
+    modules: usize,
 }
 
-impl Reader<'_, '_> {
-    fn add_variables(&mut self, arguments: Option<&Element>, place: &str) {
-        for (name, argument) in arguments.into_iter().flat_map(Element::arguments) {
-            let value = self.text(argument.text("Argument.value"), place);
-            self.test.variables.insert(name.to_owned(), value);
+impl<'e> Scope<'e> {
+    /// Configuration of a kind, in the order in which JMeter merges it: the nearest first.
+    fn nearest(&self, kind: &'static str) -> impl Iterator<Item = &'e Element> {
+        self.levels.iter().rev().flatten().copied().filter(move |it| it.kind() == kind)
+    }
+
+    /// Processors, assertions, and timers, in the order in which they run.
+    fn in_order(&self) -> impl Iterator<Item = &'e Element> {
+        self.levels.iter().flatten().copied()
+    }
+}
+
+impl<'e> Reader<'_, '_, 'e> {
+    /// Counts an element once, however often its scope is read.
+    fn count(&mut self, element: &Element, result: Result<(), String>) {
+        if result.is_err() {
+            element.ignore();
+        }
+        match (element.visit(), result) {
+            (true, result) => self.test.report.element(&element.place(), result),
+            (false, Err(why)) => self.note(element, &why),
+            (false, Ok(())) => {}
         }
     }
 
-    fn add_data(&mut self, element: &Element, is_random: bool) -> Result<(), String> {
-        let file = self.constant(element.text("filename"), &element.place()).unwrap_or_default();
-        let delimiter = Some(element.text("delimiter").replace("\\t", "\t"))
-            .filter(|it| it.chars().count() == 1)
-            .unwrap_or(",".to_owned());
-        let content = (self.test.options.read_file)(&file);
-        let split = |line: &str, at: &str| {
-            line.split(at)
-                .map(|it| it.trim_matches([' ', '"', '\u{feff}']).to_owned())
-                .filter(|it| !it.is_empty())
-                .collect()
-        };
-        let named: Vec<String> = split(element.text("variableNames"), ",");
-        let header = content.as_ref().map(|it| {
-            String::from_utf8_lossy(it).lines().next().map(|line| split(line, &delimiter))
-        });
-        let columns = Some(named.clone()).filter(|it| !it.is_empty()).or(header.flatten());
-        let columns: Vec<String> = columns.ok_or(format!(
-            "the data file `{file}` is not beside the plan, which does not name its columns"
-        ))?;
-        let name = self.test.names.unique(
-            &identifier(
-                file.rsplit(['/', '\\'])
-                    .next()
-                    .and_then(|it| it.split('.').next())
-                    .unwrap_or("rows"),
-            ),
-            '_',
-        );
-        let mut taken = crate::names::UsedNames::default();
-        let fields: Vec<String> =
-            columns.iter().map(|it| taken.unique(&identifier(it), '_')).collect();
-        for (column, field) in columns.iter().zip(&fields) {
-            self.test.columns.insert(column.clone(), format!("{name}.{field}"));
-        }
-        let skip =
-            usize::from(content.is_some() && (named.is_empty() || element.is("ignoreFirstLine")));
-        let has_quotes = content.as_ref().is_some_and(|it| it.contains(&b'"'));
-        for (differs, what) in [
-            (has_quotes && !element.is("quotedData"), "quotes around a field of data are removed"),
-            (
-                element.text("shareMode") == "shareMode.thread",
-                "VUs share the rows of data, and do not each read all",
-            ),
-            (
-                element.text("recycle") == "false" && !element.is("stopThread"),
-                "rows of data begin again at their end",
-            ),
-        ] {
-            if differs {
-                self.test.report.note(&element.place(), what);
-            }
-        }
-        let is_missing = content.is_none();
-        let path = self.test.add_file(
-            &file,
-            content.unwrap_or_else(|| {
-                (vec![UNKNOWN; fields.len()].join(&delimiter) + "\n").into_bytes()
-            }),
-        );
-        if is_missing {
-            self.test.report.note(
-                &format!("{}: {path}", element.place()),
-                "a data file is not beside the plan; replace its stand-in, without a header row",
-            );
-        }
-        let pick = match () {
-            () if is_random => Some("random"),
-            () if element.text("recycle") == "false" && element.is("stopThread") => Some("unique"),
-            () => None,
-        };
-        let columns = Yaml::List(fields.iter().map(|it| Yaml::fixed(it)).collect());
-        let keys = [
-            ("csv", Yaml::fixed(&path)),
-            ("columns", columns),
-            ("delimiter", Yaml::fixed(&delimiter)),
-            ("skip", Yaml::plain(skip)),
-        ];
-        self.test.data.push((
-            name,
-            Yaml::map(keys.into_iter().chain(pick.map(|it| ("pick", Yaml::plain(it))))),
-        ));
-        Ok(())
+    fn note(&mut self, element: &Element, what: &str) {
+        self.test.report.note(&element.place(), what);
     }
 
-    fn add_counter(&mut self, element: &Element) -> Result<(), String> {
-        self.test
-            .report
-            .note(&element.place(), "a counter counts iterations, and not the passes of a loop");
-        let number = |key: &str| self.number(element, &format!("CounterConfig.{key}"));
-        let [start, end, step] = ["start", "end", "incr"].map(number);
-        let (start, step) = (start.unwrap_or(0), step.unwrap_or(1).max(1));
-        let turn = end.filter(|end| *end >= start).map_or("vu.iteration".to_owned(), |end| {
-            format!("(vu.iteration % {})", (end - start) / step + 1)
-        });
-        self.first.push(Step::Set(
-            element.text("CounterConfig.name").to_owned(),
-            format!("{start} + {step} * {turn}"),
-        ));
-        match element.is("CounterConfig.per_user") && element.text("CounterConfig.format").is_empty() {
-            true => Ok(()),
-            false => Err("a counter counts for each VU and has no format; use `data` for values that VUs share".to_owned()),
-        }
+    /// A variable for the state of the element or function that has this text.
+    fn state(&mut self, text: &str, name: &str, initial: &str) -> String {
+        let number = self.states.len();
+        let own = self.states.entry(text.as_ptr().addr()).or_insert_with(|| format!("\n{number}"));
+        let own = format!("{name}{own}");
+        self.test.initial.insert(own.clone(), initial.to_owned());
+        own
     }
 
-    /// Applies a configuration element. `None` if the element is a step or unknown.
-    fn configure<'e>(
-        &mut self,
-        element: &'e Element,
-        scope: &mut Scope<'e>,
-    ) -> Option<Result<(), String>> {
-        const OF_PASSES: [&str; 4] =
-            ["CSVDataSet", "RandomCSVDataSetConfig", "RandomVariableConfig", "OnceOnlyController"];
-        if scope.is_in_loop && OF_PASSES.contains(&element.kind()) {
-            let what =
-                format!("a {} follows iterations, and not the passes of its loop", element.kind());
-            self.test.report.note(&element.place(), &what);
-        }
-        match element.kind() {
-            "Arguments" => self.add_variables(Some(element), &element.place()),
-            "CSVDataSet" | "RandomCSVDataSetConfig" => {
-                return Some(self.add_data(element, element.is("randomOrder")));
-            }
-            "CounterConfig" => return Some(self.add_counter(element)),
-            "RandomVariableConfig" if element.text("outputFormat").is_empty() => {
-                let (low, high) =
-                    (self.number(element, "minimumValue")?, self.number(element, "maximumValue")?);
-                self.first.push(Step::Set(
-                    element.text("variableName").to_owned(),
-                    format!("random_int({low}, {})", high.max(low)),
-                ));
-            }
-            "CookieManager" => {
-                let jar = if element.is("CookieManager.clearEachIteration") {
-                    "per-iteration"
-                } else {
-                    "per-vu"
-                };
-                self.test.http = vec![("cookies", Yaml::plain(jar))];
-                if element.list("CookieManager.cookies").next().is_some() {
-                    return Some(Err(
-                        "cookies that the plan defines are left out; add a `cookie` header"
-                            .to_owned(),
-                    ));
-                }
-            }
-            "HeaderManager" => scope.elements.push(element),
-            "ConfigTestElement" if element.attribute("guiclass").contains("Http") => {
-                scope.elements.push(element)
-            }
-            _ => {
-                // A dry run, so that an element is reported once, not for each sampler in its
-                // scope.
-                let result =
-                    self.apply(element, &mut crate::request::Request::default(), &mut Vec::new())?;
-                scope.elements.extend(result.is_ok().then_some(element));
-                return Some(result);
-            }
-        }
-        Some(Ok(()))
-    }
-
-    /// The condition of an If Controller, if it compares two values or is a variable.
-    fn condition(&mut self, element: &Element) -> Option<String> {
-        let mut code = element.text("IfController.condition").trim();
-        for function in ["${__groovy(", "${__jexl3(", "${__jexl2(", "${__javaScript("] {
-            code = code
-                .strip_prefix(function)
-                .and_then(|it| it.strip_suffix(")}"))
-                .map_or(code, |it| it.trim_end_matches([',', ' ']));
-        }
-        let mut side = |code: &str| {
-            let code = code.trim();
-            if let Some(name) = code
-                .strip_prefix("vars.get(")
-                .and_then(|it| it.strip_suffix(')'))
-                .filter(|it| !it.contains('('))
-            {
-                return Some(as_text(&variable(&format!("?{}", name.trim_matches(['"', '\''])))));
-            }
-            let inner = ['"', '\''].into_iter().find_map(|quote| {
-                code.strip_prefix(quote)?.strip_suffix(quote).filter(|it| !it.contains(quote))
-            });
-            let is_bare = crate::names::is_number(code)
-                || code == "true"
-                || code == "false"
-                || (code.starts_with("${") && code.find('}') == Some(code.len() - 1));
-            let text: Text = self.text(
-                inner.or(is_bare.then_some(code)).filter(|it| !it.contains("${__"))?,
-                &element.place(),
-            );
-            Some(text.as_fixed().map_or_else(|| as_text(&text.expression()), quoted))
-        };
-        match ["==", "!="].into_iter().find_map(|sign| Some((sign, code.split_once(sign)?))) {
-            Some((sign, (left, right))) => Some(format!("{} {sign} {}", side(left)?, side(right)?)),
-            None => Some(format!("{} == \"true\"", side(code)?)),
-        }
-    }
-
-    /// The steps of a controller or sampler, and the reason if they deviate from the plan.
-    fn step(&mut self, element: &Element, scope: &Scope<'_>) -> (Vec<Step>, Result<(), String>) {
-        let kind = element.kind();
-        let is_plain =
-            matches!(kind, "TransactionController" | "GenericController" | "RecordingController");
-        let deeper = Scope {
-            nested: scope.nested + usize::from(!is_plain),
-            is_in_loop: scope.is_in_loop || kind == "LoopController",
-            ..scope.clone()
-        };
-        if !kind.ends_with("Controller") || deeper.nested > NESTED_MAX {
-            let why = if kind.ends_with("Controller") {
-                "is nested too deeply"
-            } else {
-                "is not translated"
-            };
-            element.samplers(&mut |it| {
-                self.test.report.leave_out(&it.place(), &format!("a {kind} {why}"))
-            });
-            return (Vec::new(), Err(format!("a {kind} {why}")));
-        }
-        let mut inner = self.steps(&element.children, &deeper);
-        let never = |steps: Vec<Vec<Step>>| {
-            let why =
-                format!("a {kind} is not translated; its steps stand under `condition: \"false\"`");
-            (vec![Step::If("false".to_owned(), steps.concat())], Err(why))
-        };
-        let step = match kind {
-            _ if is_plain => Step::Group(element.attribute("testname").to_owned(), inner.concat()),
-            "OnceOnlyController" => Step::If(ONCE.to_owned(), inner.concat()),
-            "RandomController" => Step::Choose(inner.drain(..).map(|steps| (1, steps)).collect()),
-            "LoopController" => {
-                match self.number(element, "LoopController.loops").filter(|times| *times <= 100_000)
-                {
-                    Some(times) => Step::Repeat(times.to_string(), inner.concat()),
-                    None => return never(inner),
-                }
-            }
-            "IfController" => match self.condition(element) {
-                Some(condition) => Step::If(condition, inner.concat()),
-                None => return never(inner),
-            },
-            "ThroughputController" if element.text("ThroughputController.style") == "1" => {
-                let percent = self.constant(
-                    element.text("ThroughputController.percentThroughput"),
-                    &element.place(),
-                );
-                match percent
-                    .and_then(|it| it.parse::<f64>().ok())
-                    .filter(|it| (0.0..=100.0).contains(it))
-                {
-                    Some(percent) => Step::If(
-                        format!("random_int(1, 1000) <= {}", (percent * 10.0).round()),
-                        inner.concat(),
-                    ),
-                    None => return never(inner),
-                }
-            }
-            _ => return never(inner),
-        };
-        (vec![step], Ok(()))
-    }
-
-    /// The steps of each element of a list.
-    fn steps<'e>(&mut self, elements: &'e [Element], outer: &Scope<'e>) -> Vec<Vec<Step>> {
-        let (scope, rest) = self.scope(elements, outer);
-        let each = rest.into_iter().map(|element| {
-            if element.is_http() && element.is_disabled() {
-                let what = "switched off in the plan; it stands under `condition: \"false\"`";
-                self.test.report.note(&element.place(), what);
-                return vec![Step::If("false".to_owned(), self.sampler(element, &scope))];
-            }
-            if element.is_http() {
-                return self.sampler(element, &scope);
-            }
-            let (steps, result) = match element.kind() {
-                "TestAction" => self.action(element, &scope),
-                _ => self.step(element, &scope),
-            };
-            self.test.report.element(&element.place(), result);
-            steps
-        });
-        each.collect()
-    }
-
-    /// Returns the scope inside a list, and the elements that are not configuration.
-    fn scope<'e>(
-        &mut self,
-        elements: &'e [Element],
-        outer: &Scope<'e>,
-    ) -> (Scope<'e>, Vec<&'e Element>) {
-        let (mut scope, mut rest) = (outer.clone(), Vec::new());
+    /// The enabled elements of a list that have an effect.
+    fn enabled(&mut self, elements: &'e [Element]) -> Vec<&'e Element> {
+        let mut all = Vec::new();
         for element in elements.iter().filter(|it| !is_needless(it.kind())) {
             if element.is_disabled() && !(self.keeps_disabled && element.is_http()) {
-                self.test.report.note(&element.place(), "left out: switched off in the plan");
-            } else if let Some(result) = self.configure(element, &mut scope) {
-                self.test.report.element(&element.place(), result);
+                self.test.report.remark(&element.place(), "left out: switched off in the plan");
             } else {
-                rest.push(element);
+                all.push(element);
             }
         }
-        (scope, rest)
+        all
     }
-}
 
-pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
-    if let Some(at) = text.lines().position(|line| line.contains("${__counter(")) {
-        let what = "`__counter` counts iterations, and not the passes of a loop";
-        test.report.note(&format!("line {}", at + 1), what);
-    }
-    let root = tree::parse(text)?;
-    let plan = root.iter().find(|it| it.kind() == "TestPlan").ok_or("it has no test plan")?;
-    // Unless there is a Cookie Manager.
-    test.http = vec![("cookies", Yaml::plain(false))];
-    let mut reader = Reader { test, first: Vec::new(), keeps_disabled: !plan.sends_http() };
-    reader.add_variables(plan.property("TestPlan.user_defined_variables"), &plan.place());
-    let (scope, groups) = reader.scope(&plan.children, &Scope::default());
-    let shared = std::mem::take(&mut reader.first);
-    for (group, number) in groups.into_iter().zip(1..) {
-        if !group.kind().ends_with("ThreadGroup") {
-            let (_, result) =
-                reader.step(group, &Scope { nested: NESTED_MAX + 1, ..Scope::default() });
-            reader.test.report.element(&group.place(), result);
-            continue;
+    /// The scope inside a list of elements, and those of them that are steps.
+    fn scope(&mut self, all: &[&'e Element], outer: &Scope<'e>) -> (Scope<'e>, Vec<&'e Element>) {
+        const CONFIGURATION: [&str; 11] = [
+            "Arguments",
+            "AuthManager",
+            "CSVDataSet",
+            "CacheManager",
+            "CookieManager",
+            "CounterConfig",
+            "DNSCacheManager",
+            "HeaderManager",
+            "JDBCDataSource",
+            "RandomCSVDataSetConfig",
+            "RandomVariableConfig",
+        ];
+        let (steps, others): (Vec<&Element>, Vec<_>) = all.iter().partition(|it| it.is_step());
+        let mut level = Vec::new();
+        for element in others {
+            let kind = element.kind();
+            let result = match kind {
+                _ if CONFIGURATION.contains(&kind) || element.is_http_defaults() => Ok(()),
+                _ => self.try_processor(element),
+            };
+            level.extend(result.is_ok().then_some(element));
+            self.count(element, result);
         }
-        let mut steps = reader.steps(&group.children, &scope).concat();
-        // Leading Once Only Controllers become VU setup, whose variables last for all iterations.
-        let once = steps
+        let mut scope = outer.clone();
+        scope.levels.push(level);
+        (scope, steps)
+    }
+
+    /// Defines the variables of the plan, which JMeter does once, before any thread starts. Returns
+    /// the steps that compute those with a function.
+    fn define_variables(&mut self) -> Vec<Step> {
+        let (plan, mut computed) = (self.plan, Vec::new());
+        let mut holders = Vec::from_iter(plan.property("TestPlan.user_defined_variables"));
+        plan.each_enabled(&mut |it| holders.extend((it.kind() == "Arguments").then_some(it)));
+        let mut left = BTreeMap::<&str, usize>::new();
+        holders
             .iter()
-            .take_while(|step| matches!(step, Step::If(condition, _) if condition == ONCE))
-            .count();
-        let setup = steps
-            .drain(..once)
-            .flat_map(|step| if let Step::If(_, inner) = step { inner } else { Vec::new() })
-            .collect();
-        steps.splice(..0, shared.iter().cloned().chain(std::mem::take(&mut reader.first)));
-        let mut workflow =
-            Workflow { setup, ..Workflow::single(group.attribute("testname"), steps) };
-        workflow.stage = match group.kind() {
-            "SetupThreadGroup" => 0,
-            "PostThreadGroup" => usize::MAX,
-            _ => {
-                if plan.is("TestPlan.serialize_threadgroups") {
-                    number
-                } else {
-                    1
+            .flat_map(|it| it.arguments())
+            .for_each(|it| *left.entry(it.0).or_default() += 1);
+        let workflow = self.test.names.unique("start", '_');
+        for holder in holders {
+            let mut defined = BTreeMap::new();
+            for (name, argument) in holder.arguments() {
+                let value = self.text(argument.text("Argument.value"), holder);
+                // A variable that changes later counts with its value of now.
+                let value = value.pieces().iter().map(|piece| match piece {
+                    Piece::Value(expr) => (variables_in(expr).next())
+                        .filter(|it| *expr == variable(it))
+                        .filter(|it| left.get(&**it) > Some(&0) || self.assigned.contains(it))
+                        .and_then(|it| self.test.variables.get(&it).cloned())
+                        .unwrap_or_else(|| Text::value(expr.clone())),
+                    Piece::Fixed(text) => text.as_str().into(),
+                });
+                let mut value = value.fold(Text::default(), Text::and);
+                if variables_in(&value.expression()).any(|it| defined.contains_key(&it)) {
+                    let what = "a variable uses another of the same element; JMeter does not \
+                                replace that one, but the test does";
+                    self.note(if holder.kind() == "Arguments" { holder } else { plan }, what);
                 }
+                if !self.before.is_empty() || varies(&value) {
+                    let own = format!("{name}\n{}", computed.len());
+                    computed.append(&mut self.before);
+                    computed.push(Step::Set(own.clone(), value.expression()));
+                    value = Text::value(format!("{workflow}.{}", variable(&format!("={own}"))));
+                }
+                defined.entry(name.to_owned()).or_insert(value);
             }
-        };
-        workflow.on_error = match group.text("ThreadGroup.on_sample_error") {
+            holder.arguments().for_each(|it| *left.entry(it.0).or_default() -= 1);
+            self.test.variables.extend(defined);
+        }
+        // Within their own workflow, these values are plain variables.
+        for step in &mut computed {
+            step.expressions(&mut |expr| {
+                for name in variables_in(&expr.clone()) {
+                    let value = self.test.variables.get(&name).map(Text::expression);
+                    let own =
+                        value.as_ref().and_then(|it| it.strip_prefix(&format!("{workflow}.")));
+                    *expr = own.map_or(expr.clone(), |own| {
+                        expr.replace(&variable(&name), &own.replacen('=', "", 1))
+                    });
+                }
+            });
+        }
+        computed
+    }
+
+    fn workflow(&mut self, group: &'e Element, of_plan: &[&'e Element]) -> Option<Workflow> {
+        let name = group.attribute("testname");
+        let is_new_user = group.text("ThreadGroup.same_user_on_next_iteration") == "false";
+        self.group = Group { name: name.to_owned(), is_new_user, ..Group::default() };
+        let mut workflow = Workflow::single(name, Vec::new());
+        let on_error = match group.text("ThreadGroup.on_sample_error") {
             "startnextloop" => Some("end-iteration"),
             "stopthread" => Some("end-vu"),
             "stoptest" | "stoptestnow" => Some("abort"),
             _ => None,
         };
-        let load = reader.load(group).map(|load| workflow.load = load);
-        reader.test.report.element(
-            &group.place(),
-            load.ok_or_else(|| {
-                "the load of a thread group is not known, so it runs once; set its `load`"
-                    .to_owned()
-            }),
-        );
-        reader.test.workflows.push(workflow);
+        workflow.keys.extend(on_error.map(|it| ("on_error", Yaml::plain(it))));
+        let load = self.load(group, &mut workflow);
+        self.count(group, load);
+        if self.group.threads == 0 {
+            self.test.report.remark(&group.place(), "left out: a thread group without threads");
+            group.ignore();
+            return None;
+        }
+        self.group.iterations.take_if(|_| matches!(on_error, Some("end-vu" | "abort")));
+        // JMeter adds the elements of the plan to those of each group.
+        let children = [&self.enabled(&group.children), of_plan].concat();
+        self.group.restarts = on_error == Some("end-iteration");
+        let mut count = |it: &Element| {
+            self.group.restarts |=
+                it.kind() == "TestAction" && it.text("ActionProcessor.action") == "3";
+            variables_set(it)
+                .into_iter()
+                .for_each(|it| *self.group.writers.entry(it).or_default() += 1);
+        };
+        children.iter().for_each(|it| it.each_enabled(&mut count));
+        let body = self.body(&children, &Scope::default());
+        workflow.steps = self.clearing().into_iter().collect();
+        if on_error == Some("end-iteration") && self.mentioned.contains(LAST_OK) {
+            workflow.steps.push(Step::Set(LAST_OK.to_owned(), "true".to_owned()));
+        }
+        workflow.steps.append(&mut self.group.first);
+        workflow.steps.extend(body.into_steps());
+        workflow.columns = std::mem::take(&mut self.group.columns);
+        for (position, draws) in std::mem::take(&mut self.group.draws) {
+            let all = draws.zip(self.group.iterations).map(|it| it.0 * it.1 * self.group.threads);
+            let before = self.positions.entry(position).or_insert(Some(0));
+            *before = before.zip(all).map(|(before, all)| before + all);
+        }
+        Some(workflow)
     }
+}
+
+/// Gives each Include Controller the elements of its file.
+fn include(element: &mut Element, test: &mut Test<'_>, depth: usize) {
+    if element.kind() != "IncludeController" || element.is_disabled() {
+        return element.children.iter_mut().for_each(|child| include(child, test, depth));
+    }
+    let path = element.text("IncludeController.includepath");
+    let bytes = (test.options.read_file)(path).filter(|_| depth < INCLUDES_MAX);
+    let text = bytes.as_deref().and_then(|it| hyperscale_charset::decode_or_guess(it).ok());
+    let plans = text.ok_or("its file is not beside the plan".to_owned());
+    match plans.and_then(|it| tree::parse(&it.text)) {
+        Ok(plans) => {
+            let mut all = plans.into_iter().flat_map(|plan| plan.children);
+            let fragment = all.find(|it| it.kind() == "TestFragmentController");
+            element.children = fragment.map(|it| it.children).unwrap_or_default();
+            element.children.iter_mut().for_each(|child| include(child, test, depth + 1));
+        }
+        Err(why) => test.report.note(&element.place(), &format!("left out: an include, as {why}")),
+    }
+}
+
+pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
+    let mut root = tree::parse(text)?;
+    let plan = root.iter_mut().find(|it| it.kind() == "TestPlan").ok_or("it has no test plan")?;
+    include(plan, test, 0);
+    let mut reader = Reader {
+        test,
+        plan,
+        keeps_disabled: !plan.sends(),
+        mentioned: plan.mentioned(),
+        assigned: BTreeSet::new(),
+        lists: BTreeMap::new(),
+        before: Vec::new(),
+        states: BTreeMap::new(),
+        files: BTreeMap::new(),
+        positions: BTreeMap::new(),
+        has_cookies: false,
+        group: Group::default(),
+    };
+    let plan = reader.plan;
+    plan.each_enabled(&mut |it| {
+        reader.assigned.extend(variables_set(it));
+        reader.has_cookies |= it.kind() == "CookieManager";
+        if it.kind() == "WhileController" && controller::reads_last_sample(it) {
+            reader.mentioned.insert(LAST_OK.to_owned());
+        }
+        reader.find_lists(it);
+    });
+    reader.test.initial.insert(LAST_OK.to_owned(), "true".to_owned());
+    reader.set_defaults();
+    let computed = reader.define_variables();
+    if !computed.is_empty() {
+        let start = Workflow::single("start", computed);
+        reader.test.workflows.push(Workflow {
+            load: Yaml::plain("once"),
+            publishes: true,
+            ..start
+        });
+    }
+    let is_group = |it: &&Element| it.kind().ends_with("ThreadGroup");
+    let (mut groups, others): (Vec<_>, Vec<_>) =
+        reader.enabled(&plan.children).into_iter().partition(is_group);
+    let (stray, of_plan): (Vec<_>, Vec<_>) = others.into_iter().partition(|it| it.is_step());
+    for element in stray {
+        reader.leave_out(element, "an element outside all thread groups does not run");
+    }
+    let phase = |group: &Element| match group.kind() {
+        "SetupThreadGroup" => 1,
+        "PostThreadGroup" => 3,
+        _ => 2,
+    };
+    groups.sort_by_key(|it| phase(it));
+    let is_serial = plan.is("TestPlan.serialize_threadgroups");
+    for (group, number) in groups.into_iter().zip(1..) {
+        let stage = if is_serial { number } else { phase(group) };
+        let workflow = reader.workflow(group, &of_plan);
+        reader.test.workflows.extend(workflow.map(|it| Workflow { stage, ..it }));
+    }
+    plan.visit();
+    unread::list(plan, &mut test.report);
     Ok(())
 }

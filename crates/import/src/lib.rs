@@ -5,6 +5,8 @@
 //! here reads a clock, a disk, or the network, so an input always gives the same file.
 
 mod access_log;
+mod accounts;
+mod capture;
 mod correlate;
 mod curl;
 mod data;
@@ -22,6 +24,7 @@ mod recording;
 mod report;
 mod request;
 mod secrets;
+mod step;
 mod text;
 mod variables;
 mod yaml;
@@ -30,8 +33,10 @@ use std::collections::BTreeMap;
 
 use serde::de::IgnoredAny;
 
+pub use crate::accounts::Accounts;
 use crate::model::Test;
 pub use crate::recorder::Recorder;
+pub use crate::recording::replayed::Replayed;
 pub use crate::report::{Count, Report};
 
 /// Maximum input size.
@@ -59,6 +64,10 @@ pub struct Options<'a> {
     pub replay: Option<Replay>,
     /// The JSON of a Postman environment.
     pub environment: Option<&'a str>,
+    /// Set if each VU logs in with an account of its own.
+    pub accounts: Option<Accounts<'a>>,
+    /// The sessions in which a test of this recording has run so far.
+    pub sessions: &'a [Vec<Replayed>],
     /// Reads a file that the input names, if that is allowed.
     pub read_file: &'a dyn Fn(&str) -> Option<Vec<u8>>,
 }
@@ -77,9 +86,9 @@ pub enum Replay {
 pub struct Imported {
     /// YAML text of the test file.
     pub text: String,
-    /// The same test for one pass without pauses, which also compares responses with the recording.
-    pub verification: String,
-    /// Bodies and data, by path relative to the test file.
+    /// The name of each request's step, with its place in the input.
+    pub places: Vec<(String, String)>,
+    /// Bodies, data, scripts, and included files, by path relative to the test file.
     pub files: BTreeMap<String, Vec<u8>>,
     /// Secret values, by path relative to the test file.
     pub secrets: BTreeMap<String, String>,
@@ -187,16 +196,22 @@ pub fn import(bytes: &[u8], options: &Options<'_>) -> Result<Imported, String> {
         Format::JMeter => jmeter::read(text, &mut test),
         Format::AccessLog => access_log::read(text, &mut test),
     }?;
-    test.workflows.retain_mut(model::Workflow::has_requests);
-    if test.workflows.is_empty() {
+    test.workflows.retain_mut(|workflow| workflow.publishes || workflow.has_requests());
+    if test.workflows.iter().all(|workflow| workflow.publishes) {
         let lines = ["it has no request that can be sent".to_owned()];
-        return Err(lines.into_iter().chain(test.report.lines()).collect::<Vec<_>>().join("\n  "));
+        return Err([&lines[..], &test.report.differences(), &test.report.remarks()]
+            .concat()
+            .join("\n  "));
     }
     origin::find_target(&mut test);
     if options.replay.is_some() {
         access_log::use_paths_of_rows(&mut test);
     }
+    if let Some(accounts) = options.accounts {
+        accounts::use_accounts(&mut test, accounts)?;
+    }
     secrets::take_out(&mut test);
+    test.each_step(|_, step| step.request().into_iter().for_each(|it| it.restore_spelling()));
     variables::resolve(&mut test);
     Ok(document::write(test))
 }

@@ -2,117 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_expr::CompiledCapture;
-use hyperscale_plan::CaptureFrom;
-
 use crate::names::{UsedNames, identifier};
 use crate::report::Report;
-use crate::request::{Body, Request, Slot};
-use crate::text::{CLOSE, OPEN, Piece, Text};
+use crate::request::Request;
+use crate::step::{Step, each_step};
+use crate::text::Text;
 use crate::yaml::Yaml;
 use crate::{Format, Options};
 
-/// Maximum number of requests, well within the limits of a test file.
-pub(crate) const REQUESTS_MAX: usize = 1_000;
+/// Maximum number of requests, within the limits of a test.
+pub(crate) const REQUESTS_MAX: usize = 2_000;
 /// Placeholder for a value that the input lacks.
 pub(crate) const UNKNOWN: &str = "CHANGE-ME";
-
-/// The condition of steps that each VU runs once.
-pub(crate) const ONCE: &str = "vu.iteration == 0";
-
-/// A value that a step takes from its response.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Capture {
-    /// The variable, by its name in the input.
-    pub(crate) name: String,
-    pub(crate) from: CaptureFrom,
-    /// `random` or `all`; else the first match.
-    pub(crate) index: Option<&'static str>,
-    pub(crate) default: Option<String>,
-}
-
-impl Capture {
-    /// Fails if the engine does not support the pattern.
-    pub(crate) fn new(name: &str, from: CaptureFrom) -> Result<Self, String> {
-        CompiledCapture::new(&from)
-            .map_err(|error| format!("its pattern is not supported: {error}"))?;
-        Ok(Self { name: name.to_owned(), from, index: None, default: None })
-    }
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Step {
-    Request(Box<Request>),
-    /// A WebSocket, with the messages that are sent on it.
-    Socket(Box<Request>, Vec<Text>),
-    Pause(Yaml),
-    /// A variable of the input, and an expression.
-    Set(String, String),
-    Group(String, Vec<Step>),
-    Repeat(String, Vec<Step>),
-    If(String, Vec<Step>),
-    Choose(Vec<(usize, Vec<Step>)>),
-}
-
-impl From<Request> for Step {
-    fn from(request: Request) -> Self {
-        Self::Request(Box::new(request))
-    }
-}
-
-/// Visits steps in the order in which they run, outer ones first.
-pub(crate) fn each_step(steps: &mut [Step], visit: &mut dyn FnMut(&mut Step)) {
-    for step in steps {
-        visit(step);
-        match step {
-            Step::Group(_, inner) | Step::Repeat(_, inner) | Step::If(_, inner) => {
-                each_step(inner, visit)
-            }
-            Step::Choose(choices) => {
-                choices.iter_mut().for_each(|(_, inner)| each_step(inner, visit))
-            }
-            Step::Request(_) | Step::Socket(..) | Step::Pause(_) | Step::Set(..) => {}
-        }
-    }
-}
-
-impl Step {
-    pub(crate) fn request(&mut self) -> Option<&mut Request> {
-        match self {
-            Self::Request(request) | Self::Socket(request, _) => Some(request),
-            _ => None,
-        }
-    }
-
-    /// Visits the text that this step sends, excluding nested steps.
-    pub(crate) fn texts(&mut self, visit: &mut dyn FnMut(Slot, &str, &mut Text)) {
-        self.request().into_iter().for_each(|request| request.texts(visit));
-        if let Self::Socket(_, messages) = self {
-            messages.iter_mut().for_each(|message| visit(Slot::Body, "", message));
-        }
-    }
-
-    /// Visits this step's expressions, excluding nested steps.
-    pub(crate) fn expressions(&mut self, visit: &mut dyn FnMut(&mut String)) {
-        self.texts(&mut |_, _, text| text.values_mut().for_each(&mut *visit));
-        match self {
-            Self::Request(request) => request.checks.iter_mut().for_each(|(_, check)| visit(check)),
-            Self::Set(_, expr) | Self::Repeat(expr, _) | Self::If(expr, _) => visit(expr),
-            Self::Socket(..) | Self::Pause(_) | Self::Group(..) | Self::Choose(_) => {}
-        }
-    }
-
-    /// Visits the names of the variables that this step sets, excluding nested steps.
-    pub(crate) fn assigned(&mut self, visit: &mut dyn FnMut(&mut String)) {
-        match self {
-            Self::Request(request) => {
-                request.captures.iter_mut().for_each(|it| visit(&mut it.name))
-            }
-            Self::Set(name, _) => visit(name),
-            _ => {}
-        }
-    }
-}
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Workflow {
@@ -120,7 +21,12 @@ pub(crate) struct Workflow {
     pub(crate) load: Yaml,
     /// Workflows of a lower stage end before it starts.
     pub(crate) stage: usize,
-    pub(crate) on_error: Option<&'static str>,
+    /// Further keys, such as `on_error`.
+    pub(crate) keys: Vec<(&'static str, Yaml)>,
+    /// Whether later workflows can read its variables. Its name is then final.
+    pub(crate) publishes: bool,
+    /// Expressions for variables of the input that are columns of data.
+    pub(crate) columns: BTreeMap<String, String>,
     /// Steps that each VU runs once.
     pub(crate) setup: Vec<Step>,
     pub(crate) steps: Vec<Step>,
@@ -129,8 +35,16 @@ pub(crate) struct Workflow {
 impl Workflow {
     /// One iteration of one VU: the input specifies no load, and may point at production servers.
     pub(crate) fn single(name: &str, steps: Vec<Step>) -> Self {
-        let load = Yaml::map([("vus", Yaml::plain(1)), ("iterations", Yaml::plain(1))]);
-        Self { name: name.to_owned(), load, stage: 0, on_error: None, setup: Vec::new(), steps }
+        Self {
+            name: name.to_owned(),
+            load: Yaml::map([("vus", Yaml::plain(1)), ("iterations", Yaml::plain(1))]),
+            stage: 0,
+            keys: Vec::new(),
+            publishes: false,
+            columns: BTreeMap::new(),
+            setup: Vec::new(),
+            steps,
+        }
     }
 
     pub(crate) fn each_step(&mut self, visit: &mut dyn FnMut(&mut Step)) {
@@ -140,7 +54,7 @@ impl Workflow {
 
     pub(crate) fn has_requests(&mut self) -> bool {
         let mut has = false;
-        self.each_step(&mut |step| has |= step.request().is_some());
+        self.each_step(&mut |step| has |= step.call().is_some());
         has
     }
 }
@@ -154,11 +68,18 @@ pub(crate) struct Test<'a> {
     pub(crate) variables: BTreeMap<String, Text>,
     /// For each variable, the Postman scopes that define it so far, by precedence.
     pub(crate) scopes: BTreeMap<String, BTreeSet<usize>>,
-    /// Expressions for variables of the input that are columns of data.
-    pub(crate) columns: BTreeMap<String, String>,
-    /// Keys of `defaults.http`.
+    /// Expressions for the initial values of variables that are not text, such as counters.
+    pub(crate) initial: BTreeMap<String, String>,
+    /// Variables that a script removes.
+    pub(crate) removed: BTreeSet<String>,
+    /// Keys of `defaults`, and of its `http`, `net`, and `tls`.
+    pub(crate) defaults: Vec<(&'static str, Yaml)>,
     pub(crate) http: Vec<(&'static str, Yaml)>,
-    pub(crate) is_insecure: bool,
+    pub(crate) net: Vec<(&'static str, Yaml)>,
+    pub(crate) tls: Vec<(&'static str, Yaml)>,
+    /// The static addresses of hosts; `None` for one that a request looks up as usual.
+    pub(crate) hosts: BTreeMap<String, Option<Yaml>>,
+    pub(crate) thresholds: Vec<&'static str>,
     pub(crate) target: String,
     pub(crate) data: Vec<(String, Yaml)>,
     /// Names with their values or defaults, in the order of their first use.
@@ -183,9 +104,14 @@ impl<'a> Test<'a> {
             workflows: Vec::new(),
             variables: BTreeMap::new(),
             scopes: BTreeMap::new(),
-            columns: BTreeMap::new(),
+            initial: BTreeMap::new(),
+            removed: BTreeSet::new(),
+            defaults: Vec::new(),
             http: Vec::new(),
-            is_insecure: false,
+            net: Vec::new(),
+            tls: Vec::new(),
+            hosts: BTreeMap::new(),
+            thresholds: vec!["failed < 1%"],
             target: String::new(),
             data: Vec::new(),
             vars: Vec::new(),
@@ -221,19 +147,47 @@ impl<'a> Test<'a> {
         self.workflows = workflows;
     }
 
-    /// Sets a body into which variables are inserted verbatim. A `json` body would escape their
-    /// escapes again.
-    pub(crate) fn set_raw_body(&self, request: &mut Request, body: Text, default: &str) {
-        let has_escapes = |piece: &Piece| {
-            let Piece::Value(expr) = piece else { return false };
-            let value = self.variables.get(expr.trim_matches([OPEN, CLOSE]));
-            value.is_some_and(|it| it.has_any_of(&['\\', '"']))
-        };
-        if !body.pieces().iter().any(has_escapes) {
-            return request.set_body(body, default);
+    /// A request whose query and body keep their spelling, because a signature may depend on it.
+    /// To find a login, they have to be split into their fields.
+    pub(crate) fn verbatim_request(&self, place: &str, method: &str) -> Request {
+        Request { is_verbatim: self.options.accounts.is_none(), ..Request::new(place, method) }
+    }
+
+    /// Notes where a request finds a host. All requests of a test share its static addresses.
+    pub(crate) fn resolve(&mut self, place: &str, host: String, addresses: Option<Yaml>) {
+        let what =
+            format!("requests disagree about the address of {host}; all use its first static one");
+        let known = self.hosts.entry(host).or_insert_with(|| addresses.clone());
+        if *known != addresses {
+            *known = known.take().or(addresses);
+            self.report.note_target(place, &what);
         }
-        request.set_default_type(default);
-        request.body = Body::Text(body);
+    }
+
+    /// Sets a key that applies to all requests, although the input has it for one.
+    pub(crate) fn share_setting(
+        &mut self,
+        place: &str,
+        key: &'static str,
+        value: Yaml,
+        section: fn(&mut Self) -> &mut Vec<(&'static str, Yaml)>,
+    ) {
+        match section(self).iter().find(|it| it.0 == key).map(|it| it.1 == value) {
+            None => section(self).push((key, value)),
+            Some(true) => {}
+            Some(false) => {
+                self.report.note(place, &format!("the first `{key}` applies to all requests"))
+            }
+        }
+    }
+
+    /// What the original sends for a variable without a value.
+    pub(crate) fn without_value(&self, name: &str) -> String {
+        match self.report.format {
+            Format::JMeter => format!("${{{name}}}"),
+            Format::Postman => format!("{{{{{name}}}}}"),
+            _ => String::new(),
+        }
     }
 
     /// The expression for a secret value. Without one, the user has to fill it in.
@@ -257,8 +211,8 @@ impl<'a> Test<'a> {
 
     /// The expression for a value that the user can set in the environment.
     pub(crate) fn environment(&mut self, name: &str, default: Option<&str>) -> String {
-        if crate::names::is_secret(name) {
-            return self.secret(name, default.filter(|it| !it.is_empty()));
+        if crate::names::is_secret(name) && default != Some("") {
+            return self.secret(name, default);
         }
         // The prefix keeps `path` or `user` from meaning those of the shell.
         let name = format!("TEST_{}", identifier(name).to_uppercase());

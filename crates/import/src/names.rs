@@ -1,6 +1,6 @@
 //! Heuristics that classify names and values, and generation of names that a test file accepts.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crate::report::shown;
 
@@ -63,6 +63,29 @@ pub(crate) fn is_credential(name: &str, value: &str) -> bool {
     is_secret(name) || is_jwt(value) || is_key
 }
 
+/// Whether a secret is unlikely to be an ordinary word elsewhere.
+pub(crate) fn is_distinct(value: &str) -> bool {
+    value.len() >= 8 && value.contains(|c: char| !c.is_alphabetic())
+}
+
+/// Whether a field of this name holds a value that a server issues for a session or a form.
+pub(crate) fn is_token(name: &str) -> bool {
+    const ENDS: [&str; 10] = [
+        "nonce",
+        "token",
+        "csrf",
+        "xsrf",
+        "viewstate",
+        "validation",
+        "sesskey",
+        "formkey",
+        "sid",
+        "ticket",
+    ];
+    let joined = words(name).concat();
+    ENDS.iter().any(|end| joined.ends_with(end)) || joined.contains("csrf")
+}
+
 /// Whether a field of this name identifies something.
 pub(crate) fn is_id(name: &str) -> bool {
     words(name)
@@ -109,6 +132,8 @@ pub(crate) fn numbered_word(segment: &str) -> Option<(&str, &str)> {
 
 /// A name for use in expressions.
 pub(crate) fn identifier(name: &str) -> String {
+    // What follows a line break only keeps the names of the input apart.
+    let name = name.split('\n').next().unwrap_or_default();
     let mut plain: String = words(name).join("_").chars().take(50).collect();
     if !plain.starts_with(|c: char| c.is_ascii_alphabetic()) {
         plain.insert_str(0, "value");
@@ -118,16 +143,25 @@ pub(crate) fn identifier(name: &str) -> String {
 
 /// Names already in use.
 #[derive(Debug, Default)]
-pub(crate) struct UsedNames(BTreeSet<String>);
+pub(crate) struct UsedNames(
+    /// Each with the last number that was appended to it.
+    BTreeMap<String, usize>,
+);
 
 impl UsedNames {
     /// Reserves the name, with a separator and a number appended if it is taken.
     pub(crate) fn unique(&mut self, name: &str, separator: char) -> String {
-        let numbered = (2..).map(|number: usize| format!("{name}{separator}{number}"));
-        let mut all = std::iter::once(name.to_owned()).chain(numbered);
-        let free = all.find(|it| !self.0.contains(it)).unwrap_or_default();
-        self.0.insert(free.clone());
+        let (mut free, mut number) = (name.to_owned(), self.0.get(name).copied().unwrap_or(1));
+        while self.0.contains_key(&free) {
+            number += 1;
+            free = format!("{name}{separator}{number}");
+        }
+        self.0.extend([(free.clone(), 1), (name.to_owned(), number)]);
         free
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
     }
 }
 
@@ -140,11 +174,34 @@ pub(crate) fn label(text: &str) -> String {
 /// Summarizes a path by its last two segments that are not IDs.
 pub(crate) fn subject(path: &str) -> String {
     let segments = path.split('/').filter_map(|segment| segment.split(';').next());
-    let named: Vec<&str> = segments.filter(|it| !it.is_empty() && !is_id_segment(it)).collect();
+    let named: Vec<&str> = segments
+        .filter(|it| {
+            !it.is_empty() && !is_id_segment(it) && !it.split('.').next().is_some_and(is_number)
+        })
+        .collect();
     if named.is_empty() {
         "home".to_owned()
     } else {
         named[named.len().saturating_sub(2)..].join(" ")
+    }
+}
+
+/// A short name for a path: its last word, and the one before if that says little alone.
+pub(crate) fn topic(path: &str) -> String {
+    const VAGUE: [&str; 16] = [
+        "add", "change", "create", "delete", "details", "edit", "get", "index", "list", "new",
+        "remove", "save", "search", "show", "update", "view",
+    ];
+    let subject = subject(path);
+    let (before, last) = subject.rsplit_once(' ').unwrap_or(("", &subject));
+    let last = match last.rsplit_once('.') {
+        Some((stem, "php" | "html" | "htm" | "jsp" | "asp" | "aspx" | "do" | "action")) => stem,
+        _ => last,
+    };
+    if VAGUE.contains(&last) {
+        format!("{before} {last}").trim().to_owned()
+    } else {
+        last.to_owned()
     }
 }
 

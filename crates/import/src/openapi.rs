@@ -9,11 +9,12 @@ use hyperscale_plan::CaptureFrom;
 use serde_json::Value;
 
 use self::sample::{as_text, sample};
+use crate::capture::{Capture, Source};
 use crate::data::{Data, member_path};
-use crate::model::{Capture, Step, Test, Workflow};
-use crate::names::{is_credential, words};
+use crate::model::{Test, Workflow};
+use crate::names::{is_credential, is_distinct, words};
 use crate::request::{Body, Part, Request};
-use crate::secrets::is_distinct;
+use crate::step::Step;
 use crate::text::{Text, variable};
 
 /// In the order in which they run for one path.
@@ -138,16 +139,25 @@ struct Reader<'t, 'o, 'a> {
     test: &'t mut Test<'o>,
     /// The requests so far, each with its operation and an example of its response.
     done: Vec<(&'a Operation<'a>, Value, Request)>,
+    /// Their indexes, by their paths and by the IDs of the operations that their links name.
+    by_path: BTreeMap<&'a str, Vec<usize>>,
+    by_link: BTreeMap<&'a str, Vec<usize>>,
+    logins: Vec<usize>,
 }
 
 impl Reader<'_, '_, '_> {
     /// Adds a JSONPath capture to an earlier request, and returns its variable.
     fn capture(&mut self, at: usize, name: &str, path: String) -> Option<String> {
         let from = CaptureFrom::Json(path);
-        if let Some(known) = self.done[at].2.captures.iter().find(|known| known.from == from) {
+        if let Some(known) = self.done[at]
+            .2
+            .captures
+            .iter()
+            .find(|known| known.from == Source::Response(from.clone()))
+        {
             return Some(variable(&known.name));
         }
-        let capture = Capture::new(&format!("{name}{}", " ".repeat(at)), from).ok()?;
+        let capture = Capture::new(&format!("{name}\n{at}"), from).ok()?;
         let expr = variable(&capture.name);
         self.done[at].2.captures.push(capture);
         Some(expr)
@@ -156,7 +166,10 @@ impl Reader<'_, '_, '_> {
     /// Captures a parameter through an OpenAPI link, or from an operation on the parent path.
     fn produced(&mut self, operation: &Operation<'_>, name: &str) -> Option<String> {
         let api = self.api;
-        let linked = self.done.iter().enumerate().find_map(|(at, (earlier, ..))| {
+        let linking =
+            operation.description["operationId"].as_str().and_then(|it| self.by_link.get(it));
+        let linked = linking.into_iter().flatten().find_map(|&at| {
+            let earlier = self.done[at].0;
             let mut links =
                 members(&earlier.success(api)?.1["links"]).map(|(_, link)| api.resolve(link));
             let link = links.find(|it| {
@@ -178,11 +191,7 @@ impl Reader<'_, '_, '_> {
             let own = words(name);
             let names =
                 [own.clone(), own.last().cloned().into_iter().collect(), vec!["id".to_owned()]];
-            let mut earlier = self
-                .done
-                .iter()
-                .enumerate()
-                .filter(|(_, it)| it.0.path.trim_end_matches('/') == list);
+            let mut earlier = self.by_path.get(list)?.iter().map(|&at| (at, &self.done[at]));
             earlier.find_map(|(at, (_, example, _))| {
                 Some((
                     at,
@@ -197,7 +206,7 @@ impl Reader<'_, '_, '_> {
     /// The token that a login has returned.
     fn token(&mut self) -> Option<String> {
         let names = ["access token", "token", "jwt", "id token"].map(words);
-        let mut logins = self.done.iter().enumerate().filter(|(_, it)| it.0.rank() == 1);
+        let mut logins = self.logins.iter().map(|&at| (at, &self.done[at]));
         let (at, path) = logins
             .find_map(|(at, (_, example, _))| Some((at, path_to(example, "$", &names, 1)?)))?;
         self.capture(at, "token", path)
@@ -274,7 +283,7 @@ impl Reader<'_, '_, '_> {
     fn request(&mut self, operation: &Operation<'_>) -> Request {
         let (api, description) = (self.api, operation.description);
         let place = format!("{} {}", operation.method.to_uppercase(), operation.path);
-        let mut request = Request::new(&place, operation.method);
+        let mut request = Request { is_verbatim: true, ..Request::new(&place, operation.method) };
         // FastAPI generates unreadable IDs from the summary, the path, and the method.
         let is_written =
             |id: &&str| !id.ends_with(&format!("_{}", operation.method.to_lowercase()));
@@ -287,6 +296,12 @@ impl Reader<'_, '_, '_> {
         request.set_url(&self.url(operation, &place));
         let consumes = description.get("consumes").unwrap_or(&api.0["consumes"]);
         let mut form = serde_json::Map::new();
+        if operation.parameters.iter().any(|it| it["required"] != true && it["in"] != "body") {
+            self.test.report.remark(&place, "left out: optional parameters");
+        }
+        if members(&description["callbacks"]).next().is_some() {
+            self.test.report.remark(&place, "left out: requests that the API itself sends");
+        }
         for parameter in operation
             .parameters
             .iter()
@@ -306,9 +321,11 @@ impl Reader<'_, '_, '_> {
             match parameter["in"].as_str().unwrap_or_default() {
                 "path" => continue,
                 "query" => {
-                    let pairs = query_of(parameter, &value, texts).into_iter();
-                    request.query.extend(pairs.map(|(name, it)| (name, it.as_str().into())));
+                    let query = query_of(parameter, &value, &texts);
+                    request.add_query(&query.as_str().into());
                 }
+                // OpenAPI 3 describes these elsewhere, and says to ignore such a parameter.
+                "header" if api.0.get("openapi").is_some() && is_reserved_header(name) => {}
                 "header" => result = request.add_header(name, texts.join(",").as_str().into()),
                 "cookie" => {
                     result = request
@@ -367,8 +384,8 @@ impl Reader<'_, '_, '_> {
             .collect();
         match &fine[..] {
             [] => {}
-            [only] => request.checks.push((None, format!("status == {only}"))),
-            all => request.checks.push((None, format!("status in [{}]", all.join(", ")))),
+            [only] => request.checks.push(format!("status == {only}").into()),
+            all => request.checks.push(format!("status in [{}]", all.join(", ")).into()),
         }
         request
     }
@@ -437,30 +454,43 @@ fn group_of(operation: &Operation<'_>) -> String {
     operation.path.split('/').find(is_named).unwrap_or("home").to_owned()
 }
 
-/// The pairs of a query parameter by its `style` and `explode`, or in version 2 its
-/// `collectionFormat`.
-fn query_of(parameter: &Value, value: &Value, mut texts: Vec<String>) -> Vec<(String, String)> {
+fn is_reserved_header(name: &str) -> bool {
+    ["accept", "content-type", "authorization"].iter().any(|it| it.eq_ignore_ascii_case(name))
+}
+
+/// A query parameter by its `style` and `explode`, or in version 2 its `collectionFormat`. The commas
+/// between values are not encoded, so that a server can tell them from those in a value.
+fn query_of(parameter: &Value, value: &Value, texts: &[String]) -> String {
+    let encoded =
+        |text: &str| url::form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+    let pair = |name: &str, value: &str| format!("{}={}", encoded(name), encoded(value));
     let name = parameter["name"].as_str().unwrap_or_default();
     let default = if parameter["type"] == "array" { "csv" } else { "form" };
     let style = parameter["style"].as_str().or(parameter["collectionFormat"].as_str());
     let style = style.unwrap_or(default);
     let explodes = parameter["explode"].as_bool().unwrap_or(["form", "multi"].contains(&style));
-    if let Some(object) = value.as_object().filter(|_| parameter.get("content").is_none()) {
-        let pairs = object.iter().map(|(key, it)| (key.clone(), as_text(it)));
-        match style {
-            "deepObject" => return pairs.map(|(key, it)| (format!("{name}[{key}]"), it)).collect(),
-            _ if explodes => return pairs.collect(),
-            _ => texts = pairs.flat_map(<[String; 2]>::from).collect(),
-        }
-    }
+    let object = value.as_object().filter(|_| parameter.get("content").is_none());
+    let members = || object.into_iter().flatten().map(|(key, it)| (key.clone(), as_text(it)));
     let between = match style {
-        _ if explodes => return texts.into_iter().map(|it| (name.to_owned(), it)).collect(),
-        "spaceDelimited" | "ssv" => " ",
-        "pipeDelimited" | "pipes" => "|",
-        "tsv" => "\t",
+        "spaceDelimited" | "ssv" => "%20",
+        "pipeDelimited" | "pipes" => "%7C",
+        "tsv" => "%09",
         _ => ",",
     };
-    vec![(name.to_owned(), texts.join(between))]
+    let joined = |all: &[String]| {
+        let all: Vec<String> = all.iter().map(|it| encoded(it)).collect();
+        vec![format!("{}={}", encoded(name), all.join(between))]
+    };
+    let pairs: Vec<String> = match object {
+        Some(_) if style == "deepObject" => {
+            members().map(|(key, it)| pair(&format!("{name}[{key}]"), &it)).collect()
+        }
+        Some(_) if explodes => members().map(|(key, it)| pair(&key, &it)).collect(),
+        Some(_) => joined(&members().flat_map(<[String; 2]>::from).collect::<Vec<_>>()),
+        None if explodes => texts.iter().map(|it| pair(name, it)).collect(),
+        None => joined(texts),
+    };
+    pairs.join("&")
 }
 
 pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
@@ -475,10 +505,14 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
         test.report.leave_out(path, "it is described in another file; bundle the document first");
     }
     let operations = operations(api);
-    let mut reader = Reader { api, test, done: Vec::new() };
+    let (by_path, by_link) = (BTreeMap::new(), BTreeMap::new());
+    let mut reader = Reader { api, test, done: Vec::new(), by_path, by_link, logins: Vec::new() };
+    if members(&root["webhooks"]).next().is_some() {
+        reader.test.report.remark("webhooks", "left out: requests that the API itself sends");
+    }
     for operation in &operations {
         if security::gives_tokens(&root, operation.path) {
-            reader.test.report.leave_out(operation.path, "`auth` asks this endpoint for tokens");
+            reader.test.report.skip("the endpoint that `auth` asks for tokens");
             continue;
         }
         let is_full = reader.done.len() >= crate::model::REQUESTS_MAX;
@@ -488,6 +522,13 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
             reader.request(operation)
         };
         if let Some(request) = reader.test.admit(request) {
+            let at = reader.done.len();
+            reader.by_path.entry(operation.path.trim_end_matches('/')).or_default().push(at);
+            reader.logins.extend((operation.rank() == 1).then_some(at));
+            let links = operation.success(api).into_iter().flat_map(|it| members(&it.1["links"]));
+            for id in links.filter_map(|(_, link)| api.resolve(link)["operationId"].as_str()) {
+                reader.by_link.entry(id).or_default().push(at);
+            }
             reader.done.push((operation, operation.returns(api), request));
         }
     }
@@ -499,7 +540,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
             _ => steps.push(Step::Group(name, vec![request.into()])),
         }
     }
-    test.report.note("", "values are examples, and operations that change or delete data are included; keep what your users do");
+    test.report.remark("", "values are examples, and operations that change or delete data are included; keep what your users do");
     test.workflows.push(Workflow::single("api", steps));
     Ok(())
 }

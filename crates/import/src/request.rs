@@ -2,27 +2,15 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hyperscale_protocol_http::{is_connection_header, is_header_name, is_method};
+use hyperscale_protocol_http::{is_close, is_connection_header, is_header_name, is_method};
 
+use crate::capture::{Capture, Check};
 use crate::data::{Data, is_key};
-use crate::model::Capture;
+pub(crate) use crate::text::Slot;
 use crate::text::{Piece, Text, percent_decoded};
+use crate::yaml::Yaml;
 
 pub(crate) type Fields = Vec<(String, Text)>;
-
-/// The part of a request that contains a text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Slot {
-    /// The URL, as it is encoded.
-    Url,
-    Query,
-    Header,
-    Form,
-    JsonText,
-    JsonNumber,
-    /// A whole body or message.
-    Body,
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Auth {
@@ -57,13 +45,21 @@ pub(crate) enum Body {
     File(String),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Request {
     /// Location in the input, for the report.
     pub(crate) place: String,
     pub(crate) name: String,
     pub(crate) method: String,
     pub(crate) url: Text,
+    /// Set if the URL begins with a variable that holds a whole URL or a path of this origin.
+    pub(crate) base: Option<Text>,
+    /// Whether its query and body keep their spelling.
+    pub(crate) is_verbatim: bool,
+    /// The text of a JSON body, if `json` would send other bytes.
+    pub(crate) spelling: Option<Text>,
+    /// Further keys of its step, such as `cache`.
+    pub(crate) keys: Vec<(&'static str, Yaml)>,
     pub(crate) query: Fields,
     /// With names in lower case.
     pub(crate) headers: Fields,
@@ -72,26 +68,33 @@ pub(crate) struct Request {
     pub(crate) redirects: Option<usize>,
     pub(crate) timeout_ms: Option<u64>,
     pub(crate) has_resources: bool,
-    /// Conditions, each with its name if it has one.
-    pub(crate) checks: Vec<(Option<String>, String)>,
-    /// Named conditions that only a replay checks.
-    pub(crate) shape: Vec<(String, String)>,
+    pub(crate) checks: Vec<Check>,
     pub(crate) captures: Vec<Capture>,
 }
 
 /// Decodes the fields of a query or form, if a YAML mapping would reproduce them.
-fn fields_of(encoded: &Text) -> Option<Fields> {
+fn fields_of(encoded: &Text, is_verbatim: bool) -> Option<Fields> {
     let mut fields = Fields::new();
     for pair in encoded.split('&', usize::MAX).into_iter().filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=');
         let name = name.decoded()?.as_fixed().filter(|name| is_key(name))?.to_owned();
         fields.push((name, value?.decoded()?));
     }
-    // A mapping sends all values of one name consecutively.
+    (is_grouped(&fields) && (!is_verbatim || encoded_fields(&fields) == *encoded)).then_some(fields)
+}
+
+/// Whether a mapping keeps the order of fields: it sends all values of one name consecutively.
+pub(crate) fn is_grouped<T>(fields: &[(String, T)]) -> bool {
     let mut names: Vec<&String> = fields.iter().map(|(name, _)| name).collect();
     names.dedup();
-    let is_grouped = names.iter().collect::<std::collections::BTreeSet<_>>().len() == names.len();
-    is_grouped.then_some(fields)
+    names.iter().collect::<std::collections::BTreeSet<_>>().len() == names.len()
+}
+
+pub(crate) fn encoded_fields(fields: &Fields) -> Text {
+    let pair = |(name, value): &(String, Text)| {
+        Text::from(name.as_str()).encoded().and("=").and(value.encoded())
+    };
+    Text::joined(fields.iter().map(pair), "&")
 }
 
 /// Whether a body looks like a form. curl sends any text under the media type of forms.
@@ -153,10 +156,24 @@ impl Request {
         query.iter().for_each(|query| self.add_query(query));
     }
 
+    pub(crate) fn has_charset(&self) -> bool {
+        self.keys.iter().any(|(key, _)| *key == "charset")
+    }
+
     /// Adds encoded parameters.
     pub(crate) fn add_query(&mut self, query: &Text) {
-        if let Some(fields) = fields_of(query) {
+        // `charset` would encode fields anew.
+        if let Some(fields) = fields_of(query, self.is_verbatim).filter(|_| !self.has_charset()) {
             return self.query.extend(fields);
+        }
+        let earlier = std::mem::take(&mut self.query);
+        let earlier = (!earlier.is_empty()).then(|| encoded_fields(&earlier));
+        let query = Text::joined(
+            earlier.into_iter().chain([query.clone()]).filter(|it| !it.is_empty()),
+            "&",
+        );
+        if query.is_empty() {
+            return;
         }
         let between = if self.url.has_any_of(&['?']) { "&" } else { "?" };
         self.url = std::mem::take(&mut self.url).and(between).and(query.map_fixed(url_text));
@@ -182,15 +199,11 @@ impl Request {
     pub(crate) fn add_header(&mut self, name: &str, value: Text) -> Result<(), String> {
         let name = name.trim().to_ascii_lowercase();
         let is_broken = |piece: &Piece| matches!(piece, Piece::Fixed(it) if it.contains(|c: char| c.is_control() && c != '\t'));
-        let closes = name == "connection" && value.start().eq_ignore_ascii_case("close");
-        if closes || name == "transfer-encoding" {
+        if name == "transfer-encoding" {
             return Err(format!("left out: the header `{name}`, which a step cannot set"));
         }
-        if name.is_empty()
-            || name.starts_with(':')
-            || name == "accept-encoding"
-            || is_connection_header(&name)
-        {
+        let is_of_engine = is_connection_header(&name) && !is_close(&name, value.as_fixed());
+        if name.is_empty() || name.starts_with(':') || is_of_engine {
             return Ok(());
         }
         if !is_header_name(&name) || !is_key(&name) || value.pieces().iter().any(is_broken) {
@@ -203,6 +216,7 @@ impl Request {
             Some(Auth::password("basic", user.into(), password.into()))
         };
         match scheme.map(|(scheme, _)| (scheme, basic())) {
+            _ if self.auth.is_some() && self.is_verbatim => self.headers.push((name, value)),
             Some(("Bearer", _)) => self.auth = Some(Auth::Bearer(value.after("Bearer ".len()))),
             Some((_, basic @ Some(_))) => self.auth = basic,
             _ => self.headers.push((name, value)),
@@ -220,11 +234,26 @@ impl Request {
         let kind = self.header("content-type").map_or("", Text::start).to_ascii_lowercase();
         let json = || Data::parse(&body).filter(|_| kind.contains("json")).map(Body::Json);
         let form = || {
-            fields_of(&body)
+            fields_of(&body, self.is_verbatim)
                 .filter(|_| kind.contains("x-www-form-urlencoded") && is_form(&body))
                 .map(Body::Form)
         };
-        self.body = json().or_else(form).unwrap_or(Body::Text(body));
+        self.body = json().or_else(form).unwrap_or_else(|| Body::Text(body.clone()));
+        if let Body::Json(data) = &self.body
+            && self.is_verbatim
+            && data.compact().is_none_or(|it| body.as_fixed() != Some(&it))
+        {
+            self.spelling = Some(body);
+        }
+    }
+
+    /// Sends a JSON body as it was written, with the secrets that were taken out of it.
+    pub(crate) fn restore_spelling(&mut self) {
+        if let (Some(original), Body::Json(data)) = (self.spelling.take(), &self.body)
+            && let Some(text) = data.respelled(original)
+        {
+            self.body = Body::Text(text);
+        }
     }
 
     /// The reason why a test file cannot express this request, if any.
@@ -238,7 +267,7 @@ impl Request {
         };
         let why = match () {
             () if !is_method(&self.method) => "its method is not valid",
-            () if self.url.is_empty() => "it has no URL",
+            () if self.url.is_empty() && self.base.is_none() => "it has no URL",
             () if scheme.is_some_and(|it| it != "http" && it != "https") => "it is not HTTP",
             () if !self
                 .query
@@ -257,6 +286,7 @@ impl Request {
     /// Visits all text that it sends, each with the name of its field.
     pub(crate) fn texts(&mut self, visit: &mut dyn FnMut(Slot, &str, &mut Text)) {
         visit(Slot::Url, "", &mut self.url);
+        self.base.iter_mut().for_each(|base| visit(Slot::Url, "", base));
         self.query.iter_mut().for_each(|(name, value)| visit(Slot::Query, name, value));
         self.headers.iter_mut().for_each(|(name, value)| visit(Slot::Header, name, value));
         match &mut self.auth {
@@ -269,9 +299,7 @@ impl Request {
             None => {}
         }
         match &mut self.body {
-            Body::Json(data) => data.visit("", &mut |name, text, is_number| {
-                visit(if is_number { Slot::JsonNumber } else { Slot::JsonText }, name, text);
-            }),
+            Body::Json(data) => data.texts(visit),
             Body::Form(fields) => {
                 fields.iter_mut().for_each(|(name, value)| visit(Slot::Form, name, value))
             }

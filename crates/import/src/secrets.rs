@@ -5,13 +5,11 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use crate::model::{Step, Test, UNKNOWN};
-use crate::names::{is_credential, is_jwt, is_secret};
+use crate::model::{Test, UNKNOWN};
+use crate::names::{is_credential, is_distinct, is_jwt, is_secret};
 use crate::request::Slot;
-use crate::text::{CLOSE, OPEN, Piece, Text};
-
-/// A shorter secret could be an ordinary word elsewhere.
-const DISTINCT_BYTES: usize = 8;
+use crate::step::Step;
+use crate::text::{Piece, Text, variables_in};
 
 /// Matches name-value pairs in URLs, JSON, XML, and queries, and also JWTs.
 static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
@@ -47,10 +45,6 @@ fn extract_from_check(test: &mut Test<'_>, check: &str) -> String {
     LITERAL
         .as_ref()
         .map_or_else(|| check.to_owned(), |it| it.replace_all(check, hidden).into_owned())
-}
-
-pub(crate) fn is_distinct(value: &str) -> bool {
-    value.len() >= DISTINCT_BYTES && value.contains(|c: char| !c.is_alphabetic())
 }
 
 /// Replaces the credentials in a text with secrets. All cookie values count as credentials.
@@ -90,10 +84,6 @@ fn extract_from_field(test: &mut Test<'_>, slot: Slot, name: &str, text: &Text) 
     }
 }
 
-fn variables_in(expr: &str) -> impl Iterator<Item = String> {
-    expr.split([OPEN, CLOSE]).skip(1).step_by(2).map(|it| it.trim_start_matches('?').to_owned())
-}
-
 /// Moves a property default or function argument in a credential's expression to a secret.
 fn extract_from_expression(test: &mut Test<'_>, name: &str, expr: &mut String) {
     let is_own = |it: &&(String, String)| {
@@ -112,9 +102,9 @@ fn extract_from_expression(test: &mut Test<'_>, name: &str, expr: &mut String) {
 fn extract_from_variables(test: &mut Test<'_>) {
     let (mut variables, mut sources) = (BTreeSet::new(), BTreeMap::<String, Vec<String>>::new());
     test.each_step(|test, step| {
-        if let Step::Set(name, expr) = step {
-            sources.entry(name.clone()).or_default().extend(variables_in(expr));
-        }
+        each_assignment(step, |name, expr| {
+            sources.entry(name.to_owned()).or_default().extend(variables_in(expr));
+        });
         step.texts(&mut |slot, name, text| {
             let is_key = matches!(slot, Slot::Header | Slot::Query)
                 && test.key_fields.contains(&name.to_lowercase());
@@ -144,12 +134,24 @@ fn extract_from_variables(test: &mut Test<'_>) {
         open.extend(inner.into_iter().filter(|it| variables.insert(it.clone())));
     }
     test.each_step(|test, step| {
-        if let Step::Set(name, expr) = step
-            && variables.contains(name)
-        {
-            extract_from_expression(test, name, expr);
-        }
+        each_assignment(step, |name, expr| {
+            if variables.contains(name) {
+                extract_from_expression(test, name, expr);
+            }
+        });
     });
+}
+
+/// Visits the variables that a step sets to an expression.
+fn each_assignment(step: &mut Step, mut visit: impl FnMut(&str, &mut String)) {
+    if let Step::Set(name, expr) = step {
+        visit(name, expr);
+    }
+    for capture in step.call().into_iter().flat_map(|it| &mut it.captures) {
+        if let crate::capture::Source::Value(expr) = &mut capture.from {
+            visit(&capture.name, expr);
+        }
+    }
 }
 
 /// The name under which each placeholder is sent: its field's, or the preceding key in a body or
@@ -207,8 +209,8 @@ pub(crate) fn take_out(test: &mut Test<'_>) {
         step.texts(&mut |slot, name, text| *text = extract_from_field(test, slot, name, text))
     });
     test.each_step(|test, step| {
-        let checks = step.request().into_iter().flat_map(|request| &mut request.checks);
-        checks.for_each(|(_, check)| *check = extract_from_check(test, check));
+        let checks = step.call().into_iter().flat_map(|request| &mut request.checks);
+        checks.for_each(|it| it.condition = extract_from_check(test, &it.condition));
     });
     // The same values under other names.
     let distinct = test.secrets.iter().filter(|(_, value)| is_distinct(value) && value != UNKNOWN);

@@ -12,8 +12,53 @@ pub(crate) fn variable(name: &str) -> String {
     format!("{OPEN}{}{CLOSE}", name.replace([OPEN, CLOSE], ""))
 }
 
-/// Quotes text as a string literal for expressions.
+/// Whether an expression reads a variable of the input.
+pub(crate) fn reads(expr: &str, name: &str) -> bool {
+    expr.contains(&variable(name)) || expr.contains(&variable(&format!("?{name}")))
+}
+
+/// The names of the input's variables in an expression.
+pub(crate) fn variables_in(expr: &str) -> impl Iterator<Item = String> {
+    expr.split([OPEN, CLOSE]).skip(1).step_by(2).map(|it| it.trim_start_matches('?').to_owned())
+}
+
+/// An expression without the parentheses around all of it.
+pub(crate) fn bare(expr: &str) -> &str {
+    let is_one = |inner: &&str| {
+        let mut depths = inner.chars().scan(0, |depth: &mut i32, c| {
+            *depth += i32::from(c == '(') - i32::from(c == ')');
+            Some(*depth)
+        });
+        depths.all(|depth| depth >= 0)
+    };
+    expr.strip_prefix('(').and_then(|it| it.strip_suffix(')')).filter(is_one).unwrap_or(expr)
+}
+
+/// The opposite of a condition, without a double negation.
+pub(crate) fn negated(condition: &str) -> String {
+    match bare(condition).strip_prefix('!') {
+        Some(inner) if bare(inner).len() < inner.len() => inner.to_owned(),
+        _ => format!("!({})", bare(condition)),
+    }
+}
+
+/// Whether a condition reads the status of the response.
+pub(crate) fn reads_status(expr: &str) -> bool {
+    let code: String = expr.replace("\\\\", "").replace("\\\"", "").split('"').step_by(2).collect();
+    let code: String = code.split([OPEN, CLOSE]).step_by(2).collect();
+    code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == "status")
+}
+
+/// Quotes text as a string literal for expressions, which refuse a plain `${`.
 pub(crate) fn quoted(text: &str) -> String {
+    match in_quotes(text) {
+        literal if literal.contains("${") => format!("({})", literal.replace("${", "$\" + \"{")),
+        literal => literal,
+    }
+}
+
+/// Quotes text for YAML or JSON.
+pub(crate) fn in_quotes(text: &str) -> String {
     let mut out = String::from('"');
     for c in text.chars() {
         match c {
@@ -43,6 +88,20 @@ pub(crate) fn as_text(expr: &str) -> String {
 
 pub(crate) fn percent_decoded(text: &str) -> Option<String> {
     percent_encoding::percent_decode_str(text).decode_utf8().ok().map(Into::into)
+}
+
+/// The part of a request that contains a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Slot {
+    /// The URL, as it is encoded.
+    Url,
+    Query,
+    Header,
+    Form,
+    JsonText,
+    JsonNumber,
+    /// A whole body or message.
+    Body,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,7 +150,36 @@ impl Text {
     }
 
     pub(crate) fn push_str(&mut self, text: &str) {
-        self.push(Piece::Fixed(text.to_owned()));
+        match self.0.last_mut() {
+            Some(Piece::Fixed(last)) => last.push_str(text),
+            _ => self.push(Piece::Fixed(text.to_owned())),
+        }
+    }
+
+    pub(crate) fn push_char(&mut self, c: char) {
+        self.push_str(c.encode_utf8(&mut [0; 4]));
+    }
+
+    /// The texts with a separator between them.
+    pub(crate) fn joined(all: impl IntoIterator<Item = Self>, between: &str) -> Self {
+        all.into_iter().reduce(|all, next| all.and(between).and(next)).unwrap_or_default()
+    }
+
+    /// A copy without white space at its start and its end.
+    pub(crate) fn trimmed(&self) -> Self {
+        let mut pieces = self.after(self.start().len() - self.start().trim_start().len()).0;
+        if let Some(Piece::Fixed(last)) = pieces.last_mut() {
+            last.truncate(last.trim_end().len());
+        }
+        pieces.into_iter().collect()
+    }
+
+    /// As one expression whose value is text.
+    pub(crate) fn as_string(&self) -> String {
+        match &self.0[..] {
+            [Piece::Value(expr)] => as_text(expr),
+            _ => self.expression(),
+        }
     }
 
     pub(crate) fn and(mut self, other: impl Into<Self>) -> Self {
@@ -144,7 +232,8 @@ impl Text {
         let pieces = self.0.iter().map(|piece| match piece {
             Piece::Fixed(text) => percent_decoded(&text.replace('+', " ")).map(Piece::Fixed),
             Piece::Value(expr) => {
-                Some(Piece::Value(expr.strip_prefix("url_encode(")?.strip_suffix(')')?.to_owned()))
+                let argument = expr.strip_prefix("url_encode").filter(|it| bare(it) != *it)?;
+                Some(Piece::Value(bare(argument).to_owned()))
             }
         });
         pieces.collect()

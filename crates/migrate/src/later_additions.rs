@@ -8,7 +8,7 @@ const PROTOCOLS: [&str; 3] = ["socketio", "graphql_ws", "mcp"];
 
 /// Protocols with the keys that they have gained.
 const KEYS: [(&str, &[&str]); 3] = [
-    ("http", &["aws", "method_from", "base64_from", "file_from"]),
+    ("http", &["aws", "method_from", "base64_from", "file_from", "options"]),
     ("websocket", &["heartbeat", "keep", "authorization", "oauth2", "aws"]),
     ("grpc", &["keep", "authorization", "oauth2"]),
 ];
@@ -29,6 +29,14 @@ fn of_step(step: &Step) -> Option<String> {
     let key = match &step.action {
         Action::PauseFor(_) => "pause",
         Action::ForEach { .. } => "for_each",
+        Action::Clear(_) => "clear",
+        Action::Request(it) if it.checks.iter().any(|it| it.is_late) => "after_capture",
+        Action::Request(it) if it.captures.iter().any(|it| it.keeps) => "keep",
+        Action::Request(it)
+            if it.captures.iter().any(|it| matches!(it.from, CaptureFrom::Value(_))) =>
+        {
+            "value"
+        }
         Action::Request(it) if it.retry.as_ref().is_some_and(|it| it.retry_after.is_some()) => {
             "retry_after"
         }
@@ -51,7 +59,14 @@ fn of_call(call: &Call) -> Option<&str> {
         matches!(parts, JsonTemplate::Object(parts) if key == "multipart" && parts.iter().any(of_part))
     }));
     let key = added.iter().copied().find(|key| has(&call.keys, key));
-    key.or(has_chosen_part.then_some("file")).map(|key| key.trim_end_matches("_from"))
+    let closes = matches!(&call.keys, JsonTemplate::Object(keys) if call.protocol == "http" && keys.iter().any(|(key, headers)| {
+        matches!(headers, JsonTemplate::Object(all) if key == "headers" && all.iter().any(|it| it.0.eq_ignore_ascii_case("connection")))
+    }));
+    let key = key.or(has_chosen_part.then_some("file")).or(closes.then_some("connection"))?;
+    Some(match key {
+        "options" => "like`, `charset`, `cache` or `cookies",
+        _ => key.trim_end_matches("_from"),
+    })
 }
 
 fn has(object: &JsonTemplate, key: &str) -> bool {
@@ -66,8 +81,9 @@ fn has(object: &JsonTemplate, key: &str) -> bool {
 
 fn of_expr(expr: &Expr) -> Option<String> {
     use Function::{
-        Base64Bytes, Base64Url, Bytes, Each, Find, GraphqlError, Gzip, Hash, HashBytes, Hex,
-        HexBytes, Hmac, HmacBytes, Join, JsonDecode, Max, Min, Round, Slice, Stamp, Trim,
+        Base64Bytes, Base64Url, Bytes, Each, Find, GraphqlError, Groups, Gzip, Hash, HashBytes,
+        Headers, Hex, HexBytes, Hmac, HmacBytes, Join, JsonDecode, JsonHas, JsonMatches, Max, Min,
+        ReplaceMatches, Round, Row, Rows, Sequence, Slice, Stamp, Trim,
     };
     match expr {
         Expr::Literal(Value::Binary(_)) => Some("bytes".to_owned()),
@@ -78,7 +94,8 @@ fn of_expr(expr: &Expr) -> Option<String> {
         Expr::Call(
             function @ (Base64Bytes | Base64Url | Bytes | Each | HashBytes | Hex | HexBytes
             | HmacBytes | JsonDecode | Stamp | Find | Gzip | Join | Max | Min | Round
-            | Slice | Trim),
+            | Slice | Trim | Sequence | Row | Rows | JsonHas | JsonMatches | Groups
+            | ReplaceMatches | Headers),
             _,
         ) => serde_json::json!(function).as_str().map(|name| format!("{name}()")),
         _ => None,

@@ -22,8 +22,9 @@ pub use crate::additions::addition_in;
 pub use crate::later_additions::later_addition_in;
 use crate::untyped::Untyped;
 
-/// Untyped JSON takes many times its size in memory. Indentation can make a plan this much longer.
-const UNTYPED_BYTES_MAX: usize = 8 * PLAN_BYTES_MAX;
+/// Untyped JSON takes many times its size in memory. A plan of format 1 has up to 1 MiB, and
+/// indentation can make it eight times as long.
+const UNTYPED_BYTES_MAX: usize = PLAN_BYTES_MAX;
 
 /// The fields that every later format keeps.
 #[derive(Deserialize)]

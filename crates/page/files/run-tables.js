@@ -5,11 +5,11 @@ import { $, h, show } from "./dom.js";
 import { about, count, many, moment, rate, share } from "./format.js";
 import { SIGNS } from "./lanes.js";
 import { isBroken, isCounted } from "./model.js";
-import { coded, latency, line, longCell, longHead, rowHead, rules, spark, table } from "./parts.js";
+import { coded, latency, line, longCell, longHead, rowHead, rules, spark, table, withEnd } from "./parts.js";
 import { clamp, roundTime } from "./scale.js";
 
 const failedShare = m => m.failures / m.ended,
-  select = (run, what, index, name) => longHead(name, h("button.plain", { onclick: () => run.select(what, index) }, name));
+  select = (run, what, index, name) => longHead(name, h("button.plain", { onclick: () => run.select(what, index) }, withEnd(name)));
 
 // ---- Steps ----
 

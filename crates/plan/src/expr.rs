@@ -266,6 +266,22 @@ pub enum Function {
     Stamp,
     /// `graphql_error()` of the response; null if it has none.
     GraphqlError,
+    /// `sequence("name")`: a number that no other call in the workflow gets.
+    Sequence,
+    /// `row(source, n)`.
+    Row,
+    /// `rows(source)`: their number.
+    Rows,
+    /// `json_has("$.path", value)`.
+    JsonHas,
+    /// `json_matches("$.path", regex)`.
+    JsonMatches,
+    /// `text.groups(regex)`: all matches, each as a list of its groups.
+    Groups,
+    /// `text.replace_matches(regex, new)`.
+    ReplaceMatches,
+    /// `headers()`: the status line and the headers of the response.
+    Headers,
 }
 
 /// Text with placeholders.

@@ -25,7 +25,7 @@ use crate::net::NetSettings;
 pub const PLAN_FORMAT: u32 = 2;
 
 /// Maximum size of a serialized plan.
-pub const PLAN_BYTES_MAX: usize = 1 << 20;
+pub const PLAN_BYTES_MAX: usize = 8 << 20;
 
 /// Settings by protocol name. Only the protocol's module interprets them.
 pub type ProtocolSettings = BTreeMap<String, serde_json::Value>;
@@ -507,6 +507,8 @@ pub enum Action {
     Parallel(Vec<Step>),
     /// End the iteration or the VU.
     Stop(StopScope),
+    /// Drop a part of the VU's state.
+    Clear(Vec<VuState>),
     /// Fail the iteration unless a condition is true.
     Assert(Expr),
     /// Fail the iteration, with a message.
@@ -546,6 +548,18 @@ pub enum StopScope {
     Iteration,
     /// End the VU.
     Vu,
+}
+
+/// The parts of a VU's state that `clear` can drop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VuState {
+    /// Its cookie jar.
+    Cookies,
+    /// Its cache of responses.
+    Cache,
+    /// Its HTTP connections.
+    Connections,
 }
 
 /// One branch of a `choose`.
@@ -643,6 +657,9 @@ pub struct Check {
     /// Only count failures, without failing the request.
     #[serde(default)]
     pub warn: bool,
+    /// Whether it runs after the captures of its step, instead of before them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_late: bool,
 }
 
 /// A value taken from a response.
@@ -658,6 +675,9 @@ pub struct Capture {
     /// Selects among several matches.
     #[serde(default)]
     pub index: CaptureIndex,
+    /// Whether the variable stays as it is if the response contains no value.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps: bool,
 }
 
 /// Deserializes an explicit `null` as `Some`, to distinguish it from an absent field.
@@ -666,7 +686,7 @@ fn given<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Val
 }
 
 /// Source of a captured value.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CaptureFrom {
     /// A `JSONPath` (RFC 9535).
@@ -689,13 +709,16 @@ pub enum CaptureFrom {
     Status,
     /// The URL, after redirects.
     Url,
+    /// An expression over the response and the variables, those of earlier captures included.
+    Value(Expr),
 }
 
 impl CaptureFrom {
     /// Whether the value is in the response's body.
     #[must_use]
-    pub const fn is_in_body(&self) -> bool {
+    pub fn is_in_body(&self) -> bool {
         match self {
+            Self::Value(expr) => expr.reads_body(),
             Self::Json(_)
             | Self::Regex(_)
             | Self::Css(_)

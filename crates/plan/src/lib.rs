@@ -69,6 +69,6 @@ pub use slice::Slice;
 pub use steering::{Amount, CEILING_MAX, LoadSteering, Pauses, ScaleError, Steering};
 pub use stock::{Batch, Holding, Stock, StockShare, Supply};
 pub use target::{Address, ParseAddressError, ParseTargetRuleError, TargetRule};
-pub use transcript::{RequestEntry, Transcript, TranscriptEntry};
+pub use transcript::{RequestEntry, Transcript, TranscriptEntry, WholeExchange};
 pub use units::{UnitError, duration as parse_duration, size as parse_size};
 pub use vu_rows::{RowsError, VuRows};

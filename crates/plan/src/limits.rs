@@ -14,7 +14,7 @@ pub const WORKFLOWS_MAX: usize = 256;
 pub const STEPS_MAX: usize = 10_000;
 /// Nesting of steps, with blocks inlined. Only the compiler checks it: the depth of a decoded plan
 /// is limited by the JSON parser.
-pub const NESTING_MAX: usize = 8;
+pub const NESTING_MAX: usize = 16;
 /// Regular expressions of a test. Each can take a millisecond and 512 KiB to compile.
 pub const REGEXES_MAX: usize = 256;
 /// JSONPaths of a test; as many CSS selectors, and as many XPaths.
@@ -26,7 +26,7 @@ pub const CHECKS_MAX: usize = 10_000;
 /// Custom metrics.
 pub const METRICS_MAX: usize = 256;
 /// Variables of a workflow.
-pub const LOCALS_MAX: usize = 1_000;
+pub const LOCALS_MAX: usize = 4_000;
 /// Values that a workflow collects under one name.
 pub const COLLECT_MAX: u32 = 100_000;
 /// Data sources.

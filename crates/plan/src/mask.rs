@@ -48,10 +48,11 @@ impl Secrets {
         }
         let in_urls: Vec<String> = self.0.values().map(|secret| in_url(secret)).collect();
         let in_urls = in_urls.iter().filter(|secret| secret.len() >= LONG_BYTES);
-        let secrets: Vec<&[u8]> = (self.0.values().chain(in_urls))
+        let mut secrets: Vec<&[u8]> = (self.0.values().chain(in_urls))
             .map(String::as_bytes)
             .filter(|secret| !secret.is_empty())
             .collect();
+        secrets.sort_unstable();
         let mut found = Vec::new();
         DecodedText::of(text.as_bytes(), is_cut).search(&secrets, LAYERS, &mut found);
         found.sort_unstable_by_key(|range| range.start);
@@ -79,6 +80,18 @@ fn in_url(secret: &str) -> String {
     sent.replace('\\', "/").replace(['\t', '\r', '\n'], "")
 }
 
+/// The length of the longest of some sorted secrets with which a text begins.
+fn longest_prefix(secrets: &[&[u8]], mut text: &[u8]) -> Option<usize> {
+    loop {
+        let before = secrets[..secrets.partition_point(|secret| *secret <= text)].last()?;
+        let shared = before.iter().zip(text).take_while(|(a, b)| a == b).count();
+        if shared == before.len() {
+            return Some(shared);
+        }
+        text = &text[..shared];
+    }
+}
+
 /// Text after some layers of decoding.
 struct DecodedText {
     bytes: Vec<u8>,
@@ -103,13 +116,10 @@ impl DecodedText {
         self.from.push(from);
     }
 
-    /// Collects the source ranges of secrets, decoding up to `layers` more layers.
+    /// Collects the source ranges of sorted secrets, decoding up to `layers` more layers.
     fn search(&self, secrets: &[&[u8]], layers: usize, found: &mut Vec<Range<usize>>) {
-        for secret in secrets {
-            if secret.len() >= LONG_BYTES || layers + 1 >= LAYERS {
-                self.find(secret, found);
-            }
-        }
+        let is_sought = |secret: &&[u8]| secret.len() >= LONG_BYTES || layers + 1 >= LAYERS;
+        self.find(&secrets.iter().copied().filter(is_sought).collect::<Vec<_>>(), found);
         if layers == 0 {
             return;
         }
@@ -128,23 +138,21 @@ impl DecodedText {
         }
     }
 
-    fn find(&self, secret: &[u8], found: &mut Vec<Range<usize>>) {
-        let original = |at: Range<usize>| self.from[at.start].start..self.from[at.end - 1].end;
-        let mut at = 0;
-        while at + secret.len() <= self.bytes.len() {
-            if self.bytes[at..].starts_with(secret) {
-                found.push(original(at..at + secret.len()));
-                at += secret.len();
-            } else {
-                at += 1;
+    fn find(&self, secrets: &[&[u8]], found: &mut Vec<Range<usize>>) {
+        let mut is_start = [false; 256];
+        secrets.iter().for_each(|secret| is_start[usize::from(secret[0])] = true);
+        for (at, _) in self.bytes.iter().enumerate().filter(|it| is_start[usize::from(*it.1)]) {
+            let rest = &self.bytes[at..];
+            if let Some(length) = longest_prefix(secrets, rest) {
+                found.push(self.from[at].start..self.from[at + length - 1].end);
             }
-        }
-        let Some(cut_at) = self.cut_at else { return };
-        // The cut may go through a secret.
-        let longest = self.bytes.len().min(secret.len() - 1);
-        let begin = (1..=longest).rev().find(|&length| self.bytes.ends_with(&secret[..length]));
-        if let Some(length) = begin {
-            found.push(self.from[self.bytes.len() - length].start..cut_at);
+            // The cut may go through a secret.
+            if let Some(cut_at) = self.cut_at
+                && let Some(next) = secrets.get(secrets.partition_point(|it| *it <= rest))
+                && next.starts_with(rest)
+            {
+                found.push(self.from[at].start..cut_at);
+            }
         }
     }
 

@@ -75,6 +75,7 @@ impl Pass {
             Action::Script(_) => Self { scripted: 1.0, is_exact: false, ..Self::NOTHING },
             Action::Stop(_) | Action::Fail(_) => Self { is_exact: false, ..Self::NOTHING },
             Action::Assert(_)
+            | Action::Clear(_)
             | Action::PauseFor(_)
             | Action::Log(_)
             | Action::Set { .. }

@@ -7,7 +7,7 @@ use hyperscale_model::{Outcome, WorkflowIndex};
 
 use crate::ir::{CheckIndex, StepIndex};
 
-/// Receives what tests do. Secrets are masked before anything is handed out.
+/// Receives what tests do. Secrets are masked in everything but a [`WholeExchange`].
 #[derive(Debug, Clone)]
 pub struct Transcript {
     /// Takes the entries.
@@ -17,6 +17,8 @@ pub struct Transcript {
     pub has_requests: bool,
     /// Whether the reader writes files, which it may only for a test that its user has started.
     pub takes_files: bool,
+    /// Whether requests come with a [`WholeExchange`].
+    pub has_whole_exchanges: bool,
 }
 
 /// An entry of a [`Transcript`].
@@ -71,6 +73,22 @@ pub struct RequestEntry {
     pub checks: Vec<(CheckIndex, bool)>,
     /// Variables of the VU that have a value, after captures.
     pub variables: Vec<(String, String)>,
+    /// Set if the reader wants it, and the request was sent.
+    pub whole: Option<WholeExchange>,
+}
+
+/// A request with the response after its redirects. It is neither cut nor masked, so it must not be
+/// shown.
+#[derive(Debug, Clone, Default)]
+pub struct WholeExchange {
+    /// Head and body, in the form of HTTP/1.1.
+    pub request: Vec<u8>,
+    /// The URL of the response.
+    pub url: String,
+    /// Its status line and headers.
+    pub head: Vec<u8>,
+    /// Its body, decompressed.
+    pub body: Vec<u8>,
 }
 
 impl Transcript {

@@ -216,10 +216,16 @@ impl<'p> Patterns<'p> {
             _ => None,
         };
         match function {
-            Function::Json => self.json_paths.extend(text(0)),
+            Function::Json | Function::JsonHas => self.json_paths.extend(text(0)),
+            Function::JsonMatches => {
+                self.json_paths.extend(text(0));
+                self.regexes.extend(text(1));
+            }
             Function::Css | Function::CssAll => self.selectors.extend(text(0)),
             Function::Xpath | Function::XpathAll => self.xpaths.extend(text(0)),
-            Function::Matches => self.regexes.extend(text(1)),
+            Function::Matches | Function::Groups | Function::ReplaceMatches => {
+                self.regexes.extend(text(1))
+            }
             _ => {}
         }
     }
@@ -235,6 +241,7 @@ impl<'p> Patterns<'p> {
                 | CaptureFrom::Cookie(_)
                 | CaptureFrom::Body
                 | CaptureFrom::Bytes
+                | CaptureFrom::Value(_)
                 | CaptureFrom::Status
                 | CaptureFrom::Url => {}
             }
@@ -281,6 +288,7 @@ fn problem_of(action: &Action) -> Option<String> {
         | Action::While { .. }
         | Action::Pause(_)
         | Action::PauseFor(_)
+        | Action::Clear(_)
         | Action::ForEach { .. }
         | Action::Log(_)
         | Action::Set { .. }
@@ -389,6 +397,7 @@ fn times_of(workflow: &Workflow) -> impl Iterator<Item = Duration> {
         }
         Action::Log(_)
         | Action::PauseFor(_)
+        | Action::Clear(_)
         | Action::ForEach { .. }
         | Action::Script(_)
         | Action::Set { .. }

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use hyperscale_model::BlobHash;
 
 use crate::expr::{Expr, Function, Var};
-use crate::ir::{Action, DataIndex, JsonTemplate, LocalIndex, Plan, RequestStep, Step, Workflow};
+use crate::ir::{
+    Action, CaptureFrom, DataIndex, JsonTemplate, LocalIndex, Plan, RequestStep, Step, Workflow,
+};
 
 /// Visits these steps and all nested ones, in pre-order.
 pub fn below<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
@@ -31,6 +33,7 @@ pub fn below<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
             | Action::Log(_)
             | Action::Set { .. }
             | Action::Stop(_)
+            | Action::Clear(_)
             | Action::Assert(_)
             | Action::Fail(_)
             | Action::Record { .. } => {}
@@ -51,22 +54,29 @@ pub fn expressions<'p>(workflow: &'p Workflow, visit: &mut impl FnMut(&'p Expr))
     roots(workflow, &mut |expr| of_expr(expr, visit));
 }
 
+impl Expr {
+    /// Whether it reads the body of a response.
+    #[must_use]
+    pub fn reads_body(&self) -> bool {
+        use Function::{Css, CssAll, GraphqlError, Json, JsonHas, JsonMatches, Xpath, XpathAll};
+        let is_reader = matches!(
+            self,
+            Self::Var(Var::Body)
+                | Self::Call(
+                    Json | JsonHas | JsonMatches | GraphqlError | Css | CssAll | Xpath | XpathAll,
+                    _
+                )
+        );
+        is_reader || self.children().into_iter().any(Self::reads_body)
+    }
+}
+
 impl RequestStep {
     /// Whether a check or a capture reads the response's body.
     #[must_use]
     pub fn reads_body(&self) -> bool {
-        use Function::{Css, CssAll, GraphqlError, Json, Xpath, XpathAll};
-        let mut reads = self.captures.iter().any(|capture| capture.from.is_in_body());
-        for check in &self.checks {
-            of_expr(&check.condition, &mut |expr| {
-                reads |= matches!(
-                    expr,
-                    Expr::Var(Var::Body)
-                        | Expr::Call(Json | GraphqlError | Css | CssAll | Xpath | XpathAll, _)
-                );
-            });
-        }
-        reads
+        self.captures.iter().any(|capture| capture.from.is_in_body())
+            || self.checks.iter().any(|check| check.condition.reads_body())
     }
 
     /// Whether a check decides which statuses pass. Without one, 400 and above fail.
@@ -146,6 +156,7 @@ fn roots_of<'p>(step: &'p Step, visit: &mut impl FnMut(&'p Expr)) {
         | Action::If { condition: expr, .. } => visit(expr),
         Action::Pause(_)
         | Action::Stop(_)
+        | Action::Clear(_)
         | Action::Group(_)
         | Action::Parallel(_)
         | Action::Choose(_) => {}
@@ -155,6 +166,11 @@ fn roots_of<'p>(step: &'p Step, visit: &mut impl FnMut(&'p Expr)) {
 fn of_request<'p>(request: &'p RequestStep, visit: &mut impl FnMut(&'p Expr)) {
     of_json(&request.call.keys, visit);
     request.checks.iter().for_each(|check| visit(&check.condition));
+    for capture in &request.captures {
+        if let CaptureFrom::Value(expr) = &capture.from {
+            visit(expr);
+        }
+    }
 }
 
 fn of_json<'p>(json: &'p JsonTemplate, visit: &mut impl FnMut(&'p Expr)) {

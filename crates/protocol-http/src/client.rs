@@ -127,6 +127,11 @@ impl Sessions {
         self.http.cookies.reset_to(self.http.first_cookies.as_ref());
     }
 
+    /// Empties the jar.
+    pub fn clear_cookies(&mut self) {
+        self.http.cookies.reset_to(None);
+    }
+
     /// The cookie jar that requests use. Scripts can replace it.
     pub const fn jar(&mut self) -> &mut Jar {
         &mut self.http.cookies

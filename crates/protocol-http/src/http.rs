@@ -11,6 +11,7 @@ pub(crate) mod jar;
 mod lanes;
 mod multipart;
 pub(crate) mod oauth;
+pub(crate) mod options;
 pub(crate) mod page;
 mod pool;
 pub(crate) mod redirect;

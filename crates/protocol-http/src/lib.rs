@@ -44,14 +44,15 @@ pub const GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
 pub const MCP: Registered = Registered::of::<mcp::Mcp>();
 
 pub use crate::client::{Protocols, Sessions};
-pub use crate::http::cache::Cache;
+pub use crate::http::cache::{Cache, Cached};
 pub use crate::http::call::{
     Auth, Body, FileChoice, FromPage, HttpCall, OAuth2, Part, PartContent, REDIRECTS_MAX, Submit,
-    is_connection_header, is_header_name, is_method,
+    is_close, is_connection_header, is_header_name, is_method,
 };
 pub use crate::http::connection::Connection;
 pub use crate::http::jar::Jar;
 pub use crate::http::oauth::Token;
+pub use crate::http::options::{Caching, Like, RequestOptions};
 pub use crate::http::page::{Page, PageCall};
 pub use crate::http::redirect::Redirect;
 pub use crate::http::request::{Address, PlainRequest};

@@ -88,7 +88,8 @@ impl Ready {
             Self::Http(request) => {
                 let response = sessions.http.send(&protocols.http, request, answer).await?;
                 // One with a location would have been followed.
-                if request.redirects > 0 && Redirect::is_status(response.status) {
+                if request.redirects > 0 && request.like.follows(request.method(), response.status)
+                {
                     answer.reason =
                         format!("status {} without a `location` header", response.status);
                     return Ok(Outcome::HttpOther);

@@ -7,6 +7,8 @@ use hyperscale_expr::{EvalError, Evaluate as _, Scope};
 use hyperscale_plan::expr::{Expr, Piece, Template, Var};
 use url::Url;
 
+use crate::http::options::Like;
+
 /// The base URL for a URL that begins with a placeholder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Base {
@@ -73,7 +75,34 @@ pub(crate) fn render(
     base: Option<&Base>,
     scope: &mut dyn Scope,
 ) -> Result<Url, EvalError> {
+    render_like(Like::Browser, template, base, scope)
+}
+
+/// Whether Java refuses a URL for this value, which follows `before`. JMeter encodes only the
+/// spaces of a path.
+fn is_refused_by_java(before: &str, value: &str) -> bool {
+    let is_escape =
+        |it: &str| it.get(..2).is_some_and(|it| it.bytes().all(|it| it.is_ascii_hexdigit()));
+    let (in_path, in_query) = if before.contains('?') {
+        ("", value)
+    } else {
+        value.split_once('?').unwrap_or((value, ""))
+    };
+    value.contains(['"', '<', '>', '\\', '^', '`', '{', '|', '}'])
+        || !value.split('%').skip(1).all(is_escape)
+        || (in_path.contains(['[', ']']) && has_reached_path(before))
+        || (before.contains('?') && in_query.contains(' '))
+}
+
+/// Like [`render`], by the rules of a client.
+pub(crate) fn render_like(
+    like: Like,
+    template: &Template,
+    base: Option<&Base>,
+    scope: &mut dyn Scope,
+) -> Result<Url, EvalError> {
     let mut text = String::new();
+    let mut is_cut = false;
     // Ranges of values that could form a dot segment.
     let mut dotted: Vec<Range<usize>> = Vec::new();
     // Only text that is unchanged is shown: secrets in it can still be masked.
@@ -81,6 +110,7 @@ pub(crate) fn render(
     let invalid = |why: &str| EvalError(format!("invalid URL: {why}"));
     for (at, piece) in template.0.iter().enumerate() {
         let expr = match piece {
+            _ if is_cut => break,
             Piece::Text(fixed) => {
                 text.push_str(fixed);
                 continue;
@@ -90,6 +120,15 @@ pub(crate) fn render(
         let (start, later) = (text.len(), &template.0[at + 1..]);
         std::fmt::Write::write_fmt(&mut text, format_args!("{}", expr.eval(scope)?))
             .unwrap_or_default();
+        if like != Like::Browser {
+            if like == Like::Jmeter && is_refused_by_java(&text[..start], &text[start..]) {
+                return Err(invalid("a value contains a character that JMeter refuses"));
+            }
+            if let Some(fragment) = text[start..].find('#') {
+                text.truncate(start + fragment);
+                is_cut = true;
+            }
+        }
         if !text[start..].contains(|c: char| c <= ' ' || "#\\?.%\u{7f}".contains(c)) {
             continue;
         }

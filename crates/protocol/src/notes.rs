@@ -16,6 +16,8 @@ const PAGE_BYTES_MAX: usize = 4 << 10;
 #[derive(Debug, Default)]
 pub struct Notes {
     sent: Option<Vec<u8>>,
+    /// The first request as it was sent, once it has its response.
+    pub first: Option<Vec<u8>>,
     /// Each request with its response.
     pub exchanges: Vec<(String, String)>,
     /// The last response with the text of its body, if that is HTML.
@@ -48,6 +50,7 @@ impl Notes {
         self.page =
             page_text(kept, secrets, PAGE_BYTES_MAX).map(|page| text(&kept.head, &[]) + &page);
         self.exchanges.push((text(&head, body), text(&kept.head, &response)));
+        self.first.get_or_insert(sent);
     }
 
     /// Records the final response and takes the transcript.

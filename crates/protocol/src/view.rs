@@ -251,6 +251,10 @@ impl ResponseFields for ResponseView<'_> {
         headers(&self.kept.head, name).for_each(each);
     }
 
+    fn head(&self) -> &[u8] {
+        &self.kept.head
+    }
+
     fn json(&self) -> Result<Json<'_>, String> {
         let index = self.json.get_or_init(|| self.index()).as_ref().map_err(Clone::clone)?;
         Ok(index.root(self.json_text()?))

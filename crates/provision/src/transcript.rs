@@ -60,7 +60,7 @@ pub fn to_stdout(key: &str) -> Result<Transcript, Error> {
             }
         }
     });
-    Ok(Transcript { entries, has_requests: false, takes_files: false })
+    Ok(Transcript { entries, has_requests: false, takes_files: false, has_whole_exchanges: false })
 }
 
 fn line(
@@ -138,8 +138,15 @@ mod tests {
     fn lines_arrive_once_and_the_data_of_setup_is_unreadable_on_its_way() {
         let keys = Keys::new(&["eu".to_owned()]).unwrap();
         let (entries, receiver) = sync_channel(10);
-        let reader =
-            Reader::new(&keys, Transcript { entries, has_requests: false, takes_files: false });
+        let reader = Reader::new(
+            &keys,
+            Transcript {
+                entries,
+                has_requests: false,
+                takes_files: false,
+                has_whole_exchanges: false,
+            },
+        );
         let seal = Seal::new(&keys.transcript);
         let log =
             |text: &str| TranscriptEntry::Log { workflow: WorkflowIndex(1), text: text.into() };

@@ -546,7 +546,7 @@ fn write_steps(text: &mut Screen, summary: &Summary) -> std::fmt::Result {
         let mut name = plain(&step.name);
         if name.chars().count() > width {
             // A long name gets its own line instead of being truncated.
-            writeln!(text, " {}", shortened(&name, 79))?;
+            writeln!(text, " {}", hyperscale_results::shortened_name(&name, 79))?;
             name.clear();
         }
         let row = format!(

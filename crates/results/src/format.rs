@@ -193,6 +193,19 @@ pub fn shortened(text: &str, width: usize) -> String {
     short
 }
 
+/// Cuts the middle out of a name that has more than `width` characters. Its end tells a step from
+/// the others of its group.
+#[must_use]
+pub fn shortened_name(name: &str, width: usize) -> String {
+    let length = name.chars().count();
+    if length <= width {
+        return name.to_owned();
+    }
+    let start = width.saturating_sub(1) / 3;
+    let end = name.chars().skip(length - (width.saturating_sub(1) - start));
+    name.chars().take(start).chain(['…']).chain(end).collect()
+}
+
 /// Formats a job time, as in `+02:14`.
 #[must_use]
 pub fn job_time(millis: u64) -> String {
@@ -207,6 +220,12 @@ pub fn job_time(millis: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_name_keeps_its_end() {
+        assert_eq!(shortened_name("session/dashboard/post comments", 19), "sessio…ost comments");
+        assert_eq!(shortened_name("session/open", 19), "session/open");
+    }
 
     #[test]
     fn numbers_have_three_digits_and_never_hide_a_failure() {

@@ -56,7 +56,7 @@ pub use crate::charts::{
 pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_percent};
 pub use crate::format::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, many, plain, rate,
-    share, shortened, us, utc,
+    share, shortened, shortened_name, us, utc,
 };
 pub use crate::generator::GeneratorView;
 pub use crate::held::{Capacity, Ramp, RampUnit};

@@ -7,9 +7,10 @@ use hyperscale_engine::{InFlight, Run, Vu, own_limit_of};
 use hyperscale_expr::{Evaluate as _, ResponseFields};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
-use hyperscale_plan::expr::{Expr, Var};
-use hyperscale_plan::{Capture, CaptureFrom};
-use hyperscale_protocol::ResponseView;
+use hyperscale_plan::expr::{Expr, Value, Var};
+use hyperscale_plan::{Capture, CaptureFrom, CaptureIndex, Check};
+use hyperscale_protocol::{Notes, ResponseView};
+use hyperscale_protocol_http::Like;
 
 use crate::scope::VuScope;
 use crate::steps::Request;
@@ -32,6 +33,23 @@ impl Findings {
     pub(crate) const fn has_failed(&self) -> bool {
         self.has_failed_check || self.lacks_value
     }
+
+    fn check(&mut self, check: &Check, mut scope: VuScope<'_>, notes: Option<&mut Notes>) {
+        let (run, result) = (scope.run, check.condition.is_true(&mut scope));
+        let passed = matches!(result, Ok(true));
+        run.count_check(notes, check.check, passed);
+        if !passed && !check.warn {
+            let name = run.plan().checks.get(check.check.get());
+            let name = name.map_or("?", |check| check.name.as_str());
+            self.why = match result.map(|_| check.condition.found(&mut scope)) {
+                Ok(Some(found)) => format!("check failed: {name}, found {found}"),
+                Ok(None) => format!("check failed: {name}"),
+                Err(error) => format!("check failed: {name}: {error}"),
+            };
+            self.includes_status = compares_status(&check.condition);
+            self.has_failed_check = true;
+        }
+    }
 }
 
 impl StepVu {
@@ -52,42 +70,49 @@ impl StepVu {
             first_byte.saturating_duration_since(call.start),
         );
         let (mut findings, now) = (Findings::default(), OnceCell::new());
-        for check in &request.step.checks {
-            let response: Option<&dyn ResponseFields> = Some(&view);
-            let mut scope = VuScope {
-                run,
-                program,
-                position: *position,
-                locals,
-                random,
-                sessions: &net.sessions,
-                response,
-                now: &now,
-            };
-            let result = check.condition.is_true(&mut scope);
-            let passed = matches!(result, Ok(true));
-            run.count_check(net.notes.as_deref_mut(), check.check, passed);
-            if !passed && !check.warn {
-                let name = run.plan().checks.get(check.check.get());
-                let name = name.map_or("?", |check| check.name.as_str());
-                findings.why = match result.map(|_| check.condition.found(&mut scope)) {
-                    Ok(Some(found)) => format!("check failed: {name}, found {found}"),
-                    Ok(None) => format!("check failed: {name}"),
-                    Err(error) => format!("check failed: {name}: {error}"),
-                };
-                findings.includes_status = compares_status(&check.condition);
-                findings.has_failed_check = true;
-            }
+        let (position, sessions, response) = (*position, &net.sessions, Some(&view as _));
+        for check in request.step.checks.iter().filter(|check| !check.is_late) {
+            let scope =
+                VuScope { run, program, position, locals, random, sessions, response, now: &now };
+            findings.check(check, scope, net.notes.as_deref_mut());
         }
         for (capture, compiled) in request.step.captures.iter().zip(&request.captures) {
-            let found = compiled.extract(&view, capture.index, random);
-            let is_unread = capture.from.is_in_body() && view.unreadable().is_some();
+            let mut problem = None;
+            let found = match &capture.from {
+                CaptureFrom::Value(expr) => {
+                    let mut scope = VuScope {
+                        run,
+                        program,
+                        position,
+                        locals,
+                        random,
+                        sessions,
+                        response,
+                        now: &now,
+                    };
+                    expr.eval(&mut scope).map_err(|error| problem = Some(error)).ok()
+                }
+                CaptureFrom::Json(_) if request.like == Like::Jmeter => {
+                    as_in_jmeter(compiled.extract(&view, capture.index, random), capture)
+                }
+                _ => compiled.extract(&view, capture.index, random),
+            };
+            let is_unread = view.unreadable().is_some() && capture.from.is_in_body();
             let found = found.or_else(|| capture.default.clone().filter(|_| !is_unread));
+            if found.is_none() && capture.keeps {
+                continue;
+            }
             if found.is_none() {
                 (findings.lacks_value, findings.includes_status) = (true, false);
                 findings.why = nothing_captured(run, capture, &view);
+                findings.why.extend(problem.map(|error| format!(": {error}")));
             }
             locals[capture.local.get()] = found;
+        }
+        for check in request.step.checks.iter().filter(|check| check.is_late) {
+            let scope =
+                VuScope { run, program, position, locals, random, sessions, response, now: &now };
+            findings.check(check, scope, net.notes.as_deref_mut());
         }
         if let Some((unreadable, why)) = view.unreadable() {
             // This applies even if only a check with `warn` tried to read the body.
@@ -109,7 +134,7 @@ impl StepVu {
     }
 
     /// Without a response, checks fail and captures get their defaults. A capture from a truncated
-    /// body gets none, because the body may have had the value.
+    /// body gets none, because the body may have had the value, but JMeter goes on.
     pub(crate) fn without_response(
         &mut self,
         request: &Request,
@@ -117,15 +142,34 @@ impl StepVu {
         outcome: Outcome,
     ) -> Findings {
         let is_cut = call.trace.status.get().is_some()
+            && request.like != Like::Jmeter
             && matches!(outcome, Outcome::Reset | Outcome::Timeout | Outcome::Protocol);
         self.fail_checks(&request.step.checks);
-        let mut findings = Findings::default();
+        Findings { lacks_value: !self.capture_defaults(request, is_cut), ..Findings::default() }
+    }
+
+    /// Gives captures their defaults. Returns false if one has neither that nor `keep`.
+    pub(crate) fn capture_defaults(&mut self, request: &Request, is_cut: bool) -> bool {
+        let mut has_all = true;
         for capture in &request.step.captures {
             let value = capture.default.clone().filter(|_| !(is_cut && capture.from.is_in_body()));
-            findings.lacks_value |= value.is_none();
-            self.locals[capture.local.get()] = value;
+            if value.is_some() || !capture.keeps {
+                has_all &= value.is_some();
+                self.locals[capture.local.get()] = value;
+            }
         }
-        findings
+        has_all
+    }
+}
+
+/// The variables of JMeter are text, and `null` gets the default.
+fn as_in_jmeter(found: Option<Value>, capture: &Capture) -> Option<Value> {
+    match found? {
+        Value::List(all) if capture.index == CaptureIndex::All => {
+            let texts = all.iter().map(|it| Like::text_in_jmeter(it).unwrap_or(Value::Null));
+            Some(Value::List(texts.collect::<Vec<_>>().into()))
+        }
+        one => Like::text_in_jmeter(&one),
     }
 }
 

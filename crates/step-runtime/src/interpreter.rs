@@ -9,7 +9,7 @@ use hyperscale_expr::{EvalError, Evaluate as _, Render as _};
 use hyperscale_model::SplitMix;
 use hyperscale_net::clock;
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Pause, StopScope, parse_duration};
+use hyperscale_plan::{Pause, StopScope, VuState, parse_duration};
 use tokio::task::coop::consume_budget;
 
 use crate::request::StepOutcome;
@@ -219,6 +219,18 @@ impl StepVu {
                 }
             }
             OpKind::Parallel(ops) => self.parallel(ops).await,
+            OpKind::Clear(parts) => {
+                for part in parts {
+                    match part {
+                        VuState::Cookies => self.net.sessions.clear_cookies(),
+                        VuState::Cache => {
+                            self.state.visit.iter().for_each(|it| drop(it.cache.take()))
+                        }
+                        VuState::Connections => self.drop_connections(),
+                    }
+                }
+                Flow::Next
+            }
             OpKind::Stop(StopScope::Iteration) => Flow::EndIteration,
             OpKind::Stop(StopScope::Vu) => {
                 self.has_stopped = true;

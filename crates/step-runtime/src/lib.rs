@@ -10,6 +10,7 @@ mod request;
 mod rows;
 mod runtime;
 mod scope;
+mod sequences;
 mod steps;
 mod streams;
 mod tokens;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use hyperscale_expr::EvalError;
-use hyperscale_protocol_http::{Cache, Page, PageCall, Ready};
+use hyperscale_protocol_http::{Cache, Cached, Caching, Page, PageCall, Ready};
 
 use crate::request::StepOutcome;
 use crate::steps::Request;
@@ -46,6 +46,28 @@ impl StepVu {
                 StepOutcome::MissingValue
             }
         }
+    }
+
+    /// Sends the request of a step with `cache`, unless its response is fresh.
+    pub(crate) async fn through_cache(
+        &mut self,
+        request: &Request,
+        ready: &Ready,
+        caching: Caching,
+    ) -> StepOutcome {
+        let visit = self.state.visit.get_or_insert_default();
+        let cache = Rc::clone(&visit.cache);
+        let found = cache.borrow().find(ready, caching);
+        let outcome = match found {
+            Cached::Fresh => {
+                visit.is_new = false;
+                return StepOutcome::Ok;
+            }
+            Cached::Stale(conditional) => self.request(request, Some(&conditional)).await,
+            Cached::Unknown => self.request(request, Some(ready)).await,
+        };
+        cache.borrow_mut().note(ready, &self.net.kept);
+        outcome
     }
 
     async fn load_all(

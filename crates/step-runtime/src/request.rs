@@ -12,7 +12,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::Retry;
 use hyperscale_protocol::{Answer, Trace};
-use hyperscale_protocol_http::{Planned, Ready};
+use hyperscale_protocol_http::{Like, Planned, Ready};
 use tokio::task::yield_now;
 
 use crate::steps::Request;
@@ -38,7 +38,7 @@ pub(crate) struct RequestEnd {
 
 impl StepVu {
     /// Sends a request and counts its outcome. `of_page` is a request that was built from the last
-    /// page.
+    /// page, or that has passed the cache.
     #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
     pub(crate) fn request(
         &mut self,
@@ -48,27 +48,24 @@ impl StepVu {
         async move {
             let rendered;
             let prepared = match (&request.call, of_page) {
-                (Planned::Constant(prepared), _) | (Planned::FromPage(_), Some(prepared)) => {
-                    prepared
-                }
-                (Planned::Variable(call), _) => {
+                (_, Some(prepared)) | (Planned::Constant(prepared), None) => prepared,
+                (Planned::Variable(call), None) => {
                     let run = Rc::clone(&self.run);
                     match self.evaluate(|scope| call.render(run.context(), scope)) {
                         Ok(prepared) => {
                             rendered = prepared;
                             &rendered
                         }
-                        Err(error) => {
-                            let step = &request.step;
-                            Box::pin(self.count_unsent(step.step, &step.checks, error.0)).await;
-                            return StepOutcome::MissingValue;
-                        }
+                        Err(error) => return Box::pin(self.unsent(request, error.0)).await,
                     }
                 }
                 (Planned::FromPage(call), None) => {
                     return Box::pin(self.of_page(request, call)).await;
                 }
             };
+            if let (Some(caching), None) = (request.cache, of_page) {
+                return Box::pin(self.through_cache(request, prepared, caching)).await;
+            }
             if let Some(oauth) = &request.oauth
                 && !Box::pin(self.authorize(request, oauth, false)).await
             {
@@ -88,6 +85,15 @@ impl StepVu {
                 yield_now().await;
             }
             outcome
+        }
+    }
+
+    /// Counts a request that cannot be built. JMeter goes on after it, as after any failure.
+    async fn unsent(&mut self, request: &Request, error: String) -> StepOutcome {
+        self.count_unsent(request.step.step, &request.step.checks, error).await;
+        match request.like == Like::Jmeter && self.capture_defaults(request, false) {
+            true => StepOutcome::Failed,
+            false => StepOutcome::MissingValue,
         }
     }
 }

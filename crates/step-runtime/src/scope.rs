@@ -8,9 +8,10 @@ use hyperscale_metrics::{MetricKind, SCRIPT_WARNINGS, SeriesKey, Tags, Unit};
 use hyperscale_model::SplitMix;
 use hyperscale_net::clock;
 use hyperscale_plan::expr::{Value, Var};
-use hyperscale_plan::{DataIndex, Pick};
+use hyperscale_plan::{DataIndex, DataSource, Pick};
 use hyperscale_protocol_http::{Sessions, stamp};
 
+use crate::rows::SourceRows;
 use crate::steps::Steps;
 
 /// Borrows a VU's state for one evaluation.
@@ -44,7 +45,7 @@ impl Scope for VuScope<'_> {
             Var::RunId => Ok(Value::text(&work.attempt.shard.job.to_string())),
             Var::Datacenter => Ok(Value::text(work.datacenter.as_str())),
             Var::Now => number(*self.now.get_or_init(clock::wall_millis)),
-            Var::Row(index) => self.row(*index),
+            Var::Row(index) => self.own_row(*index),
             Var::Local(local) => match self.locals.get(local.get()) {
                 None | Some(None) => {
                     let names = &self.run.workflow().locals;
@@ -75,6 +76,19 @@ impl Scope for VuScope<'_> {
         Ok(stamp(u64::from(self.run.work.workflow().0) << 40 | self.position.vu))
     }
 
+    fn sequence(&self, name: &str) -> Result<u64, EvalError> {
+        let next = self.program.sequences.next(name);
+        next.ok_or_else(|| EvalError(format!("the sequence `{name}` has no numbers")))
+    }
+
+    fn row(&self, index: DataIndex, at: Option<u64>) -> Result<Value, EvalError> {
+        let (source, rows) = self.source(index)?;
+        let count = rows.len() as u64;
+        let Some(at) = at else { return Ok(Value::Int(count.cast_signed())) };
+        let at = usize::try_from(at % count).unwrap_or(0);
+        rows.get((index, source), at, &self.program.last_rows).map_err(EvalError)
+    }
+
     fn warn(&self, warning: &'static str) {
         if !self.program.warnings.borrow_mut().insert(warning) {
             return;
@@ -92,16 +106,23 @@ impl Scope for VuScope<'_> {
 }
 
 impl VuScope<'_> {
-    fn row(&self, index: DataIndex) -> Result<Value, EvalError> {
+    /// A source with at least one row.
+    fn source(&self, index: DataIndex) -> Result<(&DataSource, &SourceRows), EvalError> {
         let (Some(source), Some(rows)) =
             (self.run.plan().data.get(index.get()), self.program.rows.of(index))
         else {
             return Err(EvalError("unknown data source".to_owned()));
         };
-        let count = rows.len() as u64;
-        if count == 0 {
-            return Err(EvalError(format!("data `{}` has no rows", source.name)));
+        match rows.len() {
+            0 => Err(EvalError(format!("data `{}` has no rows", source.name))),
+            _ => Ok((source, rows)),
         }
+    }
+
+    /// The row of the iteration or the VU.
+    fn own_row(&self, index: DataIndex) -> Result<Value, EvalError> {
+        let (source, rows) = self.source(index)?;
+        let count = rows.len() as u64;
         let seed = |kind| SplitMix::new(self.run.seed_of(kind, 1_000 + u64::from(index.0)));
         let own = &self.program.vu_rows;
         let row = match source.pick {
@@ -135,8 +156,7 @@ impl VuScope<'_> {
                 shuffled(self.position.row % count, count, &mut seed(self.position.row / count))
             }
         };
-        let row = usize::try_from(row).unwrap_or(0);
-        rows.get((index, source), row, &self.program.last_rows).map_err(EvalError)
+        self.row(index, Some(row))
     }
 }
 

@@ -12,13 +12,14 @@ use hyperscale_metrics::{Exchange, FlowMetric, SeriesIndex, SeriesKey};
 use hyperscale_plan::expr::{Expr, Template};
 use hyperscale_plan::{
     Action, LocalIndex, OnMax, Pause, Plan, RequestStep, Step, StepIndex, StopScope, VuRows,
-    Workflow, walk,
+    VuState, Workflow, walk,
 };
 use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
-use hyperscale_protocol_http::{OAuth2, PageCall, Planned, metrics_of};
+use hyperscale_protocol_http::{Caching, HttpCall, Like, OAuth2, PageCall, Planned, metrics_of};
 
 use crate::rows::{LastRows, Rows};
+use crate::sequences::Sequences;
 use crate::streams::StepSeries;
 use crate::tokens::Tokens;
 
@@ -27,6 +28,7 @@ use crate::tokens::Tokens;
 struct Shared {
     /// Read by the first core that needs them.
     rows: OnceLock<Result<Arc<Rows>, String>>,
+    sequences: OnceLock<Arc<Sequences>>,
     of_scripts: Arc<SharedByCores>,
 }
 
@@ -42,7 +44,8 @@ pub(crate) struct Steps {
     pub(crate) vu_rows: VuRows,
     pub(crate) rows: Arc<Rows>,
     pub(crate) last_rows: LastRows,
-    /// Whether VUs have pages or tokens.
+    pub(crate) sequences: Arc<Sequences>,
+    /// Whether VUs have pages, a cache, or tokens.
     pub(crate) has_visits: bool,
     /// The tokens that VUs share.
     pub(crate) tokens: Tokens,
@@ -95,6 +98,7 @@ pub(crate) enum OpKind {
     Parallel(Vec<Op>),
     Script(Box<ScriptOp>),
     Stop(StopScope),
+    Clear(Vec<VuState>),
     Record {
         series: SeriesIndex,
         value: Expr,
@@ -134,6 +138,8 @@ pub(crate) struct Request {
     /// Whether its response becomes the VU's last page.
     pub(crate) keeps_page: bool,
     pub(crate) oauth: Option<Box<OAuth2>>,
+    pub(crate) like: Like,
+    pub(crate) cache: Option<Caching>,
 }
 
 impl Steps {
@@ -143,11 +149,13 @@ impl Steps {
         // One extra byte reveals that the text is truncated.
         let sample_bytes = if plan.run.samples > 0 { Exchange::TEXT_BYTES_MAX + 1 } else { 0 };
         let recorded = FlowMetric::ALL.into_iter().filter(|metric| plan.records(*metric)).collect();
-        let (mut reads_pages, mut has_tokens) = (false, false);
+        let (mut reads_pages, mut has_tokens, mut has_cache) = (false, false, false);
         walk::steps(workflow, &mut |step| {
             if let Action::Request(request) = &step.action {
                 reads_pages |= PageCall::of(&request.call).is_some();
                 has_tokens |= OAuth2::of(&request.call).is_some();
+                let http = HttpCall::read(&request.call).unwrap_or_default();
+                has_cache |= http.is_some_and(|it| it.options.cache.is_some());
             }
         });
         let mut compiler = Compiler {
@@ -161,6 +169,7 @@ impl Steps {
             reads_pages,
         };
         let rows = shared.rows.get_or_init(|| Rows::read(plan, &work.blobs).map(Arc::new));
+        let sequences = shared.sequences.get_or_init(|| Arc::new(Sequences::new(workflow, work)));
         let mut all = |steps: &[Step]| compiler.ops(steps);
         let mut program = || -> Result<Self, EvalError> {
             let mut program = Self {
@@ -172,7 +181,8 @@ impl Steps {
                 vu_rows: VuRows::of(plan, work.workflow(), (&work.slice, &work.rows.slice)),
                 rows: rows.clone().map_err(EvalError)?,
                 last_rows: LastRows::default(),
-                has_visits: reads_pages || has_tokens,
+                sequences: Arc::clone(sequences),
+                has_visits: reads_pages || has_tokens || has_cache,
                 tokens: Tokens::default(),
                 warnings: RefCell::default(),
             };
@@ -226,6 +236,7 @@ impl Op {
             | OpKind::Log(_)
             | OpKind::Set(_)
             | OpKind::Stop(_)
+            | OpKind::Clear(_)
             | OpKind::Assert(..)
             | OpKind::Fail(..)
             | OpKind::Record { .. } => Vec::new(),
@@ -328,6 +339,7 @@ impl Compiler<'_> {
                 OpKind::Choose { total, choices }
             }
             Action::Parallel(steps) => OpKind::Parallel(self.ops(steps)?),
+            Action::Clear(parts) => OpKind::Clear(parts.clone()),
             Action::Stop(scope) => OpKind::Stop(*scope),
             Action::Record { metric, tags, value } => {
                 let metric = (self.plan.metrics.get(metric.get()))
@@ -353,12 +365,15 @@ impl Compiler<'_> {
         if oauth.as_ref().is_some_and(|oauth| oauth.step.get() >= self.plan.steps.len()) {
             return Err(EvalError("unknown step for tokens".to_owned()));
         }
+        let http = HttpCall::read(&step.call).map_err(EvalError)?;
+        let (like, cache) = http.map(|it| (it.options.like, it.options.cache)).unwrap_or_default();
         let keep = if step.reads_body() || keeps_page {
             Keep::All(KEPT_BYTES_MAX)
         } else if step.retry.as_ref().is_some_and(|retry| retry.retry_after.is_some()) {
             // Protocols on top of HTTP keep headers only with some of the body.
             Keep::All(self.sample_bytes.max(1))
-        } else if !step.checks.is_empty() || !captures.is_empty() || is_resource {
+        } else if !step.checks.is_empty() || !captures.is_empty() || is_resource || cache.is_some()
+        {
             // They read only the headers. If one fails, the example shows the start of the body.
             Keep::All(self.sample_bytes)
         } else if self.sample_bytes > 0 {
@@ -377,6 +392,8 @@ impl Compiler<'_> {
             keep,
             keeps_page,
             oauth,
+            like,
+            cache,
         })
     }
 

@@ -392,7 +392,7 @@ fn steps(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
     for step in &steps[..shown] {
         let mut row = format!(
             " {:name$} {:>11}",
-            shortened(&plain(&step.name), name),
+            hyperscale_results::shortened_name(&plain(&step.name), name),
             if view.no_data { "no data".to_owned() } else { bare_rate(step.rate) }
         );
         if is_wide {

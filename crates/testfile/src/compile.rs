@@ -303,9 +303,13 @@ fn items_or_one(node: &Node) -> &[Node] {
 struct RequestDefaults<'n> {
     timeout: Duration,
     redirects: u32,
+    like: Option<&'n Node>,
     headers: Option<&'n Node>,
     auth: Option<&'n Node>,
 }
+
+/// Largest plan that carries its source text. Earlier releases accept no larger one.
+const WITH_SOURCE_BYTES_MAX: usize = 1 << 20;
 
 struct Compiler<'n> {
     options: &'n CompileOptions<'n>,
@@ -607,7 +611,7 @@ impl<'n> Compiler<'n> {
         }
         let text = self.secrets.mask(&without_passwords(&text));
         // A character of the text takes at most six bytes in JSON.
-        if counter.0 + 6 * text.len() + 64 <= PLAN_BYTES_MAX {
+        if counter.0 + 6 * text.len() + 64 <= WITH_SOURCE_BYTES_MAX {
             plan.source = Some(text);
         }
         let problem = match Plan::from_bytes(&plan.to_bytes()) {

@@ -116,10 +116,10 @@ const EXECUTOR_NAMES: &[&str] = &[
 pub(crate) const METHODS: [&str; 7] = ["get", "post", "put", "patch", "delete", "head", "options"];
 
 /// Keys that select the action of a step, except those of protocols.
-const ACTIONS: [&str; 25] = [
+const ACTIONS: [&str; 26] = [
     "get", "post", "put", "patch", "delete", "head", "options", "http", "pause", "log", "set",
     "use", "group", "repeat", "while", "if", "choose", "parallel", "stop", "record", "script",
-    "assert", "fail", "submit", "for_each",
+    "assert", "fail", "submit", "for_each", "clear",
 ];
 
 /// Keys of a step that give a request's body.
@@ -605,7 +605,7 @@ pub(crate) static LIMITS: Section = Section {
     name: "limits",
     heading: "Limits",
     anchor: "limits",
-    doc: "- Test file: 1 MiB, 64 levels, 100,000 values with aliases expanded. It can include 100 files, with 16 MiB in all.\n- Files: 64 MiB for data or a body, 256 MiB for all together, 256 KiB for a secret or a certificate. A row of JSON: 2,000,000 values. A workbook, unpacked: 1 GiB, of which 128 MiB outside its sheets.\n- Test: 256 workflows, 2,048 named requests, 10,000 steps with blocks expanded, 256 regular expressions, 1,024 each of JSONPaths, CSS selectors and XPaths, 1 MiB as a compiled plan.\n- Nesting: 8 levels of steps, 32 levels of expressions.\n- Thresholds: 500,000 series in total; a series counts once for each pattern that it is compared with.\n- Responses: 16 MiB after decompression, 128 levels of JSON, 512 levels and a million nodes of HTML or XML. Checks and captures that read a larger body fail.\n- JSONPaths contain `..` at most twice. A filter tests values of up to 2 MiB each.",
+    doc: "- Test file: 1 MiB, 64 levels, 100,000 values with aliases expanded. It can include 100 files, with 16 MiB in all.\n- Files: 64 MiB for data or a body, 256 MiB for all together, 256 KiB for a secret or a certificate. A row of JSON: 2,000,000 values. A workbook, unpacked: 1 GiB, of which 128 MiB outside its sheets.\n- Test: 256 workflows, 2,048 named requests, 10,000 steps with blocks expanded, 256 regular expressions, 1,024 each of JSONPaths, CSS selectors and XPaths, 8 MiB as a compiled plan. A workflow can have 4,000 variables.\n- Nesting: 16 levels of steps, 32 levels of expressions.\n- Thresholds: 500,000 series in total; a series counts once for each pattern that it is compared with.\n- Responses: 16 MiB after decompression, 128 levels of JSON, 512 levels and a million nodes of HTML or XML. Checks and captures that read a larger body fail.\n- JSONPaths contain `..` at most twice. A filter tests values of up to 2 MiB each.",
     required: &[],
     keys: &[],
 };

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_import::{INPUT_BYTES_MAX, Replay};
 
 use crate::exit::{Exit, Failure};
-use crate::input::importing::{ImportFlags, Input, import_to_file};
+use crate::input::importing::{ImportFlags, Input, import_to_file, verify_kept};
 
 /// Flags of `import`.
 #[derive(Debug, clap::Args)]
@@ -29,12 +29,15 @@ pub(crate) struct ImportArgs {
     /// With --replay, send the lines of each address and user agent in turn, on one VU
     #[arg(long, requires = "replay")]
     pub(crate) sessions: bool,
+    /// With --verify, write nothing, and verify the test file as you have edited it
+    #[arg(long, requires = "verify", conflicts_with_all = ["force", "strict", "target", "accounts"])]
+    pub(crate) keep: bool,
     #[command(flatten)]
     pub(crate) flags: ImportFlags,
 }
 
 pub(crate) async fn import(args: ImportArgs) -> Result<Exit, Failure> {
-    args.flags.check()?;
+    args.flags.check(!args.keep)?;
     let bytes = read(&args.file)?;
     let environment = args.postman_env.as_deref().map(|path| {
         let bytes = read(path)?;
@@ -50,7 +53,10 @@ pub(crate) async fn import(args: ImportArgs) -> Result<Exit, Failure> {
         replay: args.replay.then_some(if args.sessions { Replay::Sessions } else { Replay::Lines }),
         directory: Some(crate::input::importing::directory_of(&args.file)),
     };
-    import_to_file(input, &args.flags).await
+    match args.keep {
+        true => verify_kept(input, &args.flags).await,
+        false => import_to_file(input, &args.flags).await,
+    }
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {

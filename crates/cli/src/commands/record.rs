@@ -9,7 +9,7 @@ use hyperscale_import::Recorder;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
-use crate::input::importing::{ImportFlags, Input, import_to_file, is_web_url};
+use crate::input::importing::{ImportFlags, Input, import_to_file, is_web_url, write_file};
 use crate::system::browser::installed;
 use crate::system::signals::Signals;
 
@@ -25,12 +25,16 @@ pub(crate) struct RecordArgs {
     /// Chromium, Chrome or Edge [default: the first that is installed]
     #[arg(long, value_name = "PROGRAM")]
     pub(crate) browser: Option<PathBuf>,
+    /// Also keep the recording as a HAR file, with its passwords and cookies
+    #[arg(long, value_name = "FILE")]
+    pub(crate) save: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) flags: ImportFlags,
 }
 
 pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
-    args.flags.check()?;
+    args.flags.check(true)?;
+    args.save.iter().try_for_each(|path| args.flags.may_write(path))?;
     if !is_web_url(&args.url) {
         let message = format!("`{}` is not a URL; begin it with http:// or https://", args.url);
         return Err(Failure::new(Exit::Invalid, message));
@@ -70,6 +74,7 @@ pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
         "WebSockets are not recorded; for them, import a HAR file from the browser's developer tools",
     );
     let bytes = recorder.into_har();
+    args.save.iter().try_for_each(|path| write_file(path, &bytes, true))?;
     let input =
         Input { name: "the recording", bytes, environment: None, replay: None, directory: None };
     import_to_file(input, &args.flags).await

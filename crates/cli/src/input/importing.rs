@@ -1,22 +1,23 @@
 //! Writes an imported test with its files and secrets, reports what was translated, and replays it.
 
+mod verifying;
+
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_import::{
-    INPUT_BYTES_MAX, Imported, Options, PLACEHOLDER, Replay, Report, SCHEMA_FILE, STACK_BYTES,
+    Accounts, Format, INPUT_BYTES_MAX, Imported, Options, Replay, Replayed, Report, SCHEMA_FILE,
+    STACK_BYTES,
 };
-use hyperscale_plan::Plan;
 use hyperscale_results::{many, plain};
-use hyperscale_testfile::Compiled;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::input::source;
-use crate::running::debug;
 
 /// Flags of the commands that write an imported test.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct ImportFlags {
     /// Test file to create; its bodies and secrets go into directories beside it
     #[arg(short = 'o', long = "out", value_name = "FILE")]
@@ -33,9 +34,15 @@ pub(crate) struct ImportFlags {
     /// Replace the test file and its files if they exist
     #[arg(long)]
     pub(crate) force: bool,
-    /// Send the test once, and compare the responses with the input
+    /// Run the test once; for a recording, until two sessions in a row lack no capture
     #[arg(long)]
     pub(crate) verify: bool,
+    /// Fail, and write nothing, if the test would differ from the original
+    #[arg(long)]
+    pub(crate) strict: bool,
+    /// Table with the columns `user` and `password`; each VU logs in with a row of its own
+    #[arg(long, value_name = "FILE")]
+    pub(crate) accounts: Option<PathBuf>,
 }
 
 /// The source of an import.
@@ -60,7 +67,7 @@ pub(crate) fn is_web_url(text: &str) -> bool {
 
 impl ImportFlags {
     /// Validates the flags before any work is done.
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub(crate) fn check(&self, is_written: bool) -> Result<(), Failure> {
         let shown = self.test_file.display();
         if !self.test_file.extension().is_some_and(|it| it == "yaml" || it == "yml") {
             let message = format!("{shown} is not a name of a test file; end it with .yaml");
@@ -74,10 +81,11 @@ impl ImportFlags {
         if !directory_of(&self.test_file).is_dir() {
             return Err(Failure::new(Exit::Io, format!("the directory of {shown} does not exist")));
         }
-        self.may_write(&self.test_file)
+        accounts(self)?;
+        if is_written { self.may_write(&self.test_file) } else { Ok(()) }
     }
 
-    fn may_write(&self, path: &Path) -> Result<(), Failure> {
+    pub(crate) fn may_write(&self, path: &Path) -> Result<(), Failure> {
         if self.force || path.symlink_metadata().is_err() {
             return Ok(());
         }
@@ -87,37 +95,53 @@ impl ImportFlags {
     }
 }
 
+/// Translates an input, writes the test, and verifies it if the flags say so.
 pub(crate) async fn import_to_file(input: Input<'_>, flags: &ImportFlags) -> Result<Exit, Failure> {
-    let imported = translate(&input, flags)?;
-    drop(input);
-    write(&imported, flags)?;
-    let (shown, directory) =
-        (flags.test_file.display().to_string(), directory_of(&flags.test_file));
-    print_report(&imported, &shown);
-    source::of_text(&imported.text, &shown, directory)?;
-    if !flags.verify {
-        say(&format!("nothing was sent; try it with `hyperscale run {shown} --debug`"));
-        return Ok(Exit::Passed);
-    }
-    let test = source::of_text(&imported.verification, &shown, directory)?;
-    if has_placeholder(&test) {
+    let imported = translate(&input, flags, &[])?;
+    let differences = imported.report.differences();
+    if flags.strict && !differences.is_empty() {
+        let lines: String = differences.iter().map(|it| format!("\n  - {}", plain(it))).collect();
         let message = format!(
-            "nothing was sent, because the input lacks values; fill in each {PLACEHOLDER}, also in \
-             the secrets, and try it with `hyperscale run {shown} --debug`"
+            "nothing was written, because the test would differ from {}:{lines}",
+            input.name
         );
         return Err(Failure::new(Exit::Invalid, message));
     }
-    debug::verify(test).await
+    write(&imported, flags, None)?;
+    let shown = flags.test_file.display().to_string();
+    print_report(&imported, &shown);
+    if flags.verify {
+        return verifying::verify(&input, flags, imported, false).await;
+    }
+    source::of_text(&imported.text, &shown, directory_of(&flags.test_file))?;
+    if imported.report.format == Format::Har {
+        say("the captures are a guess from one session; --verify finds those that are missing");
+    }
+    say(&format!("nothing was sent; try it with `hyperscale run {shown} --debug`"));
+    Ok(Exit::Passed)
 }
 
-fn has_placeholder(Compiled { plan, secrets, blobs, .. }: &Compiled) -> bool {
-    let plan = Plan { source: None, ..plan.clone() }.to_bytes();
-    let secrets = secrets.0.values().map(String::as_bytes);
-    let mut sent = secrets.chain(blobs.iter().map(|(_, bytes)| &bytes[..])).chain([&plan[..]]);
-    sent.any(|bytes| bytes.windows(PLACEHOLDER.len()).any(|it| it == PLACEHOLDER.as_bytes()))
+/// The content of the file of `--accounts`, and its path from the directory of the test.
+fn accounts(flags: &ImportFlags) -> Result<Option<(String, Vec<u8>)>, Failure> {
+    let read = |file: &Path| {
+        let (from, to) = (directory_of(&flags.test_file).canonicalize()?, file.canonicalize()?);
+        let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
+        let up = from.iter().skip(shared).map(|_| "..".as_ref());
+        let path: PathBuf = up.chain(to.iter().skip(shared)).collect();
+        Ok((path.display().to_string(), std::fs::read(to)?))
+    };
+    let failed = |file: &Path, error: std::io::Error| {
+        Failure::caused(Exit::Io, &format!("cannot read {}", file.display()), &error)
+    };
+    flags.accounts.as_deref().map(|it| read(it).map_err(|error| failed(it, error))).transpose()
 }
 
-fn translate(input: &Input<'_>, flags: &ImportFlags) -> Result<Imported, Failure> {
+fn translate(
+    input: &Input<'_>,
+    flags: &ImportFlags,
+    sessions: &[Vec<Replayed>],
+) -> Result<Imported, Failure> {
+    let accounts = accounts(flags)?;
     let run = || {
         let name = flags.test_file.file_stem().unwrap_or_default().to_string_lossy();
         let options = Options {
@@ -127,6 +151,8 @@ fn translate(input: &Input<'_>, flags: &ImportFlags) -> Result<Imported, Failure
             has_resources: flags.resources,
             replay: input.replay,
             environment: input.environment.as_deref(),
+            accounts: accounts.as_ref().map(|(path, bytes)| Accounts { path, bytes }),
+            sessions,
             read_file: &|path| read_below(input.directory?, path),
         };
         hyperscale_import::import(&input.bytes, &options)
@@ -141,6 +167,11 @@ fn translate(input: &Input<'_>, flags: &ImportFlags) -> Result<Imported, Failure
         .map_err(|why| Failure::new(Exit::Invalid, format!("cannot import {}: {why}", input.name)))
 }
 
+/// Verifies a test that exists against the input that it was made from.
+pub(crate) async fn verify_kept(input: Input<'_>, flags: &ImportFlags) -> Result<Exit, Failure> {
+    verifying::verify(&input, flags, translate(&input, flags, &[])?, true).await
+}
+
 /// Reads a file only if it is below `directory` and not hidden: untrusted input must not copy
 /// arbitrary local files into a test. The import report names the files that are not read.
 fn read_below(directory: &Path, path: &str) -> Option<Vec<u8>> {
@@ -152,8 +183,18 @@ fn read_below(directory: &Path, path: &str) -> Option<Vec<u8>> {
     (is_plain && !is_hidden).then(|| std::fs::read(file).ok())?
 }
 
-fn write(imported: &Imported, flags: &ImportFlags) -> Result<(), Failure> {
+/// `earlier` is the version of the test that this command has written before.
+fn write(
+    imported: &Imported,
+    flags: &ImportFlags,
+    earlier: Option<&Imported>,
+) -> Result<(), Failure> {
     let directory = directory_of(&flags.test_file);
+    for path in earlier.into_iter().flat_map(|it| it.files.keys().chain(it.secrets.keys())) {
+        std::fs::remove_file(directory.join(path)).map_err(|error| {
+            Failure::caused(Exit::Io, &format!("cannot replace {path}"), &error)
+        })?;
+    }
     let files = imported.files.iter().map(|(path, it)| (directory.join(path), &it[..], false));
     let secrets =
         imported.secrets.iter().map(|(path, it)| (directory.join(path), it.as_bytes(), true));
@@ -162,12 +203,14 @@ fn write(imported: &Imported, flags: &ImportFlags) -> Result<(), Failure> {
         all.insert(0, (directory.join(secret).with_file_name(".gitignore"), b"*\n", true));
     }
     all.push((flags.test_file.clone(), imported.text.as_bytes(), false));
-    all.iter().try_for_each(|(path, ..)| flags.may_write(path))?;
-    all.iter().try_for_each(|(path, content, is_private)| {
-        write_file(path, content, *is_private).map_err(|error| {
-            Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
-        })
-    })?;
+    let is_own = |path: &Path| {
+        earlier.is_some() && (path == flags.test_file || path.ends_with(".gitignore"))
+    };
+    all.iter()
+        .filter(|(path, ..)| !is_own(path))
+        .try_for_each(|(path, ..)| flags.may_write(path))?;
+    all.iter()
+        .try_for_each(|(path, content, is_private)| write_file(path, content, *is_private))?;
     write_schema_beside(&flags.test_file)
 }
 
@@ -186,14 +229,19 @@ pub(crate) fn write_schema_beside(test: &Path) -> Result<(), Failure> {
     })
 }
 
-fn write_file(path: &Path, content: &[u8], is_private: bool) -> std::io::Result<()> {
-    std::fs::create_dir_all(directory_of(path))?;
-    let mut file = std::fs::File::create(path)?;
-    #[cfg(unix)]
-    if is_private {
-        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
-    }
-    file.write_all(content)
+pub(crate) fn write_file(path: &Path, content: &[u8], is_private: bool) -> Result<(), Failure> {
+    let write = || {
+        std::fs::create_dir_all(directory_of(path))?;
+        let mut file = std::fs::File::create(path)?;
+        #[cfg(unix)]
+        if is_private {
+            file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+        }
+        file.write_all(content)
+    };
+    write().map_err(|error| {
+        Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
+    })
 }
 
 fn print_report(imported: &Imported, shown: &str) {
@@ -210,5 +258,8 @@ fn print_report(imported: &Imported, shown: &str) {
     parts.push(many(*captures as u64, "capture"));
     parts.push(many(imported.secrets.len() as u64, "secret"));
     say(&format!("created {shown} from {}: {}", format.words(), parts.join(", ")));
-    imported.report.lines().iter().for_each(|line| say(&format!("  - {}", plain(line))));
+    for (heading, lines) in imported.report.sections() {
+        say(&format!("{heading}:"));
+        lines.iter().for_each(|line| say(&format!("  - {}", plain(line))));
+    }
 }

@@ -415,6 +415,13 @@ pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
         let (compiled, script) = k6::of_args(name, piped, args)?;
         Ok(Test { compiled, script: Some(script) })
     };
+    if let Some((scheme, _)) = source.split_once("://").filter(|_| !Path::new(source).exists()) {
+        let message = format!(
+            "only http:// and https:// URLs run without a test file; for {scheme}://, write one, \
+             such as with `hyperscale new`"
+        );
+        return Err(Failure::new(Exit::Invalid, message));
+    }
     let path = Path::new(source);
     let similar = ["yaml", "yml", "js", "ts"].map(|ending| path.with_extension(ending));
     if !path.exists()

@@ -8,6 +8,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
+use hyperscale_import::Replayed;
 use hyperscale_model::{Outcome, WorkflowIndex};
 use hyperscale_plan::{
     Action, After, DEADLINE_DEFAULT, Load, Plan, RequestEntry, ScriptPart, Transcript,
@@ -44,20 +45,28 @@ pub(crate) async fn debug(
     Ok(run(compiled, printer).await?.0)
 }
 
-/// Shows only failed requests in full, and fails if there are any.
-pub(crate) async fn verify(mut compiled: Compiled) -> Result<Exit, Failure> {
+/// Shows only failed requests in full, and fails if there are any, or a script's check has failed.
+/// With `keeps`, it returns the exchanges, without their places.
+pub(crate) async fn verify(
+    mut compiled: Compiled,
+    keeps: bool,
+) -> Result<(Exit, Vec<Replayed>), Failure> {
     run_each_once(&mut compiled.plan);
-    let printer = Printer { is_brief: true, ..Printer::new(compiled.plan.clone(), None, false)? };
-    Ok(match run(compiled, printer).await? {
-        (Exit::Passed, printer) if printer.requests == 0 || !printer.failed.is_empty() => {
-            Exit::ThresholdFailed
-        }
-        (exit, _) => exit,
-    })
+    let printer = Printer {
+        is_brief: true,
+        kept: keeps.then(Vec::new),
+        ..Printer::new(compiled.plan.clone(), None, false)?
+    };
+    let (exit, printer) = run(compiled, printer).await?;
+    let has_failed =
+        printer.requests == 0 || !printer.failed.is_empty() || printer.has_failed_check;
+    let exit = if exit == Exit::Passed && has_failed { Exit::ThresholdFailed } else { exit };
+    Ok((exit, printer.kept.unwrap_or_default()))
 }
 
 async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer), Failure> {
     let (entries, receiver) = sync_channel(ENTRIES_MAX);
+    let has_whole_exchanges = printer.kept.is_some();
     let printing = std::thread::spawn(move || -> std::io::Result<Printer> {
         let mut out = std::io::stdout();
         for entry in receiver.iter().take_while(|entry| !matches!(entry, TranscriptEntry::End)) {
@@ -65,7 +74,8 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer)
         }
         Ok(printer)
     });
-    let transcript = Transcript { entries, has_requests: true, takes_files: false };
+    let transcript =
+        Transcript { entries, has_requests: true, takes_files: false, has_whole_exchanges };
     let local = Local::start(1, None, Some(transcript.clone())).await?;
     let result = local.run(compiled, Display::Quiet, &[], false).await?;
     local.stop()?;
@@ -73,8 +83,17 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer)
     let printed = printing.join().map_err(|_panic| {
         Failure::new(Exit::Internal, "the thread that shows the requests panicked")
     })?;
-    let printer = printed.map_err(|error| Failure::caused(Exit::Io, "cannot write", &error))?;
+    let mut printer = printed.map_err(|error| Failure::caused(Exit::Io, "cannot write", &error))?;
     let summary = &result.summary;
+    // The checks of a script fail no request.
+    for check in summary
+        .checks
+        .iter()
+        .filter(|it| printer.is_brief && printer.failed.is_empty() && it.failed > 0)
+    {
+        say(&format!("✗ check {}", plain(&check.name)));
+        printer.has_failed_check = true;
+    }
     let cause = summary.cause.as_deref().filter(|_| summary.status != "completed");
     crate::outputs::screenshots::write_all(&result);
     k6::report_errors(&result);
@@ -123,6 +142,8 @@ struct Printer {
     variables: BTreeMap<WorkflowIndex, BTreeMap<String, String>>,
     requests: usize,
     failed: Vec<String>,
+    has_failed_check: bool,
+    kept: Option<Vec<Replayed>>,
 }
 
 const GREEN: &str = "32";
@@ -155,6 +176,8 @@ impl Printer {
             variables: BTreeMap::new(),
             requests: 0,
             failed: Vec::new(),
+            has_failed_check: false,
+            kept: None,
         })
     }
 
@@ -180,6 +203,14 @@ impl Printer {
         self.requests += 1;
         if !is_ok {
             self.failed.push(name.clone());
+        }
+        if let Some(kept) = &mut self.kept {
+            kept.extend(entry.whole.clone().map(|exchange| Replayed {
+                step: name.clone(),
+                place: String::new(),
+                has_passed: is_ok,
+                exchange,
+            }));
         }
         let changed = self.changed_variables(entry);
         if self.only.as_ref().is_some_and(|only| !is_named(&name, only)) {
@@ -344,6 +375,7 @@ mod tests {
             tls: None,
             checks: vec![(CheckIndex(0), false)],
             variables: vec![("token".to_owned(), "\"x\"".to_owned())],
+            whole: None,
         }
     }
 

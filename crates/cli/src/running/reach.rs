@@ -167,6 +167,7 @@ fn first(step: &Step) -> Option<&RequestStep> {
         Action::If { .. } | Action::Choose(_) | Action::ForEach { .. } => None,
         Action::Pause(_)
         | Action::PauseFor(_)
+        | Action::Clear(_)
         | Action::Script(_)
         | Action::Stop(_)
         | Action::Assert(_)

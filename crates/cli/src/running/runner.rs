@@ -193,5 +193,5 @@ fn log_steps(plan: &Plan, mut console: Console) -> (Transcript, JoinHandle<Optio
         }
         setup_data
     });
-    (Transcript { entries, has_requests, takes_files: true }, logging)
+    (Transcript { entries, has_requests, takes_files: true, has_whole_exchanges: false }, logging)
 }

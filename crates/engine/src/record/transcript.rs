@@ -1,9 +1,9 @@
 //! Support for transcripts, which show a test's log lines and, for debugging, every request with
 //! its response.
 
-use hyperscale_plan::Secrets;
 use hyperscale_plan::expr::Value;
-use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
+use hyperscale_plan::{Secrets, WholeExchange};
+use hyperscale_protocol::{KEPT_BYTES_MAX, Keep, KeptResponse, readable_body};
 
 /// A transcript shows every response, even if the test does not read it.
 pub(crate) const KEEP: Keep = Keep::All(KEPT_BYTES_MAX);
@@ -21,4 +21,9 @@ pub(crate) fn variables(
             Some((name.clone(), secrets.mask_cut(text.as_bytes(), 1 << 10)))
         })
         .collect()
+}
+
+pub(crate) fn whole(request: Vec<u8>, kept: &KeptResponse) -> WholeExchange {
+    let body = readable_body(kept).0.into_owned();
+    WholeExchange { request, url: kept.url.clone(), head: kept.head.clone(), body }
 }

@@ -274,7 +274,8 @@ impl Vu {
         let Self { run, locals, net, .. } = self;
         let (Some(transcript), Some(notes)) = (run.transcript(), &mut net.notes) else { return };
         let (secrets, trace) = (&run.work.secrets, &call.trace);
-        let Notes { exchanges, page, checks, .. } = notes.finish(secrets, &net.kept);
+        let Notes { exchanges, page, checks, first, .. } = notes.finish(secrets, &net.kept);
+        let first = first.filter(|_| transcript.has_whole_exchanges);
         transcript.request(RequestEntry {
             workflow: run.work.workflow(),
             step: call.step,
@@ -289,6 +290,7 @@ impl Vu {
             tls: trace.tls.get(),
             checks,
             variables: transcript::variables(&run.workflow().locals, locals, secrets),
+            whole: first.map(|request| transcript::whole(request, &net.kept)),
         });
     }
 }

@@ -6,8 +6,9 @@ use hyperscale_plan::limits::DATA_BYTES_MAX;
 
 use super::{Line, OTHERS, shape_of};
 use crate::Replay;
-use crate::model::{Step, Test, Workflow};
+use crate::model::{Test, Workflow};
 use crate::request::Request;
+use crate::step::Step;
 use crate::text::Text;
 use crate::yaml::Yaml;
 
@@ -51,7 +52,7 @@ pub(super) fn write(
         ));
     }
     let path = test.add_file(&format!("{SOURCE}.csv"), rows.into_bytes());
-    let keys = [("csv", Yaml::fixed(&path)), ("delimiter", Yaml::fixed(","))];
+    let keys = [("csv", Yaml::path(&path)), ("delimiter", Yaml::fixed(","))];
     test.data.push((test.names.unique(SOURCE, '_'), Yaml::map(keys)));
     let steps = patterns.iter().zip(1..).map(|((method, shape), number)| {
         let mut request = Request::new(shape, method);

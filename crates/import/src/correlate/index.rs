@@ -5,146 +5,54 @@ use std::collections::{BTreeMap, BTreeSet};
 use aho_corasick::AhoCorasick;
 use serde_json::Value;
 
+use super::value::{RequestValue, entity};
 use crate::data::member_path;
-use crate::names::{is_id, is_number, looks_random, numbered_word};
+use crate::names::is_number;
 use crate::recording::select::Exchange;
-use crate::request::{Request, Slot};
-use crate::text::{Piece, Text, percent_decoded};
+use crate::text::percent_decoded;
 
-/// Maximum number of occurrences kept per value and JSON response.
-const LEAVES_MAX: usize = 8;
+/// Maximum number of occurrences kept per value and response.
+const OCCURRENCES_MAX: usize = 8;
 /// Only a prefix of a value is searched for; the capture then verifies the whole value.
 const NEEDLE_BYTES_MAX: usize = 64;
+/// Maximum length of the signs between a name and its number.
+const SIGNS_MAX: usize = 10;
 
-/// A value that a request sends.
+fn needles(wanted: &RequestValue) -> Vec<String> {
+    let start =
+        |(text, _): (String, _)| text[..text.floor_char_boundary(NEEDLE_BYTES_MAX)].to_owned();
+    wanted.spellings().into_iter().filter(|_| wanted.is_searched()).map(start).collect()
+}
+
+/// The name before a number, and the signs between them: `issues` and `/`, or `data-id` and `="`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct RequestValue {
-    pub(super) slot: Slot,
-    /// The name of its field; in a path, the segment before it.
+pub(super) struct Label {
     pub(super) name: String,
-    pub(super) value: String,
-    /// True for a path segment that was percent-encoded.
-    pub(super) is_encoded: bool,
+    pub(super) signs: String,
 }
 
-impl RequestValue {
-    /// Identity of the value. Short values are equal only if their names are too.
-    pub(super) fn key(&self) -> Option<String> {
-        match () {
-            () if self.is_distinct() => Some(self.value.clone()),
-            () if self.slot == Slot::Url || is_id(&self.name) => {
-                Some(format!("{}\n{}", self.name, self.value))
-            }
-            () => None,
-        }
-    }
-
-    /// Whether an accidental match with another value is unlikely.
-    pub(super) fn is_distinct(&self) -> bool {
-        looks_random(&self.value) || (is_number(&self.value) && self.value.len() >= 9)
-    }
-
-    /// The text that precedes the value in a link.
-    pub(super) fn in_link(&self) -> Option<String> {
-        match self.slot {
-            Slot::Url if is_number(&self.value) && !self.name.is_empty() => {
-                Some(format!("{}/", self.name))
-            }
-            Slot::Query if is_number(&self.value) && is_id(&self.name) => {
-                Some(format!("{}=", self.name))
-            }
-            _ => None,
-        }
-    }
-
-    /// Possible encodings of the value in a response, each with its decoding function.
-    pub(super) fn spellings(&self) -> Vec<(String, &'static str)> {
-        let encoded = url::form_urlencoded::byte_serialize(self.value.as_bytes()).collect();
-        let in_html = self.value.replace('+', "&#43;").replace('=', "&#61;").replace('/', "&#x2F;");
-        let mut all =
-            vec![(self.value.clone(), ""), (encoded, "url_decode"), (in_html, "html_decode")];
-        all.retain(|(spelled, decoder)| decoder.is_empty() || *spelled != self.value);
-        all
-    }
-
-    fn needles(&self) -> Vec<String> {
-        let start = |text: String| text[..text.floor_char_boundary(NEEDLE_BYTES_MAX)].to_owned();
-        match self.is_distinct() {
-            true => self.spellings().into_iter().map(|(spelled, _)| start(spelled)).collect(),
-            false if self.slot == Slot::Url && numbered_word(&self.value).is_some() => {
-                vec![format!("/{}", self.value)]
-            }
-            false => self.in_link().map(|before| before + &self.value).into_iter().collect(),
-        }
-    }
-
-    pub(super) fn words(&self) -> String {
-        match self.slot {
-            Slot::Url => "a part of the URL".to_owned(),
-            Slot::Body => "a part of the body".to_owned(),
-            _ => format!("the value of `{}`", self.name),
-        }
-    }
+fn label_at_end(before: &str) -> Option<Label> {
+    let before = &before[before.floor_char_boundary(before.len().saturating_sub(80))..];
+    let start = before.trim_end_matches(|c| "\"' :=/\\-[".contains(c));
+    let signs = &before[start.len()..];
+    let name = &start
+        [start.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || "_-".contains(c)).len()..];
+    (signs.len() <= SIGNS_MAX
+        && signs.contains([':', '=', '/', '-'])
+        && name.starts_with(char::is_alphabetic))
+    .then(|| Label { name: name.to_owned(), signs: signs.to_owned() })
 }
 
-type Replace<'r> = &'r mut dyn FnMut(&RequestValue) -> Option<String>;
-
-/// Passes each run of characters that `is_part` accepts to `replace`.
-fn runs(text: &str, slot: Slot, is_part: fn(char) -> bool, replace: Replace<'_>) -> Text {
-    let (mut out, mut rest, mut last) = (Text::default(), text, "");
-    while let Some(start) = rest.find(is_part) {
-        let end = rest[start..].find(|c| !is_part(c)).map_or(rest.len(), |length| start + length);
-        let run = &rest[start..end];
-        let value =
-            percent_decoded(run).filter(|_| slot == Slot::Url).unwrap_or_else(|| run.to_owned());
-        let wanted = RequestValue { slot, name: last.to_owned(), is_encoded: value != run, value };
-        out.push_str(&rest[..start]);
-        let expr = (slot == Slot::Url || wanted.is_distinct()).then(|| replace(&wanted)).flatten();
-        out.push(expr.map_or_else(|| Piece::Fixed(run.to_owned()), Piece::Value));
-        (rest, last) = (&rest[end..], run);
+/// The value of an attribute in the text of a tag.
+pub(super) fn attribute<'t>(tag: &'t str, name: &str) -> Option<&'t str> {
+    let start = format!("{name}=");
+    let (at, _) =
+        tag.match_indices(&start).find(|(at, _)| tag[..*at].ends_with(char::is_whitespace))?;
+    let rest = &tag[at + start.len()..];
+    match rest.chars().next()? {
+        quote @ ('"' | '\'') => rest[1..].split(quote).next(),
+        _ => rest.split_whitespace().next(),
     }
-    out.and(rest)
-}
-
-/// Visits the values of a request, and substitutes the expressions that `replace` returns.
-pub(super) fn each_value(request: &mut Request, replace: Replace<'_>) {
-    const FIXED: [&str; 6] =
-        ["user-agent", "accept", "accept-language", "content-type", "origin", "cookie"];
-    request.texts(&mut |slot, name, text| {
-        let Some(whole) = text.as_fixed().filter(|it| !it.is_empty()).map(str::to_owned) else {
-            return;
-        };
-        let in_word = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        *text = match slot {
-            Slot::Header if FIXED.contains(&name) => return,
-            _ if slot == Slot::Url || name == "referer" => {
-                let path = whole.match_indices('/').nth(2).map_or(whole.len(), |(at, _)| at);
-                Text::from(&whole[..path]).and(runs(
-                    &whole[path..],
-                    Slot::Url,
-                    |c| !"/;=&?".contains(c),
-                    replace,
-                ))
-            }
-            Slot::Body => runs(&whole, slot, in_word, replace),
-            _ => {
-                // A header may have a scheme before its token.
-                let scheme =
-                    whole.find(' ').filter(|_| name == "authorization").map_or(0, |at| at + 1);
-                let wanted = RequestValue {
-                    slot,
-                    name: name.to_owned(),
-                    value: whole[scheme..].to_owned(),
-                    is_encoded: false,
-                };
-                match replace(&wanted) {
-                    Some(expr) => Text::from(&whole[..scheme]).and(Text::value(expr)),
-                    None if looks_random(&wanted.value) || slot == Slot::JsonNumber => return,
-                    None => runs(&whole, Slot::Body, in_word, replace),
-                }
-            }
-        };
-    });
 }
 
 /// A value in a JSON response.
@@ -157,38 +65,72 @@ pub(super) struct Leaf {
     pub(super) is_number: bool,
 }
 
+/// For each key, what responses have of it, by their index.
+type ByResponse<T> = BTreeMap<String, BTreeMap<usize, Vec<T>>>;
+
+fn add<T>(all: &mut ByResponse<T>, key: &str, at: usize, item: impl FnOnce() -> T) {
+    if let Some(items) = all.get_mut(key).map(|it| it.entry(at).or_default())
+        && items.len() < OCCURRENCES_MAX
+    {
+        items.push(item());
+    }
+}
+
+fn of<'i, T>(all: &'i ByResponse<T>, key: &str, at: usize) -> &'i [T] {
+    all.get(key).and_then(|it| it.get(&at)).map_or(&[], Vec::as_slice)
+}
+
+/// The first response before another that has a key, and the last few.
+fn first_and_last<T>(all: &ByResponse<T>, key: &str, before: usize) -> impl Iterator<Item = usize> {
+    let earlier = all.get(key).into_iter().flat_map(move |it| it.range(..before)).map(|it| *it.0);
+    earlier.clone().take(1).chain(earlier.rev().take(OCCURRENCES_MAX))
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// For each search string, the responses that contain it, in order.
-    texts: BTreeMap<String, Vec<usize>>,
-    /// By value, then by response index.
-    leaves: BTreeMap<String, BTreeMap<usize, Vec<Leaf>>>,
+    /// By search string.
+    texts: ByResponse<()>,
+    /// Values of JSON, by their text.
+    leaves: ByResponse<Leaf>,
+    /// Short numbers, by [`RequestValue::key`].
+    labels: ByResponse<Label>,
+    /// The names of hidden fields with a short number, by [`RequestValue::key`].
+    numbered_fields: ByResponse<String>,
+    /// Hidden fields, by name.
+    fields: ByResponse<()>,
     /// By value: the response that sets the cookie, its name, and whether it is percent-encoded.
     cookies: BTreeMap<String, (usize, String, bool)>,
 }
 
 impl Index {
     pub(super) fn new(exchanges: &[Exchange<'_>], wanted: &[RequestValue]) -> Self {
-        let keyed = || wanted.iter().filter(|it| it.key().is_some());
-        let needles: Vec<String> =
-            keyed().flat_map(RequestValue::needles).collect::<BTreeSet<_>>().into_iter().collect();
+        fn keyed<T>(keys: impl Iterator<Item = String>) -> ByResponse<T> {
+            keys.map(|key| (key, BTreeMap::new())).collect()
+        }
+        let numbers = || wanted.iter().filter(|it| is_number(&it.value));
         let mut index = Self {
-            leaves: keyed().map(|it| (it.value.clone(), BTreeMap::new())).collect(),
-            ..Self::default()
+            texts: keyed(wanted.iter().flat_map(needles)),
+            leaves: keyed(wanted.iter().map(|it| it.value.clone())),
+            labels: keyed(numbers().map(RequestValue::key)),
+            numbered_fields: keyed(numbers().map(RequestValue::key)),
+            fields: keyed(wanted.iter().map(|it| it.name.clone())),
+            cookies: BTreeMap::new(),
         };
+        let numbers: BTreeSet<&str> = numbers().map(|it| &*it.value).collect();
+        let needles: Vec<String> = index.texts.keys().cloned().collect();
         // It fails only beyond billions of states.
         let Ok(searcher) = AhoCorasick::new(&needles) else { return index };
         for (at, exchange) in exchanges.iter().enumerate() {
             let url = Some(exchange.url()).filter(|_| exchange.is_redirected());
-            let texts =
-                exchange.headers().map(|(_, value)| value).chain(url).chain([&*exchange.text]);
-            let found: BTreeSet<_> = texts
-                .flat_map(|text| searcher.find_overlapping_iter(text))
-                .map(|it| it.pattern())
-                .collect();
-            found.into_iter().for_each(|needle| {
-                index.texts.entry(needles[needle].clone()).or_default().push(at)
-            });
+            for text in
+                exchange.headers().map(|(_, value)| value).chain(url).chain([&*exchange.text])
+            {
+                for found in searcher.find_overlapping_iter(text) {
+                    add(&mut index.texts, &needles[found.pattern()], at, || ());
+                }
+                index.add_labels(at, text, &numbers);
+            }
+            index.add_fields(at, &exchange.text);
             if let Ok(json) = serde_json::from_str(&exchange.text) {
                 index.add_leaves(at, &json, &mut "$".to_owned(), ("", ""));
             }
@@ -199,6 +141,35 @@ impl Index {
             }
         }
         index
+    }
+
+    fn add_labels(&mut self, at: usize, text: &str, numbers: &BTreeSet<&str>) {
+        let mut start = 0;
+        for piece in text.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
+            let word = piece.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
+            if word.starts_with(|c: char| c.is_ascii_digit())
+                && numbers.contains(word)
+                && let Some(label) = label_at_end(&text[..start])
+            {
+                let key = format!("{}\n{word}", entity(&label.name));
+                if !of(&self.labels, &key, at).contains(&label) {
+                    add(&mut self.labels, &key, at, || label);
+                }
+            }
+            start += piece.len();
+        }
+    }
+
+    fn add_fields(&mut self, at: usize, text: &str) {
+        let tags = text.split("<input").skip(1).filter_map(|it| it.split('>').next());
+        for tag in tags
+            .filter(|it| attribute(it, "type").is_some_and(|it| it.eq_ignore_ascii_case("hidden")))
+        {
+            let Some(name) = attribute(tag, "name") else { continue };
+            let key = format!("{}\n{}", entity(name), attribute(tag, "value").unwrap_or_default());
+            add(&mut self.fields, name, at, || ());
+            add(&mut self.numbered_fields, &key, at, || name.to_owned());
+        }
     }
 
     fn add_leaves(
@@ -225,40 +196,47 @@ impl Index {
             Value::String(_) | Value::Number(_) => {
                 let text =
                     json.as_str().map_or_else(|| json.to_string().into(), std::borrow::Cow::from);
-                let Some(leaves) = self.leaves.get_mut(&*text).map(|it| it.entry(at).or_default())
-                else {
-                    return;
-                };
-                if leaves.len() < LEAVES_MAX && (is_id(key) || text.len() >= 8) {
-                    leaves.push(Leaf {
-                        path: path.clone(),
-                        key: key.to_owned(),
-                        parent: parent.to_owned(),
-                        is_number: json.is_number(),
-                    });
-                }
+                add(&mut self.leaves, &text, at, || Leaf {
+                    path: path.clone(),
+                    key: key.to_owned(),
+                    parent: parent.to_owned(),
+                    is_number: json.is_number(),
+                });
             }
             Value::Null | Value::Bool(_) => {}
         }
     }
 
-    /// Indexes below `before` of the responses that may contain a value, ascending.
+    /// Responses before a request that may contain a value: the first, then the latest ones.
     pub(super) fn responses(&self, wanted: &RequestValue, before: usize) -> Vec<usize> {
-        let in_json = self
-            .leaves
-            .get(&wanted.value)
-            .into_iter()
-            .flatten()
-            .filter(|(_, leaves)| !leaves.is_empty());
-        let needles = wanted.needles();
-        let in_text = needles.iter().filter_map(|needle| self.texts.get(needle)).flatten();
-        let all: BTreeSet<usize> =
-            in_json.map(|(at, _)| at).chain(in_text).copied().filter(|at| *at < before).collect();
-        all.into_iter().collect()
+        let (key, needles) = (wanted.key(), needles(wanted));
+        let mut all: BTreeSet<usize> = first_and_last(&self.leaves, &wanted.value, before)
+            .chain(first_and_last(&self.labels, &key, before))
+            .chain(first_and_last(&self.numbered_fields, &key, before))
+            .chain(needles.iter().flat_map(|it| first_and_last(&self.texts, it, before)))
+            .collect();
+        // A short number is in many responses by chance, so each can be the first that means it.
+        match wanted.is_searched() {
+            true => all.pop_first().into_iter().chain(all.into_iter().rev()).collect(),
+            false => all.into_iter().collect(),
+        }
+    }
+
+    /// The pages before a request that have a hidden field, the latest first.
+    pub(super) fn pages_with(&self, field: &str, before: usize) -> impl Iterator<Item = usize> {
+        first_and_last(&self.fields, field, before).skip(1)
     }
 
     pub(super) fn leaves(&self, wanted: &RequestValue, at: usize) -> &[Leaf] {
-        self.leaves.get(&wanted.value).and_then(|all| all.get(&at)).map_or(&[], Vec::as_slice)
+        of(&self.leaves, &wanted.value, at)
+    }
+
+    pub(super) fn labels(&self, wanted: &RequestValue, at: usize) -> &[Label] {
+        of(&self.labels, &wanted.key(), at)
+    }
+
+    pub(super) fn numbered_fields(&self, wanted: &RequestValue, at: usize) -> &[String] {
+        of(&self.numbered_fields, &wanted.key(), at)
     }
 
     /// The name of a cookie with this value that was set before a request, and whether it is

@@ -1,197 +1,50 @@
-//! Ways to extract a value from one response, most stable first. Each is verified against the
-//! recording before it is returned.
+//! Ways to extract a value from one recorded response, most stable first. Each is tried on it
+//! before it is returned.
 
 use hyperscale_plan::CaptureFrom;
 
-use super::index::{Leaf, RequestValue};
-use super::replay::Replay;
+use super::extraction::{Cut, Extraction};
+use super::index::{Index, Leaf, attribute};
+use super::response::Response;
+use super::value::{RequestValue, entity, singular};
 use crate::names::{is_id, is_number, looks_random, numbered_word, subject, words};
+use crate::recording::select::Exchange;
 use crate::request::Slot;
-use crate::text::{percent_decoded, quoted, variable};
 
 /// Length of the preceding context that anchors a regular expression.
 const CONTEXT_CHARS: usize = 24;
 /// Maximum number of occurrences of a value that are tried in one body.
 const OCCURRENCES_MAX: usize = 5;
 
-/// A capture and an expression that reproduce a recorded value.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Extraction {
-    pub(super) from: Option<CaptureFrom>,
-    pub(super) index: Option<&'static str>,
-    /// Suggested name of the capture.
-    pub(super) name: String,
-    /// Expression for the value. The variable with the empty name refers to the capture.
-    pub(super) expr: String,
-    pub(super) is_number: bool,
+/// The last words of names whose values a server counts up.
+const COUNTERS: [&str; 7] = ["etag", "number", "rev", "revision", "seq", "sequence", "version"];
+
+/// The search for one value in one response.
+pub(super) struct Search<'s> {
+    pub(super) exchange: &'s Exchange<'s>,
+    pub(super) response: &'s Response<'s>,
+    pub(super) wanted: &'s RequestValue,
 }
 
-impl Extraction {
-    pub(super) fn without_capture(expr: String) -> Self {
-        Self { from: None, index: None, name: String::new(), expr, is_number: false }
-    }
-
-    fn new(from: CaptureFrom, name: &str, expr: String) -> Self {
-        Self { from: Some(from), name: name.to_owned(), ..Self::without_capture(expr) }
-    }
-
-    /// Returns the capture if its first match is the value; with `may_count`, if any match is.
-    fn verified(
-        response: &Replay<'_>,
-        from: CaptureFrom,
-        (name, value): (&str, &str),
-        may_count: bool,
-    ) -> Option<Self> {
-        match response.matches(&from).iter().position(|found| found == value)? {
-            0 => Some(Self::new(from, name, variable(""))),
-            at => may_count.then(|| Self {
-                index: Some("all"),
-                ..Self::new(from, name, format!("{}[{at}]", variable("")))
-            }),
-        }
-    }
-}
-
-fn singular(word: &str) -> String {
-    let word = words(word).concat();
-    word.strip_suffix("ies")
-        .map_or_else(|| word.trim_end_matches('s').to_owned(), |stem| format!("{stem}y"))
-}
-
-/// Names a value after its field, or after the preceding path segment.
-fn name_of(wanted: &RequestValue) -> String {
-    match wanted.slot {
-        Slot::Url if !is_id(&wanted.name) && !looks_random(&wanted.name) => {
-            format!("{}_id", singular(&wanted.name))
-        }
-        Slot::Url | Slot::Body if looks_random(&wanted.name) => "value".to_owned(),
-        _ => wanted.name.clone(),
-    }
-}
-
-/// The hidden field of a page that has the name and the value.
-pub(super) fn hidden_field(page: &Replay<'_>, wanted: &RequestValue) -> Option<Extraction> {
-    let name = &wanted.name;
-    if !page.exchange.text.contains(name.as_str()) || name.contains(['"', '\\']) {
-        return None;
-    }
+/// The hidden field of a page that has a name and a value.
+pub(super) fn hidden_field(page: &Response<'_>, name: &str, value: &str) -> Option<Extraction> {
     let from = CaptureFrom::Css(format!("input[type=hidden][name=\"{name}\"]"));
-    Extraction::verified(page, from, (name, &wanted.value), true)
+    let found = Extraction::new(from, name, true).located(page, value)?;
+    // A word tells one of several forms from the others, wherever that form is next time.
+    let is_made_up = value.contains(|c: char| c.is_ascii_digit()) || looks_random(value);
+    (!name.contains(['"', '\\']) && (found.is_first() || is_made_up)).then_some(found)
 }
 
-/// Whether an ID in a response and a short value refer to the same kind of entity.
-fn is_about(leaf: &Leaf, wanted: &RequestValue, url: &str) -> bool {
-    let stem = |name: &str| {
-        singular(&words(name).split_last().map(|(_, rest)| rest.concat()).unwrap_or_default())
-    };
-    let path = url::Url::parse(url).map(|url| subject(url.path())).unwrap_or_default();
-    let mut theirs = match stem(&leaf.key) {
-        own if !own.is_empty() => vec![own],
-        _ => path.split(' ').map(singular).collect(),
-    };
-    if stem(&leaf.key).is_empty()
-        && !["", "data", "items", "results", "result", "content"].contains(&&*leaf.parent)
-    {
-        theirs = vec![singular(&leaf.parent)];
-    }
-    let ours = if wanted.slot == Slot::Url { singular(&wanted.name) } else { stem(&wanted.name) };
-    is_id(&leaf.key)
-        && (theirs.contains(&ours) || (ours.is_empty() && words(&leaf.key) == words(&wanted.name)))
-}
-
-fn in_json(response: &Replay<'_>, wanted: &RequestValue, leaves: &[Leaf]) -> Option<Extraction> {
-    let mut fitting = leaves
-        .iter()
-        .filter(|it| wanted.is_distinct() || is_about(it, wanted, response.exchange.first_url()));
-    fitting.find_map(|leaf| {
-        let name = if words(&leaf.key).len() > 1 || !is_id(&leaf.key) {
-            leaf.key.clone()
-        } else {
-            name_of(wanted)
-        };
-        let found = Extraction::verified(
-            response,
-            CaptureFrom::Json(leaf.path.clone()),
-            (&name, &wanted.value),
-            false,
-        )?;
-        Some(Extraction { is_number: leaf.is_number, ..found })
-    })
-}
-
-/// The expression that cuts the value out of a URL, by the text before it.
-fn cut_out(url: &str, wanted: &RequestValue) -> Option<String> {
-    let named = format!("{}{}", wanted.name, if wanted.slot == Slot::Url { '/' } else { '=' });
-    let own =
-        url.split_once(&wanted.value).filter(|_| wanted.is_distinct()).and_then(|(before, _)| {
-            let start = before.get(..before.len().checked_sub(1)?)?.rfind(['/', '?', '&', ';'])?;
-            Some(before[start + 1..].to_owned()).filter(|before| !looks_random(before))
-        });
-    [named].into_iter().chain(own).find_map(|before| cut_after(url, &before, &wanted.value))
-}
-
-fn cut_after(url: &str, before: &str, value: &str) -> Option<String> {
+/// The steps that cut out what follows a text in a URL.
+fn cuts_after(url: &str, before: &str) -> Option<Vec<Cut>> {
     let rest = url.split(before).nth(1)?;
-    let end = rest.find(['/', '?', '&', ';']);
-    let mut expr = format!("{}.split({})[1]", variable(""), quoted(before));
-    expr.extend(end.map(|end| format!(".split({})[0]", quoted(&rest[end..=end]))));
-    match &rest[..end.unwrap_or(rest.len())] {
-        part if part == value => Some(expr),
-        part => (percent_decoded(part)? == value).then(|| format!("url_decode({expr})")),
-    }
-}
-
-fn in_head(response: &Replay<'_>, wanted: &RequestValue) -> Option<Extraction> {
-    let exchange = response.exchange;
-    if exchange.is_redirected()
-        && let Some(expr) = cut_out(exchange.url(), wanted)
-    {
-        return Some(Extraction::new(CaptureFrom::Url, "page", expr));
-    }
-    if exchange.is_redirected()
-        && exchange.is_change()
-        && wanted.slot == Slot::Url
-        && let Some((word, number)) = numbered_word(&wanted.value)
-        && let Some(expr) = cut_after(exchange.url(), &format!("/{word}"), number)
-    {
-        return Some(Extraction::new(
-            CaptureFrom::Url,
-            "page",
-            format!("{} + {expr}", quoted(word)),
-        ));
-    }
-    let mut headers =
-        exchange.headers().filter(|(name, _)| !name.eq_ignore_ascii_case("set-cookie"));
-    headers.find_map(|(name, line)| {
-        let (name, from) =
-            (name.to_ascii_lowercase(), CaptureFrom::Header(name.to_ascii_lowercase()));
-        let expr = match line.split_once(' ') {
-            _ if name == "location" => cut_out(line, wanted)?,
-            _ if line == wanted.value && wanted.is_distinct() => variable(""),
-            Some((_, token)) if token == wanted.value && wanted.is_distinct() => {
-                format!("{}.split(\" \")[1]", variable(""))
-            }
-            _ => return None,
-        };
-        Extraction::verified(response, from, (&name, line), false)
-            .map(|found| Extraction { expr, ..found })
-    })
-}
-
-/// Selects the element whose tag contains the value at byte offset `at`.
-fn in_tag(response: &Replay<'_>, wanted: &RequestValue, at: usize) -> Option<Extraction> {
-    let text = &*response.exchange.text;
-    let start = text[..at].rfind(['<', '>']).filter(|start| text[*start..].starts_with('<'))?;
-    let tag = &text[start + 1..at + text[at..].find('>')?];
-    let element = tag.split_whitespace().next()?;
-    let name = tag
-        .split_once(" name=")?
-        .1
-        .trim_start_matches(['"', '\''])
-        .split(['"', '\'', ' '])
-        .next()?;
-    let from = CaptureFrom::Css(format!("{element}[name=\"{name}\"]"));
-    Extraction::verified(response, from, (name, &wanted.value), true)
+    let end = rest.find(['/', '?', '&', ';', '#']);
+    let mut cuts = vec![Cut::Part(before.to_owned(), 1)];
+    cuts.extend(end.map(|end| Cut::Part(rest[end..=end].to_owned(), 0)));
+    cuts.extend(
+        rest[..end.unwrap_or(rest.len())].contains('%').then_some(Cut::Decode("url_decode")),
+    );
+    Some(cuts)
 }
 
 /// A regular expression anchored on the text before a value, up to any other generated value.
@@ -220,46 +73,188 @@ fn after_context(text: &str, at: usize, spelled: &str) -> Option<String> {
         .filter(|_| !context.trim().is_empty() || text.trim() == spelled)
 }
 
-fn in_body(response: &Replay<'_>, wanted: &RequestValue) -> Option<Extraction> {
-    let (text, name) = (&*response.exchange.text, name_of(wanted));
-    if !wanted.is_distinct() {
-        // Only the first link of this form: any other is the user's choice among permanent items.
-        let from = CaptureFrom::Regex(format!("\\b{}(\\d+)\\b", regex::escape(&wanted.in_link()?)));
-        return Extraction::verified(response, from, (&name, &wanted.value), false)
-            .filter(|_| is_number(&wanted.value));
+impl Search<'_> {
+    /// Names the value after its field, or after the preceding path segment.
+    fn name(&self) -> String {
+        let RequestValue { slot, name, .. } = self.wanted;
+        match slot {
+            Slot::Url | Slot::Body if looks_random(name) || entity(name).is_empty() => {
+                "value".to_owned()
+            }
+            Slot::Url | Slot::Body
+                if !is_id(name) && (*slot == Slot::Url || is_number(&self.wanted.value)) =>
+            {
+                format!("{}_id", singular(name))
+            }
+            _ => name.clone(),
+        }
     }
-    let spellings = wanted.spellings();
-    let occurrences = || {
-        spellings.iter().flat_map(|it| {
-            text.match_indices(&it.0).take(OCCURRENCES_MAX).map(move |(at, _)| (at, it))
-        })
-    };
-    let by_regex = |may_count| {
-        occurrences().find_map(|(at, (spelled, decoder))| {
-            let from = CaptureFrom::Regex(after_context(text, at, spelled)?);
-            let found = Extraction::verified(response, from, (&name, spelled), may_count)?;
-            Some(Extraction {
-                expr: if decoder.is_empty() {
-                    found.expr
-                } else {
-                    format!("{decoder}({})", found.expr)
-                },
-                ..found
-            })
-        })
-    };
-    occurrences()
-        .find_map(|(at, _)| in_tag(response, wanted, at))
-        .or_else(|| by_regex(false))
-        .or_else(|| by_regex(true))
-}
 
-pub(super) fn find(
-    response: &Replay<'_>,
-    wanted: &RequestValue,
-    leaves: &[Leaf],
-) -> Option<Extraction> {
-    in_json(response, wanted, leaves)
-        .or_else(|| in_head(response, wanted))
-        .or_else(|| in_body(response, wanted))
+    /// Whether a value of JSON and a short value refer to the same kind of thing.
+    fn is_about(&self, leaf: &Leaf) -> bool {
+        const WRAPPERS: [&str; 6] = ["", "data", "items", "results", "result", "content"];
+        let path = url::Url::parse(self.exchange.first_url()).map(|url| subject(url.path()));
+        let theirs = match entity(&leaf.key) {
+            own if !own.is_empty() && own != "number" => vec![own],
+            _ if WRAPPERS.contains(&&*leaf.parent) => {
+                path.unwrap_or_default().split(' ').map(entity).collect()
+            }
+            _ => vec![entity(&leaf.parent)],
+        };
+        words(&leaf.key) == words(&self.wanted.name) || theirs.contains(&entity(&self.wanted.name))
+    }
+
+    fn in_json(&self, leaf: &Leaf) -> Option<Extraction> {
+        let (wanted, is_about) = (self.wanted, self.is_about(leaf));
+        let name = if words(&leaf.key).len() > 1 || !is_id(&leaf.key) {
+            leaf.key.clone()
+        } else {
+            self.name()
+        };
+        let is_likely = wanted.is_distinct()
+            || wanted.is_numbered_link()
+            || (is_about && is_id(&leaf.key) && wanted.is_id());
+        // An ID or a version can be sent under any name.
+        let is_counter = words(&leaf.key).last().is_some_and(|it| COUNTERS.contains(&&**it));
+        let may_be =
+            (is_id(&leaf.key) || is_counter) && !wanted.is_amount() && !leaf.path.contains('[');
+        let is_sure = is_about
+            || wanted.is_searched()
+            || (may_be && (wanted.is_id() || wanted.value.len() > 1));
+        let found = Extraction::new(CaptureFrom::Json(leaf.path.clone()), &name, is_likely);
+        (is_sure || may_be).then_some(Extraction {
+            is_number: leaf.is_number,
+            is_doubtful: !is_sure,
+            ..found
+        })
+    }
+
+    /// In the URL after redirects, or in the header `location`.
+    fn in_url(&self, url: &str, from: &CaptureFrom, labels: &[String]) -> Vec<Extraction> {
+        let wanted = self.wanted;
+        let named = format!("{}{}", wanted.name, if wanted.slot == Slot::Url { '/' } else { '=' });
+        let own = url.split_once(&wanted.value).filter(|_| wanted.is_searched()).and_then(
+            |(before, _)| {
+                let start =
+                    before.get(..before.len().checked_sub(1)?)?.rfind(['/', '?', '&', ';'])?;
+                Some(before[start + 1..].to_owned())
+                    .filter(|before| !looks_random(before) && !before.contains(['.', ':']))
+            },
+        );
+        let name = if *from == CaptureFrom::Url { "page" } else { "location" };
+        if !wanted.is_searched() && !is_number(&wanted.value) {
+            return Vec::new();
+        }
+        let is_likely = wanted.is_distinct()
+            || (is_number(&wanted.value) && wanted.is_id())
+            || self.exchange.is_change();
+        let with = |cuts| Extraction { cuts, ..Extraction::new(from.clone(), name, is_likely) };
+        let starts =
+            [named].into_iter().chain(labels.iter().cloned()).chain(own).filter(|it| it.len() > 1);
+        let numbered = numbered_word(&wanted.value)
+            .filter(|_| wanted.slot == Slot::Url && self.exchange.is_change());
+        let numbered = numbered.and_then(|(word, _)| {
+            let cuts = cuts_after(url, &format!("/{word}"))?;
+            Some(cuts.into_iter().chain([Cut::Prefix(word.to_owned())]).collect())
+        });
+        starts.filter_map(|before| cuts_after(url, &before)).chain(numbered).map(with).collect()
+    }
+
+    fn in_head(&self, labels: &[String]) -> Vec<Extraction> {
+        let mut all = Vec::new();
+        if self.exchange.is_redirected() {
+            all = self.in_url(self.response.url, &CaptureFrom::Url, labels);
+        }
+        for (name, line) in self
+            .response
+            .headers
+            .iter()
+            .filter(|it| it.1.contains(&self.wanted.value) || it.1.contains('%'))
+        {
+            let name = name.to_ascii_lowercase();
+            let from = CaptureFrom::Header(name.clone());
+            match &*name {
+                "location" => all.extend(self.in_url(line, &from, labels)),
+                "etag" if self.wanted.name == "if-match" => {
+                    all.push(Extraction::new(from, &name, true))
+                }
+                _ if name != "set-cookie" && self.wanted.is_searched() => {
+                    let cuts = (*line != self.wanted.value).then(|| Cut::Part(" ".to_owned(), 1));
+                    let found = Extraction::new(from, &name, self.wanted.is_distinct());
+                    all.push(Extraction { cuts: cuts.into_iter().collect(), ..found });
+                }
+                _ => {}
+            }
+        }
+        all
+    }
+
+    /// Selects the element whose tag contains the value at byte offset `at`.
+    fn in_tag(&self, at: usize) -> Option<Extraction> {
+        let text = &*self.response.text;
+        let start = text[..at].rfind(['<', '>']).filter(|start| text[*start..].starts_with('<'))?;
+        let tag = &text[start + 1..at + text[at..].find('>')?];
+        let (element, name) = (tag.split_whitespace().next()?, attribute(tag, "name")?);
+        let from = CaptureFrom::Css(format!("{element}[name=\"{name}\"]"));
+        Some(Extraction::new(from, name, self.wanted.is_distinct()))
+    }
+
+    fn in_text(&self) -> Vec<Extraction> {
+        let (text, mut in_tags, mut others) = (&*self.response.text, Vec::new(), Vec::new());
+        for (spelled, decoder) in self.wanted.spellings() {
+            for (at, _) in text.match_indices(&spelled).take(OCCURRENCES_MAX) {
+                in_tags.extend(self.in_tag(at));
+                others.extend(after_context(text, at, &spelled).map(|pattern| Extraction {
+                    cuts:
+                        (!decoder.is_empty()).then_some(Cut::Decode(decoder)).into_iter().collect(),
+                    ..Extraction::new(
+                        CaptureFrom::Regex(pattern),
+                        &self.name(),
+                        self.wanted.is_distinct(),
+                    )
+                }));
+            }
+        }
+        in_tags.extend(others);
+        in_tags
+    }
+
+    /// All ways. Those whose first match is the value come first.
+    pub(super) fn all(&self, index: &Index, at: usize) -> Vec<Extraction> {
+        let (wanted, labels) = (self.wanted, index.labels(self.wanted, at));
+        let mut all: Vec<Extraction> =
+            index.leaves(wanted, at).iter().filter_map(|it| self.in_json(it)).collect();
+        all.extend(self.in_head(
+            &labels.iter().map(|it| format!("{}{}", it.name, it.signs)).collect::<Vec<_>>(),
+        ));
+        let fields = index.numbered_fields(wanted, at).iter();
+        let fields = fields.filter_map(|name| hidden_field(self.response, name, &wanted.value));
+        all.extend(fields.map(|it| Extraction {
+            is_likely: is_id(&it.name) && !entity(&it.name).is_empty(),
+            ..it
+        }));
+        all.extend(labels.iter().filter(|it| !entity(&it.name).is_empty()).map(|it| {
+            let pattern = format!(
+                "\\b{}(\\d+)\\b",
+                regex::escape(&format!("{}{}", it.name, it.signs)).replace("\\-", "-")
+            );
+            let is_likely = wanted.is_id()
+                && (is_id(&it.name) || it.signs.ends_with('/') || it.name == wanted.name);
+            Extraction::new(CaptureFrom::Regex(pattern), &self.name(), is_likely)
+        }));
+        if wanted.is_searched() {
+            all.extend(self.in_text());
+        }
+        let located = |it: Extraction| {
+            let it = it.located(self.response, &wanted.value)?;
+            // A later link is the user's choice among permanent items.
+            Some(Extraction {
+                is_likely: it.is_likely && (it.is_first() || wanted.is_distinct()),
+                ..it
+            })
+        };
+        let mut all: Vec<Extraction> = all.into_iter().filter_map(located).collect();
+        all.sort_by_key(|it| !it.is_first());
+        all
+    }
 }

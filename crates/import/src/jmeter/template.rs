@@ -3,169 +3,148 @@
 use super::Reader;
 use super::tree::Element;
 use crate::model::UNKNOWN;
-use crate::text::{CLOSE, OPEN, Piece, Text, quoted, variable};
+use crate::text::{CLOSE, OPEN, Piece, Text};
 
 /// Maximum nesting of functions and variables that is resolved.
 const DEPTH_MAX: usize = 8;
 
-/// Byte offset of the first unescaped `wanted` outside all brackets.
-fn outside(text: &str, wanted: char) -> Option<usize> {
-    let (mut depth, mut is_escaped) = (0usize, false);
-    for (at, c) in text.char_indices() {
+/// The arguments of a function, and the text after its `)`.
+fn arguments(text: &str) -> Option<(Vec<&str>, &str)> {
+    let (mut all, mut start, mut chars) = (Vec::new(), 0, text.char_indices());
+    let (mut functions, mut brackets) = (0usize, 0usize);
+    while let Some((at, c)) = chars.next() {
         match c {
-            _ if std::mem::take(&mut is_escaped) => {}
-            '\\' => is_escaped = true,
-            c if c == wanted && depth == 0 => return Some(at),
-            '{' | '(' => depth += 1,
-            '}' | ')' => depth = depth.saturating_sub(1),
+            '\\' => _ = chars.next(),
+            '{' if text[..at].ends_with('$') => functions += 1,
+            '}' => functions = functions.saturating_sub(1),
+            _ if functions > 0 => {}
+            '(' => brackets += 1,
+            ')' if brackets > 0 => brackets -= 1,
+            ',' | ')' => {
+                all.push(&text[start..at]);
+                start = at + 1;
+                if c == ')' {
+                    return Some((all, &text[start..]));
+                }
+            }
             _ => {}
         }
     }
     None
 }
 
-/// Translates a Java date pattern for `time_format`.
-fn time_format(java: &str) -> Option<String> {
-    let pairs = [
-        ("yyyy", "%Y"),
-        ("MM", "%m"),
-        ("dd", "%d"),
-        ("HH", "%H"),
-        ("mm", "%M"),
-        ("ss", "%S"),
-        ("SSS", "%L"),
-        ("'T'", "T"),
-        ("'Z'", "Z"),
-    ];
-    let (mut rest, mut format) = (java, String::new());
-    while let Some(c) = rest.chars().next() {
-        let (from, to) = pairs
-            .into_iter()
-            .find(|(from, _)| rest.starts_with(from))
-            .or((!c.is_alphabetic() && c != '%')
-                .then(|| (&rest[..c.len_utf8()], &rest[..c.len_utf8()])))?;
-        format.push_str(to);
-        rest = &rest[from.len()..];
-    }
-    Some(format)
+/// The name and the arguments of the function with which a text begins, and the text after it.
+pub(super) fn call(text: &str) -> Option<(&str, Vec<&str>, &str)> {
+    let inner = text.strip_prefix("${").filter(|it| it.trim_start().starts_with("__"))?;
+    let (name, rest) = inner.split_at(inner.find(['(', '}'])?);
+    let (arguments, rest) = rest.strip_prefix('(').map_or(Some((Vec::new(), rest)), arguments)?;
+    Some((name.trim(), arguments, rest.trim_start().strip_prefix('}')?))
+        .filter(|it| !it.0.starts_with("__jm"))
 }
 
-impl Reader<'_, '_> {
-    fn function(&mut self, name: &str, arguments: &[Text]) -> Option<String> {
-        let given = |at: usize| arguments.get(at).filter(|it| !it.is_empty());
-        let fixed = |at: usize| given(at).and_then(Text::as_fixed).map(str::trim);
-        let whole = |at| {
-            given(at).map(|it| {
-                it.as_fixed().map_or(Some(format!("int({})", it.expression())), |it| {
-                    Some(it.trim().parse::<i64>().ok()?.to_string())
-                })
-            })?
-        };
-        Some(match name {
-            "__P" => self.test.environment(fixed(0)?, fixed(1)),
-            "__property" | "__env" => self.test.environment(fixed(0)?, fixed(2)),
-            "__threadNum" => "vu.id".to_owned(),
-            "__UUID" => "uuid()".to_owned(),
-            "__Random" if given(2).is_none() => format!("random_int({}, {})", whole(0)?, whole(1)?),
-            "__RandomString" if given(1).is_none() && given(2).is_none() => {
-                format!("random_string({})", whole(0)?)
-            }
-            "__counter" if fixed(0)?.eq_ignore_ascii_case("true") && given(1).is_none() => {
-                "(vu.iteration + 1)".to_owned()
-            }
-            "__time" if given(1).is_none() => match fixed(0) {
-                None => "now".to_owned(),
-                Some("/1000") => "(now / 1000)".to_owned(),
-                Some(java) => format!("time_format(now, {})", quoted(&time_format(java)?)),
-            },
-            "__urlencode" => format!("url_encode({})", given(0)?.expression()),
-            "__urldecode" => format!("url_decode({})", given(0)?.expression()),
-            "__base64Encode" if given(1).is_none() => format!("base64({})", given(0)?.expression()),
-            "__lowercase" if given(1).is_none() => {
-                format!("string({}).lower()", given(0)?.expression())
-            }
-            "__uppercase" if given(1).is_none() => {
-                format!("string({}).upper()", given(0)?.expression())
-            }
-            _ => return None,
-        })
-    }
-
-    fn nested(&mut self, mut rest: &str, place: &str, depth: usize) -> Text {
+impl Reader<'_, '_, '_> {
+    pub(super) fn nested(&mut self, mut rest: &str, element: &Element, depth: usize) -> Text {
         let mut text = Text::default();
-        while let Some((before, after)) = rest.split_once("${").filter(|_| depth < DEPTH_MAX) {
-            let Some(end) = outside(after, '}').or(after.find('}')) else { break };
-            let inner = &after[..end];
-            rest = &after[end + 1..];
-            if let Some(before) = before.strip_suffix('\\') {
-                text = text.and(before).and("${").and(inner).and("}");
-                continue;
+        while let Some(at) = rest.find(['\\', '$']).filter(|_| depth < DEPTH_MAX) {
+            text.push_str(&rest[..at]);
+            rest = &rest[at..];
+            if let Some((name, written, after)) = call(rest) {
+                let given: Vec<Text> =
+                    written.iter().map(|it| self.nested(it, element, depth + 1)).collect();
+                let known = self.function(name, &given, element);
+                text = text.and(known.unwrap_or_else(|| {
+                    let what = "is not translated; `CHANGE-ME` stands for its value";
+                    self.note(element, &format!("the function `{name}` {what}"));
+                    UNKNOWN.into()
+                }));
+                rest = after;
+            } else if let Some((name, after)) =
+                rest.strip_prefix("${").and_then(|it| it.split_once('}'))
+            {
+                text.push(Piece::Value(self.variable(name)));
+                rest = after;
+            } else {
+                let is_escape = rest.starts_with('\\') && rest[1..].starts_with(['\\', '$', ',']);
+                rest = &rest[usize::from(is_escape)..];
+                text.push_str(&rest[..1]);
+                rest = &rest[1..];
             }
-            text.push_str(before);
-            if !inner.starts_with("__") {
-                text.push(Piece::Value(variable(inner)));
-                continue;
-            }
-            let (name, mut list) = inner
-                .split_once('(')
-                .map_or((inner, ""), |(name, it)| (name, it.strip_suffix(')').unwrap_or(it)));
-            let mut arguments = Vec::new();
-            while !list.is_empty() {
-                let end = outside(list, ',').unwrap_or(list.len());
-                arguments.push(self.nested(&list[..end].replace("\\,", ","), place, depth + 1));
-                list = list.get(end + 1..).unwrap_or_default();
-            }
-            let known = self.function(name, &arguments);
-            if known.is_none() {
-                self.test.report.note(
-                    place,
-                    &format!(
-                        "the function `{name}` is not translated; `{UNKNOWN}` stands for its value"
-                    ),
-                );
-            }
-            text.push(known.map_or(Piece::Fixed(UNKNOWN.to_owned()), Piece::Value));
         }
         text.and(rest)
     }
 
-    pub(super) fn text(&mut self, written: &str, place: &str) -> Text {
-        self.nested(written, place, 0)
+    /// A backslash escapes only in a property that has a variable or a function.
+    pub(super) fn text(&mut self, written: &str, element: &Element) -> Text {
+        if !written.contains("${") {
+            return written.into();
+        }
+        let text = self.nested(written, element, 0);
+        if text.as_fixed().is_some() && !written.contains("${__") { written.into() } else { text }
     }
 
-    fn value_of(&self, text: &Text, depth: usize) -> Option<String> {
-        let piece = |piece: &Piece| match piece {
-            Piece::Fixed(fixed) => Some(fixed.clone()),
-            Piece::Value(expr) => match expr.strip_prefix("env.") {
-                Some(name) => self
-                    .test
-                    .env
-                    .iter()
-                    .find(|(known, _)| known == name)
-                    .map(|(_, default)| default.clone()),
-                None => self.value_of(
-                    self.test.variables.get(expr.strip_prefix(OPEN)?.strip_suffix(CLOSE)?)?,
-                    depth.checked_sub(1)?,
-                ),
-            },
+    pub(super) fn property(&mut self, element: &Element, name: &str) -> Text {
+        self.text(element.text(name), element)
+    }
+
+    fn value_within(&self, text: &Text, left: &mut usize) -> Option<String> {
+        let piece = |piece: &Piece| {
+            *left = left.checked_sub(1)?;
+            let expr = match piece {
+                Piece::Fixed(fixed) => return Some(fixed.clone()),
+                Piece::Value(expr) => expr,
+            };
+            if let Some(name) = expr.strip_prefix("env.") {
+                return self.test.env.iter().find(|it| it.0 == name).map(|it| it.1.clone());
+            }
+            let name = expr.strip_prefix(OPEN)?.strip_suffix(CLOSE)?;
+            let value = self.test.variables.get(name).filter(|_| !self.assigned.contains(name))?;
+            self.value_within(value, left)
         };
         text.pieces()
             .iter()
-            .take(DEPTH_MAX)
             .map(piece)
             .collect::<Option<String>>()
-            .filter(|it| !it.contains(UNKNOWN) && text.pieces().len() <= DEPTH_MAX)
+            .filter(|it| !it.contains(UNKNOWN))
     }
 
     /// The value of text whose variables are constants, or properties with defaults.
-    pub(super) fn constant(&mut self, written: &str, place: &str) -> Option<String> {
-        let text = self.text(written, place);
-        self.value_of(&text, DEPTH_MAX / 2)
+    pub(super) fn value_of(&self, text: &Text) -> Option<String> {
+        self.value_within(text, &mut 100)
     }
 
-    /// A property that is a whole number, and not negative.
-    pub(super) fn number(&mut self, element: &Element, property: &str) -> Option<u64> {
-        let value = self.constant(element.text(property), &element.place())?;
-        value.trim().split('.').next()?.parse::<u32>().ok().map(u64::from)
+    /// A property that must be known before the test runs.
+    pub(super) fn constant(&mut self, element: &Element, name: &str) -> Result<String, String> {
+        let text = self.property(element, name);
+        if text.expression().contains("env.") {
+            self.test.report.remark(&element.place(), "a property counts with its default");
+        }
+        self.value_of(&text).ok_or_else(|| format!("`{name}` is not known before the test runs"))
+    }
+
+    /// A property that is a whole number; 0 if it is empty.
+    pub(super) fn number(&mut self, element: &Element, name: &str) -> Result<i64, String> {
+        let value = self.constant(element, name)?;
+        let digits = value.trim().split('.').next().filter(|it| !it.is_empty()).unwrap_or("0");
+        digits.parse().map_err(|_kind| format!("`{name}` is not a number"))
+    }
+
+    /// Like [`Self::number`], for an amount. A negative one counts as 0.
+    pub(super) fn amount(&mut self, element: &Element, name: &str) -> Result<u64, String> {
+        self.number(element, name).map(|it| it.clamp(0, i32::MAX.into()).unsigned_abs())
+    }
+
+    /// An expression for a whole number. JMeter reads other text as 0.
+    pub(super) fn whole(&self, text: &Text) -> String {
+        if let Some(value) = self.value_of(text) {
+            return value.trim().parse::<i64>().unwrap_or(0).to_string();
+        }
+        match text.pieces() {
+            [Piece::Value(expr)]
+                if ["random_int(", "size(", "vu."].iter().any(|it| expr.starts_with(it)) =>
+            {
+                expr.clone()
+            }
+            _ => format!("({it}.matches(\"^-?[0-9]+$\") ? int({it}) : 0)", it = text.as_string()),
+        }
     }
 }

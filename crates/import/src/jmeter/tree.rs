@@ -1,5 +1,8 @@
 //! The XML of a plan as a tree. JMeter stores an element's children in the `hashTree` after it.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
 use quick_xml::events::Event;
 use quick_xml::{Reader, escape};
 
@@ -13,6 +16,10 @@ pub(super) struct Element {
     line: usize,
     properties: Vec<Element>,
     pub(super) children: Vec<Element>,
+    /// Set on a value that was read, and on an element or property that is accounted for as a whole.
+    is_read: Cell<bool>,
+    /// Set on an element that the test uses.
+    is_visited: Cell<bool>,
 }
 
 impl Element {
@@ -33,24 +40,70 @@ impl Element {
         self.kind().starts_with("HTTPSampler")
     }
 
+    pub(super) fn is_http_defaults(&self) -> bool {
+        let has_setting = self.properties.iter().any(|it| it.attribute("name").starts_with("HTTP"));
+        self.kind() == "ConfigTestElement"
+            && (self.attribute("guiclass").contains("Http") || has_setting)
+    }
+
+    pub(super) fn is_controller(&self) -> bool {
+        self.kind().ends_with("Controller")
+            || ["InterleaveControl", "RunTime"].contains(&self.kind())
+    }
+
+    /// Whether it is a controller or a sampler.
+    pub(super) fn is_step(&self) -> bool {
+        self.is_controller() || self.kind().contains("Sampler") || self.kind() == "TestAction"
+    }
+
     pub(super) fn is_disabled(&self) -> bool {
         self.attribute("enabled") == "false"
     }
 
-    /// Whether the subtree contains an enabled HTTP sampler.
-    pub(super) fn sends_http(&self) -> bool {
-        !self.is_disabled() && (self.is_http() || self.children.iter().any(Self::sends_http))
+    /// Whether it is a script without a statement.
+    pub(super) fn has_only_comments(&self) -> bool {
+        let is_comment = |line: &str| line.trim().is_empty() || line.trim().starts_with("//");
+        self.property("script").is_some_and(|it| it.text.lines().all(is_comment))
+            && self.text("filename").is_empty()
+    }
+
+    /// Whether a plan is from before JMeter 5.6, which made UTF-8 the default for bodies.
+    pub(super) fn is_before_utf8(&self) -> bool {
+        let parts =
+            self.attribute("jmeter").split(['.', ' ', '-']).map_while(|it| it.parse::<u32>().ok());
+        parts.take(2).collect::<Vec<_>>() < vec![5, 6]
+    }
+
+    /// Whether the subtree contains an enabled sampler that a test can have.
+    pub(super) fn sends(&self) -> bool {
+        let mut sends = false;
+        self.each_enabled(&mut |it| sends |= it.is_http() || it.kind() == "JDBCSampler");
+        sends
+    }
+
+    /// Visits itself and the elements below it, as far as they can run. A Module Controller can run
+    /// a fragment that is switched off.
+    pub(super) fn each_enabled<'e>(&'e self, visit: &mut dyn FnMut(&'e Self)) {
+        if !self.is_disabled() || self.kind() == "TestFragmentController" {
+            visit(self);
+            self.children.iter().for_each(|child| child.each_enabled(visit));
+        }
+    }
+
+    /// The name and the value of a property, in either of its forms.
+    fn entry(&self) -> (&str, &Self) {
+        let child = |tag: &str| self.properties.iter().find(|it| it.tag == tag);
+        child("name")
+            .zip(child("value"))
+            .map_or((self.attribute("name"), self), |(name, value)| (&name.text, value))
     }
 
     pub(super) fn property(&self, name: &str) -> Option<&Self> {
-        let child = |of: &'_ Self, tag: &str| of.properties.iter().position(|it| it.tag == tag);
-        self.properties.iter().find_map(|it| match child(it, "name").zip(child(it, "value")) {
-            Some((key, value)) => (it.properties[key].text == name).then(|| &it.properties[value]),
-            None => (it.attribute("name") == name).then_some(it),
-        })
+        self.properties.iter().map(Self::entry).find(|it| it.0 == name).map(|it| it.1)
     }
 
     pub(super) fn own_text(&self) -> &str {
+        self.is_read.set(self.is_read.get() || self.properties.is_empty());
         &self.text
     }
 
@@ -63,9 +116,14 @@ impl Element {
         self.text(name) == "true"
     }
 
+    /// The items of a collection.
+    pub(super) fn items(&self) -> impl Iterator<Item = &Self> {
+        self.properties.iter()
+    }
+
     /// The items of a property that is a collection.
     pub(super) fn list(&self, name: &str) -> impl Iterator<Item = &Self> + use<'_> {
-        self.property(name).into_iter().flat_map(|it| &it.properties)
+        self.property(name).into_iter().flat_map(Self::items)
     }
 
     /// Its arguments with their names.
@@ -73,12 +131,65 @@ impl Element {
         self.list("Arguments.arguments").map(|it| (it.text("Argument.name"), it))
     }
 
-    /// Visits the samplers that it is or contains.
-    pub(super) fn samplers(&self, visit: &mut dyn FnMut(&Self)) {
-        if self.kind().contains("Sampler") {
-            visit(self);
+    /// Marks it as used. Returns whether it was not yet.
+    pub(super) fn visit(&self) -> bool {
+        !self.is_visited.replace(true)
+    }
+
+    /// Accounts for its own properties.
+    pub(super) fn ignore_own(&self) {
+        self.is_read.set(true);
+    }
+
+    /// Accounts for its properties, and for those of the elements below it.
+    pub(super) fn ignore(&self) {
+        self.ignore_own();
+        self.children.iter().for_each(Self::ignore);
+    }
+
+    /// Visits the values of its properties with their names, unless `skips` says otherwise.
+    fn each_value<'e>(&'e self, skips: fn(&Self) -> bool, visit: &mut dyn FnMut(&'e str, &'e str)) {
+        for (name, value) in self.properties.iter().map(Self::entry).filter(|it| !skips(it.1)) {
+            if value.properties.is_empty() {
+                visit(name, &value.text);
+            }
+            value.each_value(skips, visit);
         }
-        self.children.iter().for_each(|child| child.samplers(visit));
+    }
+
+    /// The properties of a used element that nothing has read.
+    pub(super) fn unread(&self) -> Vec<(&str, &str)> {
+        let mut all = Vec::new();
+        if self.is_visited.get() && !self.is_read.get() {
+            self.each_value(|it| it.is_read.get(), &mut |name, value| all.push((name, value)));
+        }
+        all
+    }
+
+    /// The texts of its properties that have variables or functions.
+    pub(super) fn templates(&self) -> Vec<&str> {
+        let mut all = Vec::new();
+        self.each_value(|_| false, &mut |_, value| {
+            all.extend(value.contains("${").then_some(value))
+        });
+        all
+    }
+
+    /// The names of the variables that the subtree reads.
+    pub(super) fn mentioned(&self) -> BTreeSet<String> {
+        let mut all = BTreeSet::new();
+        self.each_enabled(&mut |element| {
+            element.each_value(|_| false, &mut |name, text| {
+                let starts = text.split("${").skip(1).chain(text.split("vars.get(").skip(1));
+                let names = starts.filter_map(|it| {
+                    it.trim_start_matches(['"', '\'']).split(['}', '"', '\'']).next()
+                });
+                all.extend(
+                    names.chain((name == "Scope.variable").then_some(text)).map(str::to_owned),
+                );
+            });
+        });
+        all
     }
 
     fn add(&mut self, mut inner: Self) {
@@ -135,11 +246,13 @@ pub(super) fn parse(text: &str) -> Result<Vec<Element>, String> {
                 match open.last_mut() {
                     Some(around) => around.add(closed),
                     None => {
-                        return Ok(closed
-                            .properties
-                            .into_iter()
-                            .flat_map(|tree| tree.properties)
-                            .collect());
+                        let all = closed.properties.into_iter().flat_map(|tree| tree.properties);
+                        // Each gets the version of JMeter, which the root has.
+                        let versioned = all.map(|mut it| {
+                            it.attributes.extend_from_slice(&closed.attributes);
+                            it
+                        });
+                        return Ok(versioned.collect());
                     }
                 }
                 continue;

@@ -3,15 +3,17 @@
 use oxc::ast::ast::Expression;
 
 use super::script::Script;
-use super::value::{Value, argument, compared, negated, pattern, same_type};
-use crate::text::{as_text, quoted};
+use super::value::{Value, argument, compared, pattern, same_type};
+use crate::text::{as_text, negated, quoted};
 
 /// Chai modifiers that change the subject of an assertion, which is not supported.
 const UNKNOWN: [&str; 5] = ["nested", "length", "lengthOf", "include", "contain"];
 
 /// Precondition without which an assertion throws, with or without `not`.
 fn premise(of: &Value, word: &str, is_negated: bool) -> Option<String> {
-    let Value::Json(_) = of else { return None };
+    if !matches!(of, Value::Json(_) | Value::Header(_)) && !of.is_variable() {
+        return None;
+    }
     match word {
         "above" | "gt" | "greaterThan" | "below" | "lt" | "lessThan" | "least" | "gte" | "most"
         | "lte" => of.is_of_type("number"),
@@ -58,6 +60,9 @@ impl Script<'_, '_> {
                 }
                 match (*words.last()?, first) {
                     ("eql" | "equal" | "eq" | "equals", Some(wanted)) => {
+                        // Without `deep`, no list equals another.
+                        let is_deep = words.contains(&"eql") || words.contains(&"deep");
+                        self.is_exact &= is_deep || !wanted.expr()?.starts_with('[');
                         compared(&of, "==", &wanted)?
                     }
                     ("above" | "gt" | "greaterThan", Some(limit)) => compared(&of, ">", &limit)?,
@@ -116,7 +121,7 @@ impl Script<'_, '_> {
                     ("status", Some(Value::Number(status))) => format!("(status == {status})"),
                     ("ok", None) => "(status == 200)".to_owned(),
                     ("success", None) => "(status in 200..299)".to_owned(),
-                    ("json", None) => "(json(\"$\") != null)".to_owned(),
+                    ("json", None) if !is_negated => "(json(\"$\") != null)".to_owned(),
                     ("header", Some(name)) if count == 1 => {
                         format!("(header({}) != null)", name.expr()?)
                     }

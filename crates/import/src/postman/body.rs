@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use super::{Reader, entries, text_of};
-use crate::data::Data;
 use crate::request::{Body, Part, Request, media_type};
 use crate::text::Text;
 
@@ -27,7 +26,7 @@ fn without_comments(mut rest: &str) -> String {
 
 impl Reader<'_, '_> {
     /// A field of `formdata`, which can have several files.
-    fn parts(&mut self, key: String, field: &Value) -> Vec<(String, Part)> {
+    fn parts(&mut self, key: &str, field: &Value) -> Vec<(String, Part)> {
         let Some((name, text)) = self.field(key, field) else { return Vec::new() };
         let kind = field["contentType"].as_str().filter(|it| !it.is_empty());
         if field["type"] != "file" {
@@ -62,17 +61,17 @@ impl Reader<'_, '_> {
                 let raw = text_of(&body["raw"]);
                 let raw = self
                     .text(&if kind.contains("json") { without_comments(&raw) } else { raw }.into());
-                self.test.set_raw_body(request, raw, default);
+                request.set_body(raw, default);
             }
             "urlencoded" => {
                 request.body = Body::Form(
                     entries(&body["urlencoded"])
-                        .filter_map(|(key, it)| self.field(key, it))
+                        .filter_map(|(key, it)| self.field(&key, it))
                         .collect(),
                 )
             }
             "formdata" => {
-                let parts = entries(&body["formdata"]).flat_map(|(key, it)| self.parts(key, it));
+                let parts = entries(&body["formdata"]).flat_map(|(key, it)| self.parts(&key, it));
                 request.body = Body::Multipart(parts.collect());
             }
             "file" => {
@@ -81,19 +80,27 @@ impl Reader<'_, '_> {
                 request.body = Body::File(self.test.copy_file(&self.place, &source));
             }
             "graphql" => {
-                let variables =
-                    Some(self.text(&body["graphql"]["variables"])).filter(|it| !it.is_empty());
-                let query = self.text(&body["graphql"]["query"].to_string().into());
-                let json = Text::from("{\"query\":")
-                    .and(query)
-                    .and(",\"variables\":")
-                    .and(variables.unwrap_or("{}".into()))
-                    .and("}");
-                request.body = Data::parse(&json).map_or(Body::Text(json), Body::Json);
-                request.remove_header("content-type");
-                request.headers.push(("content-type".to_owned(), "application/json".into()));
+                let given = &body["graphql"];
+                let member = |key: &str| match &given[key] {
+                    Value::Null => None,
+                    Value::String(json) if key == "variables" => {
+                        (!json.is_empty()).then(|| format!("\"{key}\":{json}"))
+                    }
+                    value => Some(format!("\"{key}\":{value}")),
+                };
+                let members =
+                    ["query", "operationName", "variables"].into_iter().filter_map(member);
+                let members: Vec<Text> = members.map(|it| self.text(&it.into())).collect();
+                request.set_body(
+                    Text::from("{").and(Text::joined(members, ",")).and("}"),
+                    "application/json",
+                );
             }
-            _ => {}
+            "" => {}
+            other => self
+                .test
+                .report
+                .note(&self.place, &format!("left out: a body of the mode `{other}`")),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Postman can define a name in several scopes, but a test has one variable for it. Uses where that
 //! matters are reported.
 
-use super::script::Script;
+use crate::model::Test;
 
 /// Later scopes shadow earlier ones. The last also reads the others.
 const SCOPES: [&str; 5] =
@@ -20,32 +20,40 @@ pub(super) enum Access {
 
 /// The scope that a script function accesses, if it performs this kind of access.
 pub(super) fn scope_of(function: &str, access: Access) -> Option<usize> {
-    let verb = match access {
-        Access::Get => "get",
-        Access::Set => "set",
-        Access::Unset => "unset",
+    let (verbs, old): (&[&str], _) = match access {
+        Access::Get => (&["get", "has"], "get"),
+        Access::Set => (&["set"], "set"),
+        Access::Unset => (&["unset"], "clear"),
     };
-    let (object, method) = function.rsplit_once('.')?;
-    match (object, method.strip_prefix(verb)?) {
-        ("postman", "GlobalVariable") => Some(GLOBAL),
-        ("postman", "EnvironmentVariable") => Some(ENVIRONMENT),
-        (_, "") => SCOPES.iter().position(|it| *it == object),
-        _ => None,
+    match function.rsplit_once('.')? {
+        ("postman", method) => match method.strip_prefix(old)? {
+            "GlobalVariable" => Some(GLOBAL),
+            "EnvironmentVariable" => Some(ENVIRONMENT),
+            _ => None,
+        },
+        (object, method) => SCOPES.iter().position(|it| *it == object && verbs.contains(&method)),
     }
 }
 
-impl Script<'_, '_> {
-    pub(super) fn note_access(&mut self, name: &str, access: Access, scope: usize) {
-        let scopes = self.test.scopes.entry(name.to_owned()).or_default();
+pub(super) fn note_accesses(test: &mut Test<'_>, place: &str, all: &[(String, Access, usize)]) {
+    for (name, access, scope) in all {
+        let scopes = test.scopes.entry(name.clone()).or_default();
         match access {
-            Access::Get if scope == LOCAL => return,
+            Access::Get if *scope == LOCAL => continue,
             Access::Get => {}
-            Access::Set => _ = scopes.insert(scope),
-            Access::Unset => _ = scopes.remove(&scope),
+            Access::Set => _ = scopes.insert(*scope),
+            Access::Unset => _ = test.removed.insert(name.clone()),
         }
-        if scopes.last().is_some_and(|visible| *visible != scope) {
-            let what = format!("`{name}` is used in several scopes, and the last value counts");
-            self.test.report.note(&self.request.place, &what);
+        if scopes.iter().any(|other| {
+            other > scope
+                || (other < scope
+                    && *access != Access::Set
+                    && (*access == Access::Unset || !scopes.contains(scope)))
+        }) {
+            let what = format!(
+                "`{name}` is used in several scopes, but the test has one variable for all"
+            );
+            test.report.note(place, &what);
         }
     }
 }

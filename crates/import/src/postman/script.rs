@@ -1,9 +1,9 @@
-//! Statements of Postman's scripts: tests become checks, and variables that are set become
-//! captures. A script is never run. A statement that does anything else is listed with its line.
+//! Statements of Postman's scripts as expressions: tests become checks, and variables that are set
+//! become captures. A statement runs only if those before it have not thrown, so what they need
+//! becomes a condition of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_plan::CaptureFrom;
 use oxc::allocator::Allocator;
 use oxc::ast::ast::{
     ArrowFunctionBody, AssignmentOperator, AssignmentTarget, BindingPattern, CallExpression,
@@ -12,201 +12,247 @@ use oxc::ast::ast::{
 use oxc::parser::{ParseOptions, Parser};
 use oxc::span::{GetSpan as _, SourceType};
 
-use super::scope::{Access, scope_of};
-use super::value::{Value, argument, negated};
-use crate::model::{Capture, Step, Test, each_step};
+use super::scope::{Access, note_accesses, scope_of};
+use super::value::{Value, argument};
+use crate::capture::{Capture, Check, Otherwise};
+use crate::model::Test;
 use crate::names::{is_jwt, is_secret};
 use crate::request::Request;
-use crate::text::{Text, quoted, variable};
+use crate::step::Step;
+use crate::text::{Text, bare, negated, quoted, reads, reads_status, variable, variables_in};
 
 /// Limits the parser's recursion on brackets and chains; see [`crate::STACK_BYTES`].
 const CODE_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of the conditions of one statement.
+const CONDITION_BYTES_MAX: usize = 600;
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Script<'s, 'o> {
     pub(super) test: &'s mut Test<'o>,
-    pub(super) request: &'s mut Request,
-    /// Steps before or after the request.
-    steps: &'s mut Vec<Step>,
+    pub(super) request: Request,
+    /// The variables that any script of the collection changes.
+    changed: &'s BTreeSet<String>,
+    /// Steps before the request.
+    steps: Vec<Step>,
     is_before: bool,
     /// The script's own variables; `None` for one whose value is not known.
     pub(super) bound: BTreeMap<String, Option<Value>>,
     /// The conditions of the `if`s around the statement.
     conditions: Vec<String>,
+    /// Conditions that nothing has thrown so far.
+    passed: Vec<String>,
+    /// The paths of JSON that the statement reads a member of.
+    pub(super) needs: Vec<String>,
+    pub(super) accesses: Vec<(String, Access, usize)>,
     /// The name of the enclosing `pm.test`.
     name: Option<String>,
     code: String,
-}
-
-fn reads_response(expr: &str) -> bool {
-    let code: String = expr.replace("\\\"", "").split('"').step_by(2).collect();
-    let code: String = code.split([crate::text::OPEN, crate::text::CLOSE]).step_by(2).collect();
-    code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .any(|word| ["json", "header", "status", "body", "latency"].contains(&word))
-}
-
-fn reads(expr: &str, name: &str) -> bool {
-    expr.contains(&variable(name)) || expr.contains(&variable(&format!("?{name}")))
-}
-
-pub(super) fn bare(expr: &str) -> &str {
-    let is_one = |inner: &&str| {
-        let mut depths = inner.chars().scan(0, |depth: &mut i32, c| {
-            *depth += i32::from(c == '(') - i32::from(c == ')');
-            Some(*depth)
-        });
-        depths.all(|depth| depth >= 0)
-    };
-    expr.strip_prefix('(').and_then(|it| it.strip_suffix(')')).filter(is_one).unwrap_or(expr)
+    /// Each statement by its place, with the reason if it is not translated.
+    results: Vec<(String, Result<(), String>)>,
+    /// Unset if it is not JavaScript.
+    pub(super) is_valid: bool,
+    /// Unset if the statement can give another result than in Postman.
+    pub(super) is_exact: bool,
+    /// Set within an assertion, where a value of an unexpected type fails in both tools.
+    pub(super) is_lenient: bool,
 }
 
 /// A check on the status replaces the default rule for failed statuses. Restores that rule if all
-/// such checks are conditional.
-pub(super) fn guard_status(request: &mut Request) {
-    let reads = request.checks.iter().filter(|(_, check)| check.contains("status"));
-    if reads.clone().next().is_some() && { reads }.all(|(_, check)| check.contains("||")) {
-        request.checks.push((None, "status < 400".to_owned()));
+/// such checks are conditional, and ends it if a `script` step tests the status.
+pub(super) fn guard_status(request: &mut Request, is_tested_later: bool) {
+    let mut reads = request.checks.iter().filter(|it| reads_status(&it.condition)).peekable();
+    if is_tested_later {
+        request.checks.push("status >= 100".to_owned().into());
+    } else if reads.peek().is_some()
+        && reads.all(|it| it.condition.starts_with("!(") && it.condition.contains("||"))
+    {
+        request.checks.push("status < 400".to_owned().into());
     }
 }
 
 impl<'s, 'o> Script<'s, 'o> {
     pub(super) fn new(
         test: &'s mut Test<'o>,
-        request: &'s mut Request,
-        steps: &'s mut Vec<Step>,
+        changed: &'s BTreeSet<String>,
+        request: Request,
         is_before: bool,
     ) -> Self {
         Self {
             test,
             request,
-            steps,
+            changed,
+            steps: Vec::new(),
             is_before,
             bound: BTreeMap::new(),
             conditions: Vec::new(),
+            passed: Vec::new(),
+            needs: Vec::new(),
+            accesses: Vec::new(),
             name: None,
             code: String::new(),
+            results: Vec::new(),
+            is_valid: true,
+            is_exact: true,
+            is_lenient: false,
         }
     }
 
-    pub(super) fn translate(mut self, code: &str) {
+    pub(super) fn translate(&mut self, code: &str) {
         let allocator = Allocator::default();
         let options =
             ParseOptions { allow_return_outside_function: true, ..ParseOptions::default() };
         let parsed = (code.len() <= CODE_BYTES_MAX).then(|| {
             Parser::new(&allocator, code, SourceType::cjs()).with_options(options).parse()
         });
-        code.clone_into(&mut self.code);
-        match parsed.filter(|parsed| !parsed.panicked) {
+        (self.code, self.bound, self.passed) = (code.to_owned(), BTreeMap::new(), Vec::new());
+        match parsed.filter(|parsed| !parsed.panicked && parsed.diagnostics.is_empty()) {
             Some(parsed) => self.statements(&parsed.program.body),
-            None => self.test.report.element(
-                &self.request.place,
-                Err("a script is too long, or no valid JavaScript".to_owned()),
-            ),
+            None => {
+                self.is_valid = false;
+                let why = "left out: a script that is too long, or not valid JavaScript".to_owned();
+                self.results.push((self.request.place.clone(), Err(why)));
+            }
+        }
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.results.iter().all(|(_, result)| result.is_ok())
+    }
+
+    /// Lists what is not translated. Returns the request, and the steps before it.
+    pub(super) fn finish(self) -> (Request, Vec<Step>) {
+        note_accesses(self.test, &self.request.place, &self.accesses);
+        self.results
+            .into_iter()
+            .for_each(|(place, result)| self.test.report.element(&place, result));
+        (self.request, self.steps)
+    }
+
+    /// Whether an expression is a variable that always holds text.
+    pub(super) fn is_text(&self, expr: &str) -> bool {
+        variables_in(expr).next().is_some_and(|name| {
+            self.test.variables.contains_key(&name)
+                && !self.changed.contains(&name)
+                && expr.starts_with(crate::text::OPEN)
+        })
+    }
+
+    /// A condition that holds, or that the `if`s around it do not.
+    fn within_ifs(&self, condition: &str) -> String {
+        let unless: Vec<String> = self.conditions.iter().map(|it| negated(it)).collect();
+        match unless.is_empty() {
+            true => condition.to_owned(),
+            false => format!("({} || {condition})", unless.join(" || ")),
         }
     }
 
     fn check(&mut self, name: Option<&str>, condition: &str) -> Option<()> {
-        let unless =
-            self.conditions.iter().map(|it| format!("{} || ", negated(it))).collect::<String>();
-        let check = if unless.is_empty() {
-            bare(condition).to_owned()
-        } else {
-            format!("{unless}{condition}")
-        };
-        // Checks run before the captures of their request, and before the steps after it.
-        let mut is_early = self.request.captures.iter().any(|it| reads(&check, &it.name));
-        each_step(self.steps, &mut |step| {
-            step.assigned(&mut |name| is_early |= reads(&check, name))
-        });
-        (!self.is_before && !is_early).then(|| {
-            self.request.checks.push((name.or(self.name.as_deref()).map(str::to_owned), check))
-        })
+        let condition = bare(&self.within_ifs(condition)).to_owned();
+        let is_late = self.request.captures.iter().any(|it| reads(&condition, &it.name));
+        let name = name.or(self.name.as_deref()).map(str::to_owned);
+        (!self.is_before).then(|| self.request.checks.push(Check { name, condition, is_late }))
     }
 
-    fn set(&mut self, name: &str, value: &Value) -> Option<()> {
-        let from = match value {
-            Value::Json(path) => Some(CaptureFrom::Json(path.clone())),
-            Value::Header(header) => Some(CaptureFrom::Header(header.clone())),
-            Value::Other(expr) if expr == "body" => Some(CaptureFrom::Body),
-            _ => None,
-        };
-        if let Some(from) = from.filter(|_| !self.is_before) {
-            let default = (!self.conditions.is_empty()).then(String::new);
-            if default.is_some() {
-                let what = format!(
-                    "`{name}` is captured whatever its `if` says, and is empty if the response lacks it"
-                );
-                self.test.report.note(&self.request.place, &what);
+    /// Notes a condition without which the script throws.
+    fn assume(&mut self, condition: &str) {
+        let condition = self.within_ifs(condition);
+        if !self.passed.contains(&condition) {
+            self.passed.push(condition);
+        }
+    }
+
+    /// Adds checks for what the statement has needed so far.
+    fn check_needs(&mut self) -> Option<()> {
+        for path in std::mem::take(&mut self.needs) {
+            let condition = format!("json({}) != null", quoted(&path));
+            if !self.passed.contains(&condition)
+                && !self.passed.contains(&self.within_ifs(&condition))
+            {
+                let own = if path == "$" { "is JSON".to_owned() } else { format!("has {path}") };
+                self.check(Some(&self.name.clone().unwrap_or(own)), &condition)?;
+                self.assume(&condition);
             }
-            // A capture would run before the steps of earlier statements.
-            let mut waits = false;
-            each_step(self.steps, &mut |step| {
-                step.assigned(&mut |it| waits |= it == name);
-                step.expressions(&mut |it| waits |= reads(it, name));
-            });
-            let into = if waits { format!("new {name} ") } else { name.to_owned() };
-            self.request.captures.push(Capture { default, ..Capture::new(&into, from).ok()? });
-            self.steps.extend(waits.then(|| Step::Set(name.to_owned(), variable(&into))));
-            self.forget(name);
-            self.bound.insert(format!("?{name}"), Some(value.clone()));
-            return Some(());
         }
-        let expr =
-            match value.fixed().filter(|it| !it.is_empty() && (is_secret(name) || is_jwt(it))) {
-                Some(secret) => self.test.secret(name, Some(secret)),
-                None => bare(&value.expr()?).to_owned(),
-            };
-        self.add_set(name, expr)
-    }
-
-    /// Invalidates the bindings that were read from a variable, because it changes.
-    fn forget(&mut self, name: &str) {
-        self.bound.remove(&format!("?{name}"));
-        for value in self.bound.values_mut() {
-            value.take_if(|it| it.expr().is_some_and(|expr| reads(&expr, name)));
-        }
-    }
-
-    fn add_set(&mut self, name: &str, expr: String) -> Option<()> {
-        if self.conditions.iter().chain([&expr]).any(|it| reads_response(it)) {
-            return None;
-        }
-        self.forget(name);
-        let set = Step::Set(name.to_owned(), expr);
-        self.steps.push(if self.conditions.is_empty() {
-            set
-        } else {
-            Step::If(bare(&self.conditions.join(" && ")).to_owned(), vec![set])
-        });
         Some(())
     }
 
-    /// Binds a script variable. One that is random or set conditionally needs a test variable.
+    fn set(&mut self, name: &str, value: &Value) -> Option<()> {
+        let expr = match value.fixed() {
+            // Postman resolves it each time that the variable is sent.
+            Some(fixed) if fixed.contains("{{") && fixed != self.test.without_value(name) => {
+                return None;
+            }
+            Some(fixed)
+                if !fixed.is_empty()
+                    && !fixed.contains("{{")
+                    && (is_secret(name) || is_jwt(fixed)) =>
+            {
+                self.test.secret(name, Some(fixed))
+            }
+            _ => bare(&value.expr()?).to_owned(),
+        };
+        self.check_needs()?;
+        // An expression that reads JSON has no value if the body is none.
+        let is_implied = |it: &&String| *it == "json(\"$\") != null" && expr.starts_with("json(");
+        let guards: Vec<&String> =
+            self.passed.iter().filter(|it| !is_implied(it)).chain(&self.conditions).collect();
+        let guard = guards.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(" && ");
+        let is_set = self.request.captures.iter().any(|it| it.name == name);
+        let is_read_late =
+            self.request.checks.iter().any(|it| it.is_late && reads(&it.condition, name));
+        self.is_exact &=
+            guard.len() < CONDITION_BYTES_MAX && !is_read_late && !is_set && !reads(&guard, name);
+        // What was read from the variable is outdated.
+        for value in self.bound.values_mut() {
+            value.take_if(|it| it.expr().is_some_and(|expr| reads(&expr, name)));
+        }
+        match (self.is_before, guard.is_empty()) {
+            (true, true) => self.steps.push(Step::Set(name.to_owned(), expr)),
+            (true, false) => {
+                self.steps.push(Step::If(guard, vec![Step::Set(name.to_owned(), expr)]))
+            }
+            (false, is_certain) => {
+                let expr = if is_certain {
+                    expr
+                } else {
+                    format!("{guard} ? {expr} : {}", variable(name))
+                };
+                Capture::value(name, expr, Otherwise::Keep).add_to(&mut self.request.captures);
+            }
+        }
+        Some(())
+    }
+
+    /// Binds a script variable. One that is random, or set in an `if`, needs a variable of the test.
     fn bind(&mut self, name: &str, mut value: Option<Value>) -> Option<()> {
-        let expr = value.as_ref().and_then(Value::expr);
-        let is_random = expr.as_ref().is_some_and(|it| {
+        let is_random = value.as_ref().and_then(Value::expr).is_some_and(|it| {
             ["fake(", "uuid(", "random_", "pick(", "now"].iter().any(|call| it.contains(call))
         });
+        let own = format!("{name}\n");
         let earlier = self
             .bound
             .get(name)
             .cloned()
             .flatten()
-            .and_then(|it| it.expr())
-            .filter(|_| !self.conditions.is_empty());
-        if let Some(expr) =
-            expr.filter(|it| (is_random || earlier.is_some()) && !reads_response(it))
-        {
-            let own = format!("{name} ");
-            let chosen = earlier.map_or(expr.clone(), |earlier| {
-                format!("{} ? {expr} : {earlier}", self.conditions.join(" && "))
-            });
+            .filter(|_| self.is_before && !self.conditions.is_empty());
+        if let Some((earlier, new)) = earlier.zip(value.clone()) {
             let conditions = std::mem::take(&mut self.conditions);
-            value = self.add_set(&own, bare(&chosen).to_owned()).map(|()| match value {
-                Some(Value::Number(_)) => Value::Number(variable(&own)),
+            let kept = self.set(&own, &earlier);
+            self.conditions = conditions;
+            let chosen =
+                kept.and_then(|()| self.set(&own, &new)).map(|()| Value::Other(variable(&own)));
+            self.bound.insert(name.to_owned(), chosen.clone());
+            return chosen.map(drop);
+        }
+        if is_random && let Some(random) = value {
+            value = self.set(&own, &random).map(|()| match random {
+                Value::Number(_) => Value::Number(variable(&own)),
                 _ => Value::Text(Text::value(variable(&own))),
             });
-            self.conditions = conditions;
         }
+        // After the `if` or the test, its value would depend on the course.
+        let is_certain = self.conditions.is_empty() && self.name.is_none();
+        value.take_if(|_| self.bound.contains_key(name) && !is_certain);
         self.bound.insert(name.to_owned(), value.clone());
         value.map(drop)
     }
@@ -222,22 +268,34 @@ impl<'s, 'o> Script<'s, 'o> {
                 _ => None,
             })
         };
-        Some((property("key")?.fixed()?.to_owned(), property("value")?.text()?))
+        let (name, value) = (property("key")?, property("value")?.text()?);
+        let resolved =
+            |it: &str| super::template::template(it, &self.request.place, &mut self.test.report);
+        Some((name.fixed()?.to_owned(), value.map_fixed(resolved)))
     }
 
     fn act(&mut self, name: &str, call: &CallExpression<'_>) -> Option<()> {
         let changes_request = self.is_before && self.conditions.is_empty();
         match name {
             _ if let Some(scope) = scope_of(name, Access::Set) => {
-                let (variable, value) = (self.argument(call, 0)?, self.argument(call, 1)?);
+                let (variable, mut value) = (self.argument(call, 0)?, self.argument(call, 1)?);
                 let variable = variable.fixed()?;
-                self.note_access(variable, Access::Set, scope);
+                self.accesses.push((variable.to_owned(), Access::Set, scope));
+                if name.starts_with("postman.") && !matches!(value, Value::Text(_)) {
+                    let expr = value.expr()?;
+                    value = Value::Other(format!(
+                        "json_encode({expr}).matches(\"^(-?[1-9][0-9]*|true|false)$\") ? string({expr}) : {expr}"
+                    ));
+                }
                 self.set(variable, &value)
             }
             _ if let Some(scope) = scope_of(name, Access::Unset) => {
                 let name = self.argument(call, 0)?;
-                self.note_access(name.fixed()?, Access::Unset, scope);
-                self.add_set(name.fixed()?, quoted(""))
+                self.accesses.push((name.fixed()?.to_owned(), Access::Unset, scope));
+                self.set(
+                    name.fixed()?,
+                    &Value::Text(self.test.without_value(name.fixed()?).as_str().into()),
+                )
             }
             "pm.request.headers.remove" if changes_request => {
                 let name = self.argument(call, 0)?;
@@ -263,8 +321,15 @@ impl<'s, 'o> Script<'s, 'o> {
             return self.act(&name, call);
         }
         let Expression::AssignmentExpression(assignment) = expression else {
-            let condition = self.assertion(expression)?;
-            return self.check(None, &condition);
+            self.is_lenient = true;
+            let condition = self.assertion(expression);
+            self.is_lenient = false;
+            let condition = condition?;
+            // The condition fails by itself where a member cannot be read.
+            self.needs.clear();
+            self.check(None, &condition)?;
+            self.assume(&condition);
+            return Some(());
         };
         let value = self
             .value(&assignment.right)
@@ -275,6 +340,8 @@ impl<'s, 'o> Script<'s, 'o> {
             }
             AssignmentTarget::ComputedMemberExpression(it) if it.object.is_specific_id("tests") => {
                 let (name, condition) = (self.value(&it.expression)?, value?.truth()?);
+                self.check_needs()?;
+                self.is_exact &= !self.bound.contains_key(&format!("tests[{}]", name.fixed()?));
                 self.bound.insert(
                     format!("tests[{}]", name.fixed()?),
                     Some(Value::Truth(condition.clone())),
@@ -293,6 +360,7 @@ impl<'s, 'o> Script<'s, 'o> {
             Statement::EmptyStatement(_) => {}
             Statement::IfStatement(it) => {
                 let condition = self.value(&it.test)?.truth()?;
+                self.check_needs().filter(|()| self.is_exact)?;
                 let otherwise = negated(&condition);
                 for (condition, branch) in
                     [(condition, Some(&it.consequent)), (otherwise, it.alternate.as_ref())]
@@ -306,10 +374,13 @@ impl<'s, 'o> Script<'s, 'o> {
                 let Expression::CallExpression(call) = &it.expression else { return None };
                 let Value::Builtin(callee) = self.value(&call.callee)? else { return None };
                 if callee.starts_with("console.") {
-                    return Some(());
+                    // Its arguments can throw.
+                    (0..call.arguments.len()).for_each(|at| drop(self.argument(call, at)));
+                    return self.check_needs();
                 }
                 let name = self.argument(call, 0).filter(|_| callee == "pm.test")?;
                 let outer = self.name.replace(name.fixed().unwrap_or("test").to_owned());
+                let (passed, bound) = (self.passed.len(), self.bound.clone());
                 let done = match argument(call, 1) {
                     Some(Expression::FunctionExpression(it)) => {
                         it.body.as_ref().map(|body| self.statements(&body.statements))
@@ -322,11 +393,19 @@ impl<'s, 'o> Script<'s, 'o> {
                         body => body
                             .as_expression()
                             .and_then(|it| self.expression(it))
-                            .inspect(|()| self.test.report.elements.add(true)),
+                            .and_then(|()| self.check_needs())
+                            .filter(|()| self.is_exact),
                     },
                     _ => None,
                 };
                 self.name = outer;
+                self.passed.truncate(passed);
+                // Its declarations end with it, and its assignments may not have run.
+                let kept = |(name, value): (String, Option<Value>)| {
+                    let is_same = self.bound.get(&name) == Some(&value);
+                    (name, value.filter(|_| is_same))
+                };
+                self.bound = bound.into_iter().map(kept).collect();
                 return done;
             }
             _ => return None,
@@ -358,9 +437,11 @@ impl<'s, 'o> Script<'s, 'o> {
 
     fn statements(&mut self, statements: &[Statement<'_>]) {
         for statement in statements {
+            (self.is_exact, self.needs) = (true, Vec::new());
             if self.inner(statement).is_some() {
                 continue;
             }
+            (self.is_exact, self.needs) = (true, Vec::new());
             let kind = if self.is_before { "pre-request" } else { "test" };
             let before = self
                 .code
@@ -368,10 +449,12 @@ impl<'s, 'o> Script<'s, 'o> {
                 .unwrap_or_default();
             let place =
                 format!("{}, line {}", self.request.place, before.matches('\n').count() + 1);
-            let result = self
-                .statement(statement)
-                .ok_or_else(|| format!("a statement of a {kind} script is not translated"));
-            self.test.report.element(&place, result);
+            let result = match self.statement(statement).and_then(|()| self.check_needs()) {
+                Some(()) if self.is_exact => Ok(()),
+                Some(()) => Err(format!("a statement of a {kind} script can give another result")),
+                None => Err(format!("a statement of a {kind} script is not translated")),
+            };
+            self.results.push((place, result));
         }
     }
 }

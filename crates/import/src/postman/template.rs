@@ -1,5 +1,9 @@
 //! Text with Postman's `{{variables}}`.
 
+use std::sync::LazyLock;
+
+use regex::Regex;
+
 use crate::report::Report;
 use crate::text::{Piece, Text, variable};
 
@@ -26,7 +30,13 @@ fn dynamic(name: &str) -> Option<String> {
         "$randomStreetAddress" => "street",
         "$randomCity" => "city",
         "$randomCountry" => "country",
-        "$randomWord" | "$randomLoremWord" => "word",
+        "$randomWord" | "$randomLoremWord" | "$randomNoun" | "$randomVerb" | "$randomAdjective" => {
+            "word"
+        }
+        "$randomLoremParagraph"
+        | "$randomLoremText"
+        | "$randomLoremSentences"
+        | "$randomPhrase" => "sentence",
         "$randomLoremSentence" | "$randomWords" | "$randomLoremWords" => "sentence",
         _ => return None,
     };
@@ -58,4 +68,12 @@ pub(super) fn template(mut rest: &str, place: &str, report: &mut Report) -> Text
         text.push(Piece::Value(known.unwrap_or_else(|| variable(name))));
     }
     text.and(rest)
+}
+
+/// The variables whose name has a variable, such as `{{a{{index}}}}`, each with that name.
+pub(super) fn nested(text: &str) -> Vec<(&str, &str)> {
+    static NESTED: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r#"\{\{((?:[^{}"]*\{\{[^{}]+\}\})+[^{}"]*)\}\}"#).ok());
+    let all = NESTED.iter().flat_map(|it| it.captures_iter(text));
+    all.map(|found| found.extract()).map(|(whole, [name])| (whole, name)).collect()
 }

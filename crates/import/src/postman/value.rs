@@ -5,10 +5,10 @@ use oxc::ast::ast::{
 };
 
 use super::scope::{Access, scope_of};
-use super::script::{Script, bare};
+use super::script::Script;
 use super::template::template;
 use crate::data::member_path;
-use crate::text::{Piece, Text, as_text, quoted, variable};
+use crate::text::{Piece, Text, as_text, negated, quoted, variable};
 
 /// Maximum length of an expression after inlining the script's variables.
 const EXPR_BYTES_MAX: usize = 2_000;
@@ -85,16 +85,14 @@ impl Value {
         Some(format!("json_encode({}).matches({})", self.expr()?, quoted(pattern)))
     }
 
-    fn is_variable(&self) -> bool {
+    pub(super) fn is_variable(&self) -> bool {
         matches!(self, Self::Other(expr) if expr.starts_with(crate::text::OPEN))
     }
 
-    /// A condition that it is `null` or `undefined`. A variable without a value is empty.
+    /// A condition that it is `null` or `undefined`.
     pub(super) fn is_nullish(&self) -> Option<String> {
         let expr = self.expr()?;
-        Some(if self.is_variable() {
-            format!("({} == \"\")", as_text(&expr))
-        } else if let Some((_, exists)) = self.holder().filter(|it| it.0 != "$") {
+        Some(if let Some((_, exists)) = self.holder().filter(|it| it.0 != "$") {
             // Fails if the parent is missing, where JavaScript throws.
             format!("(!{exists} || {expr} == null)")
         } else {
@@ -142,7 +140,7 @@ pub(super) fn pattern(expression: &Expression<'_>) -> Option<String> {
         literal.regex.flags.to_string().chars().filter(|flag| "ims".contains(*flag)).collect();
     let pattern = literal.regex.pattern.text.replace("\\/", "/");
     let pattern = if flags.is_empty() { pattern } else { format!("(?{flags}){pattern}") };
-    crate::model::Capture::new("", hyperscale_plan::CaptureFrom::Regex(pattern.clone()))
+    crate::capture::Capture::new("", hyperscale_plan::CaptureFrom::Regex(pattern.clone()))
         .ok()
         .map(|_| pattern)
 }
@@ -159,21 +157,49 @@ impl Script<'_, '_> {
         self.value(argument(call, at)?)
     }
 
+    fn parsed_body(&mut self) -> Value {
+        self.needs.push("$".to_owned());
+        Value::Json("$".to_owned())
+    }
+
+    /// The text that JavaScript makes of a value. Only a script can tell that for one of any type.
+    fn as_text(&mut self, value: &Value) -> Option<Text> {
+        let is_known = match value {
+            Value::Other(expr) => expr == "body" || self.is_text(expr),
+            other => matches!(other, Value::Text(_) | Value::Number(_) | Value::Truth(_)),
+        };
+        self.is_exact &= is_known || self.is_lenient;
+        value.text()
+    }
+
+    /// A member, which needs its object to exist.
+    fn member(&mut self, of: Value, name: &str) -> Option<Value> {
+        if let Value::Json(path) = &of {
+            self.needs.push(path.clone());
+        }
+        self.is_exact &= name != "length" || self.is_lenient;
+        of.member(name)
+    }
+
     fn builtin_call(&mut self, name: &str, call: &CallExpression<'_>) -> Option<Value> {
         let first = self.argument(call, 0);
         Some(match name {
             _ if let Some(scope) = scope_of(name, Access::Get) => {
-                self.note_access(first.as_ref()?.fixed()?, Access::Get, scope);
-                let name = format!("?{}", first?.fixed()?);
-                // What this script has just captured is still in the response.
-                self.bound.get(&name).cloned().flatten().unwrap_or(Value::Other(variable(&name)))
+                let first = first?;
+                self.accesses.push((first.fixed()?.to_owned(), Access::Get, scope));
+                let value = variable(&format!("?{}", first.fixed()?));
+                match name.ends_with("has") {
+                    true => Value::Truth(format!("({value} != null)")),
+                    false => Value::Other(value),
+                }
             }
-            "pm.response.json" => Value::Json("$".to_owned()),
+            "pm.response.json" => self.parsed_body(),
             "pm.response.text" => Value::Other("body".to_owned()),
-            "JSON.parse" if first == Some(Value::Other("body".to_owned())) => {
-                Value::Json("$".to_owned())
-            }
-            "JSON.stringify" => {
+            "JSON.parse" if first == Some(Value::Other("body".to_owned())) => self.parsed_body(),
+            "JSON.stringify"
+                if call.arguments.len() == 1
+                    && !matches!(first, Some(Value::Json(_) | Value::Other(_))) =>
+            {
                 Value::Text(Text::value(format!("json_encode({})", first?.expr()?)))
             }
             "pm.response.headers.get" | "postman.getResponseHeader" => {
@@ -186,10 +212,14 @@ impl Script<'_, '_> {
             "require" if first.as_ref()?.fixed()? == "postman-collection" => {
                 Value::Builtin("collection".to_owned())
             }
-            "parseInt" => Value::Number(format!("int({})", first?.expr()?)),
-            "parseFloat" | "Number" => Value::Number(format!("double({})", first?.expr()?)),
-            "String" => Value::Text(first?.text()?),
-            "btoa" => Value::Text(Text::value(format!("base64({})", first?.expr()?))),
+            "parseInt" if self.is_lenient => Value::Number(format!("int({})", first?.expr()?)),
+            "parseFloat" | "Number" if self.is_lenient => {
+                Value::Number(format!("double({})", first?.expr()?))
+            }
+            "String" => Value::Text(self.as_text(&first?)?),
+            "btoa" => {
+                Value::Text(Text::value(format!("base64({})", self.as_text(&first?)?.as_string())))
+            }
             "Date.now" => Value::Number("now".to_owned()),
             "Array.isArray" => Value::Truth(first?.is_of_type("array")?),
             "Number.isInteger" => Value::Truth(first?.is_of_type("integer")?),
@@ -212,6 +242,10 @@ impl Script<'_, '_> {
         }
         let of = self.value(&method.object)?;
         let (expr, text) = (of.expr()?, as_text(&of.expr()?));
+        match &of {
+            Value::Json(path) if name == "hasOwnProperty" => self.needs.push(path.clone()),
+            _ => drop(self.as_text(&of)),
+        }
         let mut given = |at| self.argument(call, at)?.expr();
         Some(match name {
             "hasOwnProperty" => Value::Truth(format!("({} in {expr})", given(0)?)),
@@ -240,12 +274,14 @@ impl Script<'_, '_> {
         })
     }
 
-    fn binary(left: &Value, operator: BinaryOperator, right: &Value) -> Option<Value> {
+    fn binary(&mut self, left: &Value, operator: BinaryOperator, right: &Value) -> Option<Value> {
         let are_numbers = matches!((left, right), (Value::Number(_), Value::Number(_)));
         let has_text = matches!(left, Value::Text(_)) || matches!(right, Value::Text(_));
         let (a, b, sign) = (left.expr()?, right.expr()?, operator.as_str());
         Some(match operator {
-            BinaryOperator::Addition if has_text => Value::Text(left.text()?.and(right.text()?)),
+            BinaryOperator::Addition if has_text => {
+                Value::Text(self.as_text(left)?.and(self.as_text(right)?))
+            }
             BinaryOperator::Addition
             | BinaryOperator::Subtraction
             | BinaryOperator::Multiplication
@@ -287,7 +323,8 @@ impl Script<'_, '_> {
                 for (at, fixed) in it.quasis.iter().enumerate() {
                     text.push_str(fixed.value.cooked.as_ref()?.as_str());
                     if let Some(inner) = it.expressions.get(at) {
-                        text = text.and(self.value(inner)?.text()?);
+                        let inner = self.value(inner)?;
+                        text = text.and(self.as_text(&inner)?);
                     }
                 }
                 Value::Text(text)
@@ -307,17 +344,19 @@ impl Script<'_, '_> {
                 name => Value::Builtin(name.to_owned()),
             },
             Expression::StaticMemberExpression(it) => {
-                self.value(&it.object)?.member(it.property.name.as_str())?
+                let of = self.value(&it.object)?;
+                self.member(of, it.property.name.as_str())?
             }
             Expression::ComputedMemberExpression(it) => {
                 match (self.value(&it.object)?, self.value(&it.expression)?) {
                     (Value::Json(path), Value::Number(at)) if crate::names::is_number(&at) => {
+                        self.needs.push(path.clone());
                         Value::Json(format!("{path}[{at}]"))
                     }
                     (Value::Builtin(tests), name) if tests == "tests" => {
                         self.bound.get(&format!("tests[{}]", name.fixed()?))?.clone()?
                     }
-                    (of, name) => of.member(name.fixed()?)?,
+                    (of, name) => self.member(of, name.fixed()?)?,
                 }
             }
             Expression::CallExpression(it) => self.call(it)?,
@@ -326,21 +365,23 @@ impl Script<'_, '_> {
             }
             Expression::BinaryExpression(it) => {
                 let (left, right) = (self.value(&it.left)?, self.value(&it.right)?);
-                Self::binary(&left, it.operator, &right)?
+                self.binary(&left, it.operator, &right)?
             }
             Expression::LogicalExpression(it) => match (self.value(&it.left)?, &it.right) {
-                // `json || {}` only guards against JavaScript errors.
                 (json @ Value::Json(_), Expression::ObjectExpression(empty))
                     if empty.properties.is_empty() =>
                 {
+                    self.is_exact = false;
                     json
                 }
                 (Value::Truth(left), right) if it.operator != LogicalOperator::Coalesce => {
-                    Value::Truth(format!(
-                        "({left} {} {})",
-                        it.operator.as_str(),
-                        self.value(right)?.truth()?
-                    ))
+                    let known = self.needs.len();
+                    let right = self.value(right)?;
+                    // The right side may not run, and gives its own value.
+                    self.is_exact &= self.needs[known..].iter().all(|it| it == "$")
+                        && matches!(right, Value::Truth(_));
+                    self.needs.truncate(known);
+                    Value::Truth(format!("({left} {} {})", it.operator.as_str(), right.truth()?))
                 }
                 _ => return None,
             },
@@ -349,8 +390,7 @@ impl Script<'_, '_> {
     }
 }
 
-/// A comparison. A variable of Postman may hold a number as text, so it is compared as text, or as
-/// a number.
+/// A comparison. A variable can hold any type, so it is compared as JSON.
 pub(super) fn compared(left: &Value, sign: &str, right: &Value) -> Option<String> {
     // `null` in a test file covers both `null` and `undefined`.
     if let (of, none @ (Value::Null | Value::Undefined))
@@ -367,7 +407,9 @@ pub(super) fn compared(left: &Value, sign: &str, right: &Value) -> Option<String
     let side = |it: &Value| match it {
         Value::Number(expr) if sign.contains(['<', '>']) => Some(expr.clone()),
         _ if sign.contains(['<', '>']) => Some(format!("double({})", it.expr()?)),
-        _ if left.is_variable() || right.is_variable() => Some(as_text(&it.expr()?)),
+        _ if left.is_variable() || right.is_variable() => {
+            Some(format!("json_encode({})", it.expr()?))
+        }
         _ => it.expr(),
     };
     Some(format!("({} {sign} {})", side(left)?, side(right)?))
@@ -386,12 +428,4 @@ pub(super) fn same_type(of: &Value, wanted: &Value) -> Option<String> {
     };
     let other = (is_text != is_number).then_some(if is_text { "number" } else { "string" })?;
     Some(format!("!{}", of.is_of_type(other)?))
-}
-
-/// The opposite of a condition, without a double negation.
-pub(super) fn negated(condition: &str) -> String {
-    match bare(condition).strip_prefix('!') {
-        Some(inner) if bare(inner).len() < inner.len() => inner.to_owned(),
-        _ => format!("!({})", bare(condition)),
-    }
 }

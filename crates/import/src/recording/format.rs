@@ -74,6 +74,12 @@ pub(crate) struct Entry<'a> {
     pub(crate) response: Received<'a>,
     #[serde(default, rename = "_resourceType")]
     pub(crate) resource_type: NullableStr<'a>,
+    /// Chrome names the cache that had the response.
+    #[serde(default, rename = "_fromCache")]
+    from_cache: serde_json::Value,
+    /// Safari says where the response came from.
+    #[serde(default, rename = "_fetchType")]
+    fetch_type: NullableStr<'a>,
     #[serde(default, rename = "_webSocketMessages", deserialize_with = "or_default")]
     pub(crate) messages: Vec<Message<'a>>,
 }
@@ -107,6 +113,8 @@ pub(crate) struct Received<'a> {
     #[serde(deserialize_with = "or_default")]
     pub(crate) headers: Vec<Pair<'a>>,
     #[serde(deserialize_with = "or_default")]
+    cookies: Vec<Pair<'a>>,
+    #[serde(deserialize_with = "or_default")]
     pub(crate) content: Content<'a>,
     #[serde(rename = "redirectURL")]
     pub(crate) redirect_url: NullableStr<'a>,
@@ -138,6 +146,37 @@ fn named<'h>(headers: &'h [Pair<'_>], name: &str) -> Option<&'h str> {
         .map(|header| &*header.value)
 }
 
+impl Entry<'_> {
+    /// Whether the browser has answered it without the server.
+    pub(crate) fn is_cached(&self) -> bool {
+        self.from_cache.is_string() || self.from_cache == true || self.fetch_type.ends_with("Cache")
+    }
+
+    /// What the browser wanted: `document` for a page. Only Chrome has a field for it.
+    pub(crate) fn purpose(&self) -> &str {
+        let accept = self.request.header("accept");
+        match self.request.header("sec-fetch-dest") {
+            Some("iframe" | "frame") => "frame",
+            _ if !self.resource_type.is_empty() => &self.resource_type,
+            Some("empty") => "fetch",
+            Some("style") => "stylesheet",
+            Some(other) => other,
+            None if accept.is_some_and(|it| it.starts_with("text/html"))
+                && self.request.header("x-requested-with").is_none() =>
+            {
+                "document"
+            }
+            None if accept.is_none()
+                && self.response.media_type().contains("html")
+                && (self.request.method == "GET" || !self.response.content.text.is_empty()) =>
+            {
+                "document"
+            }
+            None => "",
+        }
+    }
+}
+
 impl Sent<'_> {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         named(&self.headers, name)
@@ -149,14 +188,16 @@ impl Received<'_> {
         named(&self.headers, name)
     }
 
-    /// The names and values of the cookies that it sets. Some browsers put all into one header.
+    /// The names and values of the cookies that it sets. Safari joins their headers with commas,
+    /// which dates have too, so its list counts as well.
     pub(crate) fn cookies(&self) -> impl Iterator<Item = (&str, &str)> {
         let headers =
             self.headers.iter().filter(|header| header.name.eq_ignore_ascii_case("set-cookie"));
         let pairs = headers
             .flat_map(|header| header.value.lines())
             .filter_map(|line| line.split(';').next()?.split_once('='));
-        pairs.map(|(name, value)| (name.trim(), value.trim()))
+        let listed = self.cookies.iter().map(|it| (&*it.name, &*it.value));
+        pairs.map(|(name, value)| (name.trim(), value.trim())).chain(listed)
     }
 
     /// In lower case, without parameters.

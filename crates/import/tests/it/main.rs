@@ -2,9 +2,12 @@
 
 #![cfg(test)]
 
+mod commands;
+mod recordings;
+
 use hyperscale_import::{Imported, Options, import};
 use hyperscale_model::SplitMix;
-use hyperscale_testfile::{CompileOptions, compile, no_scripts};
+use hyperscale_testfile::{CompileOptions, ScriptCode, compile};
 
 const HAR: &str = include_str!("inputs/shop.har");
 const CURL: &str = include_str!("inputs/curl.txt");
@@ -14,17 +17,20 @@ const JMETER: &str = include_str!("inputs/shop.jmx");
 const LOG: &str = include_str!("inputs/access.txt");
 const ALL: [&str; 6] = [HAR, CURL, OPENAPI, POSTMAN, JMETER, LOG];
 
+const OPTIONS: Options<'_> = Options {
+    name: "test",
+    target: None,
+    hosts: &[],
+    has_resources: false,
+    replay: None,
+    environment: None,
+    accounts: None,
+    sessions: &[],
+    read_file: &|_| None,
+};
+
 fn imported(bytes: &[u8]) -> Result<Imported, String> {
-    let options = Options {
-        name: "test",
-        target: None,
-        hosts: &[],
-        has_resources: false,
-        replay: None,
-        environment: None,
-        read_file: &|_| None,
-    };
-    import(bytes, &options)
+    import(bytes, &OPTIONS)
 }
 
 fn compiles(imported: &Imported) -> Result<(), String> {
@@ -32,17 +38,26 @@ fn compiles(imported: &Imported) -> Result<(), String> {
         let secret = imported.secrets.get(path).map(|it| it.clone().into_bytes());
         secret.or_else(|| imported.files.get(path).cloned()).ok_or_else(|| format!("no {path}"))
     };
+    let read_script = |path: &str| {
+        let bundle = read_file(path, 0)?;
+        let code = String::from_utf8_lossy(&bundle).into_owned();
+        let functions = code.split("exports.").skip(1).filter_map(|it| it.split(' ').next());
+        Ok(ScriptCode {
+            functions: functions.map(str::to_owned).collect(),
+            bundle,
+            ..ScriptCode::default()
+        })
+    };
     let options = CompileOptions {
         protocols: hyperscale_protocols::ALL,
         name: "test.yaml",
         sets: &[],
         environment: &|_| None,
         read_file: &read_file,
-        read_script: &no_scripts,
+        read_script: &read_script,
     };
-    [&imported.text, &imported.verification].into_iter().try_for_each(|text| {
-        compile(text.as_bytes(), &options).map(drop).map_err(|error| format!("{error}\n{text}"))
-    })
+    let text = &imported.text;
+    compile(text.as_bytes(), &options).map(drop).map_err(|error| format!("{error}\n{text}"))
 }
 
 /// Asserts that the imported test compiles, contains all of `has`, and contains none of `lacks`.
@@ -56,7 +71,8 @@ fn check(input: &str, has: &[&str], lacks: &[&str]) -> Imported {
 
 #[test]
 fn values_of_a_recording_become_captures_and_its_password_a_secret() {
-    let has = ["pause: 4s", "$.token", "$.cart.id", "--host ads.test keeps it (entry 3)", "$${x}"];
+    let has =
+        ["pause: 4s", "$.token", "$.cart.id", "--host ads.test keeps it (1 request)", "$${x}"];
 
     let found = check(HAR, &has, &["Kq81", "Zt93", "4711", "hunter22"]);
 
@@ -82,7 +98,7 @@ fn what_is_typed_into_a_password_field_is_a_secret_under_any_name() {
 
 #[test]
 fn an_option_of_curl_that_is_not_translated_is_listed() {
-    check(CURL, &["`proxy` is not translated (line 1)", "/ab", "$${x}"], &["hunter22"]);
+    check(CURL, &["--proxy is not translated", "/ab", "$${x}"], &["hunter22"]);
 }
 
 #[test]
@@ -90,6 +106,18 @@ fn an_operation_uses_the_id_that_another_has_created() {
     let text = check(OPENAPI, &["$.id", "status == 201", "owner: ann", "bearer:"], &[]).text;
 
     assert!(text.find("post:").unwrap() < text.find(" get:").unwrap(), "{text}");
+}
+
+#[test]
+fn reserved_headers_of_an_operation_are_ignored_and_only_commas_within_a_value_are_encoded() {
+    check(include_str!("inputs/openapi.json"), &["/comma?c=x%2Cy,z"], &["accept", "content-type"]);
+}
+
+#[test]
+fn the_bytes_that_a_log_escapes_are_percent_encoded() {
+    let line = r#"1.2.3.4 - - [02/Jan/2026:03:04:05 +0000] "GET /k\xC3\xB6ln HTTP/1.1" 200 1"#;
+
+    check(line, &["/k%C3%B6ln"], &[]);
 }
 
 #[test]
@@ -122,7 +150,7 @@ fn secrets_in_pairs_and_in_checks_leave_the_test() {
 
     let expected =
         "pm.expect(body.token).to.eql('t0ps3cret'); pm.expect(body.state).to.eql('open');";
-    let postman = POSTMAN.replace("pm.sendRequest('http://other.example');", expected);
+    let postman = POSTMAN.replace("postman.setNextRequest('read');", expected);
     let found = check(&postman, &["open"], &["t0ps3cret"]);
     assert!(found.secrets.values().any(|it| it == "t0ps3cret"));
 }
@@ -178,15 +206,15 @@ fn what_would_be_sent_differently_is_translated_or_listed() {
     check(&har, &["equals an ID of another name"], &[]);
 
     let curl = "curl -T a.txt 'http://a.example/[1-2]/' -H 'X: postgres://ann:hunter22@db/x'";
-    check(curl, &["/a.txt", "not expanded", "cookies: false", "compression: false"], &["hunter22"]);
+    check(curl, &["/a.txt", "/2/a.txt", "cookies: false", "compression: false"], &["hunter22"]);
 
     let twice = "if (body.ok) pm.environment.set('cart', body.id); pm.globals.set('cart', 1);";
-    let postman = POSTMAN.replace("pm.sendRequest('http://other.example');", twice);
-    check(&postman, &["whatever its `if` says", "several scopes"], &[]);
+    let postman = POSTMAN.replace("postman.setNextRequest('read');", twice);
+    check(&postman, &["several scopes"], &[]);
 
     let filter = r#"<JSONPathAssertion><stringProp name="JSON_PATH">$.a[?(@.id==9)]</stringProp></JSONPathAssertion><hashTree/><RegexExtractor "#;
     let plan = JMETER.replace("<RegexExtractor ", filter).replace("${cart}", "${__counter(TRUE,)}");
-    check(&plan, &["!= []", "`__counter` counts iterations"], &[]);
+    check(&plan, &["json_matches(", "counter + 1"], &[]);
 
     let list = "{ name: t, in: query, required: true, explode: false, example: [ a, b ] }";
     let map = "{ name: f, in: query, required: true, style: deepObject, example: { a: 1 } }";
@@ -195,17 +223,17 @@ fn what_would_be_sent_differently_is_translated_or_listed() {
 }
 
 #[test]
-fn what_postman_does_in_another_order_or_scope_is_listed() {
-    let with = |script| POSTMAN.replace("pm.sendRequest('http://other.example');", script);
+fn what_postman_does_in_another_order_or_scope_is_translated_or_listed() {
+    let with = |script| POSTMAN.replace("postman.setNextRequest('read');", script);
     let set = "pm.environment.set('v', body.id);";
     let stale = format!("var old = pm.environment.get('v'); {set} pm.environment.set('w', old);");
-    check(&with(&stale), &["(log in, line 4)"], &[]);
+    check(&with(&stale), &["script:"], &["Differs"]);
     let other = format!("{set} pm.expect(pm.globals.get('v')).to.exist;");
     check(&with(&other), &["several scopes"], &[]);
 
     let settings =
         r#"{ "protocolProfileBehavior": { "followRedirects": false, "disableCookies": true },"#;
-    check(&POSTMAN.replacen('{', settings, 1), &["redirects: 0", "`disableCookies`"], &[]);
+    check(&POSTMAN.replacen('{', settings, 1), &["redirects: 0", "cookies: false"], &[]);
 }
 
 #[test]
@@ -225,10 +253,6 @@ fn a_plan_keeps_cookies_and_encodes_values_only_if_it_says_so() {
     );
     let plan = JMETER.replace(r#"testname="read">"#, &arguments);
     check(&plan, &["cookies: false", "?a=${cart}&b=${url_encode(cart)}"], &[]);
-
-    let looped =
-        "<LoopController/><hashTree><OnceOnlyController/><hashTree/></hashTree><HTTPSamplerProxy";
-    check(&JMETER.replace("<HTTPSamplerProxy", looped), &["not the passes of its loop"], &[]);
 }
 
 #[test]
@@ -280,7 +304,7 @@ fn a_sampler_that_is_switched_off_is_left_out_unless_all_are() {
 
     assert_eq!(one.text.matches("/cart").count(), 1, "{}", one.text);
     assert_eq!(all.text.matches("/cart").count(), 2, "{}", all.text);
-    assert_eq!(all.text.matches("condition: \"false\"\n").count(), 2, "{}", all.text);
+    assert_eq!(all.text.matches("when: \"false\"\n").count(), 2, "{}", all.text);
     compiles(&all).unwrap();
 }
 

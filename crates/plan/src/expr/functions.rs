@@ -103,7 +103,7 @@ const BASE: Signature = Signature {
 };
 
 /// All functions, in the order of the reference.
-pub static SIGNATURES: [Signature; 54] = [
+pub static SIGNATURES: [Signature; 62] = [
     Signature {
         name: "uuid",
         function: Function::Uuid,
@@ -329,6 +329,36 @@ pub static SIGNATURES: [Signature; 54] = [
         ..BASE
     },
     Signature {
+        name: "sequence",
+        function: Function::Sequence,
+        params: &[Ty::Text],
+        returns: Ty::Int,
+        is_pure: false,
+        example: "sequence(\"orders\")",
+        doc: "The next number of a counter that the VUs of a workflow share, from 0. None comes twice. With several workers there can be gaps, and after the loss of one a large jump.",
+        ..BASE
+    },
+    Signature {
+        name: "row",
+        function: Function::Row,
+        params: &[Ty::Any, Ty::Int],
+        returns: Ty::Any,
+        is_pure: false,
+        example: "row(users, 3).name",
+        doc: "A row of a data source by its position, from 0. After the last one, it starts over.",
+        ..BASE
+    },
+    Signature {
+        name: "rows",
+        function: Function::Rows,
+        params: &[Ty::Any],
+        returns: Ty::Int,
+        is_pure: false,
+        example: "rows(users)",
+        doc: "Number of rows of a data source.",
+        ..BASE
+    },
+    Signature {
         name: "stamp",
         function: Function::Stamp,
         is_pure: false,
@@ -358,6 +388,17 @@ pub static SIGNATURES: [Signature; 54] = [
         ..BASE
     },
     Signature {
+        name: "headers",
+        function: Function::Headers,
+        params: &[],
+        returns: Ty::Text,
+        needs_response: true,
+        is_pure: false,
+        example: "headers().contains(\"Set-Cookie: sid=\")",
+        doc: "The status line and all headers of the response, as lines.",
+        ..BASE
+    },
+    Signature {
         name: "json",
         function: Function::Json,
         params: &[Ty::Text],
@@ -366,6 +407,28 @@ pub static SIGNATURES: [Signature; 54] = [
         is_pure: false,
         example: "json(\"$.items[0].id\")",
         doc: "The value that a JSONPath (RFC 9535) finds in the response body, or `null`; a list if the path can match several values.",
+        ..BASE
+    },
+    Signature {
+        name: "json_has",
+        function: Function::JsonHas,
+        params: &[Ty::Text, Ty::Any],
+        returns: Ty::Bool,
+        needs_response: true,
+        is_pure: false,
+        example: "json_has(\"$.tags\", \"new\")",
+        doc: "True if the JSONPath finds this value, or a list that contains it.",
+        ..BASE
+    },
+    Signature {
+        name: "json_matches",
+        function: Function::JsonMatches,
+        params: &[Ty::Text, Ty::Text],
+        returns: Ty::Bool,
+        needs_response: true,
+        is_pure: false,
+        example: "json_matches(\"$.items[*].sku\", \"^A-\")",
+        doc: "True if a regular expression matches a value that the JSONPath finds, or an element of it. Values other than text are read as JSON, `1.50` as `1.5`.",
         ..BASE
     },
     Signature {
@@ -472,6 +535,26 @@ pub static SIGNATURES: [Signature; 54] = [
         doc: "True if a regular expression matches any part of the text.",
         // Not folded: the result is cheap, but the compiled pattern would stay in memory.
         is_pure: false,
+        ..BASE
+    },
+    Signature {
+        name: "groups",
+        function: Function::Groups,
+        params: &[Ty::Text, Ty::Text],
+        returns: Ty::List,
+        form: Form::Method,
+        example: "body.groups(\"(a+)=(b+)\")[0][2]",
+        doc: "All matches of a regular expression. Each is a list: the whole match, then its groups.",
+        ..BASE
+    },
+    Signature {
+        name: "replace_matches",
+        function: Function::ReplaceMatches,
+        params: &[Ty::Text, Ty::Text, Ty::Text],
+        returns: Ty::Text,
+        form: Form::Method,
+        example: "users.name.replace_matches(\" +\", \"-\")",
+        doc: "The text with every match of a regular expression replaced by another text.",
         ..BASE
     },
     Signature {

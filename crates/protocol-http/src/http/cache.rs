@@ -10,6 +10,7 @@ use hyperscale_protocol::{KeptResponse, ResponseView};
 
 use crate::http::call::HttpCall;
 use crate::http::cookie::date;
+use crate::http::options::{Caching, Like};
 use crate::ready::Ready;
 
 /// Resources beyond this number are not cached.
@@ -23,7 +24,18 @@ struct Entry {
     lifetime: i64,
     fresh_until: Instant,
     /// Headers of the conditional request.
-    conditions: Vec<(String, Template)>,
+    conditions: Vec<(String, String)>,
+}
+
+/// What the cache has for a request.
+#[derive(Debug)]
+pub enum Cached {
+    /// A fresh response, so the request is not sent.
+    Fresh,
+    /// Validators; this request sends them.
+    Stale(Box<Ready>),
+    /// Nothing.
+    Unknown,
 }
 
 /// Resources by their URLs.
@@ -52,17 +64,36 @@ impl Cache {
     pub(super) fn request(&self, mut call: HttpCall, now: Instant) -> Option<HttpCall> {
         match self.0.get(call.url.as_literal()?) {
             Some(entry) if now < entry.fresh_until => return None,
-            Some(entry) => call.headers.extend(entry.conditions.iter().cloned()),
+            Some(entry) => call.headers.extend(
+                entry.conditions.iter().map(|(name, it)| (name.clone(), Template::literal(it))),
+            ),
             None => {}
         }
         Some(call)
     }
 
-    /// Records the response for a resource.
+    /// Looks up the request of a step with `cache`.
+    #[must_use]
+    pub fn find(&self, request: &Ready, caching: Caching) -> Cached {
+        let Ready::Http(request) = request else { return Cached::Unknown };
+        match self.0.get(request.url()).filter(|_| request.method() == "GET") {
+            Some(entry) if caching == Caching::WhileFresh && clock::now() < entry.fresh_until => {
+                Cached::Fresh
+            }
+            Some(entry) => {
+                Cached::Stale(Ready::Http(request.with_headers(&entry.conditions)).into())
+            }
+            None => Cached::Unknown,
+        }
+    }
+
+    /// Records the response to a GET request.
     pub fn note(&mut self, request: &Ready, kept: &KeptResponse) {
-        if let (Some((_, url)), Some(status)) = (request.method_and_url(), kept.status()) {
+        if let (Ready::Http(request), Some(status)) = (request, kept.status())
+            && request.method() == "GET"
+        {
             self.note_at(
-                url,
+                (request.url(), request.like),
                 status,
                 kept,
                 (clock::now(), (clock::wall_millis() / 1_000).cast_signed()),
@@ -73,7 +104,7 @@ impl Cache {
     /// `wall` is in seconds since the Unix epoch.
     fn note_at(
         &mut self,
-        url: &str,
+        (url, like): (&str, Like),
         status: u16,
         kept: &KeptResponse,
         (now, wall): (Instant, i64),
@@ -91,14 +122,18 @@ impl Cache {
         let is_stated = !control.is_empty() || header("expires").is_some();
         let lifetime = match &known {
             Some(known) if !is_stated => known.lifetime,
+            // JMeter keeps a response that has a validator, but neither a lifetime nor a date.
+            _ if like == Like::Jmeter && (is_stated || header("etag").is_some()) => {
+                lifetime(&control, header, wall).unwrap_or(FRESH_MAX)
+            }
             _ => lifetime(&control, header, wall).unwrap_or(0),
         };
         let age: i64 = header("age").and_then(|age| age.parse().ok()).unwrap_or(0);
         let left = lifetime.saturating_sub(age).clamp(0, FRESH_MAX).unsigned_abs();
         let validators = [("etag", "if-none-match"), ("last-modified", "if-modified-since")];
-        let conditions = validators.into_iter().filter_map(|(name, condition)| {
-            Some((condition.to_owned(), Template::literal(&header(name)?)))
-        });
+        let conditions = validators
+            .into_iter()
+            .filter_map(|(name, condition)| Some((condition.to_owned(), header(name)?)));
         let conditions = known.map_or_else(|| conditions.collect(), |known| known.conditions);
         let fresh_until = now + Duration::from_secs(left);
         self.0.insert(url.to_owned(), Entry { lifetime, fresh_until, conditions });
@@ -117,7 +152,7 @@ mod tests {
         let head = format!("HTTP/1.1 200 OK\ndate: Thu, 01 Jan 2026 00:00:00 GMT\n{head}\n").into();
         let kept = KeptResponse { head, url: URL.to_owned(), ..KeptResponse::default() };
         let (mut cache, now) = (Cache::default(), clock::now());
-        cache.note_at(URL, 200, &kept, (now, 0));
+        cache.note_at((URL, Like::Browser), 200, &kept, (now, 0));
         let call = HttpCall { url: Template::literal(URL), ..HttpCall::default() };
         let call = cache.request(call, now + Duration::from_secs(seconds))?;
         Some(call.headers.into_iter().map(|(name, _)| name).collect())

@@ -12,6 +12,7 @@ use hyperscale_protocol::sse::EventLimit;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::http::options::RequestOptions;
 use crate::url_template::Base;
 
 /// Maximum number of redirects that a step can follow.
@@ -44,6 +45,12 @@ pub fn is_connection_header(name: &str) -> bool {
     CONNECTION_HEADERS.iter().any(|fixed| fixed.eq_ignore_ascii_case(name))
 }
 
+/// Whether a header is `connection: close`, the only one of the connection that a step may set.
+pub fn is_close(name: &str, value: Option<&str>) -> bool {
+    name.eq_ignore_ascii_case("connection")
+        && value.is_some_and(|it| it.eq_ignore_ascii_case("close"))
+}
+
 /// An HTTP request.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct HttpCall {
@@ -69,6 +76,8 @@ pub struct HttpCall {
     pub events: Option<EventLimit>,
     /// Set if method and URL come from the last page.
     pub page: Option<FromPage>,
+    /// Options that are rarely set.
+    pub options: RequestOptions,
 }
 
 /// A request's body.
@@ -222,6 +231,7 @@ impl HttpCall {
             redirects,
             events,
             page,
+            options,
         } = self;
         let keys = object([
             Some(("method", constant(method))),
@@ -236,6 +246,7 @@ impl HttpCall {
             events.as_ref().map(|events| ("events", constant(events))),
             events.as_ref().and_then(|events| Some(("having", constant(events.having.as_ref()?)))),
             page.as_ref().map(FromPage::to_key),
+            (*options != RequestOptions::default()).then(|| ("options", constant(options))),
         ]);
         Call { protocol: NAME.to_owned(), keys, files: body.files() }
     }
@@ -299,6 +310,7 @@ impl HttpCall {
                 self.page = Some(FromPage::Form(Submit { css, cleared, added }));
             }
             "resources" => self.page = Some(FromPage::Resources(read_constant(value)?)),
+            "options" => self.options = read_constant(value)?,
             "redirects" => self.redirects = read_constant(value)?,
             "events" => self.events = read_constant(value)?,
             "having" => self.events.as_mut()?.having = Some(read_constant(value)?),
@@ -312,11 +324,12 @@ impl HttpCall {
         if !is_method(&self.method) {
             return Err(format!("invalid method {:?}", self.method));
         }
-        for (name, _) in &self.headers {
+        self.options.encoding().map_err(|error| error.0)?;
+        for (name, value) in &self.headers {
             if !is_header_name(name) {
                 return Err(format!("invalid header name {name:?}"));
             }
-            if is_connection_header(name) {
+            if is_connection_header(name) && !is_close(name, value.as_literal()) {
                 return Err(format!("only the connection can set the header `{name}`"));
             }
         }
@@ -568,8 +581,9 @@ mod tests {
         ) {
             let events = events.map(|(until, count)| EventLimit { having: until.clone(), until, count });
             let base = base.map(Base::of_text);
+            let options = RequestOptions { ignores_cookies: redirects % 2 == 0, ..RequestOptions::default() };
             let method_from = (redirects == 7).then(|| url.clone());
-            let call = HttpCall { method, method_from, url, base, headers, query, body, auth, redirects, events, page: None };
+            let call = HttpCall { method, method_from, url, base, headers, query, body, auth, redirects, events, page: None, options };
 
             prop_assert_eq!(HttpCall::read(&call.to_call()), Ok(Some(call)));
         }

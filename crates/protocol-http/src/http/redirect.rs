@@ -4,6 +4,8 @@ use hyperscale_plan::Secrets;
 use percent_encoding::{AsciiSet, percent_encode};
 use url::Url;
 
+use crate::http::options::Like;
+
 /// The changes that a redirect makes to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redirect {
@@ -65,6 +67,17 @@ impl Redirect {
         }
     }
 
+    /// Applies the rules of another tool.
+    pub(super) fn by_rules_of(self, like: Like, method: &str, status: u16) -> Self {
+        let drops_body = match like {
+            Like::Browser => return self,
+            Like::Jmeter => true,
+            Like::Postman | Like::Curl => matches!(status, 301..=303),
+        };
+        let becomes_get = drops_body && method != "HEAD" && like != Like::Curl;
+        Self { becomes_get, drops_body, drops_content: drops_body, ..self }
+    }
+
     /// The method of the next request.
     #[must_use]
     pub const fn method<'a>(&self, method: &'a str) -> &'a str {
@@ -89,6 +102,16 @@ impl Redirect {
     /// Like [`Self::keeps_header`], but another origin also gets no header that contains a secret.
     pub(crate) fn keeps_line(&self, (name, value): &(String, String), secrets: &Secrets) -> bool {
         self.keeps_header(name) && !(self.leaves_origin && secrets.mask(value) != *value)
+    }
+}
+
+impl Like {
+    /// Whether a response with this status and a location is followed.
+    pub(crate) fn follows(self, method: &str, status: u16) -> bool {
+        match status {
+            307 if self == Self::Jmeter => matches!(method, "GET" | "HEAD"),
+            _ => Redirect::is_status(status),
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 use base64::Engine as _;
+use hyperscale_charset::Encoding;
 use hyperscale_expr::{EvalError, Render as _, Scope};
 use hyperscale_model::SplitMix;
 use hyperscale_net::{Origin, aws};
@@ -15,9 +16,12 @@ use hyperscale_protocol::{Context, decode};
 use url::Url;
 
 use crate::credentials;
-use crate::http::call::{Auth, Body, HttpCall, is_connection_header, is_header_name, is_method};
+use crate::http::call::{
+    Auth, Body, HttpCall, is_close, is_connection_header, is_header_name, is_method,
+};
 use crate::http::digest::Credentials;
 use crate::http::multipart;
+use crate::http::options::{AsInJavaScript, Like, encoded};
 use crate::http::redirect::Redirect;
 use crate::http::render::{each_rendered, header_value, rendered};
 use crate::http::upload::Tail;
@@ -61,6 +65,10 @@ pub struct PreparedRequest {
     pub(crate) digest: Option<Rc<Credentials>>,
     /// Whether the VU adds its OAuth token.
     pub(super) wants_token: bool,
+    /// The client whose rules for redirects apply.
+    pub(crate) like: Like,
+    /// Whether it bypasses the jar.
+    pub(super) ignores_cookies: bool,
 }
 
 /// A parsed URL with its origin.
@@ -142,10 +150,24 @@ impl PreparedRequest {
         context: Context<'_>,
         scope: &mut dyn Scope,
     ) -> Result<Self, EvalError> {
-        let mut url = url_template::render(&step.url, step.base.as_ref(), scope)?;
+        match step.options.like {
+            Like::Postman => Self::render_in(step, context, &mut AsInJavaScript(scope)),
+            Like::Browser | Like::Jmeter | Like::Curl => Self::render_in(step, context, scope),
+        }
+    }
+
+    fn render_in(
+        step: &HttpCall,
+        context: Context<'_>,
+        scope: &mut dyn Scope,
+    ) -> Result<Self, EvalError> {
+        let (like, encoding) = (step.options.like, step.options.encoding()?);
+        let mut url = url_template::render_like(like, &step.url, step.base.as_ref(), scope)?;
         for (name, value) in &step.query {
             each_rendered(value, scope, |value| {
-                url.query_pairs_mut().append_pair(name, value);
+                let encode: &dyn Fn(&str) -> Cow<'_, [u8]> = &|text| encoded(text, encoding);
+                let mut query = url.query_pairs_mut();
+                query.encoding_override(encoding.and(Some(encode))).append_pair(name, value);
             })?;
         }
         let mut headers = Vec::with_capacity(step.headers.len() + 3);
@@ -161,8 +183,10 @@ impl PreparedRequest {
             }
             Some(Auth::Bearer(token)) => {
                 let name = "authorization";
-                let value = header_value(name, format!("Bearer {}", rendered(token, scope)?))?;
-                headers.push((name.to_owned(), value));
+                let token = rendered(token, scope)?;
+                if !token.is_empty() || like != Like::Postman {
+                    headers.push((name.to_owned(), header_value(name, format!("Bearer {token}"))?));
+                }
             }
             Some(Auth::Basic { user, password }) => {
                 let pair = format!("{}:{}", rendered(user, scope)?, rendered(password, scope)?);
@@ -170,7 +194,7 @@ impl PreparedRequest {
                 headers.push(("authorization".to_owned(), format!("Basic {pair}")));
             }
         }
-        let (content_type, body) = render_body(&step.body, context, scope)?;
+        let (content_type, body) = render_body(&step.body, encoding, context, scope)?;
         if matches!(step.body, Body::Multipart(_)) {
             // A given `content-type`, such as one copied from a browser, has the wrong boundary.
             headers.retain(|(name, _)| !name.eq_ignore_ascii_case("content-type"));
@@ -210,6 +234,7 @@ impl PreparedRequest {
             signer.sign((&method, &url), &mut headers, content, now).map_err(EvalError)?;
         }
         let redirects = step.redirects;
+        let closes = headers.iter().any(|(name, value)| is_close(name, Some(value)));
         let bytes = Vec::new();
         let mut prepared = Self {
             origin,
@@ -221,7 +246,7 @@ impl PreparedRequest {
             redirects,
             events: step.events.clone().map(Rc::new),
             replaced_cookies: Box::default(),
-            closes: false,
+            closes,
             is_repeatable: false,
             is_from_script: false,
             uses_go_cookies: false,
@@ -229,6 +254,8 @@ impl PreparedRequest {
             http2: OnceCell::new(),
             digest,
             wants_token: matches!(step.auth, Some(Auth::OAuth2(_))),
+            like,
+            ignores_cookies: step.options.ignores_cookies,
         };
         prepared.bytes = prepared.to_bytes(None, None);
         Ok(prepared)
@@ -297,6 +324,8 @@ impl PreparedRequest {
             http2: OnceCell::new(),
             digest,
             wants_token: false,
+            like: Like::Browser,
+            ignores_cookies: false,
         };
         prepared.bytes = prepared.to_bytes(None, None);
         Ok(prepared)
@@ -380,7 +409,11 @@ impl PreparedRequest {
         location: &str,
         secrets: &Secrets,
     ) -> Result<Self, String> {
-        let mut redirect = Redirect::new(&self.method, &self.url, status, location)?;
+        let mut redirect = Redirect::new(&self.method, &self.url, status, location)?.by_rules_of(
+            self.like,
+            &self.method,
+            status,
+        );
         if self.is_from_script {
             redirect = redirect.by_rules_of_go(&self.method, status);
         }
@@ -402,6 +435,16 @@ impl PreparedRequest {
         next.bytes = next.to_bytes(None, None);
         next.redirects = self.redirects.saturating_sub(1);
         Ok(next)
+    }
+
+    /// The same request with further headers.
+    pub(super) fn with_headers(&self, headers: &[(String, String)]) -> Self {
+        let mut next = self.clone();
+        next.headers.retain(|(name, _)| headers.iter().all(|it| !it.0.eq_ignore_ascii_case(name)));
+        next.headers.extend_from_slice(headers);
+        (next.is_constant, next.http2) = (false, OnceCell::new());
+        next.bytes = next.to_bytes(None, None);
+        next
     }
 
     pub(crate) fn replace_cookies(&mut self, cookies: String) {
@@ -540,6 +583,7 @@ impl PreparedRequest {
 /// The content type of a body, if it implies one, and its bytes.
 fn render_body(
     body: &Body,
+    encoding: Option<Encoding>,
     context: Context<'_>,
     scope: &mut dyn Scope,
 ) -> Result<(Option<Cow<'static, str>>, Payload), EvalError> {
@@ -547,17 +591,23 @@ fn render_body(
         let missing = || EvalError("the file of the body is missing on this worker".to_owned());
         context.blobs.get(hash).cloned().map(Payload::Whole).ok_or_else(missing)
     };
+    let bytes_of = |text: String| match encoding {
+        Some(encoding) => encoding.encode(&text).into(),
+        None => text.into_bytes().into(),
+    };
     Ok(match body {
         Body::Empty => (None, Payload::default()),
-        Body::Text(text) => (None, rendered(text, scope)?.into_bytes().into()),
+        Body::Text(text) => (None, bytes_of(rendered(text, scope)?)),
         Body::Bytes(bytes) => (None, Payload::Whole(bytes.clone())),
         Body::Json(json) => {
             let mut text = String::new();
             json.render(scope, &mut text)?;
-            (Some("application/json".into()), text.into_bytes().into())
+            (Some("application/json".into()), bytes_of(text))
         }
         Body::Form(fields) => {
             let mut form = url::form_urlencoded::Serializer::new(String::new());
+            let encode: &dyn Fn(&str) -> Cow<'_, [u8]> = &|text| encoded(text, encoding);
+            form.encoding_override(encoding.and(Some(encode)));
             for (name, value) in fields {
                 each_rendered(value, scope, |value| {
                     form.append_pair(name, value);
@@ -586,7 +636,9 @@ impl HttpCall {
         let mut empty = EmptyScope { random: SplitMix::new(0), used_random: false };
         let has_type =
             self.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
-        if let Ok((_, Payload::Whole(bytes))) = render_body(&self.body, context, &mut empty)
+        if let Ok(encoding) = self.options.encoding()
+            && let Ok((_, Payload::Whole(bytes))) =
+                render_body(&self.body, encoding, context, &mut empty)
             && has_type
             && !matches!(self.body, Body::File(_))
             && !empty.used_random

@@ -15,7 +15,6 @@ use crate::http::head::check_event_stream;
 use crate::http::jar::Jar;
 use crate::http::lanes::{Lanes, OpenResult};
 use crate::http::pool::{Permit, Pools};
-use crate::http::redirect::Redirect;
 use crate::http::request::PreparedRequest;
 use crate::http::resend::Resend;
 use crate::http::response::Response;
@@ -174,7 +173,7 @@ impl Session {
         answer.kept.verifies =
             http.settings.compression && !prepared.is_from_script && answer.kept.events.is_none();
         let mut response = exchange(http, self, prepared, answer).await?;
-        let is_followed = prepared.redirects > 0 && is_redirect(&response);
+        let is_followed = prepared.redirects > 0 && is_redirect(&response, prepared);
         if is_followed || is_challenge(&response, prepared) {
             // Boxed: a rare path must not make every VU's task larger.
             response = Box::pin(follow_up(http, self, prepared.clone(), response, answer)).await?;
@@ -198,7 +197,7 @@ impl Session {
 
     /// The cookies, and the digest or token, that this VU adds to a request.
     fn own_headers(&mut self, prepared: &PreparedRequest) -> OwnHeaders {
-        let cookies = match self.cookies.is_empty() {
+        let cookies = match self.cookies.is_empty() || prepared.ignores_cookies {
             true => None,
             false => self.cookies.header(prepared.site(), &prepared.replaced_cookies),
         };
@@ -212,7 +211,7 @@ impl Session {
 
     /// Stores the cookies of a response, and records whether a digest was accepted.
     fn on_response(&mut self, http: &Http, prepared: &PreparedRequest, response: &Response) {
-        if http.settings.cookies != Cookies::Off {
+        if http.settings.cookies != Cookies::Off && !prepared.ignores_cookies {
             response
                 .cookies
                 .iter()
@@ -254,7 +253,7 @@ async fn follow_up(
     let mut has_answered = false;
     let mut cookies = Vec::new();
     loop {
-        if redirects > 0 && is_redirect(&response) {
+        if redirects > 0 && is_redirect(&response, &prepared) {
             if prepared.redirects == 0 {
                 let message = format!("too many redirects: stopped after {redirects}");
                 return Err(Failure::new(Outcome::HttpOther, message));
@@ -283,8 +282,8 @@ async fn follow_up(
     }
 }
 
-const fn is_redirect(response: &Response) -> bool {
-    Redirect::is_status(response.status) && response.location.is_some()
+fn is_redirect(response: &Response, prepared: &PreparedRequest) -> bool {
+    response.location.is_some() && prepared.like.follows(prepared.method(), response.status)
 }
 
 const fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {

@@ -14,8 +14,9 @@ use crate::keys::CAPTURE;
 use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
-const SOURCES: [&str; 10] =
-    ["json", "css", "xpath", "regex", "header", "cookie", "body", "bytes", "status", "url"];
+const SOURCES: [&str; 11] = [
+    "json", "css", "xpath", "regex", "header", "cookie", "body", "bytes", "status", "url", "value",
+];
 
 impl<'n> Compiler<'n> {
     pub(super) fn checks(&mut self, step: StepIndex, node: Option<&'n Node>) -> Vec<Check> {
@@ -52,7 +53,8 @@ impl<'n> Compiler<'n> {
                 continue;
             }
             let Some(check) = self.check_index(step, name, item.span) else { return checks };
-            checks.push(Check { check, condition, warn });
+            let is_late = self.read(Fields::of(item).get("after_capture"), Consts::bool);
+            checks.push(Check { check, condition, warn, is_late: is_late.unwrap_or(false) });
         }
         checks
     }
@@ -92,10 +94,19 @@ impl<'n> Compiler<'n> {
                 Some("random") => CaptureIndex::Random,
                 _ => CaptureIndex::First,
             };
+            let keeps = self.read(fields.get("keep"), Consts::bool).unwrap_or(false);
+            let others = [("default", keeps), ("index", matches!(from, CaptureFrom::Value(_)))];
+            for ((name, _), other) in others.into_iter().zip(["keep", "value"]).filter(|it| it.0.1)
+            {
+                if let Some((key, _)) = fields.entry(name) {
+                    let message = format!("`{name}` cannot be combined with `{other}`");
+                    self.collector.push_once(Draft::error(key.span, message).link("captures"));
+                }
+            }
             // A name without an index has already been rejected.
             if let Some(local) = self.assigned(key) {
                 self.note_assignment(local, true);
-                captures.push(Capture { local, from, default, index });
+                captures.push(Capture { local, from, default, index, keeps });
             }
         }
         captures
@@ -110,7 +121,7 @@ impl<'n> Compiler<'n> {
             if is_known && is_mapping {
                 self.collector.push_once(
                     Draft::error(key.span, "a capture needs exactly one source")
-                        .note("specify one of: json, css, xpath, regex, header, cookie, body, bytes, status, url; for example `{ json: \"$.id\" }`")
+                        .note("specify one of: json, css, xpath, regex, header, cookie, body, bytes, status, url, value; for example `{ json: \"$.id\" }`")
                         .link("captures"),
                 );
             }
@@ -131,6 +142,9 @@ impl<'n> Compiler<'n> {
                 "url" => CaptureFrom::Url,
                 _ => CaptureFrom::Status,
             });
+        }
+        if source.as_text() == Some("value") {
+            return self.expression_in(value, true).map(|typed| CaptureFrom::Value(typed.expr));
         }
         let text = self.read(Some(value), Consts::text)?;
         let refuse = |problem: String| Draft::error(value.span, problem).link("captures");

@@ -12,8 +12,8 @@ use hyperscale_plan::units::shorten;
 use hyperscale_plan::{Check, JsonTemplate, RequestStep, Retry, StepIndex, StepName};
 use hyperscale_protocol::sse::{EventLimit, pointer_of};
 use hyperscale_protocol_http::{
-    Base, Body, FromPage, HttpCall, Part, PartContent, REDIRECTS_MAX, is_connection_header,
-    is_header_name, is_method,
+    Base, Body, FromPage, HttpCall, Part, PartContent, REDIRECTS_MAX, is_close,
+    is_connection_header, is_header_name, is_method,
 };
 
 use super::steps::StepContext;
@@ -117,6 +117,7 @@ impl<'n> Compiler<'n> {
             redirects,
             events,
             page: submit.flatten().map(FromPage::Form),
+            options: self.request_options(fields),
         }
         .to_call();
         self.metrics_of(&call);
@@ -267,14 +268,20 @@ impl<'n> Compiler<'n> {
         self.template(node)?;
         // A constant in the path or query stays a placeholder if it needs run-time escaping or
         // checks.
+        let is_relative = node.as_text()?.starts_with('/');
         let stays = |before: &str, value: &str| {
-            let is_odd =
-                value.contains([' ', '#', '?', '\\']) || value.split('/').any(|part| part == "..");
-            is_odd && before.split_once("://").map_or(before, |(_, rest)| rest).contains('/')
+            let is_odd = value.contains(|c| " #?\\\"<>^`{}|".contains(c))
+                || value.split('/').any(|part| part == "..");
+            let after_scheme = before.split_once("://").map_or(before, |(_, rest)| rest);
+            is_odd && (is_relative || after_scheme.contains(['/', '?', '&']))
         };
         let template = compile_pieces(node.as_text()?, &self.names(false), stays);
         let mut template = self.ok(template.map_err(|error| expr_error(node, error)))?;
-        if let Some((written, name)) = node.as_text().and_then(suggestions::placeholder_in_braces) {
+        let in_braces = template.0.iter().find_map(|piece| match piece {
+            Piece::Text(text) => suggestions::placeholder_in_braces(text),
+            Piece::Placeholder(_) => None,
+        });
+        if let Some((written, name)) = in_braces {
             let message = format!("`{}` is not a placeholder", shorten(written));
             let draft = Draft::error(node.span, message).note(format!("write `${{{name}}}`"));
             self.collector.push_once(draft.link("expressions"));
@@ -387,12 +394,12 @@ impl<'n> Compiler<'n> {
                 self.collector.push_once(Draft::error(key.span, message).link("steps"));
                 continue;
             }
-            if is_connection_header(name) {
+            if is_connection_header(name) && !is_close(name, node.as_text()) {
                 let message = format!("the header `{name}` is set by the connection itself");
                 let draft = Draft::error(key.span, message);
                 self.collector.push_once(if name.eq_ignore_ascii_case("connection") {
                     draft
-                        .note("`defaults: { http: { max_requests: 1 } }` closes each connection after one request")
+                        .note("only `connection: close` is allowed; connections are kept alive without a header")
                         .link("http")
                 } else {
                     draft.link("steps")
@@ -505,7 +512,7 @@ impl<'n> Compiler<'n> {
             compile_condition(no_errors, &self.names(true)).map_err(|e| expr_error(key, e));
         let condition = self.ok(condition)?;
         let check = self.check_index(step, "no GraphQL errors".to_owned(), key.span)?;
-        Some(Check { check, condition, warn: false })
+        Some(Check { check, condition, warn: false, is_late: false })
     }
 
     /// Stores a file to send as a blob, and returns its path and hash.

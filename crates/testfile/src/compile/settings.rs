@@ -37,6 +37,7 @@ impl<'n> Compiler<'n> {
         self.defaults.redirects = self
             .read(redirects, |consts, node| consts.count_u32(node, 0, REDIRECTS_MAX))
             .unwrap_or(REDIRECTS_DEFAULT);
+        self.defaults.like = fields.below("http").get("like");
         self.defaults.headers = fields.get("headers");
         self.defaults.auth = fields.get("auth");
     }

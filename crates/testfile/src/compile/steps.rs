@@ -11,7 +11,8 @@ use hyperscale_plan::limits::{
     NAME_CHARS_MAX, NESTING_MAX, REPEAT_MAX, STEPS_MAX, WEIGHT_MAX, WHILE_MAX,
 };
 use hyperscale_plan::{
-    Action, Choice, LocalIndex, MetricIndex, OnMax, Pause, Step, StepIndex, StopScope, Tags, units,
+    Action, Choice, LocalIndex, MetricIndex, OnMax, Pause, Step, StepIndex, StopScope, Tags,
+    VuState, units,
 };
 
 use super::{Compiler, Fields, items, items_or_one};
@@ -288,6 +289,14 @@ impl<'n> Compiler<'n> {
                 }
                 self.one_or_group(key, fields, records)?
             }
+            "clear" => {
+                let part = |node| match self.word(Some(node))?.as_str() {
+                    "cookies" => Some(VuState::Cookies),
+                    "cache" => Some(VuState::Cache),
+                    _ => Some(VuState::Connections),
+                };
+                Action::Clear(items_or_one(node).iter().filter_map(part).collect())
+            }
             "for_each" => self.for_each(node, context)?,
             "group" => {
                 let name = self.read(fields.get("name"), Consts::text)?;
@@ -547,11 +556,15 @@ impl<'n> Compiler<'n> {
     }
 
     fn expression(&mut self, node: &Node) -> Option<Typed> {
+        self.expression_in(node, false)
+    }
+
+    pub(super) fn expression_in(&mut self, node: &Node, response: bool) -> Option<Typed> {
         let Some(text) = node.as_text() else {
             self.collector.push_once(expected(node, "an expression").link("expressions"));
             return None;
         };
-        let typed = compile_expr(text, &self.names(false)).map_err(|error| {
+        let typed = compile_expr(text, &self.names(response)).map_err(|error| {
             let draft = expr_error(node, error);
             if text.chars().all(|c| c.is_ascii_alphanumeric() || " -_".contains(c)) {
                 draft.note(format!("text in expressions needs its own quotes: `'\"{text}\"'`"))

@@ -724,7 +724,7 @@ fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
         ("100 MiB", vec![b'x'; 100 << 20], "has more than"),
         ("long string", vec![b'x'; 1 << 20], "expected a mapping"),
         ("fan of blocks", fan.into_bytes(), "up to 10000 steps"),
-        ("chain of blocks", chain.into_bytes(), "up to 8 levels"),
+        ("chain of blocks", chain.into_bytes(), "up to 16 levels"),
         ("circle", b"workflows: { w: { load: once, steps: [ { use: a } ] } }\nblocks: { a: [ { use: b } ], b: [ { use: a } ] }".to_vec(), "uses itself"),
         ("big constants", big_var.into_bytes(), "8 MiB"),
         ("many patterns", regexes.into_bytes(), "256 regular expressions"),

@@ -1,11 +1,14 @@
 //! Steps of web applications: forms, the resources of a page, and tokens of OAuth 2.0.
 
+use hyperscale_charset::Encoding;
 use hyperscale_expr::PatternKind;
 use hyperscale_plan::expr::{Expr, Function, Piece, Template, Value};
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 use hyperscale_plan::units::shorten;
 use hyperscale_plan::{Action, RequestStep, Step};
-use hyperscale_protocol_http::{Auth, Body, FromPage, HttpCall, OAuth2, Submit};
+use hyperscale_protocol_http::{
+    Auth, Body, Caching, FromPage, HttpCall, Like, OAuth2, RequestOptions, Submit,
+};
 
 use super::steps::StepContext;
 use super::{Compiler, Fields};
@@ -73,13 +76,14 @@ impl<'n> Compiler<'n> {
         let name = format!("{} (resources)", name.collect::<String>());
         let step = self.step_index(|_| Some(name), key, Fields(&[]), context)?;
         self.steps.get_mut(step.get())?.tags = page.tags;
-        let HttpCall { headers, auth, .. } = HttpCall::read(&request.call).ok()??;
+        let HttpCall { headers, auth, options, .. } = HttpCall::read(&request.call).ok()??;
         let call = HttpCall {
             method: "GET".to_owned(),
             page: Some(FromPage::Resources(hosts)),
             headers,
             auth,
             redirects: self.defaults.redirects,
+            options: RequestOptions { cache: None, ..options },
             ..HttpCall::default()
         };
         let (call, checks, captures) = (call.to_call(), Vec::new(), Vec::new());
@@ -88,6 +92,31 @@ impl<'n> Compiler<'n> {
         let step =
             |request| Step { when: None, name: None, action: Action::Request(Box::new(request)) };
         Some(Action::Group(vec![step(request), step(resources)]))
+    }
+
+    pub(super) fn request_options(&mut self, fields: Fields<'n>) -> RequestOptions {
+        let like = match self.word(fields.get("like").or(self.defaults.like)).as_deref() {
+            Some("jmeter") => Like::Jmeter,
+            Some("postman") => Like::Postman,
+            Some("curl") => Like::Curl,
+            _ => Like::Browser,
+        };
+        let cache = fields.get("cache").and_then(|node| match self.consts.bool(node) {
+            Ok(is_on) => is_on.then_some(Caching::WhileFresh),
+            Err(_) => self.word(Some(node)).map(|_| Caching::Revalidate),
+        });
+        let charset = fields.get("charset").and_then(|node| {
+            let label = self.read(Some(node), Consts::text)?;
+            if Encoding::named(&label).is_none() {
+                let draft =
+                    Draft::error(node.span, format!("unknown charset `{}`", shorten(&label)));
+                self.collector
+                    .push_once(draft.note("examples: `iso-8859-1`, `shift_jis`").link("steps"));
+            }
+            Some(label)
+        });
+        let ignores_cookies = self.read(fields.get("cookies"), Consts::bool) == Some(false);
+        RequestOptions { like, charset, ignores_cookies, cache }
     }
 
     fn hosts(&mut self, list: &'n Node) -> Vec<String> {

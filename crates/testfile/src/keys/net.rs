@@ -51,6 +51,12 @@ pub(crate) static HTTP: Section = Section {
             "Maximum number of redirects to follow. More are a failure; 0 does not follow any",
         ),
         key(
+            "like",
+            super::steps::LIKE,
+            "browser",
+            "Client to imitate [where clients differ](guides/import.md#where-clients-differ), such as after a redirect. Imported tests set it",
+        ),
+        key(
             "cookies",
             OneOf(&[Bool, Choice(&["per-vu", "per-iteration"])]),
             "true",

@@ -72,6 +72,12 @@ pub(crate) static STEP: Section = Section {
             "",
             "Send requests at the same time, like the resources of a page; over HTTP/2, they share the connection of the VU. They cannot use a WebSocket or a stream that the VU has open",
         ),
+        key(
+            "clear",
+            OneOf(&[VU_STATE, List(&VU_STATE)]),
+            "",
+            "Drop the VU's `cookies`, its `cache`, or its HTTP `connections`, as a new visitor would have none",
+        ),
         key("stop", Choice(&["iteration", "vu"]), "", "End the iteration or the VU"),
         key(
             "assert",
@@ -96,7 +102,7 @@ pub(crate) static STEP: Section = Section {
             "headers",
             HEADERS,
             "",
-            "Headers, in addition to those of `defaults`; a list sends several lines. With `expect: 100-continue`, an HTTP/1.1 body waits up to 1 s for the server's consent",
+            "Headers, in addition to those of `defaults`; a list sends several lines. `connection: close` ends the connection after the response. With `expect: 100-continue`, an HTTP/1.1 body waits up to 1 s for the server's consent",
         ),
         key(
             "query",
@@ -172,9 +178,31 @@ pub(crate) static STEP: Section = Section {
             "`defaults.http.redirects`",
             "Maximum number of redirects to follow. More are a failure; 0 does not follow any",
         ),
+        key(
+            "cookies",
+            Bool,
+            "true",
+            "`false` neither sends the cookies of the VU nor keeps new ones",
+        ),
+        key(
+            "cache",
+            OneOf(&[Bool, Choice(&["revalidate"])]),
+            "false",
+            "Use the cache of `resources` for a GET request. While the response is fresh, the step is skipped, with its checks and captures; later, it sends `if-none-match` or `if-modified-since`, and can get a 304. `revalidate` always asks",
+        ),
+        key(
+            "charset",
+            Text,
+            "utf-8",
+            "Character set of `query`, `form`, `json` and `text`, such as `iso-8859-1`. A character that it lacks becomes `?`. It changes no header",
+        ),
+        key("like", LIKE, "`defaults.http.like`", "Client to imitate"),
         key("retry", sub("retry"), "", "Retries after failures"),
     ],
 };
+
+const VU_STATE: Kind = Choice(&["cookies", "cache", "connections"]);
+pub(super) const LIKE: Kind = Choice(&["browser", "jmeter", "postman", "curl"]);
 
 pub(crate) static HTTP_ACTION: Section = Section {
     name: "http_action",
@@ -403,6 +431,12 @@ pub(crate) static CHECK: Section = Section {
     keys: &[
         key("name", Text, "the condition", "Name of the check in metrics and reports"),
         key("expect", Expr, "", "Condition"),
+        key(
+            "after_capture",
+            Bool,
+            "false",
+            "Read the variables as the captures of this step leave them",
+        ),
         key("warn", Bool, "false", "Only count failures, without failing the request"),
     ],
 };
@@ -411,7 +445,7 @@ pub(crate) static CAPTURE: Section = Section {
     name: "capture",
     heading: "Captures",
     anchor: "captures",
-    doc: "Specify exactly one of `json`, `css`, `xpath`, `regex`, `header`, `cookie`, `body`, `bytes`, `status` and `url`.\n\nIf the response does not contain the value and there is no `default`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it. A body that does not start like JSON, such as an error page, contains no `json` value.\n\n- **Encodings.** Bodies are decoded by their byte order mark, the `charset` of their `content-type`, or their own `meta` or XML declaration. Without any, they are UTF-8, or Windows-1252 if they cannot be that.\n- **HTML.** `css` and `xpath` see a page as a browser does before it runs scripts, so nothing within `noscript` and `template`. They decode entities, and trim the text of elements; `option[selected]::attr(value)` reads a `select`.\n- **XML.** Only `xpath` reads XML: prefixes are those of the document, and a name without one also matches elements with a prefix, unless some have that name without one.",
+    doc: "Specify exactly one of `json`, `css`, `xpath`, `regex`, `header`, `cookie`, `body`, `bytes`, `status`, `url` and `value`.\n\nIf the response does not contain the value and there is neither `default` nor `keep`, the request fails and the iteration ends. JSON `null` is a value. A body that is too large, cut off, or corrupt fails the request, and no `default` applies to it. A body that does not start like JSON, such as an error page, contains no `json` value.\n\n- **Encodings.** Bodies are decoded by their byte order mark, the `charset` of their `content-type`, or their own `meta` or XML declaration. Without any, they are UTF-8, or Windows-1252 if they cannot be that.\n- **HTML.** `css` and `xpath` see a page as a browser does before it runs scripts, so nothing within `noscript` and `template`. They decode entities, and trim the text of elements; `option[selected]::attr(value)` reads a `select`.\n- **XML.** Only `xpath` reads XML: prefixes are those of the document, and a name without one also matches elements with a prefix, unless some have that name without one.",
     required: &[],
     keys: &[
         key("json", Text, "", "JSONPath (RFC 9535)"),
@@ -445,7 +479,14 @@ pub(crate) static CAPTURE: Section = Section {
         key("bytes", Bool, "", "`true` captures it as bytes"),
         key("status", Bool, "", "`true` captures the status, such as 404"),
         key("url", Bool, "", "`true` captures the URL of the response, after redirects"),
+        key(
+            "value",
+            Expr,
+            "",
+            "An expression with the names of checks, and with earlier captures of the step. If it cannot be evaluated, the response contains no value",
+        ),
         key("default", Json, "", "Value if the response does not contain one"),
+        key("keep", Bool, "false", "Instead of a `default`: the variable keeps its value"),
         key(
             "index",
             Choice(&["first", "random", "all"]),

@@ -4,4 +4,4 @@ workflows:
   browse:
     load: { vus: 1, duration: 10s }
     steps:
-      - { get: /, headers: { connection: close } }
+      - { get: /, headers: { connection: upgrade } }

@@ -1,0 +1,94 @@
+//! curl commands in the quoting of each shell, and inputs too large for one file.
+
+use super::{check, imported};
+
+#[test]
+fn the_escapes_of_each_shell_are_removed() {
+    let json = "json: { user: ann, \"n\": 1 }";
+    check(r"curl 'http://a.example/a?filter\[state\]=open'", &["/a?filter[state]=open"], &["%5C"]);
+    check(
+        r#"curl "http://a.example/a?x=a"%"20b" --json "{""user"":""ann"",""n"":1}""#,
+        &["x=a%20b", json],
+        &[],
+    );
+    check(
+        "curl ^\"http://a.example/^\" ^\n  --json ^\"^{^\\^\"user^\\^\":^\\^\"ann^\\^\",^\\^\"n^\\^\":1^}^\"",
+        &[json],
+        &[],
+    );
+    check("set NAME=ann\ncurl \"http://a.example/%NAME%/%C3%B6\"", &["/ann/%C3%B6"], &[]);
+
+    let powershell = "curl.exe \"http://a.example/\" `  \n -H \"X-A: $env:OWN\" `\n --json \"{`\"user`\":`\"ann`\",`\"n`\":1}\"";
+    assert_eq!(check(powershell, &["${env.TEST_OWN}", json], &[]).report.requests.found, 1);
+}
+
+#[test]
+fn the_value_of_an_option_is_never_a_url() {
+    let found = check(
+        "curl --retry 3 --retry-max-time 30 --tls-max 1.2 http://a.example/a",
+        &["max: \"1.2\"", "times: 3"],
+        &[],
+    );
+
+    assert_eq!(found.report.requests.found, 1);
+    let error = imported(b"curl --unheard 30 http://a.example/").unwrap_err();
+    assert!(error.contains("curl has no option --unheard"), "{error}");
+}
+
+#[test]
+fn what_changes_the_target_is_listed_first() {
+    let found =
+        check("curl --post302 --connect-to a.example:80:b.example:80 http://a.example/", &[], &[]);
+
+    let differences = found.report.differences();
+    assert!(
+        differences[0].contains("another host") && differences[1].contains("post302"),
+        "{differences:?}"
+    );
+}
+
+#[test]
+fn a_large_import_is_split_and_a_repeated_step_is_written_once() {
+    let login = "curl http://a.example/login -H 'X-A: 1' -d user=ann -d once=only -m 5";
+    let body = "x".repeat(2_000);
+    let commands = (0..500).map(|at| {
+        format!("{login}\ncurl http://a.example/n{at} -d b={body} -H 'X-Token: Zq{at}Lm2Xv9Rt4'\n")
+    });
+
+    let found = check(&commands.collect::<Vec<_>>().concat(), &["include:"], &["Zq"]);
+
+    let files =
+        found.files.values().map(|it| String::from_utf8_lossy(it).matches("once: only").count());
+    assert_eq!((files.sum::<usize>(), found.report.requests.translated), (1, 1_000));
+}
+
+#[test]
+fn a_thousand_operations_give_a_test_that_compiles() {
+    let example = "y".repeat(1_200);
+    let operation = |at| {
+        format!(
+            "  /things{at}:\n    post: {{ requestBody: {{ content: {{ application/json: {{ example: {{ a: {example} }} }} }} }} }}\n"
+        )
+    };
+    let api = format!(
+        "openapi: 3.0.0\nservers: [ url: 'http://a.example' ]\npaths:\n{}",
+        (0..1_000).map(operation).collect::<Vec<_>>().concat()
+    );
+
+    assert_eq!(check(&api, &["include:"], &[]).report.requests.translated, 1_000);
+}
+
+#[test]
+fn arrays_and_written_files_are_followed_or_listed() {
+    let script = "O=(-s -H 'X-A: b c')\necho '{\"n\":2}' > a.json\ncurl \"${O[@]}\" http://a.example --json @a.json";
+    let found = check(script, &["x-a: b c", "{\\\"n\\\":2}"], &[]);
+    assert_eq!((found.report.requests.found, found.report.differences()), (1, Vec::new()));
+
+    check(
+        "curl http://a.example -so a.json\ncurl http://a.example -d @a.json",
+        &["the script writes a file"],
+        &[],
+    );
+    check("if false; then\n  curl -X DELETE http://a.example\nfi", &["runs once"], &[]);
+    check("curl $UNSET/a http://a.example/b", &["get: /a", "go to the target"], &["127.0.0.1"]);
+}

@@ -1,0 +1,126 @@
+//! Options of a request that most tests leave alone, and the ways in which other tools differ from
+//! a browser.
+
+use std::borrow::Cow;
+
+use hyperscale_charset::Encoding;
+use hyperscale_expr::{EvalError, Scope};
+use hyperscale_model::SplitMix;
+use hyperscale_plan::expr::{Value, Var};
+use serde::{Deserialize, Serialize};
+
+/// Cookies, cache, character set, and the client to imitate.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RequestOptions {
+    /// The client whose rules apply.
+    pub like: Like,
+    /// Label of the character set of the query, the form, and the text; UTF-8 without one.
+    pub charset: Option<String>,
+    /// Whether the request neither sends the cookies of the jar nor adds any to it.
+    pub ignores_cookies: bool,
+    /// Set if a GET request uses the VU's cache.
+    pub cache: Option<Caching>,
+}
+
+/// A client with its own rules for redirects and for values in requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Like {
+    /// The Fetch standard.
+    #[default]
+    Browser,
+    /// JMeter with "Follow Redirects".
+    Jmeter,
+    /// Postman and Newman.
+    Postman,
+    /// curl with `--request`.
+    Curl,
+}
+
+/// How a request uses the cache.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Caching {
+    /// It is not sent while its response is fresh.
+    WhileFresh,
+    /// It is always sent, with the validators of its last response.
+    Revalidate,
+}
+
+impl RequestOptions {
+    pub(super) fn encoding(&self) -> Result<Option<Encoding>, EvalError> {
+        let named = |label: &String| {
+            Encoding::named(label).ok_or_else(|| EvalError(format!("unknown charset `{label}`")))
+        };
+        self.charset.as_ref().map(named).transpose()
+    }
+}
+
+/// Text in a character set; without one, in UTF-8.
+pub(super) fn encoded(text: &str, encoding: Option<Encoding>) -> Cow<'_, [u8]> {
+    encoding.map_or(Cow::Borrowed(text.as_bytes()), |it| it.encode(text).into())
+}
+
+impl Like {
+    /// The text that JMeter makes of a value in JSON; `None` for `null`.
+    #[must_use]
+    pub fn text_in_jmeter(value: &Value) -> Option<Value> {
+        match value.clone().plain() {
+            Value::Null => None,
+            Value::Float(number) if number.fract() == 0.0 => Some(format!("{number:.1}")),
+            Value::Float(number) => Some(number.to_string()),
+            Value::List(_) | Value::Map(_) => Some(value.json_text().replace('/', "\\/")),
+            _ => Some(value.to_string()),
+        }
+        .map(|text| Value::text(&text))
+    }
+}
+
+/// A scope whose variables are the text that JavaScript makes of them.
+pub(super) struct AsInJavaScript<'a>(pub(super) &'a mut dyn Scope);
+
+fn text_in_javascript(value: &Value) -> String {
+    match value {
+        Value::Map(_) => "[object Object]".to_owned(),
+        Value::List(items) => items.iter().map(text_in_javascript).collect::<Vec<_>>().join(","),
+        Value::Written(number) if number.whole().is_none() => value.clone().plain().to_string(),
+        _ => value.to_string(),
+    }
+}
+
+impl Scope for AsInJavaScript<'_> {
+    fn variable(&self, var: &Var) -> Result<Value, EvalError> {
+        Ok(match (var, self.0.variable(var)?) {
+            (Var::Local(_), Value::Null) => Value::text("null"),
+            (Var::Local(_), value @ (Value::List(_) | Value::Map(_) | Value::Written(_))) => {
+                Value::text(&text_in_javascript(&value))
+            }
+            (_, value) => value,
+        })
+    }
+
+    fn cookie(&self, name: &str) -> Result<Option<String>, EvalError> {
+        self.0.cookie(name)
+    }
+
+    fn stamp(&self) -> Result<String, EvalError> {
+        self.0.stamp()
+    }
+
+    fn sequence(&self, name: &str) -> Result<u64, EvalError> {
+        self.0.sequence(name)
+    }
+
+    fn row(&self, source: hyperscale_plan::DataIndex, at: Option<u64>) -> Result<Value, EvalError> {
+        self.0.row(source, at)
+    }
+
+    fn warn(&self, warning: &'static str) {
+        self.0.warn(warning);
+    }
+
+    fn random(&mut self) -> &mut SplitMix {
+        self.0.random()
+    }
+}
