@@ -1,4 +1,4 @@
-// Acts as a user in a running browser, and closes it: node session.cjs DEVTOOLS_URL django|notes|roundup PASSWORD
+// Acts as a user in a running browser, and closes it: node session.cjs DEVTOOLS_URL APPLICATION PASSWORD
 // Needs playwright-core, found by NODE_PATH.
 "use strict";
 const { chromium } = require("playwright-core");
@@ -46,9 +46,60 @@ async function roundup(page) {
   await page.waitForSelector("text=edited ok");
 }
 
+// A Quick Draft, which the block editor then publishes under another title.
+async function wordpress(page) {
+  // The page moves the focus when it has loaded.
+  await page.waitForSelector("#user_login:focus");
+  await page.fill("#user_login", "ann");
+  await page.fill("#user_pass", password);
+  await page.click("#wp-submit");
+  await page.waitForLoadState("load");
+  await page.fill("#title", "Paper");
+  await page.fill("#content", "Buy some.");
+  await page.click("#save-post");
+  await page.click(".drafts a[aria-label*=Paper]");
+  await page.waitForFunction(() => globalThis.wp?.data?.select("core/editor")?.getCurrentPostId());
+  await page.evaluate(async () => {
+    const editor = globalThis.wp.data.dispatch("core/editor");
+    await editor.editPost({ title: "More paper", status: "publish" });
+    await editor.savePost();
+  });
+}
+
+async function gitea(page) {
+  await page.fill("#user_name", "ann");
+  await page.fill("#password", password);
+  await page.click("form button.primary");
+  await page.waitForSelector(".dashboard");
+  await page.goto(new URL("/ann/shop/issues/new", page.url()).href);
+  await page.fill("#issue_title", "The printer is on fire");
+  await page.click("#new-issue button.primary");
+  await page.click("#issue-title-edit-show");
+  await page.fill("#issue-title-editor input", "The printer was on fire");
+  await page.click("#issue-title-editor .primary");
+  await page.waitForSelector("#issue-title-display:has-text('was on')");
+  await page.waitForLoadState("load");
+  await page.fill("#comment-form textarea", "Put out.");
+  await page.click("#comment-button");
+  await page.waitForSelector(".render-content:has-text('Put out.')");
+}
+
+async function trac(page) {
+  await page.fill("#field-summary", "The printer is on fire");
+  await page.fill("#field-description", "Since this morning.");
+  await page.click("[name=submit]");
+  await page.waitForURL(/ticket\/\d/);
+  await page.fill("#comment", "Put out.");
+  await page.click("a:text('Modify Ticket')");
+  await page.selectOption("#field-priority", "minor");
+  await page.check("#action_resolve");
+  await page.click("#propertyform [name=submit]");
+  await page.waitForSelector(".trac-status:has-text('closed')");
+}
+
 (async () => {
   const browser = await chromium.connectOverCDP(devtools);
-  await { django, notes, roundup }[session](browser.contexts()[0].pages()[0]);
+  await { django, gitea, notes, roundup, trac, wordpress }[session](browser.contexts()[0].pages()[0]);
   const control = await browser.newBrowserCDPSession();
   const closed = new Promise(resolve => browser.once("disconnected", resolve));
   await Promise.race([control.send("Browser.close"), closed]);

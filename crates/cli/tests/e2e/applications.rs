@@ -14,9 +14,10 @@ pub(crate) struct Application {
 }
 
 impl Application {
-    fn start(world: &World, file: &str, more: &[&str]) -> Self {
+    pub(crate) fn start(world: &World, file: &str, more: &[&str]) -> Self {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/servers").join(file);
-        let process = Process::start(world.of("python3").arg(file).arg(PASSWORD).args(more));
+        let process =
+            Process::start(world.of("python3").arg("-B").arg(file).arg(PASSWORD).args(more));
         let address = format!("127.0.0.1:{}", process.announced("listening on"));
         Self { process, address }
     }

@@ -1,6 +1,9 @@
 //! `import` and `record`, checked against curl, a browser, and real applications.
 
+mod flags;
+mod judges;
 mod postman;
+mod sessions;
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -20,22 +23,27 @@ fn read(world: &World, name: &str) -> String {
 
 /// Records a session of `session.cjs` into `test.yaml`.
 fn record(world: &World, url: &str, session: &str) -> String {
+    record_with(world, url, session, &[])
+}
+
+fn record_with(world: &World, url: &str, session: &str, more: &[&str]) -> String {
     let flags = "--headless --no-sandbox --no-proxy-server --remote-debugging-port=0 \
                  '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'";
     let wrapper =
         format!("#!/bin/sh\nexec '{}' {flags} \"$@\" 2>browser.log\n", chromium().display());
     let browser = world.write("browser", wrapper);
     std::fs::set_permissions(&browser, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let recording = world.start(["record", url, "-o", "test.yaml", "--browser", "./browser"]);
+    let recording =
+        world.start([&["record", url, "-o", "test.yaml", "--browser", "./browser"], more].concat());
     let devtools = until("the browser listens", WITHIN, || {
         let log = std::fs::read_to_string(world.path("browser.log")).ok()?;
         Some(log.split_once("listening on ")?.1.split_once('\n')?.0.to_owned())
     });
     let mut user = node(world);
     Process::start(user.arg(script("session.cjs")).args([&devtools, session, PASSWORD]))
-        .end(WITHIN)
+        .end(3 * WITHIN)
         .expect(0);
-    recording.end(WITHIN).expect(0);
+    recording.end(3 * WITHIN).expect(0);
     let text = read(world, "test.yaml");
     assert!(!text.contains("9Zq") && !text.contains("secrets.cookie"), "{text}");
     text

@@ -20,7 +20,7 @@ fn newman(world: &World, collection: &Value, address: &str) -> BTreeMap<String, 
     ended.expect(0);
     world.run(["import", "c.json", "-o", "test.yaml"]).expect(0);
     let test = read(world, "test.yaml");
-    assert!(!test.contains("\n# - "), "all is translated:\n{test}");
+    assert!(!test.contains("# Differs"), "all is translated:\n{test}");
     world.write("test.yaml", test.replace("iterations: 1", "iterations: 2"));
     serde_json::from_str(&ended.stdout).unwrap()
 }
@@ -123,7 +123,8 @@ fn assertions_pass_and_fail_as_in_newman() {
 
     let (_, summary) = world.run_test(&world.path("test.yaml"), &[]);
 
-    let checks = summary["checks"].as_array().unwrap();
+    let is_test = |it: &&Value| it["name"].as_str().unwrap().starts_with("(j.");
+    let checks: Vec<_> = summary["checks"].as_array().unwrap().iter().filter(is_test).collect();
     assert_eq!([checks.len(), theirs.len()], [533; 2]);
     let ours = checks.iter().map(|it| (it["name"].as_str().unwrap(), it["failed"] == 0));
     let others: Vec<_> = ours.filter(|(name, passed)| theirs[*name] != *passed).collect();
