@@ -131,7 +131,17 @@ impl Correlator<'_, '_> {
         if !sources.iter().any(|it| it.extraction.is_likely) {
             self.test.report.proved.push(format!("{} ({place})", wanted.words()));
         }
-        if !wanted.is_distinct() && !best.extraction.is_first() {
+        if let Some(step) = self.proof.step_without(best) {
+            let from = best.extraction.words();
+            self.test
+                .report
+                .faults
+                .push(format!("{step}: `{from}` is empty, although the recording has a value"));
+        }
+        if self.proof.has_list_changed(best, recorded(best)) {
+            let what = "is taken by its position from a list that changes, so it can be that of another session";
+            self.test.report.doubts.push(format!("{} {what} ({place})", wanted.words()));
+        } else if best.extraction.of_list().is_some() && wanted.is_id() {
             let what =
                 format!("{} is taken from a list, which other VUs can change", wanted.words());
             self.test.report.remark(place, &what);

@@ -90,6 +90,20 @@ impl Extraction {
         self.position == Position::At(0)
     }
 
+    /// If it takes the value by its position in a list: the same for all elements.
+    pub(super) fn of_list(&self) -> Option<Self> {
+        let CaptureFrom::Json(path) = &self.from else {
+            return (!self.is_first()).then(|| self.clone());
+        };
+        let is_index =
+            |(at, _): &(usize, _)| path[at + 1..].starts_with(|c: char| c.is_ascii_digit());
+        let (list, rest) = path.split_at(path.match_indices('[').find(is_index)?.0);
+        Some(Self {
+            from: CaptureFrom::Json(format!("{list}[*]{}", rest.split_once(']')?.1)),
+            ..self.clone()
+        })
+    }
+
     /// The expression for the value, given that for the capture.
     pub(super) fn expression(&self, captured: &str) -> String {
         let found = match self.position {

@@ -78,6 +78,20 @@ impl<'a> Proof<'a> {
         self.responses(source.at, recorded).any(|it| is_new(source, it, recorded, value))
     }
 
+    /// Whether a value is taken by its position from a list whose length has changed.
+    pub(super) fn has_list_changed(&self, source: &Source, recorded: &Response<'_>) -> bool {
+        source.extraction.of_list().is_some_and(|all| {
+            self.responses(source.at, recorded)
+                .any(|it| all.values(it).len() != all.values(recorded).len())
+        })
+    }
+
+    /// The step of the last replay in whose response a value is empty or `null`.
+    pub(super) fn step_without(&self, source: &Source) -> Option<&str> {
+        let live = self.0.last()?.get(&source.at)?;
+        source.extraction.value(&live.response)?.is_empty().then_some(live.step)
+    }
+
     /// What is wrong with a value that the last replay has sent, if anything.
     pub(super) fn fault(
         &self,
@@ -164,12 +178,17 @@ impl<'a> Proof<'a> {
 }
 
 fn is_new(source: &Source, live: &Response<'_>, recorded: &Response<'_>, value: &str) -> bool {
+    let all = source.extraction.of_list().unwrap_or_else(|| source.extraction.clone());
+    let has_moved = || {
+        let is_in_text =
+            !source.extraction.is_likely && value.len() > 4 && live.text.contains(value);
+        is_in_text || all.values(live).contains(&Some(value.to_owned()))
+    };
     let has_digit = |text: &str| text.contains(|c: char| c.is_ascii_digit());
     let is_alike = |it: &str| {
         !it.is_empty() && (source.extraction.is_likely || has_digit(it) == has_digit(value))
     };
     let differs = live.has_passed
         && source.extraction.value(live).is_some_and(|it| it != value && is_alike(&it));
-    differs
-        && (recorded.is_change || !source.extraction.values(live).contains(&Some(value.to_owned())))
+    differs && (recorded.is_change || !has_moved())
 }

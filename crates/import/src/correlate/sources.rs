@@ -96,9 +96,13 @@ impl Search<'_> {
         let path = url::Url::parse(self.exchange.first_url()).map(|url| subject(url.path()));
         let theirs = match entity(&leaf.key) {
             own if !own.is_empty() && own != "number" => vec![own],
-            _ if WRAPPERS.contains(&&*leaf.parent) => {
-                path.unwrap_or_default().split(' ').map(entity).collect()
-            }
+            _ if WRAPPERS.contains(&&*leaf.parent) => path
+                .unwrap_or_default()
+                .split(' ')
+                .chain([&*leaf.parent])
+                .map(entity)
+                .filter(|it| !it.is_empty())
+                .collect(),
             _ => vec![entity(&leaf.parent)],
         };
         words(&leaf.key) == words(&self.wanted.name) || theirs.contains(&entity(&self.wanted.name))
@@ -118,11 +122,13 @@ impl Search<'_> {
         let is_counter = words(&leaf.key).last().is_some_and(|it| COUNTERS.contains(&&**it));
         let may_be =
             (is_id(&leaf.key) || is_counter) && !wanted.is_amount() && !leaf.path.contains('[');
-        let is_sure = is_about
-            || wanted.is_searched()
+        let is_long_id = wanted.is_searched() && is_id(&leaf.key);
+        let is_sure = is_likely
+            || is_long_id
+            || (is_about && !wanted.is_amount())
             || (may_be && (wanted.is_id() || wanted.value.len() > 1));
         let found = Extraction::new(CaptureFrom::Json(leaf.path.clone()), &name, is_likely);
-        (is_sure || may_be).then_some(Extraction {
+        (is_sure || may_be || is_about || wanted.is_searched()).then_some(Extraction {
             is_number: leaf.is_number,
             is_doubtful: !is_sure,
             ..found
@@ -215,7 +221,9 @@ impl Search<'_> {
                 }));
             }
         }
-        in_tags.extend(others);
+        // Users choose dates and codes that a page shows too.
+        let is_doubtful = !self.wanted.is_distinct() && !is_number(&self.wanted.value);
+        in_tags.extend(others.into_iter().map(|it| Extraction { is_doubtful, ..it }));
         in_tags
     }
 
@@ -240,7 +248,8 @@ impl Search<'_> {
             );
             let is_likely = wanted.is_id()
                 && (is_id(&it.name) || it.signs.ends_with('/') || it.name == wanted.name);
-            Extraction::new(CaptureFrom::Regex(pattern), &self.name(), is_likely)
+            let found = Extraction::new(CaptureFrom::Regex(pattern), &self.name(), is_likely);
+            Extraction { is_doubtful: wanted.is_amount(), ..found }
         }));
         if wanted.is_searched() {
             all.extend(self.in_text());

@@ -46,10 +46,11 @@ impl Transfer {
             (_, None) => return Ok(()),
             (_, value) => (name, value.filter(|it| !it.is_empty())),
         };
-        if name.eq_ignore_ascii_case("host") && self.named.contains("host") {
+        let lower = name.to_lowercase();
+        if ["host", "connection"].contains(&&*lower) && self.named.contains(&lower) {
             return Ok(());
         }
-        if !self.named.insert(name.to_lowercase()) && name.eq_ignore_ascii_case("authorization") {
+        if !self.named.insert(lower) && name.eq_ignore_ascii_case("authorization") {
             return Err("left out: a second header `authorization`".to_owned());
         }
         value.map_or(Ok(()), |value| self.request.add_header(name, value))
@@ -323,16 +324,26 @@ impl Transfer {
             files.test.report.note(files.place, "a method is sent in capitals");
         }
         self.request.method = method.to_uppercase();
+        if ["request", "upload-file"].iter().all(|it| self.values.contains_key(it))
+            && self.switches.contains("location")
+        {
+            files
+                .test
+                .report
+                .note(files.place, "with --request, an upload is not sent again after 301 or 302");
+        }
         let has_upload = has_body || self.values.contains_key("upload-file");
         if let Some(range) = has_upload.then(|| self.values.remove("range")).flatten() {
-            match self.joined_data().as_fixed().filter(|it| !it.is_empty()) {
+            let is_followed = self.switches.contains("location");
+            match self.joined_data().as_fixed().filter(|it| !it.is_empty() && !is_followed) {
                 Some(data) => self.request.headers.push((
                     "content-range".to_owned(),
                     Text::from("bytes ").and(range).and(&*format!("/{}", data.len())),
                 )),
-                None => {
-                    files.test.report.note(files.place, "left out: --range of a file or a form")
-                }
+                None => files.test.report.note(
+                    files.place,
+                    "left out: --range of a file, of a form, or of a body with --location",
+                ),
             }
         }
         let (headers, auth) = (self.add_own_headers(), self.auth(files));

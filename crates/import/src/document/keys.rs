@@ -5,7 +5,7 @@ use hyperscale_plan::CaptureFrom;
 use crate::capture::{Capture, Check, Otherwise, Source};
 use crate::data::Data;
 use crate::names::label;
-use crate::request::{Auth, Body, Fields, Part, Request};
+use crate::request::{Auth, Body, Part, Request, is_grouped};
 use crate::step::Sql;
 use crate::text::{Text, bare};
 use crate::yaml::Yaml;
@@ -69,7 +69,7 @@ fn grouped<'a>(pairs: impl Iterator<Item = (&'a String, Yaml)>) -> Yaml {
     Yaml::map(all.into_iter().map(|(name, values)| (name, one_or_list(values))))
 }
 
-pub(super) fn fields(fields: &Fields) -> Yaml {
+pub(super) fn fields(fields: &[(String, Text)]) -> Yaml {
     grouped(fields.iter().map(|(name, value)| (name, template(value))))
 }
 
@@ -170,7 +170,8 @@ pub(super) fn with_request(step: Keys, request: &Request) -> Keys {
     let body = match &request.body {
         Body::None => None,
         Body::Json(data) => Some(("json", json(data))),
-        Body::Form(all) => Some(("form", fields(all))),
+        Body::Form(all) if is_grouped(all) => Some(("form", fields(all))),
+        Body::Form(all) => Some(("form", Yaml::List(all.chunks(1).map(fields).collect()))),
         Body::Multipart(parts) => {
             Some(("multipart", grouped(parts.iter().map(|(name, it)| (name, part(it))))))
         }

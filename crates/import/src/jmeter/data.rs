@@ -212,7 +212,11 @@ impl<'e> Reader<'_, '_, 'e> {
                 && is_same("shareMode")
                 && other.text("recycle") != "false";
         });
-        if !recycles && is_rewound {
+        let is_beside =
+            self.group.writers.get(&format!("\n{}", element.text("filename"))) > Some(&1);
+        let is_rewound = is_rewound && !recycles && (is_beside || !(is_of_thread || is_of_group));
+        let is_followed = is_rewound && is_beside && (is_of_thread || self.group.threads == 1);
+        if is_rewound && !is_followed {
             self.note(
                 element,
                 "a data set stays at the end of its file, although another may rewind it",
@@ -235,11 +239,29 @@ impl<'e> Reader<'_, '_, 'e> {
             return Ok(());
         }
         let (source, fields) = self.source((&file, ""), rows, &names);
-        let position = match (self.next_of(&own, !is_of_thread), offset) {
-            (position, 0) => position,
-            (position, offset) => format!("{position} + {offset}"),
+        let (position, is_over) = if is_followed {
+            // At the end of the file, it waits until another data set has rewound it.
+            let (over, next) =
+                (format!("{own} over"), format!("({} + {})", variable(&own), offset + 1));
+            self.test.initial.insert(own.clone(), "-1".to_owned());
+            self.group.draws.insert(own.clone(), None);
+            self.before.push(Step::Set(
+                over.clone(),
+                format!("{next} > 0 && {next} % rows({source}) == 0"),
+            ));
+            self.before.push(Step::Set(
+                own.clone(),
+                format!("{} + ({} ? 0 : 1)", variable(&own), variable(&over)),
+            ));
+            (format!("{} + {offset}", variable(&own)), variable(&over))
+        } else {
+            let position = match (self.next_of(&own, !is_of_thread), offset) {
+                (position, 0) => position,
+                (position, offset) => format!("{position} + {offset}"),
+            };
+            let is_over = format!("{position} >= rows({source})");
+            (position, is_over)
         };
-        let is_over = format!("{position} >= rows({source})");
         let stop = Step::If(is_over.clone(), vec![Step::Plain("stop", Yaml::plain("vu"))]);
         self.before.extend(stops.then_some(stop));
         if is_random {

@@ -302,20 +302,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 request.set_default_type(&format!(
                     "application/x-www-form-urlencoded; charset={charset}"
                 ));
-                if request.has_charset()
-                    && !is_grouped(&fields)
-                    && fields.iter().any(|it| may_be_foreign(&it.1))
-                {
-                    self.note(
-                        http.holders[0],
-                        "a form that repeats a name after others is encoded as UTF-8",
-                    );
-                }
-                request.body = match () {
-                    () if fields.is_empty() => Body::None,
-                    () if is_grouped(&fields) => Body::Form(fields),
-                    () => Body::Text(encoded_fields(&fields)),
-                };
+                request.body = if fields.is_empty() { Body::None } else { Body::Form(fields) };
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Reader, entries, text_of};
-use crate::request::{Body, Part, Request, media_type};
+use crate::request::{Body, Fields, Part, Request, media_type};
 use crate::text::Text;
 
 /// Postman lets JSON have comments, and does not send them.
@@ -64,11 +64,13 @@ impl Reader<'_, '_> {
                 request.set_body(raw, default);
             }
             "urlencoded" => {
-                request.body = Body::Form(
-                    entries(&body["urlencoded"])
-                        .filter_map(|(key, it)| self.field(&key, it))
-                        .collect(),
-                )
+                let all: Fields = entries(&body["urlencoded"])
+                    .filter_map(|(key, it)| self.field(&key, it))
+                    .collect();
+                // Postman sends the values of one name in a row.
+                let mut grouped = all.clone();
+                grouped.sort_by_cached_key(|(name, _)| all.iter().position(|it| it.0 == *name));
+                request.body = Body::Form(grouped);
             }
             "formdata" => {
                 let parts = entries(&body["formdata"]).flat_map(|(key, it)| self.parts(&key, it));

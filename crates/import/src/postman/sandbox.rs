@@ -126,7 +126,11 @@ impl Uses {
                 // Postman resolves a variable within a value each time that it is sent.
                 let holds_variable =
                     found.get(3).is_some() && scope_of(&name, Access::Set).is_some();
-                if !uses.add(&name, found.get(2).map(|it| it.as_str()), is_statement)
+                let after = code[dotted.end()..].trim_start().trim_start_matches('+');
+                let is_assigned =
+                    name.starts_with("pm.") && after.starts_with('=') && !after.starts_with("==");
+                if is_assigned
+                    || !uses.add(&name, found.get(2).map(|it| it.as_str()), is_statement)
                     || holds_variable
                 {
                     uses.lacks.get_or_insert(name);

@@ -228,6 +228,7 @@ fn what_postman_does_in_another_order_or_scope_is_translated_or_listed() {
     let set = "pm.environment.set('v', body.id);";
     let stale = format!("var old = pm.environment.get('v'); {set} pm.environment.set('w', old);");
     check(&with(&stale), &["script:"], &["Differs"]);
+    check(&with("pm.request.body.raw = 'new';"), &["because it uses `pm.request.body.raw`"], &[]);
     let other = format!("{set} pm.expect(pm.globals.get('v')).to.exist;");
     check(&with(&other), &["several scopes"], &[]);
 

@@ -215,3 +215,39 @@ fn a_single_digit_under_another_name_is_a_doubt_unless_it_is_an_amount() {
     let doubt = "the value of `base` is sent as recorded, but may be `json: $.version` of entry 1, which has changed (entry 2)";
     assert_eq!((found.report.captures, found.report.differences()), (0, vec![doubt.to_owned()]));
 }
+
+#[test]
+fn what_a_user_has_chosen_is_not_captured() {
+    for (request, recorded, live) in [
+        ("POST /a checkin=2026-12-24", r#"{"last":"2026-12-24"}"#, r#"{"last":"2026-12-30"}"#),
+        ("POST /a quantity=250", r#"{"quantity":250}"#, r#"{"quantity":253}"#),
+        (
+            "POST /a sku=S-88231",
+            r#"{"all":[{"sku":"S-88231"}]}"#,
+            r#"{"all":[{"sku":"S-1"},{"sku":"S-88231"}]}"#,
+        ),
+    ] {
+        let recording = har(&[("GET /", recorded), (request, "{}")]);
+
+        let found = after_replay(&recording, &[("GET /", live), (request, "{}")]);
+
+        assert_eq!((found.report.captures, found.report.faults.len()), (0, 0), "{}", found.text);
+    }
+}
+
+#[test]
+fn an_id_from_a_list_that_grows_is_a_doubt_and_an_empty_token_a_fault() {
+    let (request, list) =
+        ("POST /items/41 ticket=c4a1f09b7e2d4c58", r#""items":[{"id":40},{"id":41}"#);
+    let recording =
+        har(&[("GET /", &format!(r#"{{"ticket":"c4a1f09b7e2d4c58",{list}]}}"#)), (request, "{}")]);
+    let live = format!(r#"{{"ticket":null,{list},{{"id":42}}]}}"#);
+
+    let found = after_replay(&recording, &[("GET /", &live), ("POST /items/41 ticket=", "{}")]);
+
+    assert!(found.report.doubts[0].contains("a list that changes"), "{}", found.text);
+    assert_eq!(
+        found.report.faults,
+        ["step 1: `json: $.ticket` is empty, although the recording has a value"]
+    );
+}

@@ -465,7 +465,9 @@ impl<'n> Compiler<'n> {
                 self.json_template(node, BODY_DEPTH_MAX).map(Body::Json)
             }
             "graphql" => self.graphql(Fields::of(node)).map(Body::Json),
-            "form" => Some(Body::Form(self.parameters(Some(node)))),
+            "form" => Some(Body::Form(
+                items_or_one(node).iter().flat_map(|it| self.parameters(Some(it))).collect(),
+            )),
             "multipart" => Some(Body::Multipart(self.parts(node))),
             "text" => self.template(node).map(Body::Text),
             "file" if self.is_late(node) => self.chosen_file(node).map(Body::ChosenFile),

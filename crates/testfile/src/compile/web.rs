@@ -11,7 +11,7 @@ use hyperscale_protocol_http::{
 };
 
 use super::steps::StepContext;
-use super::{Compiler, Fields};
+use super::{Compiler, Fields, items_or_one};
 use crate::diagnostics::Draft;
 use crate::keys::BODIES;
 use crate::shape::Consts;
@@ -52,7 +52,12 @@ impl<'n> Compiler<'n> {
         let css = self.read(Some(selector), Consts::text)?;
         let taken = self.consts.budget.take_pattern(&(0..0), PatternKind::Css, &css);
         self.ok(taken.map_err(|error| Draft::error(selector.span, error.message).link("forms")))?;
-        let given = step.below("form").iter().chain(step.below("multipart").iter());
+        let forms = step
+            .get("form")
+            .into_iter()
+            .flat_map(items_or_one)
+            .flat_map(|it| Fields::of(it).iter());
+        let given = forms.chain(step.below("multipart").iter());
         let cleared =
             given.filter(|(.., value)| matches!(&value.kind, Kind::List(all) if all.is_empty()));
         let cleared = cleared.map(|(name, ..)| name.to_owned()).collect();

@@ -119,9 +119,9 @@ pub(crate) static STEP: Section = Section {
         key("graphql", sub("graphql"), "", "GraphQL operation, as JSON body"),
         key(
             "form",
-            HEADERS,
+            OneOf(&[HEADERS, List(&HEADERS)]),
             "",
-            "URL-encoded form, with its `content-type`; a list in the file, or `${each(list)}`, repeats its name",
+            "URL-encoded form, with its `content-type`; a list in the file, or `${each(list)}`, repeats its name. Several mappings are sent in turn",
         ),
         key(
             "multipart",
