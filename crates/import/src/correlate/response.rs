@@ -68,6 +68,7 @@ impl<'a> Response<'a> {
     /// All matches of a capture, as text.
     pub(super) fn matches(&self, from: &CaptureFrom) -> Rc<[String]> {
         let find = || {
+            // A pattern that does not compile finds nothing, so no test gets it.
             let capture = CompiledCapture::new(from).ok();
             match capture.and_then(|it| it.extract(self, CaptureIndex::All, &mut SplitMix::new(0)))
             {

@@ -84,6 +84,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 "a `cookie` header is sent with the cookies of the jar, which replace it in JMeter",
             );
         }
+        // A request whose host is known only at run time gets all cookies of the plan.
         let url = url::Url::parse(&self.known_start(request)).ok();
         let mut own = Vec::new();
         for cookie in manager.list("CookieManager.cookies") {
