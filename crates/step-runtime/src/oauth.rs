@@ -1,6 +1,7 @@
 //! Fetches OAuth tokens when a request needs one, and renews them before they expire or after a
 //! 401.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -17,6 +18,7 @@ use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
 use hyperscale_protocol_http::{OAuth2, Ready, Token};
 
 use crate::steps::Request;
+use crate::tokens::Slot;
 use crate::vu::StepVu;
 
 /// Maximum number of tokens per VU and per core. Beyond that, all are dropped and fetched again.
@@ -28,6 +30,8 @@ struct TokenRequest {
     timeout: Duration,
     /// Set if the credentials are tried next when the server refuses this refresh token.
     has_fallback: bool,
+    /// Whether the server has done that.
+    is_refused: Cell<bool>,
 }
 
 impl Caller for TokenRequest {
@@ -62,8 +66,9 @@ impl Caller for TokenRequest {
                 Ok(token) => Evaluation::new(Outcome::Ok, String::new(), Some(token)),
                 Err(why) => Evaluation::new(Outcome::CheckFailed, why, None),
             },
-            // Refresh tokens expire too, which is not a failure.
-            _ if self.has_fallback && matches!(call.trace.status.get(), Some(400 | 401)) => {
+            // Refresh tokens expire too, which is not a failure. Auth0 answers with 403.
+            _ if self.has_fallback && matches!(call.trace.status.get(), Some(400 | 401 | 403)) => {
+                self.is_refused.set(true);
                 Evaluation::new(Outcome::Ok, String::new(), None)
             }
             (outcome, message) => Evaluation::new(outcome, message, None),
@@ -101,11 +106,8 @@ impl StepVu {
                 self.iteration.intended.map(|intended| intended + (clock::now() - since));
             token = slot.usable(refused.as_ref());
             if token.is_none() {
-                let refresh = slot.token.borrow().as_ref().and_then(|old| old.refresh.clone());
-                token = self
-                    .fetch_token(oauth, &grant, refresh, request.step.timeout)
-                    .await
-                    .map(Rc::new);
+                token =
+                    self.fetch_token(oauth, &grant, &slot, request.step.timeout).await.map(Rc::new);
                 token.iter().for_each(|new| drop(slot.token.replace(Some(Rc::clone(new)))));
             }
         }
@@ -127,16 +129,26 @@ impl StepVu {
         &mut self,
         oauth: &OAuth2,
         grant: &Ready,
-        refresh: Option<String>,
+        slot: &Slot,
         timeout: Duration,
     ) -> Option<Token> {
-        let caller = |has_fallback| TokenRequest { step: oauth.step, timeout, has_fallback };
+        let caller = |has_fallback| TokenRequest {
+            step: oauth.step,
+            timeout,
+            has_fallback,
+            is_refused: Cell::new(false),
+        };
+        let refresh = slot.token.borrow().as_ref().and_then(|old| old.refresh.clone());
+        let renewal = caller(true);
         // It has the same placeholders as the grant, which was rendered successfully.
         if let Some(Ok(ready)) =
             refresh.as_deref().map(|token| self.token_request(oauth, Some(token)))
-            && let Some(token) = exchange(self, &ready, &caller(true)).await
+            && let Some(token) = exchange(self, &ready, &renewal).await
         {
             return Some(Token { refresh: token.refresh.or(refresh), ..token });
+        }
+        if renewal.is_refused.get() {
+            slot.token.replace(None);
         }
         exchange(self, grant, &caller(false)).await
     }

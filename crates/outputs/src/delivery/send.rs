@@ -26,7 +26,7 @@ use url::Url;
 
 use crate::Format;
 use crate::delivery::aws::Signer;
-use crate::delivery::endpoint::origin;
+use crate::delivery::endpoint::{origin, take_headers};
 use crate::delivery::failure::Failure;
 use crate::delivery::response::ResponseRules;
 use crate::live::batch::{AlreadySent, Batch};
@@ -105,10 +105,16 @@ impl Transport {
         }
     }
 
-    /// HTTP with these headers, a user agent, and credentials from the environment or the URL.
-    pub(crate) fn http(url: Url, own: &[(&'static str, &'static str)]) -> Result<Self, String> {
+    /// HTTP with these headers, a user agent, credentials from the environment or the URL, and the
+    /// headers that the URL names.
+    pub(crate) fn http(mut url: Url, own: &[(&'static str, &'static str)]) -> Result<Self, String> {
         let given = std::env::var_os(AUTHORIZATION_VARIABLE).map(OsString::into_encoded_bytes);
-        Self::http_as(given, url, own)
+        let named = take_headers(&mut url)?;
+        let mut transport = Self::http_as(given, url, own)?;
+        if let Self::Http { headers, .. } = &mut transport {
+            headers.extend(named);
+        }
+        Ok(transport)
     }
 
     /// Like [`Self::http`], with this `authorization` or else that of the URL.

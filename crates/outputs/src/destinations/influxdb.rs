@@ -18,7 +18,10 @@ pub(crate) const OUTPUT: OutputKind = OutputKind {
                 ));
             }
             // The form that k6 and others use: http://HOST:8086/NAME.
-            name if url.query().is_none() && !name.contains('/') && name != "write" => {
+            name if url.query_pairs().all(|(name, _)| name.starts_with("header."))
+                && !name.contains('/')
+                && name != "write" =>
+            {
                 url.set_path("/write");
                 url.query_pairs_mut().append_pair("db", &name);
             }
