@@ -77,7 +77,7 @@ impl Stage {
         let dialer = Dialer::new("fuzz".to_owned(), &settings, &Secrets::default(), &Rc::default());
         let scratch = Rc::new(vec![0; SCRATCH_BYTES].into_boxed_slice().into());
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        Self { runtime, listener, shared: Shared { dialer: Rc::new(dialer), scratch, run: 0 } }
+        Self { runtime, listener, shared: Shared { dialer: Rc::new(dialer), scratch, run: 0, late: Default::default() } }
     }
 
     /// Accepts connections and discards requests until the client is idle. The one used last comes

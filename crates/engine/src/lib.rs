@@ -51,6 +51,7 @@ pub use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult, ow
 pub use crate::vu::exchange::exchange;
 pub use crate::vu::in_flight::InFlight;
 pub use crate::vu::lifecycle::Spawner;
+pub use crate::vu::retry::GroupRetry;
 pub use crate::vu::{Flow, IterationState, Net, Position, UNSENT_PAUSE, Vu};
 pub use crate::windows::AttemptUpdate;
 pub use crate::work::{RunEnd, Stop, Work};

@@ -3,6 +3,7 @@
 pub(crate) mod collected;
 pub(crate) mod examples;
 pub(crate) mod iteration_series;
+mod late;
 pub(crate) mod log;
 pub(crate) mod open_requests;
 pub(crate) mod reporter;

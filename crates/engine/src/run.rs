@@ -121,8 +121,12 @@ impl Run {
         }
         let job = work.attempt.shard.job.as_u128();
         let run = u64::try_from(job & u128::from(u64::MAX)).unwrap_or_default();
-        let of_protocols =
-            hyperscale_protocol::Shared { dialer, scratch: Rc::clone(&common.scratch), run };
+        let of_protocols = hyperscale_protocol::Shared {
+            dialer,
+            scratch: Rc::clone(&common.scratch),
+            run,
+            late: Default::default(),
+        };
         let protocols = Protocols::new(of_protocols, &plan.protocols, &work.secrets)?;
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
         let iterations_done = policy.done_before(&work, &slice, workflow);

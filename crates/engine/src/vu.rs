@@ -7,6 +7,7 @@ pub(crate) mod exchange;
 pub(crate) mod helpers;
 pub(crate) mod in_flight;
 pub(crate) mod lifecycle;
+pub(crate) mod retry;
 mod timers;
 pub(crate) mod watchdog;
 
@@ -27,6 +28,7 @@ use crate::record::strain::note_init;
 use crate::run::Run;
 use crate::vu::control::Control;
 use crate::vu::in_flight::InFlight;
+use crate::vu::retry::GroupRetry;
 use crate::vu::watchdog::Watchdog;
 use crate::work::Stop;
 
@@ -108,6 +110,8 @@ pub struct Vu {
     /// Requests that stay open as long as a stream, by stream number.
     #[expect(clippy::box_collection, reason = "few VUs have any, and each task must stay small")]
     streams: Option<Box<BTreeMap<u64, InFlight>>>,
+    /// The innermost group with `retry` that it is in.
+    group: Option<Box<GroupRetry>>,
     helpers: Vec<Vu>,
 }
 
@@ -141,6 +145,7 @@ impl Vu {
             timers: None,
             unleased: Duration::ZERO,
             streams: None,
+            group: None,
             helpers: Vec::new(),
         }
     }

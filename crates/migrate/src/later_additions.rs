@@ -7,10 +7,15 @@ use hyperscale_plan::{Action, Call, CaptureFrom, JsonTemplate, Plan, Step, walk}
 const PROTOCOLS: [&str; 3] = ["socketio", "graphql_ws", "mcp"];
 
 /// Protocols with the keys that they have gained.
-const KEYS: [(&str, &[&str]); 3] = [
+const KEYS: [(&str, &[&str]); 8] = [
     ("http", &["aws", "method_from", "base64_from", "file_from", "options"]),
     ("websocket", &["heartbeat", "keep", "authorization", "oauth2", "aws"]),
     ("grpc", &["keep", "authorization", "oauth2"]),
+    ("sql", &["url_files"]),
+    ("redis", &["pipeline"]),
+    ("nats", &["stream"]),
+    ("amqp", &["arguments", "consumer_arguments"]),
+    ("llm", &["api"]),
 ];
 
 /// Names a part of the test that workers before revision 2 do not know, if it has one.
@@ -30,6 +35,12 @@ fn of_step(step: &Step) -> Option<String> {
         Action::PauseFor(_) => "pause",
         Action::ForEach { .. } => "for_each",
         Action::Clear(_) => "clear",
+        Action::Retried { .. } => "retry",
+        Action::Request(it)
+            if it.retry.iter().flat_map(|it| &it.on).any(|on| is_error_code(on)) =>
+        {
+            "retry"
+        }
         Action::Request(it) if it.checks.iter().any(|it| it.is_late) => "after_capture",
         Action::Request(it) if it.captures.iter().any(|it| it.keeps) => "keep",
         Action::Request(it)
@@ -49,6 +60,11 @@ fn of_step(step: &Step) -> Option<String> {
     Some(key.to_owned())
 }
 
+/// Whether a value of `on` is neither an outcome nor a status of HTTP.
+fn is_error_code(on: &str) -> bool {
+    on.len() > 3 && !on.contains(|c: char| c.is_ascii_lowercase())
+}
+
 fn of_call(call: &Call) -> Option<&str> {
     if PROTOCOLS.contains(&&*call.protocol) {
         return Some(&call.protocol);
@@ -65,6 +81,7 @@ fn of_call(call: &Call) -> Option<&str> {
     let key = key.or(has_chosen_part.then_some("file")).or(closes.then_some("connection"))?;
     Some(match key {
         "options" => "like`, `charset`, `cache` or `cookies",
+        "url_files" => "sslrootcert",
         _ => key.trim_end_matches("_from"),
     })
 }

@@ -157,6 +157,12 @@ impl Dialer {
         self.proxy.as_ref().or_else(|| environment()?.proxy_for(origin))
     }
 
+    /// The TLS settings of its connections.
+    #[must_use]
+    pub const fn tls_settings(&self) -> &Tls {
+        &self.settings.tls
+    }
+
     /// Whether TLS certificate verification is skipped.
     #[must_use]
     pub const fn is_insecure(&self) -> bool {
@@ -275,8 +281,10 @@ impl Dialer {
             Verify::IfCaIsSet if tls.ca.is_none() => {
                 tls::connector(&Tls { insecure: true, ..tls.clone() }, &self.secrets)
             }
-            Verify::Issuer => self.connector(&[]).and_then(|it| tls::ignoring_names(&it, tls)),
-            Verify::IfCaIsSet | Verify::Always => self.connector(&[]),
+            Verify::Issuer if !tls.insecure => {
+                self.connector(&[]).and_then(|it| tls::ignoring_names(&it, tls))
+            }
+            Verify::IfCaIsSet | Verify::Issuer | Verify::Always => self.connector(&[]),
         };
         let mut connector = connector.map_err(failed)?;
         if let Some(tickets) = tickets {

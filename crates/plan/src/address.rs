@@ -14,7 +14,9 @@ pub fn redact_credentials(address: &str) -> String {
         let name = pair.split('=').next().unwrap_or_default();
         let is_in = |word: &&str| name.to_ascii_lowercase().contains(word);
         // `p` is the password of InfluxDB.
-        let is_secret = name == "p" || ["pass", "token", "secret", "key", "sig"].iter().any(is_in);
+        let is_secret = name == "p"
+            || name.starts_with("header.")
+            || ["pass", "token", "secret", "key", "sig"].iter().any(is_in);
         if is_secret { format!("{name}=***") } else { pair.to_owned() }
     });
     format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))

@@ -462,6 +462,13 @@ pub enum Action {
     },
     /// A named group of steps. Their names are prefixed with the group's.
     Group(Vec<Step>),
+    /// Run steps, and run them again from the first if one of their requests fails.
+    Retried {
+        /// The failures that start another try, and the number of tries.
+        retry: Retry,
+        /// The steps of one try.
+        steps: Vec<Step>,
+    },
     /// Repeat steps a number of times.
     Repeat {
         /// Number of repetitions.
@@ -748,7 +755,7 @@ pub enum CaptureIndex {
 pub struct Retry {
     /// Maximum number of retries.
     pub times: u32,
-    /// Names of the outcomes, or statuses, that trigger a retry.
+    /// Names of the outcomes, statuses, or error codes that trigger a retry.
     pub on: Vec<String>,
     /// The delay before the first retry; it doubles with each.
     pub backoff: Duration,

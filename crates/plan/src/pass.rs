@@ -47,6 +47,7 @@ impl Pass {
             },
             Action::Pause(pause) => Self { pause_s: mean_pause(*pause), ..Self::NOTHING },
             Action::Group(steps) | Action::Parallel(steps) => Self::of(steps),
+            Action::Retried { steps, .. } => Self { is_exact: false, ..Self::of(steps) },
             Action::Repeat { times, steps } => {
                 let one = Self::of(steps);
                 #[expect(clippy::cast_precision_loss, reason = "an estimate")]

@@ -270,6 +270,8 @@ fn problem_of(action: &Action) -> Option<String> {
         Action::Request(request) => (request.retry.as_ref())
             .filter(|retry| retry.times > RETRIES_MAX)
             .map(|_| format!("retries a request more than {RETRIES_MAX} times")),
+        Action::Retried { retry, .. } => (retry.times > RETRIES_MAX)
+            .then(|| format!("retries a group more than {RETRIES_MAX} times")),
         Action::Repeat { times: Expr::Literal(times), .. }
             if !matches!(times, Value::Int(0..=REPEAT_MAX)) =>
         {
@@ -388,6 +390,9 @@ fn times_of(workflow: &Workflow) -> impl Iterator<Item = Duration> {
             times.push(request.timeout);
             times.extend(request.retry.as_ref().map(|retry| retry.backoff));
             times.extend(request.retry.as_ref().and_then(|retry| retry.retry_after));
+        }
+        Action::Retried { retry, .. } => {
+            times.extend(retry.retry_after.iter().chain([&retry.backoff]))
         }
         Action::Pause(Pause::Constant(time) | Pause::Exponential { mean: time }) => {
             times.push(*time);

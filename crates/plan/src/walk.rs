@@ -16,6 +16,7 @@ pub fn below<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
         match &step.action {
             Action::Group(steps)
             | Action::Parallel(steps)
+            | Action::Retried { steps, .. }
             | Action::Repeat { steps, .. }
             | Action::ForEach { steps, .. }
             | Action::While { steps, .. } => below(steps, visit),
@@ -84,7 +85,14 @@ impl RequestStep {
     pub fn checks_status(&self) -> bool {
         let mut checks = false;
         for check in self.checks.iter().filter(|check| !check.warn) {
-            of_expr(&check.condition, &mut |expr| checks |= matches!(expr, Expr::Var(Var::Status)));
+            of_expr(&check.condition, &mut |expr| {
+                checks |= match expr {
+                    Expr::Call(Function::Header, name) => {
+                        self.call.protocol == "sql" && *name == [Expr::Literal("sqlstate".into())]
+                    }
+                    _ => matches!(expr, Expr::Var(Var::Status)),
+                };
+            });
         }
         checks
     }
@@ -158,6 +166,7 @@ fn roots_of<'p>(step: &'p Step, visit: &mut impl FnMut(&'p Expr)) {
         | Action::Stop(_)
         | Action::Clear(_)
         | Action::Group(_)
+        | Action::Retried { .. }
         | Action::Parallel(_)
         | Action::Choose(_) => {}
     }

@@ -1,6 +1,8 @@
 //! AMQP 0.9.1, as RabbitMQ implements it.
 
 #[cfg(feature = "amqp")]
+mod arguments;
+#[cfg(feature = "amqp")]
 mod client;
 #[cfg(feature = "amqp")]
 mod frames;

@@ -13,12 +13,13 @@ use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
 use hyperscale_protocol::{Keys, Shared, Trace, VuContext};
 use serde_json::Value;
 
-use crate::broker::Broker;
+use crate::broker::client::Broker;
 use crate::broker::link::Link;
 use crate::broker::mail::{Delivery, Mail, Mailbox};
 use crate::broker::metrics::METRICS;
 use crate::broker::stamp::{STAMP, Stamper};
 use crate::broker::step::{Message, Server, Step, keys};
+use crate::broker::tunnel::Tunnel;
 use crate::mqtt::packets::{In, Login, Out, Version};
 
 static SECTION: Section = Section {
@@ -28,7 +29,7 @@ static SECTION: Section = Section {
     doc: "`mqtt: { url: \"mqtt://broker\", publish: sensors/7, json: { celsius: 21 } }`. [Steps of all brokers](guides/brokers.md) work alike. Publishing ends with the broker's last confirmation, or with QoS 0 when the message is written. MQTT 3 has no headers: there, `stamp` is off by default, and `stamp: true` appends a line to the payload, which Hyperscale's consumers remove.",
     required: &["url"],
     keys: keys![
-        "`mqtt://USER:PASSWORD@HOST:1883`, or `mqtts://` for TLS",
+        "`mqtt://USER:PASSWORD@HOST:1883`, or `mqtts://` for TLS. Over WebSocket, `ws://HOST:PORT/PATH` or `wss://`; the default path is `/mqtt`",
         "Topic to publish to",
         "Topic filter to receive from; consumers of `$share/GROUP/FILTER` divide its messages. The filters of one connection cannot overlap",
         key("version", Count, "`5`", "`5`, or `3` for 3.1.1"),
@@ -47,6 +48,8 @@ const KEEP_ALIVE_SECONDS: u16 = 60;
 const PING: &[u8] = &[0xc0, 0];
 /// The marker before a stamp in an MQTT 3 payload.
 const TRAILER: &[u8] = b"\nhyperscale-stamp: ";
+/// With the longest stamp.
+const TRAILER_BYTES_MAX: usize = 512;
 /// Maximum length of an MQTT string.
 const TEXT_BYTES_MAX: usize = 65_535;
 
@@ -97,7 +100,7 @@ fn overlap(one: &str, other: &str) -> bool {
 
 /// Moves a stamp from the end of the payload to the headers.
 fn move_stamp(delivery: &mut Delivery) {
-    let from = delivery.payload.len().saturating_sub(100);
+    let from = delivery.payload.len().saturating_sub(TRAILER_BYTES_MAX);
     if let Some(at) = delivery.payload[from..].windows(TRAILER.len()).rposition(|it| it == TRAILER)
     {
         let stamp = delivery.payload.split_off(from + at).split_off(TRAILER.len());
@@ -130,9 +133,7 @@ fn read(version: Version, input: &mut BytesMut, mail: &mut Mail) -> Result<(), F
             In::Received(id) => version.write(Out::Release(id), &mut mail.out)?,
             In::Release(id) => version.write(Out::Complete(id), &mut mail.out)?,
             In::Done => mail.is_answered = true,
-            In::Refused(why) => {
-                (mail.pending_failure, mail.is_answered) = (Some(refused(why)), true)
-            }
+            In::Refused(why) => (mail.refusal, mail.is_answered) = (Some(refused(why)), true),
             In::Pong => {}
             In::Connected(_) => return Err(broken("the broker accepted the connection twice")),
         }
@@ -163,7 +164,8 @@ impl Broker for Mqtt {
         actions: &["publish", "subscribe"],
         ..Spec::USUAL
     };
-    const SCHEMES: &[Scheme] = &[("mqtt", 1883, false), ("mqtts", 8883, true)];
+    const SCHEMES: &[Scheme] =
+        &[("mqtt", 1883, false), ("mqtts", 8883, true), ("ws", 80, false), ("wss", 443, true)];
     type Login = Login;
     type Options = Options;
 
@@ -235,16 +237,27 @@ impl Broker for Mqtt {
             (Wire::open(shared, &server.url.origin, Some(vu), trace).await?, BytesMut::new());
         let version = server.login.version;
         version.write(Out::Connect(server), &mut out)?;
+        let mut tunnel = None;
+        if server.url.scheme.starts_with("ws") {
+            let opened =
+                tunnel.insert(Box::new(Tunnel::open(&mut wire, &server.url, "mqtt", trace).await?));
+            opened.write(&out);
+            out = std::mem::take(&mut opened.out)[..].into();
+        }
         wire.send(&out, trace).await?;
         let keep_alive = loop {
             wire.fill(trace).await?;
-            if wire.input[0] != 0x20 {
-                return Err(foreign("MQTT", &wire.input));
+            let input = match &mut tunnel {
+                Some(tunnel) => tunnel.read(&mut wire.input).map(|()| &mut tunnel.input)?,
+                None => &mut wire.input,
+            };
+            if input.first().is_some_and(|kind| *kind != 0x20) {
+                return Err(foreign("MQTT", input));
             }
-            if version == Version::V5 && wire.input[..] == [0x20, 2, 0, 1] {
+            if version == Version::V5 && input[..] == [0x20, 2, 0, 1] {
                 return Err(refused("the broker does not know MQTT 5; set `version: 3`"));
             }
-            match version.read(&mut wire.input)? {
+            match version.read(input)? {
                 Some(In::Connected(own)) => break own.unwrap_or(server.login.keep_alive),
                 Some(In::Refused(why)) => return Err(refused(why)),
                 _ => {}
@@ -252,7 +265,7 @@ impl Broker for Mqtt {
         };
         let heartbeat =
             (keep_alive > 0).then(|| (Duration::from_secs(keep_alive.into()) * 3 / 4, PING));
-        let link = Link::new(wire, (shared, mail), heartbeat, move |input, mail| {
+        let link = Link::new((wire, tunnel), (shared, mail), heartbeat, move |input, mail| {
             read(version, input, mail)
         });
         Ok(Self { link, version, last_id: 0, is_from_script: server.socket.is_some() })
@@ -284,7 +297,7 @@ impl Broker for Mqtt {
         message: &Message,
         options: &Options,
         stamper: &mut Stamper,
-        _trace: &Trace,
+        trace: &Trace,
     ) -> Result<Option<Delivery>, Failure> {
         let (mut payload, mut headers) = (message.payload.clone(), message.headers.clone());
         match (stamper.next(message, 0), self.version) {
@@ -295,12 +308,9 @@ impl Broker for Mqtt {
             (None, _) => {}
         }
         let (id, &Options { qos, retains, .. }) = (self.next_id(), options);
-        self.send(
-            Out::Publish { id, topic: &message.topic, payload, headers, qos, retains },
-            qos > 0,
-        )
-        .await
-        .map(|()| None)
+        let packet = Out::Publish { id, topic: &message.topic, payload, headers, qos, retains };
+        self.link.write(|out| self.version.write(packet, out))?;
+        self.link.settle_message(qos > 0, trace).await
     }
 
     async fn manage(
@@ -312,7 +322,9 @@ impl Broker for Mqtt {
             let id = self.next_id();
             self.send(Out::Unsubscribe { id, filter }, true).await?;
             let inboxes = &mut self.link.mail.borrow_mut().inboxes;
-            inboxes.iter_mut().for_each(|inbox| inbox.is_active &= inbox.topic != *filter);
+            for inbox in inboxes.iter_mut().filter(|inbox| inbox.topic == *filter) {
+                (inbox.is_active, inbox.is_wanted) = (false, false);
+            }
         }
         Ok(None)
     }

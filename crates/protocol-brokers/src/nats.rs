@@ -1,47 +1,71 @@
 //! NATS.
 
-use hyperscale_net::Verify;
-use std::cell::Cell;
+mod jetstream;
+mod reader;
+
 use std::rc::Rc;
 
-use bytes::{Bytes, BytesMut};
-use hyperscale_net::{Failure, Origin};
+use bytes::Bytes;
+use hyperscale_net::{Failure, Origin, Verify};
+use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
-use hyperscale_protocol::spec::Kind::{Bool, Template};
+use hyperscale_protocol::spec::Kind::{Bool, Choice, Count, Duration, Template};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
-use hyperscale_protocol::wire::{Wire, broken, foreign, refused, too_large};
-use hyperscale_protocol::{KEPT_BYTES_MAX, Keys, Shared, Trace, VuContext};
+use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
+use hyperscale_protocol::{Keys, Shared, Trace, VuContext};
 use serde_json::{Value, json};
 use watermelon_proto::headers::{HeaderMap, HeaderName, HeaderValue};
-use watermelon_proto::proto::{ClientOp, FramedEncoder, ServerOp, decode_frame};
+use watermelon_proto::proto::{ClientOp, FramedEncoder};
 use watermelon_proto::{MessageBase, QueueGroup, Subject};
 
-use crate::broker::Broker;
+use crate::broker::client::Broker;
 use crate::broker::link::Link;
-use crate::broker::mail::{Delivery, Mail, Mailbox};
+use crate::broker::mail::{Delivery, Mailbox};
 use crate::broker::metrics::METRICS;
 use crate::broker::stamp::{STAMP, Stamper};
 use crate::broker::step::{Message, Server, Step, keys};
+use crate::nats::jetstream::{CONSUMER_NOT_FOUND, Consuming, Reply};
+use crate::nats::reader::{Awaited, REPLIES, Sent};
 
 static SECTION: Section = Section {
     name: "nats",
     heading: "NATS",
     anchor: "nats",
-    doc: "`nats: { url: \"nats://broker\", publish: orders.new, send: hello }`. [Steps of all brokers](guides/brokers.md) work alike. NATS confirms no message, so publishing ends with the answer to a ping that follows it. With `request: true`, it ends with the reply of a service, or with JetStream's confirmation that the message is stored; an error of JetStream fails the step. Consumers of JetStream, and logins with NKeys or JWTs, are not supported.",
+    doc: "`nats: { url: \"nats://broker\", publish: orders.new, send: hello }`. [Steps of all brokers](guides/brokers.md) work alike. NATS confirms no message, so publishing ends with the answer to a ping that follows it. With `request: true`, it ends with the reply of a service, or with JetStream's confirmation that the message is stored; an error of JetStream, or a status of 400 or above, fails the step. Logins with NKeys or JWTs are not supported.\n\nWith `stream`, a step receives through a pull consumer of JetStream, and acknowledges each message. `group` then names a durable consumer, which is created unless it exists; without it, each VU has its own until it ends.",
     required: &["url"],
     keys: keys![
         "`nats://USER:PASSWORD@HOST:4222`, or `nats://TOKEN@HOST`. TLS is used if the server requires it, and with `tls://`",
         "Subject to publish to",
         "Subject to receive from",
         key("group", Template, "", "Queue group, whose consumers divide the messages"),
+        key(
+            "stream",
+            Template,
+            "",
+            "Stream of JetStream to receive from; `subscribe` filters its subjects"
+        ),
+        key(
+            "from",
+            Choice(&["latest", "earliest"]),
+            "`latest`",
+            "Where a new consumer of a stream begins"
+        ),
+        key(
+            "prefetch",
+            Count,
+            "`20`",
+            "Number of messages that a stream may send before a step receives them"
+        ),
+        key(
+            "ack_wait",
+            Duration,
+            "the server's",
+            "Time after which a new consumer of a stream sends a message again"
+        ),
         key("request", Bool, "`false`", "Wait for a reply, which checks and captures read"),
         key("confirm", Bool, "`true`", "With `false`, publishing ends when the message is written"),
     ],
 };
-
-/// The subscription ID for replies. The IDs of inboxes follow it.
-const REPLIES: u64 = 0;
-const LINE_BYTES_MAX: usize = 128 << 10;
 
 pub(crate) struct Nats {
     link: Link,
@@ -50,11 +74,29 @@ pub(crate) struct Nats {
     /// The prefix of reply subjects, set at the first request.
     replies: Option<String>,
     /// The number of the last request.
-    requests: Rc<Cell<u64>>,
+    requests: u64,
+    sent: Rc<Sent>,
+    pulls: Vec<Pull>,
+}
+
+/// A subscription through a consumer of JetStream.
+struct Pull {
+    inbox: usize,
+    /// `STREAM.NAME`.
+    consumer: String,
+    is_own: bool,
+    /// The subject to which the server sends the messages.
+    deliver_to: Subject,
+    prefetch: u32,
+    /// The messages that steps have received since the last request for more.
+    taken: u32,
 }
 
 pub(crate) struct Options {
     group: Option<QueueGroup>,
+    consuming: Option<Consuming>,
+    /// Distinguishes the subscription from others to its subject.
+    name: String,
     is_request: bool,
     is_confirmed: bool,
 }
@@ -64,69 +106,22 @@ fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> 
     Ok((name.parse().map_err(|it| invalid(&it))?, value.parse().map_err(|it| invalid(&it))?))
 }
 
-/// The length of the next frame and the range of its headers, if it is complete.
-fn next_frame(input: &[u8]) -> Result<Option<(usize, std::ops::Range<usize>)>, Failure> {
-    let Some(end) = input.iter().position(|byte| *byte == b'\n').map(|at| at + 1) else {
-        return if input.len() > LINE_BYTES_MAX { Err(foreign("NATS", input)) } else { Ok(None) };
-    };
-    let has_headers = input.starts_with(b"HMSG ");
-    if !has_headers && !input.starts_with(b"MSG ") {
-        return Ok(Some((end, 0..0)));
-    }
-    let mut words = str::from_utf8(&input[..end]).map_err(broken)?.split_ascii_whitespace();
-    let mut length = || words.next_back().unwrap_or_default().parse::<usize>().map_err(broken);
-    let (all, headers) = (length()?, if has_headers { length()? } else { 0 });
-    if all > KEPT_BYTES_MAX || headers > all {
-        return Err(too_large());
-    }
-    Ok((input.len() >= end + all + 2).then_some((end + all + 2, end..end + headers)))
+fn plain(
+    subject: &str,
+    reply_subject: Option<Subject>,
+    payload: impl Into<Bytes>,
+) -> Result<ClientOp, Failure> {
+    let (subject, headers) = (subject.parse().map_err(broken)?, HeaderMap::new());
+    Ok(ClientOp::Publish {
+        message: MessageBase { subject, reply_subject, headers, payload: payload.into() },
+    })
 }
 
-fn read(requests: u64, input: &mut BytesMut, mail: &mut Mail) -> Result<(), Failure> {
-    while let Some((length, headers)) = next_frame(input)? {
-        let frame = input.split_to(length).freeze();
-        if let Some(words) = frame.strip_prefix(b"-ERR ") {
-            mail.pending_failure
-                .get_or_insert(refused(String::from_utf8_lossy(words).trim().trim_matches('\'')));
-            continue;
-        } else if frame.starts_with(b"INFO ") {
-            continue;
-        }
-        let message =
-            match decode_frame(&mut frame.clone()).map_err(|_invalid| foreign("NATS", &frame))? {
-                ServerOp::Message { message } => message,
-                ServerOp::Ping => {
-                    mail.out.extend_from_slice(b"PONG\r\n");
-                    continue;
-                }
-                other => {
-                    mail.is_answered |= matches!(other, ServerOp::Pong);
-                    continue;
-                }
-            };
-        // The library does not list the headers that it has read.
-        let headers = String::from_utf8_lossy(&frame[headers]);
-        let headers = headers.lines().skip(1).filter_map(|line| line.split_once(':'));
-        let headers = headers
-            .map(|(name, value)| (name.to_owned(), Bytes::from(value.trim().to_owned())))
-            .collect();
-        let MessageBase { subject, payload, .. } = message.base;
-        let mut delivery =
-            Delivery { topic: subject.to_string(), payload, headers, ..Delivery::default() };
-        if let Some(inbox) = u64::from(message.subscription_id).checked_sub(REPLIES + 1) {
-            let inbox = usize::try_from(inbox).unwrap_or(usize::MAX);
-            delivery.assignment =
-                mail.inboxes.get(inbox).filter(|it| it.group.is_empty()).map(|_| 0);
-            mail.deliver(inbox, delivery)?;
-        } else if subject.rsplit('.').next() == Some(&requests.to_string()) {
-            if message.status_code.is_some_and(|status| u16::from(status) == 503) {
-                mail.pending_failure =
-                    Some(refused("no responders: no service or stream has this subject"));
-            }
-            (mail.reply, mail.is_answered) = (Some(delivery), true);
-        }
+impl Pull {
+    fn request(&self, count: u32) -> Result<ClientOp, Failure> {
+        let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}", self.consumer);
+        plain(&subject, Some(self.deliver_to.clone()), format!("{{\"batch\":{count}}}"))
     }
-    Ok(())
 }
 
 impl Nats {
@@ -138,27 +133,82 @@ impl Nats {
         })
     }
 
-    /// The server answers a ping only after it has processed everything before it.
-    async fn confirm(&mut self) -> Result<(), Failure> {
-        self.write(&ClientOp::Ping)?;
+    /// Writes an operation, if there is one, and what makes the server answer it. It answers a ping
+    /// only after it has processed everything before that.
+    fn ask(&mut self, operation: Option<&ClientOp>, awaited: Awaited) -> Result<(), Failure> {
+        if self.sent.is_unconfirmed.take() {
+            self.write(&ClientOp::Ping)?;
+            self.sent.fences.update(|count| count + 1);
+        }
+        self.sent.awaited.set(awaited);
+        let ping = (awaited == Awaited::Pong).then_some(&ClientOp::Ping);
+        operation.into_iter().chain(ping).try_for_each(|operation| self.write(operation))
+    }
+
+    async fn confirm(&mut self, operation: Option<&ClientOp>) -> Result<(), Failure> {
+        self.ask(operation, Awaited::Pong)?;
         self.link.settle(true).await.map(drop)
     }
 
     /// The subject for the reply to the next request.
-    fn reply_subject(&mut self) -> Result<Subject, Failure> {
+    async fn reply_subject(&mut self) -> Result<Subject, Failure> {
         if self.replies.is_none() {
-            let subject =
-                format!("{}.*", self.replies.insert(format!("_INBOX.{:x}", fastrand::u128(..))));
-            self.write(&ClientOp::Subscribe {
+            let prefix = format!("_INBOX.{:x}", fastrand::u128(..));
+            let subject = format!("{prefix}.*").parse().map_err(broken)?;
+            Box::pin(self.confirm(Some(&ClientOp::Subscribe {
                 id: REPLIES.into(),
-                subject: subject.parse().map_err(broken)?,
+                subject,
                 queue_group: None,
-            })?;
+            })))
+            .await?;
+            self.replies = Some(prefix);
         }
-        self.requests.set(self.requests.get() + 1);
-        format!("{}.{}", self.replies.as_deref().unwrap_or_default(), self.requests.get())
+        self.requests += 1;
+        format!("{}.{}", self.replies.as_deref().unwrap_or_default(), self.requests)
             .parse()
             .map_err(broken)
+    }
+
+    async fn call_consumers(&mut self, operation: &str, body: String) -> Result<Reply, Failure> {
+        let request = plain(
+            &format!("$JS.API.CONSUMER.{operation}"),
+            Some(self.reply_subject().await?),
+            body,
+        )?;
+        self.ask(Some(&request), Awaited::Reply(self.requests))?;
+        Ok(Reply::read(&self.link.settle(true).await?.unwrap_or_default().payload))
+    }
+
+    async fn consume(
+        &mut self,
+        subject: &str,
+        inbox: usize,
+        group: Option<&str>,
+        consuming: &Consuming,
+    ) -> Result<(), Failure> {
+        let own = || format!("hyperscale-{:x}", self.link.mail.borrow().inboxes[inbox].token);
+        let (name, is_own) = (group.map_or_else(own, str::to_owned), group.is_none());
+        let consumer = format!("{}.{name}", consuming.stream);
+        let mut reply = self.call_consumers(&format!("INFO.{consumer}"), String::new()).await?;
+        if reply.error.as_ref().is_some_and(|error| error.err_code == Some(CONSUMER_NOT_FOUND)) {
+            let body = consuming.create(&name, subject, is_own).to_string();
+            reply = self.call_consumers(&format!("DURABLE.CREATE.{consumer}"), body).await?;
+        }
+        reply.check()?;
+        let deliver_to: Subject =
+            format!("_INBOX.{:x}", fastrand::u128(..)).parse().map_err(broken)?;
+        let id = (REPLIES + 1 + inbox as u64).into();
+        self.confirm(Some(&ClientOp::Subscribe {
+            id,
+            subject: deliver_to.clone(),
+            queue_group: None,
+        }))
+        .await?;
+        let pull =
+            Pull { inbox, consumer, is_own, deliver_to, prefetch: consuming.prefetch, taken: 0 };
+        self.write(&pull.request(pull.prefetch)?)?;
+        self.pulls.push(pull);
+        Ok(())
     }
 }
 
@@ -186,14 +236,11 @@ impl Broker for Nats {
         }
         let group = keys.text("group").map(|name| name.parse::<QueueGroup>()).transpose();
         let group = group.map_err(|error| format!("invalid `group`: {error}"))?;
-        Ok((
-            (),
-            Options {
-                group,
-                is_request: keys.is_set("request"),
-                is_confirmed: keys.is_on("confirm"),
-            },
-        ))
+        let consuming = Consuming::read(keys)?;
+        let stream = consuming.as_ref().map_or("", |consuming| &consuming.stream);
+        let name = format!("{stream} {}", group.as_deref().unwrap_or_default());
+        let (is_request, is_confirmed) = (keys.is_set("request"), keys.is_on("confirm"));
+        Ok(((), Options { group, consuming, name, is_request, is_confirmed }))
     }
 
     fn is_shared(_topic: &str, options: &Options) -> bool {
@@ -201,7 +248,7 @@ impl Broker for Nats {
     }
 
     fn group(options: &Options) -> &str {
-        options.group.as_deref().unwrap_or_default()
+        &options.name
     }
 
     async fn open(
@@ -237,12 +284,14 @@ impl Broker for Nats {
                 None => break,
             }
         }
-        let requests = Rc::new(Cell::new(0));
-        let last = Rc::clone(&requests);
-        let link =
-            Link::new(wire, (shared, mail), None, move |input, mail| read(last.get(), input, mail));
-        let payload_max = info["max_payload"].as_u64().unwrap_or(u64::MAX);
-        Ok(Self { link, encoder: FramedEncoder::new(), payload_max, replies: None, requests })
+        let sent = Rc::<Sent>::default();
+        let own = Rc::clone(&sent);
+        let link = Link::new((wire, None), (shared, mail), None, move |input, mail| {
+            reader::read(&own, input, mail)
+        });
+        let (encoder, payload_max) =
+            (FramedEncoder::new(), info["max_payload"].as_u64().unwrap_or(u64::MAX));
+        Ok(Self { link, encoder, payload_max, replies: None, requests: 0, sent, pulls: Vec::new() })
     }
 
     async fn subscribe(
@@ -251,9 +300,12 @@ impl Broker for Nats {
         inbox: usize,
         options: &Options,
     ) -> Result<(), Failure> {
+        if let Some(consuming) = &options.consuming {
+            return self.consume(topic, inbox, options.group.as_deref(), consuming).await;
+        }
         let (id, subject) = ((REPLIES + 1 + inbox as u64).into(), topic.parse().map_err(broken)?);
-        self.write(&ClientOp::Subscribe { id, subject, queue_group: options.group.clone() })?;
-        self.confirm().await
+        self.confirm(Some(&ClientOp::Subscribe { id, subject, queue_group: options.group.clone() }))
+            .await
     }
 
     async fn publish(
@@ -261,7 +313,7 @@ impl Broker for Nats {
         message: &Message,
         options: &Options,
         stamper: &mut Stamper,
-        _trace: &Trace,
+        trace: &Trace,
     ) -> Result<Option<Delivery>, Failure> {
         if message.payload.len() as u64 > self.payload_max {
             return Err(refused(format!(
@@ -269,56 +321,67 @@ impl Broker for Nats {
                 self.payload_max
             )));
         }
+        let reply_subject =
+            if options.is_request { Some(self.reply_subject().await?) } else { None };
         let stamp = stamper.next(message, 0).map(|stamp| header(STAMP, &stamp));
         let headers = message.headers.iter().map(|(name, value)| header(name, value)).chain(stamp);
-        let message = MessageBase {
-            subject: message.topic.parse().map_err(broken)?,
-            reply_subject: options.is_request.then(|| self.reply_subject()).transpose()?,
-            headers: headers.collect::<Result<HeaderMap, _>>().map_err(broken)?,
-            payload: message.payload.clone(),
+        let operation = ClientOp::Publish {
+            message: MessageBase {
+                subject: message.topic.parse().map_err(broken)?,
+                reply_subject,
+                headers: headers.collect::<Result<HeaderMap, _>>().map_err(broken)?,
+                payload: message.payload.clone(),
+            },
         };
-        self.write(&ClientOp::Publish { message })?;
-        if !options.is_request && options.is_confirmed {
-            return self.confirm().await.map(|()| None);
-        }
-        let reply = self.link.settle(options.is_request).await?;
-        let error =
-            reply.as_ref().filter(|reply| reply.payload.starts_with(b"{\"error\":{\"code\":"));
-        let error =
-            error.map(|reply| serde_json::from_slice::<Value>(&reply.payload).unwrap_or_default());
-        match error.filter(|json| json["error"]["err_code"].is_number()) {
-            Some(json) => {
-                Err(refused(json["error"]["description"].as_str().unwrap_or("JetStream refused")))
+        match (options.is_request, options.is_confirmed) {
+            (true, _) => self.ask(Some(&operation), Awaited::Reply(self.requests))?,
+            (false, true) => self.ask(Some(&operation), Awaited::Pong)?,
+            (false, false) => {
+                self.write(&operation)?;
+                self.sent.is_unconfirmed.set(true);
+                self.link.mail.borrow_mut().senders.note(trace.step(), "", message);
             }
-            None => Ok(reply),
         }
+        let reply =
+            self.link.settle_message(options.is_request || options.is_confirmed, trace).await?;
+        let Some(of_jetstream) = reply.as_ref().map(|reply| Reply::read(&reply.payload)) else {
+            return Ok(None);
+        };
+        let checked = of_jetstream.check();
+        if checked.is_err() || of_jetstream.is_duplicate() {
+            trace.effect.set(Some(Effect::Refused));
+        }
+        checked.map(|()| reply)
+    }
+
+    fn acknowledge(&mut self, inbox: usize, delivery: &Delivery) -> Result<(), Failure> {
+        let pull = self.pulls.iter_mut().find(|pull| pull.inbox == inbox);
+        let Some((pull, subject)) = pull.zip(delivery.ack_to.as_ref()) else { return Ok(()) };
+        pull.taken += 1;
+        let count = (2 * pull.taken >= pull.prefetch).then(|| std::mem::take(&mut pull.taken));
+        let more = count.map(|count| pull.request(count)).transpose()?;
+        [plain(subject, None, "")?]
+            .iter()
+            .chain(&more)
+            .try_for_each(|operation| self.write(operation))
     }
 
     async fn close(&mut self) -> Result<(), Failure> {
-        self.confirm().await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn any_input_is_read_the_same_however_it_is_cut(text in "((H?MSG a\\.1 0 (b )?([0-9]{1,2} )?[0-9]\r\n)|NATS/1.0\r\n|a:b|\r\n|PING\r\n|-ERR x|é){0,8}", cut in 0..60_usize) {
-            let run = |cut: usize| {
-                let (mut input, mut mail) = (BytesMut::new(), Mail::default());
-                let (first, second) = text.as_bytes().split_at(cut.min(text.len()));
-                let is_read = [first, second].iter().all(|part| {
-                    input.extend_from_slice(part);
-                    read(1, &mut input, &mut mail).is_ok()
-                });
-                (is_read, mail.out, mail.reply.map(|reply| reply.payload))
-            };
-
-            prop_assert_eq!(run(cut), run(0));
+        for Pull { inbox, consumer, is_own, .. } in std::mem::take(&mut self.pulls) {
+            if is_own {
+                self.call_consumers(&format!("DELETE.{consumer}"), String::new()).await?.check()?;
+                continue;
+            }
+            // The other members get at once what no step has received.
+            let id = (REPLIES + 1 + inbox as u64).into();
+            self.confirm(Some(&ClientOp::Unsubscribe { id, max_messages: None })).await?;
+            let mail = Rc::clone(&self.link.mail);
+            for subject in
+                std::iter::from_fn(|| mail.borrow_mut().pop(inbox)).filter_map(|it| it.ack_to)
+            {
+                self.write(&plain(&subject, None, "-NAK")?)?;
+            }
         }
+        self.confirm(None).await
     }
 }

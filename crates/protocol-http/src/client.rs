@@ -7,6 +7,7 @@ use std::rc::Rc;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES};
 use hyperscale_plan::{LoadKind, NetSettings, ProtocolSettings, Secrets};
+use hyperscale_protocol::contract::LateResults;
 use hyperscale_protocol::{
     Answer, AnyCall, Context, Cores, Files, OpenSessions, PluginRule, Registry, Shared, VuContext,
 };
@@ -41,7 +42,7 @@ impl Protocols {
     pub fn of_client(net: &NetSettings, http: &HttpSettings, secrets: &Secrets) -> Self {
         let dialer = Rc::new(Dialer::new("client".to_owned(), net, secrets, &Rc::default()));
         let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
-        Self::with(Shared { dialer, scratch, run: 0 }, http, secrets)
+        Self::with(Shared { dialer, scratch, run: 0, late: LateResults::default() }, http, secrets)
     }
 
     pub(crate) fn with_default_settings(&self) -> Self {
@@ -79,6 +80,12 @@ impl Protocols {
     #[must_use]
     pub fn dialer(&self) -> &Dialer {
         &self.others.shared.dialer
+    }
+
+    /// What has become known of calls after their end.
+    #[must_use]
+    pub const fn late(&self) -> &LateResults {
+        &self.others.shared.late
     }
 
     /// The context for preparing steps.

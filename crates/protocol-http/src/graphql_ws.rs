@@ -16,8 +16,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::websocket::connection::{Core, Layer, Open, Reaction, Settings};
-use crate::websocket::frames::{self, Message};
 use crate::websocket::handshake::Handshake;
+use hyperscale_protocol::websocket::{self as frames, Message};
 
 const SUBPROTOCOL: &str = "graphql-transport-ws";
 

@@ -1,5 +1,7 @@
-//! OpenAI-compatible language model endpoints: chat and completions.
+//! Language models behind the APIs of OpenAI and Anthropic.
 
+mod chunk;
+mod metrics;
 mod prompt;
 mod reply;
 
@@ -8,19 +10,21 @@ use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::spec::Kind::{Bool, Json, Map as Pairs, Template};
+use hyperscale_protocol::spec::Kind::{Bool, Choice, Json, Map as Pairs, Template};
 use hyperscale_protocol::spec::{Kind, Section, Spec, key, sub};
 use hyperscale_protocol::sse::{CONTENT_TYPE as EVENT_STREAM, Events};
 use hyperscale_protocol::wire::broken;
 use hyperscale_protocol::{
-    Answer, Files, KEPT_BYTES_MAX, Keep, Keys, Protocol, Shared, VuContext, whole_body,
+    Answer, AtCut, Files, KEPT_BYTES_MAX, Keep, Keys, Protocol, Shared, VuContext, whole_body,
 };
 use serde_json::{Map, Value, json};
 use url::Url;
 
 use crate::http::request::{Address, PlainRequest, PreparedRequest};
 use crate::http::session::{Http, Session, outcome_of};
-use crate::llm::reply::{Limits, METRICS, Metric, Reply, error_of};
+use crate::llm::chunk::error_of;
+use crate::llm::metrics::{METRICS, Metric};
+use crate::llm::reply::{Limits, Reply};
 
 pub(crate) struct Llm;
 
@@ -28,17 +32,23 @@ static SECTION: Section = Section {
     name: "llm",
     heading: "Language models",
     anchor: "language-models",
-    doc: "`llm: { url: /v1/chat/completions, model: my-model, prompt_tokens: 500, max_tokens: 100 }` asks an endpoint with the interface of OpenAI, and reads its stream.\n\n- **Tokens.** Chunks without output, such as the first with only a role, are not tokens; reasoning and tool calls are. Token counts come from the server's `usage`.\n- **Results.** A stream that ends early or carries an error fails. Checks and captures read JSON with `text`, `finish_reason`, `input_tokens`, and `output_tokens`.\n- **Connections.** The settings of `defaults.http` for connections apply, but not its headers.\n\n[The guide](guides/language-models.md) shows how to find a model's limit.",
+    doc: "`llm: { url: /v1/chat/completions, model: my-model, prompt_tokens: 500, max_tokens: 100 }` asks an endpoint with the API of OpenAI or Anthropic, and reads its stream.\n\n- **Tokens.** Chunks without output, such as the first with only a role, are not tokens; reasoning and tool calls are. Token counts come from the server's `usage`.\n- **Results.** A stream that ends early or carries an error fails. Checks and captures read JSON with `text`, `finish_reason`, `input_tokens`, `output_tokens`, `tool_calls` (each with `name` and `arguments`), and `embedding`.\n- **Connections.** The settings of `defaults.http` for connections apply, but not its headers.\n\n[The guide](guides/language-models.md) shows how to find a model's limit.",
     required: &["url", "model"],
     keys: &[
+        key("url", Kind::Url("http"), "", "The endpoint. `/v1` stands for `/v1/chat/completions`"),
         key(
-            "url",
-            Kind::Url("http"),
-            "",
-            "The endpoint. One that ends with `/completions`, but not with `/chat/completions`, gets a plain prompt. `/v1` stands for `/v1/chat/completions`",
+            "api",
+            Choice(&["chat", "completions", "responses", "messages", "embeddings"]),
+            "the end of `url`, or `chat`",
+            "The form of the request. `messages` is that of Anthropic, and needs `max_tokens`",
         ),
         key("model", Template, "", "Name of the model"),
-        key("api_key", Template, "", "Key, sent as a bearer token"),
+        key(
+            "api_key",
+            Template,
+            "",
+            "Key, sent as a bearer token, or for `messages` as `x-api-key`",
+        ),
         key("prompt", Template, "", "The user's message"),
         key(
             "prompt_tokens",
@@ -48,7 +58,12 @@ static SECTION: Section = Section {
         ),
         key("system", Template, "", "The system message"),
         key("messages", Json, "", "Earlier messages, each with `role` and `content`"),
-        key("max_tokens", Template, "", "Maximum number of output tokens"),
+        key(
+            "max_tokens",
+            Template,
+            "",
+            "Maximum number of output tokens. For chat with a reasoning model of OpenAI, write `extra: { max_completion_tokens: 100 }` instead",
+        ),
         key(
             "ignore_eos",
             Bool,
@@ -83,6 +98,7 @@ const PROMPT_TOKENS_MAX: u32 = 4_000_000;
 
 pub(crate) struct Call {
     address: Address,
+    api: Api,
     headers: Vec<(String, String)>,
     /// The request without the user's message.
     fields: Map<String, Value>,
@@ -93,15 +109,52 @@ pub(crate) struct Call {
     limits: Limits,
 }
 
-/// The endpoint, and whether it is one for chat.
-fn endpoint(text: &str) -> Result<(Address, bool), String> {
-    let mut url = Url::parse(text).map_err(|error| format!("invalid `url`: {error}"))?;
-    let path = url.path().trim_end_matches('/').to_owned();
-    if path.is_empty() || path.ends_with("/v1") {
-        url.set_path(&format!("{}/v1/chat/completions", path.trim_end_matches("/v1")));
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Api {
+    Chat,
+    Completions,
+    Responses,
+    Messages,
+    Embeddings,
+}
+
+impl Api {
+    /// With the end of the path of each.
+    const ALL: [(Self, &str); 5] = [
+        (Self::Chat, "/chat/completions"),
+        (Self::Completions, "/completions"),
+        (Self::Responses, "/responses"),
+        (Self::Messages, "/messages"),
+        (Self::Embeddings, "/embeddings"),
+    ];
+
+    /// The field with the messages or the prompt.
+    const fn input(self) -> &'static str {
+        match self {
+            Self::Chat | Self::Messages => "messages",
+            Self::Completions => "prompt",
+            Self::Responses | Self::Embeddings => "input",
+        }
     }
-    let is_chat = !path.ends_with("/completions") || path.ends_with("/chat/completions");
-    Ok((Address::parse(url.as_str())?, is_chat))
+
+    const fn has_messages(self) -> bool {
+        matches!(self, Self::Chat | Self::Responses | Self::Messages)
+    }
+}
+
+fn endpoint(keys: &Keys<'_>) -> Result<(Address, Api), String> {
+    let text = keys.text("url").unwrap_or_default();
+    let mut url = Url::parse(&text).map_err(|error| format!("invalid `url`: {error}"))?;
+    let (path, named) = (url.path().trim_end_matches('/').to_owned(), keys.text("api"));
+    let found = Api::ALL.into_iter().find(|(_, end)| match &named {
+        Some(name) => end.split('/').nth(1) == Some(name),
+        None => path.ends_with(end),
+    });
+    let (api, end) = found.unwrap_or(Api::ALL[0]);
+    if path.is_empty() || path.ends_with("/v1") {
+        url.set_path(&format!("{}/v1{end}", path.trim_end_matches("/v1")));
+    }
+    Ok((Address::parse(url.as_str())?, api))
 }
 
 impl Call {
@@ -109,14 +162,14 @@ impl Call {
         let mut fields = self.fields.clone();
         if self.prompt.is_some() || self.prompt_tokens > 0 {
             let text = prompt::with_words(self.prompt_tokens, self.prompt.as_deref());
-            match fields.get_mut("messages").and_then(Value::as_array_mut) {
+            match fields.get_mut(self.api.input()).and_then(Value::as_array_mut) {
                 Some(messages) => messages.push(json!({ "role": "user", "content": text })),
-                None => drop(fields.insert("prompt".to_owned(), text.into())),
+                None => drop(fields.insert(self.api.input().to_owned(), text.into())),
             }
         }
         let mut request = self.with_body(Value::Object(fields).to_string().into_bytes())?;
-        // llama.cpp closes a connection after a stream without notice, often while the next request
-        // is in transit.
+        // Servers close a connection after a stream without notice, often while the next request is
+        // in transit.
         request.is_repeatable = true;
         Ok(request)
     }
@@ -151,12 +204,16 @@ impl Protocol for Llm {
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
         let named = Keys(keys);
-        let (address, is_chat) = endpoint(&named.text("url").unwrap_or_default())?;
-        let (is_stream, needs_usage) = (named.is_on("stream"), named.is_on("usage"));
+        let (address, api) = endpoint(&named)?;
+        let (is_chat, is_embedding) = (api.has_messages(), api == Api::Embeddings);
+        let [is_stream, needs_usage] =
+            ["stream", "usage"].map(|name| named.is_on(name) && !is_embedding);
         let (prompt, mut limits) = (named.text("prompt"), Limits::read(keys)?);
         let prompt_tokens = named.number("prompt_tokens")?.unwrap_or(0);
-        let system = named.text("system").map(|text| json!({ "role": "system", "content": text }));
-        let mut messages = Vec::from_iter(system);
+        let mut system = named.text("system");
+        let first = system.take_if(|_| api != Api::Messages);
+        let mut messages =
+            Vec::from_iter(first.map(|text| json!({ "role": "system", "content": text })));
         match &keys["messages"] {
             Value::Array(given) => messages.extend(given.iter().cloned()),
             Value::Null if prompt.is_some() || prompt_tokens > 0 => {}
@@ -168,18 +225,25 @@ impl Protocol for Llm {
         if !is_chat && !messages.is_empty() {
             return Err("`system` and `messages` need an endpoint for chat".to_owned());
         }
-        if !is_stream && (!needs_usage || limits.first_token.or(limits.per_token).is_some()) {
+        if !is_stream
+            && (!needs_usage && !is_embedding || limits.first_token.or(limits.per_token).is_some())
+        {
             return Err("`usage: false`, `first_token`, and `per_token` need a stream".to_owned());
         }
         let fields = [
             ("model", named.text("model").map(Value::from)),
-            ("messages", is_chat.then(|| messages.into())),
-            ("stream", Some(is_stream.into())),
+            ("system", system.map(Value::from)),
+            (api.input(), is_chat.then(|| messages.into())),
+            ("stream", (!is_embedding).then(|| is_stream.into())),
             (
                 "stream_options",
-                (is_stream && needs_usage).then(|| json!({ "include_usage": true })),
+                (is_stream && needs_usage && matches!(api, Api::Chat | Api::Completions))
+                    .then(|| json!({ "include_usage": true })),
             ),
-            ("max_tokens", named.number::<u32>("max_tokens")?.map(Value::from)),
+            (
+                if api == Api::Responses { "max_output_tokens" } else { "max_tokens" },
+                named.number::<u32>("max_tokens")?.map(Value::from),
+            ),
             ("ignore_eos", named.is_set("ignore_eos").then(|| true.into())),
         ];
         let mut fields: Map<_, _> =
@@ -187,13 +251,16 @@ impl Protocol for Llm {
         match &keys["extra"] {
             Value::Null => {}
             Value::Object(extra)
-                if !["stream", "messages", "prompt"].iter().any(|it| extra.contains_key(*it)) =>
+                if !["stream", "messages", "prompt", api.input()]
+                    .iter()
+                    .any(|it| extra.contains_key(*it)) =>
             {
                 fields.extend(extra.clone());
             }
             _ => {
                 return Err(
-                    "`extra` takes fields other than `stream`, `messages`, and `prompt`".to_owned()
+                    "`extra` takes fields other than `stream`, `messages`, `input`, and `prompt`"
+                        .to_owned(),
                 );
             }
         }
@@ -202,25 +269,37 @@ impl Protocol for Llm {
                 "`n` must be 1: the tokens of several choices have no common pace".to_owned()
             );
         }
-        if needs_usage && fields.get("ignore_eos") == Some(&Value::Bool(true)) {
-            // `extra` can have replaced the keys.
-            let asked = fields.get("max_completion_tokens").or_else(|| fields.get("max_tokens"));
-            let asked = asked.and_then(Value::as_u64).unwrap_or(0);
-            limits.tokens_min = asked.try_into().unwrap_or(u32::MAX);
+        // `extra` can have replaced the keys.
+        let asked = ["max_completion_tokens", "max_output_tokens", "max_tokens"].into_iter();
+        let asked = { asked }.find_map(|name| fields.get(name)?.as_u64());
+        limits.tokens_max = asked.map(|count| count.try_into().unwrap_or(u32::MAX));
+        limits.is_embedding = is_embedding;
+        if api == Api::Messages && asked.is_none() {
+            return Err("the API `messages` needs `max_tokens`".to_owned());
         }
+        if needs_usage && fields.get("ignore_eos") == Some(&Value::Bool(true)) {
+            limits.tokens_min = limits.tokens_max.unwrap_or(0);
+        }
+        let (key, is_anthropic) = (named.text("api_key"), api == Api::Messages);
         let mut headers: Vec<_> =
             named.pairs("headers").map(|(name, value)| (name.to_lowercase(), value)).collect();
         for (name, value) in [
             ("content-type", Some("application/json".to_owned())),
             ("accept", is_stream.then(|| EVENT_STREAM.to_owned())),
             ("user-agent", Some(concat!("hyperscale/", env!("CARGO_PKG_VERSION")).to_owned())),
-            ("authorization", named.text("api_key").map(|key| format!("Bearer {key}"))),
+            (
+                "authorization",
+                key.as_ref().filter(|_| !is_anthropic).map(|key| format!("Bearer {key}")),
+            ),
+            ("x-api-key", key.clone().filter(|_| is_anthropic)),
+            ("anthropic-version", is_anthropic.then(|| "2023-06-01".to_owned())),
         ] {
             let is_given = headers.iter().any(|(given, _)| given == name);
             headers.extend(value.filter(|_| !is_given).map(|value| (name.to_owned(), value)));
         }
         let call = Call {
             address,
+            api,
             headers,
             fields,
             prompt,
@@ -247,9 +326,12 @@ impl Protocol for Llm {
         let request = call.request().map_err(broken)?;
         let start = clock::now();
         answer.own_time = start - asked;
-        // A request that fails or is cancelled counts as not good.
+        // A request that fails counts as not good, and so does one that is cut beyond a limit.
         answer.values = vec![(Metric::Goodput as usize, 0.0), (Metric::Good as usize, 0.0)];
         let (keep, reply) = (answer.keep, Rc::new(RefCell::new(Reply::new(start, answer.looks()))));
+        let (limits, unfinished) = (call.limits, Rc::clone(&reply));
+        let is_late = Box::new(move |now| unfinished.borrow().is_late(now, limits));
+        answer.trace.rare().at_cut.replace(Some(AtCut(is_late)));
         let events =
             call.is_stream.then(|| Events::with_listener(Rc::<RefCell<Reply>>::clone(&reply)));
         answer.kept.events = events.map(|events| Rc::new(RefCell::new(events)));

@@ -3,7 +3,6 @@
 //! Scripts have several: they give each a number (`socket`), and `listen` to all of them at once.
 
 pub(crate) mod connection;
-pub(crate) mod frames;
 pub(crate) mod handshake;
 mod heartbeat;
 mod inbox;
@@ -26,10 +25,10 @@ use serde_json::{Value, json};
 use url::Url;
 
 use crate::websocket::connection::{Core, Open, Settings};
-use crate::websocket::frames::{Kind, Message};
 use crate::websocket::handshake::Handshake;
 use crate::websocket::heartbeat::Heartbeats;
 use crate::websocket::inbox::{Arrival, End};
+use hyperscale_protocol::websocket::{self as frames, Kind, Message};
 
 /// Maximum number of connections per VU.
 const SOCKETS_MAX: usize = 1_000;

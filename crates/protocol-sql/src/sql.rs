@@ -3,11 +3,21 @@
 #[cfg(feature = "sql")]
 mod address;
 #[cfg(feature = "sql")]
+mod arrays;
+#[cfg(feature = "sql")]
+mod cancel;
+#[cfg(feature = "sql")]
+mod channel_binding;
+#[cfg(feature = "sql")]
 mod client;
 #[cfg(feature = "sql")]
 mod connection;
 #[cfg(feature = "sql")]
+mod database;
+#[cfg(feature = "sql")]
 mod mysql;
+#[cfg(feature = "sql")]
+mod parameters;
 #[cfg(feature = "sql")]
 mod postgres;
 #[cfg(feature = "sql")]
@@ -20,7 +30,7 @@ pub(crate) mod spec;
 #[cfg(feature = "sql")]
 mod standalone;
 #[cfg(feature = "sql")]
-mod verb;
+mod statements;
 
 #[cfg(feature = "sql")]
 pub use self::{address::SqlAddress, query::SqlError, standalone::SqlClient};

@@ -60,10 +60,19 @@ impl<'a> Answer<'a> {
         values
     }
 
-    /// Whether there is an event stream whose samples have not been taken.
+    /// Whether there are samples that have not been taken.
     #[must_use]
-    pub const fn has_events(&self) -> bool {
-        self.kept.events.is_some()
+    pub const fn has_values(&self) -> bool {
+        self.kept.events.is_some() || !self.values.is_empty()
+    }
+
+    /// Drops the samples that do not hold for a call whose VU was cut. Only protocols that track
+    /// their effect keep them true at all times.
+    pub fn cut(&mut self, now: Instant) {
+        let at_cut = self.trace.rare().at_cut.take();
+        if !at_cut.map_or(self.trace.effect.get().is_some(), |counts| counts.0(now)) {
+            self.values.clear();
+        }
     }
 
     /// For an unfinished event stream, the index of the pending metric and the time spent waiting

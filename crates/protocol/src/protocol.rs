@@ -9,6 +9,8 @@
 //! A call may be dropped at any moment, because its VU was stopped or it timed out. Work between
 //! calls runs in a task that the session owns ([`Pump`]), so messages are timestamped when they
 //! arrive, not when a step reads them.
+//!
+//! The [contract](crate::contract) says what a session is after a failure.
 
 use hyperscale_net::SCRATCH_BYTES;
 use hyperscale_net::TlsOverride;
@@ -25,6 +27,7 @@ use serde_json::Value;
 use url::Url;
 
 use crate::answer::Answer;
+use crate::contract::{LateResults, Marks, Transactional};
 use crate::script::Counts;
 use crate::spec::Spec;
 
@@ -40,6 +43,8 @@ pub struct Shared {
     pub scratch: Rc<RefCell<Box<[u8]>>>,
     /// A number that identifies the job, and is the same on all its workers.
     pub run: u64,
+    /// Takes what becomes known of calls after their end.
+    pub late: LateResults,
 }
 
 impl Shared {
@@ -49,7 +54,7 @@ impl Shared {
         let (settings, secrets) = (NetSettings::default(), Secrets::default());
         let dialer = Rc::new(Dialer::new(owner.to_owned(), &settings, &secrets, &Rc::default()));
         let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into()));
-        Self { dialer: dialer.with_tls(tls), scratch, run: 0 }
+        Self { dialer: dialer.with_tls(tls), scratch, run: 0, late: LateResults::default() }
     }
 }
 
@@ -72,6 +77,9 @@ pub struct VuContext<'a> {
 pub trait Protocol: 'static {
     /// Its keys and metrics.
     const SPEC: Spec;
+    /// The index of [`CALLS_UNKNOWN`](crate::contract::CALLS_UNKNOWN) in its metrics. With it, the
+    /// calls must keep [`Trace::effect`](crate::Trace::effect) true.
+    const UNKNOWN: Option<usize> = None;
     /// State that the VUs of a core share.
     type Core;
     /// Per-VU state.
@@ -104,6 +112,17 @@ pub trait Protocol: 'static {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> impl Future<Output = Result<Outcome, Failure>>;
+
+    /// The state that a call works on, if that can hold a transaction, and the call's marks.
+    fn transaction<'a>(
+        _session: &'a mut Self::Session,
+        _call: &Self::Call,
+    ) -> Option<(&'a mut dyn Transactional, Marks)> {
+        None
+    }
+
+    /// Visits all such states of a session.
+    fn transactions(_session: &mut Self::Session, _visit: &mut dyn FnMut(&mut dyn Transactional)) {}
 
     /// The keys of a minimal step that shows whether a server responds. The URL has one of the
     /// protocol's schemes.

@@ -33,11 +33,22 @@ impl ServerUrl {
     /// If the URL is invalid, has no host, or has an unknown scheme or a fragment. No message
     /// repeats the URL, which may contain a password.
     pub fn read(keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, String> {
+        Self::parse(
+            keys.0.get("url").and_then(|url| url.as_str()).unwrap_or_default(),
+            keys,
+            schemes,
+        )
+    }
+
+    /// Like [`Self::read`], with this text for the key `url`.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn parse(text: &str, keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, String> {
         let invalid = |why: &str| {
             let names: Vec<&str> = schemes.iter().map(|(name, ..)| *name).collect();
             format!("invalid `url`: {why}; begin it with {}://", names.join(":// or "))
         };
-        let text = keys.0.get("url").and_then(|url| url.as_str()).unwrap_or_default();
         let url = Url::parse(text).map_err(|error| match text.contains('@') {
             true => format!("invalid `url`: {error}; give a password with special characters in the key `password`"),
             false => invalid(&error.to_string()),

@@ -12,6 +12,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 
 use crate::answer::Answer;
+use crate::contract::{self, Effect, Transactional};
 use crate::protocol::{Protocol, Shared, VuContext};
 
 /// A future that does not make the task of a VU larger.
@@ -26,6 +27,7 @@ impl fmt::Debug for dyn AnySession {
 trait AnySession: Any {
     fn close(&mut self) -> Boxed<'_, ()>;
     fn end_iteration(&mut self, is_whole: bool);
+    fn transactions(&mut self, visit: &mut dyn FnMut(&mut dyn Transactional));
     /// Creates an empty session of the same protocol.
     fn another(&self) -> Box<dyn AnySession>;
     fn hand_over(&mut self, connection: u64, to: &mut dyn Any);
@@ -39,7 +41,12 @@ impl<P: Protocol> AnySession for Session<P> {
     }
 
     fn end_iteration(&mut self, is_whole: bool) {
+        P::transactions(&mut self.0, &mut |state| contract::abandon(state, is_whole));
         P::end_iteration(&mut self.0, is_whole);
+    }
+
+    fn transactions(&mut self, visit: &mut dyn FnMut(&mut dyn Transactional)) {
+        P::transactions(&mut self.0, visit);
     }
 
     fn another(&self) -> Box<dyn AnySession> {
@@ -100,8 +107,29 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
             };
             let session: &mut dyn Any = &mut **session;
             let session = session.downcast_mut::<Session<P>>().ok_or_else(lost)?;
-            P::call(&mut session.0, &self.0, vu, answer).await
+            let (Session(session, _), trace) = (session, answer.trace);
+            trace.effect.set(P::UNKNOWN.map(|_| Effect::Refused));
+            let counted = &mut CountsUnknown(answer, P::UNKNOWN);
+            if let Some((state, marks)) = P::transaction(session, &self.0) {
+                contract::admit(state, marks, trace)?;
+            }
+            let result = P::call(session, &self.0, vu, counted.0).await;
+            if let Some((state, marks)) = P::transaction(session, &self.0) {
+                let is_accepted = result.as_ref().ok().map(|outcome| *outcome == Outcome::Ok);
+                contract::settle(state, marks, is_accepted, trace);
+            }
+            result
         })
+    }
+}
+
+/// Adds to the metric of this index whether a try's outcome is unknown, however the try ends.
+struct CountsUnknown<'a, 'b>(&'a mut Answer<'b>, Option<usize>);
+
+impl Drop for CountsUnknown<'_, '_> {
+    fn drop(&mut self) {
+        let is_unknown = self.0.trace.effect.get() == Some(Effect::Unknown);
+        self.0.values.extend(self.1.map(|metric| (metric, f64::from(is_unknown))));
     }
 }
 
@@ -149,6 +177,22 @@ impl OpenSessions {
     pub fn end_iteration(&mut self, is_whole: bool) {
         let all = self.0.iter_mut().flat_map(|all| all.values_mut());
         all.for_each(|session| session.end_iteration(is_whole));
+    }
+
+    /// Whether the test has begun a transaction, and not ended it.
+    pub fn has_transaction(&mut self) -> bool {
+        let mut has_one = false;
+        self.transactions(&mut |state| has_one |= state.guard().is_expected);
+        has_one
+    }
+
+    /// Rolls back all transactions. `is_whole` is false if a failure is the reason.
+    pub fn abandon_transactions(&mut self, is_whole: bool) {
+        self.transactions(&mut |state| contract::abandon(state, is_whole));
+    }
+
+    fn transactions(&mut self, visit: &mut dyn FnMut(&mut dyn Transactional)) {
+        self.0.iter_mut().flat_map(|all| all.values_mut()).for_each(|it| it.transactions(visit));
     }
 
     /// Swaps the sessions of one protocol with `other`.

@@ -108,6 +108,8 @@ pub struct Spec {
     pub verbatim: &'static [&'static str],
     /// Keys that cannot have placeholders, each with what to do instead.
     pub fixed: &'static [(&'static str, &'static str)],
+    /// Parameters of the key `url` that name a file. The compiler attaches it as the key `url_files`.
+    pub url_files: &'static [&'static str],
     /// The key that is often the only one to change between calls.
     pub varying: Option<&'static str>,
     /// Set if its steps take `auth`.
@@ -131,6 +133,7 @@ impl Spec {
         schemes: &[],
         verbatim: &[],
         fixed: &[],
+        url_files: &[],
         varying: None,
         auth: None,
         tag: None,

@@ -26,6 +26,8 @@ pub const CONTENT_TYPE: &str = "text/event-stream";
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// The longest event whose data is read.
 const DATA_BYTES_MAX: usize = 4 << 20;
+/// Bytes that a failure shows of an event.
+const ERROR_BYTES_MAX: usize = 300;
 /// Maximum number of gaps recorded per response.
 const GAPS_MAX: usize = 100_000;
 
@@ -45,7 +47,7 @@ pub struct Events {
     limit: EventLimit,
     listener: Option<Rc<RefCell<dyn Listener>>>,
     line: Vec<u8>,
-    /// The data of the current event, if a listener or `having` needs it.
+    /// The data of the current event: all if a listener or `having` needs it, else its beginning.
     data: Vec<u8>,
     /// Whether an event exceeded [`DATA_BYTES_MAX`].
     is_too_long: bool,
@@ -58,6 +60,10 @@ pub struct Events {
     /// Whether the current event has data, and whether it contains the `until` text.
     has_data: bool,
     has_end: bool,
+    /// Whether the current event has the type `error`.
+    is_error: bool,
+    /// The data of the first such event.
+    error: Option<String>,
     count: u64,
     last: Instant,
     first: Option<f64>,
@@ -82,6 +88,8 @@ impl Events {
             is_after_return: false,
             has_data: false,
             has_end: false,
+            is_error: false,
+            error: None,
             count: 0,
             last: clock::now(),
             first: None,
@@ -140,7 +148,11 @@ impl Events {
             if std::mem::take(&mut self.has_data) {
                 self.end_event();
             }
+            self.is_error = false;
             return;
+        }
+        if let Some(kind) = self.line.strip_prefix(b"event:") {
+            self.is_error = kind.trim_ascii() == b"error";
         }
         let data = self.line.strip_prefix(b"data");
         if let Some(text) = data.filter(|text| matches!(text, [] | [b':', ..])) {
@@ -148,6 +160,8 @@ impl Events {
             if self.reads_data() {
                 self.is_too_long |= self.data.len() > DATA_BYTES_MAX;
                 self.data.extend(text.iter().skip(1).chain(b"\n").filter(|_| !self.is_too_long));
+            } else if self.data.is_empty() {
+                self.data.extend(text.iter().skip(1).take(ERROR_BYTES_MAX));
             }
             self.has_end |= self.limit.until.as_ref().is_some_and(|until| {
                 text.windows(until.len()).any(|part| part == until.as_bytes())
@@ -158,6 +172,14 @@ impl Events {
 
     fn end_event(&mut self) {
         let now = clock::now();
+        // A step can wait for an error with `until`.
+        if self.is_error && !self.has_end {
+            let data = self.data.trim_ascii();
+            self.error =
+                Some(String::from_utf8_lossy(&data[..data.len().min(ERROR_BYTES_MAX)]).into());
+            self.is_over = true;
+            return;
+        }
         self.listener.iter().for_each(|it| it.borrow_mut().on_event(self.data.trim_ascii(), now));
         let counts = self.listener.is_none()
             && self.limit.having.as_ref().is_none_or(|pointer| has(&self.data, pointer));
@@ -206,9 +228,15 @@ impl Events {
     /// Checks a response that has ended against the limit.
     ///
     /// # Errors
-    /// If an event was too long, none matched `having`, or the response ended before the limit.
+    /// If the server sent an error, an event was too long, none matched `having`, or the response ended before the limit.
     pub fn check(&self) -> Result<(), Failure> {
         let EventLimit { until, count, .. } = &self.limit;
+        if let Some(data) = &self.error {
+            return Err(Failure::new(
+                Outcome::Rejected,
+                format!("the server sent the event `error`: {data}"),
+            ));
+        }
         if self.is_too_long {
             let message = format!("an event has more than {DATA_BYTES_MAX} bytes");
             return Err(Failure::new(Outcome::Protocol, message));

@@ -5,8 +5,11 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_metrics::Phases;
+use hyperscale_model::Outcome;
 use hyperscale_net::{ConnectTimings, Peer, clock};
+use hyperscale_plan::StepIndex;
 
+use crate::contract::{Binding, Effect};
 use crate::pace::Pace;
 use crate::watch::Watch;
 
@@ -33,6 +36,13 @@ pub struct Trace {
     pub resent: Cell<u32>,
     /// Whether a redirect was followed.
     pub redirected: Cell<bool>,
+    /// What the current try has done, if its protocol knows that.
+    pub effect: Cell<Option<Effect>>,
+    /// What keeps the call from being repeated, should the current try end now.
+    pub binding: Cell<Binding>,
+    /// Whether the current try repeats the session's last call.
+    pub is_retry: Cell<bool>,
+    step: u16,
     rare: OnceCell<Box<Rare>>,
 }
 
@@ -47,8 +57,22 @@ pub struct Rare {
     pub id: Cell<Option<TraceId>>,
     pub screenshot: RefCell<Option<String>>,
     pub provisional: RefCell<Vec<Provisional>>,
+    /// The server's code for the error of the current try, such as an SQLSTATE.
+    pub error_code: RefCell<String>,
+    /// The outcome of an earlier try that may have taken effect.
+    pub doubt: Cell<Option<Outcome>>,
+    pub at_cut: RefCell<Option<AtCut>>,
     pace: OnceCell<Rc<Pace>>,
     pub(crate) watch: RefCell<Option<Watch>>,
+}
+
+/// Decides whether the samples of a call count if its VU is cut at this instant.
+pub struct AtCut(pub Box<dyn FnOnce(Instant) -> bool>);
+
+impl std::fmt::Debug for AtCut {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("AtCut")
+    }
 }
 
 /// A sample that a later step of its iteration can replace: its key, metric index, and value.
@@ -70,6 +94,22 @@ impl std::fmt::Display for TraceId {
 }
 
 impl Trace {
+    /// The trace of a call of this step.
+    #[must_use]
+    pub fn of(step: StepIndex) -> Self {
+        Self { step: step.0, ..Self::default() }
+    }
+
+    /// The step of the call.
+    pub const fn step(&self) -> StepIndex {
+        StepIndex(self.step)
+    }
+
+    /// Whether the server has named this code for the error of the current try.
+    pub fn has_error_code(&self, code: &str) -> bool {
+        self.rare.get().is_some_and(|rare| *rare.error_code.borrow() == code)
+    }
+
     /// The rarely used fields, which are allocated on first use.
     pub fn rare(&self) -> &Rare {
         self.rare.get_or_init(Box::default)
@@ -140,7 +180,12 @@ impl Trace {
         self.redirected.set(false);
         self.take_screenshot();
         self.known_pace().iter().for_each(|pace| pace.restart());
-        self.rare.get().iter().for_each(|rare| rare.server_timing.borrow_mut().clear());
+        self.effect.set(None);
+        self.binding.set(Binding::Free);
+        if let Some(rare) = self.rare.get() {
+            rare.server_timing.borrow_mut().clear();
+            rare.error_code.borrow_mut().clear();
+        }
     }
 
     /// Overrides the time of the first byte, and discards that of a follow-up response.

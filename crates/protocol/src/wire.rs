@@ -24,6 +24,12 @@ pub struct Wire {
 }
 
 impl Wire {
+    /// Takes over a connection.
+    #[must_use]
+    pub fn new(stream: Stream, shared: &Shared) -> Self {
+        Self { stream, input: BytesMut::new(), shared: shared.clone() }
+    }
+
     /// Connects, and records the timings in `trace`. With a VU, its TLS sessions are resumed.
     ///
     /// # Errors
@@ -37,7 +43,7 @@ impl Wire {
         let dialed = shared.dialer.dial_for(origin, Traffic::Other, &[], vu.map(|vu| vu.tickets));
         let (stream, opened) = Box::pin(dialed).await?;
         trace.opened(opened);
-        Ok(Self { stream, input: BytesMut::new(), shared: shared.clone() })
+        Ok(Self::new(stream, shared))
     }
 
     /// Connects to a Unix socket.
@@ -49,7 +55,7 @@ impl Wire {
         let stream = stream.map_err(|error| {
             Failure::new(Outcome::Connect, format!("{}: {error}", path.display()))
         })?;
-        Ok(Self { stream, input: BytesMut::new(), shared: shared.clone() })
+        Ok(Self::new(stream, shared))
     }
 
     /// Upgrades to TLS; see [`hyperscale_net::Dialer::upgrade`].
@@ -80,6 +86,12 @@ impl Wire {
         self.stream.write(bytes).await.map_err(lost)?;
         trace.sent(bytes.len());
         Ok(())
+    }
+
+    /// Writes without waiting. If that returns false, the connection is unusable.
+    pub fn try_send(&mut self, mut bytes: &[u8]) -> bool {
+        let cx = &mut std::task::Context::from_waker(std::task::Waker::noop());
+        matches!(self.stream.poll_send(cx, &mut bytes), std::task::Poll::Ready(Ok(())))
     }
 
     /// Reads more bytes into `input`.

@@ -1,23 +1,32 @@
 //! Redis and compatible servers, over connections that VUs keep open.
 
+mod client;
+mod command;
+mod connection;
 mod reply;
+mod slots;
 
+use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Stream, TlsOverride, Traffic, clock};
+use hyperscale_net::{Failure, Origin};
+use hyperscale_protocol::contract::{CALLS_UNKNOWN, Effect, Marks, Transactional};
 use hyperscale_protocol::spec::Kind::{Bool, Count, List, Template};
-use hyperscale_protocol::spec::{Section, Spec, key, sub};
+use hyperscale_protocol::spec::{MetricSpec, Section, Spec, key, sub};
+use hyperscale_protocol::wire::broken;
 use hyperscale_protocol::{
-    Answer, Files, KEPT_BYTES_MAX, Keys, Protocol, Shared, Trace, VuContext, Watch, address_of,
-    host_and_port,
+    Answer, Files, Keys, Protocol, Shared, VuContext, address_of, host_and_port,
 };
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::redis::reply::{Piece, Scan};
+use crate::redis::client::{Client, Server, Tools, has_effect};
+use crate::redis::command::{Command, Kind};
+use crate::redis::connection::Reply;
+use crate::redis::reply::Piece;
+use crate::redis::slots::Slots;
 
 pub(crate) struct Redis;
 
@@ -25,11 +34,22 @@ static SECTION: Section = Section {
     name: "redis",
     heading: "Redis",
     anchor: "redis",
-    doc: "`redis: { to: \"cache.example.com:6379\", command: [ GET, \"user:${vu.id}\" ] }`. Each VU keeps its connection, so that transactions can span steps.\n\n- **Replies.** Checks and captures read the reply as `body`: text and numbers as they are, several values as JSON, and nothing for a key that does not exist. An error reply fails the request, also among the replies of `EXEC`. After `HELLO 3`, replies are read as RESP3.\n- **Subscriptions.** `SUBSCRIBE` waits for the confirmation of each channel; published messages are skipped. If the server closes a connection with subscriptions, that [counts as a failed request](connections.md#streams-that-end-between-steps).",
-    required: &["to", "command"],
+    doc: "`redis: { to: \"cache.example.com:6379\", command: [ GET, \"user:${vu.id}\" ] }`. Each VU keeps its connection, so that transactions can span steps. [The guide](guides/databases.md#redis) describes transactions, pipelines, and Redis Cluster.\n\n- **Replies.** Checks and captures read the reply as `body`: text and numbers as they are, several values as JSON, and nothing for a key that does not exist. An error reply fails the request, also among the replies of `EXEC` or of a pipeline. So does an `EXEC` that `WATCH` has aborted. After `HELLO 3`, replies are read as RESP3.\n- **Subscriptions.** `SUBSCRIBE` waits for the confirmation of each channel; published messages are skipped. If the server closes a connection with subscriptions, that [counts as a failed request](connections.md#streams-that-end-between-steps).",
+    required: &["to"],
     keys: &[
-        key("to", Template, "", "Address of the server, as `host:port`"),
+        key(
+            "to",
+            Template,
+            "",
+            "Address of the server, or of any node of a cluster, as `host:port`",
+        ),
         key("command", List(&Template), "", "Command and its arguments"),
+        key(
+            "pipeline",
+            List(&List(&Template)),
+            "",
+            "Instead of `command`: several, which are sent at once. They count as one request, whose body is the JSON list of their replies",
+        ),
         key("tls", Bool, "`false`", "Use TLS"),
         key("user", Template, "", "User name, if the server has users"),
         key("password", Template, "", "Password"),
@@ -37,56 +57,81 @@ static SECTION: Section = Section {
     ],
 };
 
-/// Redis's shortest idle timeout is one second.
-const IDLE_MIN: Duration = Duration::from_millis(900);
-/// Commands that get a confirmation for each channel instead of a reply.
-const CONFIRMED: [&str; 6] =
-    ["subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe"];
-
-/// A server, and the commands that initialize a connection to it.
-#[derive(Debug, Clone, PartialEq)]
-struct Server {
-    origin: Origin,
-    tls: Option<Rc<TlsOverride>>,
-    greeting: Vec<Command>,
-}
-
-#[derive(Debug, Clone, PartialEq)]
-struct Command {
-    bytes: Vec<u8>,
-    /// For `SUBSCRIBE` and its relatives: the word with which their confirmations begin, and the
-    /// number of channels, each of which gets one.
-    confirmations: Option<(&'static str, usize)>,
-}
-
-struct Connection {
-    server: Server,
-    stream: Stream,
-    last_reply: Instant,
-    /// Bytes read beyond the last reply.
-    received: Vec<u8>,
-    is_subscribed: bool,
-    /// Present while it has subscriptions.
-    watch: Option<Watch>,
-}
-
 #[derive(Debug)]
 pub(crate) struct Call {
     server: Server,
-    command: Command,
+    commands: Vec<Command>,
+    marks: Marks,
+    is_pipeline: bool,
     /// Whether the reply is JSON in any case, so that a script knows its type.
     as_json: bool,
 }
 
-/// Connections of a VU.
-pub(crate) struct Session {
+pub(crate) struct Core {
     shared: Shared,
-    open: Vec<Connection>,
+    /// By the address that steps name.
+    slots: RefCell<Vec<(Origin, Rc<RefCell<Slots>>)>>,
 }
 
-impl Drop for Session {
-    fn drop(&mut self) {
-        self.open.iter().for_each(Connection::give_up);
+/// The clients of a VU.
+pub(crate) struct Session {
+    core: Rc<Core>,
+    clients: Vec<Client>,
+}
+
+fn client<'a>(all: &'a mut Vec<Client>, core: &Core, server: &Server) -> &'a mut Client {
+    if let Some(at) = all.iter().position(|client| client.server == *server) {
+        return &mut all[at];
+    }
+    let known = &mut *core.slots.borrow_mut();
+    let slots = match known.iter().find(|(origin, _)| *origin == server.origin) {
+        Some((_, slots)) => Rc::clone(slots),
+        None => Rc::clone(&known.push_mut((server.origin.clone(), Rc::default())).1),
+    };
+    all.push_mut(Client::new(server, slots))
+}
+
+fn command(words: &Value) -> Result<Command, String> {
+    let words = words.as_array().filter(|words| !words.is_empty());
+    let words = words.ok_or("`command` is empty; write `[ GET, key ]`")?;
+    let text = |word: &Value| word.as_str().map_or_else(|| word.to_string(), str::to_owned);
+    Ok(Command::new(&words.iter().map(text).collect::<Vec<_>>()))
+}
+
+impl Call {
+    /// Stores the body that checks and captures read.
+    fn keep(&self, replies: &[Reply], answer: &mut Answer<'_>) -> Result<(), String> {
+        let value = |reply: &Reply| reply::value(&mut &reply.bytes[..], 0);
+        let ([only], false) = (replies, self.is_pipeline) else {
+            let read = replies.iter().filter(|_| answer.looks());
+            let all = read.map(value).collect::<Result<Value, _>>()?;
+            answer.keep_message("", all.to_string().as_bytes());
+            return Ok(());
+        };
+        match reply::piece(&only.bytes)? {
+            Some(_) if self.as_json => answer.keep_message("", value(only)?.to_string().as_bytes()),
+            Some((Piece::Text(text) | Piece::Error(text), _)) => answer.keep_message("", text),
+            Some((Piece::Number(number), _)) => {
+                answer.keep_message("", number.to_string().as_bytes())
+            }
+            Some((Piece::Several(..), _)) if answer.looks() => match value(only)? {
+                Value::String(text) => answer.keep_message("", text.as_bytes()),
+                value => answer.keep_message("", value.to_string().as_bytes()),
+            },
+            Some((Piece::Several(..) | Piece::Null, _)) | None => answer.keep_message("", b""),
+        }
+        Ok(())
+    }
+
+    /// The code and the message of the first error.
+    fn error<'a>(&self, replies: &'a [Reply]) -> Option<(&'a str, &'a str)> {
+        self.commands.iter().zip(replies).find_map(|(command, reply)| match &reply.error {
+            Some(error) => Some((error.split(' ').next().unwrap_or_default(), &**error)),
+            None if command.kind != Kind::Exec || !reply.is_null() => None,
+            // Scripts look for this text.
+            None if self.as_json => Some(("WATCH", "redis: nil")),
+            None => Some(("WATCH", "`EXEC` was aborted, because a key of `WATCH` has changed")),
+        })
     }
 }
 
@@ -94,28 +139,39 @@ impl Protocol for Redis {
     const SPEC: Spec = Spec {
         key: key("redis", sub("redis"), "", "Send a command to a Redis server"),
         title: Some("command"),
+        actions: &["pipeline"],
         section: &SECTION,
         example: include_str!("../../../examples/redis.yaml"),
+        metrics: &[
+            CALLS_UNKNOWN,
+            MetricSpec::counter("redis_commands", "Commands that got a reply, also in pipelines"),
+        ],
         schemes: &["redis", "rediss"],
         ..Spec::USUAL
     };
-    type Core = Shared;
+    const UNKNOWN: Option<usize> = Some(0);
+    type Core = Core;
     type Session = Session;
     type Call = Call;
 
-    fn core(shared: &Shared) -> Shared {
-        shared.clone()
+    fn core(shared: &Shared) -> Core {
+        Core { shared: shared.clone(), slots: RefCell::default() }
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
         let named = Keys(keys);
         let (host, port) = host_and_port(&named.text("to").unwrap_or_default())?;
-        let words = keys.get("command").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-        if words.is_empty() {
-            return Err("`command` is empty; write `[ GET, key ]`".to_owned());
-        }
-        let text = |word: &Value| word.as_str().map_or_else(|| word.to_string(), str::to_owned);
-        let words: Vec<String> = words.iter().map(text).collect();
+        let commands =
+            match (keys.get("command"), keys["pipeline"].as_array()) {
+                (Some(words), None) => vec![command(words)?],
+                (None, Some(all)) if !all.is_empty() => {
+                    all.iter().map(command).collect::<Result<_, _>>()?
+                }
+                _ => return Err(
+                    "give either `command`, such as `[ GET, key ]`, or a `pipeline` of commands"
+                        .to_owned(),
+                ),
+            };
         let mut greeting = Vec::new();
         let mut greet = |words: &[String]| greeting.push(Command::new(words));
         match (named.text("user"), named.text("password")) {
@@ -129,8 +185,9 @@ impl Protocol for Redis {
         }
         let tls = named.own_tls();
         let origin = Origin { is_tls: named.is_set("tls") || tls.is_some(), host, port };
-        let (command, as_json) = (Command::new(&words), named.is_set("as_json"));
-        Ok(Call { server: Server { origin, tls, greeting }, command, as_json })
+        let (is_pipeline, as_json) = (keys.get("pipeline").is_some(), named.is_set("as_json"));
+        let marks = commands.iter().map(Command::mark).collect();
+        Ok(Call { server: Server { origin, tls, greeting }, commands, marks, is_pipeline, as_json })
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -145,8 +202,19 @@ impl Protocol for Redis {
         }))
     }
 
-    fn session(core: &Rc<Shared>) -> Session {
-        Session { shared: Shared::clone(core), open: Vec::new() }
+    fn session(core: &Rc<Core>) -> Session {
+        Session { core: Rc::clone(core), clients: Vec::new() }
+    }
+
+    fn transaction<'a>(
+        session: &'a mut Session,
+        call: &Call,
+    ) -> Option<(&'a mut dyn Transactional, Marks)> {
+        Some((client(&mut session.clients, &session.core, &call.server), call.marks))
+    }
+
+    fn transactions(session: &mut Session, visit: &mut dyn FnMut(&mut dyn Transactional)) {
+        session.clients.iter_mut().for_each(|client| visit(client));
     }
 
     async fn call(
@@ -155,191 +223,25 @@ impl Protocol for Redis {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        // Removed during the call: if it is cancelled, the next call must not read its reply.
-        let found = session.open.iter().position(|open| open.server == call.server);
-        let found = found.map(|found| session.open.swap_remove(found));
-        let mut connection = match found {
-            Some(connection) if connection.is_usable() => connection,
-            closed => {
-                closed.into_iter().for_each(|connection| connection.give_up());
-                Connection::open(&session.shared, &call.server, vu, answer.trace).await?
-            }
+        let (Session { core, clients }, trace) = (session, answer.trace);
+        let tools = Tools { shared: &core.shared, vu, trace };
+        let replies = client(clients, core, &call.server).run(&call.commands, tools).await?;
+        #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+        answer.values.push((1, replies.len() as f64));
+        call.keep(&replies, answer).map_err(broken)?;
+        let Some((code, message)) = call.error(&replies) else {
+            trace.effect.set(Some(Effect::Done));
+            return Ok(Outcome::Ok);
         };
-        connection.send(&call.command.bytes, answer.trace).await?;
-        let (bytes, error) = connection.reply(&session.shared, &call.command, answer.trace).await?;
-        let watch = connection.watch.take();
-        connection.watch =
-            connection.is_subscribed.then(|| watch.unwrap_or_else(|| answer.trace.watch()));
-        session.open.push(connection);
-        let invalid = |why| Failure::new(Outcome::Protocol, why);
-        match reply::piece(&bytes).map_err(invalid)? {
-            Some(_) if call.as_json => {
-                let value = reply::value(&mut &bytes[..], 0).map_err(invalid)?;
-                answer.keep_message("", value.to_string().as_bytes());
-            }
-            Some((Piece::Text(text) | Piece::Error(text), _)) => answer.keep_message("", text),
-            Some((Piece::Number(number), _)) => {
-                answer.keep_message("", number.to_string().as_bytes());
-            }
-            Some((Piece::Several(..), _)) if answer.looks() => {
-                match reply::value(&mut &bytes[..], 0).map_err(invalid)? {
-                    Value::String(text) => answer.keep_message("", text.as_bytes()),
-                    value => answer.keep_message("", value.to_string().as_bytes()),
-                }
-            }
-            Some((Piece::Several(..) | Piece::Null, _)) | None => answer.keep_message("", b""),
+        if !call.commands.iter().zip(&replies).any(|(command, reply)| has_effect(command, reply)) {
+            trace.effect.set(Some(Effect::Refused));
         }
-        let Some(error) = error else { return Ok(Outcome::Ok) };
-        answer.reason = error;
+        trace.rare().error_code.replace(code.to_owned());
+        message.clone_into(&mut answer.reason);
         Ok(Outcome::Rejected)
     }
 
     fn end_iteration(session: &mut Session, _is_whole: bool) {
-        for connection in &session.open {
-            connection.watch.iter().for_each(|it| it.end_iteration(|| connection.abnormal_end()));
-        }
-    }
-}
-
-impl Command {
-    fn new(words: &[String]) -> Self {
-        let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words {
-            bytes.extend_from_slice(format!("${}\r\n{word}\r\n", word.len()).as_bytes());
-        }
-        let name = words.first().map_or("", String::as_str);
-        let confirmed = CONFIRMED.into_iter().find(|known| known.eq_ignore_ascii_case(name));
-        Self { bytes, confirmations: confirmed.map(|word| (word, words.len() - 1)) }
-    }
-}
-
-impl Connection {
-    async fn open(
-        shared: &Shared,
-        server: &Server,
-        vu: VuContext<'_>,
-        trace: &Trace,
-    ) -> Result<Self, Failure> {
-        let dialer = shared.dialer.with_tls(server.tls.as_deref());
-        let dialed = dialer.dial_for(&server.origin, Traffic::Other, &[], Some(vu.tickets));
-        let (stream, opened) = dialed.await?;
-        trace.opened(opened);
-        let mut connection = Self {
-            server: server.clone(),
-            stream,
-            last_reply: clock::now(),
-            received: Vec::new(),
-            is_subscribed: false,
-            watch: None,
-        };
-        let greeting: Vec<&[u8]> = server.greeting.iter().map(|command| &*command.bytes).collect();
-        if !greeting.is_empty() {
-            connection.send(&greeting.concat(), trace).await?;
-        }
-        for _ in &server.greeting {
-            if let (_, Some(error)) = connection.read(shared, trace).await? {
-                return Err(Failure::new(Outcome::Rejected, error));
-            }
-        }
-        Ok(connection)
-    }
-
-    /// Servers close connections that are idle for long; a command would be lost.
-    fn is_usable(&self) -> bool {
-        self.last_reply.elapsed() < IDLE_MIN
-            || !(if self.is_subscribed { self.stream.has_ended() } else { self.stream.is_closed() })
-    }
-
-    /// Servers never close a connection with subscriptions for being idle.
-    fn abnormal_end(&self) -> Option<Failure> {
-        let message = "the server closed a connection with subscriptions";
-        self.stream.has_ended().then(|| Failure::new(Outcome::Reset, message))
-    }
-
-    /// Call when no step will use it again.
-    fn give_up(&self) {
-        self.watch.iter().for_each(|watch| watch.finish(|| self.abnormal_end()));
-    }
-
-    async fn send(&mut self, bytes: &[u8], trace: &Trace) -> Result<(), Failure> {
-        self.stream.write(bytes).await.map_err(lost)?;
-        trace.sent(bytes.len());
-        Ok(())
-    }
-
-    /// The reply to a command, with its first error. Pushed messages are skipped.
-    async fn reply(
-        &mut self,
-        shared: &Shared,
-        command: &Command,
-        trace: &Trace,
-    ) -> Result<(Vec<u8>, Option<String>), Failure> {
-        let (wanted, mut missing) = command.confirmations.unwrap_or_default();
-        let reply = loop {
-            let (bytes, error) = self.read(shared, trace).await?;
-            let may_be_notice = self.is_subscribed || command.confirmations.is_some();
-            let notice = may_be_notice.then(|| notice(&bytes)).flatten();
-            if let Some((word, subscriptions)) = notice {
-                self.is_subscribed = subscriptions.map_or(self.is_subscribed, |count| count > 0);
-                if word == wanted && missing <= 1 {
-                    break (bytes, error);
-                }
-                missing -= usize::from(word == wanted);
-            } else if !bytes.starts_with(reply::PUSH) {
-                self.is_subscribed &= bytes != b"+RESET\r\n";
-                break (bytes, error);
-            }
-        };
-        if !self.received.is_empty()
-            && !self.is_subscribed
-            && !self.received.starts_with(reply::PUSH)
-        {
-            return Err(Failure::new(Outcome::Protocol, "unexpected data after the reply"));
-        }
-        self.last_reply = clock::now();
-        Ok(reply)
-    }
-
-    /// The next whole value, with its first error.
-    async fn read(
-        &mut self,
-        shared: &Shared,
-        trace: &Trace,
-    ) -> Result<(Vec<u8>, Option<String>), Failure> {
-        let mut scan = Scan::new();
-        while !scan.is_whole(&self.received).map_err(|why| Failure::new(Outcome::Protocol, why))? {
-            if self.received.len() > KEPT_BYTES_MAX {
-                let message = format!("the reply has more than {KEPT_BYTES_MAX} bytes");
-                return Err(Failure::new(Outcome::Protocol, message));
-            }
-            let read = self.stream.read(&shared.scratch).await.map_err(lost)?;
-            if read == 0 {
-                let message = "the connection was closed before the end of the reply";
-                return Err(Failure::new(Outcome::Reset, message));
-            }
-            trace.received(read);
-            self.received.extend_from_slice(&shared.scratch.borrow()[..read]);
-        }
-        let rest = self.received.split_off(scan.at);
-        Ok((std::mem::replace(&mut self.received, rest), scan.error))
-    }
-}
-
-fn lost(error: std::io::Error) -> Failure {
-    Failure::new(Outcome::Reset, error.to_string())
-}
-
-/// The first word of a published message or of a confirmation, and the number of subscriptions that
-/// a confirmation names.
-fn notice(bytes: &[u8]) -> Option<(&'static str, Option<i64>)> {
-    let mut pieces = reply::pieces(bytes);
-    let (Piece::Several(..), Piece::Text(first)) = (pieces.next()?, pieces.next()?) else {
-        return None;
-    };
-    let mut words = CONFIRMED.into_iter().chain(["message", "pmessage", "smessage"]);
-    let word = words.find(|word| word.as_bytes() == first)?;
-    match pieces.nth(1)? {
-        Piece::Number(subscriptions) => Some((word, Some(subscriptions))),
-        Piece::Text(_) | Piece::Error(_) | Piece::Null | Piece::Several(..) => Some((word, None)),
+        session.clients.iter().for_each(Client::end_iteration);
     }
 }

@@ -37,6 +37,8 @@ impl StepVu {
                 let flow = match &op.kind {
                     OpKind::Request(request) => match self.request(request, None).await {
                         StepOutcome::Ok => Flow::Next,
+                        // It gets no further than the group.
+                        _ if self.is_group_retry_due() => return Flow::EndIteration,
                         outcome => {
                             self.on_failed(request.step.step, outcome != StepOutcome::MissingValue)
                         }
@@ -69,7 +71,9 @@ impl StepVu {
         for op in ops.iter().filter(|op| op.when.is_none()) {
             match &op.kind {
                 OpKind::Record { series, .. } => self.run.recorder.borrow_mut().unrecorded(*series),
-                OpKind::Group(_, ops) | OpKind::Parallel(ops) => self.count_unrecorded(ops),
+                OpKind::Group(_, ops) | OpKind::Retried(_, ops) | OpKind::Parallel(ops) => {
+                    self.count_unrecorded(ops)
+                }
                 _ => {}
             }
         }
@@ -157,6 +161,17 @@ impl StepVu {
                 self.start_timer(*duration);
                 let flow = self.steps(ops).await;
                 self.stop_timer(*duration);
+                flow
+            }
+            OpKind::Retried(retry, ops) => {
+                let (locals, random) = (self.locals.clone(), self.random.clone());
+                let outer = self.enter_retried_group(retry);
+                let mut flow = self.steps(ops).await;
+                while self.await_group_retry().await {
+                    (self.locals, self.random) = (locals.clone(), random.clone());
+                    flow = self.steps(ops).await;
+                }
+                self.leave_retried_group(outer);
                 flow
             }
             OpKind::Repeat { times, ops } => {

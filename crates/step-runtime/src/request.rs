@@ -134,6 +134,10 @@ impl Caller for Request {
         self.step.retry.as_ref()
     }
 
+    fn retries_group(&self) -> bool {
+        true
+    }
+
     fn refusal(&self, trace: &Trace) -> Option<&'static str> {
         match self.oauth.as_ref().and(trace.status.get())? {
             401 => Some("status 401, renewing the token"),
@@ -150,8 +154,7 @@ impl Caller for Request {
     }
 
     fn on_cut(&self, call: &InFlight, answer: &mut Answer<'_>) {
-        // These values describe a failure, and a cut is not one.
-        answer.values.clear();
+        answer.cut(clock::now());
         let (silence, values) = (answer.last_silence(clock::now()), answer.take_values());
         call.run.as_due_at(call.from, || self.record(&call.run, values, silence));
     }

@@ -11,7 +11,7 @@ use hyperscale_k6_runtime::{ScriptOp, SharedByCores, Sources};
 use hyperscale_metrics::{Exchange, FlowMetric, SeriesIndex, SeriesKey};
 use hyperscale_plan::expr::{Expr, Template};
 use hyperscale_plan::{
-    Action, LocalIndex, OnMax, Pause, Plan, RequestStep, Step, StepIndex, StopScope, VuRows,
+    Action, LocalIndex, OnMax, Pause, Plan, RequestStep, Retry, Step, StepIndex, StopScope, VuRows,
     VuState, Workflow, walk,
 };
 use hyperscale_protocol::spec::MetricSpec;
@@ -73,6 +73,7 @@ pub(crate) enum OpKind {
     Set(Vec<(LocalIndex, Expr)>),
     /// With the series of its duration, if it has a name.
     Group(Option<SeriesIndex>, Vec<Op>),
+    Retried(Retry, Vec<Op>),
     Repeat {
         times: Expr,
         ops: Vec<Op>,
@@ -221,6 +222,7 @@ impl Op {
     fn inner(&mut self) -> Vec<&mut [Self]> {
         match &mut self.kind {
             OpKind::Group(_, ops)
+            | OpKind::Retried(_, ops)
             | OpKind::Parallel(ops)
             | OpKind::Repeat { ops, .. }
             | OpKind::ForEach { ops, .. }
@@ -315,6 +317,7 @@ impl Compiler<'_> {
                 let duration = self.step_series(FlowMetric::GroupDuration, step);
                 OpKind::Group(duration, self.ops(steps)?)
             }
+            Action::Retried { retry, steps } => OpKind::Retried(retry.clone(), self.ops(steps)?),
             Action::Assert(condition) => OpKind::Assert(condition.clone(), self.failing(step)),
             Action::Fail(message) => OpKind::Fail(message.clone(), self.failing(step)),
             Action::Repeat { times, steps } => {
@@ -398,21 +401,11 @@ impl Compiler<'_> {
     }
 
     /// The metrics that a protocol records for a step.
-    fn series_of(&mut self, step: StepIndex, metrics: &[MetricSpec]) -> Vec<StepSeries> {
-        if metrics.is_empty() {
-            return Vec::new();
-        }
-        let known = self.plan.steps.get(step.get());
-        let mut tags = known.map(|step| step.tags.clone()).unwrap_or_default();
-        tags.set("workflow", &self.workflow.name);
-        tags.set("step", known.map_or("", |step| &step.name));
-        let series = metrics.iter().map(|metric| {
-            let (name, unit) = (metric.name.to_owned(), metric.unit.clone());
-            let tags = if metric.is_balance { Default::default() } else { tags.clone() };
-            let key = SeriesKey { metric: name, tags, unit };
-            StepSeries::new(self.run.recorder.borrow_mut().series(key, metric.kind))
-        });
-        series.collect()
+    fn series_of(&self, step: StepIndex, metrics: &[MetricSpec]) -> Vec<StepSeries> {
+        metrics
+            .iter()
+            .map(|metric| StepSeries::new(self.run.protocol_series(step, metric)))
+            .collect()
     }
 }
 

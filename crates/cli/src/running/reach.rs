@@ -161,6 +161,7 @@ fn first(step: &Step) -> Option<&RequestStep> {
         Action::Request(request) => Some(request),
         Action::Group(steps)
         | Action::Parallel(steps)
+        | Action::Retried { steps, .. }
         | Action::Repeat { steps, .. }
         | Action::While { steps, .. } => steps.iter().find_map(first),
         // These may never be sent.

@@ -49,6 +49,7 @@ impl Reporter {
     pub(crate) async fn report(&mut self, at: Instant, is_last: bool) {
         let run = &self.run;
         run.request_rows();
+        run.count_late();
         if let Some(sampler) = &run.sampler {
             if is_last {
                 self.program.flush_samples(run, sampler);

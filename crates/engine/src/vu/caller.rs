@@ -37,6 +37,11 @@ pub trait Caller {
         None
     }
 
+    /// Whether a failure of the call can start another try of its group.
+    fn retries_group(&self) -> bool {
+        false
+    }
+
     /// Returns a message for the transcript if the response demands new credentials. The call is
     /// then repeated once, after [`Self::renew_credentials`].
     fn refusal(&self, _trace: &Trace) -> Option<&'static str> {

@@ -7,19 +7,20 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_plan::units::show_duration;
-use hyperscale_plan::{Check, RequestEntry, Retry, StepIndex};
-use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Notes, Trace};
-use hyperscale_protocol_http::{Ready, retry_after};
+use hyperscale_plan::{Check, RequestEntry, StepIndex};
+use hyperscale_protocol::contract::Effect;
+use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Notes, Trace};
+use hyperscale_protocol_http::Ready;
 
 use crate::record::sampler::{Try, Unmeasured};
 use crate::record::transcript;
 use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult};
 use crate::vu::in_flight::InFlight;
+use crate::vu::retry::FailedTry;
 use crate::vu::watchdog::current_limit;
 use crate::vu::{Net, UNSENT_PAUSE, Vu};
 
-/// The response of a running try. If this is dropped while it still has events, the VU was cut: a
+/// The response of a running try. If this is dropped while it still has samples, the VU was cut: a
 /// try that ends takes them out.
 struct PendingAnswer<'a, C: Caller> {
     answer: Answer<'a>,
@@ -29,7 +30,7 @@ struct PendingAnswer<'a, C: Caller> {
 
 impl<C: Caller> Drop for PendingAnswer<'_, C> {
     fn drop(&mut self) {
-        if self.answer.has_events() {
+        if self.answer.has_values() {
             self.caller.on_cut(self.call, &mut self.answer);
         }
     }
@@ -115,6 +116,7 @@ async fn wait_for_retry<C: Caller>(
     }
     let vu = vu.as_mut();
     call.trace.restart();
+    call.trace.is_retry.set(true);
     vu.net.kept.free_large();
     call.start = at;
     clock::sleep_until(at).await;
@@ -137,7 +139,7 @@ fn conclude<C: Caller>(
     tries: u32,
 ) -> ControlFlow<(Outcome, Instant, C::Output), Instant> {
     let (end, unsent) = (try_result.end, try_result.unsent());
-    let Evaluation { outcome, mut message, has_failed_check, limit, output } =
+    let Evaluation { mut outcome, mut message, has_failed_check, limit, output } =
         call.run.as_due_at(call.from, || caller.evaluate_try(vu, call, try_result));
     let vu = vu.as_mut();
     if vu.net.notes.is_some() && call.is_request() {
@@ -154,31 +156,38 @@ fn conclude<C: Caller>(
     if outcome != Outcome::Ok {
         call.note_unconnected(outcome, end);
     }
-    let sample = |which| {
+    let sample = |outcome, which| {
         if let Some(sampler) = &call.run.sampler {
             caller.sample(sampler, call, ready, (outcome, end), which);
         }
     };
     if outcome != Outcome::Ok && call.is_request() {
         vu.net.sessions.drop_broken();
-        let status = call.trace.status.get();
-        if let Some(retry) = caller.retry()
-            && tries < retry.times
-            && is_retried(retry, outcome, has_failed_check, status)
-        {
-            match retry_delay(retry, tries, &vu.net.kept) {
-                Ok(delay) => {
-                    sample(Try::Repeated);
-                    call.fail_try(outcome, end);
-                    return ControlFlow::Continue(end + delay);
-                }
-                Err(why) if message.is_empty() => message = why,
-                Err(why) => message = format!("{message}; {why}"),
+        let failed =
+            FailedTry { outcome, has_failed_check, trace: &call.trace, response: &vu.net.kept };
+        outcome = with_doubt(&call.trace, outcome, &mut message);
+        match caller.retry().and_then(|retry| failed.alone(retry, tries)) {
+            Some(Ok(delay)) => {
+                sample(failed.outcome, Try::Repeated);
+                call.fail_try(outcome, end);
+                return ControlFlow::Continue(end + delay);
             }
+            Some(Err(why)) => add_remark(&mut message, &why),
+            None => {}
+        }
+        let group = vu.group.as_mut().filter(|_| caller.retries_group());
+        match group.and_then(|group| group.after(failed)) {
+            Some(Ok(_)) => {
+                sample(failed.outcome, Try::Repeated);
+                call.fail_try(outcome, end);
+                return ControlFlow::Break((outcome, end, output));
+            }
+            Some(Err(why)) => add_remark(&mut message, &why),
+            None => {}
         }
         call.keep_example(ready, (outcome, &message), &vu.net.kept);
     }
-    sample(Try::Last);
+    sample(outcome, Try::Last);
     if matches!(caller.options().role, Role::Request(_)) {
         call.keep_if_slow(ready, outcome, end);
     }
@@ -217,6 +226,13 @@ impl Vu {
             }
             Role::Message => return uncounted(&self.run),
         };
+        if let Some(mut call) = self.group.as_mut().and_then(|group| group.resume(step)) {
+            call.trace.restart();
+            call.trace.is_retry.set(false);
+            call.start = start;
+            self.run.as_due_at(call.from, || self.run.recorder.borrow_mut().retry(step));
+            return call;
+        }
         let from = self.next_request(start);
         InFlight::start(&self.run, (step, part), from, start)
     }
@@ -234,6 +250,9 @@ impl Vu {
             Role::Opens(stream, _) if outcome == Outcome::Ok => {
                 call.is_held = true;
                 self.streams.get_or_insert_default().insert(stream, call);
+            }
+            Role::Request(_) if let Some(group) = self.group.as_mut().filter(|it| it.is_due()) => {
+                group.hold(call);
             }
             Role::Request(_) | Role::Opens(..) | Role::Closes(_) | Role::Message => {
                 call.finish(outcome, end);
@@ -336,33 +355,24 @@ fn end_try(
     TryResult { result, is_late, end, values, silence }
 }
 
-/// The delay before the next try, or the reason why there is none. A try before the time that the
-/// server has named would only be refused again.
-fn retry_delay(retry: &Retry, tries: u32, response: &KeptResponse) -> Result<Duration, String> {
-    let asked = retry.retry_after.and_then(|max| Some((retry_after(response)?, max)));
-    match asked {
-        Some((asked, max)) if asked > max => Err(format!(
-            "not retried: the server asks to wait {}, and `retry_after` allows {}",
-            show_duration(asked),
-            show_duration(max)
-        )),
-        Some((asked, _)) if !asked.is_zero() => Ok(asked),
-        Some(_) | None => Ok(retry.backoff * 2u32.saturating_pow(tries)),
+/// A call that may have taken effect in one try is not refused, whatever a later try says.
+fn with_doubt(trace: &Trace, outcome: Outcome, message: &mut String) -> Outcome {
+    match trace.effect.get() {
+        Some(Effect::Unknown) => {
+            trace.rare().doubt.set(Some(outcome));
+            if outcome == Outcome::Rejected {
+                add_remark(message, "it may have taken effect, in whole or in part");
+            }
+            outcome
+        }
+        Some(Effect::Refused) if let Some(earlier) = trace.rare().doubt.get() => {
+            add_remark(message, "an earlier try may have taken effect");
+            earlier
+        }
+        Some(Effect::Done | Effect::Refused) | None => outcome,
     }
 }
 
-/// Returns whether the retry policy covers a failure.
-fn is_retried(
-    retry: &Retry,
-    outcome: Outcome,
-    has_failed_check: bool,
-    status: Option<u16>,
-) -> bool {
-    let status = status.map(|status| status.to_string());
-    retry.on.is_empty()
-        || retry.on.iter().any(|on| {
-            on == outcome.as_str()
-                || Some(on) == status.as_ref()
-                || (has_failed_check && on == Outcome::CheckFailed.as_str())
-        })
+fn add_remark(message: &mut String, remark: &str) {
+    message.extend([if message.is_empty() { "" } else { "; " }, remark]);
 }

@@ -55,7 +55,7 @@ impl InFlight {
 
     /// A call that never counts as a request.
     pub(crate) fn uncounted(run: &Rc<Run>, step: StepIndex, from: Instant, start: Instant) -> Self {
-        let (run, trace) = (Rc::clone(run), Trace::default());
+        let (run, trace) = (Rc::clone(run), Trace::of(step));
         Self { run, step, from, start, trace, open: None, failed: None, is_held: false }
     }
 
@@ -97,6 +97,13 @@ impl InFlight {
         let service_time = last.service_time.max(now.service_time);
         self.count(&Sample { status, first_byte, service_time, ..now }, end);
         true
+    }
+
+    /// Counts a request whose group has ended without repeating it, as its last try ended.
+    pub(crate) fn give_up(mut self) {
+        if let Some(last) = self.failed.take() {
+            self.count(&last, self.from + last.latency);
+        }
     }
 
     /// Undoes the start of a request that the generator could not send.

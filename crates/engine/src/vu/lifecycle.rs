@@ -23,7 +23,7 @@ const SETUPS_MAX: u32 = 5;
 const SETUP_LONG: Duration = Duration::from_secs(1);
 
 /// Size limit of a VU's task: a worker may have millions.
-const TASK_BYTES_MAX: usize = 2_550;
+const TASK_BYTES_MAX: usize = 2_600;
 
 /// Time for connections to close gracefully.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
@@ -179,6 +179,7 @@ async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), Option<LoadC
         let ended = control.until_cut(pin!(vu.start())).await;
         tries += 1;
         vu.cut_timers();
+        vu.net.sessions.others.abandon_transactions(ended == Some(Flow::Next));
         let is_unfinished = ended != Some(Flow::Next) && !vu.has_stopped;
         if tries == 1
             && is_unfinished

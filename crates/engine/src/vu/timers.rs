@@ -36,8 +36,9 @@ impl Vu {
     }
 
     /// Records the ages of all timers that a stop has cut. Without a lease they are discarded,
-    /// because they were waiting for the cluster.
+    /// because they were waiting for the cluster. A group that was cut has no further try.
     pub(crate) fn cut_timers(&mut self) {
+        self.group = None;
         let (now, run) = (self.own_time(), &self.run);
         let open = self.timers.iter_mut().flat_map(|timers| timers.drain(..));
         for (series, start) in open.filter(|_| run.lease.holds(clock::now())) {

@@ -15,7 +15,7 @@ use hyperscale_protocol::{Keys, Shared, Trace, VuContext};
 
 use crate::amqp::frames;
 use crate::amqp::frames::{FRAME_BYTES, Reader};
-use crate::broker::Broker;
+use crate::broker::client::Broker;
 use crate::broker::link::Link;
 use crate::broker::mail::{Delivery, Mailbox};
 use crate::broker::stamp::{STAMP, Stamper};
@@ -25,6 +25,8 @@ const CHANNEL: u16 = 1;
 const BASIC_CLASS: u16 = 60;
 const FRAME_BYTES_MAX: u32 = 128 << 10;
 const NAME_BYTES_MAX: usize = 255;
+/// The queue of RabbitMQ's direct reply-to, and the beginning of the routing keys that reach it.
+const DIRECT_REPLY: &str = "amq.rabbitmq.reply-to";
 const HEARTBEAT: &[u8] = &[8, 0, 0, 0, 0, 0, 0, 0xce];
 
 pub(crate) struct Amqp {
@@ -42,6 +44,9 @@ pub(crate) struct Options {
     properties: basic::AMQPProperties,
     is_mandatory: bool,
     prefetch: u16,
+    /// Of the queue that it creates, or of its binding.
+    arguments: FieldTable,
+    consumer_arguments: FieldTable,
 }
 
 const fn of_basic(method: basic::AMQPMethod) -> AMQPFrame {
@@ -67,7 +72,9 @@ async fn exchange(
     wire.send(&out, trace).await?;
     loop {
         match frames::next(&mut wire.input)? {
-            Some(AMQPFrame::Method(_, method)) => return Ok(method),
+            Some(AMQPFrame::Method(_, method)) => {
+                return frames::closing(&method).map_or(Ok(method), Err);
+            }
             Some(_) => {}
             None => wire.fill(trace).await?,
         }
@@ -81,9 +88,17 @@ impl Amqp {
     }
 
     async fn create(&mut self, name: &str, options: &Options) -> Result<(), Failure> {
-        if options.creates && self.created.as_deref() != Some(name) {
-            let declare =
-                queue::Declare { queue: name.into(), durable: true, ..Default::default() };
+        if options.creates
+            && self.created.as_deref() != Some(name)
+            && !name.starts_with(DIRECT_REPLY)
+        {
+            let arguments = options.arguments.clone();
+            let declare = queue::Declare {
+                queue: name.into(),
+                durable: true,
+                arguments,
+                ..Default::default()
+            };
             Box::pin(self.request(of_queue(queue::AMQPMethod::Declare(declare)))).await?;
             self.created = Some(name.to_owned());
         }
@@ -117,18 +132,41 @@ impl Broker for Amqp {
                 "`create` declares a queue, and cannot be combined with `exchange`".to_owned()
             );
         }
+        let binds = !exchange.is_empty() && step.subscribe.is_some();
+        if keys.0.get("arguments").is_some() && !creates && !binds {
+            return Err("`arguments` needs `create`, or `subscribe` with `exchange`".to_owned());
+        }
+        let mut properties = crate::amqp::properties::read(keys)?;
+        if step.subscribe.as_deref() == Some(DIRECT_REPLY) && properties.reply_to().is_none() {
+            properties = properties.with_reply_to(DIRECT_REPLY.into());
+        }
+        // RabbitMQ returns a mandatory direct reply even if it has delivered it.
+        let is_reply = step.publish.as_ref().is_some_and(|it| it.topic.starts_with(DIRECT_REPLY));
         let options = Options {
             exchange,
             creates,
-            properties: crate::amqp::properties::read(keys)?,
-            is_mandatory: keys.is_on("mandatory"),
+            properties,
+            arguments: crate::amqp::arguments::read(keys, "arguments")?,
+            consumer_arguments: crate::amqp::arguments::read(keys, "consumer_arguments")?,
+            is_mandatory: keys.is_on("mandatory") && !is_reply,
             prefetch: keys.number("prefetch")?.unwrap_or(20),
         };
         Ok((keys.is_on("confirm"), options))
     }
 
-    fn is_shared(_topic: &str, options: &Options) -> bool {
-        options.exchange.is_empty()
+    fn is_shared(topic: &str, options: &Options) -> bool {
+        // Each consumer of a stream gets all its messages.
+        let reads_stream = options.consumer_arguments.contains_key("x-stream-offset");
+        options.exchange.is_empty() && topic != DIRECT_REPLY && !reads_stream
+    }
+
+    /// The temporary queue of a binding ends with its connection.
+    fn redelivers(topic: &str, options: &Options) -> bool {
+        Self::is_shared(topic, options) || topic == DIRECT_REPLY
+    }
+
+    fn is_for_replies(topic: &str) -> bool {
+        topic == DIRECT_REPLY
     }
 
     fn group(options: &Options) -> &str {
@@ -190,9 +228,10 @@ impl Broker for Amqp {
         }
         let heartbeat = (tune.heartbeat > 0)
             .then(|| (Duration::from_secs(tune.heartbeat.into()) / 2, HEARTBEAT));
-        let mut reader = Reader::default();
-        let link =
-            Link::new(wire, (shared, mail), heartbeat, move |input, mail| reader.read(input, mail));
+        let mut reader = Reader::new(*login);
+        let link = Link::new((wire, None), (shared, mail), heartbeat, move |input, mail| {
+            reader.read(input, mail)
+        });
         Ok(Self {
             link,
             bytes_max: frame_max as usize - FRAME_BYTES,
@@ -209,7 +248,7 @@ impl Broker for Amqp {
     ) -> Result<(), Failure> {
         let mut name = topic.to_owned();
         self.create(topic, options).await?;
-        if !options.exchange.is_empty() {
+        if !options.exchange.is_empty() && topic != DIRECT_REPLY {
             name = format!("hyperscale-{:x}", fastrand::u128(..));
             let declare = queue::Declare {
                 queue: name.as_str().into(),
@@ -218,8 +257,13 @@ impl Broker for Amqp {
             };
             self.request(of_queue(queue::AMQPMethod::Declare(declare))).await?;
             let (queue, exchange) = (name.as_str().into(), options.exchange.as_str().into());
-            let bind =
-                queue::Bind { queue, exchange, routing_key: topic.into(), ..Default::default() };
+            let bind = queue::Bind {
+                queue,
+                exchange,
+                routing_key: topic.into(),
+                arguments: options.arguments.clone(),
+                ..Default::default()
+            };
             self.request(of_queue(queue::AMQPMethod::Bind(bind))).await?;
         }
         self.request(of_basic(basic::AMQPMethod::Qos(basic::Qos {
@@ -230,6 +274,8 @@ impl Broker for Amqp {
         let consume = basic::Consume {
             queue: name.into(),
             consumer_tag: inbox.to_string().into(),
+            no_ack: topic == DIRECT_REPLY,
+            arguments: options.consumer_arguments.clone(),
             ..Default::default()
         };
         self.request(of_basic(basic::AMQPMethod::Consume(consume))).await
@@ -240,7 +286,7 @@ impl Broker for Amqp {
         message: &Message,
         options: &Options,
         stamper: &mut Stamper,
-        _trace: &Trace,
+        trace: &Trace,
     ) -> Result<Option<Delivery>, Failure> {
         self.create(&message.topic, options).await?;
         self.link.write(|out| {
@@ -271,10 +317,16 @@ impl Broker for Amqp {
                 .chunks(self.bytes_max)
                 .try_for_each(|part| frames::write(&AMQPFrame::Body(CHANNEL, part.to_vec()), out))
         })?;
-        self.link.settle(self.is_confirmed).await
+        if !self.is_confirmed {
+            self.link.mail.borrow_mut().senders.note(trace.step(), &options.exchange, message);
+        }
+        self.link.settle_message(self.is_confirmed, trace).await
     }
 
-    fn acknowledge(&mut self, _inbox: usize, delivery: &Delivery) -> Result<(), Failure> {
+    fn acknowledge(&mut self, inbox: usize, delivery: &Delivery) -> Result<(), Failure> {
+        if delivery.offset == 0 || self.link.mail.borrow().inboxes[inbox].topic == DIRECT_REPLY {
+            return Ok(());
+        }
         let ack = basic::Ack { delivery_tag: delivery.offset.cast_unsigned(), multiple: false };
         self.link.write(|out| frames::write(&of_basic(basic::AMQPMethod::Ack(ack)), out))
     }

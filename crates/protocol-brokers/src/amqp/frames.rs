@@ -4,6 +4,7 @@ use amq_protocol::frame::{AMQPFrame, WriteContext, gen_frame, parse_frame};
 use amq_protocol::protocol::{AMQPClass, basic, channel, connection};
 use amq_protocol::types::AMQPValue;
 use bytes::{Bytes, BytesMut};
+use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
 use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
@@ -16,6 +17,12 @@ pub(super) const FRAME_BYTES: usize = 8;
 /// The library reads tables and arrays by recursion, and would overflow the stack.
 const DEPTH_MAX: usize = 32;
 const BODY: u8 = 3;
+/// The reply codes with which a broker ends a connection for a reason of its own.
+const CONNECTION_FORCED: u16 = 320;
+const INTERNAL_ERROR: u16 = 541;
+/// The IDs of the class and the method.
+const PUBLISH: (u16, u16) = (60, 40);
+const ACK: (u16, u16) = (60, 80);
 
 pub(super) fn write(frame: &AMQPFrame, out: &mut BytesMut) -> Result<(), Failure> {
     let written = gen_frame(frame)(WriteContext::from(Vec::new())).map_err(broken)?;
@@ -23,7 +30,7 @@ pub(super) fn write(frame: &AMQPFrame, out: &mut BytesMut) -> Result<(), Failure
     Ok(())
 }
 
-/// The next frame, if it is complete. A close by the broker is a failure with its reply text.
+/// The next frame, if it is complete.
 pub(super) fn next(input: &mut BytesMut) -> Result<Option<AMQPFrame>, Failure> {
     let Some(&[kind, _, _, a, b, c, d]) = input.first_chunk() else { return Ok(None) };
     let length = u32::from_be_bytes([a, b, c, d]) as usize + FRAME_BYTES;
@@ -37,20 +44,34 @@ pub(super) fn next(input: &mut BytesMut) -> Result<Option<AMQPFrame>, Failure> {
     if kind != BODY && is_too_deep(&bytes) {
         return Err(broken(format!("a table has more than {DEPTH_MAX} levels")));
     }
-    match parse_frame(&bytes[..]).map_err(|_invalid| foreign("AMQP 0.9.1", &bytes))?.1 {
-        AMQPFrame::Method(
-            _,
-            AMQPClass::Connection(connection::AMQPMethod::Close(connection::Close {
-                reply_text,
-                ..
-            })),
-        )
-        | AMQPFrame::Method(
-            _,
-            AMQPClass::Channel(channel::AMQPMethod::Close(channel::Close { reply_text, .. })),
-        ) => Err(refused(reply_text)),
-        frame => Ok(Some(frame)),
+    Ok(Some(parse_frame(&bytes[..]).map_err(|_invalid| foreign("AMQP 0.9.1", &bytes))?.1))
+}
+
+/// For a close by the broker: its code, its text, and the method that has caused it.
+fn close_of(method: &AMQPClass) -> Option<(u16, &str, (u16, u16))> {
+    match method {
+        AMQPClass::Connection(connection::AMQPMethod::Close(connection::Close {
+            reply_code,
+            reply_text,
+            class_id,
+            method_id,
+        }))
+        | AMQPClass::Channel(channel::AMQPMethod::Close(channel::Close {
+            reply_code,
+            reply_text,
+            class_id,
+            method_id,
+        })) => Some((*reply_code, reply_text.as_str(), (*class_id, *method_id))),
+        _ => None,
     }
+}
+
+/// The failure, if the method is a close.
+pub(super) fn closing(method: &AMQPClass) -> Option<Failure> {
+    close_of(method).map(|(code, text, _)| match code {
+        CONNECTION_FORCED | INTERNAL_ERROR => Failure::new(Outcome::Reset, text),
+        _ => refused(text),
+    })
 }
 
 /// Counts everything that looks like a table or an array: a type tag, and a length that fits the
@@ -71,6 +92,8 @@ fn is_too_deep(frame: &[u8]) -> bool {
 /// Reads the frames of an open channel.
 #[derive(Default)]
 pub(super) struct Reader {
+    /// Whether a step waits for the confirmation of each message.
+    is_confirmed: bool,
     /// The message whose content comes next, with its inbox. A returned one has none.
     arriving: Option<(usize, Delivery)>,
     body: Vec<u8>,
@@ -92,6 +115,10 @@ fn text(value: &AMQPValue) -> Bytes {
 }
 
 impl Reader {
+    pub(super) fn new(is_confirmed: bool) -> Self {
+        Self { is_confirmed, ..Self::default() }
+    }
+
     pub(super) fn read(&mut self, input: &mut BytesMut, mail: &mut Mail) -> Result<(), Failure> {
         while let Some(frame) = next(input)? {
             match frame {
@@ -136,6 +163,20 @@ impl Reader {
 
     fn method(&mut self, method: AMQPClass, mail: &mut Mail) -> Result<(), Failure> {
         use basic::AMQPMethod as Basic;
+        if let Some(((_, text, cause), failure)) = close_of(&method).zip(closing(&method)) {
+            mail.is_excused = failure.outcome == Outcome::Rejected && cause.0 != 0 && cause != ACK;
+            if mail.is_excused && cause == PUBLISH && !self.is_confirmed {
+                // Such as `no exchange 'orders' in vhost '/'`.
+                mail.senders.blame(
+                    text.split('\'').nth(1).unwrap_or_default(),
+                    "",
+                    failure.clone(),
+                );
+            } else if mail.is_excused {
+                (mail.refusal, mail.is_answered) = (Some(failure.clone()), true);
+            }
+            return Err(failure);
+        }
         match method {
             AMQPClass::Basic(Basic::Deliver(message)) => {
                 let inbox: usize = message.consumer_tag.as_str().parse().map_err(broken)?;
@@ -147,14 +188,20 @@ impl Reader {
                 self.arriving =
                     Some((inbox, Delivery { topic, assignment, offset, ..Delivery::default() }));
             }
-            AMQPClass::Basic(Basic::Return(message)) => {
-                mail.pending_failure = Some(refused(format!(
-                    "{}: no queue takes `{}`",
-                    message.reply_text, message.routing_key
-                )));
+            AMQPClass::Basic(Basic::Return(basic::Return {
+                reply_text,
+                exchange,
+                routing_key,
+                ..
+            })) => {
+                let failure = refused(format!("{reply_text}: no queue takes `{routing_key}`"));
+                match self.is_confirmed {
+                    true => mail.refusal = Some(failure),
+                    false => mail.senders.blame(exchange.as_str(), routing_key.as_str(), failure),
+                }
             }
             AMQPClass::Basic(Basic::Nack(_)) => {
-                (mail.pending_failure, mail.is_answered) =
+                (mail.refusal, mail.is_answered) =
                     (Some(refused("the broker did not take the message (nack)")), true);
             }
             AMQPClass::Basic(Basic::Cancel(_)) => {

@@ -1,6 +1,6 @@
 //! The keys and metrics of `amqp` steps.
 
-use hyperscale_protocol::spec::Kind::{Bool, Count, Map, Template};
+use hyperscale_protocol::spec::Kind::{Bool, Count, Json, Map, Template};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 
 use crate::broker::metrics::METRICS;
@@ -10,7 +10,7 @@ pub(crate) static SECTION: Section = Section {
     name: "amqp",
     heading: "AMQP",
     anchor: "amqp",
-    doc: "`amqp: { url: \"amqp://ann:secret@broker\", publish: orders, send: hello }`. For AMQP 0.9.1, as in RabbitMQ; it needs the feature `amqp`. [Steps of all brokers](guides/brokers.md) work alike. Publishing ends with the broker's confirmation, and fails if no queue takes the message. A message is acknowledged when a step receives it.",
+    doc: "`amqp: { url: \"amqp://ann:secret@broker\", publish: orders, send: hello }`. For AMQP 0.9.1, as in RabbitMQ; it needs the feature `amqp`. [Steps of all brokers](guides/brokers.md) work alike. Publishing ends with the broker's confirmation, and fails if no queue takes the message. A message is acknowledged when a step receives it.\n\nA step with `publish` and `subscribe: amq.rabbitmq.reply-to` calls a service by direct reply-to, and waits for its reply.",
     required: &["url"],
     keys: keys![
         "`amqp://USER:PASSWORD@HOST:5672/VHOST`, or `amqps://` for TLS",
@@ -24,6 +24,18 @@ pub(crate) static SECTION: Section = Section {
             "Properties of the message, such as `content_type`, `correlation_id`, `reply_to`, `expiration`, or `priority`. Consumers read them as headers"
         ),
         key("create", Bool, "`false`", "Declare the queue as durable first"),
+        key(
+            "arguments",
+            Json,
+            "",
+            "Arguments of the queue that `create` declares, such as `{ x-queue-type: quorum }`; with `exchange`, those of the binding"
+        ),
+        key(
+            "consumer_arguments",
+            Json,
+            "",
+            "Arguments of the subscription, such as `{ x-stream-offset: first }`"
+        ),
         key("persistent", Bool, "`false`", "Have the broker store the message on its disk"),
         key(
             "mandatory",

@@ -7,12 +7,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
+use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
+use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::wire::{Wire, closed, lost, too_large};
-use hyperscale_protocol::{KEPT_BYTES_MAX, Pump, Shared};
+use hyperscale_protocol::{KEPT_BYTES_MAX, Pump, Shared, Trace};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::broker::mail::{Delivery, Mail, Mailbox};
+use crate::broker::tunnel::Tunnel;
 
 /// The interval and the bytes of a heartbeat.
 pub(crate) type Heartbeat = Option<(Duration, &'static [u8])>;
@@ -27,6 +30,7 @@ pub(crate) struct Link {
 
 struct Task {
     wire: Wire,
+    tunnel: Option<Box<Tunnel>>,
     shared: Shared,
     read: Reader,
     heartbeat: Heartbeat,
@@ -35,6 +39,44 @@ struct Task {
 }
 
 impl Task {
+    /// Returns the number of bytes that the connection has taken.
+    fn send(
+        wire: &mut Wire,
+        is_flushed: &mut bool,
+        bytes: &[u8],
+        cx: &mut Context<'_>,
+    ) -> Result<usize, Failure> {
+        let mut rest = bytes;
+        *is_flushed = wire.stream.poll_send(cx, &mut rest).map_err(lost)?.is_ready();
+        Ok(bytes.len() - rest.len())
+    }
+
+    /// Reads and writes within a WebSocket. Bytes stay in the send buffer until their frame is sent.
+    fn exchange_frames(&mut self, mail: &mut Mail, cx: &mut Context<'_>) -> Result<(), Failure> {
+        let Some(tunnel) = &mut self.tunnel else { return Ok(()) };
+        tunnel.read(&mut self.wire.input)?;
+        (self.read)(&mut tunnel.input, mail)?;
+        if tunnel.is_closed() {
+            return Err(closed());
+        }
+        if tunnel.input.len().max(tunnel.out.len()) > 3 * KEPT_BYTES_MAX {
+            return Err(too_large());
+        }
+        loop {
+            if tunnel.holds == 0 && !mail.out.is_empty() {
+                tunnel.write(&mail.out);
+                tunnel.holds = mail.out.len();
+            }
+            let written = Self::send(&mut self.wire, &mut self.is_flushed, &tunnel.out, cx)?;
+            mail.traffic[0] += written;
+            tunnel.out.drain(..written);
+            if !tunnel.out.is_empty() || tunnel.holds == 0 {
+                return Ok(());
+            }
+            mail.out.advance(std::mem::take(&mut tunnel.holds));
+        }
+    }
+
     /// Pending for as long as the connection lasts.
     fn poll(&mut self, mail: &mut Mail, cx: &mut Context<'_>) -> Result<(), Failure> {
         mail.wait_as_reader(cx);
@@ -45,14 +87,15 @@ impl Task {
             self.next_heartbeat.as_mut().reset(Instant::now() + every);
         }
         loop {
-            (self.read)(&mut self.wire.input, mail)?;
-            if !mail.out.is_empty() || !self.is_flushed {
-                let mut rest = &mail.out[..];
-                self.is_flushed =
-                    self.wire.stream.poll_send(cx, &mut rest).map_err(lost)?.is_ready();
-                let written = mail.out.len() - rest.len();
-                mail.traffic[0] += written;
-                mail.out.advance(written);
+            if self.tunnel.is_some() {
+                self.exchange_frames(mail, cx)?;
+            } else {
+                (self.read)(&mut self.wire.input, mail)?;
+                if !mail.out.is_empty() || !self.is_flushed {
+                    let written = Self::send(&mut self.wire, &mut self.is_flushed, &mail.out, cx)?;
+                    mail.traffic[0] += written;
+                    mail.out.advance(written);
+                }
             }
             if self.wire.input.len() > KEPT_BYTES_MAX + (64 << 10) {
                 return Err(too_large());
@@ -86,7 +129,7 @@ impl Drop for CancelGuard<'_> {
 impl Link {
     /// Takes over a connection that has logged in.
     pub(crate) fn new(
-        wire: Wire,
+        (wire, tunnel): (Wire, Option<Box<Tunnel>>),
         (shared, mailbox): (&Shared, &Mailbox),
         heartbeat: Heartbeat,
         read: impl FnMut(&mut BytesMut, &mut Mail) -> Result<(), Failure> + 'static,
@@ -94,6 +137,7 @@ impl Link {
         let next_heartbeat = Box::pin(sleep(heartbeat.map_or(Duration::ZERO, |(every, _)| every)));
         let mut task = Task {
             wire,
+            tunnel,
             shared: shared.clone(),
             read: Box::new(read),
             heartbeat,
@@ -105,7 +149,9 @@ impl Link {
             let mail = &mut *own.borrow_mut();
             mail.wake_caller();
             let Err(failure) = task.poll(mail, cx) else { return Poll::Pending };
-            mail.pending_failure.get_or_insert(failure);
+            if !mail.is_excused {
+                mail.pending_failure.get_or_insert(failure);
+            }
             mail.has_ended = true;
             Poll::Ready(())
         }));
@@ -125,22 +171,45 @@ impl Link {
         Ok(())
     }
 
-    /// Waits until everything is written and, if required, answered. Fails if the broker has sent a
-    /// refusal in the meantime.
+    /// Like [`Self::settle`] for a message, and keeps the effect of its call true.
+    pub(crate) async fn settle_message(
+        &self,
+        needs_answer: bool,
+        trace: &Trace,
+    ) -> Result<Option<Delivery>, Failure> {
+        trace.effect.set(Some(Effect::Unknown));
+        let settled = self.settle(needs_answer).await;
+        match &settled {
+            Ok(_) => trace.effect.set(Some(Effect::Done)),
+            Err(failure) if failure.outcome == Outcome::Rejected => {
+                trace.effect.set(Some(Effect::Refused))
+            }
+            Err(_) => {}
+        }
+        settled
+    }
+
+    /// Waits until everything is written and, if required, answered. The outcome `rejected` means
+    /// that the broker has refused this request.
     pub(crate) async fn settle(&self, needs_answer: bool) -> Result<Option<Delivery>, Failure> {
         let mut guard = CancelGuard(Some(&self.mail));
         let settled = poll_fn(|cx| {
             let mail = &mut *self.mail.borrow_mut();
-            if mail.out.is_empty() && (mail.is_answered || !needs_answer) {
-                let refusal = mail.pending_failure.take_if(|_| !mail.has_ended);
-                return Poll::Ready(refusal.map_or_else(|| Ok(mail.reply.take()), Err));
+            if (mail.is_answered || !needs_answer)
+                && (mail.out.is_empty() || mail.is_answered && mail.has_ended)
+            {
+                let reply = mail.reply.take();
+                return Poll::Ready(mail.refusal.take().map_or(Ok(reply), Err));
             }
             mail.caller = Some(cx.waker().clone());
             if !mail.has_ended && !mail.is_full() {
                 return Poll::Pending;
             }
             mail.has_ended = true;
-            mail.poll_failure(cx).map(Err)
+            mail.poll_failure(cx).map(|failure| match failure.outcome {
+                Outcome::Rejected => Err(Failure { outcome: Outcome::Reset, ..failure }),
+                _ => Err(failure),
+            })
         });
         let settled = settled.await;
         guard.0 = None;

@@ -9,6 +9,8 @@ use bytes::{Bytes, BytesMut};
 use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::wire::{broken, closed};
 
+use crate::broker::senders::Senders;
+
 /// Reading pauses while more than this is queued for the steps of a VU.
 const WAITING_BYTES_MAX: usize = 8 << 20;
 const SUBSCRIPTIONS_MAX: usize = 10_000;
@@ -26,6 +28,8 @@ pub(crate) struct Delivery {
     pub(crate) arrived: u64,
     /// The offset or delivery tag to acknowledge.
     pub(crate) offset: i64,
+    /// The subject to which JetStream wants the acknowledgment.
+    pub(crate) ack_to: Option<String>,
     // The remaining fields are Kafka's.
     pub(crate) key: Option<Bytes>,
     pub(crate) partition: Option<i32>,
@@ -68,6 +72,14 @@ pub(crate) struct Inbox {
     pub(crate) group: String,
     /// Whether the current connection has subscribed.
     pub(crate) is_active: bool,
+    /// Whether a new connection must subscribe too.
+    pub(crate) is_wanted: bool,
+    /// Whether several consumers divide its messages.
+    pub(crate) is_shared: bool,
+    /// Whether its messages end with their connection, because the broker sends them again.
+    pub(super) is_redelivered: bool,
+    /// A random number that outlasts connections.
+    pub(crate) token: u64,
     waiting: VecDeque<Delivery>,
 }
 
@@ -82,9 +94,14 @@ pub(crate) struct Mail {
     /// Whether the broker has responded to the last request.
     pub(crate) is_answered: bool,
     pub(crate) reply: Option<Delivery>,
-    /// A failure that no step has reported yet.
+    /// The broker's answer that it has not done what the last request asked for.
+    pub(crate) refusal: Option<Failure>,
+    /// A failure of the connection that no step has reported yet.
     pub(crate) pending_failure: Option<Failure>,
-    pub(super) has_ended: bool,
+    pub(crate) has_ended: bool,
+    /// Whether a refusal has ended the connection. That counts for its own step, and no other.
+    pub(crate) is_excused: bool,
+    pub(crate) senders: Senders,
     /// Bytes sent and received since the last step.
     pub(crate) traffic: [usize; 2],
     /// The step that waits.
@@ -94,12 +111,17 @@ pub(crate) struct Mail {
 }
 
 impl Mail {
-    /// The inbox of a subscription, and whether it is active.
-    pub(super) fn inbox(&mut self, topic: &str, group: &str) -> Result<(usize, bool), Failure> {
-        if let Some(at) = self.inboxes.iter().position(|it| it.topic == topic && it.group == group)
-        {
-            return Ok((at, self.inboxes[at].is_active));
-        }
+    pub(super) fn find(&self, topic: &str, group: &str) -> Option<usize> {
+        self.inboxes.iter().position(|it| it.topic == topic && it.group == group)
+    }
+
+    pub(super) fn add_inbox(
+        &mut self,
+        topic: &str,
+        group: &str,
+        is_shared: bool,
+        is_redelivered: bool,
+    ) -> Result<usize, Failure> {
         if self.inboxes.len() == SUBSCRIPTIONS_MAX {
             return Err(broken(format!(
                 "a connection can have up to {SUBSCRIPTIONS_MAX} subscriptions; use `close`"
@@ -108,9 +130,12 @@ impl Mail {
         self.inboxes.push(Inbox {
             topic: topic.to_owned(),
             group: group.to_owned(),
+            is_shared,
+            is_redelivered,
+            token: fastrand::u64(..),
             ..Inbox::default()
         });
-        Ok((self.inboxes.len() - 1, false))
+        Ok(self.inboxes.len() - 1)
     }
 
     pub(crate) fn deliver(&mut self, inbox: usize, mut delivery: Delivery) -> Result<(), Failure> {
@@ -152,9 +177,17 @@ impl Mail {
     /// Resets the state of an ended connection. Returns its failure, unless a step has reported
     /// that.
     pub(super) fn reset(&mut self) -> Option<Failure> {
-        (0..self.inboxes.len()).for_each(|inbox| self.discard(inbox));
-        self.inboxes.iter_mut().for_each(|inbox| inbox.is_active = false);
-        (self.has_ended, self.out) = (false, BytesMut::new());
+        for at in 0..self.inboxes.len() {
+            if self.inboxes[at].is_redelivered {
+                self.discard(at);
+            }
+            let inbox = &mut self.inboxes[at];
+            inbox.is_active = false;
+            // Delivery tags end with their connection.
+            inbox.waiting.iter_mut().for_each(|delivery| delivery.offset = 0);
+        }
+        (self.has_ended, self.is_excused, self.out) = (false, false, BytesMut::new());
+        (self.reply, self.refusal) = (None, None);
         self.pending_failure.take()
     }
 
@@ -178,14 +211,16 @@ impl Mail {
         inbox: usize,
         cx: &Context<'_>,
     ) -> Poll<Result<Delivery, Failure>> {
-        let Some(delivery) = self.inboxes[inbox].waiting.pop_front() else {
-            return self.poll_failure(cx).map(Err);
-        };
+        self.pop(inbox).map_or_else(|| self.poll_failure(cx).map(Err), |it| Poll::Ready(Ok(it)))
+    }
+
+    pub(crate) fn pop(&mut self, inbox: usize) -> Option<Delivery> {
+        let delivery = self.inboxes[inbox].waiting.pop_front()?;
         if self.is_full() {
             self.wake_readers();
         }
         self.waiting_bytes -= delivery.bytes();
-        Poll::Ready(Ok(delivery))
+        Some(delivery)
     }
 
     /// The oldest message of all inboxes, with its inbox.

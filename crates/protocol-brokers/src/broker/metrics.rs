@@ -3,7 +3,10 @@
 use hyperscale_protocol::spec::MetricSpec;
 
 pub(crate) const METRICS: &[MetricSpec] = &[
-    MetricSpec::counter("messages_sent", "Messages that were published"),
+    MetricSpec::counter(
+        "messages_sent",
+        "Messages that were published, and confirmed if the step asks for that",
+    ),
     MetricSpec::counter(
         "messages_received",
         "Messages that steps have received, including duplicates",
@@ -18,6 +21,10 @@ pub(crate) const METRICS: &[MetricSpec] = &[
     )
     .into_balance(),
     MetricSpec::counter("messages_duplicated", "Messages that arrived again"),
+    MetricSpec::counter(
+        "messages_unknown",
+        "Messages whose publishing failed or was cut, but that the broker may have taken",
+    ),
 ];
 
 /// Indexes into [`METRICS`].
@@ -28,4 +35,11 @@ pub(crate) enum Metric {
     Latency,
     Lost,
     Duplicated,
+    Unknown,
+}
+
+impl Metric {
+    pub(crate) const fn spec(self) -> &'static MetricSpec {
+        &METRICS[self as usize]
+    }
 }

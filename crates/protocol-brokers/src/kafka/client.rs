@@ -9,7 +9,7 @@ use bytes::Bytes;
 use hyperscale_net::{Failure, Origin, clock};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::{broken, refused};
+use hyperscale_protocol::wire::broken;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keys, Pump, Shared, Trace, VuContext, host_and_port};
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -18,7 +18,7 @@ use kafka_protocol::records::{Compression, Record};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::broker::Broker;
+use crate::broker::client::Broker;
 use crate::broker::mail::{Delivery, Mailbox};
 use crate::broker::stamp::{STAMP, Stamper};
 use crate::broker::step::{Message, Server, Step};
@@ -38,6 +38,8 @@ pub(crate) struct Kafka {
     next_partition: u32,
     /// The last batch failed or timed out, so its partition may have a new leader.
     has_failed: bool,
+    /// The broker to which that batch went.
+    last_leader: Option<Origin>,
 }
 
 pub(crate) struct Options {
@@ -141,11 +143,15 @@ impl Kafka {
             self.cluster.leaders(&message.topic, options.subscription.creates, trace).await?;
         let (count, now) =
             (u32::try_from(leaders.len()).map_err(broken)?, clock::wall_millis().cast_signed());
-        self.next_partition = self.next_partition.wrapping_add(1);
+        self.next_partition = self.next_partition.wrapping_add((!trace.is_retry.get()).into());
+        // As in Java's client, only messages without a key avoid partitions without a leader.
+        let available = || (0..count).filter(|at| leaders[*at as usize].is_some());
+        let in_turn =
+            available().nth(self.next_partition as usize % available().count()).unwrap_or(0);
         let mut batches = BTreeMap::<i32, Vec<Record>>::new();
         for Entry { key, value, headers, partition, time_ms } in options.entries.iter().cloned() {
             let partition = partition.unwrap_or_else(|| {
-                (key.as_deref().map_or(self.next_partition, batches::hash) % count).cast_signed()
+                (key.as_deref().map_or(in_turn, batches::hash) % count).cast_signed()
             });
             let stamp = stamper
                 .next(message, partition.cast_unsigned().into())
@@ -158,11 +164,13 @@ impl Kafka {
                 ..batches::record(index, time_ms.unwrap_or(now), key, value)
             });
         }
-        let mut requests = Vec::<(&Origin, Vec<PartitionProduceData>)>::new();
+        let mut requests = Vec::<(Origin, Vec<PartitionProduceData>)>::new();
         for (partition, records) in batches {
-            let leader = usize::try_from(partition).map_or(None, |at| leaders.get(at));
-            let leader =
-                leader.ok_or_else(|| refused(format!("the topic has no partition {partition}")))?;
+            let known = usize::try_from(partition).map_or(None, |at| leaders.get(at)?.clone());
+            let leader = match known {
+                Some(leader) => leader,
+                None => Box::pin(self.cluster.leader(&message.topic, partition, trace)).await?,
+            };
             let data = PartitionProduceData::default()
                 .with_index(partition)
                 .with_records(Some(batches::encode(&records, options.compression)?));
@@ -172,6 +180,7 @@ impl Kafka {
             }
         }
         for (leader, data) in requests {
+            let leader = self.last_leader.insert(leader);
             self.cluster.produce(leader, &message.topic, data, options.acks, trace).await?;
         }
         Ok(())
@@ -257,6 +266,7 @@ impl Broker for Kafka {
             consumers: Vec::new(),
             next_partition: fastrand::u32(..),
             has_failed: false,
+            last_leader: None,
         })
     }
 
@@ -288,7 +298,9 @@ impl Broker for Kafka {
     ) -> Result<Option<Delivery>, Failure> {
         if std::mem::replace(&mut self.has_failed, true) {
             self.cluster.forget_leaders();
+            self.last_leader.take().iter().for_each(|leader| self.cluster.demote(leader));
         }
+        self.cluster.notice_closed();
         self.produce(message, options, stamper, trace).await?;
         self.has_failed = false;
         Ok(None)

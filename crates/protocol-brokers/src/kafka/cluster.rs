@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, Origin, clock};
+use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::wire::{Wire, broken, closed, foreign, refused};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -86,6 +88,14 @@ requests! {
 /// Number of polls, and their interval, while a new topic elects its leaders.
 const ELECTION: (u32, Duration) = (50, Duration::from_millis(100));
 
+/// `metadata.max.age.ms` of Java's client, and our age while a partition has no leader.
+const LEADERS_AGE_MAX: [Duration; 2] = [Duration::from_secs(300), Duration::from_secs(1)];
+/// Its `request.timeout.ms`, and its limit for joining a group, which waits for the other members.
+const REQUEST_MAX: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(305)];
+
+/// The leader of each partition, if it has one.
+pub(super) type Leaders = Rc<[Option<Origin>]>;
+
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Login {
     pub(super) brokers: Vec<Origin>,
@@ -107,6 +117,29 @@ pub(super) fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Failure
         "{error:?} (error {code}){}",
         message.map_or_else(String::new, |it| format!(": {}", it.as_str()))
     )))
+}
+
+/// Whether a broker returns this error only before it appends a batch. Others, such as
+/// `NotLeaderOrFollower`, can also come while it waits for the replicas (`DelayedProduce`).
+fn precedes_append(code: i16) -> bool {
+    use ResponseError as E;
+    matches!(
+        E::try_from_code(code),
+        Some(
+            E::CorruptMessage
+                | E::MessageTooLarge
+                | E::InvalidTopicException
+                | E::RecordListTooLarge
+                | E::NotEnoughReplicas
+                | E::InvalidRequiredAcks
+                | E::TopicAuthorizationFailed
+                | E::ClusterAuthorizationFailed
+                | E::InvalidTimestamp
+                | E::UnsupportedForMessageFormat
+                | E::UnsupportedCompressionType
+                | E::InvalidRecord
+        )
+    )
 }
 
 struct Connection {
@@ -232,19 +265,30 @@ pub(super) struct Cluster {
     shared: Shared,
     server: Rc<Server<Login>>,
     open: Vec<(Origin, Box<Connection>)>,
-    /// The leaders of each topic, by partition.
-    leaders: BTreeMap<String, Rc<[Origin]>>,
+    /// The brokers to ask for metadata. The one that has failed last is the last.
+    brokers: Vec<Origin>,
+    /// The leaders of each topic, with the time until which they are used.
+    leaders: BTreeMap<String, (Leaders, Instant)>,
+    /// Whether it works between steps, where no step's timeout applies.
+    is_unattended: bool,
 }
 
 impl Cluster {
     pub(super) fn new(shared: &Shared, server: Rc<Server<Login>>) -> Self {
-        Self { shared: shared.clone(), server, open: Vec::new(), leaders: BTreeMap::new() }
+        let brokers =
+            [&server.url.origin].into_iter().chain(&server.login.brokers).cloned().collect();
+        let (open, leaders) = Default::default();
+        Self { shared: shared.clone(), server, open, brokers, leaders, is_unattended: false }
     }
 
-    /// The same cluster over separate connections: a broker serves each connection's requests in
+    /// The same cluster for a consumer, over separate connections: a broker serves each connection's requests in
     /// order.
     pub(super) fn another(&self) -> Self {
-        Self::new(&self.shared, Rc::clone(&self.server))
+        Self {
+            brokers: self.brokers.clone(),
+            is_unattended: true,
+            ..Self::new(&self.shared, Rc::clone(&self.server))
+        }
     }
 
     pub(super) fn origin(&self, host: &str, port: i32) -> Result<Origin, Failure> {
@@ -284,10 +328,41 @@ impl Cluster {
         request: &R,
         trace: &Trace,
     ) -> Result<R::Response, Failure> {
-        let mut taken = self.take(broker, trace).await?;
-        let response = taken.1.request(request, trace).await?;
-        self.open.push(taken);
-        Ok(response)
+        let limit =
+            self.is_unattended.then(|| REQUEST_MAX[usize::from(R::API == ApiKey::JoinGroup)]);
+        let exchange = async {
+            let mut taken = self.take(broker, trace).await?;
+            let response = taken.1.request(request, trace).await?;
+            self.open.push(taken);
+            Ok(response)
+        };
+        let Some(limit) = limit else { return exchange.await };
+        tokio::time::timeout(limit, exchange).await.unwrap_or_else(|_late| {
+            self.demote(broker);
+            let why = format!(
+                "{}:{} has not answered {:?} within {limit:?}",
+                broker.host,
+                broker.port,
+                R::API
+            );
+            Err(Failure::new(Outcome::Timeout, why))
+        })
+    }
+
+    /// Asks this broker for metadata only after all others.
+    pub(super) fn demote(&mut self, broker: &Origin) {
+        if let Some(at) = self.brokers.iter().position(|known| known == broker) {
+            self.brokers[at..].rotate_left(1);
+        }
+    }
+
+    /// Without `acks`, a broker closes the connection to say that it is not the leader.
+    pub(super) fn notice_closed(&mut self) {
+        let count = self.open.len();
+        self.open.retain(|(_, connection)| !connection.wire.stream.is_known_closed());
+        if self.open.len() < count {
+            self.forget_leaders();
+        }
     }
 
     /// Appends batches to partitions of one leader. With `acks` 0, the broker does not respond.
@@ -305,15 +380,25 @@ impl Cluster {
             .with_acks(acks)
             .with_timeout_ms(BROKER_TIMEOUT_MS)
             .with_topic_data(vec![topic]);
+        let mut taken = self.take(leader, trace).await?;
+        let before = trace.effect.replace(Some(Effect::Unknown));
         if acks == 0 {
-            let mut taken = self.take(leader, trace).await?;
             taken.1.send(&request, trace).await?;
             self.open.push(taken);
             return Ok(());
         }
-        let response = self.request(leader, &request, trace).await?;
-        let mut partitions = response.responses.iter().flat_map(|it| &it.partition_responses);
-        partitions.try_for_each(|it| check(it.error_code, None))
+        let response = taken.1.request(&request, trace).await?;
+        self.open.push(taken);
+        let codes = || {
+            response.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.error_code)
+        };
+        if codes().next().is_none() {
+            return Err(broken("the broker says nothing about the messages"));
+        }
+        if codes().all(precedes_append) {
+            trace.effect.set(before);
+        }
+        codes().try_for_each(|code| check(code, None))
     }
 
     /// The broker that manages topics.
@@ -344,13 +429,15 @@ impl Cluster {
         request: &R,
         trace: &Trace,
     ) -> Result<R::Response, Failure> {
-        let named = std::iter::once(&self.server.url.origin).chain(&self.server.login.brokers);
-        let brokers: Vec<Origin> =
-            self.open.iter().map(|(origin, _)| origin).chain(named).cloned().collect();
         let mut failure = closed();
-        for broker in &brokers {
+        for broker in &self.brokers.clone() {
+            // If it is silent until the step times out, the next step begins with another.
+            self.demote(broker);
             match self.request(broker, request, trace).await {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    self.brokers.rotate_right(1);
+                    return Ok(response);
+                }
                 // Keep a failure of the generator itself: the broker that it could not try may be
                 // healthy.
                 Err(_) if matches!(failure.kind, FailureKind::Unsent(_)) => {}
@@ -372,21 +459,55 @@ impl Cluster {
                 .map(|it| MetadataRequestTopic::default().with_name(Some(topic_name(it))))
                 .collect()
         });
-        self.request_any(
-            &MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(creates),
-            trace,
-        )
-        .await
+        let request =
+            MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(creates);
+        let known = self.request_any(&request, trace).await?;
+        let live = known
+            .brokers
+            .iter()
+            .map(|it| self.origin(&it.host, it.port))
+            .collect::<Result<Vec<_>, _>>()?;
+        let is_named =
+            |it: &Origin| *it == self.server.url.origin || self.server.login.brokers.contains(it);
+        self.brokers.retain(|broker| is_named(broker) || live.contains(broker));
+        for broker in live {
+            if !self.brokers.contains(&broker) {
+                self.brokers.push(broker);
+            }
+        }
+        Ok(known)
     }
 
-    /// The leader of each partition of a topic.
+    /// The leader of one partition. It waits for an election.
+    pub(super) async fn leader(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        trace: &Trace,
+    ) -> Result<Origin, Failure> {
+        for _ in 0..ELECTION.0 {
+            let leaders = self.leaders(topic, false, trace).await?;
+            let leader = usize::try_from(partition).map_or(None, |at| leaders.get(at));
+            if let Some(leader) =
+                leader.ok_or_else(|| refused(format!("the topic has no partition {partition}")))?
+            {
+                return Ok(leader.clone());
+            }
+            clock::sleep_until(clock::now() + ELECTION.1).await;
+            self.forget_leaders();
+        }
+        Err(refused(format!("partition {partition} of `{topic}` has no leader")))
+    }
+
+    /// The leaders of a topic, once at least one partition has one.
     pub(super) async fn leaders(
         &mut self,
         topic: &str,
         creates: bool,
         trace: &Trace,
-    ) -> Result<Rc<[Origin]>, Failure> {
-        if let Some(known) = self.leaders.get(topic) {
+    ) -> Result<Leaders, Failure> {
+        if let Some((known, _)) = self.leaders.get(topic).filter(|(_, until)| clock::now() < *until)
+        {
             return Ok(Rc::clone(known));
         }
         for _ in 0..ELECTION.0 {
@@ -400,22 +521,19 @@ impl Cluster {
                 _ => check(found.error_code, Some(&text(topic)))?,
             }
             found.partitions.sort_by_key(|partition| partition.partition_index);
-            let leaders = found
-                .partitions
-                .iter()
-                .map(|partition| brokers.iter().find(|it| it.node_id == partition.leader_id));
-            if let Some(leaders) = leaders.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
-            {
-                let leaders: Rc<[Origin]> = leaders
-                    .iter()
-                    .map(|it| self.origin(&it.host, it.port))
-                    .collect::<Result<_, _>>()?;
-                self.leaders.insert(topic.to_owned(), Rc::clone(&leaders));
+            let leaders = found.partitions.iter().map(|partition| {
+                let leader = brokers.iter().find(|it| it.node_id == partition.leader_id);
+                leader.map(|it| self.origin(&it.host, it.port)).transpose()
+            });
+            let leaders: Leaders = leaders.collect::<Result<_, _>>()?;
+            if leaders.iter().any(Option::is_some) {
+                let until = clock::now() + LEADERS_AGE_MAX[usize::from(leaders.contains(&None))];
+                self.leaders.insert(topic.to_owned(), (Rc::clone(&leaders), until));
                 return Ok(leaders);
             }
             clock::sleep_until(clock::now() + ELECTION.1).await;
         }
-        Err(refused(format!("the topic `{topic}` is missing, or has a partition without a leader")))
+        Err(refused(format!("the topic `{topic}` is missing, or has no leader")))
     }
 
     pub(super) fn forget_leaders(&mut self) {

@@ -26,6 +26,9 @@ use crate::kafka::group::{Member, Offsets};
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Pauses before a consumer restarts: after a change in the cluster, and after a failure.
 const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
+/// The times of `ListOffsets` that stand for the end and the start of a partition.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 const FETCH_WAIT_MS: i32 = 250;
 const FETCH_BYTES: i32 = 1 << 20;
 
@@ -50,7 +53,26 @@ pub(super) struct Consumer {
     /// Changes with each partition assignment.
     assignment: Cell<u64>,
     is_ready: Cell<bool>,
+    /// The time of the subscription, for the partitions that had no leader then, or did not exist.
+    since_ms: i64,
     trace: Trace,
+}
+
+/// Whether an error only says that the leaders are not what we know.
+fn has_moved(code: i16) -> bool {
+    use ResponseError as E;
+    matches!(
+        E::try_from_code(code),
+        Some(
+            E::NotLeaderOrFollower
+                | E::FencedLeaderEpoch
+                | E::UnknownLeaderEpoch
+                | E::LeaderNotAvailable
+                | E::ReplicaNotAvailable
+                | E::OffsetNotAvailable
+                | E::KafkaStorageError
+        )
+    )
 }
 
 impl Consumer {
@@ -73,6 +95,7 @@ impl Consumer {
             member,
             assignment,
             is_ready,
+            since_ms: clock::wall_millis().cast_signed(),
             trace,
         });
         let own = Rc::clone(&consumer);
@@ -137,8 +160,11 @@ impl Consumer {
             let leader = usize::try_from(partition).map_or(None, |at| leaders.get(at));
             let leader =
                 leader.ok_or_else(|| refused(format!("the topic has no partition {partition}")))?;
-            if !self.fetched.borrow().contains_key(&partition) {
-                self.begin(cluster, leader, partition).await?;
+            let Some(leader) = leader else { continue };
+            let is_late = self.is_ready.get() && subscription.group.is_none();
+            let is_known = self.fetched.borrow().contains_key(&partition);
+            if !is_known && !self.begin(cluster, leader, partition, is_late).await? {
+                return Ok(());
             }
             match by_leader.iter_mut().find(|(known, _)| *known == leader) {
                 Some((_, own)) => own.push(partition),
@@ -152,31 +178,66 @@ impl Consumer {
             .iter()
             .map(|(leader, own)| Box::pin(self.fetch(cluster.another(), leader, own)))
             .collect();
+        let failed = Cell::new(None);
         let fetching = async {
             if fetches.is_empty() {
                 std::future::pending().await
             } else {
-                select_all(fetches).await.0
+                let (ended, at, _) = select_all(fetches).await;
+                failed.set(ended.is_err().then_some(by_leader[at].0));
+                ended
             }
         };
         let beating = async {
-            let Some(member) = &member else { return std::future::pending().await };
-            while self.commit(cluster).await? && member.heartbeat(cluster, trace).await? {
+            loop {
+                if let Some(member) = &member
+                    && !(self.commit(cluster).await? && member.heartbeat(cluster, trace).await?)
+                {
+                    return Ok(());
+                }
                 clock::sleep_until(clock::now() + HEARTBEAT).await;
+                if cluster.leaders(topic, false, trace).await? != leaders {
+                    return Ok(());
+                }
             }
-            Ok(())
         };
-        select(pin!(fetching), pin!(beating)).await.factor_first().0
+        let ended = select(pin!(fetching), pin!(beating)).await.factor_first().0;
+        failed.get().into_iter().for_each(|leader| cluster.demote(leader));
+        ended
     }
 
-    /// Sets the offset of a partition to its start or its end.
+    /// Sets the offset of a partition to its start or its end. Returns false if its leader has
+    /// moved. A partition that is late begins at the time of the subscription.
     async fn begin(
         &self,
         cluster: &mut Cluster,
         leader: &Origin,
         partition: i32,
-    ) -> Result<(), Failure> {
-        let time = if self.subscription.is_from_start { -2 } else { -1 };
+        is_late: bool,
+    ) -> Result<bool, Failure> {
+        let time = if self.subscription.is_from_start { EARLIEST } else { LATEST };
+        let Some(mut offset) = self.offset_at(cluster, leader, partition, time).await? else {
+            return Ok(false);
+        };
+        if is_late && time == LATEST {
+            let Some(since) = self.offset_at(cluster, leader, partition, self.since_ms).await?
+            else {
+                return Ok(false);
+            };
+            // It is negative if there is no such message.
+            offset = if since < 0 { offset } else { since.min(offset) };
+        }
+        self.fetched.borrow_mut().insert(partition, offset);
+        Ok(true)
+    }
+
+    async fn offset_at(
+        &self,
+        cluster: &mut Cluster,
+        leader: &Origin,
+        partition: i32,
+        time: i64,
+    ) -> Result<Option<i64>, Failure> {
         let asked =
             ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(time);
         let asked = ListOffsetsTopic::default()
@@ -191,9 +252,10 @@ impl Consumer {
             .flat_map(|it| &it.partitions)
             .next()
             .ok_or_else(|| broken("the broker names no offset"))?;
-        check(found.error_code, None)?;
-        self.fetched.borrow_mut().insert(partition, found.offset);
-        Ok(())
+        match has_moved(found.error_code) {
+            true => Ok(None),
+            false => check(found.error_code, None).map(|()| Some(found.offset)),
+        }
     }
 
     /// Fetches the partitions of one leader, until it loses the leadership of one.
@@ -234,14 +296,12 @@ impl Consumer {
             check(response.error_code, None)?;
             for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
                 match ResponseError::try_from_code(data.error_code) {
-                    Some(ResponseError::NotLeaderOrFollower | ResponseError::FencedLeaderEpoch) => {
-                        return Ok(());
-                    }
+                    _ if has_moved(data.error_code) => return Ok(()),
                     Some(ResponseError::OffsetOutOfRange) => {
                         self.report(refused(
                             "OffsetOutOfRange: the broker no longer has the next message",
                         ));
-                        self.begin(&mut cluster, leader, data.partition_index).await?;
+                        self.begin(&mut cluster, leader, data.partition_index, false).await?;
                     }
                     _ => check(data.error_code, None).and_then(|()| self.deliver(data))?,
                 }
@@ -276,6 +336,7 @@ impl Consumer {
                     assignment: Some(self.assignment.get()),
                     arrived: 0,
                     offset: record.offset,
+                    ack_to: None,
                     key: record.key,
                     partition: Some(partition_index),
                     end_offset: high_watermark,

@@ -99,9 +99,11 @@ impl KafkaProducer {
                 batches::record(index, *time_ms, Some(key.clone()), Some(value))
             })
             .collect();
+        let partition = partition.try_into().map_err(broken)?;
         let batch = PartitionProduceData::default()
-            .with_index(partition.try_into().map_err(broken)?)
+            .with_index(partition)
             .with_records(Some(batches::encode(&records, Compression::None)?));
-        self.cluster.produce(&leaders[partition], &self.topic, vec![batch], -1, trace).await
+        let leader = self.cluster.leader(&self.topic, partition, trace).await?;
+        self.cluster.produce(&leader, &self.topic, vec![batch], -1, trace).await
     }
 }

@@ -10,7 +10,7 @@ pub(crate) static SECTION: Section = Section {
     name: "kafka",
     heading: "Kafka",
     anchor: "kafka",
-    doc: "`kafka: { url: \"kafka://broker\", publish: orders, key: \"${vu.id}\", json: { total: 7 } }`. It needs the feature `kafka`. [Steps of all brokers](guides/brokers.md) work alike. Each VU is a producer and a consumer of its own.\n\n- **Publishing.** A step sends its messages at once, and does not repeat them unless it has `retry`. A key chooses the partition as in Java's client; messages without one take turns.\n- **Consuming.** In a group, the offsets of received messages are committed each second. Consumers also read messages of transactions that were not committed.",
+    doc: "`kafka: { url: \"kafka://broker\", publish: orders, key: \"${vu.id}\", json: { total: 7 } }`. It needs the feature `kafka`. [Steps of all brokers](guides/brokers.md) work alike. Each VU is a producer and a consumer of its own.\n\n- **Publishing.** A step sends its messages at once, and does not repeat them unless it has `retry`. A key chooses the partition as in Java's client; messages without one take turns among the partitions that have a leader.\n- **Consuming.** In a group, the offsets of received messages are committed each second. A broker that is silent for 30 s fails a step, and the consumer looks for new leaders. Consumers also read messages of transactions that were not committed.\n\nThese rules follow the source of Apache Kafka and its Java client. They are tested against the mock cluster of librdkafka, not against Apache Kafka itself.",
     required: &["url"],
     keys: keys![
         "`kafka://USER:PASSWORD@HOST:9092`, or `kafkas://` for TLS",

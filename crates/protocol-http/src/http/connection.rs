@@ -219,6 +219,7 @@ impl Connection {
         }
         self.is_reusable = is_keep_alive
             && is_done(framing)
+            && (kept.events.is_none() || !closes_after_streams(&kept.head))
             && match upload {
                 None => true,
                 Some(mut upload) => {
@@ -228,6 +229,12 @@ impl Connection {
         self.last_used = trace.first_byte.get().unwrap_or(self.last_used);
         Ok(response)
     }
+}
+
+/// llama.cpp announces keep-alive, but closes the connection after a stream, often while the next
+/// request is in transit.
+fn closes_after_streams(head: &[u8]) -> bool {
+    crate::http::head::values(head, "server").any(|name| name == b"llama.cpp")
 }
 
 const fn is_done(framing: Framing) -> bool {

@@ -2,107 +2,197 @@
 
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{MetricKind, Unit};
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
-use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::sse::Listener;
 use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keys};
 use serde_json::{Value, json};
 
+use crate::llm::chunk::{Chunk, ToolPart};
+use crate::llm::metrics::Metric;
+
 /// Bytes of a stream that an error example shows.
 pub(super) const SHOWN_BYTES: usize = 4 << 10;
 /// Maximum number of gaps recorded per reply.
 const GAPS_MAX: usize = 1 << 20;
-/// The fields of a choice, or of its `delta` or `message`, in which servers have output.
-const OUTPUT: [&str; 7] =
-    ["content", "text", "reasoning_content", "reasoning", "refusal", "tool_calls", "function_call"];
+const TOOL_CALLS_MAX: usize = 1_000;
+/// The largest share of a reply's tokens that may be in doubt for its time per token.
+const DOUBT_MAX: f64 = 0.1;
+
+/// What checks and captures read.
+#[derive(Debug, Default)]
+struct Content {
+    text: String,
+    /// The index, the name, and the arguments of each.
+    tool_calls: Vec<(Option<u64>, String, String)>,
+    embedding: Option<Value>,
+}
+
+impl Content {
+    fn add(&mut self, chunk: &Chunk<'_>) {
+        self.text.push_str(&chunk.text);
+        self.embedding = chunk.embedding.cloned().or(self.embedding.take());
+        for ToolPart { is_new, index, name, arguments } in &chunk.tools {
+            let known = self
+                .tool_calls
+                .iter()
+                .rposition(|it| !is_new && index.is_none_or(|_| it.0 == *index));
+            let call = match known {
+                Some(at) => &mut self.tool_calls[at],
+                None => self.tool_calls.push_mut((*index, String::new(), String::new())),
+            };
+            if call.1 != *name {
+                call.1.push_str(name);
+            }
+            call.2.push_str(arguments);
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Reply {
     start: Instant,
     /// The times of the first and the last chunk with output.
     output: Option<(Instant, Instant)>,
+    /// The time of the chunk with the finish reason, which stands for the end token.
+    finished: Option<Instant>,
+    first_tool_call: Option<Instant>,
+    /// Servers hold back the first tokens of a tool call until they know what it is.
+    begins_with_tool_call: bool,
     gaps: Vec<f64>,
     chunks: u32,
+    /// The size of the first output, and of all.
+    first_bytes: usize,
+    bytes: usize,
+    has_reasoning: bool,
     /// Kept only if it is read.
-    text: Option<String>,
+    content: Option<Content>,
     finish_reason: Option<String>,
     is_done: bool,
     input_tokens: Option<u32>,
     output_tokens: Option<u32>,
+    reasoning_tokens: u32,
     failure: Option<Failure>,
 }
 
-/// The error message in a response or a chunk.
-pub(super) fn error_of(json: &Value) -> Option<String> {
-    let error = json.get("error").filter(|error| !error.is_null());
-    let error = error.or_else(|| (json["object"] == "error").then_some(json))?;
-    Some(
-        error["message"]
-            .as_str()
-            .or(error.as_str())
-            .map_or_else(|| error.to_string(), str::to_owned),
-    )
-}
-
 impl Reply {
-    pub(super) fn new(start: Instant, keeps_text: bool) -> Self {
+    pub(super) fn new(start: Instant, keeps_content: bool) -> Self {
         Self {
             start,
             output: None,
+            finished: None,
+            first_tool_call: None,
+            begins_with_tool_call: false,
             gaps: Vec::new(),
             chunks: 0,
-            text: keeps_text.then(String::new),
+            first_bytes: 0,
+            bytes: 0,
+            has_reasoning: false,
+            content: keeps_content.then(Content::default),
             finish_reason: None,
             is_done: false,
             input_tokens: None,
             output_tokens: None,
+            reasoning_tokens: 0,
             failure: None,
         }
     }
 
     /// Parses a reply that is not streamed.
     pub(super) fn read_whole(&mut self, body: &[u8]) {
-        self.read(body);
+        self.read(body, None);
         self.is_done = true;
     }
 
-    /// Parses a chunk; true if it has output.
-    fn read(&mut self, data: &[u8]) -> bool {
+    /// Parses a chunk, which has the time of its arrival if it is part of a stream.
+    fn read(&mut self, data: &[u8], at: Option<Instant>) {
         let Ok(json @ Value::Object(_)) = serde_json::from_slice::<Value>(data) else {
             self.failure.get_or_insert_with(|| foreign("the interface of OpenAI", data));
-            return false;
+            return;
         };
-        if let Some(error) = error_of(&json) {
-            self.failure.get_or_insert(refused(error));
+        let chunk = Chunk::of(&json);
+        self.failure = self.failure.take().or(chunk.error.as_ref().map(refused));
+        // Anthropic's last count can leave out the cache.
+        self.input_tokens = chunk.input_tokens.max(self.input_tokens);
+        self.output_tokens = chunk.output_tokens.or(self.output_tokens);
+        self.reasoning_tokens = chunk.reasoning_tokens.unwrap_or(self.reasoning_tokens);
+        self.has_reasoning |= chunk.reasoning > 0;
+        self.is_done |= chunk.is_end;
+        if let Some(reason) = chunk.finish_reason {
+            (self.finish_reason, self.finished) = (Some(reason.to_owned()), self.finished.or(at));
         }
-        let count = |name: &str| u32::try_from(json["usage"][name].as_u64()?).ok();
-        self.input_tokens = count("prompt_tokens").or(self.input_tokens);
-        self.output_tokens = count("completion_tokens").or(self.output_tokens);
-        let mut has_output = false;
-        for choice in json["choices"].as_array().into_iter().flatten() {
-            let part = choice.get("delta").or_else(|| choice.get("message")).unwrap_or(choice);
-            has_output |= OUTPUT.iter().any(|name| match &part[name] {
-                Value::String(text) => !text.is_empty(),
-                Value::Array(calls) => !calls.is_empty(),
-                other => other.is_object(),
-            });
-            if let Some((text, more)) =
-                self.text.as_mut().zip(part["content"].as_str().or(part["text"].as_str()))
+        let bytes = chunk.bytes();
+        self.bytes += bytes;
+        match &mut self.content {
+            Some(content)
+                if self.bytes <= KEPT_BYTES_MAX && content.tool_calls.len() < TOOL_CALLS_MAX =>
             {
-                if text.len() < KEPT_BYTES_MAX {
-                    text.push_str(more);
-                } else {
-                    self.failure.get_or_insert_with(too_large);
-                }
+                content.add(&chunk)
             }
-            if let Some(reason) = choice["finish_reason"].as_str().filter(|it| !it.is_empty()) {
-                self.finish_reason = Some(reason.to_owned());
-            }
+            Some(_) => drop(self.failure.get_or_insert_with(too_large)),
+            None => {}
         }
-        has_output
+        let Some(at) = at.filter(|_| bytes > 0) else { return };
+        self.chunks = self.chunks.saturating_add(1);
+        self.first_tool_call = self.first_tool_call.or((!chunk.tools.is_empty()).then_some(at));
+        match self.output {
+            None => {
+                (self.first_bytes, self.begins_with_tool_call) = (bytes, !chunk.tools.is_empty())
+            }
+            Some((_, last)) if self.gaps.len() < GAPS_MAX => {
+                self.gaps.push((at - last).as_secs_f64())
+            }
+            Some(_) => {}
+        }
+        self.output.get_or_insert((at, at)).1 = at;
+    }
+
+    /// The time per token, if the number of tokens that were made after the first chunk is known.
+    #[expect(clippy::cast_precision_loss, reason = "sizes stay below 2^53")]
+    fn per_token(&self, tokens: u32, is_counted: bool) -> Option<Duration> {
+        // One chunk with all tokens says nothing about their pace.
+        let (first, last) =
+            self.output.filter(|_| self.chunks > 1 && !self.begins_with_tool_call)?;
+        let hidden = if self.has_reasoning { 0 } else { self.reasoning_tokens };
+        let tokens = tokens.checked_sub(hidden).filter(|tokens| *tokens > 1)?;
+        // Tokens without a chunk of their own, such as the end token, last until the finish.
+        let end = self
+            .finished
+            .filter(|_| is_counted && tokens > self.chunks)
+            .map_or(last, |at| at.max(last));
+        let (tokens, in_first) = match tokens - 1 <= self.chunks {
+            true => (f64::from(tokens), 1.0),
+            false => (
+                f64::from(tokens),
+                (f64::from(tokens) * self.first_bytes as f64 / self.bytes as f64).max(1.0),
+            ),
+        };
+        (in_first - 1.0 <= DOUBT_MAX * (tokens - 1.0))
+            .then(|| (end - first).div_f64(tokens - in_first))
+    }
+
+    /// The most that the time per token can be, for a reply that has none.
+    fn per_token_max(&self, tokens: u32, latency: Duration) -> Option<Duration> {
+        let mean_gap = self
+            .output
+            .filter(|_| self.chunks > 1)
+            .map(|(first, last)| (last - first) / (self.chunks - 1));
+        // A word and the end token have no pace to miss.
+        mean_gap.into_iter().chain((tokens > 2).then(|| latency / tokens)).min()
+    }
+
+    /// Whether an unfinished reply is already beyond a limit.
+    pub(super) fn is_late(&self, now: Instant, limits: Limits) -> bool {
+        let exceeds =
+            |time: Duration, limit: Option<Duration>| limit.is_some_and(|limit| time > limit);
+        let first = self.output.map_or(now, |(first, _)| first);
+        // It is beyond the limit for tokens if even the longest reply that was asked for would be.
+        let all_tokens =
+            limits.per_token.zip(limits.tokens_max).map(|(each, count)| each.saturating_mul(count));
+        exceeds(first - self.start, limits.first_token)
+            || exceeds(now - self.start, limits.latency)
+            || exceeds(self.finished.unwrap_or(now).saturating_duration_since(first), all_tokens)
     }
 
     /// The metric samples of a reply whose response has ended.
@@ -116,7 +206,7 @@ impl Reply {
             return Err(failure);
         }
         match self.finish_reason.as_deref() {
-            Some(reason @ ("abort" | "error")) => {
+            Some(reason @ ("abort" | "error" | "cancelled")) => {
                 return Err(refused(format!("the server ended the reply with `{reason}`")));
             }
             None if !self.is_done => {
@@ -133,6 +223,7 @@ impl Reply {
                 "the reply has no token counts in `usage`; with `usage: false`, chunks count as tokens",
             )
         };
+        let is_counted = self.output_tokens.is_some();
         let tokens =
             self.output_tokens.or((!needs_usage).then_some(self.chunks)).ok_or_else(no_usage)?;
         self.output_tokens = Some(tokens);
@@ -142,25 +233,25 @@ impl Reply {
                 limits.tokens_min
             )));
         }
-        let latency = end - self.start;
-        let first_token = self.output.map(|(first, _)| first - self.start);
-        // One chunk with all tokens says nothing about their pace.
-        let paced = self.output.filter(|_| tokens > 1 && self.chunks > 1);
-        let per_token = paced.map(|(first, last)| (last - first) / (tokens - 1));
+        let (latency, per_token) = (end - self.start, self.per_token(tokens, is_counted));
         let is_within = |time: Option<Duration>, limit: Option<Duration>| {
             time.zip(limit).is_none_or(|(time, limit)| time <= limit)
         };
-        let is_good = tokens > 0
-            && first_token.map_or(limits.first_token.is_none(), |time| {
-                is_within(Some(time), limits.first_token)
-            })
-            && is_within(per_token, limits.per_token)
+        let is_good = self.bytes > 0
+            && is_within(self.output.map(|(first, _)| first - self.start), limits.first_token)
+            && is_within(
+                per_token.or_else(|| self.per_token_max(tokens, latency)),
+                limits.per_token,
+            )
             && is_within(Some(latency), limits.latency);
         let own = [
             (Metric::PerToken, per_token.map(|time| time.as_secs_f64())),
-            (Metric::Speed, Some(f64::from(tokens) / latency.as_secs_f64().max(1e-6))),
+            (
+                Metric::Speed,
+                (!limits.is_embedding).then(|| f64::from(tokens) / latency.as_secs_f64().max(1e-6)),
+            ),
             (Metric::InputTokens, self.input_tokens.map(f64::from)),
-            (Metric::OutputTokens, Some(tokens.into())),
+            (Metric::OutputTokens, (!limits.is_embedding).then(|| tokens.into())),
             (Metric::Goodput, Some(is_good.into())),
             (Metric::Good, Some(is_good.into())),
         ];
@@ -170,8 +261,18 @@ impl Reply {
 
     /// The JSON that checks and captures read.
     pub(super) fn to_json(&self) -> String {
-        let Self { text, finish_reason, input_tokens, output_tokens, .. } = self;
-        json!({ "text": text, "finish_reason": finish_reason, "input_tokens": input_tokens, "output_tokens": output_tokens }).to_string()
+        let Self { content, finish_reason, input_tokens, output_tokens, .. } = self;
+        let text = content.as_ref().map(|content| &content.text);
+        let mut json = json!({ "text": text, "finish_reason": finish_reason, "input_tokens": input_tokens, "output_tokens": output_tokens });
+        if let Some(Content { tool_calls, embedding, .. }) = content {
+            let calls = tool_calls.iter().map(|(_, name, text)| {
+                let arguments = serde_json::from_str(if text.is_empty() { "{}" } else { text });
+                json!({ "name": name, "arguments": arguments.unwrap_or_else(|_invalid| Value::from(&**text)) })
+            });
+            json["tool_calls"] = calls.collect();
+            embedding.iter().for_each(|embedding| json["embedding"] = embedding.clone());
+        }
+        json.to_string()
     }
 }
 
@@ -179,23 +280,20 @@ impl Listener for Reply {
     fn on_event(&mut self, data: &[u8], at: Instant) {
         if data == b"[DONE]" {
             self.is_done = true;
-        } else if !data.is_empty() && self.read(data) {
-            self.chunks = self.chunks.saturating_add(1);
-            if let Some((_, last)) = self.output.filter(|_| self.gaps.len() < GAPS_MAX) {
-                self.gaps.push((at - last).as_secs_f64());
-            }
-            self.output.get_or_insert((at, at)).1 = at;
+        } else if !data.is_empty() {
+            self.read(data, Some(at));
         }
     }
 
     fn values(&self) -> Vec<(usize, f64)> {
-        let first = self
-            .output
-            .map(|(first, _)| (Metric::FirstToken as usize, (first - self.start).as_secs_f64()));
-        first
+        let first_token =
+            self.output.map(|(first, _)| first).filter(|_| !self.begins_with_tool_call);
+        let firsts =
+            [(Metric::FirstToken, first_token), (Metric::FirstToolCall, self.first_tool_call)];
+        let firsts = firsts
             .into_iter()
-            .chain(self.gaps.iter().map(|gap| (Metric::ChunkGap as usize, *gap)))
-            .collect()
+            .filter_map(|(metric, at)| Some((metric as usize, (at? - self.start).as_secs_f64())));
+        firsts.chain(self.gaps.iter().map(|gap| (Metric::ChunkGap as usize, *gap))).collect()
     }
 
     fn silence(&self, now: Instant) -> Option<(usize, Duration)> {
@@ -208,55 +306,6 @@ impl Listener for Reply {
     }
 }
 
-/// Indexes into [`METRICS`].
-#[derive(Clone, Copy)]
-pub(crate) enum Metric {
-    FirstToken,
-    PerToken,
-    ChunkGap,
-    Speed,
-    InputTokens,
-    OutputTokens,
-    Goodput,
-    Good,
-}
-
-pub(crate) const METRICS: &[MetricSpec] = &[
-    MetricSpec::time(
-        "llm_first_token",
-        "Time to first token: from the start of the request, including a new connection, to the first chunk with output",
-    ),
-    MetricSpec::time(
-        "llm_per_token",
-        "Time per output token of a request: (time of the last chunk with output − time of the first) / (output tokens − 1)",
-    ),
-    MetricSpec::time(
-        "llm_chunk_gap",
-        "Time between a chunk with output and the next; a chunk can have several tokens",
-    ),
-    MetricSpec::new(
-        "llm_speed",
-        MetricKind::Distribution,
-        Unit::NONE,
-        "Tokens per second as one user sees them: output tokens / duration of the request",
-    ),
-    MetricSpec::counter("llm_input_tokens", "Input tokens of whole replies"),
-    MetricSpec::counter(
-        "llm_output_tokens",
-        "Output tokens of whole replies; `llm_output_tokens.rate` is the tokens per second of all VUs",
-    ),
-    MetricSpec::counter(
-        "llm_goodput",
-        "Whole replies with output, within all limits of `goodput`; `llm_goodput.rate` is their number per second",
-    ),
-    MetricSpec::new(
-        "llm_good",
-        MetricKind::Rate,
-        Unit::SHARE,
-        "The share of such replies among all requests, including those that failed",
-    ),
-];
-
 /// The limits for a request to count as goodput.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Limits {
@@ -265,6 +314,9 @@ pub(crate) struct Limits {
     latency: Option<Duration>,
     /// A shorter reply fails: it was less load than the test has asked for.
     pub(crate) tokens_min: u32,
+    pub(crate) tokens_max: Option<u32>,
+    /// An embedding has no output tokens.
+    pub(crate) is_embedding: bool,
 }
 
 impl Limits {
@@ -281,7 +333,7 @@ impl Limits {
             first_token: first_token?,
             per_token: per_token?,
             latency: latency?,
-            tokens_min: 0,
+            ..Self::default()
         })
     }
 }
@@ -291,11 +343,52 @@ mod tests {
     use hyperscale_net::clock;
 
     use super::*;
-    use crate::llm::reply::METRICS;
+    use crate::llm::metrics::METRICS;
 
     const ROLE: &str = r#"{"choices":[{"delta":{"role":"assistant","content":""}}]}"#;
     const WORD: &str = r#"{"choices":[{"delta":{"content":"a"}}]}"#;
     const USAGE: &str = r#"{"choices":[],"usage":{"prompt_tokens":7,"completion_tokens":5}}"#;
+
+    const STOP: &str = r#"{"choices":[{"delta":{},"finish_reason":"stop"}]}"#;
+    const CALL: &str = r#"{"choices":[{"delta":{"tool_calls":[{"index":0,"function":{"name":"f","arguments":"1"}}]}}]}"#;
+
+    fn usage(tokens: u32, reasoning: u32) -> String {
+        let details = json!({ "reasoning_tokens": reasoning });
+        json!({ "usage": { "prompt_tokens": 7, "completion_tokens": tokens, "completion_tokens_details": details } }).to_string()
+    }
+
+    #[test]
+    fn the_time_per_token_has_only_tokens_that_were_timed() {
+        let of = |chunks: &[&str], tokens, reasoning| {
+            samples(
+                &[chunks, &[&usage(tokens, reasoning), "[DONE]"]].concat(),
+                true,
+                Limits::default(),
+            )
+            .unwrap()
+        };
+        assert!(of(&[WORD, WORD, WORD], 203, 200).starts_with("per_token=0.1 "));
+        assert!(of(&[WORD; 50], 100, 0).starts_with("per_token=0.05 "));
+        // Nothing says how many of five tokens the first of two chunks had.
+        assert!(!of(&[WORD, WORD], 5, 0).contains("per_token"));
+        let call = of(&[ROLE, CALL, CALL, STOP], 29, 0);
+        assert!(!call.contains("_token=") && call.contains("first_tool_call=0.2"), "{call}");
+    }
+
+    #[test]
+    fn an_unfinished_reply_is_late_beyond_any_limit() {
+        let (start, ms) = (clock::now(), Duration::from_millis);
+        let limits = Limits {
+            first_token: Some(ms(300)),
+            per_token: Some(ms(10)),
+            tokens_max: Some(50),
+            ..Limits::default()
+        };
+        let mut reply = Reply::new(start, false);
+        assert_eq!([200, 400].map(|at| reply.is_late(start + ms(at), limits)), [false, true]);
+        reply.on_event(WORD.as_bytes(), start + ms(100));
+        assert_eq!([500, 700].map(|at| reply.is_late(start + ms(at), limits)), [false, true]);
+    }
 
     /// Chunks come every 100 ms.
     fn samples(chunks: &[&str], needs_usage: bool, limits: Limits) -> Result<String, String> {
@@ -314,12 +407,12 @@ mod tests {
 
     #[test]
     fn metrics_follow_their_formulas() {
-        let chunks = [ROLE, WORD, WORD, USAGE, "[DONE]"];
+        let chunks = [ROLE, WORD, WORD, STOP, &usage(3, 0), "[DONE]"];
         let strict = Limits { first_token: Some(Duration::from_millis(150)), ..Limits::default() };
 
         assert_eq!(
             samples(&chunks, true, Limits::default()).unwrap(),
-            "per_token=0.025 speed=10 input_tokens=7 output_tokens=5 goodput=1 good=1 first_token=0.2 chunk_gap=0.1 "
+            "per_token=0.1 speed=5 input_tokens=7 output_tokens=3 goodput=1 good=1 first_token=0.2 chunk_gap=0.1 "
         );
         assert!(samples(&chunks, true, strict).unwrap().contains("goodput=0 good=0"));
         assert!(
@@ -332,6 +425,11 @@ mod tests {
     #[test]
     fn an_empty_reply_is_not_good_and_one_below_its_exact_length_fails() {
         assert!(samples(&[ROLE, "[DONE]"], false, Limits::default()).unwrap().contains("good=0"));
+        assert!(
+            samples(&[ROLE, STOP, &usage(1, 0)], true, Limits::default())
+                .unwrap()
+                .contains("good=0")
+        );
         let exact = Limits { tokens_min: 6, ..Limits::default() };
         assert!(samples(&[WORD, USAGE, "[DONE]"], true, exact).unwrap_err().contains("5 of 6"));
     }

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::packet::{Kind, Packet};
 use super::{Connect, Emit, Expect};
 use crate::websocket::connection::{Core, Layer, Open, Reaction, Settings};
-use crate::websocket::frames::{self, Message};
+use hyperscale_protocol::websocket::{self as frames, Message};
 
 /// The first packet of Engine.IO, in milliseconds.
 #[derive(Deserialize)]

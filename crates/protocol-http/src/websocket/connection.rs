@@ -14,9 +14,9 @@ use hyperscale_protocol::{Answer, Pump, Shared, VuContext, Watch};
 use tokio::io::AsyncWrite as _;
 use tokio::sync::Notify;
 
-use crate::websocket::frames::{self, Deflate, Kind, Message, Reader, Violation};
 use crate::websocket::handshake::Handshake;
 use crate::websocket::inbox::{Arrival, End, Inbox, LOST};
+use hyperscale_protocol::websocket::{self as frames, Deflate, Kind, Message, Reader, Violation};
 
 /// Maximum number of queued pongs, against a server that sends but does not read.
 const PONGS_WAITING_MAX: u32 = 100;
@@ -468,7 +468,12 @@ mod tests {
             &Rc::new(Targets::default()),
         );
         let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
-        let core = Core::new(&Shared { run: 0, dialer: Rc::new(dialer), scratch });
+        let core = Core::new(&Shared {
+            run: 0,
+            dialer: Rc::new(dialer),
+            scratch,
+            late: Default::default(),
+        });
         let mut socket = Socket::new(Stream::Tcp(stream), Reader::default(), None);
 
         let end = std::future::poll_fn(|cx| socket.poll(&core, cx)).await;

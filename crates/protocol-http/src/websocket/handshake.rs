@@ -4,14 +4,10 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use flate2::Decompress;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, Traffic};
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Keys, Shared, VuContext};
 use serde_json::Value;
-use sha1::{Digest as _, Sha1};
 use url::Url;
 
 use crate::credentials::Credentials;
@@ -25,13 +21,11 @@ use crate::http::request::origin_of;
 use crate::http::response::Response;
 use crate::http::session::outcome_of;
 use crate::http::upload::Tail;
-use crate::websocket::frames::Reader;
+use hyperscale_protocol::websocket::{Reader, accept_of, new_key};
 
 /// Bytes kept of the body of a refusal. It covers all that one read can return after a head.
 const BODY_BYTES_MAX: usize = hyperscale_net::SCRATCH_BYTES;
 const REDIRECTS_DEFAULT: u64 = 5;
-/// The GUID that servers hash with the client's key.
-const MAGIC: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// No context takeover, so that connections need no compression state.
 const COMPRESSION: &str =
     "permessage-deflate; client_no_context_takeover; server_no_context_takeover";
@@ -102,7 +96,7 @@ impl Handshake {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<(Stream, Reader, Vec<u8>), Failure> {
-        let key = STANDARD.encode(fastrand::u128(..).to_ne_bytes());
+        let key = new_key();
         let mut kept = KeptResponse::default();
         let mut hop = Cow::Borrowed(self);
         if self.credentials != Credentials::None {
@@ -230,9 +224,8 @@ impl Handshake {
                 "the server chose the subprotocol `{name}`, which was not offered"
             ));
         }
-        let mut reader = Reader::default();
         if extensions.is_empty() {
-            return Ok(reader);
+            return Ok(Reader::default());
         }
         let mut words = extensions.split(';').map(str::trim);
         let is_known = words.next() == Some("permessage-deflate")
@@ -241,17 +234,8 @@ impl Handshake {
         if !self.compresses || !is_known {
             return Err(format!("the server chose `{extensions}`, which was not offered"));
         }
-        reader.may_compress = true;
-        if !words.any(|word| word == "server_no_context_takeover") {
-            reader.context = Some(Box::new(Decompress::new(false)));
-        }
-        Ok(reader)
+        Ok(Reader::compressed(!words.any(|word| word == "server_no_context_takeover")))
     }
-}
-
-/// The `sec-websocket-accept` value for a key.
-fn accept_of(key: &str) -> String {
-    STANDARD.encode(Sha1::digest(format!("{key}{MAGIC}")))
 }
 
 /// Maps `ws` to `http` and `wss` to `https`; `None` for any other scheme.

@@ -8,7 +8,7 @@ use hyperscale_protocol::spec::{Section, key};
 use serde_json::Value;
 
 use crate::websocket::connection::{Layer, Reaction};
-use crate::websocket::frames::Message;
+use hyperscale_protocol::websocket::Message;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 

@@ -7,8 +7,8 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_protocol::Answer;
 
-use crate::websocket::frames::{self, Message, Violation};
 use crate::websocket::stamp::stamps_in;
+use hyperscale_protocol::websocket::{self as frames, Message, Violation};
 
 /// Maximum number of unread messages. Older ones are dropped, but still counted.
 const WAITING_MAX: usize = 1_000;

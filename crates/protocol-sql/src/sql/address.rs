@@ -11,7 +11,7 @@ use hyperscale_protocol::server_url::ServerUrl;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use crate::sql::query::{Server, TlsMode};
+use crate::sql::query::{ConnectOptions, Server, TlsMode};
 
 /// Each setting: its name in a URL, its other names there, and PostgreSQL's variable for it.
 const SETTINGS: [(&str, &[&str], &str); 13] = [
@@ -162,7 +162,12 @@ impl SqlAddress {
         let scheme = if is_postgres { "postgres" } else { "mysql" };
         let origin = Origin { is_tls: false, host, port };
         let url = ServerUrl { scheme, origin, user: Some(user), password, path, query };
-        Ok(Self { server: Server { url, tls, handle: None }, socket, time_zone, files })
+        Ok(Self {
+            server: Server { url, tls, handle: None, options: ConnectOptions::default() },
+            socket,
+            time_zone,
+            files,
+        })
     }
 
     pub(super) fn certificates(&self) -> Result<TlsOverride, String> {

@@ -4,7 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
+use hyperscale_protocol::contract::Status;
 use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Trace};
 use mysql_common::auth::plugins::{AuthProc, ChallengeResponsePlugin as _, Context};
@@ -20,7 +22,7 @@ use mysql_common::proto::{Binary, MyDeserialize, MySerialize, Text};
 use mysql_common::row::RowDeserializer;
 use mysql_common::value::{ServerSide, Value};
 
-use crate::sql::query::{PREPARED_MAX, Param, Query, QueryResult, Server, SqlError, Transaction};
+use crate::sql::query::{PREPARED_MAX, Param, Prepare, Query, Server, SqlError};
 use crate::sql::rows::{Rows, Shape};
 
 const ALWAYS: Can = Can::CLIENT_PROTOCOL_41
@@ -38,6 +40,10 @@ const OK: u8 = 0;
 const MORE: u8 = 1;
 const END: u8 = 0xfe;
 const ERROR: u8 = 0xff;
+/// Errors with which a server or a proxy ends the connection, whatever became of the query.
+const FATAL: [u16; 5] = [1_053, 1_927, 2_006, 2_013, 4_031];
+/// An interrupted query, and an error during a commit.
+const UNCERTAIN: [u16; 2] = [1_317, 1_180];
 
 pub(super) struct Connection {
     pub(super) wire: Wire,
@@ -45,7 +51,11 @@ pub(super) struct Connection {
     packet: Vec<u8>,
     out: BytesMut,
     prepared: Vec<(Rc<str>, StmtPacket)>,
+    /// The number by which `KILL` knows it.
+    pub(super) id: u32,
     is_in_transaction: bool,
+    /// Whether the open transaction has changed rows.
+    has_changes: bool,
     /// Whether `autocommit` is off.
     pub(super) is_manual: bool,
 }
@@ -87,7 +97,8 @@ fn error_of(packet: &[u8]) -> Option<SqlError> {
     };
     let number = u16::from_le_bytes([*low, *high]);
     let message = format!("{} (error {number})", String::from_utf8_lossy(message));
-    Some(SqlError { number, state: String::from_utf8_lossy(state).into_owned(), message })
+    let state = String::from_utf8_lossy(state).into_owned();
+    Some(SqlError { number, state, message, is_partial: UNCERTAIN.contains(&number) })
 }
 
 fn plugin(plugin: &AuthPlugin<'_>, is_tls: bool) -> Result<AuthProc, Failure> {
@@ -109,7 +120,7 @@ fn bound(param: &Param) -> Value {
             (text.parse().map(Value::Int).or_else(|_| text.parse().map(Value::UInt)))
                 .unwrap_or_else(|_| Value::Bytes(text.clone().into_bytes()))
         }
-        Param::Text(text) => Value::Bytes(text.clone().into_bytes()),
+        Param::Text(text) | Param::List(text) => Value::Bytes(text.clone().into_bytes()),
     }
 }
 
@@ -183,11 +194,14 @@ impl Connection {
             packet: Vec::new(),
             out: BytesMut::new(),
             prepared: Vec::new(),
+            id: 0,
             is_in_transaction: false,
+            has_changes: false,
             is_manual: false,
         };
         own.next(trace).await?.map_err(|error| refused(error.message))?;
         let greeting = own.parse::<HandshakePacket<'_>>(())?.into_owned();
+        own.id = greeting.connection_id();
         let is_tls = tls.begins(greeting.capabilities().contains(Can::CLIENT_SSL))?;
         let database = Some(url.path.as_bytes()).filter(|name| !name.is_empty());
         let mut can = ALWAYS;
@@ -302,7 +316,7 @@ impl Connection {
         query: &Query,
         rows: &mut Rows<'_>,
         trace: &Trace,
-    ) -> Result<QueryResult, Failure> {
+    ) -> Result<Option<SqlError>, Failure> {
         let error = match &query.params {
             Some(params) => self.execute(query, params, rows, trace).await?,
             None => {
@@ -310,15 +324,31 @@ impl Connection {
                 self.results(false, rows, trace).await?
             }
         };
+        if let Some(error) = error.as_ref().filter(|error| FATAL.contains(&error.number)) {
+            return Err(Failure::new(Outcome::Reset, &error.message));
+        }
         // An error does not say whether the server has rolled the transaction back, as after a
         // deadlock.
         if error.is_some() && self.is_in_transaction {
             self.command(Command::COM_PING, "", trace).await?;
             self.results(false, &mut Rows::new(None), trace).await?;
         }
-        let transaction =
-            if self.is_in_transaction { Transaction::Open } else { Transaction::None };
-        Ok(QueryResult { transaction, error })
+        Ok(error)
+    }
+
+    pub(super) const fn status(&self) -> Status {
+        match self.is_in_transaction {
+            false => Status::None,
+            true if self.is_manual && !self.has_changes => Status::Empty,
+            true => Status::Open,
+        }
+    }
+
+    pub(super) fn start_rollback(&mut self) -> bool {
+        self.codec.reset_seq_id();
+        let packet = [&[Command::COM_QUERY as u8][..], b"ROLLBACK"].concat();
+        self.codec.encode(&mut &packet[..], &mut self.out).is_ok()
+            && self.wire.try_send(&self.out.split())
     }
 
     async fn execute(
@@ -330,7 +360,8 @@ impl Connection {
     ) -> Result<Option<SqlError>, Failure> {
         let known =
             self.prepared.iter().find(|(text, _)| *text == query.text).map(|(_, it)| it.clone());
-        let is_kept = known.is_some() || (query.is_kept && self.prepared.len() < PREPARED_MAX);
+        let is_kept = known.is_some()
+            || (query.prepare != Prepare::Never && self.prepared.len() < PREPARED_MAX);
         let statement = match known {
             Some(statement) => statement,
             None => {
@@ -374,22 +405,28 @@ impl Connection {
     }
 
     /// Reads the results of all statements, up to an error.
-    async fn results(
+    pub(super) async fn results(
         &mut self,
         is_binary: bool,
         rows: &mut Rows<'_>,
         trace: &Trace,
     ) -> Result<Option<SqlError>, Failure> {
+        let mut has_committed = false;
+        let failed = |error: SqlError, has_committed: bool| {
+            Ok(Some(SqlError { is_partial: error.is_partial || has_committed, ..error }))
+        };
         loop {
             let status = match self.next(trace).await? {
-                Err(error) => return Ok(Some(error)),
+                Err(error) => return failed(error, has_committed),
                 Ok(OK) => {
                     let done = self
                         .parse::<OkPacketDeserializer<'_, CommonOkPacket>>(ALWAYS)?
                         .into_inner();
                     rows.count = rows.count.saturating_add(done.affected_rows());
                     rows.last_id = done.last_insert_id().or(rows.last_id);
-                    done.status_flags()
+                    let (changed, status) = (done.affected_rows(), done.status_flags());
+                    self.has_changes |= changed > 0;
+                    status
                 }
                 Ok(_) => {
                     let count =
@@ -399,7 +436,7 @@ impl Connection {
                         .await?;
                     loop {
                         match self.next(trace).await? {
-                            Err(error) => return Ok(Some(error)),
+                            Err(error) => return failed(error, has_committed),
                             Ok(END) if self.packet.len() < 9 => break,
                             Ok(_) => self.row(&columns, is_binary, rows)?,
                         }
@@ -410,6 +447,8 @@ impl Connection {
                 }
             };
             self.is_in_transaction = status.contains(StatusFlags::SERVER_STATUS_IN_TRANS);
+            has_committed |= self.has_changes && !self.is_in_transaction;
+            self.has_changes &= self.is_in_transaction;
             self.is_manual = !status.contains(StatusFlags::SERVER_STATUS_AUTOCOMMIT);
             if !status.contains(StatusFlags::SERVER_MORE_RESULTS_EXISTS) {
                 return Ok(None);

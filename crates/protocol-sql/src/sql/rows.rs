@@ -3,6 +3,8 @@
 use hyperscale_plan::expr::quote;
 use hyperscale_protocol::{KEPT_BYTES_MAX, KeptResponse};
 
+use crate::sql::query::SqlError;
+
 /// The JSON type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
@@ -67,10 +69,16 @@ impl<'a> Rows<'a> {
     }
 
     /// Ends the JSON, and returns the count.
-    pub(super) fn finish(mut self) -> u64 {
+    pub(super) fn finish(mut self, error: Option<&SqlError>) -> u64 {
         if self.are_read() {
             let last_id = serde_json::Value::from(self.last_id);
-            self.write(&format!("],\"count\":{},\"last_id\":{last_id}}}", self.count));
+            let error = error.map_or_else(String::new, |SqlError { state, message, .. }| {
+                format!(
+                    ",\"error\":{}",
+                    serde_json::json!({ "sqlstate": state, "message": message })
+                )
+            });
+            self.write(&format!("],\"count\":{},\"last_id\":{last_id}{error}}}", self.count));
         }
         self.count
     }

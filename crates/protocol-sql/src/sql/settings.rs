@@ -51,6 +51,26 @@ impl Settings {
     /// Records a `SET` that has succeeded.
     pub(super) fn add(&mut self, query: &Query) {
         let bare = bare(&query.text);
+        let mut words =
+            bare.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|it| !it.is_empty());
+        let [verb, second, third] = [(); 3].map(|()| words.next().unwrap_or_default());
+        match (verb, if second == "prepare" { third } else { second }) {
+            ("deallocate", "all") => {
+                return self.repeated.retain(|it| !it.0.starts_with("prepare "));
+            }
+            ("deallocate", name) => {
+                return self.repeated.retain(|it| it.0 != format!("prepare {name}"));
+            }
+            ("discard", "all") => return self.repeated.clear(),
+            ("prepare", name) => return self.repeat(&format!("prepare {name}"), query),
+            ("select", _) => {
+                // The first argument of `set_config` names the setting.
+                let name = query.text.split(',').next().unwrap_or_default();
+                let bound = query.params.iter().flatten().next().filter(|_| name.contains('$'));
+                return self.repeat(&format!("{name}{bound:?}"), query);
+            }
+            _ => {}
+        }
         let named = variables(&bare, true);
         let assigned: Vec<_> = named.iter().filter(|it| it.1).map(|it| it.0).collect();
         let is_computed = bare.contains('(') || bare.contains("@@") || assigned.len() < named.len();
@@ -65,9 +85,18 @@ impl Settings {
             let setting = bare.split_once('=').or_else(|| bare.split_once(" to "));
             let setting = setting.filter(|_| count <= 1 && !is_computed);
             let name = setting.map_or(&*query.text, |(name, _)| name.trim());
-            self.repeated.retain(|(known, _)| known != name);
-            self.repeated.push((name.to_owned(), query.clone()));
+            self.repeat(name, query);
         }
+        self.limit();
+    }
+
+    fn repeat(&mut self, name: &str, query: &Query) {
+        self.repeated.retain(|(known, _)| known != name);
+        self.repeated.push((name.to_owned(), query.clone()));
+        self.limit();
+    }
+
+    fn limit(&mut self) {
         if self.repeated.len() + self.computed.len() > SETTINGS_MAX {
             *self = Self { is_overfull: true, ..Self::default() };
         }
@@ -113,7 +142,7 @@ mod tests {
     fn after(sets: impl IntoIterator<Item = impl AsRef<str>>) -> Settings {
         let mut settings = Settings::default();
         for text in sets {
-            settings.add(&Query { text: text.as_ref().into(), params: None, is_kept: false });
+            settings.add(&Query::plain(text.as_ref()));
         }
         settings
     }

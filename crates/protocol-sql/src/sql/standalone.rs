@@ -6,7 +6,7 @@ use hyperscale_protocol::{Shared, Trace};
 
 use crate::sql::address::SqlAddress;
 use crate::sql::connection::Connection;
-use crate::sql::query::{Param, Query, SqlError};
+use crate::sql::query::{Param, Prepare, Query, SqlError};
 use crate::sql::rows::Rows;
 
 /// One connection. Drop it after a [`Failure`].
@@ -42,8 +42,8 @@ impl SqlClient {
         parameter: Option<&str>,
     ) -> Result<Result<(), SqlError>, Failure> {
         let params = parameter.map(|text| vec![Param::Text(text.to_owned())]);
-        let query = Query { text: statement.into(), params, is_kept: true };
-        let ended = self.0.run(&query, &mut Rows::new(None), &Trace::default()).await?;
-        Ok(ended.error.map_or(Ok(()), Err))
+        let query = Query { text: statement.into(), params, prepare: Prepare::IfSafe };
+        let error = self.0.run(&query, &mut Rows::new(None), &Trace::default()).await?;
+        Ok(error.map_or(Ok(()), Err))
     }
 }

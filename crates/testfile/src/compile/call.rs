@@ -51,8 +51,12 @@ impl<'n> Compiler<'n> {
         let timeout =
             (self.read(fields.get("timeout"), Consts::positive)).unwrap_or(self.defaults.timeout);
         *context.longest = timeout.max(*context.longest);
-        let (mut values, files) = self.given(spec.section, value)?;
+        let (mut values, mut files) = self.given(spec.section, value)?;
         let given = Fields::of(value);
+        if let Some((url, path)) = given.get("url").zip(file_in_url(&values, spec.url_files)) {
+            let file = self.attached("url_files", &Node::text(&path, url.span), &mut files)?;
+            values.push(("url_files".to_owned(), file));
+        }
         if spec.key.name == "grpc" && self.sends_on_streams && given.get("open").is_some() {
             // A later step may send the request, so opening must not send an empty one.
             values.push(("sends_later".to_owned(), JsonTemplate::Constant("true".to_owned())));
@@ -79,7 +83,7 @@ impl<'n> Compiler<'n> {
         }
         let checks = self.checks(step.unwrap_or(StepIndex(0)), fields.get("check"));
         let captures = self.captures(fields.get("capture"));
-        let retry = fields.get("retry").map(|node| self.retry(node));
+        let retry = fields.get("retry").map(|node| self.retry(node, spec.key.name));
         let keys = match self.protocol_auth(spec, (fields, given), context) {
             Some(auth) => JsonTemplate::Object(values.into_iter().chain([auth]).collect()),
             None => keys,
@@ -228,6 +232,21 @@ pub(super) fn sends_on_streams(node: &Node) -> bool {
     let fields = Fields::of(node);
     let mut below = fields.iter().map(|(.., value)| value).chain(items(node));
     fields.below("grpc").get("send").is_some() || below.any(sends_on_streams)
+}
+
+/// The path that one of these parameters of the key `url` names, if it is known before the test runs.
+fn file_in_url(values: &[(String, JsonTemplate)], parameters: &[&str]) -> Option<String> {
+    let url: String = match &values.iter().find(|(name, _)| name == "url")?.1 {
+        JsonTemplate::Constant(json) => serde_json::from_str(json).ok()?,
+        JsonTemplate::Text(template) => (template.0.iter())
+            .map(|piece| if let Piece::Text(text) = piece { text.as_str() } else { "\0" })
+            .collect(),
+        _ => return None,
+    };
+    let mut pairs = url::form_urlencoded::parse(url.rsplit_once('?')?.1.as_bytes());
+    let (_, path) = pairs.find(|(name, _)| parameters.contains(&&**name))?;
+    // In libpq, `system` stands for the authorities of the system.
+    (!path.is_empty() && path != "system" && !path.contains('\0')).then(|| path.into_owned())
 }
 
 /// Resolves a URL that begins with `/` against the target.

@@ -100,7 +100,7 @@ impl<'n> Compiler<'n> {
             checks.extend(self.graphql_check(step_index, key, fields.get("events").is_some()));
         }
         let captures = self.captures(fields.get("capture"));
-        let retry = fields.get("retry").map(|node| self.retry(node));
+        let retry = fields.get("retry").map(|node| self.retry(node, "http"));
         let mut events = fields.get("events").map(|node| self.events(Fields::of(node)));
         if let Some(events) = events.as_mut().filter(|_| graphql.is_some()) {
             events.having.get_or_insert_with(|| EventLimit::ANY_RESULT.to_owned());
@@ -575,7 +575,7 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    pub(super) fn retry(&mut self, node: &'n Node) -> Retry {
+    pub(super) fn retry(&mut self, node: &Node, action: &str) -> Retry {
         let fields = Fields::of(node);
         let times = self
             .read(fields.get("times"), |consts, node| consts.count_u32(node, 1, RETRIES_MAX))
@@ -587,12 +587,20 @@ impl<'n> Compiler<'n> {
             let is_status = name.parse::<u16>().is_ok_and(|status| (100..=599).contains(&status));
             if name == "any" {
                 on.extend(any());
-            } else if is_status || failures().any(|outcome| outcome.as_str() == name) {
+            } else if is_status
+                || is_error_code(&name, action)
+                || failures().any(|outcome| outcome.as_str() == name)
+            {
                 on.push(name);
             } else {
                 let known = failures().map(Outcome::as_str).chain(["any"]);
                 let draft = Self::unknown(node.span, "outcome", &name, known);
-                self.collector.push_once(draft.note("or use a status such as 503").link("retries"));
+                let note = match action {
+                    "sql" | "group" => "or use a status, or an SQLSTATE such as 40001",
+                    "redis" => "or use the first word of an error, such as TRYAGAIN",
+                    _ => "or use a status such as 503",
+                };
+                self.collector.push_once(draft.note(note).link("retries"));
             }
         }
         if on.is_empty() {
@@ -607,6 +615,20 @@ impl<'n> Compiler<'n> {
             Err(_) => self.read(Some(node), Consts::positive),
         });
         Retry { times, on, backoff, retry_after }
+    }
+}
+
+/// Whether the servers of such a step name their errors like this.
+fn is_error_code(name: &str, action: &str) -> bool {
+    let is_upper = name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
+    // An SQLSTATE, or the number of an error of MySQL.
+    let of_sql = is_upper && (name.len() == 5 || name.parse::<u16>().is_ok_and(|it| it >= 1_000));
+    let of_redis = name.len() > 2 && name.bytes().all(|byte| byte.is_ascii_uppercase());
+    match action {
+        "sql" => of_sql,
+        "redis" => of_redis,
+        "group" => of_sql || of_redis,
+        _ => false,
     }
 }
 

@@ -146,6 +146,7 @@ impl<'n> Compiler<'n> {
                 let is_of_all = match (protocol, action) {
                     (Some(protocol), _) if name == "auth" => protocol.spec.auth.is_some(),
                     (Some(_), _) => COMMON_REQUEST_KEYS.contains(&name),
+                    (None, "group") => name == "retry",
                     (None, "record") => name == "tags",
                     (None, "script") => matches!(name, "name" | "tags"),
                     (None, _) => false,
@@ -192,6 +193,13 @@ impl<'n> Compiler<'n> {
             self.action(action, key, value, context, &tags)?
         };
         let name = self.name_of(kind, value, &action, context);
+        let action = match (action, fields.get("retry").filter(|_| kind == "group")) {
+            (Action::Group(steps), Some(node)) => {
+                let action = Action::Retried { retry: self.retry(node, kind), steps };
+                Action::Group(vec![Step { when: None, name: None, action }])
+            }
+            (action, _) => action,
+        };
         Some(Step { when, name, action })
     }
 

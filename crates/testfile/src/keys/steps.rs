@@ -197,7 +197,7 @@ pub(crate) static STEP: Section = Section {
             "Character set of `query`, `form`, `json` and `text`, such as `iso-8859-1`. A character that it lacks becomes `?`. It changes no header",
         ),
         key("like", LIKE, "`defaults.http.like`", "Client to imitate"),
-        key("retry", sub("retry"), "", "Retries after failures"),
+        key("retry", sub("retry"), "", "Retries after failures, also of a whole `group`"),
     ],
 };
 
@@ -230,7 +230,7 @@ pub(crate) static GROUP: Section = Section {
     name: "group",
     heading: "Groups",
     anchor: "groups",
-    doc: "The metric `group_duration` has the duration of each group, as in `group_duration.p95{group=checkout} < 3s`. An inner group is named `outer/inner`.",
+    doc: "The metric `group_duration` has the duration of each group, as in `group_duration.p95{group=checkout} < 3s`. An inner group is named `outer/inner`. A step with `group` can have [`retry`](#retries).",
     required: &["name", "steps"],
     keys: &[
         key("name", Text, "", "Name of the group, used as a prefix for step names"),
@@ -379,7 +379,7 @@ pub(crate) static EVENTS: Section = Section {
     name: "events",
     heading: "Server-sent events",
     anchor: "server-sent-events",
-    doc: "`get: /prices` with `events: { count: 10 }`; language models have [their own step](#language-models). The response is read until the server ends it, or as far as specified here; if it ends earlier, the request fails.\n\nThree metrics are recorded: `events` (`events.rate` is the number per second), `first_event` (the time from the request to the first event), and `event_gap` (the time between events). `json` reads any stream of events as a list of their data, as in `json(\"$[-1].price\")`.",
+    doc: "`get: /prices` with `events: { count: 10 }`; language models have [their own step](#language-models). The response is read until the server ends it, or as far as specified here; if it ends earlier, the request fails. So does an event of the type `error`, unless `until` waits for it.\n\nThree metrics are recorded: `events` (`events.rate` is the number per second), `first_event` (the time from the request to the first event), and `event_gap` (the time between events). `json` reads any stream of events as a list of their data, as in `json(\"$[-1].price\")`.",
     required: &[],
     keys: &[
         key("until", Text, "", "Stop after an event whose data contains this text"),
@@ -500,7 +500,7 @@ pub(crate) static RETRY: Section = Section {
     name: "retry",
     heading: "Retries",
     anchor: "retries",
-    doc: "Retries are counted separately. The request counts once, with its last outcome. Its `latency` includes all tries and the delays between them; `service_time` is that of the last try.",
+    doc: "Retries are counted separately. The request counts once, with its last outcome. Its `latency` includes all tries and the delays between them; `service_time` is that of the last try.\n\nA request is not retried if its transaction has ended or failed. To [retry a whole transaction](guides/databases.md#retry-a-transaction), put `retry` beside a `group`: the first request that fails then ends the try, and the group starts over with the variables and random values that it began with. Requests in `parallel` and in scripts do not end a try.",
     required: &["times"],
     keys: &[
         key("times", Count, "", "Maximum number of retries"),
@@ -508,7 +508,7 @@ pub(crate) static RETRY: Section = Section {
             "on",
             List(&Text),
             "any",
-            "Outcomes to retry: `any` failure, `check_failed` (any failed check), `http_4xx`, `http_5xx`, `http_other`, `timeout`, `connect`, `dns`, `tls`, `reset`, `protocol`, or statuses such as `503`",
+            "Outcomes to retry: `any` failure, `check_failed` (any failed check), `http_4xx`, `http_5xx`, `http_other`, `timeout`, `connect`, `dns`, `tls`, `reset`, `protocol`, `rejected`, or statuses such as `503`. For `sql`, also an SQLSTATE such as `40001` or a number of MySQL; for `redis`, the first word of an error, or `WATCH` for an aborted `EXEC`",
         ),
         key("backoff", Duration, "100ms", "Delay before the first retry; doubles with each retry"),
         key(

@@ -25,7 +25,7 @@ pub(crate) static OAUTH2: Section = Section {
     name: "oauth2",
     heading: "OAuth",
     anchor: "oauth",
-    doc: "A token is fetched before the first request that needs it, and sent as a bearer token. The grant is `password` with `user`, `refresh_token` with that key, and otherwise `client_credentials`. Other credentials, such as those of another row of data, get their own token.\n\nA token is renewed when a fifth of its lifetime is left, but at most a minute early; the lifetime is `expires_in`, or that of a JWT. After a 401, it is renewed and the request is repeated once, which counts as a retry. Renewals use the server's refresh token, and the credentials if that is refused. Requests for tokens count as the step `oauth2 token`; if one fails, the iteration ends.",
+    doc: "A token is fetched before the first request that needs it, and sent as a bearer token. The grant is `password` with `user`, `refresh_token` with that key, and otherwise `client_credentials`. Other credentials, such as those of another row of data, get their own token.\n\nA token is renewed when a fifth of its lifetime is left, but at most a minute early; the lifetime is `expires_in`, or that of a JWT. After a 401, it is renewed and the request is repeated once, which counts as a retry. Renewals use the server's refresh token, and the credentials if that is refused with status 400, 401, or 403. Requests for tokens count as the step `oauth2 token`; if one fails, the iteration ends.",
     required: &["token_url"],
     keys: &[
         key("token_url", Template, "", "URL of the token endpoint"),

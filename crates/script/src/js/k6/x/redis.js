@@ -32,8 +32,12 @@ function serverOfUrl(url) {
  */
 function serverOf(options) {
   if (typeof options === 'string') return serverOfUrl(options);
-  if (options?.cluster || options?.masterName)
-    throw new Error('Redis Cluster and Sentinel are not supported: name one server');
+  if (options?.masterName) throw new Error('Redis Sentinel is not supported: name one server');
+  if (options?.cluster) {
+    // The first node names the others.
+    warnOfOthers(options.cluster, ['nodes'], 'Redis option');
+    return serverOf(options.cluster.nodes?.[0]);
+  }
   const { socket, username, password, database } = options ?? {};
   if (!socket) throw new Error('a Redis client needs a URL, or { socket: { host, port } }');
   warnOfOthers(options, ['socket', 'username', 'password', 'database'], 'Redis option');

@@ -1,10 +1,18 @@
-//! Client-side framing (RFC 6455, section 5) and message compression (RFC 7692), without I/O.
+//! WebSocket framing for clients (RFC 6455, section 5) and compression (RFC 7692), without I/O.
+#![expect(missing_docs, clippy::missing_errors_doc, reason = "the names are those of the RFCs")]
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
-use hyperscale_protocol::KEPT_BYTES_MAX;
+use sha1::{Digest as _, Sha1};
+
+use crate::budget::KEPT_BYTES_MAX;
+
+/// The GUID that servers hash with the client's key.
+const MAGIC: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// Codes of close frames (RFC 6455, section 7.4.1).
-pub(super) const NORMAL: u16 = 1000;
+pub const NORMAL: u16 = 1000;
 const INVALID_FRAME: u16 = 1002;
 const INVALID_TEXT: u16 = 1007;
 const TOO_LARGE: u16 = 1009;
@@ -18,9 +26,21 @@ const CONTROL_BYTES_MAX: usize = 125;
 /// The end of each compressed message, which is omitted on the wire.
 const TAIL: [u8; 4] = [0, 0, 0xff, 0xff];
 
+/// A new value for `sec-websocket-key`.
+#[must_use]
+pub fn new_key() -> String {
+    STANDARD.encode(fastrand::u128(..).to_ne_bytes())
+}
+
+/// The `sec-websocket-accept` value for a key.
+#[must_use]
+pub fn accept_of(key: &str) -> String {
+    STANDARD.encode(Sha1::digest(format!("{key}{MAGIC}")))
+}
+
 /// The opcode of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Text = 1,
     Binary = 2,
     Close = 8,
@@ -40,7 +60,7 @@ impl Kind {
         })
     }
 
-    pub(super) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Text => "text",
             Self::Binary => "binary",
@@ -51,32 +71,32 @@ impl Kind {
     }
 
     /// False for control frames.
-    pub(super) const fn is_data(self) -> bool {
+    pub const fn is_data(self) -> bool {
         matches!(self, Self::Text | Self::Binary)
     }
 }
 
 /// A whole message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Message {
-    pub(crate) kind: Kind,
-    pub(crate) data: Vec<u8>,
+pub struct Message {
+    pub kind: Kind,
+    pub data: Vec<u8>,
 }
 
 impl Message {
-    pub(crate) fn contains(&self, text: &str) -> bool {
+    pub fn contains(&self, text: &str) -> bool {
         memchr::memmem::find(&self.data, text.as_bytes()).is_some()
     }
 
     /// `None` if it is binary.
-    pub(crate) fn text(&self) -> Option<&str> {
+    pub fn text(&self) -> Option<&str> {
         str::from_utf8(&self.data).ok().filter(|_| self.kind == Kind::Text)
     }
 }
 
 /// A protocol violation by the server: the code to close with, and a description.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Violation(pub(super) u16, pub(super) String);
+pub struct Violation(pub u16, pub String);
 
 fn invalid<T>(why: impl Into<String>) -> Result<T, Violation> {
     Err(Violation(INVALID_FRAME, why.into()))
@@ -84,13 +104,19 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, Violation> {
 
 /// Compresses without context takeover, so that all connections of a core can share it.
 #[derive(Debug)]
-pub(super) struct Deflate {
+pub struct Deflate {
     compress: Compress,
     decompress: Decompress,
 }
 
+impl Default for Deflate {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Deflate {
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         let compress = Compress::new(Compression::default(), false);
         Self { compress, decompress: Decompress::new(false) }
     }
@@ -136,7 +162,7 @@ fn too_large<T>() -> Result<T, Violation> {
 }
 
 /// Appends a message as one frame, compressed if `deflate` is given.
-pub(super) fn write(out: &mut Vec<u8>, kind: Kind, data: &[u8], deflate: Option<&mut Deflate>) {
+pub fn write(out: &mut Vec<u8>, kind: Kind, data: &[u8], deflate: Option<&mut Deflate>) {
     let deflate = deflate.filter(|_| kind.is_data());
     let compressed = deflate.map(|deflate| deflate.compressed(data));
     let flag = if compressed.is_some() { IS_COMPRESSED } else { 0 };
@@ -227,22 +253,39 @@ impl PartialMessage {
 
 /// Assembles messages from received bytes.
 #[derive(Debug, Default)]
-pub(super) struct Reader {
+pub struct Reader {
     /// An incomplete frame.
     rest: Vec<u8>,
     partial: Option<PartialMessage>,
     /// Whether the two sides have agreed to compress.
-    pub(super) may_compress: bool,
+    pub may_compress: bool,
     /// Set if the server uses context takeover.
-    pub(super) context: Option<Box<Decompress>>,
+    pub context: Option<Box<Decompress>>,
 }
 
 impl Reader {
+    /// A reader for a connection with compression, with or without context takeover.
+    #[must_use]
+    pub fn compressed(keeps_context: bool) -> Self {
+        let context = keeps_context.then(|| Box::new(Decompress::new(false)));
+        Self { may_compress: true, context, ..Self::default() }
+    }
+
     /// Parses bytes, and passes each complete message to `hand_out`.
-    pub(super) fn take(
+    pub fn take(
         &mut self,
         bytes: &[u8],
         deflate: &mut Deflate,
+        hand_out: impl FnMut(Message),
+    ) -> Result<(), Violation> {
+        self.take_with(bytes, Some(deflate), hand_out)
+    }
+
+    /// Like [`Self::take`]. Without `deflate`, a compressed message is a violation.
+    pub fn take_with(
+        &mut self,
+        bytes: &[u8],
+        mut deflate: Option<&mut Deflate>,
         mut hand_out: impl FnMut(Message),
     ) -> Result<(), Violation> {
         let mut all = std::mem::take(&mut self.rest);
@@ -254,7 +297,7 @@ impl Reader {
         let mut left = bytes;
         while let Some((frame, rest)) = Frame::parse(left)? {
             left = rest;
-            if let Some(message) = self.message(&frame, deflate)? {
+            if let Some(message) = self.message(&frame, deflate.as_deref_mut())? {
                 hand_out(message);
             }
         }
@@ -269,7 +312,7 @@ impl Reader {
     fn message(
         &mut self,
         frame: &Frame<'_>,
-        deflate: &mut Deflate,
+        deflate: Option<&mut Deflate>,
     ) -> Result<Option<Message>, Violation> {
         let (is_last, number) = (frame.head & IS_LAST != 0, frame.head & 0x0f);
         let is_compressed = frame.head & IS_COMPRESSED != 0;
@@ -301,9 +344,10 @@ impl Reader {
         data.extend_from_slice(frame.data);
         if partial.is_compressed && is_last {
             data.extend_from_slice(&TAIL);
-            *data = match &mut self.context {
-                Some(context) => decompressed(context, data)?,
-                None => {
+            *data = match (&mut self.context, deflate) {
+                (Some(context), _) => decompressed(context, data)?,
+                (None, None) => return invalid("a frame is compressed, which was not agreed"),
+                (None, Some(deflate)) => {
                     deflate.decompress.reset(false);
                     decompressed(&mut deflate.decompress, data)?
                 }
@@ -321,7 +365,7 @@ impl Reader {
 }
 
 /// The code and the reason of a close frame; without a code it has none.
-pub(super) fn closing(data: &[u8]) -> Result<Option<(u16, &str)>, Violation> {
+pub fn closing(data: &[u8]) -> Result<Option<(u16, &str)>, Violation> {
     let Some((code, reason)) = data.split_first_chunk() else {
         return if data.is_empty() { Ok(None) } else { invalid("a close frame has half a code") };
     };

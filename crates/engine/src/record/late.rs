@@ -1,0 +1,43 @@
+//! The metrics of protocols, and the results that become known after their calls have ended.
+
+use hyperscale_metrics::{SeriesIndex, SeriesKey, Tags};
+use hyperscale_net::clock;
+use hyperscale_plan::StepIndex;
+use hyperscale_protocol::contract::Late;
+use hyperscale_protocol::spec::MetricSpec;
+
+use crate::run::Run;
+
+impl Run {
+    /// The series of a metric that a protocol records for a step.
+    pub fn protocol_series(&self, step: StepIndex, metric: &MetricSpec) -> SeriesIndex {
+        let mut tags = Tags::default();
+        if !metric.is_balance {
+            let known = self.plan().steps.get(step.get());
+            tags = known.map(|step| step.tags.clone()).unwrap_or_default();
+            tags.set("workflow", &self.workflow().name);
+            tags.set("step", known.map_or("", |step| &step.name));
+        }
+        let key = SeriesKey { metric: metric.name.to_owned(), tags, unit: metric.unit.clone() };
+        self.recorder.borrow_mut().series(key, metric.kind)
+    }
+
+    pub(crate) fn count_late(&self) {
+        let mut known = std::collections::BTreeMap::new();
+        for Late { step, failure, values } in self.protocols.late().take() {
+            if let Some(failure) = failure {
+                let error = format!("refused after the step had ended: {}", failure.message);
+                self.keep_error(step, failure.outcome, &error, clock::now());
+                self.recorder.borrow_mut().unsent(step, failure.outcome);
+            }
+            for (metric, value) in values {
+                let series = known.entry((step, metric.name)).or_insert_with(|| {
+                    // Scripts have their own metrics.
+                    let is_recorded = self.plan().metrics.iter().any(|it| it.name == metric.name);
+                    is_recorded.then(|| self.protocol_series(step, metric))
+                });
+                series.iter().for_each(|series| self.record_now(*series, value));
+            }
+        }
+    }
+}

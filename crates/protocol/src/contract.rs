@@ -1,0 +1,315 @@
+//! What a session is after a failure, a retry, or a reconnect. The rules hold for every protocol
+//! that declares its state through [`Protocol::transaction`](crate::Protocol::transaction):
+//!
+//! - A call ends as done, refused, or of unknown outcome ([`Effect`]).
+//! - A new connection restores the state of the last one, or the call fails. A transaction cannot
+//!   be restored, so the rest of a lost one is not sent.
+//! - No retry crosses lost state ([`Binding`]).
+//! - An iteration never inherits an open transaction.
+//! - An error that arrives after its call has ended counts for that call's step ([`Late`]).
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use hyperscale_net::Failure;
+use hyperscale_plan::StepIndex;
+
+use crate::spec::MetricSpec;
+use crate::trace::Trace;
+use crate::wire::refused;
+
+/// The metric of protocols that set [`Protocol::UNKNOWN`](crate::Protocol::UNKNOWN).
+pub const CALLS_UNKNOWN: MetricSpec = MetricSpec::counter(
+    "calls_unknown",
+    "Tries that failed or were cut, but [may have taken effect](guides/databases.md#done-refused-or-unknown)",
+);
+
+/// What a try has done to the server's data. A protocol keeps it true at every `await`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    /// The server has confirmed it.
+    Done,
+    /// It was not sent, or the server has declined all of it.
+    Refused,
+    /// It was sent, and any part of it may have taken effect.
+    Unknown,
+}
+
+/// The state of the session that a try has needed, and that is gone now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Binding {
+    /// None, so the call can be repeated.
+    #[default]
+    Free,
+    /// A transaction or a lock. Only a repetition from its beginning makes sense.
+    State,
+    /// A transaction that the call was to commit.
+    Commit,
+}
+
+/// The meaning of a statement or a command for a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mark {
+    /// Begins one, in place of any that is open.
+    Begin,
+    /// Begins one, or continues the open one.
+    Join,
+    /// Like `Join`, but begins none if the server refuses it.
+    Implicit,
+    /// Commits it.
+    Commit,
+    /// Discards it.
+    Rollback,
+}
+
+/// The marks of all statements of a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Marks {
+    /// That of the first statement, if it has one.
+    pub first: Option<Mark>,
+    /// The last one.
+    pub last: Option<Mark>,
+    opens: bool,
+    commits: bool,
+}
+
+impl FromIterator<Option<Mark>> for Marks {
+    fn from_iter<T: IntoIterator<Item = Option<Mark>>>(all: T) -> Self {
+        all.into_iter().enumerate().fold(Self::default(), |marks, (at, mark)| Self {
+            first: if at == 0 { mark } else { marks.first },
+            last: mark.or(marks.last),
+            opens: marks.opens || matches!(mark, Some(Mark::Begin | Mark::Join)),
+            commits: marks.commits || mark == Some(Mark::Commit),
+        })
+    }
+}
+
+/// A transaction as the server has it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    /// There is none, or no connection.
+    None,
+    /// It is open, but a rollback would undo nothing.
+    Empty,
+    /// It is open.
+    Open,
+    /// It is open, but can only be rolled back.
+    Failed,
+}
+
+/// A VU's state at a server that has transactions.
+pub trait Transactional {
+    /// The place for the engine's own state.
+    fn guard(&mut self) -> &mut Guard;
+
+    /// Forgets connections that the server has closed since the last call.
+    fn drop_closed(&mut self);
+
+    /// The transaction after the last call. A call that is dropped must take its connection along.
+    fn status(&self) -> Status;
+
+    /// Ends the transaction without waiting, so that the status is `None`.
+    fn roll_back(&mut self);
+}
+
+/// A transaction as the test has it.
+#[derive(Debug, Default)]
+pub struct Guard {
+    /// The test has begun one, and not ended it. If the server has none, it is lost.
+    pub(crate) is_expected: bool,
+    /// The same before the last call.
+    was_expected: bool,
+    /// The last one was rolled back although its iteration had not failed, so the test may mean to
+    /// commit it later.
+    is_orphaned: bool,
+}
+
+/// Refuses a call whose transaction is lost. Leaves the state that holds if the call is dropped.
+pub(crate) fn admit(
+    state: &mut dyn Transactional,
+    marks: Marks,
+    trace: &Trace,
+) -> Result<(), Failure> {
+    state.drop_closed();
+    let (is_open, guard) = (state.status() != Status::None, state.guard());
+    if !trace.is_retry.get() {
+        guard.was_expected = guard.is_expected;
+    }
+    let is_inside =
+        guard.was_expected && !matches!(marks.first, Some(Mark::Begin | Mark::Rollback));
+    let is_orphan = guard.is_orphaned && marks.commits && !marks.opens;
+    guard.is_orphaned &= matches!(marks.last, None | Some(Mark::Implicit));
+    guard.is_expected =
+        marks.last.map_or(guard.was_expected, |it| !matches!(it, Mark::Commit | Mark::Rollback));
+    trace.binding.set(match (is_inside || is_orphan, marks.commits) {
+        (false, _) => Binding::Free,
+        (true, false) => Binding::State,
+        (true, true) => Binding::Commit,
+    });
+    // MySQL would commit the open one, and PostgreSQL would continue it.
+    let replaces = !is_inside && matches!(marks.first, Some(Mark::Begin | Mark::Join));
+    if is_open && (replaces || is_orphan) {
+        state.roll_back();
+    }
+    if is_orphan {
+        return Err(refused(
+            "not sent: its transaction was rolled back at the end of an earlier iteration",
+        ));
+    }
+    if is_inside && !is_open {
+        return Err(refused("not sent: its transaction was lost in an earlier step"));
+    }
+    Ok(())
+}
+
+/// Takes note of the end of a call. `is_accepted` is `None` if the server has not answered.
+pub(crate) fn settle(
+    state: &mut dyn Transactional,
+    marks: Marks,
+    is_accepted: Option<bool>,
+    trace: &Trace,
+) {
+    let (is_open, guard) = (state.status() != Status::None, state.guard());
+    let has_begun_none =
+        is_accepted.is_some() && marks.last == Some(Mark::Implicit) && !guard.was_expected;
+    if is_accepted == Some(true) || has_begun_none || marks.last.is_none() && is_open {
+        guard.is_expected = is_open;
+    } else if is_open && !guard.is_expected {
+        // It has failed before its own `COMMIT`. Later steps must not join what is left.
+        state.roll_back();
+    }
+    if !marks.commits && matches!(state.status(), Status::Open | Status::Empty) {
+        trace.binding.set(Binding::Free);
+    }
+}
+
+/// Ends the transaction at a point where the test has not. `is_whole` is false after a failure.
+pub(crate) fn abandon(state: &mut dyn Transactional, is_whole: bool) {
+    let status = state.status();
+    if status != Status::None {
+        state.roll_back();
+    }
+    let guard = state.guard();
+    let is_unfinished = std::mem::take(&mut guard.is_expected) && status != Status::Empty;
+    guard.is_orphaned |= is_whole && is_unfinished;
+}
+
+/// What becomes known of a call after its end.
+#[derive(Debug)]
+pub struct Late {
+    /// The step of the call.
+    pub step: StepIndex,
+    /// Counts as a further, failed request of that step.
+    pub failure: Option<Failure>,
+    /// Samples of the protocol's metrics.
+    pub values: Vec<(&'static MetricSpec, f64)>,
+}
+
+/// The [`Late`] results of a core, until the engine counts them.
+#[derive(Debug, Clone, Default)]
+pub struct LateResults(Rc<RefCell<Vec<Late>>>);
+
+impl LateResults {
+    /// Adds one.
+    pub fn push(&self, late: Late) {
+        self.0.borrow_mut().push(late);
+    }
+
+    /// Takes all.
+    #[must_use]
+    pub fn take(&self) -> Vec<Late> {
+        self.0.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Mark::{Begin, Commit, Implicit, Join, Rollback};
+    use super::*;
+
+    struct Server(Guard, Status);
+
+    impl Transactional for Server {
+        fn guard(&mut self) -> &mut Guard {
+            &mut self.0
+        }
+
+        fn drop_closed(&mut self) {}
+
+        fn status(&self) -> Status {
+            self.1
+        }
+
+        fn roll_back(&mut self) {
+            self.1 = Status::None;
+        }
+    }
+
+    impl Server {
+        fn new() -> Self {
+            Self(Guard::default(), Status::None)
+        }
+
+        /// A call that ends as given if it is sent. Returns whether it was, and its binding.
+        fn call(&mut self, marks: &[Mark], end: Option<bool>, after: Status) -> (bool, Binding) {
+            let (marks, trace) = (marks.iter().copied().map(Some).collect(), Trace::default());
+            let is_sent = admit(self, marks, &trace).is_ok();
+            if is_sent {
+                self.1 = after;
+                settle(self, marks, end, &trace);
+            }
+            (is_sent, trace.binding.get())
+        }
+
+        fn begun() -> Self {
+            let mut server = Self::new();
+            assert_eq!(server.call(&[Begin], Some(true), Status::Open), (true, Binding::Free));
+            server
+        }
+    }
+
+    #[test]
+    fn a_statement_can_be_repeated_only_while_its_transaction_can_commit() {
+        for (end, after, binding) in [
+            (Some(false), Status::Open, Binding::Free),
+            (Some(false), Status::Failed, Binding::State),
+            (Some(false), Status::None, Binding::State),
+            (None, Status::None, Binding::State),
+        ] {
+            assert_eq!(Server::begun().call(&[], end, after), (true, binding));
+        }
+        assert_eq!(Server::begun().call(&[Commit], Some(false), Status::None).1, Binding::Commit);
+    }
+
+    #[test]
+    fn the_rest_of_a_lost_transaction_is_not_sent() {
+        for (marks, is_sent) in [(Join, false), (Commit, false), (Begin, true), (Rollback, true)] {
+            let mut server = Server::begun();
+            server.call(&[], None, Status::None);
+            assert!(!server.call(&[], Some(true), Status::None).0);
+            assert_eq!(server.call(&[marks], Some(true), Status::None).0, is_sent);
+            assert_eq!(server.call(&[], Some(true), Status::None).0, marks != Join);
+        }
+    }
+
+    #[test]
+    fn a_whole_transaction_in_one_call_is_rolled_back_at_its_error() {
+        let mut server = Server::new();
+        assert_eq!(server.call(&[Begin, Commit], Some(false), Status::Open), (true, Binding::Free));
+        assert_eq!(server.1, Status::None);
+        assert!(server.call(&[], Some(true), Status::None).0);
+    }
+
+    #[test]
+    fn a_commit_of_what_an_earlier_iteration_has_left_fails_once() {
+        for (status, is_sent) in [(Status::Open, false), (Status::Empty, true)] {
+            let mut server = Server::new();
+            server.call(&[Implicit], Some(true), status);
+            abandon(&mut server, true);
+            assert_eq!(server.1, Status::None);
+            assert!(server.call(&[Implicit], Some(true), Status::Open).0);
+            assert_eq!(server.call(&[Commit], Some(true), Status::None).0, is_sent);
+            assert!(server.call(&[Commit], Some(true), Status::None).0);
+        }
+    }
+}
