@@ -41,8 +41,10 @@ pub enum Binding {
     /// None, so the call can be repeated.
     #[default]
     Free,
-    /// A transaction or a lock. Only a repetition from its beginning makes sense.
+    /// A lock, or the like. Only a repetition from its beginning makes sense.
     State,
+    /// A transaction that the call was to continue. Its effect is undone with that.
+    Transaction,
     /// A transaction that the call was to commit.
     Commit,
 }
@@ -143,7 +145,7 @@ pub(crate) fn admit(
         marks.last.map_or(guard.was_expected, |it| !matches!(it, Mark::Commit | Mark::Rollback));
     trace.binding.set(match (is_inside || is_orphan, marks.commits) {
         (false, _) => Binding::Free,
-        (true, false) => Binding::State,
+        (true, false) => Binding::Transaction,
         (true, true) => Binding::Commit,
     });
     // MySQL would commit the open one, and PostgreSQL would continue it.
@@ -272,9 +274,9 @@ mod tests {
     fn a_statement_can_be_repeated_only_while_its_transaction_can_commit() {
         for (end, after, binding) in [
             (Some(false), Status::Open, Binding::Free),
-            (Some(false), Status::Failed, Binding::State),
-            (Some(false), Status::None, Binding::State),
-            (None, Status::None, Binding::State),
+            (Some(false), Status::Failed, Binding::Transaction),
+            (Some(false), Status::None, Binding::Transaction),
+            (None, Status::None, Binding::Transaction),
         ] {
             assert_eq!(Server::begun().call(&[], end, after), (true, binding));
         }

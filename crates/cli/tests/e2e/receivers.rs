@@ -211,6 +211,25 @@ fn influxdb_has_the_summary_by_tag() {
     });
 }
 
+#[test]
+fn headers_in_the_query_of_an_output_are_sent_and_not_shown() {
+    let (world, receiver) = (World::new(), Receiver::start());
+    let headers = "header.X-Team=a+b%26hunter2&header.X-Scope-OrgID=shop";
+    let outputs = [("otlp", "?temporality=delta&"), ("prometheus", "/push?")]
+        .map(|(kind, rest)| format!("{kind}=http://{}{rest}{headers}", receiver.address));
+
+    let (_, summary, ended) = run(&world, &outputs);
+
+    let mut lines = std::collections::BTreeSet::new();
+    for request in receiver.received() {
+        let sent = ["x-team", "x-scope-orgid"].map(|name| &*request.headers[name]);
+        assert_eq!(sent, ["a+b&hunter2", "shop"]);
+        lines.insert(request.line);
+    }
+    assert_eq!(Vec::from_iter(lines), ["POST /push", "POST /v1/metrics"]);
+    assert!(!format!("{summary}{}{}", ended.stdout, ended.stderr).contains("hunter2"));
+}
+
 /// Neither Debian nor conda-forge has an OpenTelemetry collector, so this adds up as a backend
 /// would.
 #[test]

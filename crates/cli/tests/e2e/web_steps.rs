@@ -202,6 +202,41 @@ workflows:
 }
 
 #[test]
+fn a_refresh_token_that_gets_a_403_is_replaced_by_a_login() {
+    use std::io::{Read as _, Write as _};
+    let world = World::new();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, (sender, seen)) =
+        (listener.local_addr().unwrap(), std::sync::mpsc::sync_channel(99));
+    std::thread::spawn(move || {
+        let mut logins = 0;
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let mut request = [0; 4096];
+            let length = stream.read(&mut request).unwrap();
+            let has = |words: &str| String::from_utf8_lossy(&request[..length]).contains(words);
+            logins += u8::from(has("grant_type=client_credentials"));
+            let token = format!(r#"{{"access_token":"t{logins}","refresh_token":"r"}}"#);
+            let (status, body) = match () {
+                () if has("grant_type=refresh_token") => (403, r#"{"error":"invalid_grant"}"#),
+                () if has("grant_type=") => (200, &*token),
+                () if has("Bearer t1") => (401, ""),
+                () => (200, ""),
+            };
+            if has("Bearer") || has("grant_type=") {
+                sender.send(status).unwrap();
+            }
+            let _gone = write!(stream, "HTTP/1.0 {status} A\r\n\r\n{body}");
+        }
+    });
+    let test = "defaults: { auth: { oauth2: { token_url: /token, client_id: a, client_secret: b } } }\n\
+                workflows: { w: { load: { vus: 1, iterations: 2 }, steps: [ get: / ] } }";
+
+    run(&world, &address.to_string(), test);
+
+    assert_eq!(seen.try_iter().collect::<Vec<_>>(), [200, 401, 403, 200, 200, 200]);
+}
+
+#[test]
 fn the_wait_for_a_shared_token_is_in_the_latency_of_no_other_step() {
     use std::io::{Read as _, Write as _};
     let world = World::new();

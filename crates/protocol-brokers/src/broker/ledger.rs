@@ -66,13 +66,14 @@ impl Source {
     }
 }
 
+type GroupAndStream = (String, u64);
+
 /// Its own locks are taken once for each stream.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     pub(super) run: u64,
     sources: Mutex<HashMap<u64, Arc<Source>>>,
-    /// By group and stream.
-    arrivals: Mutex<HashMap<(String, u64), Weak<Mutex<Arrivals>>>>,
+    arrivals: Mutex<HashMap<GroupAndStream, Weak<Mutex<Arrivals>>>>,
 }
 
 impl Ledger {

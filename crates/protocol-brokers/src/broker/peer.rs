@@ -25,12 +25,14 @@ use crate::broker::stamp::Stamper;
 use crate::broker::step::{Message, Server, Step};
 use crate::broker::tally::Tally;
 
+type SharedTally = Rc<RefCell<Tally>>;
+
 /// What the VUs of a core share.
 pub(crate) struct Core {
     shared: Shared,
     ledger: Arc<Ledger>,
     /// Those of subscriptions whose consumers divide the messages.
-    tallies: RefCell<BTreeMap<String, Rc<RefCell<Tally>>>>,
+    tallies: RefCell<BTreeMap<String, SharedTally>>,
 }
 
 impl Core {
@@ -77,7 +79,7 @@ pub(super) struct Peer<B: Broker> {
     stamper: Stamper,
     unconfirmed: Option<Unconfirmed>,
     /// One per inbox, with the step that has subscribed.
-    subscriptions: Vec<(Rc<RefCell<Tally>>, Rc<Prepared<B>>)>,
+    subscriptions: Vec<(SharedTally, Rc<Prepared<B>>)>,
     /// Whether the connection has all subscriptions of the last one.
     is_restored: bool,
     /// A step has ended without its reply, which the next one must not take for its own.

@@ -36,6 +36,8 @@ pub(crate) struct Kafka {
     consumers: Vec<(Rc<Consumer>, Pump)>,
     /// Chooses the partition of the next batch without a key.
     next_partition: u32,
+    /// That of the current one. A retry keeps it, as in Java's client.
+    in_turn: Option<u32>,
     /// The last batch failed or timed out, so its partition may have a new leader.
     has_failed: bool,
     /// The broker to which that batch went.
@@ -143,11 +145,12 @@ impl Kafka {
             self.cluster.leaders(&message.topic, options.subscription.creates, trace).await?;
         let (count, now) =
             (u32::try_from(leaders.len()).map_err(broken)?, clock::wall_millis().cast_signed());
-        self.next_partition = self.next_partition.wrapping_add((!trace.is_retry.get()).into());
-        // As in Java's client, only messages without a key avoid partitions without a leader.
-        let available = || (0..count).filter(|at| leaders[*at as usize].is_some());
-        let in_turn =
-            available().nth(self.next_partition as usize % available().count()).unwrap_or(0);
+        let in_turn = *self.in_turn.get_or_insert_with(|| {
+            self.next_partition = self.next_partition.wrapping_add(1);
+            // As in Java's client, only messages without a key avoid partitions without a leader.
+            let available = || (0..count).filter(|at| leaders[*at as usize].is_some());
+            available().nth(self.next_partition as usize % available().count()).unwrap_or(0)
+        });
         let mut batches = BTreeMap::<i32, Vec<Record>>::new();
         for Entry { key, value, headers, partition, time_ms } in options.entries.iter().cloned() {
             let partition = partition.unwrap_or_else(|| {
@@ -265,6 +268,7 @@ impl Broker for Kafka {
             mail: Rc::clone(mail),
             consumers: Vec::new(),
             next_partition: fastrand::u32(..),
+            in_turn: None,
             has_failed: false,
             last_leader: None,
         })
@@ -301,6 +305,7 @@ impl Broker for Kafka {
             self.last_leader.take().iter().for_each(|leader| self.cluster.demote(leader));
         }
         self.cluster.notice_closed();
+        self.in_turn.take_if(|_| !trace.is_retry.get());
         self.produce(message, options, stamper, trace).await?;
         self.has_failed = false;
         Ok(None)

@@ -7,13 +7,15 @@ use std::time::Duration;
 use hyperscale_net::{Failure, Stream};
 use hyperscale_protocol::wire::{Wire, refused};
 use hyperscale_protocol::{Shared, Trace};
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::{Sender, channel};
 
 use crate::sql::connection::Connection;
 use crate::sql::query::{Query, Server};
 use crate::sql::rows::Rows;
 
 const CANCEL_MAX: Duration = Duration::from_secs(5);
+/// More than a core has connections.
+const WAITING_MAX: usize = 1 << 20;
 
 /// A connection that has logged in.
 pub(super) struct Open {
@@ -26,12 +28,12 @@ pub(super) struct Open {
 
 /// The queue of a core's task that cancels. A drop cannot start a task: the runtime may be ending.
 #[derive(Clone)]
-pub(crate) struct Canceller(Rc<UnboundedSender<Box<Open>>>);
+pub(crate) struct Canceller(Rc<Sender<Box<Open>>>);
 
 impl Canceller {
     /// The task outlives the attempt, so that it also cancels the queries that a stop has cut.
     pub(super) fn start() -> Self {
-        let (sender, mut queue) = unbounded_channel();
+        let (sender, mut queue) = channel(WAITING_MAX);
         tokio::task::spawn_local(async move {
             while let Some(open) = queue.recv().await {
                 tokio::task::spawn_local(async move {
@@ -54,7 +56,7 @@ pub(super) struct Running<'a>(pub(super) Option<Box<Open>>, pub(super) &'a Cance
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        if self.0.take().is_some_and(|open| self.1.0.send(open).is_err()) {
+        if self.0.take().is_some_and(|open| self.1.0.try_send(open).is_err()) {
             tracing::debug!("cannot cancel a query, because the core is ending");
         }
     }
