@@ -64,6 +64,8 @@ pub(crate) struct Mqtt {
 pub(crate) struct Options {
     qos: u8,
     retains: bool,
+    /// Whether the step subscribes to the topic to which it publishes.
+    is_round_trip: bool,
     unsubscribe: Option<String>,
 }
 
@@ -128,7 +130,9 @@ fn read(version: Version, input: &mut BytesMut, mail: &mut Mail) -> Result<(), F
                     .unwrap_or(0);
                 delivery.assignment =
                     mail.inboxes.get(inbox).filter(|it| unshared(&it.topic) == it.topic).map(|_| 0);
-                mail.deliver(inbox, *delivery)?;
+                if !is_retained || !mail.inboxes.get(inbox).is_some_and(|it| it.skips_retained) {
+                    mail.deliver(inbox, *delivery)?;
+                }
             }
             In::Received(id) => version.write(Out::Release(id), &mut mail.out)?,
             In::Release(id) => version.write(Out::Complete(id), &mut mail.out)?,
@@ -216,9 +220,16 @@ impl Broker for Mqtt {
         }
         let keep_alive = keys.number("keep_alive")?.unwrap_or(KEEP_ALIVE_SECONDS);
         let login = Login { version, client_id: keys.text("client_id"), keep_alive, will };
+        let both = step.subscribe.as_ref().zip(step.publish.as_ref());
+        let is_round_trip = both.is_some_and(|(filter, it)| matches_filter(filter, &it.topic));
         Ok((
             login,
-            Options { qos, retains: keys.is_set("retain"), unsubscribe: keys.text("unsubscribe") },
+            Options {
+                qos,
+                is_round_trip,
+                retains: keys.is_set("retain"),
+                unsubscribe: keys.text("unsubscribe"),
+            },
         ))
     }
 
@@ -288,6 +299,7 @@ impl Broker for Mqtt {
                 other.topic
             )));
         }
+        self.link.mail.borrow_mut().inboxes[inbox].skips_retained = options.is_round_trip;
         let id = self.next_id();
         self.send(Out::Subscribe { id, filter: topic, qos: options.qos }, true).await
     }

@@ -195,6 +195,7 @@ impl Nats {
             reply = self.call_consumers(&format!("DURABLE.CREATE.{consumer}"), body).await?;
         }
         reply.check()?;
+        reply.check_subject(subject)?;
         let deliver_to: Subject =
             format!("_INBOX.{:x}", fastrand::u128(..)).parse().map_err(broken)?;
         let id = (REPLIES + 1 + inbox as u64).into();

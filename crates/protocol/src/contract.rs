@@ -24,6 +24,12 @@ pub const CALLS_UNKNOWN: MetricSpec = MetricSpec::counter(
     "Tries that failed or were cut, but [may have taken effect](guides/databases.md#done-refused-or-unknown)",
 );
 
+/// The metric of protocols with transactions.
+pub const TRANSACTIONS_ABANDONED: MetricSpec = MetricSpec::counter(
+    "transactions_abandoned",
+    "Transactions that were rolled back because the test had [left them open](guides/databases.md#after-a-failure)",
+);
+
 /// What a try has done to the server's data. A protocol keeps it true at every `await`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
@@ -41,10 +47,8 @@ pub enum Binding {
     /// None, so the call can be repeated.
     #[default]
     Free,
-    /// A lock, or the like. Only a repetition from its beginning makes sense.
+    /// A transaction or a lock. Only a repetition from its beginning makes sense.
     State,
-    /// A transaction that the call was to continue. Its effect is undone with that.
-    Transaction,
     /// A transaction that the call was to commit.
     Commit,
 }
@@ -112,6 +116,20 @@ pub trait Transactional {
 
     /// Ends the transaction without waiting, so that the status is `None`.
     fn roll_back(&mut self);
+
+    /// The VU's setup has ended, so all iterations may need what the session holds now.
+    fn end_setup(&mut self) {}
+}
+
+/// A point at which the engine ends a transaction that the test has left open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// Later steps may mean to commit it: those of the next iteration, or of `finally`.
+    Unfinished,
+    /// Its iteration has failed.
+    Failed,
+    /// Its group starts over.
+    Retried,
 }
 
 /// A transaction as the test has it.
@@ -124,6 +142,18 @@ pub struct Guard {
     /// The last one was rolled back although its iteration had not failed, so the test may mean to
     /// commit it later.
     is_orphaned: bool,
+    /// The step that has begun the last one.
+    begun_by: Option<(StepIndex, LateResults)>,
+}
+
+impl Guard {
+    fn count_abandoned(&self, count: f64) {
+        if let Some((step, late)) = &self.begun_by {
+            static METRIC: MetricSpec = TRANSACTIONS_ABANDONED;
+            let values = vec![(&METRIC, count)];
+            late.push(Late { step: *step, failure: None, values });
+        }
+    }
 }
 
 /// Refuses a call whose transaction is lost. Leaves the state that holds if the call is dropped.
@@ -133,7 +163,8 @@ pub(crate) fn admit(
     trace: &Trace,
 ) -> Result<(), Failure> {
     state.drop_closed();
-    let (is_open, guard) = (state.status() != Status::None, state.guard());
+    let (status, guard) = (state.status(), state.guard());
+    let is_open = status != Status::None;
     if !trace.is_retry.get() {
         guard.was_expected = guard.is_expected;
     }
@@ -143,14 +174,20 @@ pub(crate) fn admit(
     guard.is_orphaned &= matches!(marks.last, None | Some(Mark::Implicit));
     guard.is_expected =
         marks.last.map_or(guard.was_expected, |it| !matches!(it, Mark::Commit | Mark::Rollback));
+    trace
+        .is_tentative
+        .set(guard.is_expected && !marks.commits && (is_inside || marks.first.is_some()));
     trace.binding.set(match (is_inside || is_orphan, marks.commits) {
         (false, _) => Binding::Free,
-        (true, false) => Binding::Transaction,
+        (true, false) => Binding::State,
         (true, true) => Binding::Commit,
     });
     // MySQL would commit the open one, and PostgreSQL would continue it.
     let replaces = !is_inside && matches!(marks.first, Some(Mark::Begin | Mark::Join));
     if is_open && (replaces || is_orphan) {
+        if status == Status::Open && !trace.is_retry.get() {
+            guard.count_abandoned(1.0);
+        }
         state.roll_back();
     }
     if is_orphan {
@@ -169,31 +206,46 @@ pub(crate) fn settle(
     state: &mut dyn Transactional,
     marks: Marks,
     is_accepted: Option<bool>,
-    trace: &Trace,
+    (trace, late): (&Trace, &LateResults),
 ) {
     let (is_open, guard) = (state.status() != Status::None, state.guard());
     let has_begun_none =
         is_accepted.is_some() && marks.last == Some(Mark::Implicit) && !guard.was_expected;
-    if is_accepted == Some(true) || has_begun_none || marks.last.is_none() && is_open {
+    if is_open && (!guard.was_expected || marks.first == Some(Mark::Begin))
+        // Thresholds need a sample, even if none is ever abandoned.
+        && guard.begun_by.replace((trace.step(), late.clone())).is_none()
+    {
+        guard.count_abandoned(0.0);
+    }
+    if is_accepted == Some(true) || has_begun_none {
         guard.is_expected = is_open;
     } else if is_open && !guard.is_expected {
-        // It has failed before its own `COMMIT`. Later steps must not join what is left.
+        // It, or its procedure, has failed before its own `COMMIT`. Later steps must not join that.
         state.roll_back();
     }
     if !marks.commits && matches!(state.status(), Status::Open | Status::Empty) {
-        trace.binding.set(Binding::Free);
+        // The transaction would have a part of it twice.
+        let is_partial = trace.effect.get() == Some(Effect::Unknown);
+        trace.binding.set(if is_partial { Binding::State } else { Binding::Free });
     }
 }
 
-/// Ends the transaction at a point where the test has not. `is_whole` is false after a failure.
-pub(crate) fn abandon(state: &mut dyn Transactional, is_whole: bool) {
+/// Ends the transaction at a point where the test has not.
+pub(crate) fn abandon(state: &mut dyn Transactional, ending: Ending) {
     let status = state.status();
     if status != Status::None {
         state.roll_back();
     }
     let guard = state.guard();
+    if status == Status::Open && ending != Ending::Retried {
+        guard.count_abandoned(1.0);
+    }
     let is_unfinished = std::mem::take(&mut guard.is_expected) && status != Status::Empty;
-    guard.is_orphaned |= is_whole && is_unfinished;
+    match ending {
+        Ending::Unfinished => guard.is_orphaned |= is_unfinished,
+        Ending::Failed => guard.is_orphaned = false,
+        Ending::Retried => {}
+    }
 }
 
 /// What becomes known of a call after its end.
@@ -258,7 +310,7 @@ mod tests {
             let is_sent = admit(self, marks, &trace).is_ok();
             if is_sent {
                 self.1 = after;
-                settle(self, marks, end, &trace);
+                settle(self, marks, end, (&trace, &LateResults::default()));
             }
             (is_sent, trace.binding.get())
         }
@@ -274,9 +326,9 @@ mod tests {
     fn a_statement_can_be_repeated_only_while_its_transaction_can_commit() {
         for (end, after, binding) in [
             (Some(false), Status::Open, Binding::Free),
-            (Some(false), Status::Failed, Binding::Transaction),
-            (Some(false), Status::None, Binding::Transaction),
-            (None, Status::None, Binding::Transaction),
+            (Some(false), Status::Failed, Binding::State),
+            (Some(false), Status::None, Binding::State),
+            (None, Status::None, Binding::State),
         ] {
             assert_eq!(Server::begun().call(&[], end, after), (true, binding));
         }
@@ -307,7 +359,7 @@ mod tests {
         for (status, is_sent) in [(Status::Open, false), (Status::Empty, true)] {
             let mut server = Server::new();
             server.call(&[Implicit], Some(true), status);
-            abandon(&mut server, true);
+            abandon(&mut server, Ending::Unfinished);
             assert_eq!(server.1, Status::None);
             assert!(server.call(&[Implicit], Some(true), Status::Open).0);
             assert_eq!(server.call(&[Commit], Some(true), Status::None).0, is_sent);

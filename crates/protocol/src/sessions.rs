@@ -12,7 +12,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 
 use crate::answer::Answer;
-use crate::contract::{self, Effect, Transactional};
+use crate::contract::{self, Effect, Ending, Transactional};
 use crate::protocol::{Protocol, Shared, VuContext};
 
 /// A future that does not make the task of a VU larger.
@@ -41,7 +41,8 @@ impl<P: Protocol> AnySession for Session<P> {
     }
 
     fn end_iteration(&mut self, is_whole: bool) {
-        P::transactions(&mut self.0, &mut |state| contract::abandon(state, is_whole));
+        let ending = if is_whole { Ending::Unfinished } else { Ending::Failed };
+        P::transactions(&mut self.0, &mut |state| contract::abandon(state, ending));
         P::end_iteration(&mut self.0, is_whole);
     }
 
@@ -116,7 +117,7 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
             let result = P::call(session, &self.0, vu, counted.0).await;
             if let Some((state, marks)) = P::transaction(session, &self.0) {
                 let is_accepted = result.as_ref().ok().map(|outcome| *outcome == Outcome::Ok);
-                contract::settle(state, marks, is_accepted, trace);
+                contract::settle(state, marks, is_accepted, (trace, &cores.shared.late));
             }
             result
         })
@@ -172,6 +173,12 @@ impl OpenSessions {
         })
     }
 
+    /// Ends the transactions of a VU's setup. See also [`Transactional::end_setup`].
+    pub fn end_setup(&mut self, is_whole: bool) {
+        self.abandon_transactions(if is_whole { Ending::Unfinished } else { Ending::Failed });
+        self.transactions(&mut |state| state.end_setup());
+    }
+
     /// See [`Protocol::end_iteration`].
     #[inline]
     pub fn end_iteration(&mut self, is_whole: bool) {
@@ -186,9 +193,9 @@ impl OpenSessions {
         has_one
     }
 
-    /// Rolls back all transactions. `is_whole` is false if a failure is the reason.
-    pub fn abandon_transactions(&mut self, is_whole: bool) {
-        self.transactions(&mut |state| contract::abandon(state, is_whole));
+    /// Rolls back all transactions.
+    pub fn abandon_transactions(&mut self, ending: Ending) {
+        self.transactions(&mut |state| contract::abandon(state, ending));
     }
 
     fn transactions(&mut self, visit: &mut dyn FnMut(&mut dyn Transactional)) {

@@ -40,6 +40,8 @@ pub struct Trace {
     pub effect: Cell<Option<Effect>>,
     /// What keeps the call from being repeated, should the current try end now.
     pub binding: Cell<Binding>,
+    /// Whether the try can take effect only with a later commit.
+    pub is_tentative: Cell<bool>,
     /// Whether the current try repeats the session's last call.
     pub is_retry: Cell<bool>,
     step: u16,

@@ -11,7 +11,9 @@ use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin};
-use hyperscale_protocol::contract::{CALLS_UNKNOWN, Effect, Marks, Transactional};
+use hyperscale_protocol::contract::{
+    CALLS_UNKNOWN, Effect, Marks, TRANSACTIONS_ABANDONED, Transactional,
+};
 use hyperscale_protocol::spec::Kind::{Bool, Count, List, Template};
 use hyperscale_protocol::spec::{MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::wire::broken;
@@ -145,6 +147,7 @@ impl Protocol for Redis {
         metrics: &[
             CALLS_UNKNOWN,
             MetricSpec::counter("redis_commands", "Commands that got a reply, also in pipelines"),
+            TRANSACTIONS_ABANDONED,
         ],
         schemes: &["redis", "rediss"],
         ..Spec::USUAL

@@ -163,6 +163,7 @@ impl StepVu {
                 self.stop_timer(*duration);
                 flow
             }
+            OpKind::Retried(_, ops) if self.is_in_retried_transaction() => self.steps(ops).await,
             OpKind::Retried(retry, ops) => {
                 let (locals, random) = (self.locals.clone(), self.random.clone());
                 let outer = self.enter_retried_group(retry);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::{Check, RequestEntry, StepIndex};
-use hyperscale_protocol::contract::{Binding, Effect};
+use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Notes, Trace};
 use hyperscale_protocol_http::Ready;
 
@@ -359,7 +359,7 @@ fn end_try(
 fn with_doubt(trace: &Trace, outcome: Outcome, message: &mut String) -> Outcome {
     match trace.effect.get() {
         Some(Effect::Unknown) => {
-            if trace.binding.get() != Binding::Transaction {
+            if !trace.is_tentative.get() {
                 trace.rare().doubt.set(Some(outcome));
             }
             if outcome == Outcome::Rejected {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
+use hyperscale_protocol::contract::Ending;
 use hyperscale_protocol_http::Sessions;
 use tokio::task::JoinSet;
 
@@ -108,6 +109,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
             } else if run.lifecycle.has_clean_up {
                 // It was cut or failed; the executor limits how long this may take.
                 vu.iteration.intended = None;
+                vu.net.sessions.others.abandon_transactions(Ending::Unfinished);
                 vu.clean_up().await;
             }
             vu.end_iteration(ended == Some(Flow::Next));
@@ -179,7 +181,7 @@ async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), Option<LoadC
         let ended = control.until_cut(pin!(vu.start())).await;
         tries += 1;
         vu.cut_timers();
-        vu.net.sessions.others.abandon_transactions(ended == Some(Flow::Next));
+        vu.net.sessions.others.end_setup(ended == Some(Flow::Next));
         let is_unfinished = ended != Some(Flow::Next) && !vu.has_stopped;
         if tries == 1
             && is_unfinished

@@ -6,7 +6,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Retry, StepIndex};
-use hyperscale_protocol::contract::{Binding, Effect};
+use hyperscale_protocol::contract::{Binding, Effect, Ending};
 use hyperscale_protocol::{KeptResponse, Trace};
 use hyperscale_protocol_http::retry_after;
 
@@ -108,6 +108,12 @@ impl GroupRetry {
 }
 
 impl Vu {
+    /// Whether a transaction of a retried group is open. Only that group can then be repeated.
+    #[must_use]
+    pub fn is_in_retried_transaction(&mut self) -> bool {
+        self.group.is_some() && self.net.sessions.others.has_transaction()
+    }
+
     /// Begins steps that are retried together. Returns the state of the group around them.
     pub fn enter_retried_group(&mut self, retry: &Retry) -> Option<Box<GroupRetry>> {
         let is_in_transaction = self.net.sessions.others.has_transaction();
@@ -139,7 +145,7 @@ impl Vu {
         let Some(group) = &mut self.group else { return false };
         let Some(delay) = group.due.take() else { return false };
         group.tries += 1;
-        self.net.sessions.others.abandon_transactions(false);
+        self.net.sessions.others.abandon_transactions(Ending::Retried);
         clock::sleep_until(clock::now() + delay).await;
         true
     }

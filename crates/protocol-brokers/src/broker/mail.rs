@@ -78,6 +78,8 @@ pub(crate) struct Inbox {
     pub(crate) is_shared: bool,
     /// Whether its messages end with their connection, because the broker sends them again.
     pub(super) is_redelivered: bool,
+    /// Whether its step waits for a message of its own, and not for one that MQTT has retained.
+    pub(crate) skips_retained: bool,
     /// A random number that outlasts connections.
     pub(crate) token: u64,
     waiting: VecDeque<Delivery>,

@@ -22,6 +22,7 @@ pub(super) struct Reply {
     pub(super) error: Option<Error>,
     stream: String,
     duplicate: bool,
+    config: Value,
 }
 
 #[derive(Deserialize)]
@@ -45,6 +46,16 @@ impl Reply {
             Some(Error { description, .. }) if self.r#type.starts_with("io.nats.jetstream") => {
                 Err(refused(description))
             }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a consumer that would deliver another subject, as the client for Go does.
+    pub(super) fn check_subject(&self, subject: &str) -> Result<(), Failure> {
+        match self.config["filter_subject"].as_str() {
+            Some(own) if own != subject && !own.is_empty() => Err(refused(format!(
+                "the consumer of this `group` is for `{own}`, not for `{subject}`"
+            ))),
             _ => Ok(()),
         }
     }

@@ -35,11 +35,17 @@ pub(super) struct Database {
     settings: Settings,
     /// Settings of the open transaction, which PostgreSQL would roll back with it.
     tentative: Vec<Query>,
+    /// Its savepoints, each with the number of settings before it.
+    savepoints: Vec<(String, usize)>,
     /// Whether any statement begins a transaction, as in MySQL without `autocommit`.
     is_manual: bool,
     /// What the connection holds, and what was lost with an earlier one.
     held: Option<Held>,
     lost: Option<Held>,
+    /// What the VU's setup has taken. No iteration can be expected to take it again.
+    of_setup: Option<Held>,
+    /// Present once a query has generated an ID: whether that was on an earlier connection.
+    is_last_id_lost: Option<bool>,
 }
 
 /// The dialer of the test, with the certificates that a URL asks for.
@@ -134,6 +140,9 @@ impl Database {
             is_manual: false,
             held: None,
             lost: None,
+            of_setup: None,
+            is_last_id_lost: None,
+            savepoints: Vec::new(),
         }
     }
 
@@ -154,6 +163,7 @@ impl Database {
     ) -> Result<Box<Open>, Failure> {
         let start = clock::now();
         self.lost = self.held.take().or(self.lost);
+        self.is_last_id_lost = self.is_last_id_lost.map(|_| true);
         self.tentative.clear();
         let mut open = Box::new(open(shared, &self.server, vu, trace).await?);
         for setting in self.settings.renew().map_err(refused)? {
@@ -195,6 +205,9 @@ impl Database {
 
     /// Refuses a query that may need what was lost with a connection.
     fn admit(&mut self, query: &Query, statements: &Statements) -> Result<(), String> {
+        if statements.reads_last_id && self.is_last_id_lost == Some(true) {
+            return Err("not sent: `LAST_INSERT_ID()` was lost with its connection".to_owned());
+        }
         self.lost.take_if(|lost| statements.takes == Some(*lost));
         let Some(lost) = self.lost else {
             return self.settings.admit(&query.text, statements.is_setting);
@@ -250,16 +263,49 @@ impl Database {
         }
         trace.effect.set(Some(match &error {
             None => Effect::Done,
-            Some(error) if error.is_partial => Effect::Unknown,
+            Some(error) if error.is_partial || self.keeps_part(statements, before, rows) => {
+                Effect::Unknown
+            }
             Some(_) => Effect::Refused,
         }));
+        if rows.last_id.is_some() {
+            self.is_last_id_lost = Some(false);
+        }
         self.note_state(query, statements, error.is_none());
         Ok(error)
     }
 
+    /// Whether a query that has failed may have left a part of its work, or have committed earlier work.
+    fn keeps_part(&self, statements: &Statements, before: Status, rows: &Rows<'_>) -> bool {
+        match self.status() {
+            Status::Failed => false,
+            // MySQL has undone only the statement that has failed.
+            Status::Open | Status::Empty => {
+                statements.calls_routine || rows.count > 0 && statements.marks.last.is_none()
+            }
+            Status::None => {
+                statements.calls_routine || statements.defines && before == Status::Open
+            }
+        }
+    }
+
     /// Notes what a query has done to the session.
     fn note_state(&mut self, query: &Query, statements: &Statements, is_done: bool) {
+        if self.status() == Status::None {
+            self.savepoints.clear();
+        }
         if is_done {
+            match &statements.savepoint {
+                _ if !self.server.is_postgres() => {
+                    self.settings.note_assignments(&query.text, statements.is_setting)
+                }
+                Some((name, false)) => self.savepoints.push((name.clone(), self.tentative.len())),
+                Some((name, true)) => {
+                    let known = self.savepoints.iter().rfind(|it| it.0 == *name);
+                    known.iter().for_each(|it| self.tentative.truncate(it.1));
+                }
+                None => {}
+            }
             self.held =
                 statements.takes.or(self.held.filter(|held| Some(*held) != statements.releases));
             match statements.is_setting {
@@ -281,11 +327,9 @@ impl Database {
     }
 
     /// The failure of an iteration is not held against the next.
-    pub(super) const fn end_iteration(&mut self) {
-        self.lost = None;
-        if self.open.is_none() {
-            self.held = None;
-        }
+    pub(super) fn end_iteration(&mut self) {
+        self.lost.take_if(|lost| Some(*lost) != self.of_setup);
+        self.held.take_if(|held| self.open.is_none() && Some(*held) != self.of_setup);
     }
 
     pub(super) async fn close(&mut self) {
@@ -318,5 +362,9 @@ impl Transactional for Database {
         // Without its connection, the server rolls a transaction back too.
         self.open.take_if(|open| !open.connection.start_rollback());
         self.is_rolling_back = true;
+    }
+
+    fn end_setup(&mut self) {
+        self.of_setup = self.held;
     }
 }

@@ -24,6 +24,7 @@ use mysql_common::value::{ServerSide, Value};
 
 use crate::sql::query::{PREPARED_MAX, Param, Prepare, Query, Server, SqlError};
 use crate::sql::rows::{Rows, Shape};
+use crate::sql::statements::Statements;
 
 const ALWAYS: Can = Can::CLIENT_PROTOCOL_41
     .union(Can::CLIENT_SECURE_CONNECTION)
@@ -328,8 +329,10 @@ impl Connection {
             return Err(Failure::new(Outcome::Reset, &error.message));
         }
         // An error does not say whether the server has rolled the transaction back, as after a
-        // deadlock.
-        if error.is_some() && self.is_in_transaction {
+        // deadlock, or whether a procedure has begun one.
+        if error.is_some()
+            && (self.is_in_transaction || Statements::of(&query.text, false).calls_routine)
+        {
             self.command(Command::COM_PING, "", trace).await?;
             self.results(false, &mut Rows::new(None), trace).await?;
         }

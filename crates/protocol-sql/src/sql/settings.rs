@@ -90,6 +90,19 @@ impl Settings {
         self.limit();
     }
 
+    /// Records the variables to which a query of MySQL has assigned, as with `SELECT … INTO`.
+    pub(super) fn note_assignments(&mut self, query: &str, is_set: bool) {
+        if !is_set && query.contains('@') {
+            let bare = bare(query);
+            let assigned = variables(&bare, false).into_iter().filter(|it| it.1);
+            // A plain `SET` among several statements is repeated instead.
+            let is_own = |name: &str| !bare.contains(&format!("set @{name}"));
+            self.computed
+                .extend(assigned.filter(|it| is_own(it.0)).map(|it| (it.0.to_owned(), false)));
+            self.limit();
+        }
+    }
+
     fn repeat(&mut self, name: &str, query: &Query) {
         self.repeated.retain(|(known, _)| known != name);
         self.repeated.push((name.to_owned(), query.clone()));

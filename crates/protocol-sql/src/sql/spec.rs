@@ -1,6 +1,6 @@
 //! The keys and metrics of `sql` steps.
 
-use hyperscale_protocol::contract::CALLS_UNKNOWN;
+use hyperscale_protocol::contract::{CALLS_UNKNOWN, TRANSACTIONS_ABANDONED};
 use hyperscale_protocol::spec::Kind::{Bool, Json, Template, Text};
 use hyperscale_protocol::spec::{MetricSpec, Section, Spec, key, sub};
 
@@ -43,6 +43,7 @@ pub(crate) const SPEC: Spec = Spec {
     metrics: &[
         MetricSpec::counter("sql_rows", "Rows that queries returned or changed"),
         CALLS_UNKNOWN,
+        TRANSACTIONS_ABANDONED,
     ],
     schemes: &["postgres", "postgresql", "mysql", "mariadb"],
     verbatim: &["params"],

@@ -39,6 +39,14 @@ pub(super) struct Statements {
     pub(super) is_setting: bool,
     pub(super) takes: Option<Held>,
     pub(super) releases: Option<Held>,
+    /// Whether it runs a routine, which can commit, and can fail after a part of its work.
+    pub(super) calls_routine: bool,
+    /// Whether MySQL commits an open transaction before it, even if it then fails.
+    pub(super) defines: bool,
+    /// Whether it reads an ID that an earlier query of the connection has generated.
+    pub(super) reads_last_id: bool,
+    /// The last one that it sets, or rolls back to if the flag is set.
+    pub(super) savepoint: Option<(String, bool)>,
 }
 
 /// The length of the comment, literal, or quoted name with which a text begins.
@@ -143,9 +151,24 @@ impl Statements {
                 _ if words[0] == "unlock" || calls(UNLOCKS) => (None, Some(Held::Lock)),
                 _ => (calls(LOCKS).then_some(Held::Lock), None),
             };
+            match words[..] {
+                ["call", ..] | ["begin", "not", "atomic", ..] => found.calls_routine = true,
+                ["do", ..] if is_postgres => found.calls_routine = true,
+                ["create" | "drop", "temporary", ..] => {}
+                ["create" | "alter" | "drop" | "rename" | "truncate" | "grant" | "lock", ..] => {
+                    found.defines |= !is_postgres;
+                }
+                ["savepoint", name] => found.savepoint = Some((name.to_owned(), false)),
+                ["rollback", "to", .., name] | ["rollback", _, "to", .., name] => {
+                    found.savepoint = Some((name.to_owned(), true));
+                }
+                _ => {}
+            }
             found.takes = takes.or(found.takes.filter(|held| Some(*held) != releases));
             found.releases = releases.or(found.releases);
         }
+        found.reads_last_id =
+            all.first().is_some_and(|(_, words)| words.iter().any(|it| it == "last_insert_id"));
         found.is_setting = all.len() == 1 && found.settings.len() == 1;
         Self { marks: all_marks.into_iter().collect(), ..found }
     }

@@ -20,6 +20,22 @@ use crate::redis::slots::{Redirect, Slots};
 /// After this number of redirections, the last one is the reply.
 const REDIRECTS_MAX: usize = 8;
 const REFRESH_MAX: Duration = Duration::from_secs(1);
+/// How the errors begin that Redis returns instead of running a script. A script can return any other.
+const BEFORE_A_SCRIPT: [&str; 13] = [
+    "ASK ",
+    "BUSY ",
+    "CLUSTERDOWN ",
+    "CROSSSLOT ",
+    "ERR Function not found",
+    "ERR wrong number",
+    "LOADING ",
+    "MASTERDOWN ",
+    "MOVED ",
+    "NOAUTH ",
+    "NOPERM ",
+    "NOSCRIPT ",
+    "TRYAGAIN ",
+];
 
 /// A server, and the commands that initialize a connection to it.
 #[derive(Debug, Clone, PartialEq)]
@@ -250,7 +266,10 @@ impl Client {
                 slot.and_then(|slot| slots.borrow().owner(slot).map(|origin| self.node(origin)));
             let connection = open.and_then(|at| self.nodes[at].connection.as_ref());
             let is_just_begun = connection.is_some_and(|connection| connection.is_just_begun());
-            let usual = if first.kind == Kind::Multi { self.last } else { 0 };
+            let usual = match first.kind {
+                Kind::Multi | Kind::Wait => units.last().map_or(self.last, |it: &Unit| it.node),
+                _ => 0,
+            };
             let (node, can_move) =
                 (open.or(owner).unwrap_or(usual), open.is_none() || is_just_begun);
             let mut unit =
@@ -370,10 +389,11 @@ pub(super) fn has_effect(command: &Command, reply: &Reply) -> bool {
     match command.kind {
         Kind::Multi | Kind::Watch | Kind::Discard | Kind::Unwatch => false,
         Kind::Exec => !reply.is_refusal() && !reply.is_null(),
-        _ if reply.is_refusal() => reply
-            .error
-            .as_ref()
-            .is_some_and(|error| error.contains("user_script") || error.contains("user_function")),
+        Kind::Script if let Some(error) = &reply.error => {
+            ["user_script", "user_function"].iter().any(|place| error.contains(place))
+                || !BEFORE_A_SCRIPT.iter().any(|start| error.starts_with(start))
+        }
+        _ if reply.is_refusal() => false,
         _ => !reply.is_queued,
     }
 }

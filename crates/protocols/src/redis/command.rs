@@ -9,7 +9,7 @@ pub(super) const CONFIRMED: [&str; 6] =
 pub(super) const SLOTS: usize = 16_384;
 
 /// Their first argument is not a key. For one that is missing here, a node redirects or answers.
-const WITHOUT_KEY: [&str; 27] = [
+const WITHOUT_KEY: [&str; 28] = [
     "acl",
     "auth",
     "client",
@@ -37,6 +37,7 @@ const WITHOUT_KEY: [&str; 27] = [
     "subscribe",
     "unsubscribe",
     "wait",
+    "waitaof",
 ];
 
 #[derive(Debug, Clone, PartialEq)]
@@ -47,6 +48,10 @@ pub(super) enum Kind {
     Discard,
     Unwatch,
     Reset,
+    /// It can fail after a part of its work.
+    Script,
+    /// It concerns the earlier writes of its connection.
+    Wait,
     /// It changes the setting of this name, which a new connection must have too.
     Setting(String),
     /// The word with which its confirmations begin, and the number of channels that get one.
@@ -105,6 +110,8 @@ impl Command {
             "discard" => Kind::Discard,
             "unwatch" => Kind::Unwatch,
             "reset" => Kind::Reset,
+            "eval" | "evalsha" | "fcall" => Kind::Script,
+            "wait" | "waitaof" => Kind::Wait,
             "auth" | "select" | "hello" if words.len() > 1 => Kind::Setting(name.clone()),
             "readonly" | "readwrite" => Kind::Setting("readonly".to_owned()),
             "client" => match &*word(1) {
@@ -126,7 +133,9 @@ impl Command {
             Kind::Multi | Kind::Watch => Some(Mark::Join),
             Kind::Exec => Some(Mark::Commit),
             Kind::Discard | Kind::Unwatch | Kind::Reset => Some(Mark::Rollback),
-            Kind::Setting(_) | Kind::Confirmed(..) | Kind::Other => None,
+            Kind::Setting(_) | Kind::Confirmed(..) | Kind::Script | Kind::Wait | Kind::Other => {
+                None
+            }
         }
     }
 }

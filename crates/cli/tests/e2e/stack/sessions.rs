@@ -22,7 +22,7 @@ fn agrees_with(server: &str, examples: u64) {
 #[needs("openssl", "postgresql:initdb", "psql", "python3", "system:linux")]
 #[test]
 fn reports_agree_with_postgresql() {
-    agrees_with("postgresql", 7);
+    agrees_with("postgresql", 11);
 }
 
 #[needs("openssl", "pgbouncer", "postgresql:initdb", "psql", "python3", "system:linux")]
@@ -34,31 +34,31 @@ fn reports_agree_with_postgresql_behind_pgbouncer() {
 #[needs("mariadb", "mariadb-install-db", "mariadbd", "openssl", "python3", "system:linux")]
 #[test]
 fn reports_agree_with_mariadb() {
-    agrees_with("mariadb", 5);
+    agrees_with("mariadb", 9);
 }
 
 #[needs("mariadb", "mysqld", "openssl", "python3", "system:linux")]
 #[test]
 fn reports_agree_with_mysql() {
-    agrees_with("mysql", 5);
+    agrees_with("mysql", 9);
 }
 
 #[needs("python:redis", "redis-server", "system:linux")]
 #[test]
 fn reports_agree_with_redis() {
-    agrees_with("redis", 5);
+    agrees_with("redis", 6);
 }
 
 #[needs("python:redis", "redis-cli", "redis-server", "system:linux")]
 #[test]
 fn reports_agree_with_redis_cluster() {
-    agrees_with("cluster", 4);
+    agrees_with("cluster", 6);
 }
 
 #[needs("mosquitto", "python3", "system:linux")]
 #[test]
 fn reports_agree_with_mosquitto() {
-    agrees_with("mosquitto", 2);
+    agrees_with("mosquitto", 3);
 }
 
 #[needs("nats-server", "python3", "system:linux")]

@@ -48,6 +48,8 @@ class Case:
 
     chunks_per_message = 5
     can_refuse = True
+    # A consumer must live to pass its last message on.
+    can_be_cut = False
 
     def __init__(self, server, seed, random):
         self.server, self.topic, self.random = server, f"c{seed}", random
@@ -123,7 +125,8 @@ class Case:
         return found + self.left_over(sent, got)
 
     def gaps(self, sent, got):
-        """Confirmed messages that are missing between the first and the highest of their stream."""
+        """Messages to this topic that are missing between the first and the highest of their stream."""
+        sent = sent - self.refused
         streams = ([it for it in got if it in stream] for stream in self.streams)
         return sum(len(sent & set(range(own[0], max(own))) - set(own)) for own in streams if own)
 

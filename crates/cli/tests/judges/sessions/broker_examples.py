@@ -106,6 +106,7 @@ def a_durable_consumer_has_acknowledged_what_steps_have_received(server):
         lambda: sum(server.ask("CONSUMER.INFO.J.pickers")[it] for it in ("num_pending", "num_ack_pending")) == 10,
         10,
     )
+    run_steps(server.directory, [(nats(subscribe="other", stream="J", group="pickers"), "rejected")])
     assert server.ask("CONSUMER.NAMES.J")["consumers"] == ["pickers"]
 
 
@@ -214,3 +215,14 @@ def a_consumer_gives_up_a_silent_broker_after_30_seconds(server):
     rows = [(stepper(server, "kafka")(publish="quiet", send="a"), "ok"), (take, "timeout"), (take, "ok")]
     report = run_steps(server.directory, rows)
     assert 30 <= report["s1"].metric("latency", "max") < 60, report.output
+
+
+@on("mosquitto")
+def a_round_trip_does_not_end_with_a_retained_message(server):
+    mqtt, own = stepper(server, "mqtt"), "${string(vu.iteration)}"
+    trip = mqtt(
+        {"check": "body == string(vu.iteration)"}, publish="r", subscribe="r", send=own, retain=True, close=True
+    )
+    report = run(server.directory, {"workflows": {"w": workflow([trip], 1, 3)}})
+    assert report.outcomes == {"ok": 3}, report.output
+    run_steps(server.directory, [(mqtt({"check": 'body == "2"'}, subscribe="r"), "ok")])

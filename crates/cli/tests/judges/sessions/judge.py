@@ -52,6 +52,9 @@ class Trial:
         self.test = self.case.test(self.proxy.address, outage)
         # On a busy machine, a short timeout is a fault of its own.
         self.test["defaults"] = {"timeout": "60s" if self.is_calm else f"{TIMEOUT}s"}
+        if not self.is_calm and not outage and kind.can_be_cut and draw.random() < 0.3:
+            for own in self.test["workflows"].values():
+                own["load"]["max_duration"], own["graceful_stop"] = f"{draw.randint(50, 900)}ms", "1ms"
         faults = [Fault.drawn(draw, self.case.chunks) for _ in range(0 if self.is_calm else draw.randint(1, 8))]
         self.proxy.faults = {it.chunk: it for it in faults}
         self.wait = running.start(server.directory, self.test, "--cores", str(draw.randint(1, 2)))

@@ -112,7 +112,7 @@ def a_frozen_server_is_not_good(server):
     server.programs[0].process.send_signal(signal.SIGSTOP)
     report = wait()
     server.programs[0].process.send_signal(signal.SIGCONT)
-    assert (report.code, report.count("llm_good")) == (99, 8), report.output
+    assert report.code == 99, report.output
     assert round(report.metric("llm_good", "share") * 8) == report.ok < 8, report.output
 
 

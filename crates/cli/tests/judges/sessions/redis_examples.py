@@ -80,3 +80,19 @@ def each_node_gets_its_keys_without_further_redirections(server):
     )
     stored = [len(server.client(port).keys("many*")) for port in server.ports]
     assert report.ok == sum(stored) == 60 and min(stored) > 0 and redirections() - before == 1, report.output
+
+
+@on("redis", "cluster")
+def a_script_that_returns_an_error_may_have_written(server):
+    script = "redis.call('RPUSH', KEYS[1], 1) return redis.error_reply('sold out')"
+    rows = [(redis(server, *it, "1", "sales"), "rejected") for it in (["EVAL", script], ["EVALSHA", "0" * 40])]
+    assert run_steps(server.directory, rows).count("calls_unknown") == len(server.items("sales")) == 1
+
+
+@on("cluster")
+def wait_goes_to_the_node_of_the_last_write(server):
+    key = next(it for it in "abcdefghijklmn" if server.owner(it)[1] != server.port)
+    run_steps(server.directory, [(redis(server, *it), "ok") for it in (["SET", key, "1"], ["WAIT", "0", "1"])])
+    assert [it for it in server.ports if "cmdstat_wait" in server.client(it).info("commandstats")] == [
+        server.owner(key)[1]
+    ]

@@ -67,7 +67,12 @@ class Server:
         self.directory, self.ports, self.programs = directory, [free_port()], []
         self.port, self.address = self.ports[0], f"127.0.0.1:{self.ports[0]}"
         self.launch()
-        until(f"{type(self).__name__} is ready", self.is_ready)
+        self.await_start()
+
+    def await_start(self):
+        process, log = self.programs[0].process, self.programs[0].directory / "log"
+        until(f"{type(self).__name__} is ready", lambda: process.poll() is not None or self.is_ready(), 300)
+        assert process.poll() is None, log.read_text(errors="replace")[-3000:]
 
     def is_ready(self):
         socket.create_connection(("127.0.0.1", self.port)).close()
@@ -76,7 +81,7 @@ class Server:
     def restart(self):
         self.programs[0].stop(self.crash)
         self.programs[0].start()
-        until(f"{type(self).__name__} is back", self.is_ready)
+        self.await_start()
 
     def disturb(self, random):
         """Does what a healthy server may do at any time, which must fail no call."""
@@ -347,6 +352,9 @@ class Kafka(Server):
         self.ports, self.topics = [int(it.split(":")[1]) for it in addresses], []
         self.port, self.address = self.ports[0], addresses[0]
         self.mock("group_initial_rebalance_delay_ms", 0)
+
+    def await_start(self):
+        pass
 
     @staticmethod
     def spell(port):

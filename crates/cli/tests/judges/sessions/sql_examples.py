@@ -164,3 +164,89 @@ def urls_take_the_parameters_of_mysql(server):
     run_steps(
         server.directory, [(sql(server, query, url=f"{server.url()}?{it}", check=check), end) for it, end in rows]
     )
+
+
+@on("postgresql", *MYSQL)
+def a_procedure_that_fails_halfway_is_unknown(server):
+    server.ask("CREATE TABLE halves (v int)")
+    body = "BEGIN INSERT INTO halves VALUES (1); COMMIT; INSERT INTO absent VALUES (1); END"
+    definition = f"LANGUAGE plpgsql AS $$ {body} $$" if server.scheme == "postgres" else body
+    rows = [(sql(server, f"CREATE PROCEDURE half() {definition}"), "ok")]
+    rows += [(sql(server, "CALL half()", retry={"times": 1}), "rejected")]
+    assert run_steps(server.directory, rows).count("calls_unknown") == count(server, "halves") == 2
+
+
+@on(*MYSQL)
+def what_has_failed_halfway_in_a_transaction_is_not_repeated_or_joined(server):
+    server.ask("CREATE TABLE parts (v int)")
+    insert, bad = "INSERT INTO parts VALUES", "INSERT INTO absent VALUES (1)"
+    rows = [
+        ("BEGIN", "ok"),
+        (f"{insert} (1); {bad}", "rejected"),
+        ("COMMIT", "ok"),
+        (f"CREATE PROCEDURE opens() BEGIN START TRANSACTION; {insert} (2); {bad}; END", "ok"),
+        ("CALL opens()", "rejected"),
+        (f"{insert} (3)", "ok"),
+        (f"BEGIN; {insert} (4)", "ok"),
+        ("CREATE TABLE parts (v int)", "rejected"),
+    ]
+    report = run_steps(server.directory, [(sql(server, it, retry={"times": 1}), outcome) for it, outcome in rows])
+    assert server.ask("SELECT v FROM parts ORDER BY v") == [["1"], ["3"], ["4"]]
+    assert [report[it].count("calls_unknown") for it in ("s1", "s7")] == [1, 1], report.output
+
+
+@on("postgresql", *MYSQL)
+def abandoned_transactions_are_counted_and_finally_runs_outside_them(server):
+    server.ask("CREATE TABLE forgotten (v int)")
+    begin, commit = sql(server, "BEGIN"), sql(server, "COMMIT")
+    one, two, three = (sql(server, f"INSERT INTO forgotten VALUES ({it})") for it in (1, 2, 3))
+    for steps, abandoned, stored in (
+        ([begin, two, commit], 0, "2"),
+        ([begin, one, begin, two, commit, begin, one], 2, "2"),
+        ([begin, one, {"fail": "no"}], 1, "3"),
+    ):
+        server.ask("DELETE FROM forgotten")
+        test = {"workflows": {"w": workflow(steps, **{"finally": [three]})}}
+        report = run(server.directory, {**test, "thresholds": ["transactions_abandoned == 0"]})
+        assert (report.metric("transactions_abandoned"), report.code) == (abandoned, 99 if abandoned else 0), (
+            report.output
+        )
+        assert server.ask("SELECT v FROM forgotten") == [[stored]]
+
+
+def timed_out(server):
+    return sql(server, "SELECT pg_sleep(9)" if server.scheme == "postgres" else "SELECT sleep(9)", timeout="1s")
+
+
+@on(*MYSQL)
+def values_of_a_lost_connection_are_not_read(server):
+    server.ask("CREATE TABLE ids (id int AUTO_INCREMENT PRIMARY KEY)")
+    fill = [(sql(server, it), "ok") for it in ("SELECT 5 INTO @v", "INSERT INTO ids VALUES ()")]
+    reads = [sql(server, "SELECT @v"), sql(server, "SELECT LAST_INSERT_ID()")]
+    rows = [*fill, (timed_out(server), "timeout"), *((it, "rejected") for it in reads)]
+    run_steps(server.directory, [*rows, *fill, *((it, "ok") for it in reads)])
+
+
+@on("postgresql")
+def a_new_connection_neither_repeats_an_undone_setting_nor_lacks_a_table_of_the_setup(server):
+    queries = ["BEGIN", "SET app.own = kept", "SAVEPOINT a", "SET app.own = undone", "ROLLBACK TO a", "COMMIT"]
+    rows = [*((sql(server, it), "ok") for it in queries), (timed_out(server), "timeout")]
+    run_steps(server.directory, [*rows, (sql(server, "SHOW app.own", check='body.contains("kept")'), "ok")])
+    server.ask("CREATE TABLE shadowed (v int)")
+    steps = [
+        sql(server, "INSERT INTO shadowed VALUES (1)", name="add"),
+        {**timed_out(server), "when": "vu.iteration == 0"},
+    ]
+    setup = {"setup": [sql(server, "CREATE TEMP TABLE shadowed (v int)")]}
+    report = run(server.directory, {"workflows": {"w": workflow(steps, 1, 3, each_vu=setup)}})
+    assert (report["add"].outcomes, count(server, "shadowed")) == ({"ok": 1, "rejected": 2}, 0), report.output
+
+
+@on("postgresql")
+def a_group_within_a_transaction_leaves_its_retries_to_the_outer_group(server):
+    server.ask("CREATE SEQUENCE tries MINVALUE 0")
+    inner = {"name": "inner", "steps": [sql(server, "SELECT 1 / nextval('tries')")]}
+    steps = [sql(server, "BEGIN"), {"group": inner, "retry": {"times": 1}}, sql(server, "COMMIT")]
+    outer = {"group": {"name": "outer", "steps": steps}, "retry": {"times": 1}}
+    report = run(server.directory, {"workflows": {"w": workflow([outer])}})
+    assert (report.outcomes, report.retries) == ({"ok": 4}, 1), report.output

@@ -26,7 +26,10 @@ class Unit:
 
 class Case:
     chunks_per_step = 2
+    can_be_cut = True
     has_settings = True
+    # Whether each statement begins a transaction, as in MySQL without `autocommit`.
+    is_manual = False
 
     def __init__(self, server, seed, random):
         self.server, self.name, self.random = server, f"c{seed}", random
@@ -45,29 +48,34 @@ class Case:
         for vu in range(random.randint(1, 4)):
             self.order.append([])
             steps, iterations = [], random.randint(2, 3)
-            self.ends_at_error = random.random() < 0.4
+            ends_at_error, self.has_left_one = random.random() < 0.4, False
             for iteration in range(iterations):
                 own = [step for _ in range(random.randint(1, 4)) for step in self.block()]
                 if random.random() < 0.3:
                     own += self.transaction(None)
+                    self.has_left_one = True
                 if random.random() < 0.1:
                     own.insert(random.randrange(len(own)), {"pause": "1s"})
                 if outage and iteration == 1:
                     own.insert(random.randrange(len(own)), outage.step("outage"))
                 steps += [{**step, "when": f"vu.iteration == {iteration}"} for step in own]
-            on_error = "end-iteration" if self.ends_at_error else "continue"
+            on_error = "end-iteration" if ends_at_error else "continue"
             workflows[f"w{vu}"] = workflow(steps, iterations=iterations, on_error=on_error)
+            if self.is_manual:
+                # It outlasts all faults.
+                setting = {**self.query("SET autocommit = 0"), "retry": {"times": 15, "backoff": "5ms"}}
+                workflows[f"w{vu}"]["each_vu"] = {"setup": [setting]}
         self.chunks = self.count * self.chunks_per_step
         return {"workflows": workflows}
 
     def block(self):
         kind = self.random.choices(["write", "transaction", "together", "setting", "read"], [3, 6, 2, 2, 1])[0]
-        if kind == "write":
+        if kind == "write" and not self.is_manual:
             flaw = self.random.choices([None, "invalid", "slow"], [6, 1, 1])[0]
             number, step = self.write(flaw)
             self.units.append(Unit({number: step["name"]}, step["name"], not flaw, steps=[step["name"]]))
             return [step]
-        if kind == "transaction":
+        if kind in ("write", "transaction"):
             steps = self.transaction(self.random.choice(["commit"] * 4 + ["rollback"]))
             if self.random.random() < 0.35:
                 retry = {"times": self.random.randint(1, 3), "backoff": "20ms"}
@@ -88,7 +96,9 @@ class Case:
     def transaction(self, ending):
         unit, steps = Unit({}), []
         self.units.append(unit)
-        steps += self.begin(unit)
+        # Such a `COMMIT` could be meant for what the last iteration has left.
+        unit.is_sound = not (self.is_manual and self.has_left_one)
+        steps += [] if self.is_manual else self.begin(unit)
         for _ in range(self.random.randint(1, 3)):
             flaw = self.random.choices([None, "invalid", "slow", "late", "conflict"], [14, 1, 1, 1, 5])[0]
             unit.is_sound &= not flaw
@@ -98,6 +108,7 @@ class Case:
             number, step = self.write(flaw, is_inside=True)
             unit.writes[number] = step["name"]
             steps.append(step)
+            steps += self.undone(unit) if self.random.random() < 0.15 else []
         if ending:
             steps.append(self.step(self.ending(ending)))
             unit.decider = steps[-1]["name"] if ending == "commit" else None
@@ -155,6 +166,7 @@ class SqlCase(Case):
         super().__init__(server, seed, random)
         self.is_postgres, self.doubtful = server.scheme == "postgres", set()
         self.has_settings = not isinstance(server, servers.PgBouncer)
+        self.is_manual = not self.is_postgres and random.random() < 0.25
         self.tls = "?sslmode=" + random.choice(["disable"] * 4 + ["require"])
         late = "DEFERRABLE INITIALLY DEFERRED" if self.is_postgres else ""
         server.ask(
@@ -186,6 +198,14 @@ class SqlCase(Case):
     def begin(self, unit):
         words = ["BEGIN", "START TRANSACTION"] + ["BEGIN ISOLATION LEVEL REPEATABLE READ"] * self.is_postgres
         return [self.step(self.query(self.random.choice(words)))]
+
+    def undone(self, unit):
+        """A write between a savepoint and the rollback to it."""
+        name, flaw = f"p{self.count}", self.random.choice([None, "invalid"])
+        first, (number, write) = self.step(self.query(f"SAVEPOINT {name}")), self.write(flaw, is_inside=True)
+        self.units.append(Unit({number: write["name"]}, is_sound=False))
+        unit.is_sound &= not flaw
+        return [first, write, self.step(self.query(f"ROLLBACK TO {name}"))]
 
     def conflict(self):
         """Deadlocks with other VUs, or fails to serialize."""
@@ -247,6 +267,9 @@ class RedisCase(Case):
         unit.is_sound &= not is_watched
         watch = [self.step(self.command("WATCH", self.key)), {"pause": "20ms"}] if is_watched else []
         return watch + [self.step(self.command("MULTI"))]
+
+    def undone(self, unit):
+        return []
 
     def conflict(self):
         return [{"pause": "30ms"}]
