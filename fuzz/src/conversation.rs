@@ -77,7 +77,8 @@ impl Stage {
         let dialer = Dialer::new("fuzz".to_owned(), &settings, &Secrets::default(), &Rc::default());
         let scratch = Rc::new(vec![0; SCRATCH_BYTES].into_boxed_slice().into());
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        Self { runtime, listener, shared: Shared { dialer: Rc::new(dialer), scratch, run: 0, late: Default::default() } }
+        let shared = Shared { dialer: Rc::new(dialer), scratch, run: 0, late: Default::default() };
+        Self { runtime, listener, shared }
     }
 
     /// Accepts connections and discards requests until the client is idle. The one used last comes
@@ -178,11 +179,12 @@ pub(crate) fn converse_with(http: &HttpSettings, steps: &[Call], pieces: &[&[u8]
 async fn run_steps(protocols: Protocols, steps: Vec<Call>) -> bool {
     let (files, mut sessions, mut is_ok) = (Files::new(), Sessions::default(), true);
     for step in steps {
-        let Planned::Constant(ready) =
-            Planned::new(&step, protocols.context(hyperscale_protocols::ALL, &files, &[])).unwrap()
+        let Ok(planned) =
+            Planned::new(&step, protocols.context(hyperscale_protocols::ALL, &files, &[]))
         else {
-            panic!("a step has placeholders")
+            return false;
         };
+        let Planned::Constant(ready) = planned else { panic!("a step has placeholders") };
         let (trace, mut kept) = (Trace::default(), KeptResponse::default());
         let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
         let result = ready.call(&protocols, &mut sessions, &mut answer).await;

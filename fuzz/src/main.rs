@@ -28,6 +28,7 @@ const TARGETS: &[Target] = &[
     web::HTTP1,
     web::HTTP2,
     web::WEBSOCKET,
+    web::LLM,
     text::JSON,
     text::JSON_PATH,
     script::JSON,
@@ -42,6 +43,7 @@ const TARGETS: &[Target] = &[
     brokers::REDIS,
     sql::POSTGRES,
     sql::MYSQL,
+    sql::STEP,
     cluster::FRAMES,
     cluster::GOSSIP,
 ];

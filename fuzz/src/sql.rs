@@ -41,6 +41,31 @@ pub(crate) const POSTGRES: Target = Target {
     },
 };
 
+/// A URL, a list as a parameter, and a query, each on a line. The server takes any of them.
+pub(crate) const STEP: Target = Target {
+    name: "sql-step",
+    run: |input| {
+        let text = String::from_utf8_lossy(input);
+        let mut lines = text.splitn(3, '\n');
+        let [url, list, query] = [(); 3].map(|()| lines.next().unwrap_or_default());
+        let list = serde_json::from_str::<serde_json::Value>(list).unwrap_or_default();
+        let ready = message(b'Z', b"I");
+        let welcome = [message(b'R', &[0; 4]), ready.clone()].concat();
+        // The parameter has the type `text[]`.
+        let described =
+            [message(b'1', b""), message(b't', b"\0\x01\0\0\x03\xf1"), message(b'n', b"")];
+        let done = [message(b'2', b""), message(b'C', b"SET\0"), ready.clone()].concat();
+        let described = [described.concat(), ready].concat();
+        let step = step("sql", &json!({ "url": url, "query": query, "params": [list] }));
+        converse(&[step], &[b"N", &welcome, &described, &done])
+    },
+    seeds: || {
+        let url = "postgres://a:b@c:1,[::1]:2/d?connect_timeout=9&sslmode=prefer&schema=s";
+        let queries = ["SET a = E'\\'' /* b */; SELECT $x$;$x$, @v := 1", "ROLLBACK TO a -- b"];
+        queries.map(|query| format!("{url}\n[[1, \"a\"], [null, 2]]\n{query}").into_bytes()).into()
+    },
+};
+
 /// Packets whose sequence numbers begin with `first`.
 fn packets(first: u8, all: &[&[u8]]) -> Vec<u8> {
     let packet = |(number, body): (u8, &&[u8])| {

@@ -149,3 +149,30 @@ pub(crate) const WEBSOCKET: Target = Target {
         messages.map(|message| join(&[head.as_bytes(), message, b"\x88\x05\x03\xe8bye"])).into()
     },
 };
+
+/// The events of a model's reply, one in each line.
+pub(crate) const LLM: Target = Target {
+    name: "llm",
+    run: |input| {
+        let events =
+            input.split(|byte| *byte == b'\n').flat_map(|line| [b"data: ", line, b"\n\n"].concat());
+        let events: Vec<u8> = events.collect();
+        let head = format!(
+            "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ncontent-length: {}\r\n\r\n",
+            events.len()
+        );
+        let keys = json!({ "url": "http://b/v1", "model": "m", "prompt": "a", "usage": false });
+        converse(&[step("llm", &keys)], &[head.as_bytes(), &events])
+    },
+    seeds: || {
+        crate::texts(&[
+            r#"{"choices":[{"delta":{"content":"a","tool_calls":[{"index":0,"function":{"name":"f","arguments":"1"}}]}}]}
+{"choices":[{"finish_reason":"stop"}],"usage":{"completion_tokens":9,"completion_tokens_details":{"reasoning_tokens":2}}}"#,
+            r#"{"type":"content_block_delta","index":0,"delta":{"type":"text_delta","text":"a"}}
+{"type":"message_delta","delta":{"stop_reason":"end_turn"},"usage":{"output_tokens":3}}
+{"type":"message_stop"}"#,
+            r#"{"type":"response.output_text.delta","delta":"a"}
+{"type":"response.completed","response":{"status":"completed","usage":{"input_tokens":1,"output_tokens":2}}}"#,
+        ])
+    },
+};
