@@ -87,7 +87,8 @@ struct Pull {
     is_own: bool,
     /// The subject to which the server sends the messages.
     deliver_to: Subject,
-    prefetch: u32,
+    /// `None` if its first request is its only one.
+    prefetch: Option<u32>,
     /// The messages that steps have received since the last request for more.
     taken: u32,
 }
@@ -205,9 +206,9 @@ impl Nats {
             queue_group: None,
         }))
         .await?;
-        let pull =
-            Pull { inbox, consumer, is_own, deliver_to, prefetch: consuming.prefetch, taken: 0 };
-        self.write(&pull.request(pull.prefetch)?)?;
+        let prefetch = (!consuming.is_last).then_some(consuming.prefetch);
+        let pull = Pull { inbox, consumer, is_own, deliver_to, prefetch, taken: 0 };
+        self.write(&pull.request(consuming.prefetch)?)?;
         self.pulls.push(pull);
         Ok(())
     }
@@ -237,7 +238,7 @@ impl Broker for Nats {
         }
         let group = keys.text("group").map(|name| name.parse::<QueueGroup>()).transpose();
         let group = group.map_err(|error| format!("invalid `group`: {error}"))?;
-        let consuming = Consuming::read(keys)?;
+        let consuming = Consuming::read(keys, step)?;
         let stream = consuming.as_ref().map_or("", |consuming| &consuming.stream);
         let name = format!("{stream} {}", group.as_deref().unwrap_or_default());
         let (is_request, is_confirmed) = (keys.is_set("request"), keys.is_on("confirm"));
@@ -359,7 +360,8 @@ impl Broker for Nats {
         let pull = self.pulls.iter_mut().find(|pull| pull.inbox == inbox);
         let Some((pull, subject)) = pull.zip(delivery.ack_to.as_ref()) else { return Ok(()) };
         pull.taken += 1;
-        let count = (2 * pull.taken >= pull.prefetch).then(|| std::mem::take(&mut pull.taken));
+        let is_low = pull.prefetch.is_some_and(|prefetch| 2 * pull.taken >= prefetch);
+        let count = is_low.then(|| std::mem::take(&mut pull.taken));
         let more = count.map(|count| pull.request(count)).transpose()?;
         [plain(subject, None, "")?]
             .iter()
@@ -369,13 +371,13 @@ impl Broker for Nats {
 
     async fn close(&mut self) -> Result<(), Failure> {
         for Pull { inbox, consumer, is_own, .. } in std::mem::take(&mut self.pulls) {
+            let id = (REPLIES + 1 + inbox as u64).into();
+            self.confirm(Some(&ClientOp::Unsubscribe { id, max_messages: None })).await?;
             if is_own {
                 self.call_consumers(&format!("DELETE.{consumer}"), String::new()).await?.check()?;
                 continue;
             }
             // The other members get at once what no step has received.
-            let id = (REPLIES + 1 + inbox as u64).into();
-            self.confirm(Some(&ClientOp::Unsubscribe { id, max_messages: None })).await?;
             let mail = Rc::clone(&self.link.mail);
             for subject in
                 std::iter::from_fn(|| mail.borrow_mut().pop(inbox)).filter_map(|it| it.ack_to)

@@ -55,9 +55,9 @@ pub(crate) struct Message {
 pub(crate) struct Step {
     pub(crate) subscribe: Option<String>,
     pub(crate) publish: Option<Message>,
-    pub(super) receive: u32,
+    pub(crate) receive: u32,
     pub(super) wait: Option<Duration>,
-    pub(super) closes: bool,
+    pub(crate) closes: bool,
     /// Whether a script wants all parts of the messages.
     pub(super) is_detailed: bool,
 }

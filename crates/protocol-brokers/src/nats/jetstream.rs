@@ -8,6 +8,8 @@ use hyperscale_protocol::wire::refused;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::broker::step::Step;
+
 pub(super) const CONSUMER_NOT_FOUND: u32 = 10_014;
 /// The consumer of a VU outlasts a restart of the server, but not a worker that was lost.
 const INACTIVE_MAX: Duration = Duration::from_secs(300);
@@ -72,10 +74,12 @@ pub(super) struct Consuming {
     is_from_start: bool,
     ack_wait: Option<Duration>,
     pub(super) prefetch: u32,
+    /// Whether its step closes the connection. A message on its way then would wait for `ack_wait`.
+    pub(super) is_last: bool,
 }
 
 impl Consuming {
-    pub(super) fn read(keys: &Keys<'_>) -> Result<Option<Self>, String> {
+    pub(super) fn read(keys: &Keys<'_>, step: &Step) -> Result<Option<Self>, String> {
         let Some(stream) = keys.text("stream") else {
             let given = ["from", "ack_wait", "prefetch"]
                 .into_iter()
@@ -97,11 +101,13 @@ impl Consuming {
             return Err("`stream` needs `subscribe`; to publish to a stream, set `request: true`"
                 .to_owned());
         }
+        let prefetch = keys.number("prefetch")?.unwrap_or(20);
         Ok(Some(Self {
             stream,
             is_from_start: keys.text("from").is_some_and(|from| from == "earliest"),
             ack_wait: keys.duration("ack_wait")?,
-            prefetch: keys.number("prefetch")?.unwrap_or(20).max(1),
+            prefetch: if step.closes { step.receive } else { prefetch }.max(1),
+            is_last: step.closes,
         }))
     }
 

@@ -25,6 +25,8 @@ pub(super) struct Chunk<'a> {
     /// Whether it is the last of its stream.
     pub(super) is_end: bool,
     pub(super) input_tokens: Option<u32>,
+    /// Anthropic counts the input tokens of its cache apart.
+    pub(super) cached_tokens: u32,
     pub(super) output_tokens: Option<u32>,
     pub(super) reasoning_tokens: Option<u32>,
     pub(super) error: Option<String>,
@@ -74,8 +76,12 @@ impl<'a> Chunk<'a> {
             "response.output_text.delta" => chunk.text.push_str(text(delta)),
             "response.reasoning_text.delta" => chunk.reasoning = text(delta).len(),
             "response.refusal.delta" => chunk.other = text(delta).len(),
-            "response.function_call_arguments.delta" => chunk.continue_tool(text(delta)),
-            "response.output_item.added" if json["item"]["type"] == "function_call" => {
+            "response.function_call_arguments.delta" | "response.custom_tool_call_input.delta" => {
+                chunk.continue_tool(text(delta))
+            }
+            "response.output_item.added"
+                if matches!(text(&json["item"]["type"]), "function_call" | "custom_tool_call") =>
+            {
                 chunk.read_block(&json["item"])
             }
             "response.completed" | "response.incomplete" | "response.failed" => {
@@ -103,19 +109,21 @@ impl<'a> Chunk<'a> {
     /// The size of its output.
     pub(super) fn bytes(&self) -> usize {
         let tools = self.tools.iter().map(|it| it.name.len() + it.arguments.len());
-        let embedding = self.embedding.map_or(0, |it| items(it).len() + text(it).len());
+        // Servers write `null` for a number that has overflowed.
+        let embedding = self.embedding.filter(|it| items(it).iter().all(Value::is_number));
+        let embedding = embedding.map_or(0, |it| items(it).len() + text(it).len());
         self.text.len() + self.reasoning + self.other + tools.sum::<usize>() + embedding
     }
 
     fn read_usage(&mut self, usage: &Value) {
         let number = |value: &Value| u32::try_from(value.as_u64()?).ok();
         let any = |names: [&str; 2]| names.into_iter().find_map(|name| number(&usage[name]));
-        // Anthropic counts the tokens of its cache apart.
-        let cached = ["cache_read_input_tokens", "cache_creation_input_tokens"]
-            .map(|name| number(&usage[name]));
-        let with_cached = |own: u32| cached.into_iter().flatten().fold(own, u32::saturating_add);
-        self.input_tokens = number(&usage["prompt_tokens"])
-            .or_else(|| number(&usage["input_tokens"]).map(with_cached));
+        self.input_tokens = any(["prompt_tokens", "input_tokens"]);
+        let cached = ["cache_read_input_tokens", "cache_creation_input_tokens"];
+        // Proxies add these fields to `prompt_tokens`, which includes them.
+        let cached = cached.into_iter().filter(|_| usage.get("prompt_tokens").is_none());
+        self.cached_tokens =
+            cached.filter_map(|name| number(&usage[name])).fold(0, u32::saturating_add);
         self.output_tokens = any(["completion_tokens", "output_tokens"]);
         let details = ["completion_tokens_details", "output_tokens_details"];
         self.reasoning_tokens =
@@ -138,11 +146,11 @@ impl<'a> Chunk<'a> {
             "reasoning_text" => self.reasoning += text(&block["text"]).len(),
             "refusal" => self.other += text(&block["refusal"]).len(),
             "input_json_delta" => self.continue_tool(text(&block["partial_json"])),
-            "tool_use" | "server_tool_use" | "function_call" => {
+            "tool_use" | "server_tool_use" | "function_call" | "custom_tool_call" => {
                 // A stream begins with empty input.
                 let input = block["input"].as_object().filter(|input| !input.is_empty());
                 let arguments = input.map_or_else(
-                    || text(&block["arguments"]).to_owned(),
+                    || block["arguments"].as_str().unwrap_or(text(&block["input"])).to_owned(),
                     |_| block["input"].to_string(),
                 );
                 self.tools.push(ToolPart {

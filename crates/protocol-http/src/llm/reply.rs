@@ -71,6 +71,7 @@ pub(super) struct Reply {
     finish_reason: Option<String>,
     is_done: bool,
     input_tokens: Option<u32>,
+    cached_tokens: u32,
     output_tokens: Option<u32>,
     reasoning_tokens: u32,
     failure: Option<Failure>,
@@ -93,6 +94,7 @@ impl Reply {
             finish_reason: None,
             is_done: false,
             input_tokens: None,
+            cached_tokens: 0,
             output_tokens: None,
             reasoning_tokens: 0,
             failure: None,
@@ -114,7 +116,9 @@ impl Reply {
         let chunk = Chunk::of(&json);
         self.failure = self.failure.take().or(chunk.error.as_ref().map(refused));
         // Anthropic's last count can leave out the cache.
-        self.input_tokens = chunk.input_tokens.max(self.input_tokens);
+        self.cached_tokens = chunk.cached_tokens.max(self.cached_tokens);
+        let input_tokens = chunk.input_tokens.map(|own| own.saturating_add(self.cached_tokens));
+        self.input_tokens = input_tokens.max(self.input_tokens);
         self.output_tokens = chunk.output_tokens.or(self.output_tokens);
         self.reasoning_tokens = chunk.reasoning_tokens.unwrap_or(self.reasoning_tokens);
         self.has_reasoning |= chunk.reasoning > 0;
@@ -206,7 +210,7 @@ impl Reply {
             return Err(failure);
         }
         match self.finish_reason.as_deref() {
-            Some(reason @ ("abort" | "error" | "cancelled")) => {
+            Some(reason @ ("abort" | "error" | "cancelled" | "insufficient_system_resource")) => {
                 return Err(refused(format!("the server ended the reply with `{reason}`")));
             }
             None if !self.is_done => {
@@ -237,7 +241,10 @@ impl Reply {
         let is_within = |time: Option<Duration>, limit: Option<Duration>| {
             time.zip(limit).is_none_or(|(time, limit)| time <= limit)
         };
+        let is_filtered =
+            matches!(self.finish_reason.as_deref(), Some("content_filter" | "refusal"));
         let is_good = self.bytes > 0
+            && !is_filtered
             && is_within(self.output.map(|(first, _)| first - self.start), limits.first_token)
             && is_within(
                 per_token.or_else(|| self.per_token_max(tokens, latency)),
@@ -432,6 +439,23 @@ mod tests {
         );
         let exact = Limits { tokens_min: 6, ..Limits::default() };
         assert!(samples(&[WORD, USAGE, "[DONE]"], true, exact).unwrap_err().contains("5 of 6"));
+    }
+
+    #[test]
+    fn a_reply_that_a_filter_has_cut_is_not_good() {
+        for (reason, good) in [("length", "good=1"), ("content_filter", "good=0")] {
+            let chunks = [WORD, &STOP.replace("stop", reason), USAGE];
+            assert!(samples(&chunks, true, Limits::default()).unwrap().contains(good), "{reason}");
+        }
+    }
+
+    #[test]
+    fn input_tokens_of_the_cache_are_added_to_the_last_count() {
+        let chunks = [
+            r#"{"type":"message_start","message":{"usage":{"input_tokens":10,"cache_read_input_tokens":120}}}"#,
+            r#"{"type":"message_delta","delta":{"stop_reason":"end_turn"},"usage":{"input_tokens":50,"output_tokens":1}}"#,
+        ];
+        assert!(samples(&chunks, true, Limits::default()).unwrap().contains("input_tokens=170 "));
     }
 
     #[test]

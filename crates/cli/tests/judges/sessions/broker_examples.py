@@ -107,7 +107,12 @@ def a_durable_consumer_has_acknowledged_what_steps_have_received(server):
         10,
     )
     run_steps(server.directory, [(nats(subscribe="other", stream="J", group="pickers"), "rejected")])
-    assert server.ask("CONSUMER.NAMES.J")["consumers"] == ["pickers"]
+    for more, count in (({}, 3), ({"group": "brief"}, 50)):
+        brief = nats({"timeout": "20s"}, **take, **more, close=True)
+        report = run(server.directory, {"workflows": {"w": workflow([brief], 1, count)}})
+        assert report.outcomes == {"ok": count}, report.output
+    assert server.ask("CONSUMER.INFO.J.brief")["delivered"]["consumer_seq"] == 50
+    assert sorted(server.ask("CONSUMER.NAMES.J")["consumers"]) == ["brief", "pickers"]
 
 
 @on("rabbitmq")

@@ -85,7 +85,7 @@ def judge_group(server, kind, seeds, restarts, counts, keep):
     if outage:
         outage.close()
     for trial, run in zip(trials, runs):
-        run.result()
+        assert not run.exception(), f"{trial.seed}: {run.exception()!r}"
         report = trial.report
         found = trial.case.differences(report, trial.is_calm)
         counts["different" if found else "equal"] += 1

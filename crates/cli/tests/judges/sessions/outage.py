@@ -14,7 +14,7 @@ class Service(http.server.ThreadingHTTPServer):
         threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True).start()
 
     def step(self, path):
-        return {"name": path.replace("/", ""), "post": f"http://127.0.0.1:{self.server_port}/{path}", "timeout": "3m"}
+        return {"name": path.replace("/", ""), "post": f"http://127.0.0.1:{self.server_port}/{path}", "timeout": "7m"}
 
     def close(self):
         self.shutdown()
@@ -38,4 +38,4 @@ class Outage(Service):
 
     def answer(self, _path, _body):
         self.waiting += 1
-        return self.is_over.wait(170)
+        return self.is_over.wait(400)

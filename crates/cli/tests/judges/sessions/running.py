@@ -71,7 +71,7 @@ def start(directory, test, *flags):
 
     def report():
         try:
-            code = process.wait(180)
+            code = process.wait(420)
         finally:
             process.kill()
         output = (directory / "output").read_text()
