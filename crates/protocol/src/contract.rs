@@ -11,12 +11,13 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_plan::StepIndex;
 
+pub use crate::effect::{Binding, Effect};
 use crate::spec::MetricSpec;
 use crate::trace::Trace;
-use crate::wire::refused;
 
 /// The metric of protocols that set [`Protocol::UNKNOWN`](crate::Protocol::UNKNOWN).
 pub const CALLS_UNKNOWN: MetricSpec = MetricSpec::counter(
@@ -29,29 +30,6 @@ pub const TRANSACTIONS_ABANDONED: MetricSpec = MetricSpec::counter(
     "transactions_abandoned",
     "Transactions that were rolled back because the test had [left them open](guides/databases.md#after-a-failure)",
 );
-
-/// What a try has done to the server's data. A protocol keeps it true at every `await`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
-    /// The server has confirmed it.
-    Done,
-    /// It was not sent, or the server has declined all of it.
-    Refused,
-    /// It was sent, and any part of it may have taken effect.
-    Unknown,
-}
-
-/// The state of the session that a try has needed, and that is gone now.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Binding {
-    /// None, so the call can be repeated.
-    #[default]
-    Free,
-    /// A transaction or a lock. Only a repetition from its beginning makes sense.
-    State,
-    /// A transaction that the call was to commit.
-    Commit,
-}
 
 /// The meaning of a statement or a command for a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -191,12 +169,16 @@ pub(crate) fn admit(
         state.roll_back();
     }
     if is_orphan {
-        return Err(refused(
+        return Err(Failure::new(
+            Outcome::Rejected,
             "not sent: its transaction was rolled back at the end of an earlier iteration",
         ));
     }
     if is_inside && !is_open {
-        return Err(refused("not sent: its transaction was lost in an earlier step"));
+        return Err(Failure::new(
+            Outcome::Rejected,
+            "not sent: its transaction was lost in an earlier step",
+        ));
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ mod context;
 pub mod contract;
 pub mod decode;
 pub mod dialog;
+mod effect;
 mod feed;
 mod html;
 mod kept;

@@ -9,7 +9,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{ConnectTimings, Peer, clock};
 use hyperscale_plan::StepIndex;
 
-use crate::contract::{Binding, Effect};
+use crate::effect::{Binding, Effect};
 use crate::pace::Pace;
 use crate::watch::Watch;
 

@@ -280,7 +280,7 @@ impl<B: Broker> Peer<B> {
         if batch.bytes > KEPT_BYTES_MAX { Err(too_large()) } else { Ok(()) }
     }
 
-    /// Receives what an ended connection has left, whether or not the broker is back.
+    /// Receives what an ended connection has left, even if the broker is down.
     fn receive_left(
         &mut self,
         batch: &mut Batch,

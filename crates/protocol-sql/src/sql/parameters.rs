@@ -74,7 +74,7 @@ const UNSUPPORTED: [(&str, &str); 9] = [
 fn split_hosts(url: &str) -> (String, Vec<&str>) {
     let start = url.find("://").map_or(0, |at| at + 3);
     let end = url[start..].find(['/', '?']).map_or(url.len(), |at| start + at);
-    // A password with `/` ends the authority early, and is no list of hosts.
+    // A password with `/` ends the authority early, and is not a list of hosts.
     let is_cut = url[end..].split('?').next().is_some_and(|path| path.contains('@'));
     let hosts = url[start..end].rfind('@').map_or(start, |at| start + at + 1);
     match url[hosts..end].split_once(',').filter(|_| !is_cut) {
