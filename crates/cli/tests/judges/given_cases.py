@@ -50,7 +50,10 @@ def local_plan(text, port):
     for name in ("ThreadGroup.ramp_time", "ThreadGroup.delay", "ConstantTimer.delay", "RandomTimer.range"):
         text = replace(name, 0)
     text = text.replace('"ThreadGroup.scheduler">true', '"ThreadGroup.scheduler">false')
-    return text.replace('"TestPlan.serialize_threadgroups">false', '"TestPlan.serialize_threadgroups">true')
+    # Groups that run side by side send in no fixed order. They also do so if the plan lacks the property.
+    in_turn = '<boolProp name="TestPlan.serialize_threadgroups">true</boolProp>'
+    text = re.sub(r'<(\w+Prop) name="TestPlan.serialize_threadgroups">[^<]*</\1>', "", text)
+    return text.replace("</TestPlan>", f"{in_turn}</TestPlan>")
 
 
 def local_collection(value, port):
