@@ -536,6 +536,8 @@ fn what_the_host_allocates_counts_until_the_script_drops_it() {
 
 #[test]
 fn recursion_and_memory_have_limits_of_each_vu() {
+    // Under a sanitizer, these take longer than a script may compute by default.
+    let stretch = Duration::from_secs(20);
     for deep in [
         "const f = (n) => f(n + 1) + 1; f(0)",
         "JSON.parse('['.repeat(200000))",
@@ -543,8 +545,13 @@ fn recursion_and_memory_have_limits_of_each_vu() {
         "new RegExp('('.repeat(100000) + ')'.repeat(100000))",
         "let f = () => 1; for (let i = 0; i < 3000; i++) f = f.bind(null); f()",
     ] {
-        let caught =
-            value(&format!("try {{ {deep}; return 'fine' }} catch (e) {{ return e.name }}"));
+        let code = format!(
+            "exports.default = () => {{ try {{ {deep}; return 'fine' }} catch (e) {{ return e.name }} }}"
+        );
+        let program = program(&code, Limits { stretch, ..Limits::default() }).unwrap();
+        let mut vu = vu(&program, 1, &Rc::default());
+        vu.call("default", None, true).unwrap();
+        let caught = finish(&mut vu).unwrap_or_else(|error| panic!("{deep}: {error}")).unwrap();
         assert!(
             ["\"RangeError\"", "\"SyntaxError\"", "\"InternalError\"", "\"fine\""]
                 .contains(&caught.as_str()),
