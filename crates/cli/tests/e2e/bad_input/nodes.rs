@@ -230,7 +230,8 @@ fn cancelled_jobs_with_large_files_leave_a_small_node_room_for_work() {
     for number in 0..6 {
         bytes[0] = number;
         world.write("large", &bytes);
-        let submitted = world.run(["submit", "large.yaml", "--gate", &gate]);
+        // A debug build computes for 15 s on such a file, and other tests share the cores.
+        let submitted = world.start(["submit", "large.yaml", "--gate", &gate]).end(5 * WITHIN);
         submitted.expect(0);
         world.run(["cancel", submitted.stdout.trim(), "--now", "--gate", &gate]).expect(0);
     }

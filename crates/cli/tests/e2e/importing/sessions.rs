@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Process, WITHIN, World, get_json, outcomes};
+use hyperscale_testkit::{Process, WITHIN, World, get_json, outcomes, read_json};
 use serde_json::{Value, json};
 
 use super::{read, record_with};
@@ -125,8 +125,10 @@ fn a_recording_of_firefox_runs_without_an_edit() {
     .expect(0);
 
     world.run(["import", "session.har", "-o", "test.yaml", "--verify", "--strict"]).expect(0);
-    let (ended, summary) =
-        world.run_test(&world.path("test.yaml"), &["--set", "workflows.session.load.vus=20"]);
+    // Its pauses are those of the recording, so they are long on a busy machine.
+    let flags = ["--set", "workflows.session.load.vus=20", "--out", "json=summary.json"];
+    let ended = world.start([&["run", "test.yaml"], &flags[..]].concat()).end(5 * WITHIN);
+    let summary = read_json(&world.path("summary.json"));
 
     assert_eq!(outcomes(&summary).into_keys().collect::<Vec<_>>(), ["ok"], "{ended}");
     let groups = django.get("/groups");
