@@ -87,7 +87,7 @@ static SPECIAL: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
           | (?<sign>[~|^$*!]?=) \s*
             (?: (?<quoted>"(?:[^"\\]|\\.)*" | '(?:[^'\\]|\\.)*') | (?<bare>(?:[^\]\\]|\\.)*?) ) (?<flag>\s+i)? \s* \] )
         | (?<start>[\#.]) (?<digit>\d)
-        | :(?<word>haschild\( | is\( | where\( | first\b-? | last\b-?)
+        | :(?<word>haschild\( | is\( | where\( | first\b-? | last\b-? | selected\b)
         | :contains\( \s* (?<text>[^"')][^)]*?) \s* \)"#,
     )
 });
@@ -160,7 +160,8 @@ fn is_small(css: &str) -> bool {
     depths.all(|depth| depth <= NESTING_MAX) && css.split(',').all(|one| parts(one) <= PARTS_MAX)
 }
 
-/// False for what only other tools read: `[data-id=7]` without quotes, `:first`, `:last`, `:is()`, `:where()`.
+/// False for what only other tools read: `[data-id=7]` without quotes, `:first`, `:last`,
+/// `:selected`, `:is()`, `:where()`.
 pub(super) fn is_valid(text: &str) -> bool {
     let is_identifier = |value: &str| {
         let value = value.trim_start_matches('-');
@@ -171,7 +172,10 @@ pub(super) fn is_valid(text: &str) -> bool {
     SPECIAL.iter().flat_map(|special| special.captures_iter(text)).all(|found| {
         let part = |name: &str| found.name(name).map(|part| part.as_str().to_ascii_lowercase());
         part("bare").is_none_or(|value| is_identifier(&value))
-            && !matches!(part("word").as_deref(), Some("first" | "last" | "is(" | "where("))
+            && !matches!(
+                part("word").as_deref(),
+                Some("first" | "last" | "selected" | "is(" | "where(")
+            )
     })
 }
 
@@ -180,4 +184,15 @@ pub(super) fn parse(text: &str) -> Option<SelectorList<Html>> {
     let (css, patterns) = as_css(Some(text).filter(|text| text.len() <= BYTES_MAX)?)?;
     let mut parser = cssparser::Parser::new(Some(css.as_str()).filter(|css| is_small(css))?);
     SelectorList::parse(&patterns, &mut parser, ParseRelative::No).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_other_tools_know_selected() {
+        assert!(parse("option:selected").is_some() && !is_valid("option:selected"));
+        assert!(is_valid("option:checked") && is_valid("option[selected]"));
+    }
 }
