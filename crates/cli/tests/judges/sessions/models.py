@@ -130,7 +130,8 @@ def streams_in_a_row_neither_fail_nor_are_repeated(server):
 
 def an_error_within_a_stream_fails(small):
     for step in (events(small, 100), small.llm(prompt_tokens=60, max_tokens=100, ignore_eos=True)):
-        report = small.run(step, vus=2)
+        # Filling the context takes about as long as the default timeout.
+        report = small.run({**step, "timeout": "2m"}, vus=2)
         assert report.outcomes.get("rejected") and "Context size" in report.output, report.output
 
 
