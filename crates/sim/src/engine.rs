@@ -565,7 +565,11 @@ impl Engine {
                 .as_ref()
                 .is_some_and(|it| it.waits() && (is_refused || it.holding.is_none()));
         if is_short {
-            run.starved_since.get_or_insert(now);
+            // As in the real engine, VUs stand still once they have waited for long.
+            let is_long = now - *run.starved_since.get_or_insert(now) >= Duration::from_secs(1);
+            if is_long && run.flights.is_some() && iterations == 0 {
+                run.record_stall(LoadCause::RowsLate, sent_until - run.last_step);
+            }
         }
         let between = (run.last_step, sent_until);
         if run.flights.is_some() {

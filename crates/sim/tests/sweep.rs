@@ -61,6 +61,16 @@ fn a_spike_that_starts_late_passes_no_threshold_on_its_time() {
     assert!(twins.is_clear && twins.verdict == hyperscale_model::Verdict::Inconclusive, "{twins}");
 }
 
+/// A worker is cut off, and runs out of shared iterations before its lease ends.
+#[test]
+fn vus_that_wait_for_iterations_pass_no_threshold_on_that_time() {
+    let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
+
+    let twins = run(1_798_662_717, &options).twins.unwrap();
+
+    assert!(twins.is_clear && twins.verdict == hyperscale_model::Verdict::Inconclusive, "{twins}");
+}
+
 /// One workflow uses up the rows while the only attempts of the other are lost before their start.
 #[test]
 fn iterations_that_never_got_a_row_have_their_cause() {

@@ -189,6 +189,18 @@ mod tests {
     }
 
     #[test]
+    fn vus_that_wait_for_shared_iterations_stand_still() {
+        let load = Load::SharedIterations { vus: 10, total: 500, max_duration: 60 * SECOND };
+        let mut tally = Tally { starved: Some((LoadCause::RowsLate, 3)), ..Tally::default() };
+        tally.begin(0, Duration::ZERO, Duration::ZERO);
+
+        let share = Share { load: &load, slice: &Slice::whole(), amount: None };
+        tally.advance(share, 2 * SECOND, Duration::ZERO);
+
+        assert_eq!(tally.take().stood_still, [(LoadCause::RowsLate, 6_000_000)]);
+    }
+
+    #[test]
     fn after_a_stop_only_the_vus_that_still_run_are_counted() {
         let counts = counted(None, |tally| tally.finishing = Some(3), 0);
 
