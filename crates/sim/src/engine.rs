@@ -567,7 +567,8 @@ impl Engine {
         if is_short {
             // As in the real engine, VUs stand still once they have waited for long.
             let is_long = now - *run.starved_since.get_or_insert(now) >= Duration::from_secs(1);
-            if is_long && run.flights.is_some() && iterations == 0 {
+            let is_late = run.draws.as_ref().is_some_and(|it| it.lease.supply == Supply::Ample);
+            if is_long && is_late && run.flights.is_some() && iterations == 0 {
                 run.record_stall(LoadCause::RowsLate, sent_until - run.last_step);
             }
         }
