@@ -565,7 +565,7 @@ impl Engine {
                 .as_ref()
                 .is_some_and(|it| it.waits() && (is_refused || it.holding.is_none()));
         if is_short {
-            // As in the real engine, VUs stand still once they have waited for long.
+            // As in the real engine, VUs count as paused once they have waited for long.
             let is_long = now - *run.starved_since.get_or_insert(now) >= Duration::from_secs(1);
             let is_late = run.draws.as_ref().is_some_and(|it| it.lease.supply == Supply::Ample);
             if is_long && is_late && run.flights.is_some() && iterations == 0 {
