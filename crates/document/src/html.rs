@@ -6,28 +6,33 @@
 //! let page = parse("<ul><li>a<li class=on>b</ul>", &mut |_| true);
 //! let selector = Selector::css("ul > .on").unwrap();
 //!
-//! assert_eq!(page.select(&selector).next().unwrap().text(), "b");
+//! assert_eq!(page.select(&selector, &|| true).next().unwrap().text(), "b");
 //! ```
 
 mod builder;
+mod chain;
+mod direct;
 mod element;
 mod k6;
 mod lexer;
 mod matching;
+mod names;
 mod parse;
 mod pseudo;
 mod references;
 mod render;
 mod selector;
+mod source;
 mod stream;
 #[cfg(test)]
 mod tests;
 mod tree;
 
 pub use element::Element;
+pub use html5ever::Attribute;
 #[cfg(any(test, fuzzing))]
 pub use parse::compare_with_html5ever;
-pub use parse::{is_within_limits, parse};
+pub use parse::{is_within_limits, parse, with_line_feeds};
 pub use references::{escape, unescape};
 pub use selector::{Selector, SelectorError};
 pub use stream::{Extract, StreamSelector};

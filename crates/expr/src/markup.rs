@@ -4,6 +4,7 @@ mod css;
 mod form;
 mod nodes;
 mod page;
+mod paths;
 #[cfg(test)]
 mod tests;
 mod xml;
@@ -54,7 +55,9 @@ impl Trees {
 
     /// The nodes of XML, or of HTML.
     fn nodes(&self, text: &str, kind: &str) -> Result<&Nodes, &Refusal> {
-        let html = || self.html(text).map_err(Clone::clone).and_then(Nodes::of_html);
+        let html = || {
+            self.html(text).map_err(Clone::clone).and_then(|page| Nodes::of_html(page, text.len()))
+        };
         let read = || {
             let text = text.trim_ascii_start();
             let is_declared = text.starts_with("<?xml");

@@ -9,9 +9,6 @@ use html5ever::{Attribute, LocalName, Namespace, QualName};
 
 use super::tree::{Data, Link, Node, Tree};
 
-/// Typical bytes of HTML per node.
-const NODE_BYTES: usize = 24;
-
 pub(super) struct Builder(RefCell<Tree>);
 
 #[derive(Debug)]
@@ -25,12 +22,6 @@ impl ElemName for Name {
     fn local_name(&self) -> &LocalName {
         &self.1
     }
-}
-
-fn add(nodes: &mut Vec<Node>, data: Data) -> usize {
-    let [parent, first, last, next, previous] = Default::default();
-    nodes.push(Node { data, parent, first, last, next, previous });
-    nodes.len() - 1
 }
 
 /// Makes two children of a parent neighbors; `None` stands for the start or end of the parent.
@@ -54,9 +45,7 @@ fn detach(nodes: &mut [Node], node: usize) {
 
 impl Builder {
     pub(super) fn new(bytes: usize) -> Self {
-        let mut nodes = Vec::with_capacity(bytes / NODE_BYTES + 4);
-        add(&mut nodes, Data::Document);
-        Self(RefCell::new(Tree { nodes, form_owners: Vec::new() }))
+        Self(RefCell::new(Tree::new(bytes)))
     }
 
     pub(super) fn tree(&self) -> Ref<'_, Tree> {
@@ -64,7 +53,8 @@ impl Builder {
     }
 
     fn insert(&self, parent: usize, after: Option<usize>, child: NodeOrText<usize>) {
-        let nodes = &mut self.0.borrow_mut().nodes;
+        let tree = &mut *self.0.borrow_mut();
+        let nodes = &mut tree.nodes;
         if let NodeOrText::AppendNode(node) = child {
             detach(nodes, node);
         }
@@ -74,9 +64,10 @@ impl Builder {
             NodeOrText::AppendText(text) => match before.map(|before| &mut nodes[before].data) {
                 // Adjacent text is one node.
                 Some(Data::Text(known)) => return known.push_tendril(&text),
-                _ => add(nodes, Data::Text(text)),
+                _ => tree.add(Data::Text(text)),
             },
         };
+        let nodes = &mut tree.nodes;
         nodes[node].parent = Link::to(Some(parent));
         join(nodes, parent, before, Some(node));
         join(nodes, parent, Some(node), after);
@@ -110,11 +101,11 @@ impl TreeSink for Builder {
     }
 
     fn create_element(&self, name: QualName, attributes: Vec<Attribute>, _: ElementFlags) -> usize {
-        add(&mut self.0.borrow_mut().nodes, Data::Element(name, attributes))
+        self.0.borrow_mut().add(Data::Element(name, attributes))
     }
 
     fn create_comment(&self, text: StrTendril) -> usize {
-        add(&mut self.0.borrow_mut().nodes, Data::Comment(text))
+        self.0.borrow_mut().add(Data::Comment(text))
     }
 
     fn create_pi(&self, _: StrTendril, text: StrTendril) -> usize {
@@ -138,7 +129,7 @@ impl TreeSink for Builder {
     }
 
     fn append_doctype_to_document(&self, name: StrTendril, _: StrTendril, _: StrTendril) {
-        let doctype = add(&mut self.0.borrow_mut().nodes, Data::Doctype(name));
+        let doctype = self.0.borrow_mut().add(Data::Doctype(name));
         self.append(&0, NodeOrText::AppendNode(doctype));
     }
 

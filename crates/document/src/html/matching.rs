@@ -5,27 +5,33 @@ use std::fmt;
 use std::iter::successors;
 
 use html5ever::{LocalName, QualName, ns};
-use selectors::OpaqueElement;
 use selectors::attr::{AttrSelectorOperation, CaseSensitivity, NamespaceConstraint};
 use selectors::bloom::BloomFilter;
 use selectors::matching::{
     ElementSelectorFlags, MatchingContext, MatchingForInvalidation, MatchingMode,
-    NeedsSelectorFlags, QuirksMode, SelectorCaches, matches_selector_list,
+    NeedsSelectorFlags, QuirksMode, SelectorCaches,
 };
+use selectors::{Element as _, OpaqueElement, parser};
 
+use super::chain::{Chain, Memo, Names};
 use super::element::Element;
 use super::pseudo::{Html, NoElement, Pseudo, Word};
 use super::selector::{Dialect, Selector};
 use super::tree::{Data, Link, Node, Tree};
 
 /// Steps through a tree between two calls of `may_continue`.
-const STEPS: u32 = 1_024;
+const STEPS: u32 = 1_000;
 
 impl Tree {
     /// The elements that a selector matches, in document order and without those in templates.
-    pub fn select<'t>(&'t self, selector: &'t Selector) -> impl Iterator<Item = Element<'t>> {
+    /// Once `may_continue` has returned false, the result is incomplete or wrong.
+    pub fn select<'t: 's, 's>(
+        &'t self,
+        selector: &'s Selector,
+        may_continue: &'s dyn Fn() -> bool,
+    ) -> impl Iterator<Item = Element<'t>> {
         let (search, mut caches) =
-            (Search::new(self, selector, &|| true), SelectorCaches::default());
+            (Search::<'s>::new(self, selector, may_continue), Caches::default());
         self.elements().filter(move |element| search.matches(selector, element.node, &mut caches))
     }
 
@@ -37,11 +43,16 @@ impl Tree {
         nodes: impl Iterator<Item = usize>,
         may_continue: &dyn Fn() -> bool,
     ) -> Vec<usize> {
-        let (search, mut caches) =
-            (Search::new(self, selector, may_continue), SelectorCaches::default());
+        let (search, mut caches) = (Search::new(self, selector, may_continue), Caches::default());
         let in_time = nodes.filter(|node| self.is_element(*node)).take_while(|_| search.may_step());
         in_time.filter(|node| search.matches(selector, *node, &mut caches)).collect()
     }
+}
+
+#[derive(Default)]
+struct Caches {
+    library: SelectorCaches,
+    chains: Memo,
 }
 
 struct Search<'t> {
@@ -65,20 +76,41 @@ impl<'t> Search<'t> {
     fn is_same_name(&self, own: &LocalName, wanted: &Word) -> bool {
         match self.dialect {
             Dialect::Css => *own == wanted.0,
-            Dialect::K6 => own.eq_ignore_ascii_case(&wanted.0),
+            Dialect::K6 => *own == wanted.0 || str::eq_ignore_ascii_case(own, &wanted.0),
         }
     }
 
-    fn matches(&self, selector: &Selector, node: usize, caches: &mut SelectorCaches) -> bool {
+    /// Most elements fail by their name, which is checked before anything is set up.
+    #[inline]
+    fn matches(&self, selector: &Selector, node: usize, caches: &mut Caches) -> bool {
+        let element = Candidate(self, node);
+        let has_name = |name: &Option<Names>| match name {
+            Some(Names { name, lower }) => {
+                element.has_local_name(name) || element.has_local_name(lower)
+            }
+            None => true,
+        };
+        let mut all = selector.list.slice().iter().zip(selector.chains.iter());
+        all.any(|(one, chain)| {
+            has_name(&chain.names) && Self::matches_one(one, chain, element, caches)
+        })
+    }
+
+    fn matches_one(
+        selector: &parser::Selector<Html>,
+        chain: &Chain,
+        element: Candidate<'_>,
+        caches: &mut Caches,
+    ) -> bool {
         let mut context = MatchingContext::new(
             MatchingMode::Normal,
             None,
-            caches,
+            &mut caches.library,
             QuirksMode::NoQuirks,
             NeedsSelectorFlags::No,
             MatchingForInvalidation::No,
         );
-        matches_selector_list(&selector.list, &Candidate(self, node), &mut context)
+        chain.matches(selector, element, &mut context, &mut caches.chains)
     }
 }
 

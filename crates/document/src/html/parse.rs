@@ -1,5 +1,5 @@
-//! Parses a page: the lexer feeds html5ever's tree builder, and html5ever's own tokenizer takes over
-//! at the first unusual token.
+//! Parses a page in the fastest of three ways that can read it: directly, with our lexer and
+//! html5ever's tree builder, or with html5ever alone from the first unusual token on.
 
 use std::borrow::Cow;
 use std::iter::successors;
@@ -7,28 +7,29 @@ use std::ops::Range;
 
 use html5ever::tendril::{StrTendril, TendrilSink as _};
 use html5ever::tokenizer::{self, Tag, TagKind, TokenSink as _, TokenSinkResult};
-use html5ever::{Attribute, LocalName, ParseOpts, Parser, QualName, ns, parse_document};
+use html5ever::{LocalName, ParseOpts, Parser, parse_document};
 use memchr::memchr;
 
 use super::builder::Builder;
-use super::lexer::{Content, Lexer, Token, decode};
+use super::direct;
+use super::lexer::{Content, Token};
+use super::source::Source;
 use super::tree::{DEPTH_MAX, NODES_MAX, Tree};
 
 /// Tokens of the lexer, and bytes for html5ever, between two calls of `may_continue`.
-const STEP_TOKENS: usize = 128;
+pub(super) const STEP_TOKENS: usize = 128;
 const STEP_BYTES: usize = 2 << 10;
-/// Size of the cache of names. Interning a name takes longer than reading its tag.
-const NAMES: usize = 64;
 
 /// Parses a page, or its start if `may_continue` returns false for the tree so far. Deep nesting
 /// takes quadratic time, so every caller needs such a limit.
 pub fn parse(text: &str, may_continue: &mut dyn FnMut(&Tree) -> bool) -> Tree {
-    let mut text = Cow::Borrowed(text.strip_prefix('\u{feff}').unwrap_or(text));
-    if text.contains('\r') {
-        text = text.replace("\r\n", "\n").replace('\r', "\n").into();
+    let text = with_line_feeds(text.strip_prefix('\u{feff}').unwrap_or(text));
+    let (mut source, has_nul) = (Source::new(&text), memchr(0, text.as_bytes()).is_some());
+    if !has_nul && let Some(tree) = direct::build(&mut source, may_continue) {
+        return tree;
     }
-    let mut feeder = Feeder::new(&text);
-    let read = if text.contains('\0') { 0 } else { feeder.feed(may_continue) };
+    let mut feeder = Feeder::new(source);
+    let read = if has_nul { 0 } else { feeder.feed(may_continue) };
     let mut rest = &text[read..];
     while feeder.asks(may_continue) && !rest.is_empty() {
         let piece;
@@ -36,6 +37,23 @@ pub fn parse(text: &str, may_continue: &mut dyn FnMut(&Tree) -> bool) -> Tree {
         feeder.parser.process(piece.into());
     }
     feeder.parser.finish()
+}
+
+/// A text whose lines end with a line feed alone, as parsers of HTML and XML leave them.
+#[must_use]
+pub fn with_line_feeds(text: &str) -> Cow<'_, str> {
+    if memchr(b'\r', text.as_bytes()).is_none() {
+        return text.into();
+    }
+    let (mut changed, mut start) = (String::with_capacity(text.len()), 0);
+    for at in memchr::memchr_iter(b'\r', text.as_bytes()) {
+        changed.push_str(&text[start..at]);
+        start = at + 1;
+        if !text[start..].starts_with('\n') {
+            changed.push('\n');
+        }
+    }
+    (changed + &text[start..]).into()
 }
 
 /// A limit for [`parse`]: whether the tree has at most [`NODES_MAX`] nodes, and its latest node
@@ -48,23 +66,15 @@ pub fn is_within_limits(tree: &Tree) -> bool {
 
 /// Its methods return `None` only if they have passed nothing to the tree builder.
 struct Feeder<'a> {
-    lexer: Lexer<'a>,
-    /// The text again, as a buffer that tokens share.
-    shared: StrTendril,
-    names: [(&'a str, LocalName); NAMES],
+    source: Source<'a>,
     parser: Parser<Builder>,
 }
 
 impl<'a> Feeder<'a> {
-    fn new(text: &'a str) -> Self {
+    fn new(source: Source<'a>) -> Self {
         let mut options = ParseOpts::default();
         options.tokenizer.discard_bom = false; // It would look for one in each piece.
-        Self {
-            lexer: Lexer::new(text),
-            shared: text.into(),
-            names: std::array::from_fn(|_| ("", LocalName::default())),
-            parser: parse_document(Builder::new(text.len()), options),
-        }
+        Self { parser: parse_document(Builder::new(source.lexer.text.len()), options), source }
     }
 
     fn asks(&self, may_continue: &mut dyn FnMut(&Tree) -> bool) -> bool {
@@ -75,7 +85,8 @@ impl<'a> Feeder<'a> {
     fn feed(&mut self, may_continue: &mut dyn FnMut(&Tree) -> bool) -> usize {
         let mut at = 0;
         for step in 1.. {
-            if at == self.lexer.text.len() || (step % STEP_TOKENS == 0 && !self.asks(may_continue))
+            if at == self.source.lexer.text.len()
+                || (step % STEP_TOKENS == 0 && !self.asks(may_continue))
             {
                 break;
             }
@@ -86,19 +97,22 @@ impl<'a> Feeder<'a> {
     }
 
     fn token(&mut self, at: usize) -> Option<usize> {
-        let (token, end) = self.lexer.token(at)?;
+        let (token, end) = self.source.lexer.token(at)?;
         match token {
             Token::Start { name, is_self_closing } => {
                 let tag = self.start_tag(name, is_self_closing)?;
                 return self.element(tag, end);
             }
             Token::End(name) => {
-                let name = self.name(name);
+                let name = self.source.name(name).local.clone();
                 self.pass_end_tag(name);
             }
-            Token::Text(text) => self.pass_text(self.decoded(text, false)?),
-            Token::Comment(text) => self.pass(tokenizer::CommentToken(self.part(text)?)),
-            Token::Doctype(text) => self.parser.process(self.part(text)?),
+            Token::Text(text) => {
+                let text = self.source.decoded(text, false)?;
+                self.pass_text(text);
+            }
+            Token::Comment(text) => self.pass(tokenizer::CommentToken(self.source.part(text)?)),
+            Token::Doctype(text) => self.parser.process(self.source.part(text)?),
         }
         Some(end)
     }
@@ -120,15 +134,12 @@ impl<'a> Feeder<'a> {
     }
 
     /// Passes a start tag, with the content and the end tag if the content is text.
-    fn element(&self, tag: Tag, start: usize) -> Option<usize> {
-        let content = Content::of(&tag.name)?;
-        if content == Content::Markup {
+    fn element(&mut self, tag: Tag, start: usize) -> Option<usize> {
+        if Content::of(&tag.name)? == Content::Markup {
             self.pass(tokenizer::TagToken(tag));
             return Some(start);
         }
-        let (text, end) = self.lexer.text_content(&tag.name, start)?;
-        let text =
-            if content == Content::Raw { self.part(text) } else { self.decoded(text, false) }?;
+        let (text, end) = self.source.text_content(&tag.name, start)?;
         let name = tag.name.clone();
         let reply = self.parser.tokenizer.sink.process_token(tokenizer::TagToken(tag), 1);
         // In SVG, or where the element is not allowed, its content is markup after all.
@@ -141,43 +152,8 @@ impl<'a> Feeder<'a> {
     }
 
     fn start_tag(&mut self, name: Range<usize>, self_closing: bool) -> Option<Tag> {
-        let mut attrs = Vec::<Attribute>::with_capacity(self.lexer.attributes.len());
-        for at in 0..self.lexer.attributes.len() {
-            let (name, value) = self.lexer.attributes[at].clone();
-            let name = QualName::new(None, ns!(), self.name(name));
-            if attrs.iter().any(|known| known.name.local == name.local) {
-                return None;
-            }
-            attrs.push(Attribute { name, value: self.decoded(value, true)? });
-        }
-        Some(Tag { self_closing, attrs, ..tag(TagKind::StartTag, self.name(name)) })
-    }
-
-    /// The range is not empty.
-    fn name(&mut self, range: Range<usize>) -> LocalName {
-        let name: &'a str = &self.lexer.text[range];
-        let (first, last) = (name.as_bytes()[0], name.as_bytes()[name.len() - 1]);
-        let hash = usize::from(first) * 7 + usize::from(last) * 3 + name.len();
-        let known = &mut self.names[hash % NAMES];
-        if known.0 != name {
-            *known = (name, name.to_ascii_lowercase().into());
-        }
-        known.1.clone()
-    }
-
-    fn part(&self, range: Range<usize>) -> Option<StrTendril> {
-        let (start, length) = (u32::try_from(range.start).ok()?, u32::try_from(range.len()).ok()?);
-        self.shared.try_subtendril(start, length).ok()
-    }
-
-    fn decoded(&self, range: Range<usize>, is_attribute: bool) -> Option<StrTendril> {
-        let text = &self.lexer.text[range.clone()];
-        if memchr(b'&', text.as_bytes()).is_none() {
-            return self.part(range);
-        }
-        let mut decoded = StrTendril::with_capacity(u32::try_from(text.len()).ok()?);
-        decode(text, is_attribute, |piece| decoded.push_slice(piece))?;
-        Some(decoded)
+        let (name, attrs) = (self.source.name(name).local.clone(), self.source.attributes(false)?);
+        Some(Tag { self_closing, attrs, ..tag(TagKind::StartTag, name) })
     }
 }
 
@@ -185,20 +161,34 @@ const fn tag(kind: TagKind, name: LocalName) -> Tag {
     Tag { kind, name, self_closing: false, attrs: Vec::new(), had_duplicate_attributes: false }
 }
 
-/// Compares the tree of a text with the one that html5ever builds without the lexer.
+/// Compares the tree of a text with the one that html5ever builds alone.
 ///
 /// # Panics
 ///
 /// If they differ.
 #[cfg(any(test, fuzzing))]
 pub fn compare_with_html5ever(text: &str) {
+    use super::tree::Data;
+
     let shown = |tree: &Tree| -> Vec<String> {
-        let node = |node: usize| {
-            let mut html = String::new();
-            tree.render(node, &mut html);
-            format!("{} {html}", tree.children(node).count())
+        let all: Vec<usize> = std::iter::once(0).chain(tree.descendants(0)).collect();
+        let node = |&node: &usize| {
+            let data = match &tree.node(node).data {
+                Data::Document => String::new(),
+                Data::Doctype(name) => format!("doctype {:?}", &**name),
+                Data::Text(text) => format!("text {:?}", &**text),
+                Data::Comment(text) => format!("comment {:?}", &**text),
+                Data::Element(name, attributes) => {
+                    let attributes = attributes.iter().map(|it| (&it.name, &*it.value));
+                    format!("{name:?} {:?}", attributes.collect::<Vec<_>>())
+                }
+            };
+            let place = |other: Option<usize>| all.iter().position(|it| Some(*it) == other);
+            let form = tree.form_owners.iter().find(|it| it.0 == node).map(|it| it.1);
+            let links = [tree.node(node).parent.get(), tree.node(node).previous.get(), form];
+            format!("{data} {:?}", links.map(place))
         };
-        std::iter::once(0).chain(tree.descendants(0)).map(node).collect()
+        all.iter().map(node).collect()
     };
     let mut options = ParseOpts::default();
     options.tokenizer.discard_bom = false;
@@ -231,11 +221,96 @@ mod tests {
         }
     }
 
+    const NAMES: &str = "html head body base link meta noframes noscript script style title template section fieldset \
+        div address dialog search ol ul li dd dt dl p h1 h2 pre listing hr form button input select option optgroup iframe \
+        textarea br img param a b i font table caption colgroup col tbody thead tfoot tr td th svg span my-own output \
+        clipPath foreignObject desc g image object math nobr ruby rt xmp frameset menu center selectedcontent";
+    const ATTRIBUTES: &[&str] = &[
+        "",
+        "",
+        "",
+        "",
+        " type=HIDDEN",
+        " form=f",
+        " viewbox=1 xlink:href=a VIEWBOX=2",
+        " color=red",
+        "/",
+        " shadowrootmode=open",
+    ];
+    const BETWEEN: &[&str] = &["a", " ", "\n", "\n b", "&#32;", "&NewLine;c", "<!--c-->", "< "];
+    const STARTS: &[&str] = &[
+        "",
+        "<!doctype html>",
+        " <!-- a --><!DOCTYPE HTML PUBLIC \"-//W3C//DTD HTML 4.01//EN\">",
+        "<!doctype html><html><head></head><body>",
+        "<body><form><p>",
+        "<!doctype html><table>",
+        "<table><tr><td>",
+        "<template>",
+        "<select>",
+        "<svg>",
+    ];
+
+    /// Mostly well nested, from a few names, so that these meet each other.
+    fn nested(random: &mut fastrand::Rng) -> String {
+        let all: Vec<&str> = NAMES.split(' ').collect();
+        let names = random.choose_multiple(all, 4);
+        let (mut text, mut open) = ((*random.choice(STARTS).unwrap()).to_owned(), Vec::new());
+        for _ in 0..random.usize(..14) {
+            let name = match random.usize(..6) {
+                0 => random
+                    .choice(["p", "div", "li", "td", "tr", "b", "span", "table", "body"])
+                    .unwrap(),
+                _ => names[random.usize(..names.len())],
+            };
+            match random.usize(..8) {
+                0..3 => {
+                    text += &format!("<{name}{}>", random.choice(ATTRIBUTES).unwrap());
+                    open.push(name);
+                }
+                3 | 4 => text.extend(open.pop().map(|name| format!("</{name}>"))),
+                5 => text += &format!("</{name}>"),
+                _ => text += random.choice(BETWEEN).unwrap(),
+            }
+        }
+        text
+    }
+
+    fn is_built_directly(text: &str) -> bool {
+        direct::build(&mut Source::new(text), &mut |_| true).is_some()
+    }
+
+    #[test]
+    fn trees_that_are_built_directly_are_those_of_html5ever() {
+        let cases =
+            std::env::var("HYPERSCALE_FUZZ_CASES").map_or(10_000, |cases| cases.parse().unwrap());
+        let (mut random, mut direct) = (fastrand::Rng::with_seed(1), 0);
+        for _ in 0..cases {
+            let text = nested(&mut random);
+
+            compare_with_html5ever(&text);
+            direct += usize::from(is_built_directly(&text));
+        }
+        assert!(direct > cases / 4, "{direct}");
+    }
+
+    #[test]
+    fn an_ordinary_page_is_built_directly() {
+        let page = "<!DOCTYPE html PUBLIC \"-//W3C//DTD XHTML 1.0 Strict//EN\">\n<html lang=en>\n<head><meta charset=utf-8>\
+            <title>A</title><script>a < b</script></head>\n<body><nav><ul><li><a href=/><svg viewBox='0 0 1 1'><title>B</title>\
+            <use xlink:href=#c /></svg></a><li>D</ul></nav><p>E<div></div></p></span><template><b>F</b></template><form>\
+            <table>\n<col><tr><td><b>G<td><select><option>1<option>2</select></table><input></input><textarea>\nH</textarea>\
+            </form></body></html>\n<!-- I -->";
+
+        assert!(is_built_directly(page));
+        compare_with_html5ever(page);
+    }
+
     #[test]
     fn the_lexer_reads_all_of_an_ordinary_page() {
         let page = "<!doctype html><title>A &amp; B</title><script>if (a < b) c()</script><!-- x -->\
                     <a href=\"/?a=1&page=2\" class=b>1 < 2 &euro; &#43;</a><br/><svg><style/></svg><style></style>";
 
-        assert_eq!(Feeder::new(page).feed(&mut |_| true), page.len());
+        assert_eq!(Feeder::new(Source::new(page)).feed(&mut |_| true), page.len());
     }
 }

@@ -1,9 +1,12 @@
 //! Compiled selectors, in two dialects.
 
+use std::sync::Arc;
+
 use cssparser::{BasicParseErrorKind, ParseErrorKind};
 use selectors::SelectorList;
 use selectors::parser::{self, ParseRelative, SelectorParseErrorKind};
 
+use super::chain::Chain;
 use super::k6;
 use super::pseudo::Html;
 
@@ -11,6 +14,8 @@ use super::pseudo::Html;
 #[derive(Debug, Clone)]
 pub struct Selector {
     pub(super) list: SelectorList<Html>,
+    /// One for each selector of the list.
+    pub(super) chains: Arc<[Chain]>,
     pub(super) dialect: Dialect,
 }
 
@@ -53,6 +58,10 @@ impl Selector {
     /// Maximum length of a selector of k6.
     pub const K6_BYTES_MAX: usize = k6::BYTES_MAX;
 
+    fn new(list: SelectorList<Html>, dialect: Dialect) -> Self {
+        Self { chains: list.slice().iter().map(Chain::new).collect(), list, dialect }
+    }
+
     /// Compiles standard CSS. The parser follows brackets by recursion: limit their number first.
     ///
     /// # Errors
@@ -61,7 +70,7 @@ impl Selector {
     pub fn css(text: &str) -> Result<Self, SelectorError> {
         match SelectorList::parse(&CssParser, &mut cssparser::Parser::new(text), ParseRelative::No)
         {
-            Ok(list) => Ok(Self { list, dialect: Dialect::Css }),
+            Ok(list) => Ok(Self::new(list, Dialect::Css)),
             Err(error) => Err(match error.kind {
                 ParseErrorKind::Basic(BasicParseErrorKind::EndOfInput) => SelectorError::EndsEarly,
                 _ => SelectorError::Invalid,
@@ -74,6 +83,6 @@ impl Selector {
     #[must_use]
     pub fn k6(text: &str, is_strict: bool) -> Option<Self> {
         let list = k6::parse(text).filter(|_| !is_strict || k6::is_valid(text))?;
-        Some(Self { list, dialect: Dialect::K6 })
+        Some(Self::new(list, Dialect::K6))
     }
 }

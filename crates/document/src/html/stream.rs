@@ -11,6 +11,7 @@ use selectors::parser::{Combinator, Component};
 
 use super::element::Element;
 use super::lexer::{Content, Lexer, Token, decode};
+use super::parse::with_line_feeds;
 use super::pseudo::Html;
 use super::render::VOID;
 use super::selector::Selector;
@@ -293,11 +294,5 @@ impl<'a> Scan<'a> {
 
 /// With line ends as the parser leaves them; `None` if it has a NUL, whose fate depends on its place.
 fn normalized(text: &str) -> Option<Cow<'_, str>> {
-    if text.contains('\0') {
-        None
-    } else if text.contains('\r') {
-        Some(text.replace("\r\n", "\n").replace('\r', "\n").into())
-    } else {
-        Some(text.into())
-    }
+    (!text.contains('\0')).then(|| with_line_feeds(text))
 }

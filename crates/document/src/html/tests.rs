@@ -37,7 +37,10 @@ fn page() -> impl Strategy<Value = String> {
 
 fn in_tree(text: &str, selector: &Selector, extract: Extract<'_>, limit: usize) -> Vec<String> {
     let tree = parse(text, &mut |_| true);
-    tree.select(selector).filter_map(|element| extract.from(element)).take(limit).collect()
+    tree.select(selector, &|| true)
+        .filter_map(|element| extract.from(element))
+        .take(limit)
+        .collect()
 }
 
 #[test]
@@ -69,8 +72,47 @@ fn dialects_differ_in_case_white_space_and_templates() {
     }
 }
 
+#[test]
+fn ten_times_the_rows_take_ten_times_the_steps() {
+    let steps = |selector: &Selector, rows: usize| {
+        let tree = parse(&"<div><input></div>".repeat(rows), &mut |_| true);
+        let asked = std::cell::Cell::new(0);
+        tree.filter(selector, tree.descendants(0), &|| asked.replace(asked.get() + 1) < 1_000);
+        asked.get()
+    };
+    for text in [
+        "div:first-child ~ div input",
+        "h1 ~ div",
+        "div ~ div ~ h1 ~ div > input",
+        "div:has(~ h1)",
+        "div:has(+ div) input",
+    ] {
+        let selector = Selector::css(text).unwrap();
+
+        let (few, many) = (steps(&selector, 500), steps(&selector, 5_000));
+
+        assert!(many <= 11 * (few + 1), "{text}: {few} and {many}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+    #[test]
+    fn chains_match_what_the_library_matches(
+        text in page(),
+        parts in vec((
+            select(vec![" ", " > ", " + ", " ~ ", " ~ "]),
+            select(vec!["div", "*", "*", ".a", "LI", "td:nth-child(2)", "input[name]", ":not(p)", ":has(b)"]),
+        ), 1..4),
+    ) {
+        let written: String = parts.iter().flat_map(|(combinator, compound)| [*combinator, *compound]).collect();
+        let tree = parse(&text, &mut |_| true);
+        let found = |text: &str| tree.filter(&Selector::css(text).unwrap(), tree.descendants(0), &|| true);
+
+        // Within `:is()`, the library follows the combinators.
+        prop_assert_eq!(found(&format!("*{written}")), found(&format!(":is(*{written})")));
+    }
 
     #[test]
     fn the_stream_finds_what_the_tree_finds(

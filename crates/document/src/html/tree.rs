@@ -10,6 +10,8 @@ use html5ever::{Attribute, QualName, expanded_name, local_name, ns};
 pub const DEPTH_MAX: usize = 512;
 /// Maximum number of nodes; each takes about 100 bytes.
 pub const NODES_MAX: usize = 1 << 20;
+/// Bytes of HTML per node in a dense page.
+const NODE_BYTES: usize = 16;
 
 /// A parsed page. A node is identified by its index; the document itself is 0.
 #[derive(Debug)]
@@ -69,6 +71,49 @@ pub enum Data {
 }
 
 impl Tree {
+    /// An empty document, with room for the nodes of so many bytes of HTML.
+    pub(super) fn new(bytes: usize) -> Self {
+        let nodes = Vec::with_capacity(NODES_MAX.min(bytes / NODE_BYTES + 4));
+        let mut tree = Self { nodes, form_owners: Vec::new() };
+        tree.add(Data::Document);
+        tree
+    }
+
+    /// Adds a node that has no place yet.
+    #[inline]
+    pub(super) fn add(&mut self, data: Data) -> usize {
+        let [parent, first, last, next, previous] = Default::default();
+        self.nodes.push(Node { data, parent, first, last, next, previous });
+        self.nodes.len() - 1
+    }
+
+    /// Adds a node as the last child of another one.
+    #[inline]
+    pub(super) fn append(&mut self, parent: usize, data: Data) -> usize {
+        let node = self.nodes.len();
+        let own = Link::to(Some(node));
+        let previous = std::mem::replace(&mut self.nodes[parent].last, own);
+        match previous.get() {
+            Some(previous) => self.nodes[previous].next = own,
+            None => self.nodes[parent].first = own,
+        }
+        let (parent, [first, last, next]) = (Link::to(Some(parent)), Default::default());
+        self.nodes.push(Node { data, parent, first, last, next, previous });
+        node
+    }
+
+    /// Adds text at the end of a node. Adjacent text is one node.
+    #[inline]
+    pub(super) fn append_text(&mut self, parent: usize, text: StrTendril) {
+        match self.nodes[parent].last.get().map(|last| &mut self.nodes[last].data) {
+            _ if text.is_empty() => {}
+            Some(Data::Text(known)) => known.push_tendril(&text),
+            _ => {
+                self.append(parent, Data::Text(text));
+            }
+        }
+    }
+
     /// Scripts can pass any number; one beyond the last node stands for the document.
     #[must_use]
     pub fn node(&self, node: usize) -> &Node {

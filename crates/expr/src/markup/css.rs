@@ -1,19 +1,24 @@
 //! CSS selectors, with the semantics that they have on a browser's DOM. No tree is built if
 //! streaming the tags gives the same result.
 
-use hyperscale_document::html::{Extract, Selector, SelectorError, StreamSelector};
+use std::cell::Cell;
+
+use hyperscale_document::html::{Element, Extract, Selector, SelectorError, StreamSelector, Tree};
 use hyperscale_plan::expr::Value;
 
-use super::{media_type, refuse};
+use super::{Refusal, media_type, refuse};
 use crate::pattern::check_length;
 use crate::{EvalError, ResponseFields, Unreadable};
 
 /// Most brackets in a selector: the parser follows them by recursion.
 const BRACKETS_MAX: usize = 32;
+/// Thousands of steps through a page that a search may take: some tenths of a second, in which the
+/// core does nothing else.
+const THOUSANDS_MAX: u32 = 16_000;
 
 /// A compiled selector.
 pub(crate) struct Css {
-    pub(super) selector: Selector,
+    selector: Selector,
     /// The attribute that is wanted instead of the text.
     attribute: Option<String>,
     stream: Option<StreamSelector>,
@@ -67,7 +72,28 @@ impl Css {
             return Ok(found.iter().map(|text| Value::text(text)).collect());
         }
         let page = response.trees().html(text).map_err(|why| refuse(response, why))?;
-        let found = page.select(&self.selector).filter_map(|element| extract.from(element));
-        Ok(found.take(limit).map(|text| Value::text(&text)).collect())
+        let values = self.search(page, |all| {
+            let texts = all.filter_map(|element| extract.from(element));
+            texts.take(limit).map(|text| Value::text(&text)).collect()
+        });
+        values.map_err(|why| refuse(response, &why))
+    }
+
+    /// Lets `take` read the elements that match, unless finding them takes too long.
+    pub(super) fn search<'t, T>(
+        &self,
+        page: &'t Tree,
+        take: impl FnOnce(&mut dyn Iterator<Item = Element<'t>>) -> T,
+    ) -> Result<T, Refusal> {
+        let thousands = Cell::new(0);
+        let is_in_time = || thousands.get() <= THOUSANDS_MAX;
+        let may_continue = || {
+            thousands.update(|count: u32| count.saturating_add(1));
+            is_in_time()
+        };
+        let taken = take(&mut page.select(&self.selector, &may_continue));
+        let too_large =
+            || (Unreadable::TooLarge, "the page is too large for this selector".to_owned());
+        is_in_time().then_some(taken).ok_or_else(too_large)
     }
 }

@@ -1,7 +1,9 @@
 //! Tests of CSS selectors and XPaths. The tree search is the reference for the streaming search.
 
 use hyperscale_plan::expr::Value;
+use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::sample::select;
 
 use super::*;
 use crate::tests::{Page, seeded};
@@ -119,8 +121,132 @@ fn an_unsearchable_document_differs_from_one_without_a_match() {
     assert_eq!(cause("text/xml", &wide, "//b[count(../b) = 0]"), Some(Unreadable::TooLarge));
 }
 
+#[test]
+fn ten_times_the_rows_take_ten_times_the_visits() {
+    let visits = |path: &str, rows: usize| {
+        let nodes = xml::parse(&format!("<r>{}</r>", "<i><n>1</n></i>".repeat(rows))).unwrap();
+        nodes.visits.set(usize::MAX);
+        paths::Compiled::new(&xpath_eval::parse(path).unwrap(), false).evaluate(&nodes).unwrap();
+        usize::MAX - nodes.visits.get()
+    };
+    for path in [
+        "//i/following-sibling::i[1]/n",
+        "//i/preceding-sibling::i[position() <= 2]",
+        "//i/following-sibling::i",
+        "//i/following-sibling::missing[1]",
+        "//n/following::n",
+        "//n/preceding::n[1]",
+        "//n/preceding::i",
+        "count(//i[preceding-sibling::i[1]/n = 1])",
+        "//i[not(following-sibling::i)]",
+    ] {
+        let (few, many) = (visits(path, 100), visits(path, 1_000));
+
+        assert!(many <= 11 * few, "{path}: {few} and {many}");
+    }
+}
+
+#[test]
+fn the_next_sibling_of_each_of_5000_elements_is_found() {
+    let page = Page::of("text/xml", &format!("<r>{}</r>", "<i><n>1</n></i>".repeat(5_000)));
+
+    let found = XPath::new("//i/following-sibling::i[1]/n").unwrap().find(&page, false);
+
+    assert_eq!(found.unwrap().len(), 4_999);
+}
+
+#[test]
+fn a_selector_that_would_hold_the_core_is_refused() {
+    let page = Page::of("text/html", &"<p></p>".repeat(7_000));
+
+    assert!(Css::new(":not(h1 ~ p)").unwrap().find(&page, false).is_err());
+    assert_eq!(page.unread.get(), Some(Unreadable::TooLarge));
+}
+
+fn document() -> impl Strategy<Value = String> {
+    let leaf =
+        select(vec!["1", "2", "<a/>", "<!--c-->", "<b id='1' x:k='2'/>"]).prop_map(str::to_owned);
+    let nested = leaf.prop_recursive(4, 30, 4, |inner| {
+        (
+            select(vec!["a", "b", "x:a"]),
+            select(vec!["", " id='1'", " id='2' k='1'"]),
+            vec(inner, 0..5),
+        )
+            .prop_map(|(name, more, parts)| format!("<{name}{more}>{}</{name}>", parts.concat()))
+    });
+    vec(nested, 1..4).prop_map(|parts| format!("<a xmlns:x='urn:x'>{}</a>", parts.concat()))
+}
+
+fn relative_path() -> BoxedStrategy<String> {
+    let step = |predicate: BoxedStrategy<String>| {
+        let axes = "ancestor ancestor-or-self attribute child child descendant descendant-or-self following \
+                    following-sibling namespace parent preceding preceding-sibling self";
+        let tests = vec![
+            "*",
+            "*",
+            "node()",
+            "node()",
+            "a",
+            "b",
+            "id",
+            "x:a",
+            "x:*",
+            "y:*",
+            "text()",
+            "comment()",
+        ];
+        (select(axes.split(' ').collect::<Vec<_>>()), select(tests), vec(predicate, 0..3))
+            .prop_map(|(axis, test, predicates)| format!("{axis}::{test}{}", predicates.concat()))
+    };
+    let path = move |predicate: BoxedStrategy<String>| {
+        (vec(step(predicate), 1..3), select(vec!["/", "/", "//"]))
+            .prop_map(|(steps, by)| steps.join(by))
+    };
+    let simple = select(vec![
+        "[1]",
+        "[1]",
+        "[2]",
+        "[0]",
+        "[1.5]",
+        "[last()]",
+        "[position() < 3]",
+        "[position() < 1]",
+        "[position() = 1]",
+        "[position() > 1]",
+        "[@id = '1']",
+        "[@* = '2']",
+        "[. = 1]",
+        "[a]",
+        "[count(*)]",
+        "[id(position())/@k]",
+    ]);
+    let simple = simple.prop_map(str::to_owned).boxed();
+    let forms =
+        vec!["[P]", "[not(P)]", "[P = 1]", "[count(P) > 1]", "[b or P]", "[(P | a)[1]/@id]"];
+    let nested =
+        (select(forms), path(simple.clone())).prop_map(|(form, path)| form.replace('P', &path));
+    path(prop_oneof![4 => simple, 1 => nested].boxed()).boxed()
+}
+
 proptest! {
     #![proptest_config(seeded(1_000))]
+
+    #[test]
+    fn paths_find_what_the_library_finds(
+        text in document(), path in relative_path(),
+        form in select(vec!["//P", "//P", "(//node() | //@*)/P", "(//P)[2]", "boolean(//P)", "string(//P)"]),
+    ) {
+        let (nodes, path) = (xml::parse(&text).unwrap(), form.replace('P', &path));
+        let expr = xpath_eval::parse(&path).unwrap();
+        nodes.visits.set(usize::MAX);
+        let namespaces = |prefix: &str| nodes.namespace(prefix).map(str::to_owned);
+        let mut context = xpath_eval::EvaluationContext::new(nodes.root());
+        context.namespaces = Some(&namespaces);
+
+        let found = paths::Compiled::new(&expr, false).evaluate(&nodes);
+
+        prop_assert!(found == xpath_eval::evaluate(&expr, &context), "{path}");
+    }
 
     #[test]
     fn no_document_and_no_pattern_makes_a_search_panic(

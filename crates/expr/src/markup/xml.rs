@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
+use hyperscale_document::html::with_line_feeds;
 use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
@@ -29,12 +30,15 @@ struct Builder {
 
 pub(super) fn parse(text: &str) -> Result<Nodes, Refusal> {
     // XML 1.0, section 2.11.
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = with_line_feeds(text);
     let mut reader = Reader::from_str(&text);
     reader.config_mut().expand_empty_elements = true;
     let xml = ("xml".to_owned(), Rc::from("http://www.w3.org/XML/1998/namespace"));
-    let mut builder =
-        Builder { nodes: Nodes::new(), declared: vec![xml.clone()], open: Vec::new() };
+    let mut builder = Builder {
+        nodes: Nodes::for_bytes(text.len()),
+        declared: vec![xml.clone()],
+        open: Vec::new(),
+    };
     builder.nodes.prefixes.push(xml);
     loop {
         let event = reader.read_event().map_err(broken)?;

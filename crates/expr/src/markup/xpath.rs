@@ -4,6 +4,7 @@ use hyperscale_plan::expr::Value;
 use xpath_eval::{EvaluationContext, Expr, Node as _, NodeKind, PathExpr, PrimaryExpr};
 
 use super::nodes::{NodeRef, Nodes};
+use super::paths::Compiled;
 use super::{media_type, refuse};
 use crate::pattern::check_length;
 use crate::{EvalError, ResponseFields, Unreadable};
@@ -14,7 +15,7 @@ const BRACKETS_MAX: usize = 48;
 const VISITS_MAX: usize = 8_000_000;
 
 /// A compiled path.
-pub(crate) struct XPath(Expr);
+pub(crate) struct XPath(Compiled);
 
 /// Evaluates each part of an expression on an empty document, where a predicate would not be
 /// reached: this finds unknown functions, variables, and wrong numbers of arguments.
@@ -57,7 +58,7 @@ impl XPath {
         }
         let expr = xpath_eval::parse(text).map_err(|error| error.to_string())?;
         try_parts(&expr, Nodes::new().root())?;
-        Ok(Self(expr))
+        Ok(Self(Compiled::new(&expr, false)))
     }
 
     /// The texts of the nodes that match, or only the first; or the one value that it computes.
@@ -69,14 +70,10 @@ impl XPath {
         let text = response.text().map_err(EvalError)?;
         let nodes = response.trees().nodes(text, &media_type(response));
         let nodes = nodes.map_err(|why| refuse(response, why))?;
-        let namespaces = |prefix: &str| {
-            let (_, namespace) = nodes.prefixes.iter().find(|(known, _)| known == prefix)?;
-            Some(namespace.to_string())
-        };
-        let mut context = EvaluationContext::new(nodes.root());
-        context.namespaces = Some(&namespaces);
         nodes.visits.set(VISITS_MAX);
-        let result = xpath_eval::evaluate(&self.0, &context)
+        let result = self
+            .0
+            .evaluate(nodes)
             .map_err(|error| refuse(response, &(Unreadable::Broken, error.to_string())))?;
         let found = match &result {
             xpath_eval::Value::NodeSet(found) => {
