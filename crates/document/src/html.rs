@@ -22,18 +22,16 @@ mod pseudo;
 mod references;
 mod render;
 mod selector;
-mod source;
 mod stream;
 #[cfg(test)]
 mod tests;
 mod tree;
 
 pub use element::Element;
-pub use html5ever::Attribute;
 #[cfg(any(test, fuzzing))]
 pub use parse::compare_with_html5ever;
 pub use parse::{is_within_limits, parse, with_line_feeds};
 pub use references::{escape, unescape};
 pub use selector::{Selector, SelectorError};
 pub use stream::{Extract, StreamSelector};
-pub use tree::{DEPTH_MAX, Data, Link, NODES_MAX, Node, Tree};
+pub use tree::{Attribute, DEPTH_MAX, Data, Link, NODES_MAX, Node, Tree};

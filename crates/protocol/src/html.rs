@@ -45,7 +45,7 @@ fn visible_text(markup: &str) -> String {
             text.push('\n');
             continue;
         };
-        if let Data::Text(own) = &tree.node(node).data {
+        if let Data::Text(own) = tree.data(node) {
             text.extend(own.chars().map(|c| if c.is_control() { ' ' } else { c }));
             continue;
         }

@@ -93,13 +93,14 @@ fn matching(
 
 fn find<'js>(ctx: Ctx<'js>, doc: Doc<'js>, roots: Vec<usize>, text: String) -> Result<Vec<usize>> {
     let (tree, mut seen) = (&doc.borrow().0.tree, HashSet::new());
+    if let [root] = roots[..] {
+        return matching(&ctx, tree, text, tree.descendants(root));
+    }
     let mut nodes = Vec::new();
     for root in &roots {
         // The descendants of a visited node have been visited too.
         if !seen.contains(root) {
-            nodes.extend(
-                tree.descendants(*root).filter(|node| roots.len() == 1 || seen.insert(*node)),
-            );
+            nodes.extend(tree.descendants(*root).filter(|node| seen.insert(*node)));
             checkpoint(&ctx)?;
         }
     }
@@ -129,7 +130,7 @@ pub(crate) fn add<'js>(dom: &HostObject<'_, 'js>) -> Result<()> {
         )*};
     }
     of_node! {
-        "kind" |tree, node| match tree.node(node).data {
+        "kind" |tree, node| match tree.data(node) {
             Data::Element(..) => 1,
             Data::Text(_) => 3,
             Data::Comment(_) => 8,
@@ -137,15 +138,15 @@ pub(crate) fn add<'js>(dom: &HostObject<'_, 'js>) -> Result<()> {
             Data::Doctype(_) => 10,
         };
         "name" |tree, node| tree.name(node).to_owned();
-        "data" |tree, node| match &tree.node(node).data {
-            Data::Text(text) | Data::Comment(text) | Data::Doctype(text) => text.to_string(),
+        "data" |tree, node| match tree.data(node) {
+            Data::Text(text) | Data::Comment(text) | Data::Doctype(text) => text.to_owned(),
             Data::Element(..) | Data::Document => String::new(),
         };
         "children" |tree, node| tree.children(node).collect::<Vec<_>>();
         "elements" |tree, node| tree.children(node).filter(|it| tree.is_element(*it)).collect::<Vec<_>>();
         "attributes" |tree, node| {
-            let all = tree.attributes(node).iter();
-            all.map(|it| List((it.name.local.to_string(), it.value.to_string()))).collect::<Vec<_>>()
+            let all = tree.attributes(node);
+            all.map(|it| List((it.name.local.to_string(), it.value.to_owned()))).collect::<Vec<_>>()
         };
         "inner" |tree, node| {
             let mut html = String::new();

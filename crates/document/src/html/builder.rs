@@ -2,14 +2,19 @@
 
 use std::borrow::Cow;
 use std::cell::{Ref, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 
 use html5ever::interface::{ElemName, ElementFlags, NodeOrText, QuirksMode, TreeSink};
 use html5ever::tendril::StrTendril;
 use html5ever::{Attribute, LocalName, Namespace, QualName};
 
-use super::tree::{Data, Link, Node, Tree};
+use super::tree::{Link, Node, Stored, Tree, index};
 
-pub(super) struct Builder(RefCell<Tree>);
+pub(super) struct Builder {
+    tree: RefCell<Tree>,
+    /// The attributes of further `html` and `body` tags, by element.
+    late: RefCell<BTreeMap<usize, Vec<Attribute>>>,
+}
 
 #[derive(Debug)]
 pub(super) struct Name(Namespace, LocalName);
@@ -43,17 +48,26 @@ fn detach(nodes: &mut [Node], node: usize) {
     join(nodes, parent, before, after);
 }
 
+/// Adds attributes to the table of a tree, and returns where that ends now.
+fn add_attributes(tree: &mut Tree, attributes: impl IntoIterator<Item = Attribute>) -> u32 {
+    for Attribute { name, value } in attributes {
+        let attribute = (tree.add_name(name), tree.add_text(value));
+        tree.attributes.push(attribute);
+    }
+    index(tree.attributes.len())
+}
+
 impl Builder {
     pub(super) fn new(bytes: usize) -> Self {
-        Self(RefCell::new(Tree::new(bytes)))
+        Self { tree: RefCell::new(Tree::new(bytes)), late: RefCell::default() }
     }
 
     pub(super) fn tree(&self) -> Ref<'_, Tree> {
-        self.0.borrow()
+        self.tree.borrow()
     }
 
     fn insert(&self, parent: usize, after: Option<usize>, child: NodeOrText<usize>) {
-        let tree = &mut *self.0.borrow_mut();
+        let tree = &mut *self.tree.borrow_mut();
         let nodes = &mut tree.nodes;
         if let NodeOrText::AppendNode(node) = child {
             detach(nodes, node);
@@ -61,11 +75,15 @@ impl Builder {
         let before = after.map_or(nodes[parent].last, |after| nodes[after].previous).get();
         let node = match child {
             NodeOrText::AppendNode(node) => node,
-            NodeOrText::AppendText(text) => match before.map(|before| &mut nodes[before].data) {
-                // Adjacent text is one node.
-                Some(Data::Text(known)) => return known.push_tendril(&text),
-                _ => tree.add(Data::Text(text)),
-            },
+            NodeOrText::AppendText(text)
+                if before.is_some_and(|it| tree.extend_text(it, &text)) =>
+            {
+                return;
+            }
+            NodeOrText::AppendText(text) => {
+                let text = tree.add_text(text);
+                tree.add(Stored::Text(text))
+            }
         };
         let nodes = &mut tree.nodes;
         nodes[node].parent = Link::to(Some(parent));
@@ -74,7 +92,7 @@ impl Builder {
     }
 
     fn parent(&self, node: usize) -> Option<usize> {
-        self.0.borrow().nodes[node].parent.get()
+        self.tree.borrow().nodes[node].parent.get()
     }
 }
 
@@ -84,7 +102,20 @@ impl TreeSink for Builder {
     type ElemName<'a> = Name;
 
     fn finish(self) -> Tree {
-        self.0.into_inner()
+        let mut tree = self.tree.into_inner();
+        for (node, late) in self.late.into_inner() {
+            let Stored::Element(name, [start, end]) = tree.nodes[node].stored else { continue };
+            let mut known: BTreeSet<QualName> =
+                tree.attributes(node).map(|it| it.name.clone()).collect();
+            let moved = index(tree.attributes.len());
+            tree.attributes.extend_from_within(start as usize..end as usize);
+            let end = add_attributes(
+                &mut tree,
+                late.into_iter().filter(|it| known.insert(it.name.clone())),
+            );
+            tree.nodes[node].stored = Stored::Element(name, [moved, end]);
+        }
+        tree
     }
 
     fn parse_error(&self, _: Cow<'static, str>) {}
@@ -94,18 +125,22 @@ impl TreeSink for Builder {
     }
 
     fn elem_name(&self, target: &usize) -> Name {
-        match &self.0.borrow().nodes[*target].data {
-            Data::Element(name, _) => Name(name.ns.clone(), name.local.clone()),
-            _ => Name(Namespace::default(), LocalName::default()),
+        match self.tree.borrow().qualified_name(*target) {
+            Some(name) => Name(name.ns.clone(), name.local.clone()),
+            None => Name(Namespace::default(), LocalName::default()),
         }
     }
 
     fn create_element(&self, name: QualName, attributes: Vec<Attribute>, _: ElementFlags) -> usize {
-        self.0.borrow_mut().add(Data::Element(name, attributes))
+        let tree = &mut *self.tree.borrow_mut();
+        let attributes = [index(tree.attributes.len()), add_attributes(tree, attributes)];
+        let name = tree.add_name(name);
+        tree.add(Stored::Element(name, attributes))
     }
 
     fn create_comment(&self, text: StrTendril) -> usize {
-        self.0.borrow_mut().add(Data::Comment(text))
+        let text = self.tree.borrow_mut().add_text(text);
+        self.tree.borrow_mut().add(Stored::Comment(text))
     }
 
     fn create_pi(&self, _: StrTendril, text: StrTendril) -> usize {
@@ -129,7 +164,8 @@ impl TreeSink for Builder {
     }
 
     fn append_doctype_to_document(&self, name: StrTendril, _: StrTendril, _: StrTendril) {
-        let doctype = self.0.borrow_mut().add(Data::Doctype(name));
+        let name = self.tree.borrow_mut().add_text(name);
+        let doctype = self.tree.borrow_mut().add(Stored::Doctype(name));
         self.append(&0, NodeOrText::AppendNode(doctype));
     }
 
@@ -150,24 +186,19 @@ impl TreeSink for Builder {
     }
 
     fn add_attrs_if_missing(&self, target: &usize, attributes: Vec<Attribute>) {
-        let Data::Element(_, known) = &mut self.0.borrow_mut().nodes[*target].data else { return };
-        for attribute in attributes {
-            if known.iter().all(|other| other.name != attribute.name) {
-                known.push(attribute);
-            }
-        }
+        self.late.borrow_mut().entry(*target).or_default().extend(attributes);
     }
 
     fn associate_with_form(&self, control: &usize, form: &usize, _: (&usize, Option<&usize>)) {
-        self.0.borrow_mut().form_owners.push((*control, *form));
+        self.tree.borrow_mut().form_owners.push((*control, *form));
     }
 
     fn remove_from_parent(&self, target: &usize) {
-        detach(&mut self.0.borrow_mut().nodes, *target);
+        detach(&mut self.tree.borrow_mut().nodes, *target);
     }
 
     fn reparent_children(&self, node: &usize, new_parent: &usize) {
-        let first = || self.0.borrow().nodes[*node].first.get();
+        let first = || self.tree.borrow().nodes[*node].first.get();
         while let Some(child) = first() {
             self.append(new_parent, NodeOrText::AppendNode(child));
         }

@@ -7,25 +7,31 @@
 mod body;
 mod table;
 
-use html5ever::tendril::StrTendril;
-use html5ever::{Attribute, LocalName, Namespace, QualName, local_name, ns};
+use std::ops::Range;
 
-use super::lexer::Token;
-use super::names::Kind;
+use html5ever::{LocalName, QualName, local_name, ns};
+use memchr::memchr;
+
+use super::lexer::{Lexer, Token, decode};
+use super::names::{Kind, Names, Role};
 use super::parse::STEP_TOKENS;
-use super::source::Source;
-use super::tree::{DEPTH_MAX, Data, Tree};
+use super::tree::{DEPTH_MAX, Link, Node, Stored, Text, Tree, index};
+
+/// With its decoded texts, a page of this size still has offsets of 32 bits.
+const BYTES_MAX: usize = 1 << 30;
 
 /// The tree of a page, or of its start if `may_continue` returns false; `None` if the page needs
-/// html5ever.
-pub(super) fn build(
-    source: &mut Source<'_>,
-    may_continue: &mut dyn FnMut(&Tree) -> bool,
-) -> Option<Tree> {
-    let length = source.lexer.text.len();
+/// html5ever. The text has no NUL and no carriage return.
+pub(super) fn build(text: &str, may_continue: &mut dyn FnMut(&Tree) -> bool) -> Option<Tree> {
+    let length = Some(text.len()).filter(|length| *length <= BYTES_MAX)?;
+    let mut tree = Tree::new(length);
+    tree.page.reserve(length + length / 4);
+    tree.page.push_str(text);
     let mut direct = Direct {
-        source,
-        tree: Tree::new(length),
+        lexer: Lexer::new(text),
+        names: Names::new(),
+        tree,
+        ampersand: 0,
         open: Vec::new(),
         at: 0,
         phase: Phase::BeforeDoctype,
@@ -34,17 +40,19 @@ pub(super) fn build(
         templates: 0,
         skips_line_feed: false,
     };
-    for step in 1.. {
-        if direct.at == length {
-            direct.enter_body()?;
+    loop {
+        for _ in 0..STEP_TOKENS {
+            if direct.at == length {
+                direct.enter_body()?;
+                may_continue(&direct.tree);
+                return Some(direct.tree);
+            }
+            direct.token()?;
         }
-        let asks = direct.at == length || step % STEP_TOKENS == 0;
-        if (asks && !may_continue(&direct.tree)) || direct.at == length {
-            break;
+        if !may_continue(&direct.tree) {
+            return Some(direct.tree);
         }
-        direct.token()?;
     }
-    Some(direct.tree)
 }
 
 /// The standard's insertion modes. Those within tables follow from the current element.
@@ -61,24 +69,30 @@ enum Phase {
 }
 
 /// An element that has not ended.
+#[derive(Clone, Copy)]
 struct Open {
     node: usize,
     kind: Kind,
-    /// In lower case, also for SVG.
-    name: LocalName,
+    /// Its index in the names of the tree.
+    name: u32,
 }
 
 /// A start tag.
+#[derive(Clone, Copy)]
 struct Tag {
     kind: Kind,
-    name: LocalName,
-    attributes: Vec<Attribute>,
+    is_control: bool,
+    name: u32,
+    attributes: [u32; 2],
 }
 
 /// Its methods return `None` to give up.
-struct Direct<'s, 'a> {
-    source: &'s mut Source<'a>,
+struct Direct<'a> {
+    lexer: Lexer<'a>,
+    names: Names,
     tree: Tree,
+    /// From the last text that was read, there is no `&` before this position.
+    ampersand: usize,
     open: Vec<Open>,
     /// The position of the next token.
     at: usize,
@@ -93,33 +107,39 @@ struct Direct<'s, 'a> {
     skips_line_feed: bool,
 }
 
-impl Direct<'_, '_> {
-    #[inline]
+impl Direct<'_> {
+    #[inline(always)]
     fn token(&mut self) -> Option<()> {
         let token;
-        (token, self.at) = self.source.lexer.token(self.at)?;
+        (token, self.at) = self.lexer.token(self.at)?;
         let skips_line_feed = std::mem::take(&mut self.skips_line_feed);
         match token {
             Token::Start { name, is_self_closing } => {
                 let is_in_svg = self.current() == Some(Kind::Svg);
-                let name = self.source.name(name);
+                let name = self.names.of(self.lexer.text, name);
                 if is_in_svg || name.kind == Kind::Svg {
-                    let names = (name.local.clone(), name.svg_element()?.clone());
-                    return self.start_svg(names, is_self_closing);
+                    let name = name.index(Role::SvgElement, &mut self.tree)?;
+                    return self.start_svg(name, is_self_closing);
                 }
-                let (kind, name) = (name.kind, name.local.clone());
-                let attributes = self.source.attributes(false)?;
-                self.start(Tag { kind, name, attributes })
+                let (kind, is_control) = (name.kind, name.is_control);
+                let name = name.index(Role::Element, &mut self.tree)?;
+                let attributes = self.attributes(Role::Attribute)?;
+                self.start(Tag { kind, is_control, name, attributes })
             }
             Token::End(name) => {
-                let name = self.source.name(name);
-                let (kind, name) = (name.kind, name.local.clone());
-                self.end(kind, &name)
+                let role = if self.current() == Some(Kind::Svg) {
+                    Role::SvgElement
+                } else {
+                    Role::Element
+                };
+                let name = self.names.of(self.lexer.text, name);
+                let (kind, name) = (name.kind, name.index(role, &mut self.tree)?);
+                self.end(kind, name)
             }
             Token::Text(text) => {
-                let mut text = self.source.decoded(text, false)?;
-                if skips_line_feed && text.starts_with('\n') {
-                    text.pop_front(1);
+                let mut text = self.decoded(text, false)?;
+                if skips_line_feed {
+                    self.skip_line_feed(&mut text);
                 }
                 self.text(text)
             }
@@ -129,11 +149,66 @@ impl Direct<'_, '_> {
                     Phase::AfterHtml => 0,
                     _ => self.parent(),
                 };
-                self.tree.append(parent, Data::Comment(self.source.part(text)?));
+                self.append(parent, Stored::Comment(Text::part(text)));
                 Some(())
             }
-            Token::Doctype(text) => self.doctype(&self.source.lexer.text[text]),
+            Token::Doctype(text) => self.doctype(&self.lexer.text[text]),
         }
+    }
+
+    /// Where the tree has a range of the markup with its character references decoded.
+    #[inline(always)]
+    fn decoded(&mut self, range: Range<usize>, is_attribute: bool) -> Option<Range<usize>> {
+        if range.end <= self.ampersand { Some(range) } else { self.decode(range, is_attribute) }
+    }
+
+    fn decode(&mut self, range: Range<usize>, is_attribute: bool) -> Option<Range<usize>> {
+        let (text, page) = (self.lexer.text, &mut self.tree.page);
+        let next = |from| memchr(b'&', &text.as_bytes()[from..]).map_or(text.len(), |at| from + at);
+        if self.ampersand < range.start {
+            self.ampersand = next(range.start);
+        }
+        if range.end <= self.ampersand {
+            return Some(range);
+        }
+        let start = page.len();
+        self.ampersand = next(range.end);
+        decode(&text[range], is_attribute, |piece| page.push_str(piece))?;
+        Some(start..page.len())
+    }
+
+    /// Stores those of the last start tag. Of two with the same name, the first counts.
+    #[inline(always)]
+    fn attributes(&mut self, role: Role) -> Option<[u32; 2]> {
+        let start = self.tree.attributes.len();
+        for at in 0..self.lexer.attributes.len() {
+            let (name, value) = self.lexer.attributes[at].clone();
+            let name = self.names.of(self.lexer.text, name).index(role, &mut self.tree)?;
+            if self.tree.attributes[start..].iter().all(|known| !self.is_same(known.0, name)) {
+                let value = Text::part(self.decoded(value, true)?);
+                self.tree.attributes.push((name, value));
+            }
+        }
+        Some([index(start), index(self.tree.attributes.len())])
+    }
+
+    /// A name has several indexes if it is written in several ways, or has left the cache.
+    #[inline]
+    fn is_same(&self, name: u32, other: u32) -> bool {
+        name == other || self.tree.names[name as usize] == self.tree.names[other as usize]
+    }
+
+    fn local(&self, name: u32) -> &LocalName {
+        &self.tree.names[name as usize].local
+    }
+
+    fn attribute(&self, tag: Tag, name: &LocalName) -> Option<&str> {
+        let all = &self.tree.attributes[tag.attributes[0] as usize..tag.attributes[1] as usize];
+        all.iter().find(|it| self.local(it.0) == name).map(|it| self.tree.str(it.1))
+    }
+
+    fn skip_line_feed(&self, text: &mut Range<usize>) {
+        text.start += usize::from(self.tree.page[text.clone()].starts_with('\n'));
     }
 
     fn doctype(&mut self, text: &str) -> Option<()> {
@@ -141,7 +216,8 @@ impl Direct<'_, '_> {
         let name =
             words.next().filter(|_| self.phase == Phase::BeforeDoctype)?.to_ascii_lowercase();
         self.has_quirks = (name == "html" && words.next().is_none()).then_some(false);
-        self.tree.append(0, Data::Doctype(name.into()));
+        let name = self.tree.add_text(name.into());
+        self.append(0, Stored::Doctype(name));
         self.phase = Phase::BeforeHtml;
         Some(())
     }
@@ -217,16 +293,16 @@ impl Direct<'_, '_> {
         Some(())
     }
 
-    #[inline]
-    fn end(&mut self, kind: Kind, name: &LocalName) -> Option<()> {
+    #[inline(always)]
+    fn end(&mut self, kind: Kind, name: u32) -> Option<()> {
         if self.is_before_body() {
             let ends_head = (self.phase, kind) == (Phase::InHead, Kind::Head);
             return ends_head.then(|| self.imply_next_phase())?;
         }
         self.resume_body();
-        let current = self.open.last()?;
+        let current = *self.open.last()?;
         let has_rules = matches!(current.kind, Kind::Body | Kind::Form | Kind::Template);
-        if current.name == *name && !has_rules {
+        if self.is_same(current.name, name) && !has_rules {
             return self.open.pop().map(drop);
         }
         match current.kind {
@@ -236,14 +312,14 @@ impl Direct<'_, '_> {
         }
     }
 
-    #[inline]
-    fn text(&mut self, mut text: StrTendril) -> Option<()> {
+    #[inline(always)]
+    fn text(&mut self, mut text: Range<usize>) -> Option<()> {
         if self.phase != Phase::InBody || self.is_between_cells() {
-            let blanks = u32::try_from(text.len() - text.trim_ascii_start().len()).ok()?;
+            let rest = text.end - self.tree.page[text.clone()].trim_ascii_start().len()..text.end;
             if self.phase >= Phase::InHead {
-                self.tree.append_text(self.parent(), text.subtendril(0, blanks));
+                self.append_text(self.parent(), text.start..rest.start);
             }
-            text.pop_front(blanks);
+            text = rest;
             if text.is_empty() {
                 return Some(());
             } else if self.is_between_cells() {
@@ -253,62 +329,86 @@ impl Direct<'_, '_> {
             }
             self.resume_body();
         }
-        self.tree.append_text(self.parent(), text);
+        self.append_text(self.parent(), text);
         Some(())
     }
 
-    /// `name` is in lower case, and `adjusted` as SVG writes it.
-    fn start_svg(
-        &mut self,
-        (name, adjusted): (LocalName, LocalName),
-        is_self_closing: bool,
-    ) -> Option<()> {
+    fn start_svg(&mut self, name: u32, is_self_closing: bool) -> Option<()> {
         if self.is_before_body() {
             self.enter_body()?;
         }
         self.resume_body();
-        let current = self.open.last()?;
-        let contains_html = matches!(&*current.name, "foreignobject" | "desc" | "title");
-        if contains_html || self.is_between_cells() {
+        let current = self.local(self.open.last()?.name);
+        if matches!(&**current, "foreignObject" | "desc" | "title") || self.is_between_cells() {
             return None;
         }
-        let attributes = self.source.attributes(true)?;
-        let node = self.add(ns!(svg), adjusted, attributes);
-        if is_self_closing { Some(()) } else { self.enter(Open { node, kind: Kind::Svg, name }) }
+        let tag = Tag {
+            kind: Kind::Svg,
+            is_control: false,
+            name,
+            attributes: self.attributes(Role::SvgAttribute)?,
+        };
+        self.push(tag)?;
+        self.open.pop_if(|_| is_self_closing);
+        Some(())
     }
 
-    #[inline]
-    fn add(&mut self, namespace: Namespace, name: LocalName, attributes: Vec<Attribute>) -> usize {
-        let element = Data::Element(QualName::new(None, namespace, name), attributes);
-        self.tree.append(self.parent(), element)
-    }
-
-    #[inline]
-    fn enter(&mut self, open: Open) -> Option<()> {
-        // Searches of the open elements must stay short.
-        (self.open.len() < DEPTH_MAX).then(|| self.open.push(open))
-    }
-
-    /// Adds an HTML element, without opening it.
-    #[inline]
-    fn insert(&mut self, Tag { name, attributes, .. }: Tag) -> usize {
-        let owner = self.form.filter(|_| self.templates == 0 && is_control(&name, &attributes));
-        let node = self.add(ns!(html), name, attributes);
-        self.tree.form_owners.extend(owner.map(|form| (node, form)));
+    /// Adds a node as the last child of another one.
+    #[inline(always)]
+    fn append(&mut self, parent: usize, stored: Stored) -> usize {
+        let (nodes, none) = (&mut self.tree.nodes, Link::default());
+        let (node, own) = (nodes.len(), Link::to(Some(nodes.len())));
+        let previous = std::mem::replace(&mut nodes[parent].last, own);
+        match previous.get() {
+            Some(previous) => nodes[previous].next = own,
+            None => nodes[parent].first = own,
+        }
+        let parent = Link::to(Some(parent));
+        nodes.push(Node { stored, parent, first: none, last: none, next: none, previous });
         node
     }
 
-    /// Adds an HTML element, and opens it.
-    #[inline]
+    #[inline(always)]
+    fn append_text(&mut self, parent: usize, text: Range<usize>) {
+        match self.tree.nodes[parent].last.get() {
+            _ if text.is_empty() => {}
+            Some(last) if matches!(self.tree.nodes[last].stored, Stored::Text(_)) => {
+                let more = self.tree.page[text].to_owned();
+                self.tree.extend_text(last, &more);
+            }
+            _ => {
+                self.append(parent, Stored::Text(Text::part(text)));
+            }
+        }
+    }
+
+    /// Adds an element, without opening it.
+    #[inline(always)]
+    fn insert(&mut self, tag: Tag) -> usize {
+        let node = self.append(self.parent(), Stored::Element(tag.name, tag.attributes));
+        if tag.is_control
+            && let Some(form) = self.form.filter(|_| self.templates == 0)
+            && (self.attribute(tag, &local_name!("form")).is_none()
+                || *self.local(tag.name) == local_name!("img"))
+        {
+            self.tree.form_owners.push((node, form));
+        }
+        node
+    }
+
+    /// Adds an element, and opens it.
+    #[inline(always)]
     fn push(&mut self, tag: Tag) -> Option<()> {
-        let (kind, name) = (tag.kind, tag.name.clone());
         let node = self.insert(tag);
-        self.enter(Open { node, kind, name })
+        // Searches of the open elements must stay short.
+        (self.open.len() < DEPTH_MAX)
+            .then(|| self.open.push(Open { node, kind: tag.kind, name: tag.name }))
     }
 
     /// Opens an element whose start tag was left out.
     fn imply(&mut self, kind: Kind, name: LocalName) -> Option<()> {
-        self.push(Tag { kind, name, attributes: Vec::new() })
+        let name = self.tree.add_name(QualName::new(None, ns!(html), name));
+        self.push(Tag { kind, is_control: false, name, attributes: [0; 2] })
     }
 
     /// The level of the innermost open element that is wanted, unless a boundary is within it.
@@ -321,11 +421,4 @@ impl Direct<'_, '_> {
         let level = self.open.iter().rposition(|open| is_wanted(open) || is_boundary(open.kind));
         level.filter(|level| is_wanted(&self.open[*level]))
     }
-}
-
-/// Whether an element belongs to the open form.
-fn is_control(name: &str, attributes: &[Attribute]) -> bool {
-    name == "img"
-        || (matches!(name, "button" | "fieldset" | "input" | "output" | "select" | "textarea")
-            && attributes.iter().all(|it| it.name.local != local_name!("form")))
 }

@@ -41,8 +41,8 @@ impl<'t> Element<'t> {
     /// The value of an attribute. The case of the name does not matter.
     #[must_use]
     pub fn attribute(self, name: &str) -> Option<&'t str> {
-        let mut all = self.tree.attributes(self.node).iter();
-        all.find(|it| (*it.name.local).eq_ignore_ascii_case(name)).map(|it| &*it.value)
+        let mut all = self.tree.attributes(self.node);
+        all.find(|it| (*it.name.local).eq_ignore_ascii_case(name)).map(|it| it.value)
     }
 
     /// The text of all its descendants.

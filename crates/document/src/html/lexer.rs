@@ -55,12 +55,24 @@ pub(super) struct Lexer<'a> {
     pub(super) attributes: Vec<(Range<usize>, Range<usize>)>,
 }
 
-const fn is_space(byte: u8) -> bool {
-    byte.is_ascii_whitespace()
-}
+const SPACE: u8 = 1;
+const SLASH: u8 = 2;
+const CLOSE: u8 = 4;
+const EQUALS: u8 = 8;
+const ENDS_NAME: u8 = SPACE | SLASH | CLOSE;
 
-const fn ends_name(byte: u8) -> bool {
-    is_space(byte) || matches!(byte, b'/' | b'>')
+/// Whether a byte is of one of these classes.
+#[inline(always)]
+const fn is(classes: u8, byte: u8) -> bool {
+    const TABLE: [u8; 256] = {
+        let mut table = [0; 256];
+        (table[b' ' as usize], table[b'\t' as usize], table[b'\x0c' as usize]) =
+            (SPACE, SPACE, SPACE);
+        (table[b'\n' as usize], table[b'\r' as usize]) = (SPACE, SPACE);
+        (table[b'/' as usize], table[b'>' as usize], table[b'=' as usize]) = (SLASH, CLOSE, EQUALS);
+        table
+    };
+    TABLE[byte as usize] & classes != 0
 }
 
 impl<'a> Lexer<'a> {
@@ -68,26 +80,65 @@ impl<'a> Lexer<'a> {
         Self { text, attributes: Vec::new() }
     }
 
+    #[inline(always)]
     fn byte(&self, at: usize) -> Option<u8> {
         self.text.as_bytes().get(at).copied()
     }
 
-    fn until(&self, from: usize, is_end: impl Fn(u8) -> bool) -> Option<usize> {
-        Some(from + self.text.as_bytes().get(from..)?.iter().position(|byte| is_end(*byte))?)
+    /// The first byte for which `is_end` holds, after its position.
+    #[inline(always)]
+    fn until(&self, mut at: usize, is_end: impl Fn(u8) -> bool) -> Option<(usize, u8)> {
+        loop {
+            match self.byte(at)? {
+                byte if is_end(byte) => return Some((at, byte)),
+                _ => at += 1,
+            }
+        }
     }
 
-    fn find(&self, from: usize, byte: u8) -> Option<usize> {
+    #[inline(always)]
+    fn after_spaces(&self, from: usize) -> Option<(usize, u8)> {
+        self.until(from, |byte| !is(SPACE, byte))
+    }
+
+    /// Most texts and values end before a call of `memchr` would pay off, so the first bytes are
+    /// searched eight at a time (Mycroft's test for a zero byte).
+    #[inline(always)]
+    fn find(&self, mut from: usize, byte: u8) -> Option<usize> {
+        const EACH: u64 = u64::MAX / 0xff;
+        for _ in 0..4 {
+            let Some(chunk) = self.text.as_bytes().get(from..)?.first_chunk() else { break };
+            let word = u64::from_le_bytes(*chunk) ^ (EACH * u64::from(byte));
+            let found = word.wrapping_sub(EACH) & !word & (EACH * 0x80);
+            if found != 0 {
+                return Some(from + (found.trailing_zeros() / 8) as usize);
+            }
+            from += 8;
+        }
         Some(from + memchr(byte, self.text.as_bytes().get(from..)?)?)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn token(&mut self, at: usize) -> Option<(Token, usize)> {
-        match &self.text.as_bytes()[at..] {
-            [b'<', b'a'..=b'z' | b'A'..=b'Z', ..] => self.start_tag(at + 1),
-            [b'<', b'/', b'a'..=b'z' | b'A'..=b'Z', ..] => {
-                self.end_tag(at + 2).map(|(name, end)| (Token::End(name), end))
+        if self.byte(at)? == b'<' {
+            match self.byte(at + 1) {
+                Some(b'a'..=b'z' | b'A'..=b'Z') => return self.start_tag(at + 1),
+                Some(b'/') if self.byte(at + 2)?.is_ascii_alphabetic() => {
+                    return self.end_tag(at + 2).map(|(name, end)| (Token::End(name), end));
+                }
+                Some(b'/') => return None,
+                Some(b'!' | b'?') => return self.declaration(at),
+                _ => {}
             }
-            [b'<', b'!', b'-', b'-', content @ ..] => {
+        }
+        let end = self.find(at + 1, b'<').unwrap_or(self.text.len());
+        Some((Token::Text(at..end), end))
+    }
+
+    #[inline(never)]
+    fn declaration(&self, at: usize) -> Option<(Token, usize)> {
+        match &self.text.as_bytes()[at + 1..] {
+            [b'!', b'-', b'-', content @ ..] => {
                 let content = &content[..memmem::find(content, b"-->")?];
                 let ends_earlier = matches!(content, [b'>', ..] | [b'-', b'>', ..])
                     || memmem::find(content, b"--!>").is_some();
@@ -95,20 +146,15 @@ impl<'a> Lexer<'a> {
                 let end = content.end + "-->".len();
                 (!ends_earlier).then_some((Token::Comment(content), end))
             }
-            [b'<', b'!', word @ ..] if word.get(..7)?.eq_ignore_ascii_case(b"doctype") => {
+            [b'!', word @ ..] if word.get(..7)?.eq_ignore_ascii_case(b"doctype") => {
                 let end = self.find(at, b'>')? + 1;
                 Some((Token::Doctype(at..end), end))
             }
-            [b'<', b'!', word @ ..] if word.starts_with(b"[CDATA[") => None,
+            [b'!', word @ ..] if word.starts_with(b"[CDATA[") => None,
             // `<?xml …?>` and `<![endif]>` are comments.
-            [b'<', sign @ (b'!' | b'?'), ..] => {
+            rest => {
                 let end = self.find(at, b'>')?;
-                Some((Token::Comment(at + 1 + usize::from(*sign == b'!')..end), end + 1))
-            }
-            [b'<', b'/', ..] => None,
-            _ => {
-                let end = self.find(at + 1, b'<').unwrap_or(self.text.len());
-                Some((Token::Text(at..end), end))
+                Some((Token::Comment(at + 1 + usize::from(rest.starts_with(b"!"))..end), end + 1))
             }
         }
     }
@@ -118,8 +164,9 @@ impl<'a> Lexer<'a> {
         let (bytes, name) = (&self.text.as_bytes()[start..], name.as_bytes());
         let is_end_tag = |at: &usize| {
             let found = bytes.get(at + 2..at + 3 + name.len()).and_then(<[u8]>::split_last);
-            found
-                .is_some_and(|(after, found)| ends_name(*after) && found.eq_ignore_ascii_case(name))
+            found.is_some_and(|(after, found)| {
+                is(ENDS_NAME, *after) && found.eq_ignore_ascii_case(name)
+            })
         };
         let length = memmem::find_iter(bytes, b"</").find(is_end_tag)?;
         // Within such a comment, an end tag may not count.
@@ -129,43 +176,48 @@ impl<'a> Lexer<'a> {
         Some((start..start + length, self.end_tag(start + length + 2)?.1))
     }
 
+    #[inline(always)]
     fn end_tag(&self, from: usize) -> Option<(Range<usize>, usize)> {
-        let name = from..self.until(from, ends_name)?;
-        let end = self.until(name.end, |byte| !is_space(byte))?;
-        (self.byte(end)? == b'>').then_some((name, end + 1))
+        let (name_end, _) = self.until(from + 1, |byte| is(ENDS_NAME, byte))?;
+        let (end, byte) = self.after_spaces(name_end)?;
+        (byte == b'>').then_some((from..name_end, end + 1))
     }
 
+    #[inline(always)]
     fn start_tag(&mut self, from: usize) -> Option<(Token, usize)> {
-        let mut at = self.until(from, ends_name)?;
+        let (mut at, _) = self.until(from + 1, |byte| is(ENDS_NAME, byte))?;
         let name = from..at;
         self.attributes.clear();
         let (is_self_closing, end) = loop {
-            at = self.until(at, |byte| !is_space(byte))?;
-            match (self.byte(at)?, self.byte(at + 1)) {
-                (b'>', _) => break (false, at + 1),
-                (b'/', Some(b'>')) => break (true, at + 2),
-                (b'/' | b'=', _) => return None,
+            let start = match self.after_spaces(at)? {
+                (at, b'>') => break (false, at + 1),
+                (at, b'/') if self.byte(at + 1)? == b'>' => break (true, at + 2),
+                (_, b'/' | b'=') => return None,
                 _ if self.attributes.len() == ATTRIBUTES_MAX => return None,
-                _ => {}
-            }
-            let attribute = at..self.until(at, |byte| ends_name(byte) || byte == b'=')?;
+                (start, _) => start,
+            };
+            let (end, _) = self.until(start + 1, |byte| is(ENDS_NAME | EQUALS, byte))?;
             let value;
-            (value, at) = self.value(attribute.end)?;
-            self.attributes.push((attribute, value));
+            (value, at) = self.value(end)?;
+            self.attributes.push((start..end, value));
         };
         Some((Token::Start { name, is_self_closing }, end))
     }
 
     /// The value of an attribute, from the end of its name on.
+    #[inline(always)]
     fn value(&self, from: usize) -> Option<(Range<usize>, usize)> {
-        let sign = self.until(from, |byte| !is_space(byte))?;
-        if self.byte(sign)? != b'=' {
+        let (sign, byte) = self.after_spaces(from)?;
+        if byte != b'=' {
             return Some((sign..sign, sign));
         }
-        let at = self.until(sign + 1, |byte| !is_space(byte))?;
-        match self.byte(at)? {
-            quote @ (b'"' | b'\'') => self.find(at + 1, quote).map(|end| (at + 1..end, end + 1)),
-            _ => self.until(at, |byte| is_space(byte) || byte == b'>').map(|end| (at..end, end)),
+        match self.after_spaces(sign + 1)? {
+            (at, quote @ (b'"' | b'\'')) => {
+                self.find(at + 1, quote).map(|end| (at + 1..end, end + 1))
+            }
+            (at, _) => {
+                self.until(at, |byte| is(SPACE | CLOSE, byte)).map(|(end, _)| (at..end, end))
+            }
         }
     }
 }

@@ -4,14 +4,14 @@ use std::cell::Cell;
 use std::fmt;
 use std::iter::successors;
 
-use html5ever::{LocalName, QualName, ns};
+use html5ever::{LocalName, QualName, local_name, ns};
 use selectors::attr::{AttrSelectorOperation, CaseSensitivity, NamespaceConstraint};
 use selectors::bloom::BloomFilter;
 use selectors::matching::{
     ElementSelectorFlags, MatchingContext, MatchingForInvalidation, MatchingMode,
     NeedsSelectorFlags, QuirksMode, SelectorCaches,
 };
-use selectors::{Element as _, OpaqueElement, parser};
+use selectors::{OpaqueElement, parser};
 
 use super::chain::{Chain, Memo, Names};
 use super::element::Element;
@@ -73,6 +73,7 @@ impl<'t> Search<'t> {
         left.inspect(|left| self.steps_left.set(*left)).is_some()
     }
 
+    #[inline(always)]
     fn is_same_name(&self, own: &LocalName, wanted: &Word) -> bool {
         match self.dialect {
             Dialect::Css => *own == wanted.0,
@@ -84,10 +85,9 @@ impl<'t> Search<'t> {
     #[inline]
     fn matches(&self, selector: &Selector, node: usize, caches: &mut Caches) -> bool {
         let element = Candidate(self, node);
+        let Some(QualName { local, .. }) = element.qualified_name() else { return false };
         let has_name = |name: &Option<Names>| match name {
-            Some(Names { name, lower }) => {
-                element.has_local_name(name) || element.has_local_name(lower)
-            }
+            Some(Names { name, lower }) => *local == name.0 || self.is_same_name(local, lower),
             None => true,
         };
         let mut all = selector.list.slice().iter().zip(selector.chains.iter());
@@ -142,10 +142,7 @@ impl<'t> Candidate<'t> {
     }
 
     fn qualified_name(self) -> Option<&'t QualName> {
-        match &self.node().data {
-            Data::Element(name, _) => Some(name),
-            _ => None,
-        }
+        self.0.tree.qualified_name(self.1)
     }
 
     fn first_child(self) -> Link {
@@ -240,10 +237,10 @@ impl selectors::Element for Candidate<'_> {
             NamespaceConstraint::Specific(wanted) if !self.is_k6() => *own.ns == *wanted.0,
             _ => true,
         };
-        self.0.tree.attributes(self.1).iter().any(|it| {
+        self.0.tree.attributes(self.1).any(|it| {
             self.0.is_same_name(&it.name.local, name)
-                && is_in_namespace(&it.name)
-                && operation.eval_str(&it.value)
+                && is_in_namespace(it.name)
+                && operation.eval_str(it.value)
         })
     }
 
@@ -284,7 +281,10 @@ impl selectors::Element for Candidate<'_> {
     }
 
     fn is_link(&self) -> bool {
-        self.is(&["a", "area", "link"]) && self.attribute("href").is_some()
+        let may_be = |it: &QualName| {
+            matches!(it.local, local_name!("a") | local_name!("area") | local_name!("link"))
+        };
+        self.qualified_name().is_some_and(may_be) && self.attribute("href").is_some()
     }
 
     fn has_id(&self, id: &Word, _: CaseSensitivity) -> bool {
@@ -300,7 +300,7 @@ impl selectors::Element for Candidate<'_> {
         let tree = self.0.tree;
         let mut children =
             successors(self.first_child().get(), |child| tree.node(*child).next.get());
-        children.all(|child| match &tree.node(child).data {
+        children.all(|child| match tree.data(child) {
             Data::Text(text) => self.is_k6() && text.trim().is_empty(),
             data => !matches!(data, Data::Element(..)),
         })

@@ -1,17 +1,19 @@
 //! The names of tags and attributes, each interned once per thread, with what it means for the tree.
 
 use std::cell::{Cell, OnceCell};
+use std::ops::Range;
 
 use html5ever::tendril::TendrilSink as _;
 use html5ever::{LocalName, ParseOpts, QualName, ns, parse_document};
 
 use super::builder::Builder;
-use super::tree::Data;
+use super::tree::Tree;
 
-/// Size of the cache. Interning a name takes longer than reading its tag, and may take a lock.
+/// Size of the cache, whose index is one byte. Interning a name takes longer than reading its tag, and may take a lock.
 const SLOTS: usize = 256;
 /// A longer name does not stay in the cache.
 const NAME_BYTES_MAX: usize = 64;
+const START_BYTES: usize = size_of::<u64>();
 
 /// The elements that the HTML standard treats alike when it builds a tree (section 13.2.6.4).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -146,56 +148,88 @@ impl Kind {
     }
 }
 
+/// What a name stands for.
+#[derive(Clone, Copy)]
+pub(super) enum Role {
+    Element,
+    Attribute,
+    SvgElement,
+    SvgAttribute,
+}
+
 /// A name as a page has it.
 #[derive(Clone)]
 pub(super) struct Name {
     written: Box<str>,
+    /// The start of `written`, which is compared faster.
+    start: u64,
     /// In lower case.
     pub(super) local: LocalName,
     pub(super) kind: Kind,
-    svg_element: OnceCell<Option<LocalName>>,
+    /// Whether such an element belongs to a form.
+    pub(super) is_control: bool,
+    svg_element: OnceCell<Option<QualName>>,
     svg_attribute: OnceCell<Option<QualName>>,
+    /// For each [`Role`], its index in the names of the tree that is being built.
+    indexes: [Option<u32>; 4],
 }
 
 impl Name {
-    fn new(written: &str) -> Self {
+    #[cold]
+    fn new(written: &str, start: u64) -> Self {
         let lower = written.to_ascii_lowercase();
         Self {
             written: written.into(),
+            start,
             kind: Kind::of(&lower),
+            is_control: matches!(
+                &*lower,
+                "button" | "fieldset" | "img" | "input" | "output" | "select" | "textarea"
+            ),
             local: lower.into(),
             svg_element: OnceCell::new(),
             svg_attribute: OnceCell::new(),
+            indexes: [None; 4],
         }
     }
 
-    /// The name of such an element within `svg`, as in `linearGradient`; `None` if its tag may end
-    /// the image.
-    pub(super) fn svg_element(&self) -> Option<&LocalName> {
-        let ask = || match last_node(&format!("<svg><{}>", self.local)) {
-            // `font` ends it only with certain attributes.
-            Data::Element(name, _) if name.ns == ns!(svg) && &*name.local != "font" => {
-                Some(name.local).filter(|name| name.eq_ignore_ascii_case(&self.local))
-            }
-            _ => None,
-        };
-        self.svg_element.get_or_init(ask).as_ref()
+    /// Its index in the names of a tree; `None` for a tag that may end the SVG around it.
+    #[inline(always)]
+    pub(super) fn index(&mut self, role: Role, tree: &mut Tree) -> Option<u32> {
+        self.indexes[role as usize].or_else(|| self.add(role, tree))
     }
 
-    /// The name of such an attribute within `svg`, as in `viewBox` and `xlink:href`.
-    pub(super) fn svg_attribute(&self) -> Option<&QualName> {
-        let ask = || match last_node(&format!("<svg {}>", self.local)) {
-            Data::Element(_, mut attributes) => attributes.pop().map(|it| it.name),
-            _ => None,
+    #[cold]
+    #[inline(never)]
+    fn add(&mut self, role: Role, tree: &mut Tree) -> Option<u32> {
+        let name = match role {
+            Role::Element => QualName::new(None, ns!(html), self.local.clone()),
+            Role::Attribute => QualName::new(None, ns!(), self.local.clone()),
+            Role::SvgElement => {
+                self.svg_element.get_or_init(|| svg_element(&self.local)).clone()?
+            }
+            Role::SvgAttribute => {
+                self.svg_attribute.get_or_init(|| svg_attribute(&self.local)).clone()?
+            }
         };
-        self.svg_attribute.get_or_init(ask).as_ref()
+        Some(*self.indexes[role as usize].insert(tree.add_name(name)))
     }
 }
 
-/// html5ever keeps its tables of SVG's names private, but shows them in what it builds.
-fn last_node(markup: &str) -> Data {
-    let mut tree = parse_document(Builder::new(0), ParseOpts::default()).one(markup);
-    tree.nodes.pop().map_or(Data::Document, |node| node.data)
+/// Such as `linearGradient`. html5ever keeps its tables of these private, but shows them in what it
+/// builds.
+fn svg_element(lower: &str) -> Option<QualName> {
+    let tree = parse_document(Builder::new(0), ParseOpts::default()).one(format!("<svg><{lower}>"));
+    let name = tree.qualified_name(tree.nodes.len() - 1)?;
+    // `font` ends the image only with certain attributes.
+    let stays = name.ns == ns!(svg) && lower.eq_ignore_ascii_case(&name.local) && lower != "font";
+    stays.then(|| name.clone())
+}
+
+/// Such as `viewBox` and `xlink:href`.
+fn svg_attribute(lower: &str) -> Option<QualName> {
+    let tree = parse_document(Builder::new(0), ParseOpts::default()).one(format!("<svg {lower}>"));
+    tree.attributes(tree.nodes.len() - 1).next().map(|it| it.name.clone())
 }
 
 thread_local! {
@@ -203,7 +237,7 @@ thread_local! {
     static KEPT: Cell<Vec<Name>> = const { Cell::new(Vec::new()) };
 }
 
-/// The cache of this thread.
+/// The cache of this thread, for one page.
 pub(super) struct Names {
     slots: Vec<Name>,
     has_long_ones: bool,
@@ -212,18 +246,22 @@ pub(super) struct Names {
 impl Names {
     pub(super) fn new() -> Self {
         let mut slots = KEPT.take();
-        slots.resize(SLOTS, Name::new(""));
+        slots.resize_with(SLOTS, || Name::new("", 0));
+        slots.iter_mut().for_each(|name| name.indexes = [None; 4]);
         Self { slots, has_long_ones: false }
     }
 
-    #[inline]
-    pub(super) fn of(&mut self, written: &str) -> &Name {
-        let hash =
-            written.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(37) ^ usize::from(byte));
-        let slot = &mut self.slots[hash % SLOTS];
-        if *slot.written != *written {
-            *slot = Name::new(written);
-            self.has_long_ones |= written.len() > NAME_BYTES_MAX;
+    /// The name in a range of a page.
+    #[inline(always)]
+    pub(super) fn of(&mut self, page: &str, range: Range<usize>) -> &mut Name {
+        let (start, length) = (start_of(page, &range), range.len());
+        let hash = start.wrapping_add(length as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let slot = &mut self.slots[usize::from(hash.to_be_bytes()[0])];
+        if (slot.start, slot.written.len()) != (start, length)
+            || (length > START_BYTES && *slot.written != page[range.clone()])
+        {
+            *slot = Name::new(&page[range], start);
+            self.has_long_ones |= length > NAME_BYTES_MAX;
         }
         slot
     }
@@ -235,4 +273,15 @@ impl Drop for Names {
             KEPT.set(std::mem::take(&mut self.slots));
         }
     }
+}
+
+/// The first bytes of a range as one number, which is all that most names have.
+#[inline(always)]
+fn start_of(page: &str, range: &Range<usize>) -> u64 {
+    let rest = &page.as_bytes()[range.start..];
+    let word = match rest.first_chunk() {
+        Some(chunk) => u64::from_le_bytes(*chunk),
+        None => rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)),
+    };
+    if range.len() < START_BYTES { word & ((1 << (8 * range.len())) - 1) } else { word }
 }

@@ -7,13 +7,13 @@ use std::ops::Range;
 
 use html5ever::tendril::{StrTendril, TendrilSink as _};
 use html5ever::tokenizer::{self, Tag, TagKind, TokenSink as _, TokenSinkResult};
-use html5ever::{LocalName, ParseOpts, Parser, parse_document};
+use html5ever::{Attribute, LocalName, ParseOpts, Parser, QualName, ns, parse_document};
 use memchr::memchr;
 
 use super::builder::Builder;
 use super::direct;
-use super::lexer::{Content, Token};
-use super::source::Source;
+use super::lexer::{Content, Lexer, Token, decode};
+use super::names::Names;
 use super::tree::{DEPTH_MAX, NODES_MAX, Tree};
 
 /// Tokens of the lexer, and bytes for html5ever, between two calls of `may_continue`.
@@ -24,11 +24,11 @@ const STEP_BYTES: usize = 2 << 10;
 /// takes quadratic time, so every caller needs such a limit.
 pub fn parse(text: &str, may_continue: &mut dyn FnMut(&Tree) -> bool) -> Tree {
     let text = with_line_feeds(text.strip_prefix('\u{feff}').unwrap_or(text));
-    let (mut source, has_nul) = (Source::new(&text), memchr(0, text.as_bytes()).is_some());
-    if !has_nul && let Some(tree) = direct::build(&mut source, may_continue) {
+    let has_nul = memchr(0, text.as_bytes()).is_some();
+    if !has_nul && let Some(tree) = direct::build(&text, may_continue) {
         return tree;
     }
-    let mut feeder = Feeder::new(source);
+    let mut feeder = Feeder::new(&text);
     let read = if has_nul { 0 } else { feeder.feed(may_continue) };
     let mut rest = &text[read..];
     while feeder.asks(may_continue) && !rest.is_empty() {
@@ -66,15 +66,23 @@ pub fn is_within_limits(tree: &Tree) -> bool {
 
 /// Its methods return `None` only if they have passed nothing to the tree builder.
 struct Feeder<'a> {
-    source: Source<'a>,
+    lexer: Lexer<'a>,
+    /// The text again, as a buffer that tokens share.
+    shared: StrTendril,
+    names: Names,
     parser: Parser<Builder>,
 }
 
 impl<'a> Feeder<'a> {
-    fn new(source: Source<'a>) -> Self {
+    fn new(text: &'a str) -> Self {
         let mut options = ParseOpts::default();
         options.tokenizer.discard_bom = false; // It would look for one in each piece.
-        Self { parser: parse_document(Builder::new(source.lexer.text.len()), options), source }
+        Self {
+            lexer: Lexer::new(text),
+            shared: text.into(),
+            names: Names::new(),
+            parser: parse_document(Builder::new(text.len()), options),
+        }
     }
 
     fn asks(&self, may_continue: &mut dyn FnMut(&Tree) -> bool) -> bool {
@@ -85,8 +93,7 @@ impl<'a> Feeder<'a> {
     fn feed(&mut self, may_continue: &mut dyn FnMut(&Tree) -> bool) -> usize {
         let mut at = 0;
         for step in 1.. {
-            if at == self.source.lexer.text.len()
-                || (step % STEP_TOKENS == 0 && !self.asks(may_continue))
+            if at == self.lexer.text.len() || (step % STEP_TOKENS == 0 && !self.asks(may_continue))
             {
                 break;
             }
@@ -97,22 +104,19 @@ impl<'a> Feeder<'a> {
     }
 
     fn token(&mut self, at: usize) -> Option<usize> {
-        let (token, end) = self.source.lexer.token(at)?;
+        let (token, end) = self.lexer.token(at)?;
         match token {
             Token::Start { name, is_self_closing } => {
                 let tag = self.start_tag(name, is_self_closing)?;
                 return self.element(tag, end);
             }
             Token::End(name) => {
-                let name = self.source.name(name).local.clone();
+                let name = self.name(name);
                 self.pass_end_tag(name);
             }
-            Token::Text(text) => {
-                let text = self.source.decoded(text, false)?;
-                self.pass_text(text);
-            }
-            Token::Comment(text) => self.pass(tokenizer::CommentToken(self.source.part(text)?)),
-            Token::Doctype(text) => self.parser.process(self.source.part(text)?),
+            Token::Text(text) => self.pass_text(self.decoded(text, false)?),
+            Token::Comment(text) => self.pass(tokenizer::CommentToken(self.part(text)?)),
+            Token::Doctype(text) => self.parser.process(self.part(text)?),
         }
         Some(end)
     }
@@ -134,12 +138,15 @@ impl<'a> Feeder<'a> {
     }
 
     /// Passes a start tag, with the content and the end tag if the content is text.
-    fn element(&mut self, tag: Tag, start: usize) -> Option<usize> {
-        if Content::of(&tag.name)? == Content::Markup {
+    fn element(&self, tag: Tag, start: usize) -> Option<usize> {
+        let content = Content::of(&tag.name)?;
+        if content == Content::Markup {
             self.pass(tokenizer::TagToken(tag));
             return Some(start);
         }
-        let (text, end) = self.source.text_content(&tag.name, start)?;
+        let (text, end) = self.lexer.text_content(&tag.name, start)?;
+        let text =
+            if content == Content::Raw { self.part(text) } else { self.decoded(text, false) }?;
         let name = tag.name.clone();
         let reply = self.parser.tokenizer.sink.process_token(tokenizer::TagToken(tag), 1);
         // In SVG, or where the element is not allowed, its content is markup after all.
@@ -152,8 +159,35 @@ impl<'a> Feeder<'a> {
     }
 
     fn start_tag(&mut self, name: Range<usize>, self_closing: bool) -> Option<Tag> {
-        let (name, attrs) = (self.source.name(name).local.clone(), self.source.attributes(false)?);
-        Some(Tag { self_closing, attrs, ..tag(TagKind::StartTag, name) })
+        let mut attrs = Vec::<Attribute>::with_capacity(self.lexer.attributes.len());
+        for at in 0..self.lexer.attributes.len() {
+            let (name, value) = self.lexer.attributes[at].clone();
+            let name = QualName::new(None, ns!(), self.name(name));
+            if attrs.iter().any(|known| known.name.local == name.local) {
+                return None;
+            }
+            attrs.push(Attribute { name, value: self.decoded(value, true)? });
+        }
+        Some(Tag { self_closing, attrs, ..tag(TagKind::StartTag, self.name(name)) })
+    }
+
+    fn name(&mut self, range: Range<usize>) -> LocalName {
+        self.names.of(self.lexer.text, range).local.clone()
+    }
+
+    fn part(&self, range: Range<usize>) -> Option<StrTendril> {
+        let (start, length) = (u32::try_from(range.start).ok()?, u32::try_from(range.len()).ok()?);
+        self.shared.try_subtendril(start, length).ok()
+    }
+
+    fn decoded(&self, range: Range<usize>, is_attribute: bool) -> Option<StrTendril> {
+        let text = &self.lexer.text[range.clone()];
+        if memchr(b'&', text.as_bytes()).is_none() {
+            return self.part(range);
+        }
+        let mut decoded = StrTendril::with_capacity(u32::try_from(text.len()).ok()?);
+        decode(text, is_attribute, |piece| decoded.push_slice(piece))?;
+        Some(decoded)
     }
 }
 
@@ -168,25 +202,14 @@ const fn tag(kind: TagKind, name: LocalName) -> Tag {
 /// If they differ.
 #[cfg(any(test, fuzzing))]
 pub fn compare_with_html5ever(text: &str) {
-    use super::tree::Data;
-
     let shown = |tree: &Tree| -> Vec<String> {
         let all: Vec<usize> = std::iter::once(0).chain(tree.descendants(0)).collect();
         let node = |&node: &usize| {
-            let data = match &tree.node(node).data {
-                Data::Document => String::new(),
-                Data::Doctype(name) => format!("doctype {:?}", &**name),
-                Data::Text(text) => format!("text {:?}", &**text),
-                Data::Comment(text) => format!("comment {:?}", &**text),
-                Data::Element(name, attributes) => {
-                    let attributes = attributes.iter().map(|it| (&it.name, &*it.value));
-                    format!("{name:?} {:?}", attributes.collect::<Vec<_>>())
-                }
-            };
+            let data = (tree.data(node), tree.attributes(node).collect::<Vec<_>>());
             let place = |other: Option<usize>| all.iter().position(|it| Some(*it) == other);
             let form = tree.form_owners.iter().find(|it| it.0 == node).map(|it| it.1);
             let links = [tree.node(node).parent.get(), tree.node(node).previous.get(), form];
-            format!("{data} {:?}", links.map(place))
+            format!("{data:?} {:?}", links.map(place))
         };
         all.iter().map(node).collect()
     };
@@ -277,7 +300,7 @@ mod tests {
     }
 
     fn is_built_directly(text: &str) -> bool {
-        direct::build(&mut Source::new(text), &mut |_| true).is_some()
+        direct::build(text, &mut |_| true).is_some()
     }
 
     #[test]
@@ -292,6 +315,19 @@ mod tests {
             direct += usize::from(is_built_directly(&text));
         }
         assert!(direct > cases / 4, "{direct}");
+    }
+
+    #[test]
+    fn a_repeated_body_adds_the_attributes_that_are_missing() {
+        let tree = parse("<body a=1><p b=2><body a=3 c=4><body c=5 d=6>", &mut |_| true);
+
+        let mut html = String::new();
+        tree.render(0, &mut html);
+
+        assert_eq!(
+            html,
+            r#"<html><head></head><body a="1" c="4" d="6"><p b="2"></p></body></html>"#
+        );
     }
 
     #[test]
@@ -311,6 +347,6 @@ mod tests {
         let page = "<!doctype html><title>A &amp; B</title><script>if (a < b) c()</script><!-- x -->\
                     <a href=\"/?a=1&page=2\" class=b>1 < 2 &euro; &#43;</a><br/><svg><style/></svg><style></style>";
 
-        assert_eq!(Feeder::new(Source::new(page)).feed(&mut |_| true), page.len());
+        assert_eq!(Feeder::new(page).feed(&mut |_| true), page.len());
     }
 }

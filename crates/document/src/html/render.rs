@@ -2,9 +2,7 @@
 
 use std::iter::successors;
 
-use html5ever::Attribute;
-
-use super::tree::{Data, Node, Tree};
+use super::tree::{Attribute, Data, Node, Tree};
 
 /// Elements without an end tag.
 pub(super) const VOID: &[&str] = &[
@@ -21,19 +19,19 @@ impl Tree {
     pub fn render(&self, root: usize, html: &mut String) {
         let mut open = vec![(root, false)];
         while let Some((node, is_end)) = open.pop() {
-            let (Node { data, parent, last, first, .. }, name) = (self.node(node), self.name(node));
+            let (Node { parent, last, first, .. }, name) = (self.node(node), self.name(node));
             let is_raw =
                 || node != root && parent.get().is_some_and(|it| RAW.contains(&self.name(it)));
-            match data {
+            match self.data(node) {
                 Data::Element(..) if is_end => html.extend(["</", name, ">"]),
                 Data::Document => {}
                 Data::Doctype(name) => html.extend(["<!DOCTYPE ", name, ">"]),
                 Data::Comment(text) => html.extend(["<!--", text, "-->"]),
                 Data::Text(text) if is_raw() => html.push_str(text),
                 Data::Text(text) => escape(text, html),
-                Data::Element(_, attributes) => {
+                Data::Element(_) => {
                     html.extend(["<", name]);
-                    for Attribute { name, value } in attributes {
+                    for Attribute { name, value } in self.attributes(node) {
                         html.push(' ');
                         html.extend(name.prefix.iter().flat_map(|prefix| [&**prefix, ":"]));
                         html.extend([&name.local, "=\""]);

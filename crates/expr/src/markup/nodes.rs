@@ -71,22 +71,22 @@ impl Nodes {
 
     pub(super) fn of_html(page: &Tree, bytes: usize) -> Result<Self, Refusal> {
         let mut nodes = Self::for_bytes(bytes);
-        let (mut levels, mut sorted) = (vec![page.children(0)], Vec::<&Attribute>::new());
+        let (mut levels, mut sorted) = (vec![page.children(0)], Vec::<Attribute<'_>>::new());
         while let Some(level) = levels.last_mut() {
             let Some(node) = level.next() else {
                 levels.pop();
                 nodes.close();
                 continue;
             };
-            match &page.node(node).data {
-                Data::Element(name, attributes) => {
+            match page.data(node) {
+                Data::Element(name) => {
                     nodes.add(NodeKind::Element, (None, &name.local), "")?;
                     // XPath leaves their order open; `@*` has it by name.
-                    sorted.extend(attributes);
-                    sorted.sort_unstable_by_key(|attribute| &attribute.name);
+                    sorted.extend(page.attributes(node));
+                    sorted.sort_unstable_by_key(|attribute| attribute.name);
                     for attribute in sorted.drain(..) {
                         let name = (None, &*attribute.name.local);
-                        nodes.add(NodeKind::Attribute, name, &attribute.value)?;
+                        nodes.add(NodeKind::Attribute, name, attribute.value)?;
                     }
                     if page.is_template(node) {
                         nodes.close();
@@ -103,7 +103,7 @@ impl Nodes {
     }
 
     /// Adds a node to the open element. An element stays open itself.
-    #[inline]
+    #[inline(always)]
     pub(super) fn add(
         &mut self,
         kind: NodeKind,
@@ -114,7 +114,11 @@ impl Nodes {
         let open = self.open.last_mut().filter(|_| at < NODES_MAX && depth <= DEPTH_MAX);
         let (parent, last_child) = open.ok_or_else(too_large)?;
         let start = self.texts.len();
-        self.texts.extend([name, text]);
+        for part in [name, text] {
+            if !part.is_empty() {
+                self.texts.push_str(part);
+            }
+        }
         let last = &mut self.entries[at - 1];
         if (kind, last.kind, last.parent) == (NodeKind::Text, NodeKind::Text, *parent) {
             last.offsets[2] = self.texts.len();

@@ -1,11 +1,12 @@
 //! The rules for tags in the body, also within the cells of a table (section 13.2.6.4.7).
 
-use html5ever::{LocalName, local_name};
+use html5ever::local_name;
 
 use super::{Direct, Open, Phase, Tag};
+use crate::html::lexer::Content;
 use crate::html::names::Kind;
 
-impl Direct<'_, '_> {
+impl Direct<'_> {
     #[inline]
     pub(super) fn start_in_body(&mut self, tag: Tag) -> Option<()> {
         match tag.kind {
@@ -78,18 +79,19 @@ impl Direct<'_, '_> {
     }
 
     /// For an end tag that is not that of the current element, or has rules of its own.
-    pub(super) fn end_in_body(&mut self, kind: Kind, name: &LocalName) -> Option<()> {
-        let is_named = |open: &Open| open.name == *name;
+    pub(super) fn end_in_body(&mut self, kind: Kind, name: u32) -> Option<()> {
+        let is_named = |open: &Open| self.is_same(open.name, name);
         let level = match kind {
             Kind::Unusual => return None,
-            Kind::Void if *name == local_name!("br") => return None,
+            Kind::Void if *self.local(name) == local_name!("br") => return None,
             Kind::Body | Kind::Html => {
                 self.in_scope(Kind::Body)?;
                 self.phase = if kind == Kind::Body { Phase::AfterBody } else { Phase::AfterHtml };
                 None
             }
             Kind::Template => {
-                self.open.truncate(self.find(is_named, Kind::ends_table_part)?);
+                let level = self.find(is_named, Kind::ends_table_part)?;
+                self.open.truncate(level);
                 self.templates -= 1;
                 None
             }
@@ -98,7 +100,7 @@ impl Direct<'_, '_> {
             Kind::Paragraph if self.paragraph().is_some() => self.paragraph(),
             Kind::Paragraph if self.current() == Some(Kind::Template) => return None,
             Kind::Paragraph => {
-                self.insert(Tag { kind, name: name.clone(), attributes: Vec::new() });
+                self.insert(Tag { kind, is_control: false, name, attributes: [0; 2] });
                 None
             }
             Kind::Item => self.find(is_named, |kind| kind.ends_scope() || kind == Kind::List),
@@ -152,13 +154,17 @@ impl Direct<'_, '_> {
 
     /// Adds an element whose content is text, and reads on after its end tag.
     pub(super) fn insert_with_text(&mut self, tag: Tag) -> Option<()> {
+        let name = self.local(tag.name).clone();
         let mut text;
-        (text, self.at) = self.source.text_content(&tag.name, self.at)?;
-        if tag.name == local_name!("textarea") && text.starts_with('\n') {
-            text.pop_front(1);
+        (text, self.at) = self.lexer.text_content(&name, self.at)?;
+        if Content::of(&name)? == Content::Escapable {
+            text = self.decoded(text, false)?;
+        }
+        if name == local_name!("textarea") {
+            self.skip_line_feed(&mut text);
         }
         let node = self.insert(tag);
-        self.tree.append_text(node, text);
+        self.append_text(node, text);
         Some(())
     }
 

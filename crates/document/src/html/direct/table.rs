@@ -1,17 +1,14 @@
 //! The rules for the parts of a table (sections 13.2.6.4.9 to 15).
 
-use html5ever::{LocalName, local_name};
+use html5ever::local_name;
 
 use super::{Direct, Tag};
 use crate::html::names::Kind;
 
-impl Direct<'_, '_> {
+impl Direct<'_> {
     /// For a start tag within a table, but outside its cells and its caption.
     pub(super) fn start_in_table(&mut self, tag: Tag) -> Option<()> {
-        let is_hidden = || {
-            let kind = tag.attributes.iter().find(|it| it.name.local == local_name!("type"));
-            kind.is_some_and(|kind| kind.value.eq_ignore_ascii_case("hidden"))
-        };
+        let is_hidden = |kind: &str| kind.eq_ignore_ascii_case("hidden");
         loop {
             match (self.current()?, tag.kind) {
                 (Kind::Table, Kind::Caption | Kind::ColumnGroup | Kind::RowGroup)
@@ -33,10 +30,14 @@ impl Direct<'_, '_> {
                 ) => {
                     self.open.pop();
                 }
-                (_, Kind::HeadText) if matches!(&*tag.name, "script" | "style") => {
+                (_, Kind::HeadText) if matches!(&**self.local(tag.name), "script" | "style") => {
                     return self.insert_with_text(tag);
                 }
-                (_, Kind::Input) if is_hidden() => break,
+                (_, Kind::Input)
+                    if self.attribute(tag, &local_name!("type")).is_some_and(is_hidden) =>
+                {
+                    break;
+                }
                 _ => return None,
             }
         }
@@ -45,9 +46,9 @@ impl Direct<'_, '_> {
     }
 
     /// Ends a part of the innermost table. The formatting elements of a cell end with it.
-    pub(super) fn end_in_table(&mut self, kind: Kind, name: &LocalName) -> Option<()> {
+    pub(super) fn end_in_table(&mut self, kind: Kind, name: u32) -> Option<()> {
         let is_boundary = |kind| matches!(kind, Kind::Table | Kind::Template);
-        let level = self.find(|open| open.name == *name, is_boundary);
+        let level = self.find(|open| self.is_same(open.name, name), is_boundary);
         self.open.truncate(level.filter(|_| kind != Kind::Template)?);
         Some(())
     }
