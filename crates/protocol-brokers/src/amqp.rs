@@ -5,6 +5,8 @@ mod arguments;
 #[cfg(feature = "amqp")]
 mod client;
 #[cfg(feature = "amqp")]
+mod envelope;
+#[cfg(feature = "amqp")]
 mod frames;
 #[cfg(feature = "amqp")]
 mod properties;

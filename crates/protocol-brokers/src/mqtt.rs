@@ -325,6 +325,10 @@ impl Broker for Mqtt {
         self.link.settle_message(qos > 0, trace).await
     }
 
+    fn manages(options: &Options) -> bool {
+        options.unsubscribe.is_some()
+    }
+
     async fn manage(
         &mut self,
         options: &Options,

@@ -1,9 +1,9 @@
 //! An AMQP connection with one channel.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
-use amq_protocol::frame::{AMQPContentHeader, AMQPFrame, ProtocolVersion};
+use amq_protocol::frame::{AMQPFrame, ProtocolVersion};
 use amq_protocol::protocol::{AMQPClass, basic, channel, confirm, connection, queue};
 use amq_protocol::types::{AMQPValue, FieldTable};
 use bytes::BytesMut;
@@ -13,16 +13,15 @@ use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::{Wire, broken};
 use hyperscale_protocol::{Keys, Shared, Trace, VuContext};
 
+use crate::amqp::envelope::Envelope;
 use crate::amqp::frames;
-use crate::amqp::frames::{FRAME_BYTES, Reader};
+use crate::amqp::frames::{CHANNEL, FRAME_BYTES, Reader, of_basic};
 use crate::broker::client::Broker;
 use crate::broker::link::Link;
 use crate::broker::mail::{Delivery, Mailbox};
-use crate::broker::stamp::{STAMP, Stamper};
+use crate::broker::stamp::Stamper;
 use crate::broker::step::{Message, Server, Step};
 
-const CHANNEL: u16 = 1;
-const BASIC_CLASS: u16 = 60;
 const FRAME_BYTES_MAX: u32 = 128 << 10;
 const NAME_BYTES_MAX: usize = 255;
 /// The queue of RabbitMQ's direct reply-to, and the beginning of the routing keys that reach it.
@@ -41,16 +40,14 @@ pub(crate) struct Amqp {
 pub(crate) struct Options {
     exchange: String,
     creates: bool,
-    properties: basic::AMQPProperties,
-    is_mandatory: bool,
+    /// Present if the step publishes.
+    envelope: Option<Envelope>,
+    /// A hash of the exchange: the same key at two of them makes two streams.
+    lane: u64,
     prefetch: u16,
     /// Of the queue that it creates, or of its binding.
     arguments: FieldTable,
     consumer_arguments: FieldTable,
-}
-
-const fn of_basic(method: basic::AMQPMethod) -> AMQPFrame {
-    AMQPFrame::Method(CHANNEL, AMQPClass::Basic(method))
 }
 
 const fn of_queue(method: queue::AMQPMethod) -> AMQPFrame {
@@ -142,13 +139,16 @@ impl Broker for Amqp {
         }
         // RabbitMQ returns a mandatory direct reply even if it has delivered it.
         let is_reply = step.publish.as_ref().is_some_and(|it| it.topic.starts_with(DIRECT_REPLY));
+        let target = (exchange.as_str(), keys.is_on("mandatory") && !is_reply);
+        let envelope =
+            step.publish.as_ref().map(|message| Envelope::new(message, target, &properties));
         let options = Options {
+            envelope: envelope.transpose().map_err(|failure| failure.message)?,
+            lane: BuildHasherDefault::<DefaultHasher>::new().hash_one(&exchange),
             exchange,
             creates,
-            properties,
             arguments: crate::amqp::arguments::read(keys, "arguments")?,
             consumer_arguments: crate::amqp::arguments::read(keys, "consumer_arguments")?,
-            is_mandatory: keys.is_on("mandatory") && !is_reply,
             prefetch: keys.number("prefetch")?.unwrap_or(20),
         };
         Ok((keys.is_on("confirm"), options))
@@ -289,33 +289,11 @@ impl Broker for Amqp {
         trace: &Trace,
     ) -> Result<Option<Delivery>, Failure> {
         self.create(&message.topic, options).await?;
+        let envelope =
+            options.envelope.as_ref().ok_or_else(|| broken("the step has no message"))?;
+        let stamp = stamper.next(message, options.lane);
         self.link.write(|out| {
-            let (mut headers, mut lane) = (FieldTable::default(), DefaultHasher::new());
-            options.exchange.hash(&mut lane);
-            let stamp = stamper.next(message, lane.finish()).map(|stamp| (STAMP.to_owned(), stamp));
-            for (name, value) in message.headers.iter().cloned().chain(stamp) {
-                headers.insert(name.into(), AMQPValue::LongString(value.into()));
-            }
-            let properties = options.properties.clone().with_headers(headers);
-            let (exchange, routing_key) =
-                (options.exchange.as_str().into(), message.topic.as_str().into());
-            let publish = basic::Publish {
-                exchange,
-                routing_key,
-                mandatory: options.is_mandatory,
-                immediate: false,
-            };
-            frames::write(&of_basic(basic::AMQPMethod::Publish(publish)), out)?;
-            let header = AMQPContentHeader {
-                class_id: BASIC_CLASS,
-                body_size: message.payload.len() as u64,
-                properties,
-            };
-            frames::write(&AMQPFrame::Header(CHANNEL, header), out)?;
-            message
-                .payload
-                .chunks(self.bytes_max)
-                .try_for_each(|part| frames::write(&AMQPFrame::Body(CHANNEL, part.to_vec()), out))
+            envelope.write(stamp.as_deref(), (&message.payload, self.bytes_max), out)
         })?;
         if !self.is_confirmed {
             self.link.mail.borrow_mut().senders.note(trace.step(), &options.exchange, message);

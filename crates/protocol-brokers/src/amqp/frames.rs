@@ -11,18 +11,23 @@ use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
 
 use crate::broker::mail::{Delivery, Mail};
 
+pub(super) const CHANNEL: u16 = 1;
 /// Size of a frame without its payload.
 pub(super) const FRAME_BYTES: usize = 8;
 
 /// The library reads tables and arrays by recursion, and would overflow the stack.
 const DEPTH_MAX: usize = 32;
-const BODY: u8 = 3;
+pub(super) const BODY: u8 = 3;
 /// The reply codes with which a broker ends a connection for a reason of its own.
 const CONNECTION_FORCED: u16 = 320;
 const INTERNAL_ERROR: u16 = 541;
 /// The IDs of the class and the method.
 const PUBLISH: (u16, u16) = (60, 40);
 const ACK: (u16, u16) = (60, 80);
+
+pub(super) const fn of_basic(method: basic::AMQPMethod) -> AMQPFrame {
+    AMQPFrame::Method(CHANNEL, AMQPClass::Basic(method))
+}
 
 pub(super) fn write(frame: &AMQPFrame, out: &mut BytesMut) -> Result<(), Failure> {
     let written = gen_frame(frame)(WriteContext::from(Vec::new())).map_err(broken)?;

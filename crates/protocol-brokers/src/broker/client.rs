@@ -74,7 +74,12 @@ pub(crate) trait Broker: Sized + 'static {
         trace: &Trace,
     ) -> Result<Option<Delivery>, Failure>;
 
-    /// Performs a step's administrative operation, if it has one, and returns the response body.
+    /// Whether a step has an administrative operation.
+    fn manages(_options: &Self::Options) -> bool {
+        false
+    }
+
+    /// Performs that operation, and returns the response body.
     async fn manage(
         &mut self,
         _options: &Self::Options,

@@ -1,9 +1,11 @@
-//! A connection on which the broker may send at any time. A dedicated task does its I/O.
+//! A connection on which the broker may send at any time. A dedicated task reads it. A step writes
+//! itself, and leaves to that task what the kernel does not take at once.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
@@ -25,6 +27,8 @@ type Reader = Box<dyn FnMut(&mut BytesMut, &mut Mail) -> Result<(), Failure>>;
 
 pub(crate) struct Link {
     pub(crate) mail: Mailbox,
+    /// `None` once the connection has ended.
+    task: Rc<RefCell<Option<Task>>>,
     _pump: Pump,
 }
 
@@ -49,6 +53,28 @@ impl Task {
         let mut rest = bytes;
         *is_flushed = wire.stream.poll_send(cx, &mut rest).map_err(lost)?.is_ready();
         Ok(bytes.len() - rest.len())
+    }
+
+    fn flush(&mut self, mail: &mut Mail, cx: &mut Context<'_>) -> Result<(), Failure> {
+        if !mail.out.is_empty() || !self.is_flushed {
+            let written = Self::send(&mut self.wire, &mut self.is_flushed, &mail.out, cx)?;
+            mail.traffic[0] += written;
+            mail.out.advance(written);
+        }
+        Ok(())
+    }
+
+    /// Ends the connection if `work` fails.
+    fn run(
+        task: &mut Option<Self>,
+        mail: &mut Mail,
+        work: impl FnOnce(&mut Self, &mut Mail) -> Result<(), Failure>,
+    ) {
+        let Some(Err(failure)) = task.as_mut().map(|task| work(task, mail)) else { return };
+        if !mail.is_excused {
+            mail.pending_failure.get_or_insert(failure);
+        }
+        (mail.has_ended, *task) = (true, None);
     }
 
     /// Reads and writes within a WebSocket. Bytes stay in the send buffer until their frame is sent.
@@ -91,11 +117,7 @@ impl Task {
                 self.exchange_frames(mail, cx)?;
             } else {
                 (self.read)(&mut self.wire.input, mail)?;
-                if !mail.out.is_empty() || !self.is_flushed {
-                    let written = Self::send(&mut self.wire, &mut self.is_flushed, &mail.out, cx)?;
-                    mail.traffic[0] += written;
-                    mail.out.advance(written);
-                }
+                self.flush(mail, cx)?;
             }
             if self.wire.input.len() > KEPT_BYTES_MAX + (64 << 10) {
                 return Err(too_large());
@@ -135,7 +157,7 @@ impl Link {
         read: impl FnMut(&mut BytesMut, &mut Mail) -> Result<(), Failure> + 'static,
     ) -> Self {
         let next_heartbeat = Box::pin(sleep(heartbeat.map_or(Duration::ZERO, |(every, _)| every)));
-        let mut task = Task {
+        let task = Task {
             wire,
             tunnel,
             shared: shared.clone(),
@@ -144,21 +166,18 @@ impl Link {
             next_heartbeat,
             is_flushed: true,
         };
-        let own = Rc::clone(mailbox);
+        let task = Rc::new(RefCell::new(Some(task)));
+        let own = (Rc::clone(&task), Rc::clone(mailbox));
         let pump = Pump::new(poll_fn(move |cx| {
-            let mail = &mut *own.borrow_mut();
+            let (task, mail) = (&mut *own.0.borrow_mut(), &mut *own.1.borrow_mut());
             mail.wake_caller();
-            let Err(failure) = task.poll(mail, cx) else { return Poll::Pending };
-            if !mail.is_excused {
-                mail.pending_failure.get_or_insert(failure);
-            }
-            mail.has_ended = true;
-            Poll::Ready(())
+            Task::run(task, mail, |task, mail| task.poll(mail, cx));
+            if task.is_some() { Poll::Pending } else { Poll::Ready(()) }
         }));
-        Self { mail: Rc::clone(mailbox), _pump: pump }
+        Self { mail: Rc::clone(mailbox), task, _pump: pump }
     }
 
-    /// Appends to the send buffer.
+    /// Appends to the send buffer. It is sent by [`Self::settle`], or once the reader is woken.
     pub(crate) fn write(
         &self,
         write: impl FnOnce(&mut BytesMut) -> Result<(), Failure>,
@@ -167,8 +186,20 @@ impl Link {
         let before = mail.out.len();
         write(&mut mail.out).inspect_err(|_| mail.out.truncate(before))?;
         mail.is_answered = false;
-        mail.wake_readers();
         Ok(())
+    }
+
+    fn flush(&self) {
+        let (task, mail) = (&mut *self.task.borrow_mut(), &mut *self.mail.borrow_mut());
+        Task::run(task, mail, |task, mail| {
+            if task.tunnel.is_none() {
+                task.flush(mail, &mut Context::from_waker(Waker::noop()))?;
+            }
+            if !mail.out.is_empty() || !task.is_flushed {
+                mail.wake_readers();
+            }
+            Ok(())
+        });
     }
 
     /// Like [`Self::settle`] for a message, and keeps the effect of its call true.
@@ -193,7 +224,14 @@ impl Link {
     /// that the broker has refused this request.
     pub(crate) async fn settle(&self, needs_answer: bool) -> Result<Option<Delivery>, Failure> {
         let mut guard = CancelGuard(Some(&self.mail));
+        self.flush();
+        // A VU that never waits must let the others have their turns.
+        let mut yields = !needs_answer;
         let settled = poll_fn(|cx| {
+            if std::mem::take(&mut yields) {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
             let mail = &mut *self.mail.borrow_mut();
             if (mail.is_answered || !needs_answer)
                 && (mail.out.is_empty() || mail.is_answered && mail.has_ended)

@@ -261,7 +261,14 @@ impl<B: Broker> Peer<B> {
     ) -> Result<(), Failure> {
         answer.values.push((Metric::Received as usize, 1.0));
         self.subscriptions[inbox].0.borrow_mut().count(delivery, &mut answer.values);
-        self.client.as_mut().map_or(Ok(()), |client| client.acknowledge(inbox, delivery))
+        let acknowledged =
+            self.client.as_mut().map_or(Ok(()), |client| client.acknowledge(inbox, delivery));
+        // The reader sends the acknowledgments of a batch together.
+        let mail = &mut *self.mail.borrow_mut();
+        if !mail.out.is_empty() {
+            mail.wake_readers();
+        }
+        acknowledged
     }
 
     fn add(
@@ -372,7 +379,9 @@ impl<B: Broker> Peer<B> {
         }
         self.connect(&core.shared, vu, answer.trace).await?;
         let client = self.client.as_mut().ok_or_else(closed)?;
-        if let Some(body) = Box::pin(client.manage(options, answer.trace)).await? {
+        if B::manages(options)
+            && let Some(body) = Box::pin(client.manage(options, answer.trace)).await?
+        {
             answer.keep_message("", body.to_string().as_bytes());
         }
         let inbox =

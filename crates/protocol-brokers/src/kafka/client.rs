@@ -311,6 +311,10 @@ impl Broker for Kafka {
         Ok(None)
     }
 
+    fn manages(options: &Options) -> bool {
+        options.admin.is_some()
+    }
+
     async fn manage(&mut self, options: &Options, trace: &Trace) -> Result<Option<Value>, Failure> {
         let Some(admin) = &options.admin else { return Ok(None) };
         let known = self
