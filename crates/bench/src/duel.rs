@@ -35,22 +35,27 @@ pub(crate) fn duel(
     let program = theirs.command.get_program().display().to_string();
     let peer = program.rsplit('/').next().unwrap_or_default();
     let (mut our_costs, mut their_costs) = (Vec::new(), Vec::new());
-    for _ in 0..effort.choose(1, 5) {
+    for _ in 0..effort.rounds() {
         our_costs.push(ours.round()?);
         if is_installed(&program) {
             their_costs.push(theirs.round()?);
         }
     }
-    let median = |tool: &str, mut costs: Vec<(f64, f64)>| {
-        costs.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let (total, user) = *costs.get(costs.len() / 2)?;
+    let report = |tool: &str, costs: Vec<(f64, f64)>| {
+        let (totals, users) = costs.into_iter().unzip();
+        let (total, user) = (median(totals)?, median(users)?);
         println!("figure {name}.{tool}.cpu {total:.2} us");
         println!("figure {name}.{tool}.user {user:.2} us");
         Some(total)
     };
-    match median("hyperscale", our_costs).zip(median(peer, their_costs)) {
+    match report("hyperscale", our_costs).zip(report(peer, their_costs)) {
         Some((ours, theirs)) => println!("ratio {name}.cpu_{peer} {:.2}", theirs / ours),
         None => println!("# {peer} is not installed"),
     }
     Ok(())
+}
+
+pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied()
 }

@@ -30,7 +30,7 @@ const FRAME_HEADER: usize = 4;
 pub(crate) fn leader(effort: Effort) -> anyhow::Result<()> {
     let (sizes, seconds): (&[u64], u64) = match effort {
         Effort::Quick => (&[10, 100], 10),
-        Effort::Full => (&[10, 100, 1_000, 10_000], 30),
+        Effort::Full(_) => (&[10, 100, 1_000, 10_000], 30),
     };
     println!("{:>8} {:>16} {:>16}", "workers", "of one core", "for each worker");
     for &workers in sizes {

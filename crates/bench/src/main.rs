@@ -17,13 +17,16 @@ mod clock;
 mod duel;
 mod failover;
 mod http;
+mod instructions;
 mod leader;
 mod memory;
 mod nginx;
 mod peers;
+mod playground;
 mod process;
 mod protocols;
 mod reading;
+mod scale;
 mod scripts;
 mod stack;
 mod start;
@@ -38,15 +41,22 @@ use anyhow::Context as _;
 pub(crate) enum Effort {
     /// Just long enough for CI to check that everything runs.
     Quick,
-    /// Long enough for meaningful results.
-    Full,
+    /// Long enough for meaningful results, with this number of rounds for a comparison.
+    Full(u32),
 }
 
 impl Effort {
     pub(crate) const fn choose(self, quick: u32, full: u32) -> u32 {
         match self {
             Self::Quick => quick,
-            Self::Full => full,
+            Self::Full(_) => full,
+        }
+    }
+
+    pub(crate) const fn rounds(self) -> u32 {
+        match self {
+            Self::Quick => 1,
+            Self::Full(rounds) => rounds,
         }
     }
 }
@@ -61,7 +71,7 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("scenario", "CPU of a request of a test with checks, captures and data", peers::scenario),
     ("nginx", "CPU of a request with a tiny body against nginx, beside wrk", reading::plain),
     ("json", "the same with a capture from 18 KB of JSON", reading::json_capture),
-    ("css", "CPU of a capture from a page of 30 KB, beside k6", reading::css_capture),
+    ("css", "CPU of captures from a page of 30 KB, beside k6", reading::css_capture),
     ("upload", "memory of 100 VUs that upload 5 MB each", reading::upload),
     ("http2", "CPU of an HTTP/2 request over TLS, beside h2load", protocols::http2),
     ("grpc", "CPU of a unary gRPC call, beside k6", protocols::grpc),
@@ -86,6 +96,14 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("stall", "what a stall of the target does to the figures", accuracy::stall),
     ("failover", "how soon a cluster goes on when a node is killed", failover::failover),
     ("leader", "CPU of a leading manager, by its workers", leader::leader),
+    ("cores", "the rate of two cores, relative to that of one", scale::cores),
+    ("connections", "CPU and memory of 100,000 VUs with open connections", scale::connections),
+    ("workers", "CPU and memory of the gate in a job on 100 workers", scale::workers),
+    (
+        "instructions",
+        "instructions per request, against recorded counts",
+        instructions::instructions,
+    ),
     ("scripts", "CPU and memory of k6 scripts, beside k6", scripts::scripts),
     ("overload", "whether a rate beyond the machine is told", accuracy::overload),
 ];
@@ -101,16 +119,20 @@ fn main() -> ExitCode {
 }
 
 fn run() -> anyhow::Result<()> {
-    let mut effort = Effort::Full;
+    let mut effort = Effort::Full(15);
     let mut names = Vec::new();
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--quick" => effort = Effort::Quick,
+            "--rounds" => {
+                let rounds = args.next().and_then(|it| it.parse().ok()).filter(|it| *it > 0);
+                effort = Effort::Full(rounds.context("--rounds needs a number from 1")?);
+            }
             "conformance" => return scripts::conformance(&args.collect::<Vec<_>>()),
             "--help" | "-h" => {
-                println!("bench/run [--quick] [NAME…]\n");
-                BENCHES.iter().for_each(|(name, what, _)| println!("{name:10} {what}"));
+                println!("bench/run [--quick | --rounds N] [NAME…]\n");
+                BENCHES.iter().for_each(|(name, what, _)| println!("{name:12} {what}"));
                 println!(
                     "\nbench/run conformance PATH…  which k6 scripts run, and why others do not"
                 );

@@ -15,7 +15,7 @@ fn sampled_peak_kib(command: &mut Command, core: Core) -> anyhow::Result<u64> {
     let mut most = 0;
     loop {
         // An exiting process has no memory status any more; keep the earlier maximum.
-        most = most.max(resident_kib(&child).unwrap_or(0));
+        most = most.max(resident_kib(child.id()).unwrap_or(0));
         if let Some(status) = child.try_wait().context("waiting for a generator")? {
             anyhow::ensure!(status.success(), "the generator ended with {status}");
             return Ok(most);

@@ -130,10 +130,7 @@ fn mean(costs: &[Cost], of: impl Fn(&Cost) -> f64) -> f64 {
 
 /// Measures all tools in turn against a target.
 fn compare(bench: &str, target: &Target, path: &str, effort: Effort) -> anyhow::Result<()> {
-    let (rounds, seconds) = match effort {
-        Effort::Quick => (1, 1),
-        Effort::Full => (5, 3),
-    };
+    let (rounds, seconds) = (effort.choose(1, 5), effort.choose(1, 3));
     let directory = tempfile::tempdir().context("a directory for results")?;
     let json = directory.path().join("summary.json");
     let url = format!("{}{path}", target.url);

@@ -135,12 +135,22 @@ fn children() -> anyhow::Result<CpuTime> {
 }
 
 /// Resident memory of a running process, in KiB.
-pub(crate) fn resident_kib(child: &Child) -> anyhow::Result<u64> {
-    let path = format!("/proc/{}/status", child.id());
+pub(crate) fn resident_kib(process: u32) -> anyhow::Result<u64> {
+    let path = format!("/proc/{process}/status");
     let text = std::fs::read_to_string(&path).context(path)?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let number = line.and_then(|line| line.trim().split(' ').next()?.parse().ok());
     number.context("the status of a process has no memory")
+}
+
+/// CPU time of a running process so far.
+pub(crate) fn cpu_time(process: u32) -> anyhow::Result<Duration> {
+    let path = format!("/proc/{process}/stat");
+    let text = std::fs::read_to_string(&path).context(path)?;
+    // User and system time follow the name as fields 14 and 15, in hundredths of a second.
+    let fields = text.rsplit_once(") ").map_or("", |(_, fields)| fields).split(' ');
+    let ticks: Result<u64, _> = fields.skip(11).take(2).map(str::parse::<u64>).sum();
+    Ok(Duration::from_millis(10 * ticks.context("the times of a process")?))
 }
 
 /// The built-in target, which is killed on drop.

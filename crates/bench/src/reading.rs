@@ -12,11 +12,12 @@ use crate::protocols::{k6, ours};
 use crate::{Effort, nginx};
 
 const VUS: u32 = 64;
+pub(crate) const JSON_CAPTURE: &str = ", capture: { token: { json: $.token } }";
 
 const CSS_SCRIPT: &str = "
 import http from 'k6/http';
 export default function () {
-  const token = http.get(__ENV.ADDRESS).html().find('input[name=csrf]').attr('value');
+  const token = http.get(__ENV.ADDRESS).html().find(__ENV.SELECTOR).attr('value');
   if (token !== 'k+9/Q=') throw new Error(token);
 }";
 
@@ -59,7 +60,7 @@ pub(crate) fn serve(directory: &Path) -> anyhow::Result<Option<(Running, String)
 }
 
 /// A test of one step, which each VU runs `each` times.
-fn step(directory: &Path, step: &str, each: u32) -> anyhow::Result<Side> {
+pub(crate) fn step(directory: &Path, step: &str, each: u32) -> anyhow::Result<Side> {
     let load = format!("{{ vus: {VUS}, iterations: {each} }}");
     ours(
         directory,
@@ -90,30 +91,35 @@ pub(crate) fn plain(effort: Effort) -> anyhow::Result<()> {
 
 /// One capture from 18 KB of JSON; wrk only fetches it.
 pub(crate) fn json_capture(effort: Effort) -> anyhow::Result<()> {
-    compare_with_wrk(
-        "json",
-        effort,
-        ("items.json", ", capture: { token: { json: $.token } }"),
-        2_000,
-    )
+    compare_with_wrk("json", effort, ("items.json", JSON_CAPTURE), 2_000)
 }
 
-/// One capture from the end of a page of 30 KB.
+/// One capture from the end of a page of 30 KB. k6 has no XPath, so it uses a selector for that too.
 pub(crate) fn css_capture(effort: Effort) -> anyhow::Result<()> {
+    const SIMPLE: &str = "input[name=csrf]";
+    const COMBINED: &str = "ul + form > input[name=csrf]";
     let directory = tempfile::tempdir().context("a directory for tests")?;
     let Some((_nginx, url)) = serve(directory.path())? else { return Ok(()) };
-    let (url, each) = (format!("{url}page.html"), effort.choose(1, 200));
-    let capture = format!("get: '{url}', capture: {{ token: {{ css: 'input[name=csrf]' }} }}");
-    // k6 takes about as long for a quarter of the requests.
-    let count = (VUS * each / 4).max(VUS);
-    let mut command = k6(directory.path(), CSS_SCRIPT, &url)?;
-    command.args(["--vus", &VUS.to_string(), "--iterations", &count.to_string()]);
-    duel(
-        "css",
-        effort,
-        step(directory.path(), &capture, each)?,
-        Side { command, count: Some(count) },
-    )
+    let (url, each) = (format!("{url}page.html"), effort.choose(1, 100));
+    for (name, key, pattern, selector) in [
+        ("css", "css", SIMPLE, SIMPLE),
+        ("css_tree", "css", COMBINED, COMBINED),
+        ("xpath", "xpath", "//input[@name='csrf']/@value", SIMPLE),
+    ] {
+        let capture = format!("get: '{url}', capture: {{ token: {{ {key}: \"{pattern}\" }} }}");
+        // k6 takes about as long for a sixth of the requests.
+        let count = (VUS * each / 6).max(VUS);
+        let mut command = k6(directory.path(), CSS_SCRIPT, &url)?;
+        command.args(["--vus", &VUS.to_string(), "--iterations", &count.to_string()]);
+        command.args(["-e", &format!("SELECTOR={selector}")]);
+        duel(
+            name,
+            effort,
+            step(directory.path(), &capture, each)?,
+            Side { command, count: Some(count) },
+        )?;
+    }
+    Ok(())
 }
 
 /// The memory of 100 VUs that upload one file of 5 MB, each to its own URL.

@@ -93,10 +93,8 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
     });
     for (name, code, count) in plain.into_iter().chain(work) {
         let script = write(&format!("{name}.js"), &code)?;
-        let side = |mut command: Command, more: &str, count: u32| {
-            command.args(["run", "--quiet", more, "--vus", "50", "-e", &variable, "-e", &files]);
-            command.args(["--iterations", &count.to_string()]).arg(&script);
-            Side { command, count: Some(count) }
+        let side = |command, more, count| {
+            side(command, &[more, "-e", &variable, "-e", &files], &script, count)
         };
         // Both tools run for about the same time, so that startup has the same weight.
         let ours = side(hyperscale()?, "--cores=1", count * effort.choose(1, 6));
@@ -114,6 +112,20 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
         println!("figure script_{vus}_vus.connected {} ms", started.as_millis());
     }
     Ok(())
+}
+
+/// Runs a script with 50 VUs.
+fn side(mut command: Command, flags: &[&str], script: &Path, count: u32) -> Side {
+    command.args(["run", "--quiet", "--vus", "50"]).args(flags);
+    command.args(["--iterations", &count.to_string()]).arg(script);
+    Side { command, count: Some(count) }
+}
+
+/// Our side of `get` and `check`.
+pub(crate) fn get(directory: &Path, target: &Target, count: u32) -> anyhow::Result<Side> {
+    let script = directory.join("get.js");
+    std::fs::write(&script, GET).context("writing a script")?;
+    Ok(side(hyperscale()?, &["--cores=1", "-e", &format!("TARGET={}", target.url)], &script, count))
 }
 
 /// Milliseconds from the start of the load until the last of 1,000 VUs runs its function.
@@ -139,7 +151,7 @@ fn waiting(script: &Path, vus: u32) -> anyhow::Result<(u64, Duration)> {
     })?;
     let started = start.elapsed();
     sleep(Duration::from_secs(2)); // The first reports take memory, too.
-    Ok((resident_kib(&generator.0)?, started))
+    Ok((resident_kib(generator.0.id())?, started))
 }
 
 /// Runs each script once against a server that accepts every request, and groups failures by cause.

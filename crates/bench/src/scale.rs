@@ -1,0 +1,149 @@
+//! How far one worker and one gate go: with more cores, connections, and workers.
+
+use std::net::UdpSocket;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use nix::sys::resource::{Resource, getrlimit};
+
+use crate::duel::median;
+use crate::playground::{Playground, Shape, until};
+use crate::process::{Core, Running, Target, cpu_time, hyperscale, resident_kib, run, spawn};
+use crate::{Effort, clock, peers};
+
+/// Connections to one target, which is well within the local ports that Linux has for it.
+const CONNECTIONS_EACH: u64 = 20_000;
+/// File descriptors that a process needs besides those of its connections.
+const DESCRIPTORS_SPARE: u64 = 1_000;
+
+/// The rate of two cores relative to that of one. Nobody reads the datagrams, so that the target
+/// needs no core.
+pub(crate) fn cores(effort: Effort) -> anyhow::Result<()> {
+    let (directory, seconds) = (tempfile::tempdir()?, effort.choose(1, 3));
+    let (file, json) = (directory.path().join("test.yaml"), directory.path().join("result.json"));
+    let sink = UdpSocket::bind("127.0.0.1:0")?;
+    let test = format!(
+        "workflows: {{ main: {{ load: {{ vus: 64, duration: {seconds}s }}, \
+         steps: [ udp: {{ to: '{}', send: 0123456789abcdef }} ] }} }}\nthresholds: [ failed == 0% ]",
+        sink.local_addr()?
+    );
+    std::fs::write(&file, test)?;
+    let mut rates = [Vec::new(), Vec::new()];
+    for _ in 0..effort.rounds() {
+        for (cores, rates) in ["1", "2"].into_iter().zip(&mut rates) {
+            let mut command = hyperscale()?;
+            command.arg("run").arg(&file).args(["--quiet", "--cores", cores]);
+            run(command.arg(format!("--out=json={}", json.display())), Core::Any)?;
+            let sent = peers::read(&json)?["totals"]["requests"].as_f64();
+            rates.push(sent.context("a number of requests")? / f64::from(seconds));
+        }
+    }
+    let [one, two] = rates.map(|rates| median(rates).unwrap_or_default());
+    println!("figure cores.1 {one:.0} datagrams/s\nfigure cores.2 {two:.0} datagrams/s");
+    println!("ratio cores.2_to_1 {:.2}", two / one);
+    Ok(())
+}
+
+/// One core with 100,000 VUs, or as many as the limit of open files allows. Each has a connection,
+/// and sends a request every 10 s.
+pub(crate) fn connections(effort: Effort) -> anyhow::Result<()> {
+    let (wanted, pause) = (u64::from(effort.choose(1_000, 100_000)), effort.choose(1, 10));
+    let (_, limit) = getrlimit(Resource::RLIMIT_NOFILE).context("the limit of open files")?;
+    let allowed = wanted.min(limit.saturating_sub(DESCRIPTORS_SPARE));
+    if allowed < wanted {
+        println!(
+            "# a process may open only {limit} files; {wanted} VUs need a higher `ulimit -Hn`"
+        );
+    }
+    let targets = (0..allowed.div_ceil(CONNECTIONS_EACH)).map(|_| Target::start(false));
+    let targets = targets.collect::<anyhow::Result<Vec<_>>>()?;
+    let each = allowed.checked_div(targets.len() as u64).context("no file may be opened")?;
+    let vus = each * targets.len() as u64;
+    let workflow = |(at, target): (usize, &Target)| {
+        format!(
+            "  w{at}: {{ load: {{ start_vus: 0, stages: [ {{ to: {each}, over: {pause}s }}, \
+             {{ to: {each}, over: 5m }} ] }}, steps: [ get: '{}/', pause: {pause}s ] }}\n",
+            target.url
+        )
+    };
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("test.yaml");
+    let workflows: String = targets.iter().enumerate().map(workflow).collect();
+    std::fs::write(&file, format!("workflows:\n{workflows}"))?;
+    let mut command = hyperscale()?;
+    command.arg("run").arg(&file).args(["--quiet", "--cores", "1"]).stdout(Stdio::null());
+    let generator = Running(spawn(&mut command, Core::Last)?);
+    until("a request of each VU", || Ok((served(&targets)? >= vus).then_some(())))?;
+    let (rate, [busy]) = watch(&targets, [generator.0.id()], 2 * pause)?;
+    let planned = vus as f64 / f64::from(pause);
+    anyhow::ensure!(effort == Effort::Quick || rate > 0.95 * planned, "only {rate:.0} requests/s");
+    let memory = resident_kib(generator.0.id())? as f64;
+    println!("figure connections.vus {vus} VUs\nfigure connections.rate {rate:.0} requests/s");
+    println!("figure connections.cpu {:.1} %", 100.0 * busy);
+    println!("figure connections.memory {:.0} MiB", memory / 1_024.0);
+    println!("figure connections.each {:.1} KiB", memory / vus as f64);
+    Ok(())
+}
+
+/// The gate and the manager of a job on 100 workers, each of which reports ten steps.
+pub(crate) fn workers(effort: Effort) -> anyhow::Result<()> {
+    const STEPS: u32 = 10;
+    const ITERATIONS_EACH: u32 = 4;
+    let workers = effort.choose(3, 100);
+    let playground =
+        Playground::start(Shape { replicas: 1, datacenters: 1, workers: workers.into() })?;
+    playground.until_healthy(true)?;
+    let targets = [Target::start(false)?];
+    let steps: Vec<String> = (0..STEPS).map(|at| format!("get: /step{at}")).collect();
+    let test = format!(
+        "target: {}\nworkflows: {{ main: {{ load: {{ rate: {}/s, duration: 10m, max_vus: {} }}, \
+         cores: {workers}, steps: [ {} ] }} }}",
+        targets[0].url,
+        workers * ITERATIONS_EACH,
+        workers * 10,
+        steps.join(", ")
+    );
+    let job =
+        playground.submit(&playground.write("test.yaml", &test)?)?.context("a refused job")?;
+    let planned = f64::from(workers * ITERATIONS_EACH * STEPS);
+    until("two seconds of load", || Ok((served(&targets)? as f64 > 2.0 * planned).then_some(())))?;
+    let cluster = playground.get("/cluster").context("no gate answers")?;
+    anyhow::ensure!(cluster["datacenters"][0]["free_cores"] == 0, "a worker has no load");
+    let state = playground.state()?;
+    let process = |role: &str| {
+        let mut nodes = state["nodes"].as_array().into_iter().flatten();
+        let node = nodes.find(|node| node["name"].as_str().is_some_and(|name| name.contains(role)));
+        let id = node.and_then(|node| u32::try_from(node["pid"].as_u64()?).ok());
+        id.with_context(|| format!("the playground has no {role}"))
+    };
+    let roles = ["gate", "manager", "worker"];
+    let processes = [process(roles[0])?, process(roles[1])?, process(roles[2])?];
+    let (rate, busy) = watch(&targets, processes, effort.choose(2, 30))?;
+    anyhow::ensure!(effort == Effort::Quick || rate > 0.95 * planned, "only {rate:.0} requests/s");
+    println!("figure workers.count {workers} workers\nfigure workers.rate {rate:.0} requests/s");
+    for ((role, process), busy) in roles.into_iter().zip(processes).zip(busy) {
+        println!("figure workers.{role}.cpu {:.1} %", 100.0 * busy);
+        println!("figure workers.{role}.memory {} MiB", resident_kib(process)? / 1_024);
+    }
+    playground.cancel(&job)
+}
+
+fn served(targets: &[Target]) -> anyhow::Result<u64> {
+    targets.iter().map(|target| Ok(target.stats()?.requests)).sum()
+}
+
+/// The requests per second that targets get, and the share of a core that each process needs.
+fn watch<const N: usize>(
+    targets: &[Target],
+    processes: [u32; N],
+    seconds: u32,
+) -> anyhow::Result<(f64, [f64; N])> {
+    let times = || processes.into_iter().map(cpu_time).collect::<anyhow::Result<Vec<_>>>();
+    let (start, requests, before) = (clock::now(), served(targets)?, times()?);
+    clock::sleep(Duration::from_secs(seconds.into()));
+    let (took, requests, after) = (start.elapsed(), served(targets)? - requests, times()?);
+    let busy =
+        std::array::from_fn(|at| after[at].saturating_sub(before[at]).div_duration_f64(took));
+    Ok((requests as f64 / took.as_secs_f64(), busy))
+}
