@@ -636,7 +636,7 @@ impl Manager {
             Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
             Message::Witness(message) => self.on_witness(from, message),
-            Message::Delta(delta) => self.on_delta(now, *delta),
+            Message::Delta(delta) => self.on_delta(now, delta),
             Message::DeltaAck { attempt, through, iterations, until, pressure } => {
                 let worker = self.on_delta_ack(attempt, through, iterations, until);
                 if let Some(worker) = worker {

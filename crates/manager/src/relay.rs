@@ -4,7 +4,7 @@
 //! counts. They are acknowledged to the worker only after the gate has stored them, so nothing is
 //! lost if the leader fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use hyperscale_metrics::Delta;
@@ -35,9 +35,9 @@ pub(crate) struct Relay {
     pub(crate) reached: Option<u64>,
     /// The last delta that the gate has durably counted.
     pub(crate) acknowledged: DeltaSeq,
-    above: BTreeMap<DeltaSeq, Delta>,
-    /// Received and not yet acknowledged, with the time of their sending.
-    waiting: BTreeMap<DeltaSeq, (Delta, Option<Time>)>,
+    above: BTreeMap<DeltaSeq, Box<Delta>>,
+    /// Received and not yet acknowledged, in order, with the time of their sending.
+    waiting: VecDeque<(Box<Delta>, Option<Time>)>,
     gauge: PressureGauge,
 }
 
@@ -58,7 +58,7 @@ impl Relay {
             reached: None,
             acknowledged: DeltaSeq::NONE,
             above: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            waiting: VecDeque::new(),
             gauge: PressureGauge::new(PressureConfig::DEFAULT),
         }
     }
@@ -83,7 +83,7 @@ impl Relay {
         self.is_abandoned || (self.is_synced && self.acknowledged >= last)
     }
 
-    pub(crate) fn on_delta(&mut self, delta: Delta, window: Duration) {
+    pub(crate) fn on_delta(&mut self, delta: Box<Delta>, window: Duration) {
         if delta.seq > self.through && (self.above.len() < ABOVE_MAX) {
             self.above.insert(delta.seq, delta);
             self.extend(window);
@@ -102,7 +102,7 @@ impl Relay {
             self.iterations += delta.figures.figures.iterations;
             let counts = self.reached.zip(delta.figures.load.as_ref());
             self.reached = counts.map(|(reached, it)| reached.max(it.begins_at) + it.due);
-            self.waiting.insert(delta.seq, (delta, None));
+            self.waiting.push_back((delta, None));
         }
     }
 
@@ -122,20 +122,20 @@ impl Relay {
             self.extend(window);
         }
         self.acknowledged = self.acknowledged.max(through);
-        self.waiting = self.waiting.split_off(&self.acknowledged.next());
+        let counted = self.waiting.partition_point(|(delta, _)| delta.seq <= self.acknowledged);
+        self.waiting.drain(..counted);
     }
 
     /// The deltas to send to the gate now, oldest first.
-    pub(crate) fn due(&mut self, now: Time, resend: Duration) -> Vec<Delta> {
+    pub(crate) fn due(&mut self, now: Time, resend: Duration) -> impl Iterator<Item = Box<Delta>> {
         self.waiting
-            .values_mut()
+            .iter_mut()
             .take(BURST)
-            .filter(|(_, sent)| sent.is_none_or(|sent| now >= sent + resend))
-            .map(|(delta, sent)| {
+            .filter(move |(_, sent)| sent.is_none_or(|sent| now >= sent + resend))
+            .map(move |(delta, sent)| {
                 *sent = Some(now);
                 delta.clone()
             })
-            .collect()
     }
 
     /// The backpressure level for the number of deltas that wait for a gate.
@@ -148,12 +148,12 @@ impl Relay {
     }
 
     pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {
-        let waiting = self.waiting.values().take(BURST);
+        let waiting = self.waiting.iter().take(BURST);
         waiting.map(|(_, sent)| sent.map_or(Time::ZERO, |sent| sent + resend)).min()
     }
 
     /// Call this after a link or gate changed, because sent deltas may have been lost.
     pub(crate) fn resend_all(&mut self) {
-        self.waiting.values_mut().for_each(|(_, sent)| *sent = None);
+        self.waiting.iter_mut().for_each(|(_, sent)| *sent = None);
     }
 }

@@ -47,7 +47,7 @@ impl CoarseHistogram {
     }
 
     fn merge_fine(&mut self, fine: &SparseHistogram) {
-        for &(bucket, count) in fine.buckets() {
+        for (bucket, count) in fine.buckets() {
             let coarse = u16::try_from((bucket >> 4) - 16).unwrap_or(0);
             self.add(coarse.min(Self::COUNT - 1), count);
         }

@@ -9,15 +9,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::buckets::Buckets;
+use crate::buckets::{BUCKET_MAX, Buckets};
 use crate::{Aggregate, Fixed};
 
 /// Buckets in a page.
 const PAGE: usize = 256;
 /// Bits of a bucket's index within its page.
 const PAGE_BITS: u32 = PAGE.ilog2();
-/// The bucket of the largest magnitude.
-const BUCKET_MAX: u16 = bucket_of(i128::MIN).unsigned_abs();
+const _: () = assert!(bucket_of(i128::MIN) == -BUCKET_MAX);
 
 /// A dense histogram, for recording and percentiles.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -36,8 +35,7 @@ pub struct Histogram {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(try_from = "SparseParts", into = "SparseParts")]
 pub struct SparseHistogram {
-    /// (bucket, count), by bucket.
-    buckets: Vec<(i16, u64)>,
+    buckets: Buckets,
     sum: Fixed,
     min: Fixed,
     max: Fixed,
@@ -61,14 +59,15 @@ type SparseParts = (Buckets, Fixed, Fixed, Fixed);
 impl TryFrom<SparseParts> for SparseHistogram {
     type Error = InvalidHistogram;
 
-    fn try_from((Buckets(buckets), sum, min, max): SparseParts) -> Result<Self, Self::Error> {
-        Self::from_parts(buckets, sum, min, max)
+    fn try_from((buckets, sum, min, max): SparseParts) -> Result<Self, Self::Error> {
+        let is_valid = buckets.is_valid() && min <= max;
+        if is_valid { Ok(Self { buckets, sum, min, max }) } else { Err(InvalidHistogram) }
     }
 }
 
 impl From<SparseHistogram> for SparseParts {
     fn from(histogram: SparseHistogram) -> Self {
-        (Buckets(histogram.buckets), histogram.sum, histogram.min, histogram.max)
+        (histogram.buckets, histogram.sum, histogram.min, histogram.max)
     }
 }
 
@@ -182,7 +181,7 @@ impl Histogram {
             return;
         }
         self.extend(other.min, other.max);
-        for &(bucket, count) in &other.buckets {
+        for (bucket, count) in other.buckets() {
             *self.slot(bucket) += count;
             self.count += count;
         }
@@ -198,7 +197,7 @@ impl Histogram {
     #[must_use]
     pub fn to_sparse(&self) -> SparseHistogram {
         let (sum, min, max) = (self.sum, self.min, self.max);
-        SparseHistogram { buckets: self.buckets().collect(), sum, min, max }
+        SparseHistogram { buckets: Buckets::Listed(self.buckets().collect()), sum, min, max }
     }
 
     /// Returns the counts and resets them, keeping the pages allocated.
@@ -207,7 +206,7 @@ impl Histogram {
             return SparseHistogram::default();
         }
         let taken = self.to_sparse();
-        taken.buckets.iter().for_each(|&(bucket, _)| *self.slot(bucket) = 0);
+        taken.buckets().for_each(|(bucket, _)| *self.slot(bucket) = 0);
         (self.count, self.sum) = (0, Fixed::default());
         (self.min, self.max) = (Fixed::default(), Fixed::default());
         taken
@@ -347,12 +346,7 @@ impl SparseHistogram {
         min: Fixed,
         max: Fixed,
     ) -> Result<Self, InvalidHistogram> {
-        let is_valid = buckets.is_sorted_by(|a, b| a.0 < b.0)
-            && buckets
-                .iter()
-                .all(|&(bucket, count)| count > 0 && bucket.unsigned_abs() <= BUCKET_MAX)
-            && min <= max;
-        if is_valid { Ok(Self { buckets, sum, min, max }) } else { Err(InvalidHistogram) }
+        Self::try_from((Buckets::Listed(buckets), sum, min, max))
     }
 
     /// A histogram of values with their counts, such as the buckets of another layout.
@@ -378,9 +372,8 @@ impl SparseHistogram {
     }
 
     /// The buckets with their counts, ascending.
-    #[must_use]
-    pub fn buckets(&self) -> &[(i16, u64)] {
-        &self.buckets
+    pub fn buckets(&self) -> impl ExactSizeIterator<Item = (i16, u64)> + '_ {
+        self.buckets.iter()
     }
 
     /// The exact sum, smallest and largest value.
@@ -392,13 +385,13 @@ impl SparseHistogram {
     /// Number of recorded values.
     #[must_use]
     pub fn len(&self) -> u64 {
-        self.buckets.iter().map(|&(_, count)| count).sum()
+        self.buckets().map(|(_, count)| count).sum()
     }
 
     /// Whether nothing was counted.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.buckets.is_empty()
+        self.buckets.len() == 0
     }
 
     /// Adds the values of `other`.
@@ -412,8 +405,7 @@ impl SparseHistogram {
         }
         let mine = std::mem::take(&mut self.buckets);
         let mut merged = Vec::with_capacity(mine.len().max(other.buckets.len()));
-        let (mut a, mut b) =
-            (mine.into_iter().peekable(), other.buckets.iter().copied().peekable());
+        let (mut a, mut b) = (mine.iter().peekable(), other.buckets().peekable());
         while let (Some(&(left, left_count)), Some(&(right, right_count))) = (a.peek(), b.peek()) {
             match left.cmp(&right) {
                 std::cmp::Ordering::Less => merged.extend(a.next()),
@@ -427,7 +419,7 @@ impl SparseHistogram {
         }
         merged.extend(a);
         merged.extend(b);
-        self.buckets = merged;
+        self.buckets = Buckets::Listed(merged);
         self.sum += other.sum;
         self.min = self.min.min(other.min);
         self.max = self.max.max(other.max);
@@ -443,9 +435,10 @@ impl SparseHistogram {
         self.max = if is_first { value } else { self.max.max(value) };
         self.sum += Fixed::from_billionths(value.billionths().saturating_mul(i128::from(times)));
         let bucket = bucket_of(value.billionths());
-        match self.buckets.binary_search_by_key(&bucket, |(known, _)| *known) {
-            Ok(at) => self.buckets[at].1 += times,
-            Err(at) => self.buckets.insert(at, (bucket, times)),
+        let buckets = self.buckets.list();
+        match buckets.binary_search_by_key(&bucket, |(known, _)| *known) {
+            Ok(at) => buckets[at].1 += times,
+            Err(at) => buckets.insert(at, (bucket, times)),
         }
     }
 
@@ -454,12 +447,13 @@ impl SparseHistogram {
         if part.is_empty() {
             return;
         }
-        for (bucket, count) in &part.buckets {
-            if let Ok(at) = self.buckets.binary_search_by_key(bucket, |(known, _)| *known) {
-                self.buckets[at].1 = self.buckets[at].1.saturating_sub(*count);
+        let buckets = self.buckets.list();
+        for (bucket, count) in part.buckets() {
+            if let Ok(at) = buckets.binary_search_by_key(&bucket, |(known, _)| *known) {
+                buckets[at].1 = buckets[at].1.saturating_sub(count);
             }
         }
-        self.buckets.retain(|(_, count)| *count > 0);
+        buckets.retain(|(_, count)| *count > 0);
         self.sum -= part.sum;
         self.fit_extremes();
     }
@@ -471,15 +465,15 @@ impl SparseHistogram {
             return self.clone();
         }
         let (mut above, last) = (Self::default(), bucket_of(limit.billionths()));
-        for &(bucket, count) in self.buckets.iter().filter(|(bucket, _)| *bucket > last) {
+        for (bucket, count) in self.buckets().filter(|(bucket, _)| *bucket > last) {
             above.record_many(Fixed::from_billionths(highest_of(bucket)).min(self.max), count);
         }
         above
     }
 
     fn fit_extremes(&mut self) {
-        let (Some(&(first, _)), Some(&(last, _))) = (self.buckets.first(), self.buckets.last())
-        else {
+        let buckets = self.buckets.list();
+        let (Some(&(first, _)), Some(&(last, _))) = (buckets.first(), buckets.last()) else {
             *self = Self::default();
             return;
         };
@@ -544,8 +538,8 @@ mod tests {
             backward.merge(&of(left).to_sparse());
             let backward = backward.to_sparse();
 
-            prop_assert_eq!(forward.buckets(), whole.buckets());
-            prop_assert_eq!(backward.buckets(), whole.buckets());
+            prop_assert_eq!(&forward.buckets, &whole.buckets);
+            prop_assert_eq!(&backward.buckets, &whole.buckets);
         }
 
         #[test]

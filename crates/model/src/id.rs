@@ -55,13 +55,20 @@ impl JobId {
     }
 }
 
+impl JobId {
+    /// Passes on its text without an allocation: most messages between nodes have a job ID.
+    fn with_text<T>(self, read: impl FnOnce(&str) -> T) -> T {
+        let (mut text, mut bits) = (*b"job_00000000000000000000000000", self.0);
+        for digit in text[4..].iter_mut().rev() {
+            (*digit, bits) = (BASE_32[(bits & 31) as usize], bits >> 5);
+        }
+        read(str::from_utf8(&text).unwrap_or_default()) // It is ASCII.
+    }
+}
+
 impl fmt::Display for JobId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("job_")?;
-        (0..26).rev().try_for_each(|place| {
-            let digit = (self.0 >> (place * 5)) & 31;
-            write!(f, "{}", char::from(BASE_32[digit as usize]))
-        })
+        self.with_text(|text| f.write_str(text))
     }
 }
 
@@ -80,7 +87,7 @@ impl FromStr for JobId {
         let digits = text.strip_prefix("job_").filter(|d| d.len() == 26).ok_or_else(refused)?;
         let mut bits: u128 = 0;
         for (place, c) in digits.bytes().enumerate() {
-            let digit = BASE_32.iter().position(|&known| known == c).ok_or_else(refused)?;
+            let digit = BASE_32.binary_search(&c).ok().ok_or_else(refused)?;
             if place == 0 && digit > 7 {
                 return Err(refused()); // 26 digits hold 130 bits.
             }
@@ -92,7 +99,7 @@ impl FromStr for JobId {
 
 impl Serialize for JobId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        self.with_text(|text| serializer.serialize_str(text))
     }
 }
 

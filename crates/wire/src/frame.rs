@@ -52,14 +52,14 @@ pub struct FrameError {
 ///
 /// If the message is larger than a frame.
 pub fn encode_frame<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    let body = encode_value(value)?;
-    let length = u32::try_from(body.len())
-        .ok()
-        .filter(|_| body.len() <= FRAME_BYTES_MAX)
-        .ok_or(EncodeError::TooLarge { bytes: body.len() })?;
-    let mut frame = Vec::with_capacity(body.len().saturating_add(LENGTH_BYTES));
-    frame.extend_from_slice(&length.to_be_bytes());
-    frame.extend_from_slice(&body);
+    // Most messages fit without growing it.
+    let mut frame = Vec::with_capacity(512);
+    frame.resize(LENGTH_BYTES, 0);
+    rmp_serde::encode::write_named(&mut frame, value).map_err(EncodeError::Unwritable)?;
+    let bytes = frame.len() - LENGTH_BYTES;
+    let length = u32::try_from(bytes).ok().filter(|_| bytes <= FRAME_BYTES_MAX);
+    let length = length.ok_or(EncodeError::TooLarge { bytes })?;
+    frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     Ok(frame)
 }
 

@@ -25,7 +25,7 @@ use crate::{Event, Leadership, Manager, Output};
 const ROUTE_TRIED_FOR: Duration = Duration::from_secs(4);
 
 impl Manager {
-    pub(crate) fn on_delta(&mut self, now: Time, delta: Delta) {
+    pub(crate) fn on_delta(&mut self, now: Time, delta: Box<Delta>) {
         let attempt = delta.attempt;
         let Some(part) = self.state.parts.get(&attempt.shard.part_id()) else { return };
         let (gate, window) = (part.gate, part.window);
@@ -68,7 +68,7 @@ impl Manager {
         }
         let Some(live) = leading.live.get_mut(&attempt) else { return };
         for delta in live.relay.due(now, resend) {
-            let message = Message::Delta(Box::new(delta));
+            let message = Message::Delta(delta);
             self.outputs.push(Output::Send { to: gate, message });
         }
     }
