@@ -194,16 +194,6 @@ impl Hasher for IdHasher {
     }
 }
 
-/// The last header block, which need not be decoded again while the HPACK table is unchanged.
-#[derive(Debug, Default)]
-struct CachedBlock {
-    /// Empty if there is none.
-    block: Vec<u8>,
-    changes: u64,
-    status: u16,
-    length: Option<u64>,
-}
-
 /// A header block that awaits a `CONTINUATION` frame.
 #[derive(Debug)]
 struct OpenBlock {
@@ -226,7 +216,8 @@ pub(crate) struct State {
     decoder: Decoder,
     /// Encoded headers of constant requests, each with the encoder's change count at that time.
     blocks: Vec<(u64, Vec<u8>)>,
-    last_block: CachedBlock,
+    /// The status and the length in the last header block, if nothing else in it matters.
+    last_head: Option<(u16, Option<u64>)>,
     open_block: Option<OpenBlock>,
     max_streams: usize,
     known_limit: StreamLimit,
@@ -262,7 +253,7 @@ impl State {
             encoder: Encoder::new(),
             decoder: Decoder::new(),
             blocks: Vec::new(),
-            last_block: CachedBlock::default(),
+            last_head: None,
             open_block: None,
             max_streams: known_limit.0.get(),
             known_limit,
@@ -628,16 +619,14 @@ impl State {
     }
 
     fn headers(&mut self, id: u32, flags: u8, block: &[u8]) -> Result<(), EndReason> {
-        let changes = self.decoder.changes();
-        let is_cached = !block.is_empty()
-            && self.last_block.changes == changes
-            && self.last_block.block == block;
         let stream = self.streams.get_mut(&id);
         let keep = stream.as_ref().map_or(Keep::Nothing, |stream| stream.keep);
-        if is_cached && keep.limit(self.last_block.status).is_none() {
-            // Only the status and the length of this block matter.
+        if let Some((status, length)) = self.last_head
+            && keep.limit(status).is_none()
+            && self.decoder.skip_repeated(block)
+        {
             if let Some(stream) = stream {
-                stream.on_head(self.last_block.status, self.last_block.length, block.len());
+                stream.on_head(status, length, block.len());
             }
         } else {
             let mut head = Head::new(keep);
@@ -645,12 +634,7 @@ impl State {
             if head.bytes > HEAD_BYTES_MAX {
                 return Err(EndReason::Broken("the headers are too large"));
             }
-            self.last_block.block.clear();
-            if self.decoder.changes() == changes && !head.has_more {
-                self.last_block.block.extend_from_slice(block);
-                (self.last_block.changes, self.last_block.status) = (changes, head.response.status);
-                self.last_block.length = head.length;
-            }
+            self.last_head = (!head.has_more).then_some((head.response.status, head.length));
             if let Some(stream) = stream {
                 stream.on_headers(head, block.len());
             }

@@ -15,13 +15,11 @@ use crate::sse::{CONTENT_TYPE as EVENT_STREAM, as_json as events_as_json};
 /// The values of all header lines of a name. This runs for each response of a script, so other
 /// lines are not decoded.
 fn headers<'a>(head: &'a [u8], wanted: &str) -> impl DoubleEndedIterator<Item = Cow<'a, str>> {
-    // Skip the status line.
-    let lines = head.splitn(2, |&byte| byte == b'\n').nth(1).unwrap_or_default();
-    lines.split(|&byte| byte == b'\n').filter_map(move |line| {
-        let (name, rest) = line.split_at_checked(wanted.len())?;
-        let value =
+    memchr::memchr_iter(b'\n', head).filter_map(move |end_of_last| {
+        let (name, rest) = head[end_of_last + 1..].split_at_checked(wanted.len())?;
+        let rest =
             rest.strip_prefix(b":").filter(|_| name.eq_ignore_ascii_case(wanted.as_bytes()))?;
-        Some(header_text(value.trim_ascii()))
+        Some(header_text(rest[..memchr::memchr(b'\n', rest).unwrap_or(rest.len())].trim_ascii()))
     })
 }
 

@@ -76,6 +76,10 @@ fn read(parsed: &httparse::Response<'_, '_>, len: usize, is_head: bool) -> Resul
     let (mut length, mut is_chunked) = (None, None);
     for httparse::Header { name, value } in parsed.headers.iter() {
         if name.eq_ignore_ascii_case("content-length") {
+            if let (None, Some(plain)) = (length, short_number(value)) {
+                length = Some(plain);
+                continue;
+            }
             // A proxy may merge equal headers into a list (RFC 9110, section 8.6).
             for word in words(value) {
                 match str::from_utf8(word).unwrap_or_default().parse::<u64>() {
@@ -90,6 +94,10 @@ fn read(parsed: &httparse::Response<'_, '_>, len: usize, is_head: bool) -> Resul
             let last = words(value).last().filter(|word| !word.eq_ignore_ascii_case(b"identity"));
             is_chunked = last.map(|word| word.eq_ignore_ascii_case(b"chunked"));
         } else if name.eq_ignore_ascii_case("connection") {
+            if *value == b"keep-alive" {
+                is_keep_alive = true;
+                continue;
+            }
             is_keep_alive |= has_word(value, b"keep-alive");
             is_close |= has_word(value, b"close");
         } else {
@@ -104,6 +112,12 @@ fn read(parsed: &httparse::Response<'_, '_>, len: usize, is_head: bool) -> Resul
         None => length.map_or(Framing::UntilClose, Framing::Length),
     };
     Ok(Head { response, framing, is_keep_alive: is_keep_alive && !is_close, len, unfolded: None })
+}
+
+/// Up to 18 digits and nothing else.
+fn short_number(text: &[u8]) -> Option<u64> {
+    let add = |sum: u64, byte: &u8| Some(sum * 10 + u64::from(char::from(*byte).to_digit(10)?));
+    (1..=18).contains(&text.len()).then(|| text.iter().try_fold(0, add))?
 }
 
 fn invalid(message: String) -> Failure {
@@ -167,7 +181,7 @@ mod tests {
         let head = parse_head(bytes, false).unwrap().unwrap();
 
         assert_eq!((head.len, head.framing), (bytes.len(), Framing::Length(5)));
-        assert_eq!(head.response.cookies, [b"a=b; Path=/"]);
+        assert_eq!(head.response.cookies(), [b"a=b; Path=/"]);
         assert_eq!(values(&head.unfolded.unwrap(), "X-A").collect::<Vec<_>>(), [b"one two"]);
     }
 

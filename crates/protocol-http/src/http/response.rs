@@ -9,33 +9,58 @@ use crate::http::redirect::Redirect;
 pub struct Response {
     /// The status.
     pub status: u16,
-    /// The `location` header.
-    pub location: Option<String>,
-    /// The raw `set-cookie` headers.
-    pub cookies: Vec<Vec<u8>>,
-    /// The `www-authenticate` headers of a 401.
-    pub challenges: Vec<String>,
-    /// Its `server-timing` headers, a line each.
-    pub timing: Vec<u8>,
     pub(crate) codings: Codings,
+    /// Boxed: most responses have none, and each passes through several futures.
+    pub(crate) rare: Option<Box<RareHeaders>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct RareHeaders {
+    location: Option<String>,
+    cookies: Vec<Vec<u8>>,
+    challenges: Vec<String>,
+    timing: Vec<u8>,
 }
 
 impl Response {
+    /// The `location` header.
+    pub(crate) fn location(&self) -> Option<&str> {
+        self.rare.as_ref()?.location.as_deref()
+    }
+
+    /// The raw `set-cookie` headers.
+    pub(crate) fn cookies(&self) -> &[Vec<u8>] {
+        self.rare.as_ref().map_or(&[], |rare| &rare.cookies)
+    }
+
+    /// The `www-authenticate` headers of a 401.
+    pub(crate) fn challenges(&self) -> &[String] {
+        self.rare.as_ref().map_or(&[], |rare| &rare.challenges)
+    }
+
+    /// Its `server-timing` headers, a line each.
+    pub(crate) fn timing(&self) -> &[u8] {
+        self.rare.as_ref().map_or(&[], |rare| &rare.timing)
+    }
+
     /// Records a header of any HTTP version; false if the client does not act on it.
     pub(crate) fn take(&mut self, name: &[u8], value: &[u8]) -> bool {
         if name.eq_ignore_ascii_case(b"location") {
-            self.location = self.location.take().or_else(|| Redirect::location(value));
+            let location = &mut self.rare.get_or_insert_default().location;
+            *location = location.take().or_else(|| Redirect::location(value));
         } else if name.eq_ignore_ascii_case(b"set-cookie") {
-            self.cookies.push(value.to_vec());
+            self.rare.get_or_insert_default().cookies.push(value.to_vec());
         } else if self.status == 401 && name.eq_ignore_ascii_case(b"www-authenticate") {
-            self.challenges.push(String::from_utf8_lossy(value).into_owned());
+            let challenge = String::from_utf8_lossy(value).into_owned();
+            self.rare.get_or_insert_default().challenges.push(challenge);
         } else if name.eq_ignore_ascii_case(b"content-encoding") {
             self.codings.add(value);
         } else if name.eq_ignore_ascii_case(b"server-timing") {
-            if self.timing.len() + value.len() < crate::http::timing::BYTES_MAX {
-                self.timing.reserve(value.len() + 1);
-                self.timing.extend_from_slice(value);
-                self.timing.push(b'\n');
+            let timing = &mut self.rare.get_or_insert_default().timing;
+            if timing.len() + value.len() < crate::http::timing::BYTES_MAX {
+                timing.reserve(value.len() + 1);
+                timing.extend_from_slice(value);
+                timing.push(b'\n');
             }
         } else {
             return false;

@@ -213,7 +213,7 @@ impl Session {
     fn on_response(&mut self, http: &Http, prepared: &PreparedRequest, response: &Response) {
         if http.settings.cookies != Cookies::Off && !prepared.ignores_cookies {
             response
-                .cookies
+                .cookies()
                 .iter()
                 .for_each(|cookie| self.cookies.receive(prepared.site(), cookie));
         }
@@ -227,7 +227,7 @@ impl Session {
     /// Remembers the challenge of a 401; false if it cannot be answered, or the answer was wrong.
     fn takes_challenge(&mut self, response: &Response, prepared: &PreparedRequest) -> bool {
         let realms = self.realms.get_or_insert_default();
-        realms.take(&response.challenges, &prepared.origin, prepared.url.path())
+        realms.take(response.challenges(), &prepared.origin, prepared.url.path())
     }
 }
 
@@ -258,7 +258,7 @@ async fn follow_up(
                 let message = format!("too many redirects: stopped after {redirects}");
                 return Err(Failure::new(Outcome::HttpOther, message));
             }
-            let location = response.location.as_deref().unwrap_or_default();
+            let location = response.location().unwrap_or_default();
             prepared =
                 prepared.redirected(response.status, location, &http.secrets).map_err(|error| {
                     Failure::new(Outcome::Protocol, format!("invalid redirect: {error}"))
@@ -275,7 +275,7 @@ async fn follow_up(
             return Ok(response);
         }
         cookies
-            .extend(response.cookies.iter().map(|cookie| String::from_utf8_lossy(cookie).into()));
+            .extend(response.cookies().iter().map(|cookie| String::from_utf8_lossy(cookie).into()));
         answer.kept.events.iter().for_each(|events| events.borrow_mut().restart());
         answer.trace.follow_up();
         response = exchange(http, session, &prepared, answer).await?;
@@ -283,7 +283,7 @@ async fn follow_up(
 }
 
 fn is_redirect(response: &Response, prepared: &PreparedRequest) -> bool {
-    response.location.is_some() && prepared.like.follows(prepared.method(), response.status)
+    response.location().is_some() && prepared.like.follows(prepared.method(), response.status)
 }
 
 const fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {
@@ -311,7 +311,7 @@ async fn exchange(
     }
     let bytes = made.as_deref().unwrap_or(&prepared.bytes);
     // Only HTTP/1.1 feeds events to scripts.
-    let mut response = if http.may_multiplex(&prepared.origin)
+    let response = if http.may_multiplex(&prepared.origin)
         && answer.kept.feed.is_none()
         && let Some(response) = multiplexed(http, session, prepared, answer, &own).await?
     {
@@ -332,12 +332,10 @@ async fn exchange(
         }
     };
     session.on_response(http, prepared, &response);
-    if !response.timing.is_empty() {
+    if !response.timing().is_empty() {
         let mut known = answer.trace.rare().server_timing.borrow_mut();
-        match known.len() {
-            0 => *known = std::mem::take(&mut response.timing),
-            1..crate::http::timing::BYTES_MAX => known.append(&mut response.timing),
-            _ => {}
+        if known.len() < crate::http::timing::BYTES_MAX {
+            known.extend_from_slice(response.timing());
         }
     }
     if let Keep::All(_) = answer.keep {

@@ -274,15 +274,30 @@ pub(crate) struct Decoder {
     table: Table,
     name: Vec<u8>,
     value: Vec<u8>,
+    /// The last block, if it would have the same fields again; otherwise empty.
+    repeatable: Vec<u8>,
+    /// Whether it adds to the table.
+    is_adding: bool,
+    /// Its repetitions that the table has not seen yet.
+    skipped: usize,
 }
 
 impl Decoder {
     pub(crate) fn new() -> Self {
-        Self { table: Table::new(4096), name: Vec::new(), value: Vec::new() }
+        let (table, name, value, repeatable) =
+            (Table::new(4096), Vec::new(), Vec::new(), Vec::new());
+        Self { table, name, value, repeatable, is_adding: false, skipped: 0 }
     }
 
-    pub(crate) fn changes(&self) -> u64 {
-        self.table.changes
+    /// Takes a block without decoding it, if it has the fields of the last one. nginx adds the same
+    /// entries with every response: these additions are made up for when another block comes.
+    pub(crate) fn skip_repeated(&mut self, block: &[u8]) -> bool {
+        let is_repeated = !block.is_empty() && self.repeatable == block;
+        if is_repeated && self.is_adding {
+            // An entry takes 32 bytes or more, so further repetitions would leave the same table.
+            self.skipped = (self.skipped + 1).min(4096 / 32);
+        }
+        is_repeated
     }
 
     fn text<'a: 'b, 'b>(
@@ -303,12 +318,36 @@ impl Decoder {
 
     pub(crate) fn decode(
         &mut self,
-        mut bytes: &[u8],
+        block: &[u8],
         mut each: impl FnMut(&[u8], &[u8]),
     ) -> Result<(), Malformed> {
+        let mut last = std::mem::take(&mut self.repeatable);
+        for _ in 0..std::mem::take(&mut self.skipped) {
+            self.read(&last, &mut |_, _| {})?;
+        }
+        let changes = self.table.changes;
+        let needs_table = self.read(block, &mut each)?;
+        self.is_adding = self.table.changes != changes;
+        last.clear();
+        if !(self.is_adding && needs_table) {
+            last.extend_from_slice(block);
+        }
+        self.repeatable = last;
+        Ok(())
+    }
+
+    /// Returns whether the block has read or resized the dynamic table.
+    fn read(
+        &mut self,
+        mut bytes: &[u8],
+        each: &mut impl FnMut(&[u8], &[u8]),
+    ) -> Result<bool, Malformed> {
+        let mut needs_table = false;
         while let Some(&first) = bytes.first() {
             if first & 0x80 != 0 {
-                let (name, value) = self.table.get(take_int(&mut bytes, 7)?)?;
+                let index = take_int(&mut bytes, 7)?;
+                needs_table |= index > STATIC.len();
+                let (name, value) = self.table.get(index)?;
                 each(name, value);
             } else if first & 0xe0 == 0x20 {
                 let max = take_int(&mut bytes, 5)?;
@@ -316,10 +355,12 @@ impl Decoder {
                     return Err(Malformed);
                 }
                 self.table.resize(max);
+                needs_table = true;
             } else {
                 let is_kept = first & 0x40 != 0;
                 let index = take_int(&mut bytes, if is_kept { 6 } else { 4 })?;
-                let Self { table, name: name_room, value: value_room } = self;
+                needs_table |= index > STATIC.len();
+                let Self { table, name: name_room, value: value_room, .. } = self;
                 let name = if index == 0 { Self::text(&mut bytes, name_room)? } else { &[] };
                 let value = Self::text(&mut bytes, value_room)?;
                 each(if index == 0 { name } else { table.get(index)?.0 }, value);
@@ -328,7 +369,7 @@ impl Decoder {
                 }
             }
         }
-        Ok(())
+        Ok(needs_table)
     }
 }
 
@@ -373,5 +414,38 @@ mod tests {
             lines[13],
             "set-cookie=foo=ASDJKHQKBZXOQWEOPIUAXQWEOIU; max-age=3600; version=1"
         );
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn skipped_blocks_leave_the_same_fields_and_table(
+            runs in proptest::collection::vec((0usize..7, 1usize..300), 1..8),
+        ) {
+            let blocks: [&[u8]; 7] = [
+                b"\x88\x76\x05nginx\x61\x03now", // Adds two entries.
+                b"\x40\x00\x00", // Adds the smallest entry.
+                b"\x88\xbe", // Reads the newest entry.
+                b"\x7e\x01x", // Adds an entry with the name of that one.
+                b"\xbf\x41\x01y", // Reads, and then adds.
+                b"\x3f\x45\x41\x01z", // Shrinks the table.
+                b"\x88",
+            ];
+            let fields = |decoder: &mut Decoder, block: &[u8]| {
+                let mut all = Vec::new();
+                let read = decoder.decode(block, |name, value| all.push([name, value].join(&0)));
+                read.map(|()| all)
+            };
+            let (mut skipping, mut plain, mut last) = (Decoder::new(), Decoder::new(), Ok(Vec::new()));
+            let sent = runs.iter().flat_map(|&(at, times)| std::iter::repeat_n(blocks[at], times));
+            for block in [blocks[0]].into_iter().chain(sent).chain([&b"\x89"[..]]) {
+                if !skipping.skip_repeated(block) {
+                    last = fields(&mut skipping, block);
+                }
+                proptest::prop_assert_eq!(&last, &fields(&mut plain, block));
+            }
+            for index in 62..200 {
+                proptest::prop_assert_eq!(skipping.table.get(index), plain.table.get(index));
+            }
+        }
     }
 }

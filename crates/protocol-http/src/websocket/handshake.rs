@@ -155,7 +155,7 @@ impl Handshake {
         let response =
             connection.exchange(&request, Tail::default(), false, &shared.scratch, answer).await?;
         if let Some(jar) = cookies {
-            response.cookies.iter().for_each(|cookie| jar.receive(site, cookie));
+            response.cookies().iter().for_each(|cookie| jar.receive(site, cookie));
         }
         Ok((connection, response))
     }
