@@ -1,11 +1,16 @@
 //! JSON, read where it lies. One pass validates a text and notes where its lists and objects end;
 //! paths then jump over what they do not need, and numbers keep their digits.
 
+mod blocks;
 mod scan;
 
 use std::borrow::Cow;
 
-pub use scan::{JsonError, JsonFault, JsonIndex};
+pub use scan::{JsonError, JsonFault};
+
+/// Where the lists and objects of a valid JSON text end, in the order in which they begin.
+#[derive(Debug, Default)]
+pub struct JsonIndex(Vec<scan::Span>);
 
 /// A value within valid JSON.
 #[derive(Debug, Clone, Copy)]
@@ -20,6 +25,30 @@ pub struct Json<'a> {
 }
 
 impl JsonIndex {
+    /// Validates a text.
+    ///
+    /// # Errors
+    ///
+    /// If it is not JSON.
+    pub fn of(text: &str) -> Result<Self, JsonError> {
+        let (bytes, mut index) = (text.as_bytes(), Self::default());
+        if let Some(spans) = blocks::spans(bytes) {
+            return Ok(Self(spans));
+        }
+        let Err((at, fault)) = scan::scan(bytes, &mut index.0) else { return Ok(index) };
+        let fault = if at < bytes.len() { fault } else { JsonFault::EndsEarly };
+        let before = &bytes[..at.min(bytes.len())];
+        let lines = before.split(|&byte| byte == b'\n');
+        let (line, last) = lines.fold((0, 0), |(count, _), line| (count + 1, line.len()));
+        Err(JsonError { fault, line, column: last + 1 })
+    }
+
+    /// The end of a list or an object, and the number of the next one after that.
+    #[inline]
+    fn span(&self, number: usize) -> Option<(usize, usize)> {
+        self.0.get(number).map(|span| (span.end as usize, span.next as usize))
+    }
+
     /// The whole value of the text that this index was made of.
     #[must_use]
     pub fn root<'a>(&'a self, text: &'a str) -> Json<'a> {

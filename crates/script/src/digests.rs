@@ -17,13 +17,22 @@ pub(crate) fn digest(name: &str, key: Option<&[u8]>, data: &[u8]) -> Result<Vec<
         code.update(data);
         Ok(code.finalize().into_bytes().to_vec())
     }
+    // On a CPU without SHA instructions, ring's assembly takes half the time of `sha2`.
+    let of_ring = |algorithm: ring::hmac::Algorithm| {
+        Ok(match key {
+            Some(key) => {
+                ring::hmac::sign(&ring::hmac::Key::new(algorithm, key), data).as_ref().to_vec()
+            }
+            None => ring::digest::digest(algorithm.digest_algorithm(), data).as_ref().to_vec(),
+        })
+    };
     match name {
         "md4" => of::<md4::Md4>(key, data),
         "md5" => of::<md5::Md5>(key, data),
         "sha1" => of::<sha1::Sha1>(key, data),
-        "sha256" => of::<sha2::Sha256>(key, data),
-        "sha384" => of::<sha2::Sha384>(key, data),
-        "sha512" => of::<sha2::Sha512>(key, data),
+        "sha256" => of_ring(ring::hmac::HMAC_SHA256),
+        "sha384" => of_ring(ring::hmac::HMAC_SHA384),
+        "sha512" => of_ring(ring::hmac::HMAC_SHA512),
         "sha512_224" => of::<sha2::Sha512_224>(key, data),
         "sha512_256" => of::<sha2::Sha512_256>(key, data),
         "ripemd160" => of::<ripemd::Ripemd160>(key, data),
@@ -33,7 +42,9 @@ pub(crate) fn digest(name: &str, key: Option<&[u8]>, data: &[u8]) -> Result<Vec<
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
     let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value & 15)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]).collect()
+    let mut text = String::with_capacity(2 * bytes.len());
+    text.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]));
+    text
 }
 
 /// Encodes a hash as text; `None` for `binary`.

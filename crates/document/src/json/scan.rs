@@ -1,19 +1,15 @@
-//! Validates and indexes a JSON text in one pass (RFC 8259).
+//! Validates and indexes a JSON text byte by byte (RFC 8259), and finds its first error.
 
 /// Deepest nesting: values are built and written by recursion.
-const DEPTH_MAX: usize = 128;
+pub(super) const DEPTH_MAX: usize = 128;
 
-/// Where the lists and objects of a valid JSON text end, in the order in which they begin.
-#[derive(Debug, Default)]
-pub struct JsonIndex(Vec<Span>);
-
-#[derive(Debug, Clone, Copy)]
-struct Span {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Span {
     /// The byte after its bracket.
-    end: u32,
+    pub(super) end: u32,
     /// The number of lists and objects that begin before its end. While it is open, the number of
     /// the one around it.
-    next: u32,
+    pub(super) next: u32,
 }
 
 /// The kind of a JSON error.
@@ -50,79 +46,55 @@ const fn expected(at: usize, what: &'static str) -> ScanResult {
     Err((at, JsonFault::Expected(what)))
 }
 
-impl JsonIndex {
-    /// Validates a text.
-    ///
-    /// # Errors
-    ///
-    /// If it is not JSON.
-    pub fn of(text: &str) -> Result<Self, JsonError> {
-        let (bytes, mut index) = (text.as_bytes(), Self::default());
-        let Err((at, fault)) = index.scan(bytes) else { return Ok(index) };
-        let fault = if at < bytes.len() { fault } else { JsonFault::EndsEarly };
-        let before = &bytes[..at.min(bytes.len())];
-        let lines = before.split(|&byte| byte == b'\n');
-        let (line, last) = lines.fold((0, 0), |(count, _), line| (count + 1, line.len()));
-        Err(JsonError { fault, line, column: last + 1 })
+#[expect(clippy::cast_possible_truncation, reason = "the length is checked first")]
+pub(super) fn scan(bytes: &[u8], spans: &mut Vec<Span>) -> ScanResult {
+    if u32::try_from(bytes.len()).is_err() {
+        return Err((0, JsonFault::Limit));
     }
-
-    /// The end of a list or an object, and the number of the next one after that.
-    #[inline]
-    pub(super) fn span(&self, number: usize) -> Option<(usize, usize)> {
-        self.0.get(number).map(|span| (span.end as usize, span.next as usize))
-    }
-
-    #[expect(clippy::cast_possible_truncation, reason = "the length is checked first")]
-    fn scan(&mut self, bytes: &[u8]) -> ScanResult {
-        if u32::try_from(bytes.len()).is_err() {
-            return Err((0, JsonFault::Limit));
-        }
-        let spans = &mut self.0;
-        // One bit for each open level, set for objects; the lowest is the innermost.
-        let (mut objects, mut depth, mut open) = (0u128, 0, 0u32);
-        let mut at = after_blanks(bytes, 0);
-        loop {
-            match bytes.get(at) {
-                Some(b'"') => at = string(bytes, at + 1)?,
-                Some(&bracket @ (b'[' | b'{')) => {
-                    if depth == DEPTH_MAX {
-                        return Err((at, JsonFault::Limit));
-                    }
-                    spans.push(Span { end: 0, next: open });
-                    open = spans.len() as u32 - 1;
-                    (objects, depth) = (objects << 1 | u128::from(bracket == b'{'), depth + 1);
-                    at = after_blanks(bytes, at + 1);
-                    // In ASCII, each closing bracket is two after its opening one.
-                    if bytes.get(at) != Some(&(bracket + 2)) {
-                        if bracket == b'{' {
-                            at = key(bytes, at)?;
-                        }
-                        continue;
-                    }
+    // One bit for each open level, set for objects; the lowest is the innermost.
+    let (mut objects, mut depth, mut open) = (0u128, 0, 0u32);
+    let mut at = after_blanks(bytes, 0);
+    loop {
+        match bytes.get(at) {
+            Some(b'"') => at = string(bytes, at + 1)?,
+            Some(&bracket @ (b'[' | b'{')) => {
+                if depth == DEPTH_MAX {
+                    return Err((at, JsonFault::Limit));
                 }
-                _ => at = scalar(bytes, at)?,
+                spans.push(Span { end: 0, next: open });
+                open = spans.len() as u32 - 1;
+                (objects, depth) = (objects << 1 | u128::from(bracket == b'{'), depth + 1);
+                at = after_blanks(bytes, at + 1);
+                // In ASCII, each closing bracket is two after its opening one.
+                if bytes.get(at) != Some(&(bracket + 2)) {
+                    if bracket == b'{' {
+                        at = key(bytes, at)?;
+                    }
+                    continue;
+                }
             }
-            loop {
-                at = after_blanks(bytes, at);
-                let is_object = objects & 1 == 1;
-                match bytes.get(at) {
-                    None if depth == 0 => return Ok(at),
-                    _ if depth == 0 => return expected(at, "the end"),
-                    Some(b',') => {
-                        at = after_blanks(bytes, at + 1);
-                        if is_object {
-                            at = key(bytes, at)?;
-                        }
-                        break;
+            _ => at = scalar(bytes, at)?,
+        }
+        loop {
+            at = after_blanks(bytes, at);
+            let is_object = objects & 1 == 1;
+            match bytes.get(at) {
+                None if depth == 0 => return Ok(at),
+                _ if depth == 0 => return expected(at, "the end"),
+                Some(b',') => {
+                    at = after_blanks(bytes, at + 1);
+                    if is_object {
+                        at = key(bytes, at)?;
                     }
-                    Some(&bracket) if bracket == if is_object { b'}' } else { b']' } => {
-                        at += 1;
-                        let closed = Span { end: at as u32, next: spans.len() as u32 };
-                        open = std::mem::replace(&mut spans[open as usize], closed).next;
-                        (objects, depth) = (objects >> 1, depth - 1);
-                    }
-                    _ => return expected(at, if is_object { "`,` or `}`" } else { "`,` or `]`" }),
+                    break;
                 }
+                Some(&bracket) if bracket == if is_object { b'}' } else { b']' } => {
+                    at += 1;
+                    let closed = Span { end: at as u32, next: spans.len() as u32 };
+                    open = std::mem::replace(&mut spans[open as usize], closed).next;
+                    (objects, depth) = (objects >> 1, depth - 1);
+                }
+                _ => return expected(at, if is_object { "`,` or `}`" } else { "`,` or `]`" }),
             }
         }
     }
@@ -176,7 +148,7 @@ pub(super) fn string(bytes: &[u8], mut at: usize) -> ScanResult {
     }
 }
 
-fn escape(bytes: &[u8], at: usize) -> ScanResult {
+pub(super) fn escape(bytes: &[u8], at: usize) -> ScanResult {
     match bytes.get(at) {
         Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => Ok(at + 1),
         Some(b'u') => match (at + 1..at + 5).find(|at| !bytes.get(*at).is_some_and(is_hex)) {
