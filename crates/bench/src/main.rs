@@ -13,6 +13,7 @@
 
 mod accuracy;
 mod browser;
+mod chart;
 mod clock;
 mod duel;
 mod failover;
@@ -130,6 +131,10 @@ fn run() -> anyhow::Result<()> {
                 effort = Effort::Full(rounds.context("--rounds needs a number from 1")?);
             }
             "conformance" => return scripts::conformance(&args.collect::<Vec<_>>()),
+            "draw" => {
+                let (output, chart) = args.next().zip(args.next()).context("draw OUTPUT CHART")?;
+                return chart::draw(output.as_ref(), chart.as_ref());
+            }
             "--help" | "-h" => {
                 println!("bench/run [--quick | --rounds N] [NAME…]\n");
                 BENCHES.iter().for_each(|(name, what, _)| println!("{name:12} {what}"));
