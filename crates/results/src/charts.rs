@@ -479,7 +479,7 @@ impl<'a> Schedule<'a> {
         };
         let cell = |cell: &ChartCell| {
             let counts = |outcome: Outcome| cell.outcomes[outcome];
-            let latency = cell.latency.buckets();
+            let latency = cell.latency.buckets().iter();
             ChartStep {
                 step: self.plan.names().step_or_part(cell.step, cell.part.as_deref()),
                 datacenter: cell.datacenter.0,

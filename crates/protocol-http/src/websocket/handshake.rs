@@ -106,15 +106,16 @@ impl Handshake {
         }
         let (connection, status) = loop {
             let mut own = Answer::new(answer.trace, Keep::All(BODY_BYTES_MAX), &mut kept, None);
-            let (connection, Response { status, location, .. }) =
-                hop.send_request(&key, shared, vu, &mut own).await?;
-            let location = location.filter(|_| Redirect::is_status(status) && self.redirects > 0);
+            let (connection, response) = hop.send_request(&key, shared, vu, &mut own).await?;
+            let status = response.status;
+            let location =
+                response.location().filter(|_| Redirect::is_status(status) && self.redirects > 0);
             let Some(location) = location else { break (connection, status) };
             if hop.redirects == 0 {
                 let message = format!("too many redirects: stopped after {}", self.redirects);
                 return Err(Failure::new(Outcome::HttpOther, message));
             }
-            hop.to_mut().follow(status, &location, vu)?;
+            hop.to_mut().follow(status, location, vu)?;
         };
         let is_refused = status != 101;
         if answer.looks() {
