@@ -339,7 +339,7 @@ async fn exchange(wanted: &PingRequest, args: &PingArgs, hop: &mut Hop) -> Resul
         Ok(Ok(answer)) => {
             hop.body_us = first_byte.map(|at| at.elapsed().as_micros());
             hop.total_us = Some(begin.elapsed().as_micros());
-            hop.redirect = answer.location;
+            hop.redirect = answer.location().map(str::to_owned);
             Ok(())
         }
         Ok(Err(lost)) => Err(PhaseError { phase: "exchange", why: lost.message }),

@@ -24,7 +24,8 @@ pub(crate) struct RareHeaders {
 
 impl Response {
     /// The `location` header.
-    pub(crate) fn location(&self) -> Option<&str> {
+    #[must_use]
+    pub fn location(&self) -> Option<&str> {
         self.rare.as_ref()?.location.as_deref()
     }
 
