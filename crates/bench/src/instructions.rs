@@ -38,11 +38,13 @@ pub(crate) fn instructions(effort: Effort) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Counts the busiest thread, which sends the load. The work of the others depends on time.
+/// Counts the thread that sends the load, which makes the most system calls. The work of the others
+/// depends on time.
 fn count(directory: &Path, side: &Side) -> anyhow::Result<u64> {
     let counts = tempfile::tempdir_in(directory).context("a directory for counts")?;
     let mut command = Command::new("valgrind");
     command.args(["--tool=callgrind", "--separate-threads=yes", "--fair-sched=yes", "--quiet"]);
+    command.arg("--collect-systime=yes");
     command.arg(format!("--callgrind-out-file={}/thread", counts.path().display()));
     command.arg(side.command.get_program()).args(side.command.get_args());
     command.envs(side.command.get_envs().filter_map(|(name, value)| Some((name, value?))));
@@ -50,11 +52,14 @@ fn count(directory: &Path, side: &Side) -> anyhow::Result<u64> {
     let mut most = None;
     for file in std::fs::read_dir(counts.path())? {
         let text = std::fs::read_to_string(file?.path())?;
-        let total =
-            text.lines().find_map(|line| line.strip_prefix("totals: ")?.parse::<u64>().ok());
-        most = most.max(total);
+        let totals =
+            text.lines().find_map(|line| line.strip_prefix("totals: ")).unwrap_or_default();
+        let mut totals = totals.split(' ').map_while(|it| it.parse::<u64>().ok());
+        let (instructions, calls) = (totals.next(), totals.next());
+        most = most.max(calls.zip(instructions));
     }
-    Ok(most.context("valgrind has counted nothing")? / u64::from(side.count.unwrap_or(1)))
+    let (_, instructions) = most.context("valgrind has counted nothing")?;
+    Ok(instructions / u64::from(side.count.unwrap_or(1)))
 }
 
 fn rise(name: &str, count: u64, recorded: &str) -> Result<(), String> {

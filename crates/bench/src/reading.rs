@@ -100,15 +100,15 @@ pub(crate) fn css_capture(effort: Effort) -> anyhow::Result<()> {
     const COMBINED: &str = "ul + form > input[name=csrf]";
     let directory = tempfile::tempdir().context("a directory for tests")?;
     let Some((_nginx, url)) = serve(directory.path())? else { return Ok(()) };
-    let (url, each) = (format!("{url}page.html"), effort.choose(1, 100));
+    let (url, each) = (format!("{url}page.html"), effort.choose(1, 300));
     for (name, key, pattern, selector) in [
         ("css", "css", SIMPLE, SIMPLE),
         ("css_tree", "css", COMBINED, COMBINED),
         ("xpath", "xpath", "//input[@name='csrf']/@value", SIMPLE),
     ] {
         let capture = format!("get: '{url}', capture: {{ token: {{ {key}: \"{pattern}\" }} }}");
-        // k6 takes about as long for a sixth of the requests.
-        let count = (VUS * each / 6).max(VUS);
+        // k6 takes about as long for a twentieth of the requests.
+        let count = (VUS * each / 20).max(VUS);
         let mut command = k6(directory.path(), CSS_SCRIPT, &url)?;
         command.args(["--vus", &VUS.to_string(), "--iterations", &count.to_string()]);
         command.args(["-e", &format!("SELECTOR={selector}")]);

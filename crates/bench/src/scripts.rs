@@ -31,17 +31,17 @@ const WORK: [(&str, &str, u32); 5] = [
         "json",
         "const ids = http.get(`${T}items.json`).json().items.filter((item) => item.price > 1100).map((item) => item.id);\n\
          verify(ids.length === 100);",
-        3_000,
+        1_000,
     ),
     (
         "json_path",
         "verify(http.get(`${T}items.json`).json('token') === '0123456789abcdef');",
-        10_000,
+        3_000,
     ),
     (
         "regex",
         r#"verify(http.get(`${T}page.html`).body.match(/name="csrf" value="([^"]+)"/)[1] === 'k&#43;9/Q=');"#,
-        10_000,
+        3_000,
     ),
     (
         "signed",
@@ -50,12 +50,12 @@ const WORK: [(&str, &str, u32); 5] = [
          const signature = crypto.hmac('sha256', 'secret', signed, 'base64');\n\
          const headers = { 'Content-Type': 'application/json', 'X-Time': time, Authorization: `HMAC key:${signature}` };\n\
          verify(http.post(__ENV.TARGET, body, { headers }).status === 200);",
-        15_000,
+        5_000,
     ),
     (
         "html",
         "verify(http.get(`${T}page.html`).html().find('input[name=csrf]').attr('value') === 'k+9/Q=');",
-        2_000,
+        700,
     ),
 ];
 /// The prelude of each `WORK` script. A wrong result fails a threshold, and thereby the benchmark.
@@ -85,7 +85,7 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
     let variable = format!("TARGET={}", target.url);
     let nginx = crate::reading::serve(folder.path())?;
     let files = format!("FILES={}", nginx.as_ref().map_or("", |(_, url)| url));
-    let count = effort.choose(1_000, 60_000);
+    let count = effort.choose(1_000, 15_000);
     let plain = [("get", GET.to_owned(), count), ("journey", JOURNEY.to_owned(), count / 6)];
     let work = WORK.iter().filter(|_| nginx.is_some()).map(|(name, body, count)| {
         let code = format!("{WORK_PRELUDE}export default function () {{\n{body}\n}}\n");

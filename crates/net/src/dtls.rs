@@ -25,6 +25,9 @@ use crate::{clock, tls};
 /// The read buffer that the VUs of a core share.
 type Scratch = RefCell<Box<[u8]>>;
 
+/// The library's timers are much shorter. If it has none, it names a time in ten years.
+const TIMER_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+
 /// What all sessions of a dialer share.
 pub(crate) struct Setup {
     certificate: DtlsCertificate,
@@ -170,6 +173,7 @@ impl Dtls {
             return Err(Failure::new(Outcome::Reset, "the server ended the DTLS session"));
         }
         let read = match self.wake.checked_duration_since(clock::now()) {
+            Some(wait) if wait > TIMER_MAX => Some(read_datagram(&self.socket, scratch).await),
             Some(wait) if !wait.is_zero() => {
                 tokio::time::timeout(wait, read_datagram(&self.socket, scratch)).await.ok()
             }
@@ -190,10 +194,18 @@ impl Dtls {
     }
 
     async fn flush(&mut self, scratch: &Scratch) -> Result<(), Failure> {
-        let mut packets = Vec::new();
+        let mut unsent = Vec::new();
         self.wake = loop {
             match self.engine.poll_output(&mut scratch.borrow_mut()) {
-                Output::Packet(packet) => packets.push(packet.to_vec()),
+                Output::Packet(packet) => {
+                    match unsent.is_empty().then(|| self.socket.try_send(packet)) {
+                        Some(Ok(_)) => {}
+                        Some(Err(error)) if error.kind() != ErrorKind::WouldBlock => {
+                            return Err(lost(error));
+                        }
+                        Some(Err(_)) | None => unsent.push(packet.to_vec()),
+                    }
+                }
                 Output::ApplicationData(message) => self.received.push_back(message.to_vec()),
                 Output::PeerCert(certificate) => self.peer_certificate = Some(certificate.to_vec()),
                 Output::Connected => self.is_connected = true,
@@ -205,7 +217,7 @@ impl Dtls {
                 _ => {}
             }
         };
-        for packet in packets {
+        for packet in unsent {
             self.socket.send(&packet).await.map_err(lost)?;
         }
         Ok(())

@@ -41,6 +41,8 @@ const OK: u8 = 0;
 const MORE: u8 = 1;
 const END: u8 = 0xfe;
 const ERROR: u8 = 0xff;
+/// The beginning of each definition of a column.
+const CATALOG: &[u8] = b"\x03def";
 /// Errors with which a server or a proxy ends the connection, whatever became of the query.
 const FATAL: [u16; 5] = [1_053, 1_927, 2_006, 2_013, 4_031];
 /// An interrupted query, and an error during a commit.
@@ -299,17 +301,24 @@ impl Connection {
         ParseBuf(&self.packet).parse(context).map_err(broken)
     }
 
-    /// Definitions of columns, with the packet that ends them.
-    async fn columns(&mut self, count: u64, trace: &Trace) -> Result<Arc<[Column]>, Failure> {
+    /// Reads definitions of columns, with the packet that ends them. Returns them if they are wanted.
+    async fn columns(
+        &mut self,
+        (count, are_wanted): (u64, bool),
+        trace: &Trace,
+    ) -> Result<Option<Arc<[Column]>>, Failure> {
         let count = u16::try_from(count).map_err(broken)?;
         let mut columns = Vec::new();
         for left in (0..=count).rev().filter(|_| count > 0) {
             self.next(trace).await?.map_err(|error| refused(error.message))?;
-            if left > 0 {
-                columns.push(self.parse(())?);
+            match left {
+                0 => {}
+                _ if are_wanted => columns.push(self.parse(())?),
+                _ if self.packet.starts_with(CATALOG) => {}
+                _ => return Err(foreign("MySQL", &self.packet)),
             }
         }
-        Ok(columns.into())
+        Ok(are_wanted.then(|| columns.into()))
     }
 
     pub(super) async fn run(
@@ -373,8 +382,8 @@ impl Connection {
                     return Ok(Some(error));
                 }
                 let statement: StmtPacket = self.parse(())?;
-                self.columns(statement.num_params().into(), trace).await?;
-                self.columns(statement.num_columns().into(), trace).await?;
+                self.columns((statement.num_params().into(), false), trace).await?;
+                self.columns((statement.num_columns().into(), false), trace).await?;
                 self.prepared.extend(is_kept.then(|| (query.text.clone(), statement.clone())));
                 statement
             }
@@ -434,14 +443,13 @@ impl Connection {
                 Ok(_) => {
                     let count =
                         ParseBuf(&self.packet).checked_eat_lenenc_int().filter(|count| *count > 0);
-                    let columns = self
-                        .columns(count.ok_or_else(|| foreign("MySQL", &self.packet))?, trace)
-                        .await?;
+                    let count = count.ok_or_else(|| foreign("MySQL", &self.packet))?;
+                    let columns = self.columns((count, rows.are_read()), trace).await?;
                     loop {
                         match self.next(trace).await? {
                             Err(error) => return failed(error, has_committed),
                             Ok(END) if self.packet.len() < 9 => break,
-                            Ok(_) => self.row(&columns, is_binary, rows)?,
+                            Ok(_) => self.row(columns.as_ref(), is_binary, rows)?,
                         }
                     }
                     self.parse::<OkPacketDeserializer<'_, OldEofPacket>>(ALWAYS)?
@@ -461,12 +469,12 @@ impl Connection {
 
     fn row(
         &self,
-        columns: &Arc<[Column]>,
+        columns: Option<&Arc<[Column]>>,
         is_binary: bool,
         rows: &mut Rows<'_>,
     ) -> Result<(), Failure> {
         rows.count = rows.count.saturating_add(1);
-        if rows.are_read() {
+        if let Some(columns) = columns {
             if is_binary && columns.iter().any(is_internal) {
                 return Err(broken("a column has an unsupported type"));
             }

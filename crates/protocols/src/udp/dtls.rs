@@ -26,19 +26,19 @@ impl Sessions {
         // Removed during the call: a reply to a cancelled call must not reach the next one.
         let found =
             self.0.iter().position(|(origin, psk, _)| *origin == call.origin && *psk == call.psk);
-        let mut found = found.map(|found| self.0.remove(found).2);
-        if let Some(session) = &mut found
+        let mut found = found.map(|found| self.0.remove(found));
+        if let Some((.., session)) = &mut found
             && !session.is_open(scratch).await
         {
             found = None;
         }
-        let mut session = match found {
-            Some(session) => session,
+        let (origin, psk, mut session) = match found {
+            Some(found) => found,
             None => {
                 let (session, took) =
-                    shared.dialer.dtls(&call.origin, call.psk.as_ref(), scratch).await?;
+                    Box::pin(shared.dialer.dtls(&call.origin, call.psk.as_ref(), scratch)).await?;
                 answer.trace.opened(ConnectTimings { connect: Duration::ZERO, tls: Some(took) });
-                session
+                (call.origin.clone(), call.psk.clone(), session)
             }
         };
         session.send(&call.send, scratch).await?;
@@ -48,7 +48,7 @@ impl Sessions {
             answer.trace.received(reply.len());
             answer.keep_message("", &reply);
         }
-        self.0.push((call.origin.clone(), call.psk.clone(), session));
+        self.0.push((origin, psk, session));
         self.close_beyond(OPEN_MAX, shared).await;
         Ok(Outcome::Ok)
     }
