@@ -26,10 +26,10 @@ pub(crate) fn instructions(effort: Effort) -> anyhow::Result<()> {
         risen.extend(rise(name, count, RECORDED).err());
         anyhow::Ok(())
     };
-    judge("tiny", reading::step(path, &format!("get: '{url}'"), effort.choose(5, 2_000))?)?;
+    judge("tiny", reading::step(path, &format!("get: '{url}'"), effort.choose(5, 500))?)?;
     let capture = format!("get: '{url}items.json'{}", reading::JSON_CAPTURE);
-    judge("json", reading::step(path, &capture, effort.choose(1, 100))?)?;
-    judge("script", scripts::get(path, &target, effort.choose(100, 40_000))?)?;
+    judge("json", reading::step(path, &capture, effort.choose(1, 20))?)?;
+    judge("script", scripts::get(path, &target, effort.choose(100, 15_000))?)?;
     if effort == Effort::Quick || cfg!(any(debug_assertions, not(target_arch = "x86_64"))) {
         println!("# only the full run of a release build for x86-64 has recorded counts");
         return Ok(());
