@@ -17,7 +17,7 @@ const CONNECTIONS_EACH: u64 = 20_000;
 /// File descriptors that a process needs besides those of its connections.
 const DESCRIPTORS_SPARE: u64 = 1_000;
 
-/// The rate of two cores relative to that of one. Nobody reads the datagrams, so that the target
+/// The rate of two cores relative to that of one. The target does not read its datagrams, so it
 /// needs no core.
 pub(crate) fn cores(effort: Effort) -> anyhow::Result<()> {
     let (directory, seconds) = (tempfile::tempdir()?, effort.choose(1, 3));

@@ -56,10 +56,10 @@ pub fn encode_frame<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
     let mut frame = Vec::with_capacity(512);
     frame.resize(LENGTH_BYTES, 0);
     rmp_serde::encode::write_named(&mut frame, value).map_err(EncodeError::Unwritable)?;
-    let bytes = frame.len() - LENGTH_BYTES;
+    let bytes = frame.len().saturating_sub(LENGTH_BYTES);
     let length = u32::try_from(bytes).ok().filter(|_| bytes <= FRAME_BYTES_MAX);
     let length = length.ok_or(EncodeError::TooLarge { bytes })?;
-    frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
+    frame.iter_mut().zip(length.to_be_bytes()).for_each(|(place, byte)| *place = byte);
     Ok(frame)
 }
 

@@ -12,9 +12,8 @@ use std::ops::Range;
 use html5ever::{LocalName, QualName, local_name, ns};
 use memchr::memchr;
 
-use super::lexer::{Lexer, Token, decode};
+use super::lexer::{Lexer, STEP_TOKENS, Token, decode};
 use super::names::{Kind, Names, Role};
-use super::parse::STEP_TOKENS;
 use super::tree::{DEPTH_MAX, Link, Node, Stored, Text, Tree, index};
 
 /// With its decoded texts, a page of this size still has offsets of 32 bits.

@@ -7,6 +7,8 @@ use std::ops::Range;
 use html5ever::data::NAMED_ENTITIES;
 use memchr::{memchr, memmem};
 
+/// Tokens after which a parser asks whether it may continue.
+pub(super) const STEP_TOKENS: usize = 128;
 /// Looking for duplicates takes quadratic time.
 const ATTRIBUTES_MAX: usize = 64;
 

@@ -12,12 +12,11 @@ use memchr::memchr;
 
 use super::builder::Builder;
 use super::direct;
-use super::lexer::{Content, Lexer, Token, decode};
+use super::lexer::{Content, Lexer, STEP_TOKENS, Token, decode};
 use super::names::Names;
 use super::tree::{DEPTH_MAX, NODES_MAX, Tree};
 
-/// Tokens of the lexer, and bytes for html5ever, between two calls of `may_continue`.
-pub(super) const STEP_TOKENS: usize = 128;
+/// Bytes for html5ever between two calls of `may_continue`.
 const STEP_BYTES: usize = 2 << 10;
 
 /// Parses a page, or its start if `may_continue` returns false for the tree so far. Deep nesting

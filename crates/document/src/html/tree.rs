@@ -123,7 +123,7 @@ pub struct Attribute<'t> {
 }
 
 impl Tree {
-    /// An empty document, with room for the nodes of so many bytes of HTML.
+    /// An empty document, with room for the nodes of a page of this size.
     pub(super) fn new(bytes: usize) -> Self {
         let mut tree = Self {
             nodes: Vec::with_capacity(NODES_MAX.min(bytes / NODE_BYTES + 4)),
