@@ -9,7 +9,7 @@ use nix::sys::resource::{Resource, getrlimit};
 
 use crate::duel::median;
 use crate::playground::{Playground, Shape, until};
-use crate::process::{Core, Running, Target, cpu_time, hyperscale, resident_kib, run, spawn};
+use crate::process::{Core, Running, Target, cpu_time, hyperscale, resident_kib, spawn};
 use crate::{Effort, clock, peers};
 
 /// Connections to one target, which is well within the local ports that Linux has for it.
@@ -18,10 +18,10 @@ const CONNECTIONS_EACH: u64 = 20_000;
 const DESCRIPTORS_SPARE: u64 = 1_000;
 
 /// The rate of two cores relative to that of one. The target does not read its datagrams, so it
-/// needs no core.
+/// needs no core. Two separate processes show what the machine allows.
 pub(crate) fn cores(effort: Effort) -> anyhow::Result<()> {
     let (directory, seconds) = (tempfile::tempdir()?, effort.choose(1, 3));
-    let (file, json) = (directory.path().join("test.yaml"), directory.path().join("result.json"));
+    let file = directory.path().join("test.yaml");
     let sink = UdpSocket::bind("127.0.0.1:0")?;
     let test = format!(
         "workflows: {{ main: {{ load: {{ vus: 64, duration: {seconds}s }}, \
@@ -29,18 +29,34 @@ pub(crate) fn cores(effort: Effort) -> anyhow::Result<()> {
         sink.local_addr()?
     );
     std::fs::write(&file, test)?;
-    let mut rates = [Vec::new(), Vec::new()];
-    for _ in 0..effort.rounds() {
-        for (cores, rates) in ["1", "2"].into_iter().zip(&mut rates) {
+    let rate = |processes: u32, cores: &str| {
+        let mut started = Vec::new();
+        for at in 0..processes {
+            let json = directory.path().join(format!("{at}.json"));
             let mut command = hyperscale()?;
             command.arg("run").arg(&file).args(["--quiet", "--cores", cores]);
-            run(command.arg(format!("--out=json={}", json.display())), Core::Any)?;
-            let sent = peers::read(&json)?["totals"]["requests"].as_f64();
-            rates.push(sent.context("a number of requests")? / f64::from(seconds));
+            command.arg(format!("--out=json={}", json.display())).stdout(Stdio::null());
+            started.push((Running(spawn(&mut command, Core::Any)?), json));
+        }
+        let mut sent = 0.0;
+        for (mut process, json) in started {
+            let status = process.0.wait()?;
+            anyhow::ensure!(status.success(), "the test ended with {status}");
+            sent += peers::read(&json)?["totals"]["requests"].as_f64().context("a count")?;
+        }
+        Ok(sent / f64::from(seconds))
+    };
+    let mut rates = [Vec::new(), Vec::new(), Vec::new()];
+    for _ in 0..effort.rounds() {
+        for ((processes, cores), rates) in
+            [(1, "1"), (1, "2"), (2, "1")].into_iter().zip(&mut rates)
+        {
+            rates.push(rate(processes, cores)?);
         }
     }
-    let [one, two] = rates.map(|rates| median(rates).unwrap_or_default());
+    let [one, two, apart] = rates.map(|rates| median(rates).unwrap_or_default());
     println!("figure cores.1 {one:.0} datagrams/s\nfigure cores.2 {two:.0} datagrams/s");
+    println!("figure cores.2_processes {apart:.0} datagrams/s");
     println!("ratio cores.2_to_1 {:.2}", two / one);
     Ok(())
 }

@@ -72,6 +72,10 @@ pub(crate) async fn connect(
 ) -> Result<TcpStream, Failure> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
     let socket = socket.map_err(|error| Failure::of_opening(&error))?;
+    #[cfg(target_os = "linux")]
+    if let Err(error) = crate::ports::use_both_parities(&socket) {
+        tracing::trace!(%error, "this kernel finds local ports in its slower way");
+    }
     if let Some(source) = source {
         socket.bind(SocketAddr::new(source, 0)).map_err(|error| {
             let message = format!("cannot connect from {source}: {error}");
@@ -350,5 +354,34 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
         }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn numbers(file: &str) -> Vec<u16> {
+        let text = std::fs::read_to_string(file).unwrap();
+        text.split(|c: char| !c.is_ascii_digit()).map_while(|it| it.parse().ok()).collect()
+    }
+
+    #[tokio::test]
+    async fn connections_take_odd_and_even_ports_of_the_systems_range() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut ports = Vec::new();
+
+        for _ in 0..60 {
+            let stream = connect(server.local_addr().unwrap(), None).await.unwrap();
+            ports.push(stream.local_addr().unwrap().port());
+        }
+
+        let range = numbers("/proc/sys/net/ipv4/ip_local_port_range");
+        assert!(ports.iter().all(|port| (range[0]..=range[1]).contains(port)), "{ports:?}");
+        let parities: BTreeSet<u16> = ports.iter().map(|port| port % 2).collect();
+        let is_supported = numbers("/proc/sys/kernel/osrelease") >= vec![6, 8];
+        assert!(parities.len() == 2 || !is_supported, "{ports:?}");
     }
 }
