@@ -8,8 +8,6 @@ mod dial;
 #[cfg(feature = "dtls")]
 mod dtls;
 mod failure;
-#[cfg(target_os = "linux")]
-mod ports;
 mod proxy;
 #[cfg(feature = "http3")]
 mod quic;

@@ -72,9 +72,8 @@ pub(crate) async fn connect(
 ) -> Result<TcpStream, Failure> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
     let socket = socket.map_err(|error| Failure::of_opening(&error))?;
-    #[cfg(target_os = "linux")]
-    if let Err(error) = crate::ports::use_both_parities(&socket) {
-        tracing::trace!(%error, "this kernel finds local ports in its slower way");
+    if let Err(error) = hyperscale_system::take_next_free_port(&socket) {
+        tracing::trace!(%error, "the system chooses local ports in its own way");
     }
     if let Some(source) = source {
         socket.bind(SocketAddr::new(source, 0)).map_err(|error| {
@@ -358,15 +357,16 @@ impl AsyncWrite for Stream {
 }
 
 #[cfg(test)]
-#[cfg(target_os = "linux")]
 mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
 
-    fn numbers(file: &str) -> Vec<u16> {
-        let text = std::fs::read_to_string(file).unwrap();
-        text.split(|c: char| !c.is_ascii_digit()).map_while(|it| it.parse().ok()).collect()
+    fn has_ranges_for_sockets() -> bool {
+        let system = rustix::system::uname();
+        let release = system.release().to_string_lossy();
+        let version = release.split(['.', '-']).map_while(|it| it.parse::<u32>().ok());
+        system.sysname() == c"Linux" && version.ge([6, 8])
     }
 
     #[tokio::test]
@@ -379,10 +379,9 @@ mod tests {
             ports.push(stream.local_addr().unwrap().port());
         }
 
-        let range = numbers("/proc/sys/net/ipv4/ip_local_port_range");
-        assert!(ports.iter().all(|port| (range[0]..=range[1]).contains(port)), "{ports:?}");
+        let (first, last) = hyperscale_system::ephemeral_ports();
+        assert!(ports.iter().all(|port| (first..=last).contains(port)), "{ports:?}");
         let parities: BTreeSet<u16> = ports.iter().map(|port| port % 2).collect();
-        let is_supported = numbers("/proc/sys/kernel/osrelease") >= vec![6, 8];
-        assert!(parities.len() == 2 || !is_supported, "{ports:?}");
+        assert!(parities.len() == 2 || !has_ranges_for_sockets(), "{ports:?}");
     }
 }

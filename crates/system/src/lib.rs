@@ -6,6 +6,7 @@
 mod cpu_quota;
 pub mod limits;
 pub mod memory;
+mod ports;
 mod timer;
 pub mod usage;
 mod vital_sign;
@@ -14,6 +15,7 @@ use std::io;
 use std::path::PathBuf;
 
 pub use crate::cpu_quota::{CpuQuota, Throttling};
+pub use crate::ports::{ephemeral_ports, take_next_free_port};
 pub use crate::timer::Timer;
 pub use crate::vital_sign::VitalSign;
 
@@ -27,16 +29,4 @@ pub const OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-ope
 /// If the system does not tell.
 pub fn own_program() -> io::Result<PathBuf> {
     if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
-}
-
-/// The first and the last port that outgoing connections get. Unless the system tells, the range
-/// covers the defaults of both Linux and macOS.
-#[must_use]
-pub fn ephemeral_ports() -> (u16, u16) {
-    let text = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
-    let read = text.ok().and_then(|text| {
-        let mut ports = text.split_whitespace().map(str::parse);
-        Some((ports.next()?.ok()?, ports.next()?.ok()?))
-    });
-    read.unwrap_or((32_768, u16::MAX))
 }
