@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,12 @@ use crate::{clock, race, tls};
 
 /// Size of the read buffer that the VUs of a core share.
 pub const SCRATCH_BYTES: usize = 64 << 10;
+
+/// Until a process has opened this number of connections, it leaves the choice of local ports to the
+/// system. Linux keeps half of them for servers, so a connection to a local one that is down does
+/// not get that server's port.
+const MANY_CONNECTIONS: usize = 4_096;
+static OPENED: AtomicUsize = AtomicUsize::new(0);
 
 /// The destination of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,7 +79,8 @@ pub(crate) async fn connect(
 ) -> Result<TcpStream, Failure> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
     let socket = socket.map_err(|error| Failure::of_opening(&error))?;
-    if let Err(error) = hyperscale_system::take_next_free_port(&socket) {
+    let are_many = OPENED.load(Ordering::Relaxed) >= MANY_CONNECTIONS;
+    if are_many && let Err(error) = hyperscale_system::take_next_free_port(&socket) {
         tracing::trace!(%error, "the system chooses local ports in its own way");
     }
     if let Some(source) = source {
@@ -89,6 +97,9 @@ pub(crate) async fn connect(
         };
         Failure { kind, ..Failure::new(Outcome::Connect, format!("{address}: {error}")) }
     })?;
+    if !are_many {
+        OPENED.fetch_add(1, Ordering::Relaxed);
+    }
     stream.set_nodelay(true).map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
     Ok(stream)
 }
@@ -370,13 +381,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_take_odd_and_even_ports_of_the_systems_range() {
+    async fn many_connections_take_odd_and_even_ports_of_the_systems_range() {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut ports = Vec::new();
 
-        for _ in 0..60 {
+        for _ in 0..MANY_CONNECTIONS + 60 {
             let stream = connect(server.local_addr().unwrap(), None).await.unwrap();
             ports.push(stream.local_addr().unwrap().port());
+            // A reset leaves no port in TIME_WAIT.
+            stream.set_zero_linger().unwrap();
+            let _accepted = server.accept().unwrap();
+            drop(stream);
         }
 
         let (first, last) = hyperscale_system::ephemeral_ports();
