@@ -63,6 +63,7 @@ fn count(directory: &Path, side: &Side) -> anyhow::Result<u64> {
 }
 
 fn rise(name: &str, count: u64, recorded: &str) -> Result<(), String> {
+    // A malformed count is reported like a missing one.
     let of_line = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok();
     let known = recorded.lines().find_map(of_line);
     let known = known.ok_or_else(|| format!("bench/instructions.txt has no count for `{name}`"))?;
