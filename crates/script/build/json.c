@@ -90,13 +90,13 @@ static JSValue fast_string(JSContext *ctx, const uint8_t **from, const uint8_t *
     if (string_buffer_init(ctx, &buffer, stop - at + 32))
         return JS_EXCEPTION;
     for (;; stop = fast_plain_end(at, end)) {
-        string_buffer_write8(&buffer, at, stop - at);
-        if (stop == end || *stop < ' ')
+        /* After an error, even an empty write would use the freed buffer. */
+        if (buffer.error_status || string_buffer_write8(&buffer, at, stop - at) || stop == end || *stop < ' ')
             break;
         at = stop + 1;
         if (*stop == '"') {
             *from = at;
-            return string_buffer_end(&buffer); /* This reports if any write has failed. */
+            return string_buffer_end(&buffer);
         }
         int code = *stop == '\\' ? fast_escape(&at, end) : utf8_decode_len(stop, end - stop, &at);
         if (code < 0 || at == stop + 1)
