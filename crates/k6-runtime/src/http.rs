@@ -449,7 +449,7 @@ fn as_utf8(kept: &KeptResponse, body: &[u8]) -> Option<Vec<u8>> {
     // Images and archives are often fetched and never read: they are not worth decoding.
     let is_binary = !body.starts_with(b"\xff\xfe")
         && !body.starts_with(b"\xfe\xff")
-        && body.iter().take(512).any(|&byte| byte == 0);
+        && body[..body.len().min(512)].contains(&0);
     if is_binary && kept.header("content-type").is_none_or(|kind| !kind.contains('=')) {
         return None;
     }

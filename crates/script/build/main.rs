@@ -43,6 +43,7 @@ fn main() {
         let mut code = patches::apply(fs::read_to_string(source.join(name)).unwrap(), patches);
         if name == "quickjs.c" {
             code += concat!(include_str!("json.c"), include_str!("model.c"));
+            code += concat!(include_str!("stringify.c"), include_str!("literals.c"));
             code += concat!(include_str!("sharing.c"), include_str!("members.c"));
             code += &layout_probe();
         }

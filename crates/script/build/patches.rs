@@ -21,6 +21,46 @@ const QUICKJS: &[Patch] = &[
          if (!pr && !JS_IsUninitialized(val = hyperscale_parse_json(ctx, buf, buf_len))) return val; \
          val = JS_UNDEFINED; @",
     ),
+    // See stringify.c.
+    (
+        "js_json_stringify",
+        "return JS_JSONStringify(",
+        "if (JS_IsUndefined(argv[1]) && JS_IsUndefined(argv[2])) TRY(hyperscale_stringify(ctx, argv[0])); @",
+    ),
+    (
+        "js_object_keys",
+        "return ",
+        "if (kind == JS_ITERATOR_KIND_KEY) TRY(hyperscale_keys(ctx, argv[0])); @",
+    ),
+    (
+        "",
+        "static int init_shape_hash(JSRuntime *rt);",
+        "@ static JSValue hyperscale_stringify(JSContext *, JSValueConst); \
+         static JSValue hyperscale_keys(JSContext *, JSValueConst); \
+         static int hyperscale_add_member(JSContext *, JSValueConst, JSAtom, JSValue, int); \
+         static void hyperscale_forget_steps(JSRuntime *);",
+    ),
+    // See literals.c.
+    ("", "    bool in_free;", "@ bool had_vu; struct HyperscaleStep *steps;"),
+    ("JS_FreeRuntime", "rt->in_free = true;", "@ hyperscale_forget_steps(rt);"),
+    (
+        "JS_CallInternal",
+        "JS_DefinePropertyValue(ctx, sp[-2], atom, sp[-1],",
+        "hyperscale_add_member(ctx, sp[-2], atom, sp[-1],",
+    ),
+    ("js_function_set_properties", "JS_DefinePropertyValue(", "hyperscale_add_member("),
+    ("js_function_set_properties", "JS_DefinePropertyValue(", "hyperscale_add_member("),
+    // Such a realm also keeps the last free arena of each size, or each iteration would format it anew.
+    (
+        "js_arena_free",
+        "ar->n_used_blocks == 0",
+        "@ && !(rt->steps && ar->free_link.next == ar->free_link.prev)",
+    ),
+    // See inlined.c.
+    ("JS_CallInternal", "JSRuntime *rt = caller_ctx->rt;", concat!("@", include_str!("inlined.c"))),
+    ("JS_CallInternal", "\n}", "@\n#undef JS_FreeValue\n#undef set_value"),
+    ("", "static inline JSShapeProperty *find_own_property(", "INLINED @"),
+    ("", "static inline __exception int js_poll_interrupts(", "INLINED @"),
     // Every way to change an object first gives the VU its own copy of a shared one. See sharing.c.
     ("", "    bool in_free;", "@ struct HyperscaleOwn *own;"),
     ("", "uint8_t is_HTMLDDA : 1;", "@ uint8_t is_shared : 1;"),
@@ -147,6 +187,12 @@ static _Thread_local int hyperscale_out_of_memory;
 #define IS_POLL_DUE (ctx->interrupt_counter != TICK)
 #define POLL(on_interrupt) do { if (js_poll_interrupts(ctx)) on_interrupt; } while (0)
 #define ARGUMENTS_MAX (1 << 22)
+#define TRY(call) do { JSValue result = call; if (!JS_IsUninitialized(result)) return result; } while (0)
+#ifdef __OPTIMIZE__
+#define INLINED __attribute__((always_inline))
+#else
+#define INLINED
+#endif
 struct JSContext;
 struct JSObject;
 static int hyperscale_make_own(struct JSContext *, struct JSObject *);

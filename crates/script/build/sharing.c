@@ -40,6 +40,9 @@ HyperscaleOwn *hyperscale_new_own(JSContext *ctx, JSValueConst global, JSValueCo
     HyperscaleOwn *own = js_mallocz(ctx, sizeof *own);
     if (!own)
         return NULL;
+    if (ctx->rt->had_vu && !ctx->rt->steps)
+        hyperscale_keep_steps(ctx->rt);
+    ctx->rt->had_vu = true;
     own->prepare_stack = js_dup(ctx->error_prepare_stack);
     own->stack_trace_limit = js_dup(ctx->error_stack_trace_limit);
     own->global = ctx->global_obj;

@@ -3,7 +3,6 @@
 use hyperscale_charset::cookie;
 use rquickjs::class::{JsClass, Readable};
 use rquickjs::function::Constructor;
-use rquickjs::prelude::Opt;
 use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Value};
 
 use crate::api::HostObject;
@@ -59,7 +58,7 @@ pub(crate) fn add<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
     let response = host.within("response")?;
     response.set("prototype", Class::<Host<Response>>::prototype(host.ctx)?)?;
     response.add("json", json)?;
-    response.add("jsonOfText", |ctx: Ctx<'js>, text: String, path: Opt<String>| {
+    response.add("jsonOfText", |ctx: Ctx<'js>, text: String, path: Option<String>| {
         find(ctx, &text, path)
     })?;
     response.add("timings", timings)?;
@@ -339,9 +338,9 @@ fn request<'js>(ctx: &Ctx<'js>, answer: &HttpResponse) -> Result<Value<'js>> {
 }
 
 /// The whole body as a value, or what a path finds in it.
-fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>> {
+fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Option<String>) -> Result<Value<'js>> {
     let answer = &me.borrow().0.answer;
-    if answer.request.method.is_empty() && path.0.is_some() && state(&ctx)?.behavior.is_k6 {
+    if answer.request.method.is_empty() && path.is_some() && state(&ctx)?.behavior.is_k6 {
         return Ok(Value::new_undefined(ctx)); // Its body is empty, not null.
     }
     if !has_body(answer) {
@@ -352,11 +351,11 @@ fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Opt<String>) -> Result<Value<'js>
     find(ctx, &text, path)
 }
 
-fn find<'js>(ctx: Ctx<'js>, text: &str, path: Opt<String>) -> Result<Value<'js>> {
-    if path.0.as_deref() == Some("") && state(&ctx)?.meets(&ctx, Difference::EmptyJsonPath) {
+fn find<'js>(ctx: Ctx<'js>, text: &str, path: Option<String>) -> Result<Value<'js>> {
+    if path.as_deref() == Some("") && state(&ctx)?.meets(&ctx, Difference::EmptyJsonPath) {
         return Ok(Value::new_undefined(ctx));
     }
-    let Some(path) = path.0.filter(|path| !path.is_empty()) else { return parse_json(&ctx, text) };
+    let Some(path) = path.filter(|path| !path.is_empty()) else { return parse_json(&ctx, text) };
     if !json_path::is_simple(&path) {
         let why = "the path is too complex; call json() without a path instead";
         return Err(Exception::throw_range(&ctx, why));

@@ -969,15 +969,40 @@ fn the_fast_json_parser_agrees_with_that_of_quickjs() {
     assert_eq!(finish(&mut vu).unwrap().unwrap(), "[]");
 }
 
+/// With a replacer, `JSON.stringify()` is that of QuickJS itself. Literals take their short cut
+/// only in a realm with several VUs.
+#[test]
+fn short_cuts_for_plain_data_agree_with_quickjs() {
+    let limits = Limits { stretch: Duration::from_secs(3_600), ..Limits::default() };
+    let program = program(include_str!("../tests/plain.cjs"), limits).unwrap();
+    let cases = std::env::var("HYPERSCALE_FUZZ_CASES").unwrap_or_else(|_| "500".to_owned());
+
+    for mut vu in [1, 2].map(|number| vu(&program, number, &Rc::default())) {
+        vu.call("default", Some(cases.clone().into()), true).unwrap();
+
+        assert_eq!(finish(&mut vu).unwrap().unwrap(), "[]");
+    }
+}
+
 #[test]
 fn json_counts_against_the_memory_of_a_vu() {
-    let code = "exports.default = () => JSON.parse(`[${'{\"a\":[\"\\\\n\"]},'.repeat(1e5)}1]`); exports.other = () => 7";
-    let limits = Limits { memory: 4 << 20, stretch: Duration::from_secs(20) };
-    let mut vu = vu(&program(code, limits).unwrap(), 1, &Rc::default());
+    let cases = [
+        r#"JSON.parse(`[${'{"a":["\\n"]},'.repeat(1e5)}1]`)"#,
+        r#"const text = `"${'\\n'.repeat(5e4)}"`; for (;;) all.push(JSON.parse(text))"#,
+        "const list = Array(2e3).fill(''); for (;;) all.push(JSON.stringify({ list }))",
+        "const list = Array(9).fill('€'.repeat(9e3)); for (;;) all.push(JSON.stringify({ list }))",
+    ];
+    for case in cases {
+        let code = format!(
+            "exports.default = () => {{ const all = []; {case} }}; exports.other = () => 7"
+        );
+        let limits = Limits { memory: 4 << 20, stretch: Duration::from_secs(20) };
+        let mut vu = vu(&program(&code, limits).unwrap(), 1, &Rc::default());
 
-    vu.call("default", None, false).unwrap();
+        vu.call("default", None, false).unwrap();
 
-    assert_eq!(finish(&mut vu).unwrap_err().cause, crate::ThrownCause::Memory);
-    vu.call("other", None, true).unwrap();
-    assert_eq!(finish(&mut vu).unwrap().unwrap(), "7");
+        assert_eq!(finish(&mut vu).unwrap_err().cause, crate::ThrownCause::Memory, "{case}");
+        vu.call("other", None, true).unwrap();
+        assert_eq!(finish(&mut vu).unwrap().unwrap(), "7");
+    }
 }

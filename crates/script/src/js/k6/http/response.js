@@ -63,9 +63,9 @@ member('timings', function () {
 ['tls_version', 'tls_cipher_suite', 'ocsp', 'error', 'error_code'].forEach(field);
 member('request', kept(fields.request));
 
-/** @type {(response: any, ...path: string[]) => unknown} */
-const parse = (response, ...path) =>
-  response[REPLACED] ? jsonOfText(host.text(response.body), ...path) : json(response, ...path);
+/** @type {(response: any, path?: string) => unknown} */
+const parse = (response, path) =>
+  response[REPLACED] ? jsonOfText(host.text(response.body), path) : json(response, path);
 const parsed = kept(parse);
 /** @type {Record<string, (this: any, argument?: unknown) => unknown>} */
 const methods = {
