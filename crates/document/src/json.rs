@@ -1,6 +1,8 @@
 //! JSON, read where it lies. One pass validates a text and notes where its lists and objects end;
 //! paths then jump over what they do not need, and numbers keep their digits.
 
+#[cfg(target_arch = "x86_64")]
+mod avx2;
 mod blocks;
 mod scan;
 

@@ -4,15 +4,63 @@
 //! grammar is then checked on the masks: an addition carries a bit over blanks, a string or digits
 //! to the byte that follows them. Only brackets, escapes and unusual scalars are visited singly.
 
+use std::ops::{BitOr, BitXor};
+
 use wide::u8x64;
 
 use super::scan::{DEPTH_MAX, Span, escape, scalar};
 
-const BLOCK: usize = 64;
+pub(super) const BLOCK: usize = 64;
+
+/// The bytes of a block. Comparisons set all bits of the bytes for which they hold.
+pub(super) trait Vector: Copy + BitOr<Output = Self> + BitXor<Output = Self> {
+    fn of(bytes: &[u8; BLOCK]) -> Self;
+    fn splat(byte: u8) -> Self;
+    fn equal(self, byte: u8) -> Self;
+    fn at_most(self, most: u8) -> Self;
+    /// The highest bit of each byte.
+    fn mask(self) -> u64;
+}
+
+impl Vector for u8x64 {
+    #[inline(always)]
+    fn of(bytes: &[u8; BLOCK]) -> Self {
+        Self::from_array(*bytes)
+    }
+
+    #[inline(always)]
+    fn splat(byte: u8) -> Self {
+        Self::splat(byte)
+    }
+
+    #[inline(always)]
+    fn equal(self, byte: u8) -> Self {
+        self.simd_eq(Self::splat(byte))
+    }
+
+    #[inline(always)]
+    fn at_most(self, most: u8) -> Self {
+        self.saturating_sub(Self::splat(most)).equal(0)
+    }
+
+    #[inline(always)]
+    fn mask(self) -> u64 {
+        self.to_bitmask()
+    }
+}
 
 /// The spans of a text that is one valid list or object. `None` for any other text, which the
 /// scanner of single bytes then reads or explains.
 pub(super) fn spans(text: &[u8]) -> Option<Vec<Span>> {
+    #[cfg(target_arch = "x86_64")]
+    if let Some(spans) = super::avx2::reader() {
+        return spans(text);
+    }
+    spans_with::<u8x64>(text)
+}
+
+#[inline(always)]
+pub(super) fn spans_with<V: Vector>(text: &[u8]) -> Option<Vec<Span>> {
     let end = text.iter().rposition(|byte| !b" \n\r\t".contains(byte))? + 1;
     let first = text.iter().find(|byte| !b" \n\r\t".contains(byte))?;
     if !matches!(first, b'[' | b'{') || u32::try_from(end).is_err() {
@@ -23,7 +71,7 @@ pub(super) fn spans(text: &[u8]) -> Option<Vec<Span>> {
     let mut last = [b' '; BLOCK];
     last[..rest.len()].copy_from_slice(rest);
     for number in 0..=whole.len() {
-        reader.block(number * BLOCK, u8x64::from_array(*whole.get(number).unwrap_or(&last)))?;
+        reader.block(number * BLOCK, V::of(whole.get(number).unwrap_or(&last)))?;
     }
     (reader.depth == 0).then_some(reader.spans)
 }
@@ -82,16 +130,6 @@ struct Reader<'a> {
     point: Carry,
 }
 
-#[inline(always)]
-fn equal(bytes: u8x64, byte: u8) -> u8x64 {
-    bytes.simd_eq(u8x64::splat(byte))
-}
-
-#[inline(always)]
-fn at_most(bytes: u8x64, most: u8) -> u8x64 {
-    equal(bytes.saturating_sub(u8x64::splat(most)), 0)
-}
-
 /// The positions of the set bits, ascending.
 #[inline(always)]
 fn bits(mut mask: u64) -> impl Iterator<Item = usize> {
@@ -104,15 +142,15 @@ fn bits(mut mask: u64) -> impl Iterator<Item = usize> {
 
 impl Reader<'_> {
     #[inline(always)]
-    fn block(&mut self, start: usize, bytes: u8x64) -> Option<()> {
-        let each = |byte| equal(bytes, byte).to_bitmask();
+    fn block<V: Vector>(&mut self, start: usize, bytes: V) -> Option<()> {
+        let each = |byte| bytes.equal(byte).mask();
         let mut quotes = each(b'"') & !self.escaped;
         let (mut controls, mut breaks, is_escaped) = (0, 0, std::mem::take(&mut self.escaped));
-        let rare = (at_most(bytes, 0x1f) | equal(bytes, b'\\')).to_bitmask();
+        let rare = (bytes.at_most(0x1f) | bytes.equal(b'\\')).mask();
         if rare != 0 {
             let backslashes = each(b'\\');
             controls = rare & !backslashes;
-            breaks = (equal(bytes, b'\n') | equal(bytes, b'\r') | equal(bytes, b'\t')).to_bitmask();
+            breaks = (bytes.equal(b'\n') | bytes.equal(b'\r') | bytes.equal(b'\t')).mask();
             quotes &= !self.escapes(start, backslashes & !is_escaped)?;
         } else if quotes == 0 && self.in_string != 0 {
             return Some(());
@@ -124,9 +162,9 @@ impl Reader<'_> {
         let (open_quotes, outside) = (quotes & strings, !(strings | quotes));
 
         // One bit distinguishes braces from square brackets.
-        let folded = bytes | u8x64::splat(0x20);
-        let openings = equal(folded, b'{').to_bitmask() & outside;
-        let closings = equal(folded, b'}').to_bitmask() & outside;
+        let folded = bytes | V::splat(0x20);
+        let openings = folded.equal(b'{').mask() & outside;
+        let closings = folded.equal(b'}').mask() & outside;
         let (commas, colons) = (each(b',') & outside, each(b':') & outside);
         let blanks = (each(b' ') | breaks) & outside;
         let scalars = outside & !(openings | closings | commas | colons | blanks);
@@ -151,7 +189,7 @@ impl Reader<'_> {
             return Some(());
         }
 
-        let digits = at_most(bytes ^ u8x64::splat(b'0'), 9).to_bitmask() & scalars;
+        let digits = (bytes ^ V::splat(b'0')).at_most(9).mask() & scalars;
         let integer_ends = self.in_integer.through(scalar_starts & digits, digits);
         let points = integer_ends & each(b'.');
         let fractions = self.point.next(points);
@@ -284,8 +322,10 @@ mod tests {
             }
             let mut expected = Vec::new();
             let is_valid = scan(text.as_bytes(), &mut expected).is_ok() && !expected.is_empty();
+            let expected = is_valid.then_some(expected);
 
-            assert_eq!(spans(text.as_bytes()), is_valid.then_some(expected), "{text:?}");
+            assert_eq!(spans(text.as_bytes()), expected, "{text:?}");
+            assert_eq!(spans_with::<u8x64>(text.as_bytes()), expected, "{text:?}");
             valid += usize::from(is_valid);
         }
         assert!((cases / 4..cases * 3 / 4).contains(&valid), "{valid}");
