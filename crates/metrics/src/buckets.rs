@@ -136,7 +136,7 @@ fn take_bucket(bytes: &mut &[u8], bucket: &mut i16) -> Option<(i16, u64)> {
     Some((*bucket, take(bytes)?))
 }
 
-#[inline]
+#[inline(always)]
 fn take(bytes: &mut &[u8]) -> Option<u64> {
     let (mut number, mut shift) = (0, 0);
     loop {

@@ -14,6 +14,8 @@ use crate::{Aggregate, Fixed};
 
 /// Buckets in a page.
 const PAGE: usize = 256;
+/// Buckets that a search skips together.
+const RUN: usize = 16;
 /// Bits of a bucket's index within its page.
 const PAGE_BITS: u32 = PAGE.ilog2();
 const _: () = assert!(bucket_of(i128::MIN) == -BUCKET_MAX);
@@ -115,6 +117,11 @@ const fn highest_of(bucket: i16) -> i128 {
     }
 }
 
+#[cold]
+fn empty_page() -> Box<[u64; PAGE]> {
+    Box::new([0; PAGE])
+}
+
 impl Histogram {
     /// An empty histogram.
     #[must_use]
@@ -151,11 +158,12 @@ impl Histogram {
         self.max = if is_first { max } else { self.max.max(max) };
     }
 
+    #[inline(always)]
     fn slot(&mut self, bucket: i16) -> &mut u64 {
         let number = bucket >> PAGE_BITS;
         let at = usize::from((number - self.first).cast_unsigned());
         let at = if at < self.pages.len() { at } else { self.make_room(number) };
-        let page = self.pages[at].get_or_insert_with(|| Box::new([0; PAGE]));
+        let page = self.pages[at].get_or_insert_with(empty_page);
         &mut page[usize::from(bucket.cast_unsigned()) % PAGE]
     }
 
@@ -197,7 +205,7 @@ impl Histogram {
     #[must_use]
     pub fn to_sparse(&self) -> SparseHistogram {
         let (sum, min, max) = (self.sum, self.min, self.max);
-        SparseHistogram { buckets: Buckets::Listed(self.buckets().collect()), sum, min, max }
+        SparseHistogram { buckets: Buckets::Listed(self.buckets()), sum, min, max }
     }
 
     /// Returns the counts and resets them, keeping the pages allocated.
@@ -212,10 +220,23 @@ impl Histogram {
         taken
     }
 
-    fn buckets(&self) -> impl Iterator<Item = (i16, u64)> + '_ {
+    /// The allocated pages, each with its first bucket.
+    fn pages(&self) -> impl Iterator<Item = (i16, &[u64; PAGE])> {
         let pages = (self.first..).zip(&self.pages);
-        let pages = pages.filter_map(|(number, page)| Some((number << PAGE_BITS, page.as_ref()?)));
-        pages.flat_map(|(first, page)| (first..).zip(page.iter().copied()).filter(|(_, n)| *n > 0))
+        pages.filter_map(|(number, page)| Some((number << PAGE_BITS, page.as_deref()?)))
+    }
+
+    fn buckets(&self) -> Vec<(i16, u64)> {
+        let mut buckets = Vec::new();
+        for (first, page) in self.pages() {
+            // Most buckets are empty, and vector instructions test a run of them at once.
+            for (counts, first) in page.as_chunks::<RUN>().0.iter().zip((first..).step_by(RUN)) {
+                if counts.iter().fold(0, |any, count| any | count) != 0 {
+                    buckets.extend((first..).zip(*counts).filter(|(_, count)| *count > 0));
+                }
+            }
+        }
+        buckets
     }
 
     /// Number of recorded values.
@@ -262,7 +283,7 @@ impl Histogram {
     #[expect(clippy::cast_precision_loss, reason = "a deviation needs no 64 bits")]
     fn deviation(&self) -> f64 {
         let mean = self.exact_mean().get();
-        let squares = self.buckets().map(|(bucket, count)| {
+        let squares = self.buckets().into_iter().map(|(bucket, count)| {
             let off = self.within(highest_of(bucket)).get() - mean;
             off * off * count as f64
         });
@@ -311,10 +332,17 @@ impl Histogram {
     /// The value of a rank, from 1.
     fn value_of(&self, rank: u64) -> Fixed {
         let rank = rank.clamp(1, self.count.max(1));
-        let mut seen = 0;
-        let found = self.buckets().find(|(_, count)| {
-            seen += count;
-            seen >= rank
+        let mut left = rank;
+        let mut has_rank = |counts: &[u64]| {
+            let count: u64 = counts.iter().sum();
+            let has_rank = count >= left;
+            left -= if has_rank { 0 } else { count };
+            has_rank
+        };
+        let found = self.pages().find(|(_, page)| has_rank(*page)).and_then(|(first, page)| {
+            let mut runs = page.as_chunks::<RUN>().0.iter().zip((first..).step_by(RUN));
+            let (run, first) = runs.find(|(run, _)| has_rank(*run))?;
+            (first..).zip(run).find(|(_, count)| has_rank(&[**count]))
         });
         found.map_or(Fixed::default(), |(bucket, _)| self.within(highest_of(bucket)))
     }
