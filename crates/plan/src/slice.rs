@@ -4,6 +4,8 @@
 //! remainders, so the slices of one split are disjoint and complete: at any instant, they add up to
 //! the plan exactly. (k6 calls the same idea execution segments and striped offsets.)
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// A fixed share of a workflow's load.
@@ -19,6 +21,15 @@ pub struct Slice {
 struct Cut {
     of: u32,
     keep: Vec<u32>,
+}
+
+/// The parts of one weight in [`Slice::split`].
+struct EqualParts {
+    weight: i64,
+    parts: Vec<usize>,
+    /// The position of the part whose turn it is, and its credit.
+    next: usize,
+    credit: i64,
 }
 
 impl Slice {
@@ -38,17 +49,21 @@ impl Slice {
         let weights: Vec<i64> = weights.iter().map(|w| i64::from(w / divisor)).collect();
         let total: i64 = weights.iter().sum();
         let mut keep = vec![Vec::new(); weights.len()];
-        let mut credit = vec![0; weights.len()];
+        // Parts of equal weight take turns, so only the next one of each weight can be the best.
+        let mut by_weight = BTreeMap::<i64, Vec<usize>>::new();
+        weights.iter().enumerate().for_each(|(at, w)| by_weight.entry(*w).or_default().push(at));
+        let mut groups: Vec<_> = (by_weight.into_iter())
+            .map(|(weight, parts)| EqualParts { weight, parts, next: 0, credit: 0 })
+            .collect();
         for offset in 0..total {
-            let mut best = 0;
-            for (index, weight) in weights.iter().enumerate() {
-                credit[index] += weight;
-                if credit[index] > credit[best] {
-                    best = index;
-                }
+            groups.iter_mut().for_each(|group| group.credit += group.weight);
+            let best = groups.iter_mut().min_by_key(|it| (-it.credit, it.parts[it.next]));
+            let Some(best) = best else { break };
+            keep[best.parts[best.next]].push(u32::try_from(offset).unwrap_or(u32::MAX));
+            best.next = (best.next + 1) % best.parts.len();
+            if best.next == 0 {
+                best.credit -= total;
             }
-            credit[best] -= total;
-            keep[best].push(u32::try_from(offset).unwrap_or(u32::MAX));
         }
         let of = u32::try_from(total).unwrap_or(u32::MAX);
         keep.into_iter()
@@ -138,7 +153,35 @@ mod tests {
 
     use super::*;
 
+    /// With one pass over all parts for each offset, this would take hours.
+    #[test]
+    fn a_split_grows_with_its_parts() {
+        let weights: Vec<u32> = (0..300_000).map(|worker| 1 + worker % 2).collect();
+
+        let slices = Slice::whole().split(&weights);
+
+        let counts = slices.iter().map(|slice| slice.count(450_000));
+        assert!(counts.eq(weights.iter().map(|weight| u64::from(*weight))));
+    }
+
     proptest! {
+        /// Nodes of different versions must divide a slice alike.
+        #[test]
+        fn each_number_goes_to_the_first_part_with_the_most_credit(
+            weights in proptest::collection::vec(0u32..6, 1..12),
+        ) {
+            let (slices, total) = (Slice::whole().split(&weights), weights.iter().sum::<u32>());
+            let mut credits = vec![0; weights.len()];
+
+            for number in 0..total {
+                credits.iter_mut().zip(&weights).for_each(|(credit, w)| *credit += i64::from(*w));
+                let best = (0..weights.len()).min_by_key(|at| -credits[*at]).unwrap();
+                credits[best] -= i64::from(total);
+
+                prop_assert!(slices[best].contains(number.into()));
+            }
+        }
+
         #[test]
         fn parts_sum_to_the_whole_at_every_prefix(
             outer in proptest::collection::vec(0u32..9, 1..6),

@@ -168,7 +168,10 @@ impl Value {
 /// Appends `text` as a JSON string.
 pub fn quote(text: &str, out: &mut String) {
     out.push('"');
-    for c in text.chars() {
+    let plain = text.bytes().position(|byte| matches!(byte, ..b' ' | b'"' | b'\\'));
+    let (plain, rest) = text.split_at(plain.unwrap_or(text.len()));
+    out.push_str(plain);
+    for c in rest.chars() {
         match c {
             '"' => out.push_str("\\\""),
             '\\' => out.push_str("\\\\"),
