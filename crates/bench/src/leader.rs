@@ -15,7 +15,7 @@ use hyperscale_plan::{Secrets, Slice, StepIndex};
 use hyperscale_testfile::{CompileOptions, compile};
 use hyperscale_wire::{
     AttemptPhase, AttemptReport, GateToManager, ManagerToWorker, Message, PartOffer, Tenant, Usage,
-    WorkerReport, WorkerToManager, decode_message, encode_frame,
+    WorkerReport, WorkerToManager, decode_message, encode_message,
 };
 
 use crate::{Effort, clock};
@@ -195,7 +195,7 @@ impl Leader {
 
     /// Delivers a message through a frame, as a link would.
     fn receive(&mut self, from: NodeId, message: &Message) -> anyhow::Result<()> {
-        let frame = encode_frame(message).context("a frame")?;
+        let frame = encode_message(message).context("a frame")?;
         let begun = clock::now();
         let message = decode_message(&frame[FRAME_HEADER..]).context("a message")?;
         self.took += begun.elapsed();
@@ -231,7 +231,7 @@ impl Leader {
                         self.manager.handle(self.now, Input::Committed { index, entry, proposal });
                     }
                     Output::Send { to, message } => {
-                        encode_frame(&message).context("a frame")?;
+                        encode_message(&message).context("a frame")?;
                         if let Message::ManagerToWorker(ManagerToWorker::OfferAttempt(offer)) =
                             message
                         {

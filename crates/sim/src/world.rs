@@ -8,7 +8,7 @@ use hyperscale_gate::{Reply, Request, RequestId};
 use hyperscale_model::{AttemptId, NodeId, PartId, Role, SplitMix, Time};
 use hyperscale_wire::{
     FrameDecoder, GateToManager, ManagerToGate, ManagerToWorker, Message, Witness, decode_message,
-    encode_frame,
+    encode_message,
 };
 
 use crate::Options;
@@ -771,7 +771,7 @@ impl World {
                             continue;
                         }
                     }
-                    match encode_frame(&message) {
+                    match encode_message(&message) {
                         Ok(bytes) => {
                             // Reports have their own order, which late copies must not break.
                             let is_command = fence_of(&mut message).is_some()
@@ -840,7 +840,7 @@ impl World {
         let is_seen = self.scenario.has_witnesses && !token.is_multiple_of(3);
         if is_seen && (!is_alive || self.tampering.is(Mutation::TrustClosedLinks)) {
             let message = Message::from(Witness::ProcessEnded { token });
-            match encode_frame(&message) {
+            match encode_message(&message) {
                 Ok(bytes) if witness != asked_by => self.send(witness, asked_by, bytes, false),
                 _ => self.stimulate(witness, Stimulus::Message { from: witness, message }),
             }

@@ -63,6 +63,15 @@ pub fn encode_frame<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
     Ok(frame)
 }
 
+/// As [`encode_frame`]. It is not generic, so that it is compiled here, for speed.
+///
+/// # Errors
+///
+/// If the message is larger than a frame.
+pub fn encode_message(message: &Message) -> Result<Vec<u8>, EncodeError> {
+    encode_frame(message)
+}
+
 /// Decodes the body of a frame.
 ///
 /// # Errors

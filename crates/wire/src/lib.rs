@@ -38,7 +38,7 @@ pub use attempt::{
 };
 pub use frame::{
     DecodeError, EncodeError, FRAME_BYTES_MAX, FrameDecoder, FrameError, decode_message,
-    decode_value, encode_frame, encode_value,
+    decode_value, encode_frame, encode_message, encode_value,
 };
 pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN};
 pub use hyperscale_metrics::LoadCause;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use hyperscale_model::{Class, NodeId, Role};
 use hyperscale_wire::{
     DecodeError, EncodeError, FrameDecoder, FrameError, Hello, HelloError, Message, decode_message,
-    decode_value, encode_frame,
+    decode_value, encode_frame, encode_message,
 };
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -195,7 +195,7 @@ struct Queue {
 impl Outbox {
     /// Queues a message. Control frames are sent first; a full queue drops its oldest frame.
     pub(crate) fn push(&self, message: &Message) -> Result<PushOutcome, EncodeError> {
-        let frame = encode_frame(message)?;
+        let frame = encode_message(message)?;
         let mut queue = self.0.queue.borrow_mut();
         let Queue { control, other, .. } = &mut *queue;
         let is_control = match message.class() {
