@@ -29,6 +29,8 @@ pub const SCRATCH_BYTES: usize = 64 << 10;
 /// not get that server's port.
 const MANY_CONNECTIONS: usize = 4_096;
 static OPENED: AtomicUsize = AtomicUsize::new(0);
+/// No system gives a lower port to a client.
+const PORT_OF_CLIENTS_MIN: u16 = 1_024;
 
 /// The destination of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,7 +91,7 @@ pub(crate) async fn connect(
             Failure { message, ..Failure::of_opening(&error) }
         })?;
     }
-    let stream = socket.connect(address).await.map_err(|error| {
+    let stream = connect_to_other(socket, address).await.map_err(|error| {
         let kind = match error.kind() {
             io::ErrorKind::ConnectionRefused => FailureKind::Refused,
             _ => Unsent::of_connecting(&error, address)
@@ -101,6 +103,18 @@ pub(crate) async fn connect(
         OPENED.fetch_add(1, Ordering::Relaxed);
     }
     stream.set_nodelay(true).map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
+    Ok(stream)
+}
+
+/// If a local port is closed and the socket happens to get the same one, TCP connects it to itself.
+/// It would then take what it sends for the answer.
+async fn connect_to_other(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = socket.connect(address).await?;
+    if address.port() >= PORT_OF_CLIENTS_MIN && stream.local_addr()? == address {
+        // A reset frees the port at once, for a server that is about to start.
+        stream.set_zero_linger()?;
+        return Err(Errno::CONNREFUSED.into());
+    }
     Ok(stream)
 }
 
@@ -378,6 +392,18 @@ mod tests {
         let release = system.release().to_string_lossy();
         let version = release.split(['.', '-']).map_while(|it| it.parse::<u32>().ok());
         system.sysname() == c"Linux" && version.ge([6, 8])
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_socket_that_reaches_itself_is_refused() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let own = socket.local_addr().unwrap();
+
+        let error = connect_to_other(socket, own).await.unwrap_err();
+
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
     }
 
     #[tokio::test]
