@@ -94,7 +94,7 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
     for (name, code, count) in plain.into_iter().chain(work) {
         let script = write(&format!("{name}.js"), &code)?;
         let side = |command, more, count| {
-            side(command, &[more, "-e", &variable, "-e", &files], &script, count)
+            side(command, &["--vus=50", more, "-e", &variable, "-e", &files], &script, count)
         };
         // Both tools run for about the same time, so that startup has the same weight.
         let ours = side(hyperscale()?, "--cores=1", count * effort.choose(1, 6));
@@ -114,18 +114,19 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a script with 50 VUs.
 fn side(mut command: Command, flags: &[&str], script: &Path, count: u32) -> Side {
-    command.args(["run", "--quiet", "--vus", "50"]).args(flags);
+    command.args(["run", "--quiet"]).args(flags);
     command.args(["--iterations", &count.to_string()]).arg(script);
     Side { command, count: Some(count) }
 }
 
-/// Our side of `get` and `check`.
+/// Our side of `get` and `check`, to count instructions. It has few VUs, because a request costs
+/// more if it ends in a later window, and how many do that depends on the speed of the machine.
 pub(crate) fn get(directory: &Path, target: &Target, count: u32) -> anyhow::Result<Side> {
     let script = directory.join("get.js");
     std::fs::write(&script, GET).context("writing a script")?;
-    Ok(side(hyperscale()?, &["--cores=1", "-e", &format!("TARGET={}", target.url)], &script, count))
+    let flags = ["--vus=2", "--cores=1", "-e", &format!("TARGET={}", target.url)];
+    Ok(side(hyperscale()?, &flags, &script, count))
 }
 
 /// Milliseconds from the start of the load until the last of 1,000 VUs runs its function.
