@@ -103,6 +103,15 @@ const QUICKJS: &[Patch] = &[
     ("build_arg_list", "len > JS_MAX_LOCAL_VARS", "len > ARGUMENTS_MAX"),
     ("build_arg_list", "JS_MAX_LOCAL_VARS);", "ARGUMENTS_MAX);"),
     ("JS_ThrowOutOfMemory", "if (", "hyperscale_out_of_memory = 1; @"),
+    // See garbage.c.
+    ("", "    bool in_free;", "@ size_t least_since_collection;"),
+    ("", "static void js_trigger_gc(", concat!(include_str!("garbage.c"), "@")),
+    ("js_trigger_gc", "if (force_gc", "@ || hyperscale_is_near_limit(rt)"),
+    (
+        "JS_RunGC",
+        "gc_free_cycles(rt);",
+        "@ rt->least_since_collection = rt->malloc_state.malloc_size;",
+    ),
     // Poll by time, not by the number of calls: a single call can take long. See src/ticker.rs.
     ("js_poll_interrupts", "--ctx->interrupt_counter <= 0", "IS_POLL_DUE"),
     ("__js_poll_interrupts", "JS_INTERRUPT_COUNTER_INIT", "TICK"),

@@ -471,7 +471,15 @@ impl Vu {
         work: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<Option<String>> + 'static,
     ) -> std::io::Result<()> {
         self.cut();
-        let job = self.user.begin(stretch, move |ctx| work(ctx).catch(ctx).map_err(thrown))?;
+        let state = Rc::clone(self.user.state());
+        let job = self.user.begin(stretch, move |ctx| {
+            let result = work(ctx).catch(ctx).map_err(thrown);
+            state.was_full.update(|was_full| was_full | take_out_of_memory());
+            if state.was_full.get() {
+                ctx.run_gc(); // The cycles that it has left would fail its next call as well.
+            }
+            result
+        })?;
         self.job = Some(job);
         Ok(())
     }

@@ -985,6 +985,27 @@ fn short_cuts_for_plain_data_agree_with_quickjs() {
 }
 
 #[test]
+fn cycles_are_collected_before_a_vu_runs_out_of_memory() {
+    let code = "const kept = [], cycle = () => { const it = {}; return it.self = it }; \
+        exports.fill = () => { try { for (;;) kept.push({ next: {} }) } catch { kept.length -= kept.length >> 2 } }; \
+        exports.litter = () => { for (let left = 1e5; left > 0; left--) cycle() }; \
+        exports.burst = () => { kept.length = 0; const all = cycle(); for (;;) all.list = [all.list] }";
+    let limits = Limits { memory: 4 << 20, stretch: Duration::from_secs(20) };
+    let program = program(code, limits).unwrap();
+    let mut vus = [1, 2].map(|number| vu(&program, number, &Rc::default()));
+    let mut call = |at: usize, function| {
+        vus[at].call(function, None, false).unwrap();
+        finish(&mut vus[at]).map(drop).map_err(|thrown| thrown.cause)
+    };
+
+    for (at, function) in [(0, "fill"), (0, "litter"), (1, "litter"), (0, "litter")] {
+        assert_eq!(call(at, function), Ok(()), "{function} of VU {at}");
+    }
+    assert_eq!(call(0, "burst"), Err(crate::ThrownCause::Memory));
+    assert_eq!(call(0, "litter"), Ok(()));
+}
+
+#[test]
 fn json_counts_against_the_memory_of_a_vu() {
     let cases = [
         r#"JSON.parse(`[${'{"a":["\\n"]},'.repeat(1e5)}1]`)"#,
