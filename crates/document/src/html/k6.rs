@@ -87,7 +87,7 @@ static SPECIAL: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
           | (?<sign>[~|^$*!]?=) \s*
             (?: (?<quoted>"(?:[^"\\]|\\.)*" | '(?:[^'\\]|\\.)*') | (?<bare>(?:[^\]\\]|\\.)*?) ) (?<flag>\s+i)? \s* \] )
         | (?<start>[\#.]) (?<digit>\d)
-        | :(?<word>haschild\( | is\( | where\( | first\b-? | last\b-? | selected\b)
+        | :(?<word>haschild\( | has\(\s*[>+~] | is\( | where\( | first\b-? | last\b-? | selected\b)
         | :contains\( \s* (?<text>[^"')][^)]*?) \s* \)"#,
     )
 });
@@ -161,7 +161,7 @@ fn is_small(css: &str) -> bool {
 }
 
 /// False for what only other tools read: `[data-id=7]` without quotes, `:first`, `:last`,
-/// `:selected`, `:is()`, `:where()`.
+/// `:selected`, `:is()`, `:where()`, `:has(> a)`.
 pub(super) fn is_valid(text: &str) -> bool {
     let is_identifier = |value: &str| {
         let value = value.trim_start_matches('-');
@@ -172,6 +172,7 @@ pub(super) fn is_valid(text: &str) -> bool {
     SPECIAL.iter().flat_map(|special| special.captures_iter(text)).all(|found| {
         let part = |name: &str| found.name(name).map(|part| part.as_str().to_ascii_lowercase());
         part("bare").is_none_or(|value| is_identifier(&value))
+            && part("word").is_none_or(|word| !word.starts_with("has("))
             && !matches!(
                 part("word").as_deref(),
                 Some("first" | "last" | "selected" | "is(" | "where(")
@@ -194,5 +195,13 @@ mod tests {
     fn only_other_tools_know_selected() {
         assert!(parse("option:selected").is_some() && !is_valid("option:selected"));
         assert!(is_valid("option:checked") && is_valid("option[selected]"));
+    }
+
+    #[test]
+    fn only_other_tools_begin_has_with_a_combinator() {
+        for selector in ["div:has(> em)", "div:has( + p)", "div:HAS(~p)"] {
+            assert!(parse(selector).is_some() && !is_valid(selector), "{selector}");
+        }
+        assert!(is_valid("div:has(p > em)") && is_valid("div:haschild(em)"));
     }
 }
