@@ -71,7 +71,12 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("body", "CPU of a gigabyte in bodies of 100 KiB", peers::body),
     ("scenario", "CPU of a request of a test with checks, captures and data", peers::scenario),
     ("nginx", "CPU of a request with a tiny body against nginx, beside wrk", reading::plain),
-    ("json", "the same with a capture from 18 KB of JSON", reading::json_capture),
+    ("floor", "the same beside a loop in C that only sends and receives", reading::floor),
+    (
+        "json",
+        "CPU of a request with a capture from 18 KB of JSON, beside wrk",
+        reading::json_capture,
+    ),
     ("css", "CPU of captures from a page of 30 KB, beside k6", reading::css_capture),
     ("upload", "memory of 100 VUs that upload 5 MB each", reading::upload),
     ("http2", "CPU of an HTTP/2 request over TLS, beside h2load", protocols::http2),

@@ -89,6 +89,22 @@ pub(crate) fn plain(effort: Effort) -> anyhow::Result<()> {
     compare_with_wrk("nginx", effort, ("", ""), 6_000)
 }
 
+/// Tiny responses, beside a client that makes only the system calls: it reads no response and
+/// times nothing.
+pub(crate) fn floor(effort: Effort) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir().context("a directory for tests")?;
+    let (path, each) = (directory.path(), effort.choose(5, 2_000));
+    let Some((_nginx, url)) = serve(path)? else { return Ok(()) };
+    let port = url.trim_end_matches('/').rsplit(':').next().context("the port of nginx")?;
+    let source = format!(
+        "enum {{ PORT = {port}, CONNECTIONS = {VUS}, REQUESTS = {} }};\n{}",
+        VUS * each,
+        include_str!("floor.c")
+    );
+    let theirs = crate::stack::loop_of(path, "c", &source, VUS * each)?;
+    duel("floor", effort, step(path, &format!("get: '{url}'"), each)?, theirs)
+}
+
 /// One capture from 18 KB of JSON; wrk only fetches it.
 pub(crate) fn json_capture(effort: Effort) -> anyhow::Result<()> {
     compare_with_wrk("json", effort, ("items.json", JSON_CAPTURE), 2_000)

@@ -63,7 +63,12 @@ fn python(directory: &Path, source: &str) -> anyhow::Result<(Running, String)> {
 
 /// Compiles a C loop around a library, for a protocol without a packaged load tool. If the library
 /// is missing, the program does not exist and is skipped.
-fn loop_of(directory: &Path, library: &str, source: &str, count: u32) -> anyhow::Result<Side> {
+pub(crate) fn loop_of(
+    directory: &Path,
+    library: &str,
+    source: &str,
+    count: u32,
+) -> anyhow::Result<Side> {
     std::fs::write(directory.join("loop.c"), source)?;
     if let Err(error) = run(
         &mut command(directory, &format!("cc -O2 -o lib{library} loop.c -l{library}")),
