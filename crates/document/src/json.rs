@@ -26,6 +26,15 @@ pub struct Json<'a> {
     number: usize,
 }
 
+/// [`blocks::spans`] with the widest vectors that the processor has.
+fn fastest_spans(text: &[u8]) -> Option<Vec<scan::Span>> {
+    #[cfg(target_arch = "x86_64")]
+    if let Some(spans) = avx2::reader() {
+        return spans(text);
+    }
+    blocks::spans(text)
+}
+
 impl JsonIndex {
     /// Validates a text.
     ///
@@ -34,7 +43,7 @@ impl JsonIndex {
     /// If it is not JSON.
     pub fn of(text: &str) -> Result<Self, JsonError> {
         let (bytes, mut index) = (text.as_bytes(), Self::default());
-        if let Some(spans) = blocks::spans(bytes) {
+        if let Some(spans) = fastest_spans(bytes) {
             return Ok(Self(spans));
         }
         let Err((at, fault)) = scan::scan(bytes, &mut index.0) else { return Ok(index) };

@@ -52,10 +52,6 @@ impl Vector for u8x64 {
 /// The spans of a text that is one valid list or object. `None` for any other text, which the
 /// scanner of single bytes then reads or explains.
 pub(super) fn spans(text: &[u8]) -> Option<Vec<Span>> {
-    #[cfg(target_arch = "x86_64")]
-    if let Some(spans) = super::avx2::reader() {
-        return spans(text);
-    }
     spans_with::<u8x64>(text)
 }
 
@@ -325,7 +321,7 @@ mod tests {
             let expected = is_valid.then_some(expected);
 
             assert_eq!(spans(text.as_bytes()), expected, "{text:?}");
-            assert_eq!(spans_with::<u8x64>(text.as_bytes()), expected, "{text:?}");
+            assert_eq!(super::super::fastest_spans(text.as_bytes()), expected, "{text:?}");
             valid += usize::from(is_valid);
         }
         assert!((cases / 4..cases * 3 / 4).contains(&valid), "{valid}");
