@@ -1,5 +1,5 @@
-//! Runs a load with the executor of its kind. Those for looping VUs and for fixed iterations are
-//! here, and the one for arrival rates is in `arrivals`.
+//! Runs a load with the executor of its kind. The one for fixed iterations is here, and the others
+//! are in `looping` and `arrivals`.
 //!
 //! The arithmetic (VUs at an instant, start times, shares of cores) is pure code in
 //! `hyperscale-plan`; this module applies it to tasks. All loads end the same way: nothing new
@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use hyperscale_metrics::{Leftover, LoadCause};
 use hyperscale_net::clock;
@@ -15,21 +15,9 @@ use hyperscale_plan::{Load, LoadKind};
 
 use crate::run::Run;
 use crate::runtime::Program;
-use crate::schedule::pool::{StartPoint, VuPool, count_one};
+use crate::schedule::pool::{StartPoint, VuPool};
 use crate::vu::behavior::SavedVu;
 use crate::vu::lifecycle::Quota;
-
-/// Interval at which a ramp adjusts the number of VUs.
-const RAMP_STEP: Duration = Duration::from_millis(20);
-
-/// Maximum time spent spawning VUs before the core yields, for example to receive a stop. Each
-/// yield lets all existing VUs run, so yields must be rare.
-const SPAWNING_MAX: Duration = Duration::from_millis(100);
-/// Number of VUs spawned between two clock reads.
-const SPAWNED_AT_ONCE: u64 = 1_000;
-
-/// More iterations than a load of looping VUs ever runs.
-const ITERATIONS_PER_ATTEMPT: u64 = 1 << 40;
 
 /// Runs a load to its end.
 ///
@@ -67,107 +55,6 @@ pub(crate) async fn execute(
 }
 
 impl VuPool {
-    fn wanted_vus(&self, now: Instant) -> u64 {
-        let planned =
-            self.load.scaled_vus_at(self.run.clock.load_time(now), self.run.clock.amount());
-        self.run.slice.count(u64::from(planned.unwrap_or(0)))
-    }
-
-    /// Updates the tally with the wanted VUs that have ended early.
-    fn count_ended(&self, wanted: u64) {
-        if self.ended.is_empty() {
-            return;
-        }
-        let mut ended = Vec::new();
-        let causes = self.vus.range(..wanted).filter_map(|(_, vu)| vu.exit.as_ref()?.cause);
-        causes.for_each(|cause| count_one(&mut ended, cause));
-        if self.run.tally.borrow().ended != ended {
-            self.run.count_time(|tally| tally.ended = ended);
-        }
-    }
-
-    async fn loop_vus(&mut self, begin: StartPoint) {
-        let run = Rc::clone(&self.run);
-        let skip = |to, cause| run.tally.borrow_mut().skip_until(run.share(), to, cause);
-        if let Some(received_at) = begin.received_at {
-            skip(run.clock.load_time(received_at), LoadCause::LateStart);
-            skip(run.clock.load_time(clock::now()), LoadCause::GeneratorLate);
-        }
-        // A lost attempt may have used any number of iteration numbers, so each attempt has its own
-        // range.
-        let lost = u64::from(run.work.attempt.number.0 + run.work.forerunners).saturating_sub(1);
-        self.run.iterations.skip_to(lost * ITERATIONS_PER_ATTEMPT);
-        let (is_ramp, grace) = match &self.load {
-            Load::RampingVus { graceful_ramp_down, .. } => (true, *graceful_ramp_down),
-            _ => (false, self.run.workflow().graceful_stop),
-        };
-        loop {
-            if self.is_over() || self.is_stopped() {
-                return;
-            }
-            if self.run.rows.are_used_up() && self.tasks.is_empty() {
-                // No VU could run another iteration.
-                run.count_time(|_| {});
-                return skip(self.load.duration(), LoadCause::RowsUsedUp);
-            }
-            let now = clock::now();
-            // Spawn no VUs during a pause: they would run their setup.
-            let is_paused = self.run.clock.is_paused.get();
-            let wanted = self.wanted_vus(now);
-            let mut since = now;
-            for number in 0..if is_paused { 0 } else { wanted } {
-                match self.vus.get_mut(&number) {
-                    Some(vu) if vu.cut_at.is_none() => {}
-                    Some(vu) if vu.exit.is_none() => {
-                        if vu.control.keep() {
-                            vu.cut_at = None;
-                        }
-                    }
-                    // The VU is new, or returns after a ramp removed it.
-                    Some(_) | None => {
-                        self.spawn_vu(number, Quota::Unlimited);
-                        if !self.yield_while_spawning(number, &mut since).await {
-                            return;
-                        }
-                    }
-                }
-            }
-            for (_, vu) in self.vus.range_mut(wanted..) {
-                if vu.exit.is_some() {
-                    continue;
-                }
-                let cut_at = *vu.cut_at.get_or_insert_with(|| {
-                    vu.control.leave();
-                    now + grace
-                });
-                if now >= cut_at {
-                    vu.control.cut();
-                }
-            }
-            self.count_ended(wanted);
-            let step = (is_ramp && !is_paused).then(|| now + RAMP_STEP);
-            let next = [self.end(), self.next_cut(), step].into_iter().flatten().min();
-            self.wait(next).await;
-        }
-    }
-
-    /// Yields now and then while many VUs are spawned. Returns false if the load has ended
-    /// meanwhile.
-    async fn yield_while_spawning(&self, spawned: u64, since: &mut Instant) -> bool {
-        if !spawned.is_multiple_of(SPAWNED_AT_ONCE) || clock::now() - *since < SPAWNING_MAX {
-            return true;
-        }
-        tokio::task::yield_now().await;
-        *since = clock::now();
-        !self.is_stopped() && !self.is_over()
-    }
-
-    fn next_cut(&self) -> Option<Instant> {
-        let cuts = self.vus.values().filter(|vu| vu.exit.is_none()).filter_map(|vu| vu.cut_at);
-        let now = clock::now();
-        cuts.filter(|&at| at > now).min()
-    }
-
     /// Runs a fixed number of iterations. Returns the quota that VUs had, unless the load was
     /// stopped.
     async fn iterate(&mut self) -> Option<Quota> {
@@ -209,7 +96,7 @@ impl VuPool {
         let run = &self.run;
         let vus = || self.vus.values();
         for vu in vus() {
-            let cause = vu.exit.as_ref().and_then(|exit| exit.cause);
+            let cause = vu.end_cause();
             while vu.control.take_start().is_some() {
                 self.drop_start(cause.unwrap_or(LoadCause::NoFreeVu), Duration::ZERO);
             }

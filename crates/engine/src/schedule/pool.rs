@@ -18,6 +18,12 @@ use crate::vu::control::Control;
 use crate::vu::lifecycle::{Quota, Spawner, VuExit};
 use crate::work::Stop;
 
+/// Maximum time spent spawning VUs before the core yields, for example to receive a stop. Each
+/// yield lets all existing VUs run, so yields must be rare.
+const SPAWNING_MAX: Duration = Duration::from_millis(100);
+/// Number of VUs spawned between two clock reads.
+const SPAWNED_AT_ONCE: u64 = 1_000;
+
 /// The point in the load at which an attempt begins.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StartPoint {
@@ -56,6 +62,13 @@ pub(crate) struct PooledVu {
     pub(crate) cut_at: Option<Instant>,
 }
 
+impl PooledVu {
+    /// The cause, if it has ended early.
+    pub(crate) fn end_cause(&self) -> Option<LoadCause> {
+        self.exit.as_ref()?.cause
+    }
+}
+
 impl VuPool {
     pub(crate) fn new(
         run: Rc<Run>,
@@ -91,6 +104,17 @@ impl VuPool {
         control
     }
 
+    /// Yields now and then while many VUs are spawned. Returns false if the load has ended
+    /// meanwhile.
+    pub(crate) async fn yield_while_spawning(&self, spawned: u64, since: &mut Instant) -> bool {
+        if !spawned.is_multiple_of(SPAWNED_AT_ONCE) || clock::now() - *since < SPAWNING_MAX {
+            return true;
+        }
+        tokio::task::yield_now().await;
+        *since = clock::now();
+        !self.is_stopped() && !self.is_over()
+    }
+
     pub(crate) fn on_exit(&mut self, exit: Result<VuExit, tokio::task::JoinError>) {
         if self.is_settling {
             self.run.count_time(|tally| tally.finishing = Some(self.tasks.len() as u64));
@@ -112,16 +136,26 @@ impl VuPool {
     /// Waits until an instant, a change of the run, the exit of a VU, or the start or end of a
     /// pause.
     pub(crate) async fn wait(&mut self, until: Option<Instant>) {
+        self.wait_for_exit(until).await;
+    }
+
+    /// As [`Self::wait`]. If a VU has exited, returns its number.
+    pub(crate) async fn wait_for_exit(&mut self, until: Option<Instant>) -> Option<u64> {
         let pause_change = self.run.clock.next_change(clock::now());
         let until = until.into_iter().chain(pause_change).min();
         let run = Rc::clone(&self.run);
+        let mut exited = None;
         tokio::select! {
             () = sleep_until(until) => {}
             () = run.changed.notified() => {}
-            Some(exit) = self.tasks.join_next(), if !self.tasks.is_empty() => self.on_exit(exit),
+            Some(exit) = self.tasks.join_next(), if !self.tasks.is_empty() => {
+                exited = exit.as_ref().ok().map(|exit| exit.number);
+                self.on_exit(exit);
+            }
         }
         self.follow_pauses();
         self.follow_rows();
+        exited
     }
 
     /// Wakes the VUs that wait for unique rows once more are leased.

@@ -51,7 +51,7 @@ pub(crate) struct VuExit {
     /// The cause, if it ended early: neither on request nor after its last iteration.
     pub(crate) cause: Option<LoadCause>,
     /// State for its return, with `Policy::keeps_removed_vus`.
-    saved: Option<(SavedVu, Box<Sessions>)>,
+    pub(crate) saved: Option<(SavedVu, Box<Sessions>)>,
 }
 
 impl VuExit {
