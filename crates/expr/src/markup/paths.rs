@@ -4,8 +4,8 @@
 //! The library's own steps list a whole axis for each node, so that `following-sibling::a[1]` takes
 //! quadratic time. These end at the last node that can matter, and pass none twice if they can.
 
-use std::cell::Cell;
-use std::collections::HashSet;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashSet};
 
 use xpath_eval::{
     Axis, EqualityOp, EvalError, EvaluationContext, Expr, FilterExpr, LocationPath, Node as _,
@@ -118,7 +118,7 @@ impl Compiled {
 
     /// Its value for the root of a document.
     pub(super) fn evaluate<'a>(&self, nodes: &'a Nodes) -> Result<Value<NodeRef<'a>>, EvalError> {
-        let search = Search { nodes, error: Cell::new(None) };
+        let search = Search { nodes, error: Cell::new(None), walks: RefCell::default() };
         let value = search.value(self, Place::of(nodes.root()));
         search.error.take().map_or(Ok(value), Err)
     }
@@ -206,6 +206,26 @@ struct Search<'a> {
     nodes: &'a Nodes,
     /// Once it is set, no value counts.
     error: Cell<Option<EvalError>>,
+    /// The last search for a nearest sibling, by step and parent.
+    walks: RefCell<BTreeMap<(*const Step, usize), Walk<'a>>>,
+}
+
+/// No sibling between these two nodes matches.
+#[derive(Clone, Copy)]
+struct Walk<'a> {
+    start: NodeRef<'a>,
+    found: Option<NodeRef<'a>>,
+}
+
+impl Walk<'_> {
+    fn has_passed(self, axis: Axis, node: NodeRef<'_>) -> bool {
+        let (start, found) = (self.start.index(), self.found.map(NodeRef::index));
+        match axis {
+            Axis::FollowingSibling => start..found.unwrap_or(usize::MAX),
+            _ => found.unwrap_or(0) + 1..start + 1,
+        }
+        .contains(&node.index())
+    }
 }
 
 impl<'a> Search<'a> {
@@ -264,6 +284,13 @@ impl<'a> Search<'a> {
             );
         let goes_down = is_plain && matches!(step.axis, Axis::Descendant | Axis::DescendantOrSelf);
         let most = if is_plain && is_test { 1 } else { step.last };
+        if let (&[start], 1, Axis::FollowingSibling | Axis::PrecedingSibling) =
+            (from, most, step.axis)
+        {
+            let mut found = Vec::from_iter(self.nearest_sibling(step, start));
+            self.keep(&step.positional, &mut found);
+            return found;
+        }
         let (mut found, mut own, mut passed) = (Vec::new(), Vec::new(), HashSet::new());
         let mut outer = None::<NodeRef<'a>>;
         for &start in from {
@@ -277,9 +304,7 @@ impl<'a> Search<'a> {
                 if merges && !passed.insert(node.index()) {
                     return false;
                 }
-                if self.passes(&step.test, step.axis, node)
-                    && step.filters.iter().all(|filter| self.holds(filter, Place::of(node)))
-                {
+                if self.matches(step, node) {
                     own.push(node);
                 }
                 own.len() < most
@@ -292,6 +317,30 @@ impl<'a> Search<'a> {
         }
         put_in_order(&mut found);
         found
+    }
+
+    /// A predicate asks this for each sibling in turn, so a walk ends where it meets the last one.
+    fn nearest_sibling(&self, step: &Step, start: NodeRef<'a>) -> Option<NodeRef<'a>> {
+        let parent = start.parent().filter(|parent| parent.contains(start))?;
+        let key = (std::ptr::from_ref(step), parent.index());
+        let (last, mut found) = (self.walks.borrow().get(&key).copied(), None);
+        start.along(step.axis, |node| {
+            if self.matches(step, node) {
+                found = Some(node);
+                return false;
+            }
+            let met = last.filter(|last| last.has_passed(step.axis, node));
+            found = met.and_then(|last| last.found);
+            met.is_none()
+        });
+        self.walks.borrow_mut().insert(key, Walk { start, found });
+        found
+    }
+
+    #[inline]
+    fn matches(&self, step: &Step, node: NodeRef<'a>) -> bool {
+        self.passes(&step.test, step.axis, node)
+            && step.filters.iter().all(|filter| self.holds(filter, Place::of(node)))
     }
 
     fn keep(&self, predicates: &[Predicate], nodes: &mut Vec<NodeRef<'a>>) {

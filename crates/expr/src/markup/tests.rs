@@ -156,6 +156,20 @@ fn the_next_sibling_of_each_of_5000_elements_is_found() {
 }
 
 #[test]
+fn predicates_find_a_distant_sibling_for_each_of_50000_rows() {
+    let rows = "<b>k</b>".repeat(25_000);
+    let page = Page::of("text/xml", &format!("<r><h>1</h>{rows}<h>2</h><b/>{rows}</r>"));
+
+    for (path, count) in [
+        ("//b[not(following-sibling::u[1])]", 50_001),
+        ("//b[following-sibling::h]", 25_000),
+        ("//b[preceding-sibling::h[1] = 2]", 25_001),
+    ] {
+        assert_eq!(XPath::new(path).unwrap().find(&page, false).unwrap().len(), count, "{path}");
+    }
+}
+
+#[test]
 fn a_selector_that_would_hold_the_core_is_refused() {
     let page = Page::of("text/html", &"<p></p>".repeat(7_000));
 
