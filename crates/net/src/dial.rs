@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 use hyperscale_plan::{NetSettings, ProxyKind, Secrets, Tls};
 use rustls::ClientConfig;
-use tokio::net::UdpSocket;
 use tokio_rustls::TlsConnector;
 
+use crate::datagram::DatagramSocket;
 use crate::failure::Failure;
 use crate::proxy::{Configured, Environment, ProxyServer};
 use crate::resolve::Resolver;
@@ -335,16 +335,15 @@ impl Dialer {
     /// # Errors
     ///
     /// With the outcome `dns` or `connect`.
-    pub async fn udp(&self, origin: &Origin) -> Result<UdpSocket, Failure> {
+    pub async fn udp(&self, origin: &Origin) -> Result<DatagramSocket, Failure> {
         let addresses = self.addresses(origin).await?;
         let no_address = || Failure::new(Outcome::Dns, "no IP address to send to");
         let address = addresses.into_iter().next().ok_or_else(no_address)?;
         let source = self.resolver.source(address).unwrap_or_else(|| any_address(address));
-        let socket =
-            UdpSocket::bind((source, 0)).await.map_err(|error| Failure::of_opening(&error))?;
-        let connected = socket.connect(address).await;
+        let socket = UdpSocket::bind((source, 0)).map_err(|error| Failure::of_opening(&error))?;
+        let connected = socket.connect(address);
         connected.map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
-        Ok(socket)
+        DatagramSocket::new(socket).map_err(|error| Failure::of_opening(&error))
     }
 
     /// Builds the failure for a denied target, and logs the first one for the operator.

@@ -16,10 +16,9 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio::net::UdpSocket;
 
+use crate::datagram::DatagramSocket;
 use crate::failure::Failure;
-use crate::stream::read_datagram;
 use crate::{clock, tls};
 
 /// The read buffer that the VUs of a core share.
@@ -95,7 +94,7 @@ fn lost(error: io::Error) -> Failure {
 
 /// A DTLS session. It is unusable after an error or a cancelled call.
 pub struct Dtls {
-    socket: UdpSocket,
+    socket: DatagramSocket,
     engine: dimpl::Dtls,
     /// The engine's next retransmission timer.
     wake: Instant,
@@ -115,7 +114,7 @@ impl Dtls {
     /// Drops the messages that have arrived; false if the server has ended the session.
     pub async fn is_open(&mut self, scratch: &Scratch) -> bool {
         while !self.is_closed {
-            let read = self.socket.try_recv(&mut scratch.borrow_mut());
+            let read = self.socket.try_read(&mut scratch.borrow_mut());
             let is_fine = match read {
                 Err(error) => return error.kind() == ErrorKind::WouldBlock,
                 Ok(read) => self.handle(Some(read), scratch).await.is_ok(),
@@ -173,9 +172,9 @@ impl Dtls {
             return Err(Failure::new(Outcome::Reset, "the server ended the DTLS session"));
         }
         let read = match self.wake.checked_duration_since(clock::now()) {
-            Some(wait) if wait > TIMER_MAX => Some(read_datagram(&self.socket, scratch).await),
+            Some(wait) if wait > TIMER_MAX => Some(self.socket.read(scratch).await),
             Some(wait) if !wait.is_zero() => {
-                tokio::time::timeout(wait, read_datagram(&self.socket, scratch)).await.ok()
+                tokio::time::timeout(wait, self.socket.read(scratch)).await.ok()
             }
             _ => None,
         };
@@ -199,7 +198,7 @@ impl Dtls {
             match self.engine.poll_output(&mut scratch.borrow_mut()) {
                 Output::Packet(packet) => {
                     match unsent.is_empty().then(|| self.socket.try_send(packet)) {
-                        Some(Ok(_)) => {}
+                        Some(Ok(())) => {}
                         Some(Err(error)) if error.kind() != ErrorKind::WouldBlock => {
                             return Err(lost(error));
                         }

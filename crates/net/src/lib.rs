@@ -4,6 +4,7 @@
 pub mod aws;
 pub mod clock;
 pub mod control;
+mod datagram;
 mod dial;
 #[cfg(feature = "dtls")]
 mod dtls;
@@ -19,14 +20,13 @@ mod tls;
 mod tunnel;
 mod unsent;
 
+pub use crate::datagram::DatagramSocket;
 pub use crate::dial::{AlpnProtocols, Dialer, Psk, TlsOverride, Traffic, Verify};
 #[cfg(feature = "dtls")]
 pub use crate::dtls::Dtls;
 pub use crate::failure::{Failure, FailureKind};
 pub use crate::proxy::{ParseProxyError, ProxyServer};
-pub use crate::stream::{
-    ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, Stream, read_datagram,
-};
+pub use crate::stream::{ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, Stream};
 pub use crate::targets::{Addresses, Targets};
 pub use crate::tls::{
     Tickets, check_client_certificate, connector, probe_connector, system_roots_pem,

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
-use tokio::net::{TcpSocket, TcpStream, UdpSocket};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -116,16 +116,6 @@ async fn connect_to_other(socket: TcpSocket, address: SocketAddr) -> io::Result<
         return Err(Errno::CONNREFUSED.into());
     }
     Ok(stream)
-}
-
-/// Reads the next datagram into the buffer that the VUs of a core share.
-///
-/// # Errors
-///
-/// If the port is closed, which `poll_recv` would not notice.
-pub async fn read_datagram(socket: &UdpSocket, scratch: &RefCell<Box<[u8]>>) -> io::Result<usize> {
-    let read = || Ok(recv(socket, &mut scratch.borrow_mut()[..], RecvFlags::empty())?.0);
-    socket.async_io(Interest::READABLE | Interest::ERROR, read).await
 }
 
 /// A TCP connection, with or without TLS.

@@ -5,14 +5,13 @@ use std::rc::Rc;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, Record, RecordType};
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, read_datagram};
+use hyperscale_net::{DatagramSocket, Failure, Origin};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Kind::{Bool, Template};
 use hyperscale_protocol::spec::{MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::wire::{Wire, broken, foreign};
 use hyperscale_protocol::{Answer, Files, Keys, Protocol, Shared, Trace, VuContext};
 use serde_json::{Value, json};
-use tokio::net::UdpSocket;
 use url::{Position, Url};
 
 pub(crate) struct Dns;
@@ -58,7 +57,7 @@ pub(crate) struct Call {
 /// read its response.
 pub(crate) struct Session {
     shared: Shared,
-    sockets: Vec<(Origin, UdpSocket)>,
+    sockets: Vec<(Origin, DatagramSocket)>,
     connections: Vec<(Origin, Wire)>,
 }
 
@@ -182,7 +181,7 @@ impl Session {
         socket.send(request).await.map_err(lost)?;
         trace.sent(request.len());
         let response = loop {
-            let read = read_datagram(&socket, &self.shared.scratch).await.map_err(lost)?;
+            let read = socket.read(&self.shared.scratch).await.map_err(lost)?;
             let bytes = &self.shared.scratch.borrow()[..read];
             match bytes {
                 // The duplicate of an earlier response.

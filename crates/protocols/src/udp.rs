@@ -7,14 +7,13 @@ mod dtls;
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Psk};
+use hyperscale_net::{DatagramSocket, Failure, Origin, Psk};
 use hyperscale_protocol::spec::Kind::{Bool, Template};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::{
     Answer, Files, Keys, Protocol, Shared, VuContext, address_of, built_without, host_and_port,
 };
 use serde_json::{Value, json};
-use tokio::net::UdpSocket;
 use url::Url;
 
 use crate::udp::call::Call;
@@ -30,7 +29,7 @@ static SECTION: Section = Section {
     name: "udp",
     heading: "UDP",
     anchor: "udp",
-    doc: "`udp: { to: \"metrics.example.com:8125\", send: \"hits:1|c\" }`. Lost datagrams are noticed only with `reply`, as timeouts. Checks and captures read the reply as `body`.\n\n- **DTLS.** With DTLS, each VU keeps a session of DTLS 1.2 or 1.3, by the test's TLS settings; without `reply`, it does not notice that a restarted server has lost the session.\n- **Certificates.** Certificates must have keys of P-256 or P-384, `tls.ca` must have the direct issuer of the server's, and no server name is sent. Without `tls.cert`, a server that asks for a certificate gets a self-signed one.",
+    doc: "`udp: { to: \"metrics.example.com:8125\", send: \"hits:1|c\" }`. Lost datagrams are noticed only with `reply`, as timeouts. Checks and captures read the reply as `body`. The first datagram after the request counts as its reply, even a late copy of an earlier one: to rule that out, send a unique value and check it.\n\n- **DTLS.** With DTLS, each VU keeps a session of DTLS 1.2 or 1.3, by the test's TLS settings; without `reply`, it does not notice that a restarted server has lost the session.\n- **Certificates.** Certificates must have keys of P-256 or P-384, `tls.ca` must have the direct issuer of the server's, and no server name is sent. Without `tls.cert`, a server that asks for a certificate gets a self-signed one.",
     required: &["to"],
     keys: &[
         key(
@@ -55,7 +54,7 @@ static SECTION: Section = Section {
 /// Sockets of a VU.
 pub(crate) struct Session {
     shared: Shared,
-    open: Vec<(Origin, UdpSocket)>,
+    open: Vec<(Origin, DatagramSocket)>,
     #[cfg(feature = "dtls")]
     secured: dtls::Sessions,
 }
@@ -129,30 +128,29 @@ impl Protocol for Udp {
     ) -> Result<Outcome, Failure> {
         #[cfg(feature = "dtls")]
         if call.is_dtls {
-            return Box::pin(session.secured.call(&session.shared, call, answer)).await;
+            return session.secured.call(&session.shared, call, answer).await;
         }
         // A closed port causes an error at the next send or receive.
         let lost = |error: std::io::Error| Failure::new(Outcome::Connect, error.to_string());
         // Removed during the call: a reply to a cancelled call must not reach the next one.
         let found = session.open.iter().position(|(origin, _)| *origin == call.origin);
-        let socket = match found {
-            Some(found) => session.open.swap_remove(found).1,
-            None => session.shared.dialer.udp(&call.origin).await?,
+        let (origin, socket) = match found {
+            Some(found) => session.open.swap_remove(found),
+            None => (call.origin.clone(), Box::pin(session.shared.dialer.udp(&call.origin)).await?),
         };
         // Discard earlier datagrams, which cannot be the reply. Yield, so that a flood cannot block
         // the core.
-        while call.has_reply && socket.try_recv(&mut [0]).is_ok() {
+        while call.has_reply && socket.try_read(&mut [0]).is_ok() {
             tokio::task::coop::consume_budget().await;
         }
         socket.send(&call.send).await.map_err(lost)?;
         answer.trace.sent(call.send.len());
         if call.has_reply {
-            let mut reply = vec![0; DATAGRAM_BYTES_MAX];
-            let read = socket.recv(&mut reply).await.map_err(lost)?;
+            let read = socket.read(&session.shared.scratch).await.map_err(lost)?;
             answer.trace.received(read);
-            answer.keep_message("", &reply[..read]);
+            answer.keep_message("", &session.shared.scratch.borrow()[..read]);
         }
-        session.open.push((call.origin.clone(), socket));
+        session.open.push((origin, socket));
         Ok(Outcome::Ok)
     }
 }
