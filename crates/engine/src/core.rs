@@ -75,6 +75,7 @@ pub(crate) fn spawn(
             Err(error) => return drop(started.send(error)),
         };
         drop(started);
+        hyperscale_system::memory::keep_some_freed();
         // Neither is a task, which on a busy core could wait behind thousands of others.
         runtime.block_on(async {
             tokio::select! {

@@ -76,6 +76,14 @@ pub fn release() {
     }
 }
 
+/// Lets each thread keep up to 4 MiB of freed memory. glibc starts with 128 KiB, so a core would return
+/// the bodies of each round of responses to the system, and fault the same pages in for the next.
+pub fn keep_some_freed() {
+    // Freeing a mapped block raises that limit to twice its size. Unlike `mallopt`, this leaves glibc
+    // free to raise it further for larger bodies: see `M_MMAP_THRESHOLD` in mallopt(3).
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(2 << 20)));
+}
+
 impl Container {
     fn of_this_process() -> Option<Self> {
         let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
