@@ -14,6 +14,7 @@ use hyperscale_metrics::OwnLimit;
 use hyperscale_model::{Abort, extension_after};
 use hyperscale_net::clock;
 use hyperscale_plan::{LoadKind, ScriptPart};
+use hyperscale_protocol::pin_in_place;
 use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown, ThrownCause};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
@@ -280,9 +281,8 @@ async fn drive_script(
                 requeue_task().await;
                 open.iter_mut().for_each(|operations| operations.give_back(vu));
                 let origin = Origin { host: &script.host, tags: TagSource::Vu(&script.vu) };
-                let reply =
-                    poll_alongside(&mut open, Box::pin(send_requests(vu, requests, &origin, op)))
-                        .await;
+                let sending = pin_in_place(|| send_requests(vu, requests, &origin, op));
+                let reply = poll_alongside(&mut open, sending).await;
                 requeue_task().await;
                 reply
             }

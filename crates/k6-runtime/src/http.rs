@@ -14,7 +14,7 @@ use hyperscale_net::{Failure, FailureKind, Peer, clock};
 use hyperscale_plan::{Load, Workflow};
 use hyperscale_protocol::decode::encode;
 use hyperscale_protocol::{Keep, KeptResponse, whole_body};
-use hyperscale_protocol_http::{Address, PlainRequest, Ready};
+use hyperscale_protocol_http::{Address, PlainRequest};
 use hyperscale_script::{
     BodyAs, CallTags, Difference, Host, HttpOptions, HttpRequest, HttpResponse, Level, Reply, Tags,
     Timings, Vu as JsVu,
@@ -191,18 +191,10 @@ async fn fetch_with(
         headers.push(("Content-Encoding".to_owned(), encodings.clone()));
     }
     let (method, is_k6) = (&request.method, op.source.is_k6);
-    let ready = op.source.address(&request.url).and_then(|address| {
-        let (address, replaced_cookies) = (&address, replaced_cookies(params).cloned().collect());
-        Ready::plain(PlainRequest {
-            method,
-            address,
-            headers,
-            body,
-            is_digest,
-            replaced_cookies,
-            uses_go_cookies: is_k6,
-        })
-    });
+    let replaced_cookies = replaced_cookies(params).cloned().collect();
+    let plain =
+        PlainRequest { method, headers, body, is_digest, replaced_cookies, uses_go_cookies: is_k6 };
+    let ready = op.source.requests.borrow_mut().prepare(&request.url, plain);
     let mut ready = match ready {
         Ok(ready) => ready,
         Err(mut why) => {
@@ -275,11 +267,11 @@ async fn fetch_with(
             count_hop(vu, Hop { url, method, params }, (result, measurements), origin)
         });
         match next {
-            Some(Ok(next)) => {
+            Some(Ok(mut next)) => {
                 redirects -= 1;
-                (ready, is_redirected) = (next, true);
                 // k6 does not repeat a `Cookie` header of the script.
-                ready.replace_cookies(own_cookies(params).join("; "));
+                next.replace_cookies(own_cookies(params).join("; "));
+                (ready, is_redirected) = (Rc::new(next), true);
                 continue;
             }
             Some(Err(why)) => response.error = format!("invalid redirect: {why}"),

@@ -14,6 +14,7 @@ mod meters;
 mod numbers;
 mod op;
 mod operations;
+mod request_cache;
 mod runtime;
 mod samples;
 mod source;

@@ -1,7 +1,7 @@
 //! A script on one core: its code, its options, and the realms that its VUs share.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -11,7 +11,6 @@ use hyperscale_engine::{Run, Work};
 use hyperscale_expr::EvalError;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{ScriptPart, ScriptStep};
-use hyperscale_protocol_http::Address;
 use hyperscale_script::{
     ARRAYS_KEY, Bundle, Dialect, Differences, HttpOptions, Limits, Program, SharedArray,
     SharedArrays,
@@ -20,13 +19,10 @@ use serde::Deserialize;
 
 use crate::metadata::SampledVus;
 use crate::meters::Meters;
-use crate::urls::as_k6_sends;
+use crate::request_cache::RequestCache;
 
 /// Number of VUs that share a realm. With more, its garbage collection takes long.
 const VUS_PER_REALM: u64 = 1_000;
-/// Capacity of the cache of parsed URLs, and the longest URL that it keeps.
-const ADDRESSES_MAX: usize = 1_000;
-const ADDRESS_BYTES_MAX: usize = 1 << 10;
 /// Maximum memory per VU that a script can request.
 const MEMORY_MIB_MAX: usize = 4 << 10;
 
@@ -55,8 +51,7 @@ pub(crate) struct Source {
     pub(crate) shared: Arc<SharedByCores>,
     /// The differences from k6 that requests need not look for again.
     pub(crate) warned: Cell<Differences>,
-    /// Cache of parsed URLs.
-    addresses: RefCell<HashMap<String, Rc<Address>>>,
+    pub(crate) requests: RefCell<RequestCache>,
     /// One program for every `VUS_PER_REALM` VUs.
     programs: RefCell<BTreeMap<u64, Rc<Program>>>,
     /// The earliest time of the next request, with the option `rps`.
@@ -173,7 +168,7 @@ impl Sources {
             meters: Rc::clone(&self.meters),
             sampled_vus: Rc::clone(&self.sampled_vus),
             warned: Cell::default(),
-            addresses: RefCell::default(),
+            requests: RefCell::default(),
             programs: RefCell::default(),
             next_request: Cell::new(None),
         };
@@ -190,21 +185,6 @@ fn unknown(what: &str) -> EvalError {
 }
 
 impl Source {
-    pub(crate) fn address(&self, url: &str) -> Result<Rc<Address>, String> {
-        let mut known = self.addresses.borrow_mut();
-        if let Some(address) = known.get(url) {
-            return Ok(Rc::clone(address));
-        }
-        let address = Rc::new(Address::parse(&as_k6_sends(url))?);
-        if url.len() <= ADDRESS_BYTES_MAX {
-            if known.len() >= ADDRESSES_MAX {
-                known.clear(); // The script's URLs rarely repeat.
-            }
-            known.insert(url.to_owned(), Rc::clone(&address));
-        }
-        Ok(address)
-    }
-
     /// The program for a new VU.
     pub(crate) fn program(&self, vu: u64) -> Result<Rc<Program>, String> {
         let number = vu / VUS_PER_REALM;

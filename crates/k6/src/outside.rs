@@ -44,15 +44,15 @@ pub fn send(request: HttpRequest, is_insecure: bool) -> HttpResponse {
         let plain = PlainRequest {
             uses_go_cookies: false,
             method: &request.method,
-            address: &Address::parse(&request.url)?,
             headers: more.headers.clone(),
             body: request.body.clone(),
             is_digest: more.auth.as_deref() == Some("digest"),
             replaced_cookies: Vec::new(),
         };
+        let ready = Ready::plain(&Address::parse(&request.url)?, plain)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| error.to_string())?;
-        let exchange = exchange(plain, more.redirects.unwrap_or(REDIRECTS_MAX), is_insecure);
+        let exchange = exchange(ready, more.redirects.unwrap_or(REDIRECTS_MAX), is_insecure);
         LocalSet::new()
             .block_on(&runtime, async { tokio::time::timeout(timeout, exchange).await })
             .map_err(|_late| format!("no response within {} s", timeout.as_secs()))?
@@ -77,7 +77,7 @@ struct Received {
 }
 
 async fn exchange(
-    plain: PlainRequest<'_>,
+    mut ready: Ready,
     mut redirects: u32,
     is_insecure: bool,
 ) -> Result<Received, String> {
@@ -85,7 +85,6 @@ async fn exchange(
     settings.tls.insecure = is_insecure;
     let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &secrets);
     protocols.dialer().use_environment();
-    let mut ready = Ready::plain(plain)?;
     let (mut kept, mut sessions) = (KeptResponse::default(), Sessions::default());
     loop {
         let trace = Trace::default();

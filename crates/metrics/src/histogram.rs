@@ -141,7 +141,10 @@ impl Histogram {
 
     /// Counts one value of any metric.
     pub fn record_value(&mut self, value: Fixed) {
-        self.count(bucket_of(value.billionths()), value);
+        match u64::try_from(value.billionths()) {
+            Ok(usual) => self.record_ns(usual),
+            Err(_) => self.count(bucket_of(value.billionths()), value),
+        }
     }
 
     fn count(&mut self, bucket: i16, value: Fixed) {

@@ -175,15 +175,15 @@ impl Call {
     }
 
     fn with_body(&self, body: Vec<u8>) -> Result<PreparedRequest, String> {
-        PreparedRequest::plain(PlainRequest {
+        let plain = PlainRequest {
             method: "POST",
-            address: &self.address,
             headers: self.headers.clone(),
             body,
             is_digest: false,
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
-        })
+        };
+        PreparedRequest::plain(&self.address, plain)
     }
 }
 

@@ -96,15 +96,15 @@ impl Conversation {
             &mut headers,
             self.token.as_deref(),
         )?;
-        let mut request = PreparedRequest::plain(PlainRequest {
+        let plain = PlainRequest {
             method,
-            address: &Address::parse(url.as_str())?,
             headers,
             body: body.into_bytes(),
             is_digest: false,
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
-        })?;
+        };
+        let mut request = PreparedRequest::plain(&Address::parse(url.as_str())?, plain)?;
         request.redirects = REDIRECTS;
         Ok(request)
     }

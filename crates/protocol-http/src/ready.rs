@@ -11,7 +11,7 @@ use hyperscale_protocol::{Answer, AnyCall, Context, KeptResponse, without_passwo
 use crate::client::{Protocols, Sessions};
 use crate::http::call::HttpCall;
 use crate::http::redirect::Redirect;
-use crate::http::request::{PlainRequest, PreparedRequest};
+use crate::http::request::{Address, PlainRequest, PreparedRequest};
 use crate::http::session::outcome_of;
 
 /// A prepared step.
@@ -37,8 +37,14 @@ impl Ready {
     ///
     /// # Errors
     /// If the method, a header, or the URL is invalid.
-    pub fn plain(request: PlainRequest<'_>) -> Result<Self, String> {
-        PreparedRequest::plain(request).map(Self::Http)
+    pub fn plain(address: &Address, request: PlainRequest<'_>) -> Result<Self, String> {
+        PreparedRequest::plain(address, request).map(Self::Http)
+    }
+
+    /// Whether it is an HTTP request with this method and exactly these own headers.
+    #[must_use]
+    pub fn has_head(&self, method: &str, headers: &[(String, String)]) -> bool {
+        matches!(self, Self::Http(request) if request.has_head(method, headers))
     }
 
     /// The next request if the response is a redirect; `None` otherwise.

@@ -57,15 +57,15 @@ impl Scraper {
             let token = secrets.0.get(name).ok_or("its token is missing")?;
             headers.push(("authorization".to_owned(), format!("Bearer {token}")));
         }
-        let mut ready = Ready::plain(PlainRequest {
+        let plain = PlainRequest {
             method: "GET",
-            address: &Address::parse(&self.scrape.url)?,
             headers,
             body: Vec::new(),
             is_digest: false,
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
-        })?;
+        };
+        let mut ready = Ready::plain(&Address::parse(&self.scrape.url)?, plain)?;
         // Some frameworks redirect `/metrics` to `/metrics/`.
         for _ in 0..3 {
             let (trace, mut kept) = (Trace::default(), KeptResponse::default());

@@ -47,7 +47,7 @@ pub use crate::pace::Pace;
 pub use crate::protocol::{Files, Protocol, Pump, Shared, VuContext};
 pub use crate::registry::{Registered, Registry, built_without};
 pub use crate::script::{Counts, Event, EventKind, connection_of, listened};
-pub use crate::sessions::{AnyCall, Cores, OpenSessions};
+pub use crate::sessions::{AnyCall, Cores, OpenSessions, pin_in_place};
 pub use crate::trace::{AtCut, Provisional, Trace, TraceId};
 pub use crate::view::{ResponseView, readable_body, whole_body};
 pub use crate::watch::Watch;

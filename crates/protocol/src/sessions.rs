@@ -18,6 +18,13 @@ use crate::protocol::{Protocol, Shared, VuContext};
 /// A future that does not make the task of a VU larger.
 pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
+/// As `Box::pin`, but allocates first. The compiler can then build the future in its place, instead of
+/// copying some kilobytes for each call.
+#[inline(always)]
+pub fn pin_in_place<F>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::into_pin(Box::write(Box::new_uninit(), make()))
+}
+
 impl fmt::Debug for dyn AnySession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("AnySession")
@@ -97,7 +104,7 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
         vu: VuContext<'a>,
         answer: &'a mut Answer<'_>,
     ) -> Boxed<'a, Result<Outcome, Failure>> {
-        Box::pin(async move {
+        pin_in_place(move || async move {
             let lost = || Failure::new(Outcome::Protocol, "the protocol could not be started");
             let session = match sessions.0.get_or_insert_default().entry(P::SPEC.key.name) {
                 Entry::Occupied(known) => known.into_mut(),

@@ -61,6 +61,14 @@ const QUICKJS: &[Patch] = &[
     ("JS_CallInternal", "\n}", "@\n#undef JS_FreeValue\n#undef set_value"),
     ("", "static inline JSShapeProperty *find_own_property(", "INLINED @"),
     ("", "static inline __exception int js_poll_interrupts(", "INLINED @"),
+    // Each value in Rust holds a reference to its context. Dropping it needs no stack frame.
+    (
+        "",
+        "void JS_FreeContext(JSContext *ctx)\n{",
+        "static no_inline void free_context(JSContext *); \
+         @ if (JS_REF_COUNT(ctx) > 1) JS_REF_COUNT(ctx)--; else free_context(ctx); } \
+         static void free_context(JSContext *ctx) {",
+    ),
     // Every way to change an object first gives the VU its own copy of a shared one. See sharing.c.
     ("", "    bool in_free;", "@ struct HyperscaleOwn *own;"),
     ("", "uint8_t is_HTMLDDA : 1;", "@ uint8_t is_shared : 1;"),

@@ -101,8 +101,6 @@ impl Address {
 pub struct PlainRequest<'a> {
     /// The method.
     pub method: &'a str,
-    /// The URL.
-    pub address: &'a Address,
     /// Headers, as they are sent.
     pub headers: Vec<(String, String)>,
     /// The body.
@@ -265,10 +263,9 @@ impl PreparedRequest {
     ///
     /// # Errors
     /// If the method, a header, or the URL is invalid.
-    pub(crate) fn plain(request: PlainRequest<'_>) -> Result<Self, String> {
+    pub(crate) fn plain(address: &Address, request: PlainRequest<'_>) -> Result<Self, String> {
         let PlainRequest {
             method,
-            address,
             mut headers,
             body,
             is_digest,
@@ -333,6 +330,10 @@ impl PreparedRequest {
 
     pub(crate) fn url(&self) -> &str {
         self.url.as_str()
+    }
+
+    pub(crate) fn has_head(&self, method: &str, headers: &[(String, String)]) -> bool {
+        self.method == method && self.headers == headers
     }
 
     pub(crate) fn is_head(&self) -> bool {

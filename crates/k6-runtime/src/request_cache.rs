@@ -1,0 +1,105 @@
+//! The URLs that a script has used on a core, each parsed once, and with its last request.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use hyperscale_protocol_http::{Address, PlainRequest, Ready};
+
+use crate::urls::as_k6_sends;
+
+/// The number of URLs, the longest URL, and the longest request that are kept.
+const URLS_MAX: usize = 1_000;
+const URL_BYTES_MAX: usize = 1 << 10;
+const REQUEST_BYTES_MAX: usize = 2 << 10;
+
+/// VUs can share a request, because each adds the cookies of its jar when it sends it.
+#[derive(Default)]
+pub(crate) struct RequestCache(HashMap<String, Entry>);
+
+struct Entry {
+    address: Address,
+    last: Option<Rc<Ready>>,
+}
+
+impl RequestCache {
+    pub(crate) fn prepare(
+        &mut self,
+        url: &str,
+        request: PlainRequest<'_>,
+    ) -> Result<Rc<Ready>, String> {
+        if let Some(entry) = self.0.get_mut(url) {
+            return entry.prepare(request);
+        }
+        // A request is kept only once its URL has repeated.
+        let address = Address::parse(&as_k6_sends(url))?;
+        let ready = Ready::plain(&address, request).map(Rc::new);
+        if url.len() <= URL_BYTES_MAX {
+            if self.0.len() >= URLS_MAX {
+                self.0.clear(); // The script's URLs rarely repeat.
+            }
+            self.0.insert(url.to_owned(), Entry { address, last: None });
+        }
+        ready
+    }
+}
+
+impl Entry {
+    fn prepare(&mut self, request: PlainRequest<'_>) -> Result<Rc<Ready>, String> {
+        let PlainRequest { method, headers, body, is_digest, replaced_cookies, uses_go_cookies: _ } =
+            &request;
+        let is_simple = body.is_empty() && !is_digest && replaced_cookies.is_empty();
+        if let Some(last) =
+            self.last.as_ref().filter(|it| is_simple && it.has_head(method, headers))
+        {
+            return Ok(Rc::clone(last));
+        }
+        let ready = Rc::new(Ready::plain(&self.address, request)?);
+        if is_simple && ready.head_and_body(0).0.len() <= REQUEST_BYTES_MAX {
+            self.last = Some(Rc::clone(&ready));
+        }
+        Ok(ready)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each bit of the number changes one part.
+    fn request(number: u8) -> PlainRequest<'static> {
+        let has = |bit: u8| number >> bit & 1 == 1;
+        let header = ("Authorization".to_owned(), has(0).to_string());
+        PlainRequest {
+            method: if has(1) { "POST" } else { "GET" },
+            headers: has(2).then_some(header).into_iter().collect(),
+            body: has(3).then_some(7).into_iter().collect(),
+            is_digest: has(4),
+            replaced_cookies: has(5).then(|| "session".to_owned()).into_iter().collect(),
+            uses_go_cookies: false,
+        }
+    }
+
+    #[test]
+    fn no_request_depends_on_the_one_before_it() {
+        let mut cache = RequestCache::default();
+        for url in ["http://shop.test/", "http://ann:secret@shop.test/"] {
+            for number in (0..64).flat_map(|first| (0..64).flat_map(move |next| [first, next])) {
+                let fresh = Ready::plain(&Address::parse(url).unwrap(), request(number));
+
+                assert_eq!(
+                    format!("{:?}", cache.prepare(url, request(number))),
+                    format!("{fresh:?}")
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_repeated_request_is_not_built_again() {
+        let mut cache = RequestCache::default();
+
+        let [_, second, third] = [4; 3].map(|it| cache.prepare("http://shop.test/", request(it)));
+
+        assert!(Rc::ptr_eq(&second.unwrap(), &third.unwrap()));
+    }
+}
