@@ -54,7 +54,7 @@ differences! {
     Charset: "a body in Latin-1, or with a byte order mark", "reads its bytes as UTF-8", "decodes it";
     ConnectionHeader: "the response header `Connection: close`", "hides it", "shows it";
     EmptyJsonPath: "`res.json('')` and `res.json(undefined)`", "gives `undefined`", "gives the whole value";
-    BrowserSelector: "a selector such as `[id=7]`, `:first`, or `:is()`", "finds nothing", "finds the elements";
+    BrowserSelector: "a selector such as `[id=7]`, `:first`, `:is()`, or `:has(> a)`", "finds nothing", "finds the elements";
     HashEncoding: "a hash without an encoding", "throws", "gives hexadecimal";
     RunContext: "`check()`, `group()`, or `exec.vu` in the init code", "throws", "allows it";
     ScenarioContext: "`exec.scenario` outside of an iteration", "throws", "allows it";
