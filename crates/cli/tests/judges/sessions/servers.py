@@ -41,6 +41,8 @@ class Program:
 
     def start(self):
         def prepare():
+            # A background job of a shell ignores it, and PgBouncer would inherit that.
+            signal.signal(signal.SIGQUIT, signal.SIG_DFL)
             if self.user and os.geteuid() == 0:
                 os.setuid(pwd.getpwnam(self.user).pw_uid)
             ctypes.CDLL(None).prctl(1, signal.SIGKILL)
