@@ -84,7 +84,7 @@ pub(crate) async fn list(
 }
 
 /// Rejects clients that may not stop or steer a job, before their body is read.
-async fn check_owner(api: &Api, caller: &Caller, job: JobId) -> Result<(), Problem> {
+pub(crate) async fn check_owner(api: &Api, caller: &Caller, job: JobId) -> Result<(), Problem> {
     match api.ask(caller.client.clone(), GateRequest::Get { job }).await? {
         Reply::Job(view) if view.client == caller.client || caller.access == Access::Admin => {
             Ok(())

@@ -13,6 +13,7 @@ mod counts;
 mod drafts;
 mod events;
 mod handlers;
+mod letters;
 mod limits;
 mod mirror;
 mod openapi;

@@ -5,7 +5,7 @@ use axum::routing::{MethodRouter, get, post};
 use hyperscale_model::Class;
 
 use crate::tokens::Access;
-use crate::{Api, backups, drafts, events, handlers, probes, runs};
+use crate::{Api, backups, drafts, events, handlers, letters, probes, runs};
 
 pub(crate) struct Operation {
     /// Identifies the operation in metrics and in the OpenAPI document.
@@ -138,6 +138,24 @@ pub(crate) const OPERATIONS: &[Operation] = &[
                    seconds.",
         },
         handler: || post(handlers::steer),
+    },
+    Operation {
+        id: "exchange_letters",
+        method: "post",
+        path: "/api/v1/jobs/{job}/letters",
+        needs: Some(Access::Run),
+        is_limited: false,
+        class: Class::Progress,
+        summary: "Send letters to the Python processes of a locustfile, as its coordinator does. \
+                  Without any, wait up to a second for letters from them.",
+        query: &[],
+        body: Some("Letters"),
+        response: Success {
+            status: 200,
+            content: Content::Json("Letters"),
+            text: "The letters that have arrived; none if the request has sent some.",
+        },
+        handler: || post(letters::exchange),
     },
     Operation {
         id: "get_results",

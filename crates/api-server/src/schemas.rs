@@ -3,6 +3,7 @@
 mod causes;
 mod changes;
 mod drafts;
+mod letters;
 mod sharing;
 
 use hyperscale_api::KINDS;
@@ -64,6 +65,7 @@ pub(crate) fn schemas() -> Map<String, Value> {
     .into_iter()
     .chain(causes::schemas())
     .chain(changes::schemas())
+    .chain(letters::schemas())
     .chain(drafts::schemas())
     .chain(sharing::schemas())
     .collect()

@@ -6,6 +6,7 @@ mod blob;
 mod cluster;
 mod history;
 mod job;
+mod letters;
 mod problem;
 mod refusal;
 mod requests;
@@ -17,6 +18,7 @@ pub use cluster::{
 };
 pub use history::{Counts, Page, Query, Run, TestRuns};
 pub use job::JobView;
+pub use letters::{Letter, Letters};
 pub use problem::{KINDS, Problem};
 pub use refusal::{RequestError, RequestErrorKind};
 pub use requests::{

@@ -20,6 +20,7 @@ mod failover;
 mod http;
 mod instructions;
 mod leader;
+mod locust;
 mod memory;
 mod nginx;
 mod peers;
@@ -111,6 +112,7 @@ const BENCHES: &[(&str, &str, Bench)] = &[
         instructions::instructions,
     ),
     ("scripts", "CPU and memory of k6 scripts, beside k6", scripts::scripts),
+    ("locust", "CPU, memory, and latency of a locustfile, beside Locust", locust::locust),
     ("overload", "whether a rate beyond the machine is told", accuracy::overload),
 ];
 

@@ -13,6 +13,7 @@ mod history;
 mod import;
 mod jobs;
 mod k6;
+mod locust;
 mod new;
 mod nodes;
 mod ping;
@@ -61,6 +62,8 @@ pub(crate) enum Command {
     Capacity(Box<capacity::CapacityArgs>),
     /// Run, inspect and archive scripts with the command line of k6
     K6(k6::K6Args),
+    /// Run a locustfile with the command line of Locust
+    Locust(Box<locust::LocustArgs>),
     /// Run a demo test against a built-in shop
     Demo(demo::DemoArgs),
     /// Start a fast HTTP server to test against; it counts its requests
@@ -151,6 +154,9 @@ impl Command {
             Self::K6(_) => {
                 Err(Failure::new(Exit::Invalid, "write `k6` directly after `hyperscale`"))
             }
+            Self::Locust(_) => {
+                Err(Failure::new(Exit::Invalid, "write `locust` directly after `hyperscale`"))
+            }
             Self::Demo(demo) => block_on(demo::demo(demo)),
             Self::Serve(args) => block_on(serve::serve(args)),
             Self::Gate(args) => block_on(serve::node(&args, &[Role::Gate])),
@@ -191,7 +197,14 @@ pub(crate) fn run_as_k6(line: &[OsString]) -> Option<Result<Exit, Failure>> {
     k6::split_command_line(line).map(|(name, words)| block_on(k6::k6(name, words)))
 }
 
-fn block_on(work: impl Future<Output = Result<Exit, Failure>>) -> Result<Exit, Failure> {
+/// Runs the command line if it is Locust's, which has its own flags and exit codes.
+pub(crate) fn run_as_locust(line: &[OsString]) -> Option<std::process::ExitCode> {
+    let [_, first, words @ ..] = line else { return None };
+    let ended = (first == "locust").then(|| block_on(Box::pin(locust::locust(words))))?;
+    Some(ended.unwrap_or_else(|failure| locust::code_of(failure.report())).into())
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     // Tokio panics if it lacks the descriptors for signals, which are its fourth and fifth.
     let descriptors: std::io::Result<Vec<_>> = (0..3).map(|_| UnixStream::pair()).collect();
     let runtime = descriptors

@@ -3,6 +3,7 @@
 pub(crate) mod gate;
 pub(crate) mod global;
 pub(crate) mod load;
+pub(crate) mod locust;
 pub(crate) mod observe;
 pub(crate) mod outputs;
 pub(crate) mod platform;

@@ -11,6 +11,7 @@ mod flags;
 mod gate;
 mod input;
 mod k6;
+mod locust;
 mod nodes;
 mod outputs;
 mod running;
@@ -30,6 +31,10 @@ fn main() -> ExitCode {
     if let Some(ended) = commands::run_as_k6(&line) {
         return ended.map_or_else(|failure| exit::report(&failure), ExitCode::from);
     }
+    if let Some(ended) = commands::run_as_locust(&line) {
+        return ended;
+    }
+    let line = crate::console::usage::translate_locust_flags(line);
     let line = crate::console::usage::translate_k6_flags(line);
     let parsed = config::parse(line, &|name| std::env::var_os(name));
     let parsed = match parsed {

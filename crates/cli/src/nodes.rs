@@ -5,12 +5,17 @@ use std::io::Write as _;
 use hyperscale_k6_runtime::K6Runtime;
 use hyperscale_model::Role;
 use hyperscale_node::{NodeError, Runtimes};
+use hyperscale_python_runtime::PythonRuntime;
 use hyperscale_step_runtime::StepRuntime;
 
 use crate::exit::{Exit, Failure};
 
 /// The test languages. Steps come last, because they accept every workflow.
-pub(crate) const RUNTIMES: Runtimes = &[&K6Runtime, &StepRuntime];
+pub(crate) const RUNTIMES: Runtimes =
+    &[&K6Runtime, &PythonRuntime { is_allowed: true }, &StepRuntime];
+/// The same for a worker without `--allow-python`.
+pub(crate) const CONFINED_RUNTIMES: Runtimes =
+    &[&K6Runtime, &PythonRuntime { is_allowed: false }, &StepRuntime];
 
 pub(crate) fn failed(error: &NodeError) -> Failure {
     Failure::caused(exit_of(error), "cannot start the node", error)

@@ -71,6 +71,12 @@ impl Attempt {
     pub(crate) async fn prepare(self: Rc<Self>) {
         let run = &self.run;
         run.progress().step();
+        if let Some(outpost) = self.program.outpost()
+            && let Err(why) = outpost.open(run).await
+        {
+            self.phase.set(Phase::Over);
+            return run.send(CoreMessage::Unprepared(run.work.secrets.mask(&why))).await;
+        }
         let mut turn = clock::now();
         for number in 0..self.program.vus_to_prepare(run) {
             let saved =
@@ -89,6 +95,10 @@ impl Attempt {
         }
     }
 
+    pub(crate) fn deliver(&self, letter: &[u8]) {
+        self.program.outpost().into_iter().for_each(|outpost| outpost.deliver(letter));
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         self.phase.get() == Phase::Over
     }
@@ -102,6 +112,11 @@ impl Attempt {
     async fn end_unstarted(&self) {
         if self.phase.get() == Phase::Prepared {
             self.phase.set(Phase::Over);
+            if self.program.outpost().is_some() {
+                // The core must serve further commands meanwhile.
+                let program = Rc::clone(&self.program);
+                tokio::task::spawn_local(async move { close_outpost(&*program).await });
+            }
             let aborted =
                 self.run.stop.aborted.take().map(|(abort, why)| RunEnd::Aborted(abort, why));
             self.report_end(aborted.unwrap_or(RunEnd::Stopped)).await;
@@ -145,6 +160,7 @@ impl Attempt {
         let scrapes = crate::record::scrapes::start(run, job_zero);
         let outcome = executor::execute(run, &self.program, self.prepared.take(), begin).await;
         drop(scrapes);
+        close_outpost(&*self.program).await;
         self.phase.set(Phase::Over);
         run.changed.notify_waiters();
         windows.abort();
@@ -156,7 +172,11 @@ impl Attempt {
         };
         let mut last = Reporter::new(Rc::clone(run), Rc::clone(&self.program), first);
         last.report(clock::now(), true).await;
-        let end = match (outcome.err().or(lost), run.stop.aborted.take(), run.stop.get()) {
+        let end = match (
+            outcome.err().or(lost).or(run.stop.lost.take()),
+            run.stop.aborted.take(),
+            run.stop.get(),
+        ) {
             (Some(message), ..) => RunEnd::Lost(message),
             (None, Some((abort, message)), _) => RunEnd::Aborted(abort, message),
             (None, None, Some(_)) => RunEnd::Stopped,
@@ -171,5 +191,11 @@ impl Attempt {
         let published = run.published.take();
         let stop = run.stop.get().map(|stopping| stopping.stop);
         run.send(CoreMessage::Ended { end, published, stop }).await;
+    }
+}
+
+async fn close_outpost(program: &dyn Program) {
+    if let Some(outpost) = program.outpost() {
+        outpost.close().await;
     }
 }

@@ -149,6 +149,10 @@ pub(crate) async fn serve(
                 }
             }
             Command::Lease { until } => common.lease.renew(until),
+            Command::Letter { job, bytes } => {
+                let of_job = attempts.iter().filter(|(attempt, _)| attempt.shard.job == job);
+                of_job.for_each(|(_, known)| known.deliver(&bytes));
+            }
             Command::Steer { attempt, steering } => {
                 if let Some(known) = attempts.get(&attempt) {
                     known.run.steer((*steering).clone());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyperscale_model::AttemptId;
+use hyperscale_model::{AttemptId, JobId};
 use hyperscale_net::clock;
 use hyperscale_plan::{Batch, LoadSteering, Supply};
 use hyperscale_protocol::BodyBudget;
@@ -140,6 +140,16 @@ impl Engine {
         }
     }
 
+    /// Passes a letter from the coordinator of a job to one core. The sender repeats a lost one.
+    pub fn deliver(&self, job: JobId, core: u32, bytes: Vec<u8>) {
+        // Letters must leave room for commands that cannot be repeated.
+        let has_room =
+            self.core(core).is_some_and(|it| it.commands.capacity() > core::COMMANDS_MAX / 2);
+        if !has_room || !self.send_to_core(core, Command::Letter { job, bytes }) {
+            tracing::debug!("letter dropped, core busy");
+        }
+    }
+
     /// Pauses, resumes, or scales an attempt's load. During a pause, no iteration starts and
     /// running ones finish. Returns false like [`Self::run`].
     pub fn steer(&self, attempt: AttemptId, steering: LoadSteering) -> bool {
@@ -213,6 +223,9 @@ impl Engine {
         if let CoreMessage::Ended { end: RunEnd::Aborted(..), stop, .. } = event.message {
             // The test has aborted on one core, so the other cores stop too.
             self.stop(attempt, stop.unwrap_or(Stop::Graceful), self.stop_limit);
+        } else if let CoreMessage::Ended { stop: Some(Stop::Now), .. } = event.message {
+            // One core may have given its load back, and only a whole attempt can be replaced.
+            self.stop(attempt, Stop::Now, self.stop_limit);
         }
         let mut updates = self.windows.on(event);
         for update in &mut updates {

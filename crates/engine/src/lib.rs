@@ -9,6 +9,9 @@
 //! each VU a [`Behavior`]: start, run one iteration, stop. Every call in any language goes through
 //! [`exchange`], which enforces the execution lease and the timeout, and counts the call.
 //!
+//! A runtime whose VUs live in another process has an [`Outpost`], and sends their requests as
+//! [`Deferred`] ones.
+//!
 //! A request on a reused connection costs one write, one read, a few clock reads, an in-place
 //! parse, and some counters: it allocates nothing, takes no lock, and sets no timer unless the
 //! previous one has fired.
@@ -45,9 +48,10 @@ pub use crate::run::Run;
 pub use crate::run::load_clock::LoadClock;
 pub use crate::run::unique_rows::RowDraws;
 pub use crate::run::vu_counts::VuCounts;
-pub use crate::runtime::{Program, Runtime, Runtimes};
+pub use crate::runtime::{Outpost, Program, Runtime, Runtimes};
 pub use crate::vu::behavior::{Behavior, SavedVu};
 pub use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult, own_limit_of};
+pub use crate::vu::deferred::{Connections, Deferred, SampleCall, Timeouts};
 pub use crate::vu::exchange::exchange;
 pub use crate::vu::in_flight::InFlight;
 pub use crate::vu::lifecycle::Spawner;

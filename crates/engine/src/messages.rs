@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use hyperscale_metrics::WindowFigures;
-use hyperscale_model::AttemptId;
+use hyperscale_model::{AttemptId, JobId};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Batch, LoadSteering, Slice, Supply};
 
@@ -33,6 +33,7 @@ pub(crate) enum Command {
     Prepare { work: Arc<Work>, slice: Slice, shared: Shared },
     Start { attempt: AttemptId, job_zero: Instant, load_zero: Instant, at: Instant, late: Duration },
     Lease { until: Instant },
+    Letter { job: JobId, bytes: Vec<u8> },
     Steer { attempt: AttemptId, steering: Arc<LoadSteering> },
     Rows { attempt: AttemptId, batches: Arc<[Batch]>, supply: Supply },
     HandOver { attempt: AttemptId, at: Duration, by: Instant },
@@ -67,6 +68,7 @@ pub(crate) enum CoreMessage {
         ended_vus: Option<u32>,
     },
     RowsWanted,
+    Letter(Vec<u8>),
     /// `stop` is the kind of stop, if there was one.
     Ended {
         end: RunEnd,

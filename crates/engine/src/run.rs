@@ -1,6 +1,7 @@
 //! The state of an attempt on one core.
 
 pub(crate) mod load_clock;
+mod outpost;
 pub(crate) mod stop;
 pub(crate) mod unique_rows;
 pub(crate) mod vu_counts;
@@ -67,7 +68,8 @@ pub struct Run {
     pub(crate) lifecycle: Lifecycle,
     shared: Shared,
     common: Rc<CoreState>,
-    pub(crate) protocols: Protocols,
+    /// The clients of the core, with the settings of the test.
+    pub protocols: Protocols,
     /// Each iteration has a cookie jar of its own.
     pub renews_cookies: bool,
     /// Variables that are cleared before each iteration: all but those of the VU's setup.

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use hyperscale_metrics::{SampledTest, SeriesKey};
 use hyperscale_plan::Workflow;
@@ -40,6 +41,11 @@ pub trait Program {
         Lifecycle::default()
     }
 
+    /// The process in which its VUs live, unless that is this one.
+    fn outpost(&self) -> Option<&dyn Outpost> {
+        None
+    }
+
     /// The number of VUs of this core for which [`Self::prepare_vu`] runs.
     fn vus_to_prepare(&self, _run: &Run) -> u64 {
         0
@@ -70,6 +76,27 @@ pub trait Program {
 
     /// Adds any buffered samples, before the last window is sent.
     fn flush_samples(&self, _run: &Run, _sampler: &Sampler) {}
+}
+
+/// A process outside of the engine that runs the code of a program's VUs.
+pub trait Outpost {
+    /// Starts it before the clock does. After an error, another worker may run the load.
+    fn open<'a>(
+        &'a self,
+        run: &'a Rc<Run>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + 'a>>;
+
+    /// Ends it after the last VU, before the last window is sent.
+    fn close(&self) -> Pin<Box<dyn Future<Output = ()> + '_>>;
+
+    /// The share of the time since the last call in which it was busy, in thousandths.
+    fn take_busy(&self) -> u16;
+
+    /// The time for which a new iteration would wait for it.
+    fn backlog(&self) -> Duration;
+
+    /// Passes on a letter from the coordinator of the test.
+    fn deliver(&self, letter: &[u8]);
 }
 
 /// The first runtime that accepts a workflow.

@@ -3,6 +3,7 @@
 pub(crate) mod behavior;
 pub(crate) mod caller;
 pub(crate) mod control;
+pub(crate) mod deferred;
 pub(crate) mod exchange;
 pub(crate) mod helpers;
 pub(crate) mod in_flight;
@@ -70,9 +71,11 @@ pub struct IterationState {
     /// A limit of Hyperscale that the iteration has hit.
     pub limit: Option<OwnLimit>,
     /// The time at which its first request was due.
-    pub(crate) first_due: Option<Instant>,
+    pub first_due: Option<Instant>,
     /// The cause, if the generator could not send one of its requests.
-    pub(crate) unsent: Option<LoadCause>,
+    pub unsent: Option<LoadCause>,
+    /// Its work is done, so a stop no longer cuts it.
+    pub(crate) is_resting: bool,
     /// The kind of step that failed the iteration, if any.
     pub failed_by: Option<FailedBy>,
 }
@@ -173,6 +176,7 @@ impl Vu {
 
     /// Counts the end of an iteration, at the time at which its first request was due.
     pub(crate) fn count_iteration(&mut self, was_cut: bool) {
+        let was_cut = !std::mem::take(&mut self.iteration.is_resting) && was_cut;
         let (run, due) = (&self.run, self.iteration.first_due.unwrap_or_else(clock::now));
         let (has_failed, unsent) =
             (self.iteration.failed_by.is_some(), self.iteration.unsent.filter(|_| !was_cut));
@@ -252,6 +256,22 @@ impl Vu {
     pub fn pause(&mut self, time: Duration) -> impl Future<Output = ()> {
         self.iteration.intended = self.iteration.intended.map(|intended| intended + time);
         clock::sleep_until(clock::now() + time)
+    }
+
+    /// Ends an iteration with a think time. That is no part of its duration, and ends early if the
+    /// VU has to leave.
+    pub async fn rest(&mut self, time: Duration) {
+        self.stop_timer(self.run.series.duration);
+        self.iteration.is_resting = true;
+        tokio::select! {
+            () = clock::sleep_until(clock::now() + time) => {}
+            () = self.until_leaving() => {}
+        }
+    }
+
+    /// Waits until the VU may start no further iteration.
+    pub async fn until_leaving(&self) {
+        self.control.until_free(|| true).await;
     }
 
     /// Counts time in which the VU was being created as lag, and not as latency.

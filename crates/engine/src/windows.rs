@@ -42,6 +42,13 @@ pub enum AttemptUpdate {
     Window(u64, Box<WindowFigures>),
     /// VUs are waiting for more unique rows to be leased.
     RowsWanted,
+    /// A letter for the coordinator of the test.
+    Letter {
+        /// The number of the core that sends it.
+        core: u32,
+        /// The content.
+        bytes: Vec<u8>,
+    },
     /// All cores are done.
     Ended {
         /// The most severe end among the cores.
@@ -106,6 +113,9 @@ impl Windows {
                     None => drop(merger.waiting.insert(window, *figures)),
                 }
                 merger.release(&mut updates);
+            }
+            CoreMessage::Letter(bytes) => {
+                updates.push(AttemptUpdate::Letter { core: event.core, bytes })
             }
             CoreMessage::RowsWanted => updates.push(AttemptUpdate::RowsWanted),
             CoreMessage::Ended { end, published, .. } => {

@@ -82,6 +82,7 @@ impl Gate {
             | Message::Witness(_)
             | Message::Drain { .. }
             | Message::Managers { .. }
+            | Message::Letter(_)
             | Message::StaleFence { .. } => {}
         }
     }

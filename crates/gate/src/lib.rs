@@ -380,7 +380,7 @@ impl Gate {
                 self.on_deposed(subject, held);
             }
             // The driver connects to these managers itself.
-            Message::Managers { .. } => {}
+            Message::Managers { .. } | Message::Letter(_) => {}
             // Not for this role; the link has already rejected them.
             Message::GateToManager(_)
             | Message::WorkerToManager(_)

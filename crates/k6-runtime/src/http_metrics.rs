@@ -152,6 +152,17 @@ pub fn sample_step(
     sampler: &Sampler,
     call: &InFlight,
     ready: &Ready,
+    ended: (Outcome, Instant),
+    which: Try,
+) {
+    sample_call(sampler, call, ready.method_and_url().map(|(method, _)| method), ended, which);
+}
+
+/// As [`sample_step`]. Only HTTP requests have a `method`.
+pub fn sample_call(
+    sampler: &Sampler,
+    call: &InFlight,
+    method: Option<&str>,
     (outcome, end): (Outcome, Instant),
     which: Try,
 ) {
@@ -163,7 +174,6 @@ pub fn sample_step(
         (K6Metric::DataReceived.sampled(), trace.bytes_in.get() as f64),
     ];
     let whole = whole.into_iter().filter(|_| which == Try::Last);
-    let method = ready.method_and_url().map(|(method, _)| method);
     let of_try = method.map(|_| samples_of_try(call, end, outcome)).into_iter().flatten();
     let status = trace.status.get().unwrap_or(0).to_string();
     sampler.record(of_try.chain(whole), |tags| {
@@ -171,7 +181,7 @@ pub fn sample_step(
         tags.tag("status", &status);
         tags.tag("outcome", outcome.as_str());
         tags.tag("expected_response", if outcome == Outcome::Ok { "true" } else { "false" });
-        sampler.step_tags(call.step, tags);
+        sampler.request_tags(call.step, call.part_name().as_deref(), tags);
     });
 }
 

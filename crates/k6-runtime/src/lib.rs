@@ -22,7 +22,7 @@ mod urls;
 
 pub use crate::call::{call_script, prepare_script};
 pub use crate::host::ScriptVu;
-pub use crate::http_metrics::sample_step;
+pub use crate::http_metrics::{sample_call, sample_step};
 pub use crate::op::ScriptOp;
 pub use crate::runtime::K6Runtime;
 pub use crate::source::{SharedByCores, Sources};

@@ -25,6 +25,7 @@ mod table;
 mod threshold;
 mod travel;
 
+pub use crate::secrets::is_secret;
 pub use archive::K6_VERSION;
 pub use files::Files;
 pub use form::{Form, stages};

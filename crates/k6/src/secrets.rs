@@ -7,7 +7,8 @@ const SECRET_WORDS: &[&str] =
 /// Whether a variable is encrypted and masked. Masking `200` of `MAX_TOKENS=200` would change the
 /// names of checks, so switches, small numbers and very short words only count if they are
 /// passwords.
-pub(crate) fn is_secret(name: &str, value: &str) -> bool {
+#[must_use]
+pub fn is_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let is_setting = value.len() < 4
         || (value.len() < 8 && value.parse::<f64>().is_ok())

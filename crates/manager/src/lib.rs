@@ -657,7 +657,8 @@ impl Manager {
             Message::ManagerToGate(_)
             | Message::ManagerToWorker(_)
             | Message::GateToGate(_)
-            | Message::Managers { .. } => {}
+            | Message::Managers { .. }
+            | Message::Letter(_) => {}
         }
     }
 

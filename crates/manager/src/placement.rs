@@ -29,11 +29,14 @@ pub(crate) enum Release {
     Recovery,
     /// Knows all of the test language.
     Language,
+    /// Knows locustfiles.
+    Python,
 }
 
 impl Release {
     pub(crate) fn of(report: &WorkerReport) -> Self {
         match is_current(&report.software) {
+            _ if report.revision >= Revision::PYTHON => Self::Python,
             _ if report.revision >= Revision::LANGUAGE => Self::Language,
             _ if report.revision >= Revision::RECOVERY => Self::Recovery,
             true => Self::Second,
@@ -44,6 +47,7 @@ impl Release {
     /// The earliest release that reads all of a plan.
     pub(crate) fn for_plan(plan: &hyperscale_plan::Plan) -> Self {
         match () {
+            () if plan.is_locustfile() => Self::Python,
             () if hyperscale_migrate::later_addition_in(plan).is_some() => Self::Language,
             () if plan.scripts.iter().any(|script| script.has_additions) => Self::Recovery,
             () if hyperscale_migrate::addition_in(plan).is_some() => Self::Second,

@@ -81,3 +81,7 @@ pub use watermark::{Arrival, Watermark};
 
 /// The counter of a script's warnings, whose tag `error` has their text.
 pub const SCRIPT_WARNINGS: &str = "script_warnings";
+/// Counts the requests of a locustfile. The tag `path` is `direct`, `prepared`, or `python`.
+pub const LOCUST_REQUESTS: &str = "locust_requests";
+/// Counts the requests whose latency Python has measured, with their name in the tag `request`.
+pub const TIMED_IN_PYTHON: &str = "timed_in_python";

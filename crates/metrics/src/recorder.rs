@@ -105,6 +105,14 @@ impl Recorder {
         }
     }
 
+    /// Undoes the start of a request that counts under another name.
+    pub fn unstart(&mut self, step: StepIndex, part: Option<PartIndex>) {
+        let part = part.map(|part| &mut self.parts[part.get()].1);
+        for figures in part.into_iter().chain([&mut self.steps[step.get()]]) {
+            figures.started = figures.started.saturating_sub(1);
+        }
+    }
+
     /// Counts one request.
     pub fn request(&mut self, step: StepIndex, sample: &Sample) {
         self.request_of_part(step, None, sample);
@@ -141,7 +149,12 @@ impl Recorder {
 
     /// Counts a request that failed before anything was sent, without recording a latency.
     pub fn unsent(&mut self, step: StepIndex, outcome: Outcome) {
-        count!(self, step, None, |figures| figures.outcomes[outcome] += 1);
+        self.untimed(step, None, outcome);
+    }
+
+    /// Counts a request that has no latency.
+    pub fn untimed(&mut self, step: StepIndex, part: Option<PartIndex>, outcome: Outcome) {
+        count!(self, step, part, |figures| figures.outcomes[outcome] += 1);
     }
 
     /// Finds or adds a part of a step. Parts beyond [`PartKey::MAX`] share one overflow part.

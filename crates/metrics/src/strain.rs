@@ -16,6 +16,9 @@ pub struct Strain {
     pub runnable: u16,
     /// The share of the available CPU time that the browsers of its process used.
     pub browsers: u16,
+    /// The Python process of its VUs was busy.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub python: u16,
     /// The CPU quota in thousandths of a core; 0 without one.
     pub quota: u32,
     /// The time that the shares refer to. It exceeds a window if the thread stalled for longer.
@@ -37,6 +40,10 @@ pub struct Unmeasured {
     pub memory: bool,
     /// The CPU time of the browsers that it runs.
     pub browsers: bool,
+}
+
+const fn is_zero(share: &u16) -> bool {
+    *share == 0
 }
 
 impl Unmeasured {
@@ -63,6 +70,7 @@ impl Strain {
             waiting: self.waiting.max(other.waiting),
             runnable: self.runnable.max(other.runnable),
             browsers: self.browsers.max(other.browsers),
+            python: self.python.max(other.python),
             quota: self.tighter_quota(other),
             over_ms: self.over_ms.max(other.over_ms),
             unmeasured: self.unmeasured.or(other.unmeasured),
@@ -83,6 +91,7 @@ impl Strain {
             waiting: mean(self.waiting, later.waiting),
             runnable: mean(self.runnable, later.runnable),
             browsers: mean(self.browsers, later.browsers),
+            python: mean(self.python, later.python),
             quota: self.tighter_quota(later),
             over_ms: self.over_ms.saturating_add(later.over_ms),
             unmeasured: self.unmeasured.or(later.unmeasured),

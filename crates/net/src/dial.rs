@@ -145,6 +145,16 @@ impl Dialer {
         Rc::new(Self::new(self.owner.clone(), &settings, &secrets, &self.targets))
     }
 
+    /// A dialer that trusts these authorities (PEM), unless the test names its own. Without any, it
+    /// accepts every certificate.
+    #[must_use]
+    pub fn trusting(&self, authorities: Option<String>) -> Self {
+        let mut settings = self.settings.clone();
+        settings.tls.insecure |= authorities.is_none();
+        settings.tls.ca = settings.tls.ca.or(authorities);
+        Self::new(self.owner.clone(), &settings, &self.secrets, &self.targets)
+    }
+
     /// Uses the proxies in the environment of this process, unless the test names one.
     pub fn use_environment(&self) {
         if let Some(environment) = Environment::read(&|name| std::env::var(name).ok()) {

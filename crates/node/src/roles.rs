@@ -3,6 +3,7 @@
 pub(crate) mod drive;
 pub(crate) mod gate;
 pub(crate) mod histories;
+pub(crate) mod mailboxes;
 pub(crate) mod manager;
 pub(crate) mod samples;
 pub(crate) mod worker;

@@ -29,13 +29,16 @@ impl Step {
     const fn fails_iterations(&self) -> bool {
         matches!(
             self.action,
-            Action::Assert(_) | Action::Fail(_) | Action::While { on_max: OnMax::Fail, .. }
+            Action::Assert(_)
+                | Action::Fail(_)
+                | Action::Locust(_)
+                | Action::While { on_max: OnMax::Fail, .. }
         )
     }
 }
 
 impl Plan {
-    /// Whether it has `assert`, `fail` or `on_max: fail`.
+    /// Whether it has `assert`, `fail` or `on_max: fail`, or tasks that can raise an exception.
     #[must_use]
     pub fn can_fail_iterations(&self) -> bool {
         let mut can = false;

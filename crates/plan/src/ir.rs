@@ -305,6 +305,20 @@ pub struct ScriptStep {
     pub tags: Tags,
 }
 
+/// One task of a user class of a locustfile. It is the only step of its workflow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocustStep {
+    /// Counts its requests, except those whose name is the tag `name` of another step.
+    pub step: StepIndex,
+    /// The name of the class in Python.
+    pub class: String,
+    /// The settings with which a worker starts Python.
+    pub launch: BlobHash,
+    /// A ZIP archive of the locustfile's folder, unless the test runs where its files are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<BlobHash>,
+}
+
 /// The role of a script call in the test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -447,6 +461,8 @@ pub enum Action {
     Request(Box<RequestStep>),
     /// Call a function of a script.
     Script(Box<ScriptStep>),
+    /// Run a task of a locustfile.
+    Locust(Box<LocustStep>),
     /// Wait.
     Pause(Pause),
     /// Wait for the duration that a template renders to.

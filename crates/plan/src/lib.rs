@@ -27,6 +27,7 @@ mod index;
 mod ir;
 pub mod limits;
 mod load;
+mod locust;
 mod mask;
 mod need;
 mod net;

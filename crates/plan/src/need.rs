@@ -13,6 +13,8 @@ pub const CORE_VUS: f64 = 20_000.0;
 
 /// Minimum and maximum cost of a script call, in requests of a test file.
 const SCRIPT_COST: (f64, f64) = (2.0, 20.0);
+/// The same for a task of a locustfile.
+const TASK_COST: (f64, f64) = (4.0, 40.0);
 /// The time of a request in seconds, with a slow and with a fast target.
 const LATENCY: (f64, f64) = (0.02, 0.001);
 /// A core is planned half full, so that bursts do not queue.
@@ -44,11 +46,12 @@ impl Need {
             let held = vus.min(iterations * seconds);
             (iterations * cost / CORE_RATE).max(held / CORE_VUS)
         };
+        let cost = if workflow.locust().is_some() { TASK_COST } else { SCRIPT_COST };
         let thousandths = |cores: f64| (cores * slice.share() * 1e3).ceil() as u32;
         let is_paced = load.peak_rate().is_some() || pass.pause_s > 0.0;
         Self {
-            least: thousandths(cores(LATENCY.0, SCRIPT_COST.0)),
-            most: thousandths(cores(LATENCY.1, SCRIPT_COST.1) * HEADROOM),
+            least: thousandths(cores(LATENCY.0, cost.0)),
+            most: thousandths(cores(LATENCY.1, cost.1) * HEADROOM),
             is_known: is_paced && pass.scripted <= 0.0,
         }
     }

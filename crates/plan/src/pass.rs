@@ -73,7 +73,9 @@ impl Pass {
                 Self::weighted_mean(&branches)
             }
             // A script's requests cannot be derived from the plan.
-            Action::Script(_) => Self { scripted: 1.0, is_exact: false, ..Self::NOTHING },
+            Action::Script(_) | Action::Locust(_) => {
+                Self { scripted: 1.0, is_exact: false, ..Self::NOTHING }
+            }
             Action::Stop(_) | Action::Fail(_) => Self { is_exact: false, ..Self::NOTHING },
             Action::Assert(_)
             | Action::Clear(_)

@@ -50,6 +50,8 @@ pub struct RequestEntry {
     pub workflow: WorkflowIndex,
     /// The step.
     pub step: StepIndex,
+    /// The name of the request within its step, if the test gives it one while it runs.
+    pub part: Option<std::sync::Arc<str>>,
     /// Number of the try, from 1; larger after retries.
     pub attempt: u32,
     /// Result of the request.

@@ -287,6 +287,7 @@ fn problem_of(action: &Action) -> Option<String> {
         }
         Action::Repeat { .. }
         | Action::Script(_)
+        | Action::Locust(_)
         | Action::While { .. }
         | Action::Pause(_)
         | Action::PauseFor(_)
@@ -330,6 +331,7 @@ fn has_valid_references(plan: &Plan, workflow: &Workflow) -> bool {
                     && request.checks.iter().all(|check| check.check.get() < plan.checks.len())
                     && request.captures.iter().all(|capture| capture.local.get() < locals)
             }
+            Action::Locust(task) => task.step.get() < plan.steps.len(),
             Action::Script(script) => {
                 script.step.get() < plan.steps.len()
                     && script.script.get() < plan.scripts.len()
@@ -405,6 +407,7 @@ fn times_of(workflow: &Workflow) -> impl Iterator<Item = Duration> {
         | Action::Clear(_)
         | Action::ForEach { .. }
         | Action::Script(_)
+        | Action::Locust(_)
         | Action::Set { .. }
         | Action::Group(_)
         | Action::Repeat { .. }

@@ -29,6 +29,7 @@ pub fn below<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
             }
             Action::Request(_)
             | Action::Script(_)
+            | Action::Locust(_)
             | Action::Pause(_)
             | Action::PauseFor(_)
             | Action::Log(_)
@@ -164,6 +165,7 @@ fn roots_of<'p>(step: &'p Step, visit: &mut impl FnMut(&'p Expr)) {
         | Action::If { condition: expr, .. } => visit(expr),
         Action::Pause(_)
         | Action::Stop(_)
+        | Action::Locust(_)
         | Action::Clear(_)
         | Action::Group(_)
         | Action::Retried { .. }
@@ -207,6 +209,8 @@ impl Plan {
         found.extend(self.scripts.iter().flat_map(|script| &script.files));
         found.extend(self.scripts.iter().map(|script| script.bundle));
         for workflow in &self.workflows {
+            let locust = workflow.locust().into_iter();
+            found.extend(locust.flat_map(|it| it.archive.into_iter().chain([it.launch])));
             found.extend(workflow.load.recording().map(|recording| recording.starts));
             steps(workflow, &mut |step| {
                 if let Action::Request(request) = &step.action {

@@ -45,6 +45,17 @@ impl Protocols {
         Self::with(Shared { dialer, scratch, run: 0, late: LateResults::default() }, http, secrets)
     }
 
+    /// The same protocols with the dialer of [`Dialer::trusting`].
+    #[must_use]
+    pub fn trusting(&self, authorities: Option<String>) -> Self {
+        let dialer = Rc::new(self.dialer().trusting(authorities));
+        Self::with(
+            Shared { dialer, ..self.others.shared.clone() },
+            &self.http.settings,
+            &self.secrets,
+        )
+    }
+
     pub(crate) fn with_default_settings(&self) -> Self {
         Self::with(self.others.shared.clone(), &HttpSettings::default(), &self.secrets)
     }

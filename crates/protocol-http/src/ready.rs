@@ -41,6 +41,13 @@ impl Ready {
         PreparedRequest::plain(address, request).map(Self::Http)
     }
 
+    /// Wraps an HTTP/1.1 request that another client has serialized. That client also keeps the
+    /// cookies, follows redirects, and decompresses the response.
+    #[must_use]
+    pub fn verbatim(address: Address, head: &[u8], body: &[u8]) -> Self {
+        Self::Http(PreparedRequest::verbatim(address, head, body))
+    }
+
     /// Whether it is an HTTP request with this method and exactly these own headers.
     #[must_use]
     pub fn has_head(&self, method: &str, headers: &[(String, String)]) -> bool {

@@ -124,6 +124,9 @@ pub fn outline(plan: &Plan, assumptions: Assumptions) -> Outline {
         ends[index] = starts[index] + workflow.load.duration();
     }
     let mut notes = Vec::new();
+    if plan.is_locustfile() {
+        notes.push("the estimates assume one request for each task, and no wait time".to_owned());
+    }
     let workflows: Vec<WorkflowOutline> = (plan.workflows.iter().zip(&starts))
         .map(|(workflow, &start)| of_workflow(plan, workflow, start, latency, &mut notes))
         .collect();

@@ -1,6 +1,6 @@
 //! The load account of each workflow, prepared for display.
 
-use hyperscale_metrics::{Account, LoadCause, OwnLimit, Side};
+use hyperscale_metrics::{Account, CauseDescription, LoadCause, OwnLimit, Side};
 use hyperscale_plan::{LoadKind, Plan, Workflow};
 use serde::{Deserialize, Serialize};
 
@@ -143,7 +143,7 @@ impl AccountView {
         let done = if step == 1 { account.done } else { planned.saturating_sub(cut + all_missing) };
         missing.sort_by_key(|(_, amount)| std::cmp::Reverse(*amount));
         let causes = missing.iter().map(|&(cause, missing)| {
-            let words = cause.words();
+            let words = words_for(workflow, cause);
             MissingView {
                 cause,
                 amount: amount(missing),
@@ -234,6 +234,22 @@ impl AccountView {
             is_warning: true,
         });
         missing.chain(limits).chain(repeated).collect()
+    }
+}
+
+/// Describes a cause in the terms of the workflow's language.
+fn words_for(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
+    let words = cause.words();
+    match cause {
+        _ if workflow.locust().is_none() => words,
+        LoadCause::NoFreeVu => {
+            CauseDescription { advice: "allow more users, or the target is too slow", ..words }
+        }
+        LoadCause::SetupUnfinished => CauseDescription { advice: "see `on_start`", ..words },
+        LoadCause::VuStopped => {
+            CauseDescription { sentence: "users ended with `StopUser` or `stop()`", ..words }
+        }
+        _ => words,
     }
 }
 

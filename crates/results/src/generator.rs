@@ -53,20 +53,24 @@ fn missed(accounts: &[AccountView]) -> Option<(f64, String)> {
     Some((share, format!("{} of the {what}: {why}", percent(share, 1.0))))
 }
 
+/// What the test calls the setup of a workflow's VUs, if they may have one.
+fn setup_name(workflow: &Workflow) -> Option<&'static str> {
+    let own = (!workflow.vu_setup.is_empty()).then_some("each_vu.setup");
+    workflow.locust().map(|_| "on_start").or(own)
+}
+
 pub(crate) fn generator(input: &SummaryInput<'_>) -> GeneratorView {
     let SummaryInput { limited, duration, figures, .. } = *input;
     let reason = limited.is_bottleneck(duration).then(|| limited.reason());
-    let sets_up = |workflow: &Workflow| {
-        workflow.load.kind() == LoadKind::Arrivals && !workflow.vu_setup.is_empty()
-    };
     let is_only_late = limited.late > limited.busy && limited.lost() < limited.late / 2;
-    let reason =
-        reason.map(|reason| match is_only_late && input.plan.workflows.iter().any(sets_up) {
-            true => format!(
-                "{reason}; new VUs first run `each_vu.setup`, so see the latency of its steps"
-            ),
-            false => reason,
-        });
+    let with_rate = input.plan.workflows.iter().filter(|it| it.load.kind() == LoadKind::Arrivals);
+    let setup = with_rate.filter(|_| is_only_late).find_map(setup_name);
+    let reason = reason.map(|reason| match setup {
+        Some(setup) => {
+            format!("{reason}; new VUs first run `{setup}`, so see the latency of its steps")
+        }
+        None => reason,
+    });
     let missed = missed(input.account);
     let is_much = |(share, _): &&(f64, String)| *share > MISSED_LIMIT;
     let reason = reason.or_else(|| missed.as_ref().filter(is_much).map(|(_, text)| text.clone()));

@@ -26,6 +26,7 @@ mod input;
 mod limited;
 mod live;
 mod number;
+mod python;
 mod ramp;
 mod result;
 #[cfg(test)]

@@ -26,6 +26,8 @@ pub(crate) const DELAY_LIMIT: u16 = 250;
 /// Share of the free CPU, in thousandths, at which browsers slow each other down.
 pub(crate) const BROWSERS_LIMIT: u16 = 800;
 
+/// Busy share, in thousandths, at which users queue for their Python process.
+const PYTHON_LIMIT: u16 = 900;
 /// Delays for this share of the time reach the 99th percentile.
 pub(crate) const DELAYS_SHOWN: f64 = 0.01;
 
@@ -47,6 +49,8 @@ pub struct Limited {
     pub(crate) waiting: Delay,
     pub(crate) init: Delay,
     pub(crate) browsers: Delay,
+    /// Time in which a Python process was saturated. That limits the load, but adds no latency.
+    python: Duration,
     /// The quota that throttled most, in thousandths of a core.
     pub(crate) quota: u32,
     unmeasured: Unmeasured,
@@ -88,6 +92,9 @@ impl Limited {
             let over = Duration::from_millis(over_ms.into());
             limited.throttled.add(throttled, over, throttled >= DELAY_LIMIT);
             limited.init.add(init, over, init >= DELAY_LIMIT);
+            if point.strain.python >= PYTHON_LIMIT {
+                limited.python += over;
+            }
             if browsers >= BROWSERS_LIMIT {
                 limited.browsers.add(1_000, over, true);
             }
@@ -125,7 +132,7 @@ impl Limited {
     fn longest(self) -> Duration {
         let delay =
             [self.browsers, self.throttled, self.init, self.waiting].map(|delay| delay.at_limit);
-        delay.into_iter().fold(self.busy.max(self.late), Duration::max)
+        delay.into_iter().fold(self.busy.max(self.late).max(self.python), Duration::max)
     }
 
     /// Each cause with its description. Order matters, because a cause can look like a later one: a
@@ -145,6 +152,9 @@ impl Limited {
         let Self { busy, late, .. } = self;
         match self.causes().into_iter().find(|(delay, _)| delay.at_limit >= self.longest() / 2) {
             Some((delay, cause)) => format!("{cause} for {}", duration(delay.lost)),
+            None if self.python >= self.longest() / 2 => {
+                format!("Python had no time left for {}", duration(self.python))
+            }
             None if late >= busy => format!("iterations started late for {}", duration(late)),
             None if (1..1_000).contains(&self.quota) => {
                 let quota = f64::from(self.quota) / 1e3;

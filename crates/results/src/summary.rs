@@ -240,7 +240,7 @@ impl Summary {
             ramp: None,
             findings: Vec::new(),
             scrape_problems: Vec::new(),
-            script_warnings: script_warnings(figures),
+            script_warnings: script_warnings(plan, figures),
             after_warmup: None,
             judged_metrics: judged_metrics(plan),
             comparison: None,
@@ -249,11 +249,12 @@ impl Summary {
 }
 
 /// Each distinct warning of the test's scripts.
-fn script_warnings(figures: &Figures<Histogram>) -> Vec<String> {
+fn script_warnings(plan: &Plan, figures: &Figures<Histogram>) -> Vec<String> {
     let keys = figures.series.iter().map(|(key, _)| key);
     let texts =
         keys.filter(|key| key.metric == SCRIPT_WARNINGS).filter_map(|it| it.tags.get("error"));
-    texts.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+    let of_python = crate::python::timed_in_python(figures).filter(|_| plan.is_locustfile());
+    texts.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).chain(of_python).collect()
 }
 
 pub(crate) fn totals_of(figures: &Figures<Histogram>) -> Totals {

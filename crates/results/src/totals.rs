@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, DatacenterMetrics, Figures, Filter, Histogram, MetricKind, SeriesKey, Source,
-    StepFigures, Unit, Values, of_requests, read,
+    BuiltIn, DatacenterMetrics, Figures, Filter, Histogram, LOCUST_REQUESTS, MetricKind, SeriesKey,
+    Source, StepFigures, TIMED_IN_PYTHON, Unit, Values, of_requests, read,
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, FlowMetric, Plan, walk};
@@ -60,6 +60,7 @@ impl MetricSummary {
             // List even a single series if its tag names a group, a loop, or a failure reason.
             let is_named = |name| {
                 FlowMetric::named(name).is_some_and(|it| it.tag().is_some() && plan.records(it))
+                    || (plan.is_locustfile() && [LOCUST_REQUESTS, TIMED_IN_PYTHON].contains(&name))
             };
             let several =
                 series.iter().filter(|(key, _)| series.len() > 1 || is_named(&key.metric));
@@ -156,6 +157,7 @@ impl MetricSummary {
     #[must_use]
     pub fn is_listed(&self, plan: &Plan) -> bool {
         match FlowMetric::named(&self.name).filter(|metric| plan.records(*metric)) {
+            None if plan.is_locustfile() => self.name == LOCUST_REQUESTS && !self.tags.is_empty(),
             None => !self.is_built_in(),
             Some(FlowMetric::IterationDuration) => self.tags.is_empty(),
             // The merged duration of different groups is meaningless.

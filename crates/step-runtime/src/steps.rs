@@ -289,6 +289,11 @@ impl Compiler<'_> {
     fn kind(&mut self, step: &Step) -> Result<OpKind, EvalError> {
         Ok(match &step.action {
             Action::Request(request) => OpKind::Request(Box::new(self.request(request)?)),
+            Action::Locust(_) => {
+                return Err(EvalError(
+                    "a task of a locustfile cannot be among other steps".to_owned(),
+                ));
+            }
             Action::Script(step) => {
                 let new = || Sources::new(self.run, Arc::clone(self.of_scripts));
                 OpKind::Script(Box::new(ScriptOp::new(

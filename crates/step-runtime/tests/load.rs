@@ -159,6 +159,7 @@ impl World {
                             observed.windows.push((window, *figures));
                             watch(&mut engine, &observed);
                         }
+                        AttemptUpdate::Letter { .. } => panic!("steps send no letters"),
                         AttemptUpdate::RowsWanted => {
                             observed.rows_wanted += 1;
                             let leased = engine.draws_made(attempt) + 50;

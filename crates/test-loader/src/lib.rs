@@ -12,17 +12,19 @@ use hyperscale_testfile::{CompileOptions, Compiled, Diagnostics, check, compile}
 
 pub use upload::Upload;
 
-/// A compiled test file or k6 script.
+/// A compiled test file, k6 script, or locustfile.
 pub struct Test {
     /// The plan, with its files and secrets.
     pub compiled: Compiled,
     /// For a k6 script, the state that its end-of-test summary needs.
     pub script: Option<Script>,
+    /// For a locustfile, the process that has read it.
+    pub locustfile: Option<hyperscale_locust::Locustfile>,
 }
 
 impl From<Compiled> for Test {
     fn from(compiled: Compiled) -> Self {
-        Self { compiled, script: None }
+        Self { compiled, script: None, locustfile: None }
     }
 }
 

@@ -22,6 +22,7 @@ mod attempt;
 mod frame;
 mod handshake;
 mod ledger;
+mod letter;
 mod message;
 mod part_report;
 mod peers;
@@ -32,6 +33,7 @@ mod sharing;
 mod supply;
 mod witness;
 
+pub use crate::letter::{LETTER_BYTES_MAX, Letter};
 pub use attempt::{
     Assignment, AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, RefuseAttempt,
     WorkerReport,

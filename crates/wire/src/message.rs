@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
 use crate::{
-    Assignment, AttemptSummary, Demand, DrawOrder, HistoryTransfer, NodeLoad, Orders, PartReport,
-    PartResult, PeerProgress, RefuseAttempt, Resumption, Revision, StockOrder, Tenant, Witness,
-    WorkerReport,
+    Assignment, AttemptSummary, Demand, DrawOrder, HistoryTransfer, Letter, NodeLoad, Orders,
+    PartReport, PartResult, PeerProgress, RefuseAttempt, Resumption, Revision, StockOrder, Tenant,
+    Witness, WorkerReport,
 };
 
 /// Maximum bytes of a blob in one message.
@@ -74,6 +74,8 @@ pub enum Message {
         #[serde(default)]
         closed: BTreeSet<SocketAddr>,
     },
+    /// To or from the coordinator of a locustfile, over the links of a manager.
+    Letter(Box<Letter>),
     /// A message was refused because the receiver knows a higher fence.
     StaleFence {
         /// The authority that the fence guards.
@@ -530,7 +532,7 @@ impl Message {
             | Self::DeltaAck { .. }
             | Self::Witness(_)
             | Self::StaleFence { .. } => Class::Control,
-            Self::Delta(_) | Self::BlobTransfer(_) => Class::Bulk,
+            Self::Letter(_) | Self::Delta(_) | Self::BlobTransfer(_) => Class::Bulk,
         }
     }
 
@@ -568,6 +570,7 @@ impl Message {
             | Self::BlobTransfer(_)
             | Self::Witness(_)
             | Self::Drain { .. }
+            | Self::Letter(_)
             | Self::Managers { .. }
             | Self::StaleFence { .. } => None,
         }
@@ -593,6 +596,9 @@ impl Message {
             Self::Drain { .. } => {
                 matches!((from, to), (Gate, Gate | Manager) | (Manager, Manager | Worker))
             }
+            Self::Letter(_) => {
+                matches!((from, to), (Manager, Gate | Worker) | (Gate | Worker, Manager))
+            }
             Self::Managers { .. } => matches!((from, to), (Manager, Gate | Worker)),
             Self::BlobTransfer(_) | Self::StaleFence { .. } => matches!(
                 (from, to),
@@ -617,6 +623,7 @@ impl Message {
             Self::DeltaAck { .. } => "delta_ack",
             Self::Drain { .. } => "drain",
             Self::Managers { .. } => "managers",
+            Self::Letter(_) => "letter",
             Self::StaleFence { .. } => "stale_fence",
         }
     }

@@ -15,6 +15,8 @@ impl Revision {
     /// Replays, bytes in variables, and the other parts of plans that
     /// `hyperscale_migrate::later_addition_in` names.
     pub const LANGUAGE: Self = Self(2);
+    /// Locustfiles, and letters to their coordinators.
+    pub const PYTHON: Self = Self(3);
     /// The revision of this node.
-    pub const CURRENT: Self = Self::LANGUAGE;
+    pub const CURRENT: Self = Self::PYTHON;
 }

@@ -13,7 +13,9 @@ use crate::attempt::{Attempt, Phase};
 use crate::io::{Event, Output};
 
 impl Worker {
-    pub(super) fn link_to_leader(&self) -> Option<NodeId> {
+    /// The leading manager, if the worker has a link to it.
+    #[must_use]
+    pub fn link_to_leader(&self) -> Option<NodeId> {
         self.leader.map(|leader| leader.node).filter(|node| self.managers.contains(node))
     }
 

@@ -281,7 +281,7 @@ impl Worker {
             // Managers forward this only to the worker that it names.
             Message::Drain { .. } => self.on_drain(now),
             // The driver connects to these managers itself.
-            Message::Managers { .. } => {}
+            Message::Managers { .. } | Message::Letter(_) => {}
             // Not for this role; the link has already rejected them.
             Message::GateToManager(_)
             | Message::ManagerToGate(_)

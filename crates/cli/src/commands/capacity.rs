@@ -12,6 +12,7 @@ use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::load::{BehaviorArgs, LoadArgs};
+use crate::flags::locust::{LocustfileArgs, Usage};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::outputs::OutputArgs;
 use crate::flags::platform::PlatformArgs;
@@ -74,6 +75,8 @@ pub(crate) struct CapacityArgs {
     env: Vec<String>,
     #[command(flatten)]
     behavior: BehaviorArgs,
+    #[command(flatten)]
+    locust: LocustfileArgs,
     /// Skip TLS certificate verification
     #[arg(long)]
     insecure: bool,
@@ -114,7 +117,8 @@ fn invalid(message: impl Into<String>) -> Failure {
 }
 
 pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failure> {
-    let mut test = args.test()?;
+    let load = args.load();
+    let mut test = source::of(&args.source, &load)?.compiled;
     let outs = args.outs(&test)?;
     let is_at_gate = !args.gate.gate.is_empty() && args.engine.on.is_none();
     test.plan.run.cores = args.cores.map(|cores| cores.max(1)).filter(|_| is_at_gate);
@@ -122,7 +126,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     else {
         return Ok(Exit::Passed);
     };
-    let searcher = args.searcher(test)?;
+    let searcher = args.searcher(test, load)?;
     let first = searcher.first();
     source::check_protocols(&first.plan)?;
     let baseline = Baseline::of(&args.outputs, Some(&first.plan))?;
@@ -183,14 +187,14 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
 }
 
 impl CapacityArgs {
-    fn test(&mut self) -> Result<Compiled, Failure> {
+    fn load(&mut self) -> LoadArgs {
         let (sets, observe) = (self.sets.clone(), std::mem::take(&mut self.observe));
         let mut load = LoadArgs { sets, observe, insecure: self.insecure, ..LoadArgs::default() };
         load.environment.clone_from(&self.environment);
         load.script.env.clone_from(&self.env);
         let is_local = self.gate.gate.is_empty() && self.engine.on.is_none();
         load.script.behavior = BehaviorArgs { is_local, ..self.behavior.clone() };
-        Ok(source::of(&self.source, &load)?.compiled)
+        LoadArgs { locust: self.locust.clone(), usage: Usage::Search, cores: self.cores, ..load }
     }
 
     /// Rejects streaming outputs: they follow one job, and a search has many.
@@ -207,7 +211,7 @@ impl CapacityArgs {
         Ok(outs)
     }
 
-    fn searcher(&self, test: Compiled) -> Result<Searcher, Failure> {
+    fn searcher(&self, test: Compiled, load: LoadArgs) -> Result<Searcher, Failure> {
         let template =
             Template::of(test.plan.clone(), self.vus).map_err(|why| invalid(why.to_string()))?;
         let max_rate = self.max_rate;
@@ -224,7 +228,10 @@ impl CapacityArgs {
                 "warning: `{label}` asks for an amount of load, so the search leaves it out"
             ));
         }
-        let usual = template.own_rate().unwrap_or_else(|| (max_rate / 16.0).ceil());
+        let usual = template
+            .own_rate()
+            .filter(|_| !test.plan.is_locustfile())
+            .unwrap_or_else(|| (max_rate / 16.0).ceil());
         let own = Some(test.plan.run.warmup).filter(|it| !it.is_zero());
         let search = Search {
             start_rate: self.start_rate.unwrap_or(usual.max(1.0).min(max_rate)),
@@ -239,6 +246,7 @@ impl CapacityArgs {
         let order = search.next().map_err(|_end| {
             invalid("--time-limit is too short for the first trial; raise it, or --start-rate")
         })?;
-        Ok(Searcher { test, template, search, order, is_quiet: self.outputs.quiet })
+        let locustfile = test.plan.is_locustfile().then(|| (self.source.clone(), load));
+        Ok(Searcher { test, locustfile, template, search, order, is_quiet: self.outputs.quiet })
     }
 }

@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use hyperscale_locust::is_locustfile;
 use hyperscale_testfile::{TEMPLATES, Template, nearest};
 use serde_json::json;
 
@@ -15,6 +16,7 @@ use crate::input::importing::write_schema_beside;
 #[command(after_help = "Examples:
   hyperscale new                                   lists the templates
   hyperscale new test.yaml                         creates a first test
+  hyperscale new locustfile.py                     creates a test in Python
   hyperscale new api-with-login --out shop.yaml")]
 pub(crate) struct NewArgs {
     /// Template name, or a new file such as test.yaml; without it, templates are listed
@@ -33,6 +35,9 @@ pub(crate) fn new(args: &NewArgs) -> Result<Exit, Failure> {
     // New users often pass a file name instead of a template: use the smallest template.
     if name.ends_with(".yaml") || name.ends_with(".yml") {
         return write(TEMPLATES[0].text, Path::new(name));
+    }
+    if is_locustfile(name) {
+        return write(hyperscale_locust::TEMPLATE, Path::new(name));
     }
     let Some(template) = TEMPLATES.iter().find(|template| template.name == name) else {
         let names = TEMPLATES.iter().map(|template| template.name);
@@ -63,7 +68,9 @@ fn write(text: &str, path: &Path) -> Result<Exit, Failure> {
         }
         _ => Failure::caused(Exit::Io, &format!("cannot write {shown}"), &error),
     })?;
-    write_schema_beside(path)?;
+    if !is_locustfile(&path.to_string_lossy()) {
+        write_schema_beside(path)?;
+    }
     say(&format!("created {shown}; try it with `hyperscale run {shown} --debug`"));
     Ok(Exit::Passed)
 }

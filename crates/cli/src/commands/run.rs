@@ -9,6 +9,7 @@ use hyperscale_test_loader::Test;
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
+use crate::flags::locust::Usage;
 use crate::flags::outputs::OutputArgs;
 use crate::flags::platform::PlatformArgs;
 use crate::input::source;
@@ -28,6 +29,7 @@ use crate::running::{reach, runner};
   hyperscale run tests/ --environment staging --out junit=report.xml
   hyperscale run test.yaml --on kubernetes --workers 20
   hyperscale run test.yaml --debug
+  hyperscale run locustfile.py --vus 100 --duration 1m --threshold 'failed < 1%'
   hyperscale run test.yaml --baseline=main.json --tolerance 10%
   hyperscale run test.yaml --set workflows.browse.load.max_vus=50")]
 pub(crate) struct RunArgs {
@@ -56,6 +58,7 @@ pub(crate) struct RunArgs {
 
 pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     args.load.script.behavior.is_local = args.engine.on.is_none();
+    args.load.usage = if args.debug { Usage::Debug } else { Usage::Attended };
     let source = match &args.sources[..] {
         [one] if !Path::new(one).is_dir() => one,
         _ => return suite::run(&args).await,
@@ -73,8 +76,7 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
                 "hint: this runs each scenario once, without thresholds; `hyperscale k6 run --http-debug` runs the whole test",
             );
         }
-        return crate::running::debug::debug(test.compiled, args.step.as_deref(), &args.outputs)
-            .await;
+        return crate::running::debug::debug(test, args.step.as_deref(), &args.outputs).await;
     }
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
     let stale = files::without_baseline(&outs, &args.outputs, &test.compiled)?;

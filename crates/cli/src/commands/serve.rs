@@ -27,7 +27,7 @@ use self::exports::export_all_jobs;
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::input::drafts::COMPILER;
-use crate::nodes::{RUNTIMES, announce, failed, role, stopped};
+use crate::nodes::{CONFINED_RUNTIMES, RUNTIMES, announce, failed, role, stopped};
 use crate::outputs::files::Out;
 use crate::outputs::{files, worker_samples};
 use crate::running::cores;
@@ -75,7 +75,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         (Some(certificates), temporary)
     };
     let mut config = NodeConfig {
-        runtimes: RUNTIMES,
+        runtimes: if args.allow_python { RUNTIMES } else { CONFINED_RUNTIMES },
         protocols: hyperscale_protocols::ALL,
         name: args.name.clone().unwrap_or_else(host_name),
         roles: roles.clone(),

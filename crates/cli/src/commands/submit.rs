@@ -7,10 +7,12 @@ use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::load::LoadArgs;
+use crate::flags::locust::Usage;
 use crate::flags::outputs::OutputArgs;
 use crate::input::source;
 use crate::outputs::baseline::Baseline;
 use crate::outputs::{files, samples};
+use crate::running::runner::Ended;
 use crate::running::watching;
 use crate::{gate, k6};
 
@@ -37,8 +39,9 @@ pub(crate) struct SubmitArgs {
     pub(crate) outputs: OutputArgs,
 }
 
-pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
-    let Test { mut compiled, script } = source::of(&args.source, &args.load)?;
+pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
+    args.load.usage = if args.watch { Usage::Attended } else { Usage::Detached };
+    let Test { mut compiled, script, locustfile } = source::of(&args.source, &args.load)?;
     let run = &mut compiled.plan.run;
     (run.cores, run.workers) = (args.load.cores.map(|cores| cores.max(1)), args.workers);
     if let Some((cores, workers)) =
@@ -80,5 +83,11 @@ pub(crate) async fn submit(args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     }
     say(&job.to_string());
     let viewing = (&args.outputs).into();
+    if locustfile.is_some() {
+        let mut ended = Ended::default();
+        let exit =
+            watching::attend(&api, job, viewing, outs, baseline, locustfile, &mut ended).await?;
+        return Ok(ended.exit(exit));
+    }
     watching::finish(&api, job, PROPAGATION_TIMEOUT, viewing, outs, baseline, script.as_ref()).await
 }

@@ -19,6 +19,29 @@ pub(crate) fn report(error: &clap::Error) -> ExitCode {
     if error.use_stderr() { Exit::Invalid.into() } else { ExitCode::SUCCESS }
 }
 
+/// After a locustfile, `-H URL` names the host, and all words after `--` are for Locust.
+pub(crate) fn translate_locust_flags(mut line: Vec<OsString>) -> Vec<OsString> {
+    let end = line.iter().position(|word| word == "--").unwrap_or(line.len());
+    let is_load = line
+        .get(1)
+        .is_some_and(|it| ["run", "submit", "capacity", "plan"].iter().any(|own| it == own));
+    let mut words = line[..end].windows(2).filter(|pair| pair[0] != "--body" && pair[0] != "-b");
+    if !is_load || !words.any(|pair| pair[1].to_str().is_some_and(hyperscale_locust::is_locustfile))
+    {
+        return line;
+    }
+    let rest = line.split_off(end);
+    for at in 1..end {
+        let is_url =
+            ["http://", "https://"].iter().any(|it| line[at].to_string_lossy().starts_with(it));
+        if is_url && line[at - 1] == "-H" {
+            line[at - 1] = "--host".into();
+        }
+    }
+    let for_locust = |word| OsString::from_iter(["--for-locust=".into(), word]);
+    line.into_iter().chain(rest.into_iter().skip(1).map(for_locust)).collect()
+}
+
 /// Translates k6 flags that would otherwise have a different meaning into our own.
 pub(crate) fn translate_k6_flags(line: Vec<OsString>) -> Vec<OsString> {
     let word = |at: usize| line.get(at).and_then(|word| word.to_str()).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::flags::locust::{LocustfileArgs, Usage};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::values;
 
@@ -68,6 +69,10 @@ pub(crate) struct LoadArgs {
     pub(crate) observe: ObserveArgs,
     #[command(flatten)]
     pub(crate) script: ScriptArgs,
+    #[command(flatten)]
+    pub(crate) locust: LocustfileArgs,
+    #[arg(skip)]
+    pub(crate) usage: Usage,
 }
 
 impl LoadArgs {

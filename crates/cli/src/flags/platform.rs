@@ -81,7 +81,8 @@ impl PlatformArgs {
         let settings = Settings {
             contexts,
             namespace: self.namespace.clone(),
-            image: image(self.image.as_deref(), REPOSITORY).map_err(invalid)?,
+            image: image(self.image.as_deref(), REPOSITORY, test.plan.is_locustfile())
+                .map_err(invalid)?,
             workers,
             cpu: self.worker_cpu,
             memory: self.worker_memory,
@@ -147,18 +148,23 @@ fn contexts(given: &[Context], run: &mut RunSettings) -> Result<Vec<Context>, St
     Ok(contexts)
 }
 
-fn image(given: Option<&str>, repository: Option<&str>) -> Result<String, String> {
+fn image(
+    given: Option<&str>,
+    repository: Option<&str>,
+    needs_python: bool,
+) -> Result<String, String> {
+    let (package, suffix) = if needs_python { ("python-image", "-python") } else { ("image", "") };
     let (given, repository) =
         (given.filter(|it| !it.is_empty()), repository.filter(|it| !it.is_empty()));
     match (given, repository) {
         (Some(image), _) => Ok(image.to_owned()),
-        (None, Some(repository)) => Ok(format!("{repository}:v{VERSION}")),
+        (None, Some(repository)) => Ok(format!("{repository}:v{VERSION}{suffix}")),
         (None, None) => Err(format!(
             "this build has no published image. Build one in the source directory, push it to a registry that \
              your cluster can pull from, and name it:\n  \
-             packaging/build image\n  \
-             skopeo copy oci-archive:ARCHIVE docker://REGISTRY/hyperscale:v{VERSION}\n  \
-             hyperscale run … --image REGISTRY/hyperscale:v{VERSION}"
+             packaging/build {package}\n  \
+             skopeo copy oci-archive:ARCHIVE docker://REGISTRY/hyperscale:v{VERSION}{suffix}\n  \
+             hyperscale run … --image REGISTRY/hyperscale:v{VERSION}{suffix}"
         )),
     }
 }
@@ -211,8 +217,11 @@ mod tests {
 
     #[test]
     fn the_default_image_is_that_of_this_version() {
-        assert_eq!(image(None, Some("example.com/h")), Ok(format!("example.com/h:v{VERSION}")));
-        assert_eq!(image(Some("own:1"), Some("example.com/h")), Ok("own:1".to_owned()));
-        assert!(image(Some(""), Some("")).unwrap_err().contains("packaging/build image"));
+        assert_eq!(
+            image(None, Some("example.com/h"), false),
+            Ok(format!("example.com/h:v{VERSION}"))
+        );
+        assert_eq!(image(Some("own:1"), Some("example.com/h"), true), Ok("own:1".to_owned()));
+        assert!(image(Some(""), Some(""), false).unwrap_err().contains("packaging/build image"));
     }
 }

@@ -4,6 +4,7 @@ use std::io::Read as _;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
+use hyperscale_locust::is_locustfile;
 use hyperscale_plan::{Load, Plan};
 use hyperscale_test_loader::{LoadError, Purpose, Test};
 use hyperscale_testfile::{Compiled, Diagnostic, Diagnostics, is_k6_script, url_without_scheme};
@@ -13,10 +14,13 @@ use url::Url;
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::load::{LoadArgs, ScriptArgs, ScriptOptionArgs};
+use crate::flags::locust::LocustfileArgs;
 use crate::k6;
 
 /// Read limit. It exceeds the compiler's size limit, so that the compiler reports oversized files.
 const FILE_BYTES_READ: u64 = 2 << 20;
+
+const LOCUSTFILE: &str = "a locustfile";
 
 /// The URL that an argument names, if it is not a file: one with its scheme, or a host that cannot
 /// be taken for a path, such as `localhost:8080/shop`.
@@ -167,6 +171,8 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
         warmup: _,
         purpose: _,
         observe: _,
+        locust: _,
+        usage: _,
         script,
     } = args;
     let ScriptArgs {
@@ -212,7 +218,7 @@ fn settings(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
     let of_scripts = [
         (
             "--env",
-            !env.is_empty(),
+            !env.is_empty() && source != LOCUSTFILE,
             "set an environment variable: `NAME=VALUE hyperscale run …`, or choose with --environment",
         ),
         ("--like-k6", behavior.like_k6, "a test file has only one behavior"),
@@ -332,6 +338,11 @@ pub(crate) fn headers(texts: &[String]) -> Result<Vec<(String, String)>, Failure
 
 /// The test that a command names.
 pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
+    if args.locust != LocustfileArgs::default() && !is_locustfile(source) {
+        let message = "--host, --spawn-rate and --threshold are for locustfiles; other tests have their own \
+                       target, load and thresholds, which --set overrides";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
     let mut test = match as_url(source) {
         Some(_) if args.environment.is_some() => {
             return Err(Failure::new(
@@ -385,7 +396,7 @@ fn tests_in(folder: &str) -> Result<Vec<String>, Failure> {
                 true => say(&format!("left out: {name}, which has no workflows")),
                 false => tests.push(name),
             }
-        } else if hyperscale_test_loader::is_script(&name) {
+        } else if hyperscale_test_loader::is_script(&name) || is_locustfile(&name) {
             say(&format!("left out: {name}; a script runs only if it is named"));
         }
     }
@@ -413,7 +424,7 @@ pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
             return Err(Failure::new(Exit::Invalid, message));
         }
         let (compiled, script) = k6::of_args(name, piped, args)?;
-        Ok(Test { compiled, script: Some(script) })
+        Ok(Test { compiled, script: Some(script), locustfile: None })
     };
     if let Some((scheme, _)) = source.split_once("://").filter(|_| !Path::new(source).exists()) {
         let message = format!(
@@ -423,12 +434,17 @@ pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
         return Err(Failure::new(Exit::Invalid, message));
     }
     let path = Path::new(source);
-    let similar = ["yaml", "yml", "js", "ts"].map(|ending| path.with_extension(ending));
+    let similar = ["yaml", "yml", "js", "ts", "py"].map(|ending| path.with_extension(ending));
     if !path.exists()
         && let Some(similar) = similar.iter().find(|path| path.is_file())
     {
         let message = format!("there is no file {source}; did you mean {}?", similar.display());
         return Err(Failure::new(Exit::Invalid, message));
+    }
+    if is_locustfile(source) {
+        let mut sets = args.sets.clone();
+        override_with(&settings(LOCUSTFILE, args)?, "", &mut sets);
+        return crate::locust::of_args(source, args, &sets);
     }
     if hyperscale_test_loader::is_script(source) {
         return script(source, None);

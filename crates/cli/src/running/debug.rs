@@ -16,12 +16,14 @@ use hyperscale_plan::{
 };
 use hyperscale_report::flow_lines;
 use hyperscale_results::{duration, many, plain};
+use hyperscale_test_loader::Test;
 use hyperscale_testfile::{Compiled, nearest};
 
 use crate::console::print::{Display, say};
 use crate::exit::{Exit, Failure, for_terminal};
 use crate::flags::outputs::OutputArgs;
 use crate::k6;
+use crate::locust::Attendant;
 use crate::outputs::files;
 use crate::running::local::Local;
 
@@ -29,7 +31,7 @@ use crate::running::local::Local;
 const ENTRIES_MAX: usize = 64;
 
 pub(crate) async fn debug(
-    mut compiled: Compiled,
+    Test { mut compiled, locustfile, .. }: Test,
     step: Option<&str>,
     outputs: &OutputArgs,
 ) -> Result<Exit, Failure> {
@@ -42,7 +44,10 @@ pub(crate) async fn debug(
     run_each_once(&mut compiled.plan);
     let is_colored = !outputs.is_colorless() && std::io::stdout().is_terminal();
     let printer = Printer::new(compiled.plan.clone(), step, is_colored)?;
-    Ok(run(compiled, printer).await?.0)
+    let attendant = locustfile.map(Attendant::begin).transpose()?;
+    let (exit, _) = run(compiled, printer).await?;
+    let Some(attendant) = attendant else { return Ok(exit) };
+    Ok(Attendant::exit(exit, attendant.finish().await?))
 }
 
 /// Shows only failed requests in full, and fails if there are any, or a script's check has failed.
@@ -77,7 +82,7 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer)
     let transcript =
         Transcript { entries, has_requests: true, takes_files: false, has_whole_exchanges };
     let local = Local::start(1, None, Some(transcript.clone())).await?;
-    let result = local.run(compiled, Display::Quiet, &[], false).await?;
+    let result = local.run(compiled, None, Display::Quiet, &[], false).await?;
     local.stop()?;
     transcript.end();
     let printed = printing.join().map_err(|_panic| {
@@ -115,7 +120,10 @@ fn run_each_once(plan: &mut Plan) {
         let Some((next, _)) = next else { return }; // A cycle, which a compiled plan does not have.
         done.insert(next);
         let Some(workflow) = plan.workflows.get_mut(usize::from(next.0)) else { return };
-        workflow.load = Load::Once { max_duration: DEADLINE_DEFAULT };
+        // A user class has one iteration for each of its tasks.
+        if workflow.locust().is_none() {
+            workflow.load = Load::Once { max_duration: DEADLINE_DEFAULT };
+        }
         workflow.start_after = Duration::ZERO;
         workflow.cores = None;
         let mut before: BTreeSet<_> = workflow.after.workflows.drain(..).collect();
@@ -159,6 +167,7 @@ const DIM: &str = "2";
 impl Printer {
     fn new(plan: Plan, only: Option<&str>, is_colored: bool) -> Result<Self, Failure> {
         if let Some(only) = only
+            && !plan.is_locustfile()
             && !plan.steps.iter().any(|step| is_named(&step.name, only))
         {
             let names = plan.steps.iter().map(|step| step.name.as_str());
@@ -197,8 +206,8 @@ impl Printer {
     }
 
     fn request(&mut self, entry: &RequestEntry) -> String {
-        let step = self.plan.steps.get(entry.step.get());
-        let name = step.map_or_else(String::new, |step| step.name.clone());
+        let part = entry.part.as_deref().filter(|_| self.plan.is_locustfile());
+        let name = self.plan.names().step_or_part(entry.step, part);
         let is_ok = entry.outcome == Outcome::Ok;
         self.requests += 1;
         if !is_ok {
@@ -359,6 +368,7 @@ mod tests {
 
     fn entry() -> RequestEntry {
         RequestEntry {
+            part: None,
             workflow: WorkflowIndex(1),
             step: StepIndex(1),
             attempt: 1,

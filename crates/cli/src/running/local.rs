@@ -23,6 +23,7 @@ use crate::exit::{Exit, Failure};
 use crate::gate::{self, refused};
 use crate::input::drafts::COMPILER;
 use crate::input::source;
+use crate::locust::Relay;
 use crate::nodes::RUNTIMES;
 use crate::outputs::files::Out;
 use crate::outputs::samples;
@@ -77,6 +78,7 @@ impl Local {
     pub(crate) async fn run(
         &self,
         compiled: Compiled,
+        relay: Option<&Relay>,
         display: Display,
         outs: &[Out],
         opens: bool,
@@ -89,6 +91,7 @@ impl Local {
             ));
         }
         let job = self.submit(compiled).await?;
+        relay.iter().for_each(|relay| relay.connect(&self.api, job));
         let streaming = Streaming::without_samples(outs, &self.api, job)?;
         if opens {
             self.open(&format!("run.html?run={job}"));

@@ -170,6 +170,7 @@ fn first(step: &Step) -> Option<&RequestStep> {
         | Action::PauseFor(_)
         | Action::Clear(_)
         | Action::Script(_)
+        | Action::Locust(_)
         | Action::Stop(_)
         | Action::Assert(_)
         | Action::Fail(_)

@@ -19,6 +19,7 @@ use crate::console::print::{Display, say};
 use crate::exit::{Exit, Failure, for_terminal};
 use crate::gate;
 use crate::gate::refused;
+use crate::locust::Relay;
 use crate::outputs::files::Out;
 use crate::outputs::samples;
 use crate::outputs::stream::Streaming;
@@ -51,6 +52,7 @@ impl<P: Platform> Remote<P> {
     pub(crate) async fn run(
         &mut self,
         mut compiled: Compiled,
+        relay: Option<&Relay>,
         display: Display,
         outs: &[Out],
         opens: bool,
@@ -63,6 +65,7 @@ impl<P: Platform> Remote<P> {
             Ok((api, job))
         };
         let (api, job) = unless_interrupted(start, &mut signals).await?;
+        relay.iter().for_each(|relay| relay.connect(&api, job));
         let streaming = Streaming::start(outs, &api, job)?;
         if opens {
             browser::open(&api.origin(), &format!("run.html?run={job}"), &self.token);

@@ -21,6 +21,7 @@ use crate::exit::{Exit, Failure};
 use crate::flags::platform::PlatformArgs;
 use crate::input::source;
 use crate::k6::Console;
+use crate::locust::Attendant;
 use crate::outputs::baseline::{Baseline, BaselineOutcome, HistoryLocation};
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::files::Out;
@@ -83,7 +84,45 @@ pub(crate) async fn run(
     opens: bool,
     ended: &mut Option<JobResult>,
 ) -> Result<Exit, Failure> {
-    let Test { compiled, mut script } = test;
+    let mut end = Ended::default();
+    let exit = Box::pin(run_with(location, baseline, test, viewing, outs, opens, &mut end)).await;
+    let exit = exit.map(|exit| end.exit(exit));
+    *ended = end.result;
+    exit
+}
+
+/// What is left of a test.
+pub(crate) struct Ended {
+    pub(crate) result: Option<JobResult>,
+    /// See [`Attendant::finish`]. It is 0 for other tests.
+    pub(crate) locust_code: Option<u8>,
+}
+
+impl Default for Ended {
+    fn default() -> Self {
+        Self { result: None, locust_code: Some(0) }
+    }
+}
+
+impl Ended {
+    pub(crate) fn exit(&self, of_job: Exit) -> Exit {
+        Attendant::exit(of_job, self.locust_code)
+    }
+}
+
+/// As [`run`], but returns the exit code of the job alone.
+pub(crate) async fn run_with(
+    location: RunLocation,
+    baseline: Option<Baseline>,
+    test: Test,
+    viewing: ViewOptions,
+    outs: &[Out],
+    opens: bool,
+    Ended { result: ended, locust_code }: &mut Ended,
+) -> Result<Exit, Failure> {
+    let Test { compiled, mut script, locustfile } = test;
+    let one_core = locustfile.as_ref().filter(|it| it.runs_users()).map(|_| 1);
+    let attendant = locustfile.map(Attendant::begin).transpose()?;
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
@@ -91,7 +130,7 @@ pub(crate) async fn run(
     let history = history::usable();
     let again = history.is_some().then(|| "hyperscale results".to_owned());
     let (log, logging) = match display {
-        Display::Quiet if script.is_none() => (None, None),
+        Display::Quiet if script.is_none() && attendant.is_none() => (None, None),
         // As in k6, a script's log is shown even with --quiet.
         Display::Quiet | Display::Lines | Display::Screen { .. } => {
             let console = script.as_ref().map_or(Ok(Console::default()), Console::of)?;
@@ -102,10 +141,14 @@ pub(crate) async fn run(
             (Some(log), Some(logging))
         }
     };
-    let conclude = async |mut result: JobResult| -> Result<_, Failure> {
-        let compared = baseline::judge(baseline, &mut result, HistoryLocation::Local).await?;
-        Ok((result, compared))
-    };
+    let conclude =
+        async |mut result: JobResult, attendant: Option<Attendant>| -> Result<_, Failure> {
+            if let Some(attendant) = attendant {
+                *locust_code = attendant.finish().await?;
+            }
+            let compared = baseline::judge(baseline, &mut result, HistoryLocation::Local).await?;
+            Ok((result, compared))
+        };
     // The result comes first: it must not depend on how the page is closed.
     let keep_page = async || if opens { signals::until_stopped().await } else { Ok(()) };
     let show = |(result, compared): (JobResult, BaselineOutcome)| {
@@ -136,8 +179,10 @@ pub(crate) async fn run(
     };
     match location {
         RunLocation::Local { cores } => {
-            let local = Local::start(cores::of(cores), history, log.clone()).await?;
-            let exit = show(conclude(local.run(compiled, display, outs, opens).await?).await?)?;
+            let local = Local::start(cores::of(one_core.or(cores)), history, log.clone()).await?;
+            let relay = attendant.as_ref().map(Attendant::relay);
+            let result = local.run(compiled, relay, display, outs, opens).await?;
+            let exit = show(conclude(result, attendant).await?)?;
             keep_page().await?;
             local.stop().map(|()| exit)
         }
@@ -149,9 +194,10 @@ pub(crate) async fn run(
             let (client_timeout, token) = (settings.client_timeout, keys.token);
             let mut remote = Remote { platform, wanted, client_timeout, token, is_forced };
             let ran = async {
-                let result = Box::pin(remote.run(compiled, display, outs, opens)).await?;
+                let relay = attendant.as_ref().map(Attendant::relay);
+                let result = Box::pin(remote.run(compiled, relay, display, outs, opens)).await?;
                 history.iter().for_each(|history| history::keep(history, &result));
-                let exit = show(conclude(result).await?)?;
+                let exit = show(conclude(result, attendant).await?)?;
                 keep_page().await.map(|()| exit)
             };
             let exit = Box::pin(ran).await.unwrap_or_else(|failure| failure.report());

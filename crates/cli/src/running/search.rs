@@ -15,7 +15,10 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::console::print::say;
 use crate::exit::Failure;
+use crate::flags::load::LoadArgs;
 use crate::gate::refused;
+use crate::input::source;
+use crate::locust::Attendant;
 use crate::system::signals::Signals;
 
 /// A trial that is still running this long after the time limit is cancelled.
@@ -23,6 +26,8 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// A search that is about to begin.
 pub(crate) struct Searcher {
+    /// The path and the flags of a locustfile, which each trial imports again.
+    pub(crate) locustfile: Option<(String, LoadArgs)>,
     pub(crate) test: Compiled,
     pub(crate) template: Template,
     pub(crate) search: Search,
@@ -53,10 +58,17 @@ impl Searcher {
         let limit = began + Duration::from_secs_f64(search.left_s);
         let mut failing: Option<Box<JobResult>> = None;
         loop {
+            let test =
+                self.locustfile.as_ref().map(|(path, load)| source::of(path, load)).transpose()?;
+            let attendant = test.and_then(|it| it.locustfile).map(Attendant::begin).transpose()?;
             let job = submit(self.trial(&search, order)).await?;
+            attendant.iter().for_each(|attendant| attendant.relay().connect(api, job));
             self.print_progress(began, &announcement(order));
             let cancelled = watch(api, (job, order), limit + GRACE, &mut signals).await?;
             let mut result = api.results_of_ended(job).await.map_err(|error| refused(&error))?;
+            if let Some(attendant) = attendant {
+                attendant.finish().await?; // Only thresholds judge a trial.
+            }
             let Some(updated) = conclude_trial(&mut result) else { return Ok(result) };
             search = updated;
             if let Some(trial) = search.trials.last() {

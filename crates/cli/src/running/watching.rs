@@ -2,20 +2,24 @@
 
 use std::time::Duration;
 
-use hyperscale_client::Api;
+use hyperscale_client::{Api, PROPAGATION_TIMEOUT};
 use hyperscale_k6::{Dialect, Script};
+use hyperscale_locust::Locustfile;
 use hyperscale_model::JobId;
+use hyperscale_results::JobResult;
 use hyperscale_terminal::Interrupt;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::gate::refused;
+use crate::locust::Attendant;
 use crate::outputs::baseline::{Baseline, HistoryLocation};
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::stream::Streaming;
 use crate::outputs::{baseline, ending, files};
 use crate::running::follow;
 use crate::running::follow::FollowOutcome;
+use crate::running::runner::Ended;
 
 pub(crate) async fn finish(
     api: &Api,
@@ -26,12 +30,48 @@ pub(crate) async fn finish(
     baseline: Option<Baseline>,
     script: Option<&Script>,
 ) -> Result<Exit, Failure> {
-    let streaming = Streaming::start(&outs, api, job)?;
     // A pipeline that ends k6 expects the load to end too.
     let interrupt = match script.map(|script| script.settings.dialect) {
         Some(Dialect::K6) => Interrupt::Stops,
         Some(Dialect::Own) | None => Interrupt::Detaches,
     };
+    let ended = until_ended(api, job, unknown_grace, viewing, &outs, interrupt).await?;
+    let Some(mut result) = ended else { return Ok(Exit::Interrupted) };
+    show(api, &mut result, viewing, &outs, baseline, script).await
+}
+
+/// As [`finish`], for a job that was just submitted and needs its coordinator, so an interrupt
+/// stops it.
+pub(crate) async fn attend(
+    api: &Api,
+    job: JobId,
+    viewing: ViewOptions,
+    outs: Vec<files::Out>,
+    baseline: Option<Baseline>,
+    locustfile: Option<Locustfile>,
+    ended: &mut Ended,
+) -> Result<Exit, Failure> {
+    let attendant = locustfile.map(Attendant::begin).transpose()?;
+    attendant.iter().for_each(|attendant| attendant.relay().connect(api, job));
+    ended.result =
+        until_ended(api, job, PROPAGATION_TIMEOUT, viewing, &outs, Interrupt::Stops).await?;
+    let Some(result) = &mut ended.result else { return Ok(Exit::Interrupted) };
+    if let Some(attendant) = attendant {
+        ended.locust_code = attendant.finish().await?;
+    }
+    show(api, result, viewing, &outs, baseline, None).await
+}
+
+/// The result; `None` if the user has stopped watching.
+async fn until_ended(
+    api: &Api,
+    job: JobId,
+    unknown_grace: Duration,
+    viewing: ViewOptions,
+    outs: &[files::Out],
+    interrupt: Interrupt,
+) -> Result<Option<JobResult>, Failure> {
+    let streaming = Streaming::start(outs, api, job)?;
     let followed = follow::follow(api, job, viewing.display, unknown_grace, interrupt).await?;
     let gate = api.as_flag();
     let hints = format!(
@@ -42,7 +82,7 @@ pub(crate) async fn finish(
         FollowOutcome::Ended => {}
         FollowOutcome::Detached => {
             say(&format!("detached: {job} continues\n{hints}"));
-            return Ok(Exit::Interrupted);
+            return Ok(None);
         }
         FollowOutcome::Lost(failure) => {
             say(&format!("connection lost: {job} may continue\n{hints}"));
@@ -53,9 +93,19 @@ pub(crate) async fn finish(
     if let Some(streaming) = streaming {
         streaming.finish(result.as_ref().ok()).await?;
     }
-    let mut result = result.map_err(|error| refused(&error))?;
-    let compared = baseline::judge(baseline, &mut result, HistoryLocation::Gate(api)).await?;
-    let exit = ending::show(script, &result, &outs, viewing, Some(&results_of(api)))?;
+    result.map(Some).map_err(|error| refused(&error))
+}
+
+async fn show(
+    api: &Api,
+    result: &mut JobResult,
+    viewing: ViewOptions,
+    outs: &[files::Out],
+    baseline: Option<Baseline>,
+    script: Option<&Script>,
+) -> Result<Exit, Failure> {
+    let compared = baseline::judge(baseline, result, HistoryLocation::Gate(api)).await?;
+    let exit = ending::show(script, result, outs, viewing, Some(&results_of(api)))?;
     compared.show().map(|()| exit)
 }
 

@@ -38,6 +38,7 @@ mod k6_results;
 mod keys;
 mod language;
 mod libraries;
+mod locustfiles;
 mod managers;
 mod many_vus;
 mod others;

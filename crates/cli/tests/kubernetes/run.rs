@@ -109,6 +109,29 @@ fn measured(what: &str, took: Duration, goal: u64) {
 
 #[test]
 #[ignore = "needs a Kubernetes cluster"]
+fn a_locustfile_runs_in_the_image_with_python_and_its_master_sees_all_requests() {
+    let user = User::new();
+    let target = user.namespace.target();
+    fs::create_dir(user.namespace.path("test")).unwrap();
+    user.write(
+        "test/locustfile.py",
+        "from locust import *
+class Shopper(HttpUser):
+    tasks = [lambda self: self.client.get('/')]
+events.quitting.add_listener(lambda environment: print('counted', environment.stats.num_requests))",
+    );
+    let (url, image) = (target.url(""), image());
+
+    let words = format!("test/locustfile.py -H {url} -n 400 --workers 2 --image {image}-python");
+    let ended = user.run(&format!("{words} --out json=result.json")).end(WITHIN);
+
+    ended.expect(0);
+    assert_eq!(user.read("result.json")["totals"]["outcomes"]["ok"], 400);
+    assert!(ended.stderr.contains("counted 400"), "{ended}");
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster"]
 fn a_script_with_modules_and_data_runs_as_it_does_locally() {
     let user = User::new();
     let target = user.namespace.target();

@@ -139,7 +139,9 @@ impl Case {
                     AttemptUpdate::Ended { end, .. } => {
                         return Observed { windows, end, took: clock::now() - begin };
                     }
-                    AttemptUpdate::Unprepared(_) | AttemptUpdate::RowsWanted => {
+                    AttemptUpdate::Unprepared(_)
+                    | AttemptUpdate::RowsWanted
+                    | AttemptUpdate::Letter { .. } => {
                         panic!("{update:?}")
                     }
                 }

@@ -63,6 +63,8 @@ impl Reporter {
         // The last window is too short to measure how busy the core was.
         let (busiest_core, strain) =
             if is_last { (0, Strain::default()) } else { self.strain.take() };
+        let python = self.program.outpost().filter(|_| !is_last).map_or(0, |it| it.take_busy());
+        let (busiest_core, strain) = (busiest_core.max(python), Strain { python, ..strain });
         let (in_flight, oldest) = run.extras.open_requests.borrow().at(clock::now());
         let follows = |other: &Workflow| other.after.workflows.contains(&run.work.workflow());
         let (vus, ended_vus) =

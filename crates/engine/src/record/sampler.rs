@@ -147,6 +147,13 @@ impl Sampler {
         self.workflow_tags(tags);
     }
 
+    /// As [`Self::step_tags`], with the name of a part instead of the step's, if there is one.
+    pub fn request_tags(&self, step: StepIndex, part: Option<&str>, tags: &mut TagWriter<'_>) {
+        let Some(part) = part else { return self.step_tags(step, tags) };
+        tags.tag("name", part);
+        self.workflow_tags(tags);
+    }
+
     pub(crate) fn unmeasured(&self, step: StepIndex, why: Unmeasured) {
         if self.policy.records_own_samples {
             return;

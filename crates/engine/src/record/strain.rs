@@ -105,6 +105,7 @@ impl TimeBreakdown {
             waiting: share(self.waiting),
             runnable: share(self.busy + self.waiting),
             browsers: self.browsers,
+            python: 0,
             quota: quota.map_or(0, |cores| (cores * 1_000.0).round() as u32),
             over_ms: u32::try_from(self.wall.as_millis()).unwrap_or(u32::MAX),
             unmeasured: self.unmeasured,

@@ -22,6 +22,8 @@ pub(crate) struct StopRequest {
 #[derive(Debug, Default)]
 pub(crate) struct StopState {
     stopping: Cell<Option<StopRequest>>,
+    /// The reason, if the process of its VUs is lost.
+    pub(crate) lost: RefCell<Option<String>>,
     pub(crate) aborted: RefCell<Option<(Abort, String)>>,
 }
 

@@ -21,6 +21,9 @@ const START_STEP: Duration = Duration::from_micros(50);
 /// The executor yields after this many starts, so that responses are not delayed.
 const STARTS_AT_ONCE: u64 = 64;
 
+/// Iterations are dropped while they would wait longer than this for the process of their VUs.
+const BACKLOG_MAX: Duration = Duration::from_millis(250);
+
 impl VuPool {
     pub(crate) async fn arrive(&mut self, begin: StartPoint) {
         let Some(arrivals) = self.load.arrivals() else { return };
@@ -113,6 +116,10 @@ impl VuPool {
     fn start(&mut self, due: &DueStart, at: Instant, now: Instant) -> Result<(), LoadCause> {
         let run = Rc::clone(&self.run);
         let vus = self.vus.len() as u64;
+        let backlog = self.program.outpost().map_or(Duration::ZERO, |it| it.backlog());
+        if backlog > BACKLOG_MAX {
+            return Err(LoadCause::GeneratorLate);
+        }
         let of_session = due.session.and_then(|(session, _)| self.sessions.get(&session).cloned());
         if of_session.is_none()
             && run.idle.borrow().is_empty()
@@ -120,7 +127,9 @@ impl VuPool {
         {
             let failing = [run.tally.borrow().failing_vus()];
             let most = self.ended.iter().chain(&failing).find(|(_, gone)| gone * 2 > vus);
-            return Err(most.map_or(LoadCause::NoFreeVu, |(cause, _)| *cause));
+            let busy =
+                if backlog > ON_TIME { LoadCause::GeneratorLate } else { LoadCause::NoFreeVu };
+            return Err(most.map_or(busy, |(cause, _)| *cause));
         }
         let draw = run.draw();
         run.request_rows();

@@ -32,6 +32,10 @@ impl Lease {
         self.until.get().is_some_and(|until| now < until)
     }
 
+    pub(crate) fn left(&self, now: Instant) -> Duration {
+        self.until.get().map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
+    }
+
     /// Total time so far with an expired lease.
     pub(crate) fn lapsed(&self, now: Instant) -> Duration {
         self.lapsed.get()

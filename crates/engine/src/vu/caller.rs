@@ -113,13 +113,18 @@ pub struct TryResult {
 impl TryResult {
     /// The cause, if the generator itself could not send it.
     pub const fn unsent(&self) -> Option<LoadCause> {
-        let Err(Failure { kind: FailureKind::Unsent(why), .. }) = &self.result else { return None };
-        Some(match why {
-            Unsent::Denied => LoadCause::TargetDenied,
-            Unsent::NoDescriptors => LoadCause::NoDescriptors,
-            Unsent::NoPorts => LoadCause::NoPorts,
-        })
+        let Err(failure) = &self.result else { return None };
+        unsent_cause(failure)
     }
+}
+
+pub(crate) const fn unsent_cause(failure: &Failure) -> Option<LoadCause> {
+    let FailureKind::Unsent(why) = failure.kind else { return None };
+    Some(match why {
+        Unsent::Denied => LoadCause::TargetDenied,
+        Unsent::NoDescriptors => LoadCause::NoDescriptors,
+        Unsent::NoPorts => LoadCause::NoPorts,
+    })
 }
 
 /// A caller's evaluation of one try.

@@ -283,7 +283,7 @@ impl Vu {
     }
 
     /// Writes a request to the transcript.
-    fn transcribe(
+    pub(super) fn transcribe(
         &mut self,
         call: &InFlight,
         tries: u32,
@@ -298,6 +298,7 @@ impl Vu {
         transcript.request(RequestEntry {
             workflow: run.work.workflow(),
             step: call.step,
+            part: call.part_name(),
             attempt: tries + 1,
             outcome,
             error: secrets.mask(error),

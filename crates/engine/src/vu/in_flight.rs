@@ -63,6 +63,25 @@ impl InFlight {
         self.open.is_some()
     }
 
+    /// The name of its part of the step, if it has one.
+    pub fn part_name(&self) -> Option<std::sync::Arc<str>> {
+        Some(self.run.recorder.borrow().part_name(self.open?.1?))
+    }
+
+    /// Counts the request under another name, or not at all.
+    pub(crate) fn rename(&mut self, to: Option<(StepIndex, PartIndex)>) {
+        let Some((ticket, part)) = self.open.take() else { return };
+        let mut recorder = self.run.recorder.borrow_mut();
+        recorder.unstart(self.step, part);
+        match to {
+            Some((step, part)) => {
+                recorder.start(step, Some(part));
+                (self.step, self.open) = (step, Some((ticket, Some(part))));
+            }
+            None => self.run.extras.open_requests.borrow_mut().end(ticket),
+        }
+    }
+
     /// Counts the end of a request.
     pub(crate) fn finish(&mut self, outcome: Outcome, end: Instant) {
         self.count(&self.sample(outcome, end), end);

@@ -109,9 +109,12 @@ impl Gate {
     /// Why a datacenter cannot run a plan, if its workers would ignore or misread a part of it.
     fn too_old(&self, plan: &Plan, datacenter: &DatacenterId) -> Option<String> {
         let nodes = &self.datacenters.status_of(datacenter)?.nodes;
-        if self.datacenters.revision(datacenter) < Revision::LANGUAGE
-            && let Some(addition) = hyperscale_migrate::later_addition_in(plan)
-        {
+        let unknown = match self.datacenters.revision(datacenter) {
+            known if known < Revision::PYTHON && plan.is_locustfile() => Some("Python".to_owned()),
+            known if known < Revision::LANGUAGE => hyperscale_migrate::later_addition_in(plan),
+            _ => None,
+        };
+        if let Some(addition) = unknown {
             return Some(format!(
                 "datacenter `{datacenter}` cannot run the job: the test uses {addition}, which the \
                  release of some of its workers or managers does not know; upgrade them"

@@ -14,11 +14,12 @@ use hyperscale_ledger::{Input as LedgerInput, Ledger, LedgerConfig, Output as Le
 use hyperscale_model::{
     ClientId, Electorate, EndStatus, JobId, NodeId, Role, Time, TraceId, Unreadable, release_needed,
 };
-use hyperscale_wire::{GateToGate, HistoryTransfer, Message};
+use hyperscale_wire::{GateToGate, HistoryTransfer, Letter, Message};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::roles::drive::{Host, NodeError, Progress};
 use crate::roles::histories::{ChunkReply, Transfers};
+use crate::roles::mailboxes::Mailboxes;
 use crate::security::audit::Audit;
 use crate::security::tls::Certificates;
 use crate::storage::checkpoints::Checkpoints;
@@ -36,6 +37,8 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) enum Command {
+    SendLetters(Vec<Letter>),
+    FetchLetters(JobId, oneshot::Sender<Vec<Letter>>),
     Request {
         id: RequestId,
         client: ClientId,
@@ -88,6 +91,27 @@ impl Drop for AbandonGuard<'_> {
 }
 
 impl GateHandle {
+    /// Sends letters of a coordinator to their workers.
+    ///
+    /// # Errors
+    ///
+    /// If the gate has stopped.
+    pub async fn send_letters(&self, letters: Vec<Letter>) -> Result<(), NodeError> {
+        self.commands.send(Command::SendLetters(letters)).await.map_err(|_gone| NodeError::Stopped)
+    }
+
+    /// Waits for letters to the coordinator of a job. A later call ends the wait without any.
+    ///
+    /// # Errors
+    ///
+    /// If the gate has stopped.
+    pub async fn fetch_letters(&self, job: JobId) -> Result<Vec<Letter>, NodeError> {
+        let (reader, letters) = oneshot::channel();
+        let sent = self.commands.send(Command::FetchLetters(job, reader)).await;
+        sent.map_err(|_gone| NodeError::Stopped)?;
+        Ok(letters.await.unwrap_or_default())
+    }
+
     /// The metrics and health of the gate's process.
     #[must_use]
     pub fn observer(&self) -> &Arc<Observer> {
@@ -124,6 +148,7 @@ pub(crate) struct GateHost {
     storage: Storage,
     pub(crate) handle: GateHandle,
     transfers: Transfers,
+    mailboxes: Mailboxes,
     pub(crate) certificates: Option<Certificates>,
     checkpoints: Checkpoints,
     pub(crate) links: Links,
@@ -170,6 +195,7 @@ impl GateHost {
             transfers: Transfers::new(handle.clone()),
             handle,
             certificates: None,
+            mailboxes: Mailboxes::default(),
             checkpoints,
             links,
             chunks,
@@ -481,6 +507,7 @@ impl Host for GateHost {
                     Some(Message::GateToGate(GateToGate::History(transfer))) => {
                         return self.transfers.receive(&self.links, from, transfer);
                     }
+                    Some(Message::Letter(letter)) => return self.mailboxes.add(*letter),
                     Some(message) => Input::Message { from, message },
                     None => return,
                 }
@@ -501,6 +528,15 @@ impl Host for GateHost {
                 self.waiting.insert(id, reply);
                 self.gate.handle(now, Input::Request { id, client, request });
             }
+            Command::SendLetters(letters) => {
+                // The client names the manager, and must not reach any other node.
+                for letter in letters {
+                    if self.links.has_role(letter.manager, Role::Manager) {
+                        self.links.send(letter.manager, &Message::Letter(letter.into()));
+                    }
+                }
+            }
+            Command::FetchLetters(job, reader) => self.mailboxes.fetch(now, job, reader),
             Command::Abandon { id } => {
                 self.waiting.remove(&id);
                 self.gate.handle(now, Input::RequestAbandoned { id });
@@ -517,6 +553,7 @@ impl Host for GateHost {
     }
 
     fn tick(&mut self, now: Time) {
+        self.mailboxes.expire(now);
         self.ledger.handle(now, LedgerInput::Tick);
         // Every input also acts as a tick. The certificate may have been renewed.
         let ends = self.certificates.as_ref().and_then(Certificates::ends);

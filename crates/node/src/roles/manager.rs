@@ -346,6 +346,9 @@ impl Host for ManagerHost {
             }
             Change::Message(from, message) => {
                 match self.chunks.receive(now, &mut self.ledger, from, *message) {
+                    Some(hyperscale_wire::Message::Letter(letter)) => {
+                        return self.links.relay(from, letter);
+                    }
                     Some(message) => Input::Message { from, message },
                     None => return,
                 }

@@ -7,7 +7,7 @@ use hyperscale_engine::{AttemptUpdate, CoreEvent, Engine, RunEnd, Stop, Work};
 use hyperscale_model::{AttemptId, JobId, OwnHealth, Role, Time};
 use hyperscale_system::VitalSign;
 use hyperscale_system::memory::{Memory, MemoryGauge, release};
-use hyperscale_wire::{AttemptEnd, StopMode, Witness};
+use hyperscale_wire::{AttemptEnd, Letter, Message, StopMode, Witness};
 use hyperscale_worker::{
     EngineCommand, EngineEvent, Event, Input, Output, Preparation, Worker, WorkerConfig,
 };
@@ -98,6 +98,13 @@ impl WorkerHost {
             AttemptUpdate::Window(window, figures) => {
                 let draws_made = self.engine.draws_made(attempt);
                 EngineEvent::Window { attempt, window, figures, draws_made }
+            }
+            AttemptUpdate::Letter { core, bytes } => {
+                let Some(manager) = self.worker.link_to_leader() else { return };
+                // The manager fills in the worker, which it knows from the link.
+                let letter =
+                    Letter { job: attempt.shard.job, manager, worker: manager, core, bytes };
+                return self.links.send(manager, &Message::Letter(letter.into()));
             }
             AttemptUpdate::RowsWanted => {
                 EngineEvent::RowsWanted { attempt, draws_made: self.engine.draws_made(attempt) }
@@ -310,7 +317,10 @@ impl Host for WorkerHost {
     fn on_link(&mut self, now: Time, event: LinkEvent) {
         let input = match self.links.on(event) {
             Change::Up(peer) => Input::Connected { manager: peer.node },
-            Change::Message(from, message) => Input::Message { from, message: *message },
+            Change::Message(from, message) => match *message {
+                Message::Letter(it) => return self.engine.deliver(it.job, it.core, it.bytes),
+                message => Input::Message { from, message },
+            },
             Change::Down(manager) => Input::Disconnected { manager },
             Change::Nothing => return,
         };

@@ -272,6 +272,24 @@ impl Links {
         self.up.contains_key(&node)
     }
 
+    /// Passes a letter through a manager. One from a worker goes to all gates, because the client
+    /// may use any of them.
+    pub(crate) fn relay(&self, from: NodeId, mut letter: Box<hyperscale_wire::Letter>) {
+        if self.has_role(from, Role::Worker) {
+            letter.worker = from;
+            let message = Message::Letter(letter);
+            let gates = self.up.iter().filter(|(_, link)| link.role == Role::Gate);
+            gates.for_each(|(gate, _)| self.send(*gate, &message));
+        } else if self.has_role(letter.worker, Role::Worker) {
+            self.send(letter.worker, &Message::Letter(letter));
+        }
+    }
+
+    /// Whether there is a link to this node in this role.
+    pub(crate) fn has_role(&self, node: NodeId, role: Role) -> bool {
+        self.up.get(&node).is_some_and(|link| link.role == role)
+    }
+
     /// Sends, if there is a link: roles send again what is not acknowledged.
     pub(crate) fn send(&self, to: NodeId, message: &Message) {
         let Some(OpenLink { outbox, .. }) = self.up.get(&to) else {

@@ -152,7 +152,9 @@ impl Connection {
             // Interim responses come first; the real one may follow in the same bytes.
             let mut begin = 0;
             let whole = loop {
-                match parse_head(&bytes[begin..], is_head)? {
+                // The example of the failure shows what has arrived instead.
+                let keep_invalid = |_: &Failure| kept.add(keep.limit(400), &bytes[begin..]);
+                match parse_head(&bytes[begin..], is_head).inspect_err(keep_invalid)? {
                     Some(head) if head.is_interim() => {
                         if let (Some(upload), 100) = (&mut upload, head.response.status) {
                             upload.release(trace);

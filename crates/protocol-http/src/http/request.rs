@@ -57,6 +57,8 @@ pub struct PreparedRequest {
     pub(crate) is_repeatable: bool,
     /// Whether a script sends it, so that k6's default headers and redirect rules apply.
     pub(super) is_from_script: bool,
+    /// Whether another client has serialized it. It is then never changed or resent.
+    is_verbatim: bool,
     /// Whether it is always the same.
     is_constant: bool,
     /// Its HTTP/2 form, built on first use.
@@ -246,6 +248,7 @@ impl PreparedRequest {
             replaced_cookies: Box::default(),
             closes,
             is_repeatable: false,
+            is_verbatim: false,
             is_from_script: false,
             uses_go_cookies: false,
             is_constant: false,
@@ -315,6 +318,7 @@ impl PreparedRequest {
             replaced_cookies: replaced_cookies.into(),
             closes,
             is_repeatable: false,
+            is_verbatim: false,
             is_from_script: true,
             uses_go_cookies,
             is_constant: false,
@@ -326,6 +330,36 @@ impl PreparedRequest {
         };
         prepared.bytes = prepared.to_bytes(None, None);
         Ok(prepared)
+    }
+
+    /// Wraps an HTTP/1.1 request that another client has serialized.
+    pub(crate) fn verbatim(address: Address, head: &[u8], body: &[u8]) -> Self {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let values = |name| crate::http::head::values(head, name);
+        let trace = crate::http::traceparent::NAME;
+        Self {
+            origin: address.origin,
+            url: address.url,
+            method: text(head.split(|&byte| byte == b' ').next().unwrap_or_default()),
+            // No other header affects how it is sent.
+            headers: values(trace).map(|value| (trace.to_owned(), text(value))).collect(),
+            body: body.to_vec().into(),
+            bytes: [head, if body.len() > JOINED_BYTES_MAX { &[] } else { body }].concat(),
+            redirects: 0,
+            events: None,
+            replaced_cookies: Box::default(),
+            closes: values("connection").any(|it| crate::http::head::has_word(it, b"close")),
+            is_repeatable: false,
+            is_verbatim: true,
+            is_from_script: true,
+            uses_go_cookies: false,
+            is_constant: false,
+            http2: OnceCell::new(),
+            digest: None,
+            wants_token: false,
+            like: Like::Browser,
+            ignores_cookies: true,
+        }
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -356,7 +390,8 @@ impl PreparedRequest {
 
     /// Whether it has no side effects, so that it may be sent twice.
     pub(crate) fn is_safe(&self) -> bool {
-        self.is_repeatable || matches!(&*self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE")
+        self.is_repeatable
+            || (!self.is_verbatim && matches!(&*self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE"))
     }
 
     /// The head as it is sent, and the body up to a length.
@@ -533,6 +568,9 @@ impl PreparedRequest {
 
     /// The HTTP/1.1 form with the VU's own headers.
     pub(crate) fn to_bytes(&self, cookies: Option<&[u8]>, authorization: Option<&str>) -> Vec<u8> {
+        if self.is_verbatim {
+            return self.bytes.clone();
+        }
         let Self { method, body, .. } = self;
         let has = |wanted: &str| self.has_header(wanted);
         // The cookies of the jar are bytes, so they are spliced in afterwards at this offset.

@@ -347,7 +347,8 @@ async fn exchange(
 /// Rewrites a request for a proxy: absolute form (RFC 9112, section 3.2.2) and proxy credentials.
 fn forwarded(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServer) -> Vec<u8> {
     let (method, rest) = bytes.split_at(prepared.method().len() + 1);
-    let (line, rest) = rest.split_at(prepared.target().len() + " HTTP/1.1\r\n".len());
+    let (line, rest) =
+        rest.split_at(rest.iter().position(|&byte| byte == b'\n').map_or(0, |at| at + 1));
     let credentials = match prepared.has_header("proxy-authorization") {
         true => String::new(),
         false => proxy.authorization_line(),

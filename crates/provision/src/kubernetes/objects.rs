@@ -219,8 +219,10 @@ impl Pod {
         ]);
         let ip = json!({ "name": "POD_IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } });
         // All workers serve this one test. Unlike a flag, older images ignore an unknown variable.
-        let sizing = (self.component == CONTROL)
-            .then(|| json!({ "name": "HYPERSCALE_SIZING", "value": "all" }));
+        let setting = match self.component {
+            CONTROL => json!({ "name": "HYPERSCALE_SIZING", "value": "all" }),
+            _ => json!({ "name": "HYPERSCALE_ALLOW_PYTHON", "value": "true" }),
+        };
         let variable = self.variable.map(|variable| {
             json!({ "name": variable, "valueFrom": { "secretKeyRef": { "name": secret, "key": variable } } })
         });
@@ -246,7 +248,7 @@ impl Pod {
                     "name": self.component,
                     "image": image,
                     "args": self.arguments,
-                    "env": std::iter::once(ip).chain(variable).chain(sizing).collect::<Vec<_>>(),
+                    "env": std::iter::once(ip).chain(variable).chain([setting]).collect::<Vec<_>>(),
                     "resources": self.resources,
                     "volumeMounts": [
                         { "name": "certs", "mountPath": "/certs", "readOnly": true },

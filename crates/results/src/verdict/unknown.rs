@@ -244,6 +244,7 @@ fn longest_timeout(threshold: &Threshold, plan: &Plan) -> Duration {
                     request.timeout.saturating_mul(times.saturating_add(1)).saturating_add(waits)
                 }
                 Action::Script(script) if is_chosen(script.step) => SCRIPT_TIMEOUT,
+                Action::Locust(_) => SCRIPT_TIMEOUT,
                 _ => Duration::ZERO,
             };
             longest = longest.max(time);

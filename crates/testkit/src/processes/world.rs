@@ -56,6 +56,13 @@ impl World {
         self
     }
 
+    /// Its workers run locustfiles.
+    #[must_use]
+    pub fn with_python(mut self) -> Self {
+        self.settings.push(("HYPERSCALE_ALLOW_PYTHON", "true"));
+        self
+    }
+
     /// For a test whose faults cost load, and that is not about the verdict.
     pub fn with_missing_load(mut self) -> Self {
         self.settings.push(("HYPERSCALE_MAX_MISSING", "100%"));

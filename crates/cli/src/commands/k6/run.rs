@@ -92,7 +92,7 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
     Box::pin(runner::run(
         location,
         None,
-        Test { compiled, script: Some(script) },
+        Test { compiled, script: Some(script), locustfile: None },
         viewing,
         &outs,
         false,

@@ -1,0 +1,34 @@
+//! Flags for locustfiles.
+
+const HEADING: &str = "Locustfiles";
+
+/// Flags for locustfiles. Those of Locust follow `--`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
+pub(crate) struct LocustfileArgs {
+    /// Base URL [default: the `host` of each user class]
+    #[arg(long, help_heading = HEADING, value_name = "URL")]
+    pub(crate) host: Option<String>,
+    /// Users started per second [default: all at once]
+    #[arg(long, help_heading = HEADING, value_name = "N")]
+    pub(crate) spawn_rate: Option<String>,
+    /// Pass/fail criterion, such as 'latency.p95{name=/cart} < 300ms'; repeatable
+    #[arg(long = "threshold", help_heading = HEADING, value_name = "THRESHOLD")]
+    pub(crate) thresholds: Vec<String>,
+    /// The words after `--`.
+    #[arg(long, hide = true)]
+    pub(crate) for_locust: Vec<String>,
+}
+
+/// What a command does with a locustfile.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Usage {
+    /// It runs the test, and stays to its end.
+    #[default]
+    Attended,
+    /// It submits the test, and exits.
+    Detached,
+    /// It runs each task once.
+    Debug,
+    /// It sets the rate itself.
+    Search,
+}

@@ -1,0 +1,216 @@
+//! What Locust cannot judge about locustfiles: load models, verdicts, bad input, and clusters.
+//! `conformance/locust/run` compares the rest.
+
+mod bad_input;
+mod clusters;
+
+use hyperscale_test_requires::needs;
+use hyperscale_testkit::{Ended, Process, WITHIN, World, adds_up, read_json, until};
+use serde_json::Value;
+
+use crate::recorder::Recorder;
+
+/// Each process leaves a file with its ID.
+const FIRST_LINE: &str = "import os, time, gevent; from locust import *; from locust.runners import *; \
+                          open(f'$PIDS/{os.getpid()}', 'w').close()";
+
+/// Writes `locustfile.py`. `code` begins with a line break, so its own lines count from 2.
+fn write(world: &World, code: &str) {
+    let pids = world.path("pids");
+    std::fs::create_dir_all(&pids).unwrap();
+    std::fs::create_dir_all(world.path("test")).unwrap();
+    world.write("test/locustfile.py", FIRST_LINE.replace("$PIDS", pids.to_str().unwrap()) + code);
+}
+
+/// A user whose task is this statement, in line 5.
+fn task(statement: &str) -> String {
+    format!("\nclass Shopper(HttpUser):\n    @task\n    def buy(self):\n        {statement}\n")
+}
+
+/// `FILE` in the command line stands for the locustfile with its host.
+fn start(world: &World, line: &str, host: &str) -> Process {
+    let line = line.replace("FILE", &format!("test/locustfile.py -H {host}"));
+    Process::start(world.command().args(line.split(' ')).env("SHOP_TOKEN", "hunter22"))
+}
+
+fn run(world: &World, line: &str, host: &str) -> (Ended, Value) {
+    finish(world, start(world, &format!("{line} --out json=out.json"), host))
+}
+
+fn finish(world: &World, process: Process) -> (Ended, Value) {
+    let ended = process.end(2 * WITHIN);
+    assert!(world.path("out.json").exists(), "{ended}");
+    let summary = read_json(&world.path("out.json"));
+    adds_up(&summary);
+    until_processes(world, 0);
+    (ended, summary)
+}
+
+/// Waits until this many Python processes are left. An orphan may stay a zombie.
+fn until_processes(world: &World, count: usize) {
+    let is_alive = |entry: &std::io::Result<std::fs::DirEntry>| {
+        let pid = entry.as_ref().unwrap().file_name();
+        let state = world.of("ps").args(["-o", "state=", "-p"]).arg(pid).output().unwrap().stdout;
+        state.first().is_some_and(|state| *state != b'Z')
+    };
+    until(&format!("{count} Python processes"), WITHIN, || {
+        (std::fs::read_dir(world.path("pids")).unwrap().filter(is_alive).count() == count)
+            .then_some(())
+    });
+}
+
+fn step<'a>(summary: &'a Value, name: &str) -> &'a Value {
+    let mut steps = summary["steps"].as_array().unwrap().iter();
+    steps.find(|step| step["name"] == name).unwrap_or_else(|| panic!("no {name} in {summary}"))
+}
+
+#[needs("locust")]
+#[test]
+fn the_template_runs_and_debug_shows_each_task_once() {
+    let world = World::new();
+    let target = world.target();
+    world.run(["new", "locustfile.py"]).expect(0);
+    world.run(["validate", "locustfile.py"]).expect(0);
+
+    let ended = world.run(["run", "locustfile.py", "--debug", "--host", &target.url("")]);
+
+    ended.expect(0);
+    for words in ["✓ Visitor/GET /?page", "✓ Visitor/POST /", r#""item": 7"#] {
+        assert!(ended.stdout.contains(words), "{ended}");
+    }
+    assert_eq!(target.counted().requests, 2);
+}
+
+#[needs("locust")]
+#[test]
+fn a_rate_ignores_wait_times_and_is_shared_by_weight() {
+    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    write(
+        &world,
+        "
+class Reader(HttpUser):
+    weight, wait_time = 3, constant(999)
+    tasks = [lambda self: self.client.get('/' + type(self).__name__)]
+class Writer(Reader):
+    weight = 1",
+    );
+
+    let (ended, summary) = run(&world, "run FILE --rate 8/s -d 3s -u 8 --cores 2", &target.url);
+
+    ended.expect(0);
+    for (account, (class, planned)) in
+        summary["account"].as_array().unwrap().iter().zip([("Reader", 18), ("Writer", 6)])
+    {
+        assert_eq!((&account["workflow"], &account["planned"]), (&class.into(), &planned.into()));
+        assert_eq!(account["done"], target.count(&format!("/{class}")), "{ended}");
+    }
+    assert!(target.count("/") > 8, "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn a_shape_becomes_the_plan_and_removed_users_run_on_stop() {
+    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    write(
+        &world,
+        "
+class Shopper(HttpUser):
+    wait_time, tasks = constant(0.2), [lambda self: self.client.get('/task')]
+    def on_start(self): self.client.get('/in')
+    def on_stop(self): self.client.get('/out')
+class Shape(LoadTestShape):
+    stages = [(4, 2), (4, 2), (4, 2), (1, 9), (1, 9)]
+    def tick(self): return self.stages.pop(0) if self.stages else None",
+    );
+
+    let (ended, summary) = run(&world, "locust --headless -f FILE --html report.html", &target.url);
+
+    ended.expect(0);
+    assert_eq!(summary["account"][0]["planned"], 2 + 4 + 4 + 1 + 1, "{ended}");
+    assert_eq!((target.count("/in"), target.count("/out")), (4, 4), "{ended}");
+    assert_eq!(step(&summary, "Shopper/GET /out")["totals"]["requests"], 4);
+    assert!(std::fs::read_to_string(world.path("report.html")).unwrap().contains("/task"));
+}
+
+#[needs("locust")]
+#[test]
+fn thresholds_select_names_and_an_exception_fails_the_test() {
+    let world = World::new();
+    let target = world.target();
+    let (url, line) = (target.url(""), "run FILE -n 4 -u 1 --threshold");
+    write(&world, &task("self.client.get('/'); self.client.get('/status/500', name='pay')"));
+    run(&world, &format!("{line} failed{{name=/}}<1%"), &url).0.expect(0);
+    run(&world, &format!("{line} failed{{name=pay}}<99%"), &url).0.expect(99);
+    // A misspelled name must not pass.
+    assert!(!run(&world, &format!("{line} failed.count{{name=pya}}==0"), &url).0.status.success());
+
+    write(&world, &task("with self.client.get('/', catch_response=True): {}['id']"));
+    let (ended, summary) = run(&world, "run FILE -n 4 -u 1", &url);
+    ended.expect(99);
+    assert!(ended.stdout.contains("KeyError at locustfile.py:5"), "{ended}");
+    assert_eq!(summary["totals"]["requests"], 4, "they count although no event has fired");
+}
+
+#[needs("locust")]
+#[test]
+fn the_delays_of_python_are_no_latency_unless_the_report_says_so() {
+    let world = World::new().with_missing_load();
+    let target = world.target();
+    write(
+        &world,
+        "
+def compute():
+    gevent.sleep(0.001)
+    gevent.monkey.get_original('time', 'sleep')(0.6)
+class Shopper(HttpUser):
+    @task
+    def buy(self):
+        for name in ('engine', 'stream'):
+            computing = gevent.spawn(compute)
+            self.client.get('/delay/20', name=name, stream=name == 'stream')
+            computing.join()",
+    );
+
+    let (ended, summary) = run(&world, "run FILE -n 4 -u 1", &target.url(""));
+
+    let median = |name| step(&summary, name)["latency_us"]["p50"].as_f64().unwrap() / 1e3;
+    assert!(
+        median("Shopper/GET engine") < 590.0 && median("Shopper/GET stream") >= 590.0,
+        "{ended}"
+    );
+    let warnings = summary["script_warnings"].to_string();
+    assert!(
+        warnings.contains("timed in Python, so their latencies include its delays: GET stream\""),
+        "{ended}"
+    );
+    assert_eq!(summary["generator"]["limited"], true, "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn requests_that_hang_keep_a_threshold_from_passing_whoever_sends_them() {
+    let world = World::new().with_missing_load();
+    let target = world.target();
+    for kind in ["HttpUser", "FastHttpUser"] {
+        write(
+            &world,
+            &task("self.client.get('/'); self.client.get('/stall')").replace("HttpUser", kind),
+        );
+        let (ended, summary) = run(
+            &world,
+            "run FILE -u 2 -d 4s --cores 1 --threshold latency.p90<1s",
+            &target.url(""),
+        );
+        assert!(matches!(ended.status.code(), Some(99 | 115)), "{ended}");
+        assert_eq!(summary["totals"]["outcomes"]["cancelled"], 2, "{ended}");
+    }
+}
+
+#[needs("python3")]
+#[test]
+fn the_unit_tests_of_the_python_modules_pass() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../locust/python");
+    let world = World::new();
+    let words = ["-B", "-m", "unittest", "discover", "-s", "tests"];
+    Process::start(world.of("python3").args(words).current_dir(folder)).end(WITHIN).expect(0);
+}

@@ -1,0 +1,137 @@
+//! Locustfiles on workers, which may be lost.
+
+use hyperscale_testkit::missing;
+use rustix::process::Signal;
+
+use super::*;
+use crate::small_cluster::SmallCluster;
+
+fn submit(world: &World, cluster: &SmallCluster<'_>, flags: &str, host: &str) -> Process {
+    let gate = &cluster.control.api;
+    start(world, &format!("submit FILE --watch --gate {gate} --out json=out.json {flags}"), host)
+}
+
+#[needs("locust")]
+#[test]
+fn a_worker_needs_its_operators_consent_and_a_master_needs_its_client() {
+    let (world, target) = (World::new(), Recorder::start());
+    let cluster = SmallCluster::start(&world, 1);
+    write(&world, &task("self.client.get(f'/{self.environment.runner.worker_index}')"));
+
+    let (ended, summary) = finish(&world, submit(&world, &cluster, "-n 1", &target.url));
+    ended.expect(111);
+    assert!(summary["cause"].to_string().contains("--allow-python"), "{ended}");
+
+    let detached =
+        start(&world, &format!("submit FILE --gate {}", cluster.control.api), &target.url);
+    detached.end(WITHIN).refuses(104, &["`worker_index` at locustfile.py:5", "--watch"]);
+    assert_eq!(target.count("/"), 0);
+}
+
+#[needs("locust")]
+#[test]
+fn files_variables_and_messages_reach_workers_and_the_master_gives_the_exit_code() {
+    let (world, target) = (World::new().with_python().with_missing_load(), Recorder::start());
+    let cluster = SmallCluster::start(&world, 2);
+    write(&world, "
+from names import NAMES
+mine, thanks = [], []
+@events.init.add_listener
+def init(environment, **_):
+    environment.runner.register_message('name', lambda msg, **_: mine.append(msg.data[0]))
+    environment.runner.register_message('thanks', lambda msg, **_: thanks.append(msg.data))
+@events.test_start.add_listener
+def deal(environment, **_):
+    if isinstance(environment.runner, MasterRunner):
+        for worker, name in zip(environment.runner.clients, NAMES):
+            environment.runner.send_message('name', [name, 'x' * 1_000_000], worker)
+@events.quitting.add_listener
+def judge(environment, **_):
+    environment.process_exit_code = 10 * len(thanks) + environment.stats.total.num_requests
+class Shopper(HttpUser):
+    wait_time, tasks = constant(999), [lambda self: self.client.get(f'/{mine[0]}/' + os.environ['SHOP_TOKEN'])]
+    def on_stop(self): self.environment.runner.send_message('thanks')");
+    world.write("test/names.py", "NAMES = open('names.txt').read().split()");
+    world.write("names.txt", "ann bob");
+
+    let line = format!(
+        "locust --headless --only-summary -f FILE -u 2 -r 2 -t 3 --gate {}",
+        cluster.control.api
+    );
+    let (ended, summary) = run(&world, &line, &target.url);
+
+    ended.expect(22);
+    assert_eq!([target.count("/ann/hunter22"), target.count("/bob/hunter22")], [1, 1]);
+    assert!(!summary.to_string().contains("hunter22"));
+}
+
+#[needs("locust")]
+#[test]
+fn the_account_of_a_killed_worker_agrees_with_the_target() {
+    let (world, target) = (World::new().with_python().with_missing_load(), Recorder::start());
+    let mut cluster = SmallCluster::start(&world, 3);
+    write(&world, &task("self.client.get(f'/{os.getppid()}/')"));
+    let client = submit(&world, &cluster, "--rate 30/s -d 15s", &target.url);
+    let of = |worker: &Process| format!("/{}/", worker.id());
+    let victim = of(&cluster.workers[0]);
+    target.until_count(&victim, 20);
+    cluster.workers[0].kill();
+
+    let (ended, summary) = finish(&world, client);
+
+    let (account, received) = (&summary["account"][0], target.count("/") as f64);
+    let (done, lost) = (account["done"].as_f64().unwrap(), missing(account, "worker_lost"));
+    assert_eq!(account["planned"], 450, "{ended}");
+    assert_eq!(summary["totals"]["requests"], account["done"], "{ended}");
+    // What the victim has sent since its last report counts as missing.
+    assert!(
+        lost > 0.0 && done <= received && received <= done + lost.min(20.0),
+        "{received}: {ended}"
+    );
+    assert!(lost < 120.0, "another worker continues its load: {ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn an_own_client_ends_with_its_lease_even_if_its_worker_is_frozen() {
+    let (world, target) = (World::new().with_python(), Recorder::start());
+    let cluster = SmallCluster::start(&world, 1);
+    let code = task("while True: self.client.get(f'/{os.getpid()}'); time.sleep(0.1)");
+    write(&world, &code.replace("HttpUser", "FastHttpUser"));
+    let line = format!("submit FILE -u 1 -d 5m --gate {}", cluster.control.api);
+    start(&world, &line, &target.url).end(WITHIN).expect(0);
+    target.until_count("/", 5);
+
+    cluster.workers[0].signal(Signal::STOP);
+    until_processes(&world, 0);
+    cluster.workers[0].signal(Signal::CONT);
+
+    until("a new process", WITHIN, || Some(target.paths()).filter(|it| it.first() != it.last()));
+}
+
+#[needs("locust")]
+#[test]
+fn a_test_that_loses_its_coordinator_is_inconclusive() {
+    let (world, target) = (World::new(), Recorder::start());
+    let listener =
+        "events.worker_report.add_listener(lambda data, **_: data['stats'] and os.abort())";
+    write(&world, &(task("self.client.get('/'); time.sleep(1)") + listener));
+    let (ended, _) = run(&world, "run FILE -d 5m --cores 2", &target.url);
+    ended.refuses(115, &["coordinator ended at locustfile.py:6"]);
+}
+
+#[needs("locust", "uv")]
+#[test]
+fn a_worker_installs_the_locked_requirements_before_the_clock_starts() {
+    let (world, target) = (World::new().with_python(), Recorder::start());
+    let cluster = SmallCluster::start(&world, 1);
+    write(&world, &task("import cowsay; self.client.get('/' + cowsay.__version__)"));
+    // As PowerShell saves the output of `pip freeze`.
+    let text = "\u{feff}cowsay==6.1\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    world.write("test/requirements.txt", text.collect::<Vec<_>>());
+
+    submit(&world, &cluster, "-n 2", &target.url).end(10 * WITHIN).expect(0);
+
+    assert_eq!(target.paths(), ["/6.1", "/6.1"]);
+    assert_eq!(read_json(&world.path("out.json"))["account"][0]["missing"], 0);
+}

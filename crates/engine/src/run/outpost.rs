@@ -1,0 +1,45 @@
+//! What a run offers to a runtime whose VUs live in another process.
+
+use std::time::{Duration, Instant};
+
+use hyperscale_net::clock;
+
+use super::Run;
+use crate::messages::CoreMessage;
+use crate::work::Stop;
+
+impl Run {
+    /// The time until the execution lease ends, and the core's total time without one.
+    pub fn lease_times(&self, now: Instant) -> (Duration, Duration) {
+        (self.lease.left(now), self.lease.lapsed(now))
+    }
+
+    /// The time by which everything must have ended, if a stop was requested.
+    pub fn stop_deadline(&self) -> Option<Instant> {
+        self.stop.get().map(|it| if it.stop == Stop::Graceful { it.by } else { clock::now() })
+    }
+
+    /// Ends the attempt, so that another one continues its load. With a reason, the core has failed.
+    pub fn give_back(&self, failure: Option<String>) {
+        self.stop.lost.replace(failure);
+        self.set_stopping(Stop::Now, clock::now());
+    }
+
+    /// Reports that the preparation is still making progress.
+    pub fn note_progress(&self) {
+        self.progress().step();
+    }
+
+    /// Counts time in which no VU could run as missing load.
+    pub fn count_frozen(&self, time: Duration) {
+        self.tally.borrow_mut().frozen += time;
+        self.miss_since(clock::now());
+    }
+
+    /// Sends a letter to the coordinator of the test. The sender repeats one that is lost.
+    pub fn send_letter(&self, bytes: Vec<u8>) {
+        if self.common.events.try_send(self.event(CoreMessage::Letter(bytes))).is_err() {
+            tracing::debug!("letter dropped, worker busy");
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Requests of a runtime whose VUs live in another process.
+//!
+//! That process follows redirects, and decides only after the response whether a request has
+//! failed. The latency is the sum of the exchanges on the wire, so its delays are no part of it.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use hyperscale_metrics::{LoadCause, PartIndex};
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, clock};
+use hyperscale_plan::StepIndex;
+use hyperscale_protocol::{Answer, Keep, KeptResponse, Notes, Trace};
+use hyperscale_protocol_http::{Protocols, Ready, Sessions};
+
+use crate::record::sampler::{Sampler, Try};
+use crate::run::Run;
+use crate::vu::Vu;
+use crate::vu::caller::unsent_cause;
+use crate::vu::in_flight::InFlight;
+use crate::vu::watchdog::Watchdog;
+
+/// The largest response. The worker's memory for responses applies too.
+const BODY_BYTES_MAX: usize = 1 << 30;
+
+/// Adds the samples of a request, given its HTTP method.
+pub type SampleCall = fn(&Sampler, &InFlight, Option<&str>, (Outcome, Instant), Try);
+
+/// Connections for one request at a time.
+#[derive(Debug, Default)]
+pub struct Connections {
+    sessions: Sessions,
+    watchdog: Watchdog,
+}
+
+/// The timeouts of an exchange. Its total time has no limit.
+#[derive(Debug, Clone, Copy)]
+pub struct Timeouts {
+    /// Until the first byte is sent.
+    pub connect: Duration,
+    /// From any byte to the next one.
+    pub silence: Duration,
+}
+
+/// A request that is counted when it is dropped: as cancelled during an exchange, and otherwise
+/// with its latest outcome.
+pub struct Deferred {
+    call: InFlight,
+    sample: SampleCall,
+    took: Duration,
+    /// The outcome and its message; `None` during an exchange.
+    ended: Option<(Outcome, String)>,
+    unsent: Option<LoadCause>,
+    request: Option<Ready>,
+    /// The last response, as far as it has arrived.
+    pub response: KeptResponse,
+    notes: Option<Box<Notes>>,
+}
+
+impl Deferred {
+    /// Counts the start of a request.
+    pub fn begin(run: &Rc<Run>, (step, part): (StepIndex, PartIndex), sample: SampleCall) -> Self {
+        let now = clock::now();
+        Self {
+            call: InFlight::start(run, (step, Some(part)), now, now),
+            sample,
+            took: Duration::ZERO,
+            ended: None,
+            unsent: None,
+            request: None,
+            response: KeptResponse::new(run.bodies()),
+            notes: run.transcript().is_some_and(|it| it.has_requests).then(Box::default),
+        }
+    }
+
+    /// Sends the request, or one that follows from it, within the execution lease. Returns the time
+    /// of this exchange, and its failure if no complete response has arrived.
+    pub async fn exchange(
+        &mut self,
+        protocols: &Protocols,
+        Connections { sessions, watchdog }: &mut Connections,
+        request: Ready,
+        timeouts: Timeouts,
+    ) -> (Duration, Option<Failure>) {
+        let start = self.call.run.lease.held().await;
+        self.resume_at(start);
+        let trace = &self.call.trace;
+        if self.ended.take().is_some() {
+            trace.redirected.set(trace.status.take().is_some_and(|status| status / 100 == 3));
+            trace.follow_up();
+        }
+        if self.notes.is_none() {
+            self.response.clear(); // Notes take it first.
+        }
+        let result = {
+            let (keep, notes) = (Keep::All(BODY_BYTES_MAX), self.notes.as_deref_mut());
+            let mut answer = Answer::new(trace, keep, &mut self.response, notes);
+            let sending = pin!(self.request.insert(request).call(protocols, sessions, &mut answer));
+            within(timeouts, start, watchdog, trace, sending).await
+        };
+        let took = clock::now() - start;
+        self.took += took;
+        self.ended = Some(match &result {
+            Ok(outcome) => (*outcome, String::new()),
+            Err(failure) => {
+                sessions.drop_broken();
+                self.unsent = unsent_cause(failure);
+                (failure.outcome, failure.message.clone())
+            }
+        });
+        (took, result.err())
+    }
+
+    /// Ends a request that the other process has sent and timed.
+    pub fn report(mut self, took: Duration, outcome: Outcome, message: String) {
+        self.took = took;
+        self.resume_at(clock::now());
+        self.ended = (outcome != Outcome::Cancelled).then_some((outcome, message));
+    }
+
+    /// Moves the start, so that the time so far ends at `now`.
+    fn resume_at(&mut self, now: Instant) {
+        let start = now.checked_sub(self.took).unwrap_or(now);
+        (self.call.from, self.call.start) = (start, start);
+    }
+
+    /// Its status and byte counts.
+    pub const fn trace(&self) -> &Trace {
+        &self.call.trace
+    }
+
+    /// The cause, if the generator could not send it. It then counts as no request.
+    pub const fn unsent(&self) -> Option<LoadCause> {
+        self.unsent
+    }
+
+    /// Applies the test's own judgment, which is a failure if it has a message.
+    pub fn judge(&mut self, failure: Option<String>) {
+        let Some(ended) = self.ended.as_mut().filter(|_| self.unsent.is_none()) else { return };
+        *ended = match (failure, ended.0) {
+            (None, _) => (Outcome::Ok, String::new()),
+            (Some(message), Outcome::Ok) => (Outcome::CheckFailed, message),
+            (Some(message), outcome) => (outcome, message),
+        };
+    }
+
+    /// Counts it under another name, or not at all.
+    pub fn rename(&mut self, to: Option<(StepIndex, PartIndex)>) {
+        self.call.rename(to);
+    }
+}
+
+impl Drop for Deferred {
+    fn drop(&mut self) {
+        let Self { call, request, response, .. } = self;
+        let Some((outcome, message)) = self.ended.take().filter(|_| call.is_request()) else {
+            return;
+        };
+        let (run, end) = (Rc::clone(&call.run), call.start + self.took);
+        match &request {
+            _ if outcome == Outcome::Ok => {}
+            Some(request) => call.keep_example(request, (outcome, &message), response),
+            None => run.keep_error(call.step, outcome, &message, call.start),
+        }
+        if self.notes.is_some() {
+            let mut vu = Vu::new(Rc::clone(&run), Rc::default(), 0);
+            (vu.net.notes, vu.net.kept) = (self.notes.take(), std::mem::take(response));
+            vu.transcribe(call, 0, (outcome, &message), end);
+        }
+        if self.unsent.is_some() {
+            return run.as_due_at(call.from, || call.withdraw());
+        }
+        if let Some(sampler) = &run.sampler {
+            let method = request.as_ref().and_then(|it| Some(it.method_and_url()?.0));
+            (self.sample)(sampler, call, method, (outcome, end), Try::Last);
+        }
+        request.iter().for_each(|request| call.keep_if_slow(request, outcome, end));
+        call.finish(outcome, end);
+    }
+}
+
+/// Runs an exchange until it ends, or makes no progress for its timeout.
+async fn within(
+    Timeouts { connect, silence }: Timeouts,
+    start: Instant,
+    watchdog: &mut Watchdog,
+    trace: &Trace,
+    mut sending: Pin<&mut impl Future<Output = Result<Outcome, Failure>>>,
+) -> Result<Outcome, Failure> {
+    let bytes = || trace.bytes_in.get() + trace.bytes_out.get();
+    let (mut seen, progressed) = (bytes(), Cell::new(None));
+    let mut watched = pin!(poll_fn(|cx| {
+        let poll = sending.as_mut().poll(cx);
+        if poll.is_pending() && std::mem::replace(&mut seen, bytes()) != bytes() {
+            progressed.set(Some(clock::now()));
+        }
+        poll
+    }));
+    let mut now = start;
+    loop {
+        let (deadline, outcome, what, limit) = match progressed.get() {
+            None => (start + connect, Outcome::Connect, "connection", connect),
+            Some(at) => (at + silence, Outcome::Timeout, "response", silence),
+        };
+        if now >= deadline {
+            return Err(Failure::new(outcome, format!("no {what} within {limit:?}")));
+        }
+        let until_check = (deadline - now).min(silence);
+        if let Some(result) = watchdog.limit(now, until_check, None, watched.as_mut()).await {
+            return result;
+        }
+        now = clock::now();
+    }
+}

@@ -1,0 +1,64 @@
+"""The start of every process: the guard, the packages, and then its role."""
+
+from __future__ import annotations
+
+import gc
+import json
+import os
+import re
+import sys
+from typing import Any
+
+from . import frames, guard, install
+from .errors import Refusal, describe
+
+DIRECTORY = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+# Some private names of Locust are replaced, so `conformance/locust` checks both ends of this range.
+OLDEST, NEWEST = (2, 32), (2, 49)
+
+
+def main() -> None:
+    with open(os.path.join(DIRECTORY, "settings.json"), encoding="utf-8") as file:
+        settings: dict[str, Any] = json.load(file)
+    settings.update(directory=DIRECTORY, warnings=[])
+    sockets = settings["sockets"]
+    guard.start(sockets[0], DIRECTORY)
+    try:
+        install.change_interpreter(settings)
+        os.environ.update(settings["variables"])
+        check_locust(settings["warnings"])
+    except (Refusal, Exception) as error:
+        why = describe(error)
+        if settings.get("is_first"):
+            os.write(sockets[2], json.dumps({"Err": {"refused": why}}).encode() + b"\n")
+        else:
+            os.write(sockets[1], frames.HEADER.pack(len(frames.text(why)), frames.UNFIT, 0) + frames.text(why))
+        sys.exit(1)
+    for socket in sockets:
+        os.set_inheritable(socket, False)
+    output: Any = sys.stdout
+    output.reconfigure(line_buffering=True)
+    if settings.get("is_first"):
+        from . import first
+
+        first.main(settings)
+    else:
+        from . import worker
+
+        worker.main(settings)
+
+
+def check_locust(warnings: list[str]) -> None:
+    # Imports make no garbage, so looking for it only costs time, now and in each later collection.
+    gc.disable()
+    import locust
+
+    gc.freeze()
+    gc.enable()
+    found = getattr(locust, "__version__", "0.0")
+    version = tuple(int(part) for part in re.findall(r"\d+", found)[:2])
+    tested = "{}.{} to {}.{}".format(*OLDEST, *NEWEST)
+    if not OLDEST <= version < (NEWEST[0] + 1,):
+        raise Refusal(f"Locust {found} of {sys.executable} is not supported; install a version from {tested}")
+    if version > NEWEST:
+        warnings.append(f"Locust {found} is newer than the versions that Hyperscale is tested with, {tested}")

@@ -1,0 +1,223 @@
+"""Lets the engine send the requests of `HttpUser`. Cookies and redirects stay in Python.
+
+Each call takes one of three paths: `direct` for ordinary arguments, `prepared` by the library for
+most others, and `python` if only the library can send it.
+"""
+
+from __future__ import annotations
+
+import os
+from itertools import count
+from time import perf_counter
+from typing import Any
+
+from gevent import GreenletExit, Timeout, get_hub, getcurrent
+from gevent.hub import Waiter
+from locust.clients import HttpSession, LocustHttpAdapter
+from requests import Session
+from requests.adapters import HTTPAdapter
+from requests.cookies import extract_cookies_to_jar
+from requests.utils import DEFAULT_CA_BUNDLE_PATH
+
+from . import direct, failures, frames, recording, responses
+from .link import Link
+from .recording import Call
+
+ORDINARY = frozenset(["params", "data", "json", "headers", "timeout", "allow_redirects", "verify"])
+# Tracing and mocking libraries replace these, and must then see each request.
+SESSION_METHODS = Session.request, Session.prepare_request, HttpSession.prepare_request, HttpSession.send
+ADAPTER_SEND = HTTPAdapter.send
+NO_TIMEOUTS = float("inf"), float("inf")
+BODY_BYTES_MAX = 1 << 30
+pools = count(1)
+
+
+class Client:
+    def __init__(self, link: Link) -> None:
+        self.link = link
+        self.waiters: dict[int, Any] = {}
+        # The call that each greenlet is making.
+        self.calls: dict[Any, Call] = {}
+        self.trusts: dict[Any, int] = {}
+        # Hosts whose TLS or HTTP only the library accepts, each with the value of `verify`.
+        self.declined: set[tuple[str, Any]] = set()
+        link.handlers[frames.RESPONSE] = self.on_response
+
+    def on_response(self, number: int, payload: bytes) -> None:
+        if waiter := self.waiters.get(number):
+            waiter.switch(payload)
+
+    def trust(self, verify: Any) -> int | None:
+        if verify not in self.trusts:
+            path = DEFAULT_CA_BUNDLE_PATH if verify is True else verify
+            if path and not os.path.isfile(path):
+                return None
+            self.trusts[verify] = len(self.trusts) + 1
+            with open(path or os.devnull, "rb") as file:
+                # An empty file must not mean that any certificate will do.
+                self.link.send(frames.TRUST, self.trusts[verify], file.read() + b"\n" * bool(path))
+        return self.trusts[verify]
+
+    def exchange(self, call: Call, adapter: Any, request: Any, timeout: Any, verify: Any, is_direct: bool) -> Any:
+        """The response; None if the engine has sent nothing."""
+        seat, link, parts = call.seat, self.link, direct.parts_of(request.url)
+        if not (seat and parts and link.is_open) or seat.is_gone or call.is_python or get_hub() is not link.hub:
+            return None
+        if type(adapter) is not LocustHttpAdapter or HTTPAdapter.send is not ADAPTER_SEND:
+            return None
+        if adapter.max_retries.total != 0 or getattr(seat.user, "pool_manager", None) is not None:
+            return None
+        host, target, path, url = parts
+        timeouts = NO_TIMEOUTS if timeout is None else timeouts_of(timeout)
+        trust = self.trust(verify) if url.startswith(b"https") else 0
+        wire = direct.serialize(request, host, target)
+        if not (wire and timeouts) or trust is None or len(wire[1]) > BODY_BYTES_MAX:
+            return None
+        if self.declined and (host, verify) in self.declined:
+            return None
+        if adapter._hyperscale_pool is None:
+            adapter._hyperscale_pool = Pool(link, seat.number)
+        call.name, call.is_open = call.name or path, True
+        if getcurrent() is seat.greenlet:
+            seat.calls[call.number] = call
+        label, pool = recording.label(call.method, call.name), adapter._hyperscale_pool.number
+        fields = seat.number, pool, trust, is_direct, *timeouts, len(label), len(url), len(wire[0])
+        link.send(frames.REQUEST, call.number, b"".join((frames.REQUEST_FIELDS.pack(*fields), label, url, *wire)))
+        waiter = self.waiters[call.number] = Waiter()
+        try:
+            reply = waiter.get()
+        finally:
+            del self.waiters[call.number]
+        seconds, ending, status, head_bytes, body_bytes = frames.RESPONSE_FIELDS.unpack_from(reply)
+        call.milliseconds += seconds * 1000
+        body_at = frames.RESPONSE_FIELDS.size + head_bytes
+        head, body = reply[body_at - head_bytes : body_at], reply[body_at : body_at + body_bytes]
+        if ending == frames.COMPLETE:
+            return responses.build(adapter, request, seconds, status, head, body)
+        if ending == frames.DECLINED:
+            self.declined.add((host, verify))
+            return None
+        response = failures.replay(request, timeout, ending, head, body, reply[body_at + body_bytes :].decode())
+        if not head:  # The library accepts a head that the engine finds invalid.
+            self.declined.add((host, verify))
+        return response
+
+    def request_directly(self, call: Call, session: Any, method: str, url: str, arguments: dict[str, Any]) -> Any:
+        """The response; None if the library has to prepare the request."""
+        if not (ORDINARY.issuperset(arguments) and is_ordinary(session) and type(method) is str):
+            return None
+        request = direct.prepare(session, method, url, arguments)
+        if request is None:
+            return None
+        timeout, verify = arguments.get("timeout"), arguments.get("verify")
+        verify = session.verify if verify is None else verify
+        adapter = session.adapters.get("https://" if request.url[4] == "s" else "http://")
+        response = self.exchange(call, adapter, request, timeout, verify, True)
+        if response is None:
+            return None
+        if 300 <= response.status_code < 400 or not response._content_consumed:
+            # The library continues as if it had sent the request.
+            request._cookies, request._hyperscale_response = direct.copy_of(session.cookies), response
+            follows = arguments.get("allow_redirects", True)
+            return with_own_times(session.send(request, timeout=timeout, verify=verify, allow_redirects=follows))
+        if response._wire_has_cookies:
+            extract_cookies_to_jar(session.cookies, request, response.raw)
+        return response
+
+
+class Pool:
+    """The engine's connections for one adapter. They close with it."""
+
+    __slots__ = "link", "user", "number"
+
+    def __init__(self, link: Link, user: int) -> None:
+        self.link, self.user, self.number = link, user, next(pools) & 0xFFFFFFFF
+
+    def __del__(self) -> None:
+        if self.link.is_open:
+            self.link.send(frames.CLOSE, self.user, frames.NUMBER.pack(self.number))
+
+
+def is_ordinary(session: Any) -> bool:
+    methods = Session.request, Session.prepare_request, HttpSession.prepare_request, HttpSession.send
+    return (
+        type(session) is HttpSession
+        and methods == SESSION_METHODS
+        and not (session.auth or session.params or session.proxies or session.stream or session.cert)
+        and not (session.trust_env or session.hooks.get("response") or len(session.adapters) != 2)
+        and not ("send" in session.__dict__ or "prepare_request" in session.__dict__)
+    )
+
+
+def timeouts_of(timeout: Any) -> tuple[float, ...] | None:
+    both = [NO_TIMEOUTS[0] if it is None else it for it in (timeout if type(timeout) is tuple else (timeout, timeout))]
+    return tuple(both) if len(both) == 2 and all(type(it) in (int, float) and it > 0 for it in both) else None
+
+
+def with_own_times(response: Any) -> Any:
+    for it in (*response.history, response):
+        if "_wire_seconds" in it.__dict__:
+            it.elapsed = responses.elapsed(it)
+    return response
+
+
+def install(link: Link) -> None:
+    """Call this before the locustfile is imported, so that its own patches come on top."""
+    client = Client(link)
+    calls, request, send_safely = client.calls, HttpSession.request, HttpSession._send_request_safe_mode
+
+    def request_named(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
+        session._hyperscale_name = name or session.request_name
+        response = request(session, method, url, name, *more, **named)
+        call, event = response.__dict__.get("_hyperscale_call"), response.__dict__.get("request_meta")
+        if call and event and not call.is_python:
+            event["response_time"], call.is_shown = call.milliseconds, True
+        return response
+
+    def send_counted(session: Any, method: str, url: str, **named: Any) -> Any:
+        seat = getattr(session.user, "_hyperscale_seat", None)
+        call, current, start = Call(link, seat, method, session._hyperscale_name), getcurrent(), perf_counter()
+        outer, calls[current] = calls.get(current), call
+        try:
+            response = send_safely(session, method, url, **named)
+        except BaseException as error:
+            if not call.is_open and isinstance(error, (GreenletExit, Timeout)):
+                recording.count_cut(link, method, call.name or url.removeprefix(session.base_url), start)
+            call.give_up()
+            raise
+        finally:
+            if outer:
+                calls[current] = outer
+            else:
+                del calls[current]
+        # An adapter of the file may have sent all of it, or its end.
+        if not call.is_open or (response.status_code and "_wire_head" not in response.__dict__):
+            call.leave_to_python()
+        response._hyperscale_call = call
+        return response
+
+    def request_quickly(session: Any, method: str, url: str, *more: Any, **named: Any) -> Any:
+        call = calls.get(getcurrent())
+        response = client.request_directly(call, session, method, url, named) if call and not more else None
+        return with_own_times(Session.request(session, method, url, *more, **named)) if response is None else response
+
+    def send(adapter: Any, request: Any, *more: Any, **named: Any) -> Any:
+        response, call, get = request.__dict__.pop("_hyperscale_response", None), calls.get(getcurrent()), named.get
+        if response is None and call and not (more or get("stream") or get("cert") or get("proxies")):
+            response = client.exchange(call, adapter, request, get("timeout"), get("verify", True), False)
+        if response is not None:
+            return response
+        if call:
+            call.leave_to_python()
+        return HTTPAdapter.send(adapter, request, *more, **named)
+
+    def close(adapter: Any) -> None:
+        adapter._hyperscale_pool = None
+        HTTPAdapter.close(adapter)
+
+    between = {"request": request_quickly, "_hyperscale_name": None, "_hyperscale_cookies": (None, None)}
+    HttpSession.__bases__ = (type("Session", (Session,), between),)
+    HttpSession.request, HttpSession._send_request_safe_mode = request_named, send_counted
+    LocustHttpAdapter.send, LocustHttpAdapter.close, LocustHttpAdapter._hyperscale_pool = send, close, None
+    responses.install()
+    recording.install(link)

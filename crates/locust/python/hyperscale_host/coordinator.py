@@ -1,0 +1,127 @@
+"""Plays Locust's master for the processes on workers: statistics, messages, and listeners."""
+
+from __future__ import annotations
+
+import logging
+from base64 import b64decode, b64encode
+from collections import Counter
+from collections.abc import Callable
+from time import monotonic
+from typing import Any
+
+import gevent
+from locust import runners
+
+from . import options, post
+from .runners import Role
+from .schedule import Timeline
+
+# If some load has no worker, the others begin this long after the last one has come.
+GATHER_S = 60
+MISSING_S = 10
+logger = logging.getLogger("hyperscale")
+
+
+class Server(post.Post):
+    """Exchanges batches of letters with the client, which relays them through the gate."""
+
+    def __init__(self, tell_client: Callable[[Any], None]) -> None:
+        super().__init__(self.write_batch)
+        self.tell_client = tell_client
+        self.routes: dict[str, dict[str, Any]] = {}
+        self.left: set[str] = set()
+        self.has_sent_own = False
+
+    def write_batch(self, letters: list[tuple[str, bytes]]) -> None:
+        batch = [{**self.routes[to], "data": b64encode(it).decode()} for to, it in letters if to in self.routes]
+        for at in range(0, len(batch), 64):
+            self.tell_client({"letters": batch[at : at + 64]})
+
+    def on_batch(self, batch: dict[str, Any]) -> None:
+        for letter in batch["letters"]:
+            self.routes[self.on_letter(b64decode(letter.pop("data")))] = letter
+
+    def send_to_client(self, message: Any) -> None:
+        self.has_sent_own |= message.type not in ("ack", "heartbeat", post.BEGIN, post.END)
+        if message.node_id not in self.left:
+            self.send(message)
+
+    def recv_from_client(self) -> tuple[str, Any]:
+        """Locust would end the test with its last worker, but another one may continue the load."""
+        while (message := self.recv()).type == "quit":
+            self.left.add(message.node_id)
+        return message.node_id, message
+
+
+class Coordinator(Role):
+    def __init__(self, environment: Any, timeline: Timeline, server: Server) -> None:
+        super().__init__(environment, timeline)
+        self.server = server
+        # For each process: the name of each class, its VUs there, and its VUs in all.
+        self.shares: dict[str, list[tuple[str, int, int]]] = {}
+        self.joined_at = float("inf")
+        self.is_running = False
+        self.ending: tuple[int, str] | None = None
+        self.counts: dict[str, int] = {}
+        self.runner.register_message(post.JOIN, self.on_join)
+        self.runner.register_message(post.CLOCK, self.on_clock)
+        self.runner.check_stopped = lambda: None
+        self.runner.greenlet.spawn(self.watch)
+
+    def on_join(self, msg: Any, **_: Any) -> None:
+        is_new, self.joined_at = msg.node_id not in self.shares, monotonic()
+        self.shares[msg.node_id] = msg.data
+        placed: Counter[str] = Counter()
+        for name, here, _all in (share for shares in self.shares.values() for share in shares):
+            placed[name] += here
+        if self.is_running and is_new:
+            if self.server.has_sent_own:
+                logger.warning("a process has joined the running test, and has missed the master's earlier messages")
+            self.admit(msg.node_id)
+        elif msg.data and all(placed[name] >= vus for name, _here, vus in msg.data):
+            gevent.spawn(self.begin)
+
+    def begin(self) -> None:
+        if not self.has_begun:
+            self.environment.parsed_options.expect_workers = len(self.shares)
+            super().begin()
+            self.is_running = True
+            for worker in self.shares:
+                self.admit(worker)
+
+    def admit(self, worker: str) -> None:
+        if self.ending:
+            self.runner.send_message(post.END, self.ending, worker)
+        self.runner.send_message(post.BEGIN, options.at_start(self.environment), worker)
+
+    def end_test(self, kind: int, why: str) -> None:
+        self.ending = kind, why
+        for worker in self.shares:
+            self.runner.send_message(post.END, self.ending, worker)
+
+    def on_clock(self, msg: Any, **_: Any) -> None:
+        self.timeline.now = max(self.timeline.now, msg.data)
+        gevent.spawn(self.follow, None)
+
+    def watch(self) -> None:
+        while True:
+            gevent.sleep(1)
+            if monotonic() - self.joined_at > GATHER_S:
+                gevent.spawn(self.begin)
+            if self.runner.user_count:
+                self.counts = self.runner.reported_user_classes_count
+            for worker in list(self.runner.clients.all):
+                if monotonic() - self.server.stream(worker.id).heard_at > MISSING_S:
+                    worker.state, worker.user_classes_count = runners.STATE_MISSING, {}
+
+    def stop(self) -> None:
+        if self.has_stopped:
+            return
+        # The last reports have arrived, but a slow listener may not have seen them yet.
+        until = monotonic() + MISSING_S
+        while not self.server.inbox.empty() and monotonic() < until:
+            gevent.sleep(0.01)
+        if self.is_running and (lost := len(self.shares.keys() - self.server.left)):
+            logger.warning("Locust's statistics lack the last requests of %d of %d processes", lost, len(self.shares))
+        super().stop()
+        self.runner.final_user_classes_count = self.counts

@@ -1,0 +1,111 @@
+"""Describes a loaded locustfile for `description.rs`."""
+
+from __future__ import annotations
+
+import json
+import sys
+from argparse import Namespace
+from itertools import cycle
+from types import SimpleNamespace
+from typing import Any
+
+from locust import TaskSet, User
+
+from . import options, package, schedule
+from .errors import Refusal
+
+# The defaults of `hyperscale run`, as for other tests.
+USERS, SECONDS, ITERATIONS_MAX_S, GRACEFUL_STOP_S = 10, 10, 600, 30
+MARKS_MAX = 10_000
+
+
+def add_defaults(parsed: Namespace, settings: dict[str, Any], has_shape: bool) -> None:
+    pace, settings["users"] = settings["pace"], parsed.num_users
+    if settings["seconds"]:
+        parsed.run_time = settings["seconds"]
+    if pace != "users":
+        parsed.stop_timeout = parsed.stop_timeout or GRACEFUL_STOP_S
+    if settings["is_like_locust"]:
+        return
+    parsed.only_summary, parsed.exit_code_on_error = True, 0
+    if not has_shape or pace != "users":
+        parsed.num_users = USERS if parsed.num_users is None else parsed.num_users
+        parsed.spawn_rate = parsed.spawn_rate or max(parsed.num_users, 1)
+        parsed.run_time = parsed.run_time or (ITERATIONS_MAX_S if "iterations" in pace else SECONDS)
+
+
+def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any], schedule.Timeline]:
+    parsed, pace, warnings = environment.parsed_options, settings["pace"], settings["warnings"]
+    for kind in environment.user_classes:
+        if kind.run is not User.run:
+            raise Refusal(f"`{kind.__name__}` is a pytest function or replaces `User.run`; write it with `@task`")
+    parsed.num_users, parsed.spawn_rate = 1 if parsed.num_users is None else parsed.num_users, parsed.spawn_rate or 1
+    shape = schedule.Shape(environment) if environment.shape_class and pace == "users" else None
+    if shape:
+        planned = schedule.of_shape(shape, settings["directory"])
+    else:
+        order = [parsed.num_users, parsed.spawn_rate if pace == "users" else max(parsed.num_users, 1), None]
+        seconds = parsed.run_time or schedule.ENDLESS_S
+        planned = schedule.simulate(environment, lambda *_: (order, float("inf")), seconds)
+    if environment.stop_timeout > GRACEFUL_STOP_S:
+        warnings.append(f"workers cut --stop-timeout to their `stop_limit`, by default {GRACEFUL_STOP_S} s")
+    if pace == "once":
+        take_turns(environment)
+    code = package.Code(environment.parsed_locustfiles)
+    variables = {**code.variables(), **settings["variables"]}
+    launch, private = launch_of(code, settings, planned) if parsed.master else ({}, {})
+    place = "first_process" if not parsed.master else "machine" if settings["processes"] else "cluster"
+    path = code.locustfiles[0]
+    test = {
+        "name": path.parent.name or path.stem if path.stem == "locustfile" else path.stem,
+        "classes": [of_class(kind, planned) for kind in environment.user_classes],
+        "users": settings["users"],
+        "seconds": planned["seconds"],
+        "stop_seconds": environment.stop_timeout,
+        "warmup_seconds": planned["marks"][0][0] if parsed.reset_stats and planned["marks"] else 0,
+        "launch": {
+            "place": place,
+            "shares_output": place == "machine" and settings["is_like_locust"],
+            "settings": launch,
+        },
+        "private": json.dumps({**private, "variables": variables, "options": settings["options"]}),
+        "values": {**variables, **{name: it for name, it in options.of_file(parsed).items() if type(it) is str}},
+        "warnings": warnings,
+    }
+    return test, schedule.Timeline(environment, planned, shape)
+
+
+def of_class(kind: Any, planned: dict[str, Any]) -> dict[str, Any]:
+    return {
+        "name": kind.__name__,
+        "weight": kind.weight,
+        "fixed_count": int(kind.fixed_count),
+        "tasks": max(1, count_tasks(kind, set())),
+        "changes": planned["changes"][kind.__name__],
+    }
+
+
+def count_tasks(holder: Any, seen: set[Any]) -> int:
+    tasks = set(holder.tasks) - seen
+    return sum(count_tasks(it, {*seen, it}) if hasattr(it, "tasks") else 1 for it in tasks)
+
+
+def take_turns(environment: Any) -> None:
+    """For `--debug`: tasks run in their order, without waits."""
+    environment._filter_tasks_by_tags()
+    turns: dict[int, Any] = {}
+    tasks: Any = sys.modules[TaskSet.__module__]
+    tasks.random = SimpleNamespace(choice=lambda it: next(turns.setdefault(id(it), cycle(dict.fromkeys(it)))))
+    TaskSet.wait_time = lambda _: 0
+
+
+def launch_of(code: package.Code, settings: dict[str, Any], planned: dict[str, Any]) -> tuple[Any, Any]:
+    """The settings of the other processes: those that are stored with the plan, and the private ones."""
+    use, paths = code.use_of_master(), [str(it) for it in code.locustfiles]
+    if use and not settings["has_coordinator"]:
+        raise Refusal(f"the locustfile needs a master for {use}; add --watch, so that this command is one")
+    launch = {name: settings[name] for name in ("has_coordinator", "is_like_locust")}
+    launch.update(needs_coordinator=bool(use), marks=planned["marks"][:MARKS_MAX])
+    if settings["processes"]:
+        return launch, {"interpreter": sys.executable, "start_in": settings["start_in"], "locustfiles": paths}
+    return {**launch, **code.archive(settings["directory"]), **package.packages(paths, settings["directory"])}, {}

@@ -1,0 +1,55 @@
+"""Ends the process group with its lease or its parent, whatever the test is doing.
+
+It is imported before gevent patches anything, so its thread is a real one.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import os
+import signal
+from _thread import start_new_thread
+from os import _exit, killpg, read
+from select import POLLIN, poll
+from shutil import rmtree
+from time import monotonic
+from typing import NoReturn
+
+from .frames import SECONDS
+
+# The engine ends the process itself, unless it is frozen.
+LEASE_MARGIN_S = 0.2
+# An extension that holds the interpreter's lock for this long also keeps the guard from working.
+LOCKED_MAX_S = 120
+
+
+def start(socket: int, directory: str) -> None:
+    stack = os.open(os.path.join(directory, "stack.txt"), os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+    faulthandler.enable(stack, all_threads=False)
+    faulthandler.register(signal.SIGUSR2, stack, all_threads=False)
+
+    def exit_with_stack(status: int) -> NoReturn:
+        faulthandler.dump_traceback(stack, all_threads=False)
+        _exit(status)
+
+    os._exit = exit_with_stack
+    start_new_thread(watch, (socket, directory, stack))
+
+
+def watch(socket: int, directory: str, stack: int) -> None:
+    poller = poll()
+    poller.register(socket, POLLIN)
+    lease_ends, rearm_at = float("inf"), 0.0
+    while True:
+        if monotonic() >= rearm_at:
+            faulthandler.dump_traceback_later(LOCKED_MAX_S, file=stack, exit=True)
+            rearm_at = monotonic() + LOCKED_MAX_S / 4
+        if poller.poll(max(0.0, min(lease_ends, rearm_at) - monotonic()) * 1000):
+            leases = read(socket, 4096 * SECONDS.size)
+            if not leases:
+                rmtree(directory, ignore_errors=True)
+                break
+            lease_ends = monotonic() + SECONDS.unpack(leases[-SECONDS.size :])[0] + LEASE_MARGIN_S
+        elif monotonic() >= lease_ends:
+            break
+    killpg(0, signal.SIGKILL)

@@ -1,0 +1,112 @@
+"""Finds or creates the environment with Locust and the packages of the test."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import re
+import shutil
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from .errors import Refusal
+
+# Tells the next interpreter that it is the right one.
+MARK = "HYPERSCALE_PYTHON_IS_CHOSEN"
+
+
+def change_interpreter(settings: dict[str, Any]) -> None:
+    """Restarts the process in another environment, unless this one will do."""
+    lock = settings.get("lock")
+    if os.environ.pop(MARK, None) or (find_spec("locust") and (not lock or is_installed(lock))):
+        return
+    if not settings.get("is_first"):
+        python = None if lock else of_command()
+        python = python or environment(lock or settings["locust"], None, settings["directory"])
+    else:
+        paths = [word.rpartition("=")[2] for word in settings["arguments"] if word.endswith(".py")]
+        wanted = requirements_of(paths)
+        python = (None if wanted else of_command()) or environment("locust<3", wanted, settings["directory"])
+    os.execve(python, [python, settings["directory"]], {**os.environ, MARK: "1"})
+
+
+def requirements_of(locustfiles: list[str]) -> Path | None:
+    folders = [*(Path(path).absolute().parent for path in locustfiles), Path.cwd()]
+    return next((it / "requirements.txt" for it in folders if (it / "requirements.txt").is_file()), None)
+
+
+def of_command() -> str | None:
+    """The interpreter of a `locust` that pipx or uv has installed as a tool."""
+    command = shutil.which("locust")
+    found = re.match(rb"#!(/\S+/python[\d.]*)\s", Path(command).read_bytes()) if command else None
+    return os.fsdecode(found[1]) if found else None
+
+
+def is_installed(lock: str) -> bool:
+    from importlib.metadata import version
+
+    try:
+        from packaging.requirements import Requirement
+
+        lines = [line.split(" --hash")[0].rstrip(" \\") for line in lock.splitlines() if line[:1].isalnum()]
+        needed = [it for it in map(Requirement, lines) if not it.marker or it.marker.evaluate()]
+        return all(not it.url and it.specifier.contains(version(it.name), prereleases=True) for it in needed)
+    except (ImportError, ValueError):  # One is missing, or only an installer can tell.
+        return False
+
+
+def environment(lines: str, requirements: Path | None, directory: str) -> str:
+    """The interpreter of a cached environment. Of several processes, one installs it."""
+    key = (sys.version + lines).encode() + (with_includes(requirements, set()) if requirements else b"")
+    home = cache(directory) / hashlib.sha256(key).hexdigest()[:24]
+    python, listed = str(home / "bin/python"), Path(directory, "wanted.txt")
+    with open(home.with_suffix(".lock"), "w") as turn:
+        fcntl.flock(turn, fcntl.LOCK_EX)
+        if not ((home / "complete").exists() and os.path.exists(python)):
+            print(f"installing {requirements or 'the packages of the test'} into {home}", file=sys.stderr, flush=True)
+            listed.write_text(lines, encoding="utf-8")
+            wanted = ["-r", str(listed), *(["-r", str(requirements)] if requirements else [])]
+            if uv := find_uv():
+                run("create an environment", [uv, "venv", "--quiet", "--clear", "--python", sys.executable, str(home)])
+                installer = [uv, "pip", "install", "--compile-bytecode", "--python", python]
+            else:
+                run("create an environment without uv", [sys.executable, "-m", "venv", "--clear", str(home)])
+                installer = [python, "-m", "pip", "install"]
+            run("install the packages of the test", [*installer, "--quiet", *wanted])
+            (home / "complete").touch()
+    return python
+
+
+def with_includes(path: Path, seen: set[Path]) -> bytes:
+    """A file of requirements, and those that it names. The installer reports a missing one."""
+    if path.resolve() in seen or not path.is_file():
+        return b""
+    seen.add(path.resolve())
+    text = path.read_bytes()
+    names = re.findall(rb"(?m)^\s*(?:-[rc]|--requirement|--constraint)[ \t=]*([^\s\0]+)", text)
+    return text + b"".join(with_includes(path.parent / os.fsdecode(name), seen) for name in names)
+
+
+def cache(fallback: str) -> Path:
+    path = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "hyperscale/python")
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        print(f"packages are not cached: {error}; set XDG_CACHE_HOME", file=sys.stderr)
+        return Path(fallback)
+    return path
+
+
+def find_uv() -> str | None:
+    return shutil.which("uv") or shutil.which("uv", path=os.path.dirname(sys.executable))
+
+
+def run(purpose: str, command: list[str]) -> None:
+    import subprocess
+
+    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+    if done.returncode != 0:
+        raise Refusal(f"cannot {purpose}: {' '.join(done.stdout.split())[-600:]}")

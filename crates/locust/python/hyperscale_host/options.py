@@ -1,0 +1,99 @@
+"""Locust reads its own flags, variables, and configuration files. This checks and forwards the result."""
+
+from __future__ import annotations
+
+import pickle
+from argparse import Namespace
+from base64 import b64decode, b64encode
+from collections.abc import Callable
+from functools import cache
+from typing import Any
+
+from locust import argument_parser
+
+from .errors import Refusal
+
+CLUSTER = "use --processes, --gate, or --on kubernetes"
+PAGE = "Locust's web interface does not run; --open shows the test in the browser"
+# By the start of their names in the parsed options.
+UNSUPPORTED = {
+    **dict.fromkeys(["master", "worker", "expect_workers", "enable_rebalancing"], CLUSTER),
+    **dict.fromkeys(["web_", "tls_", "class_picker", "build_path", "headful", "autostart", "autoquit"], PAGE),
+}
+# Only the first process writes results.
+OF_FIRST = "csv_prefix stats_history_enabled html_file json json_file print_stats master config".split()
+
+
+def replace_parser(parse: Callable[[Any, Callable[[list[str]], Namespace]], Namespace]) -> None:
+    """Calls `parse` once, with the parser and its real function, after the file has added its flags."""
+    real = argument_parser.LocustArgumentParser.parse_args
+    parsed: list[Namespace] = []
+
+    def parse_args(parser: Any, *_: Any, **__: Any) -> Namespace:
+        if not parsed:
+            parsed.append(parse(parser, lambda words: real(parser, words)))
+        return parsed[0]
+
+    argument_parser.LocustArgumentParser.parse_args = parse_args
+
+
+@cache
+def built_in() -> dict[str, Any]:
+    parser = argument_parser.get_empty_argument_parser()
+    argument_parser.setup_parser_arguments(parser)
+    return {action.dest: action for action in parser._actions}
+
+
+def split(parser: Any, words: list[str], own_flags: dict[str, bool]) -> tuple[list[str], list[str]]:
+    """The words for Locust, and those for Hyperscale. A flag that the file defines is Locust's."""
+    theirs: list[str] = []
+    ours: list[str] = []
+    is_value = False
+    for word in words:
+        flag, equals, _ = word.partition("=")
+        is_ours = not is_value and flag in own_flags and flag not in parser._option_string_actions
+        (ours if is_ours or is_value else theirs).append(word)
+        is_value = is_ours and own_flags[flag] and not equals
+    return theirs, ours
+
+
+def check(options: Namespace, words: list[str], is_like_locust: bool) -> None:
+    given = {word.partition("=")[0] for word in words}
+    for name, action in built_in().items():
+        advice = next((advice for start, advice in UNSUPPORTED.items() if name.startswith(start)), None)
+        # In a configuration file, the others do nothing in a headless test of Locust either.
+        is_set = name in ("master", "worker", "headful") and getattr(options, name)
+        if advice and (is_set or given & set(action.option_strings)):
+            raise Refusal(f"{action.option_strings[0]} is not supported: {advice}")
+    only_lists = options.list_commands or options.show_task_ratio or options.show_task_ratio_json
+    if is_like_locust and not (options.headless or only_lists):
+        raise Refusal(f"add --headless: {PAGE}")
+
+
+def of_file(options: Namespace) -> dict[str, Any]:
+    return {name: value for name, value in vars(options).items() if name not in built_in()}
+
+
+def pack(options: Namespace, is_local: bool) -> dict[str, str]:
+    packed = {}
+    for name, value in vars(options).items():
+        is_default = name in built_in() and name != "user_classes" and value == built_in()[name].default
+        if not (is_default or name in OF_FIRST or (name == "logfile" and not is_local)):
+            try:
+                packed[name] = b64encode(pickle.dumps(value, protocol=4)).decode()
+            except Exception as error:
+                raise Refusal(f"the option `{name}` cannot be passed to other processes: {error}") from error
+    return packed
+
+
+def of_worker(parser: Any, settings: dict[str, Any]) -> Namespace:
+    values = {it.dest: it.default for it in parser._actions if it.dest not in ("help", "version")}
+    values.update({name: pickle.loads(b64decode(value)) for name, value in settings["options"].items()})
+    return Namespace(**{**values, "worker": True})
+
+
+def at_start(environment: Any) -> dict[str, Any]:
+    """What the master's listeners may have changed for its workers."""
+    options = environment.parsed_options
+    plain = {name: it for name, it in of_file(options).items() if type(it) in (str, int, float, bool)}
+    return {**plain, "host": environment.host, "expect_workers": options.expect_workers}

@@ -1,0 +1,109 @@
+"""What a test needs on other machines: its files, its variables, and a lock of its packages."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+import zipfile
+from collections.abc import Iterator
+from importlib.metadata import distributions
+from pathlib import Path
+from typing import Any
+
+import locust
+
+from . import install
+from .errors import Refusal, is_own
+
+# What a gate accepts, and a limit before compression that refuses a home directory quickly.
+ARCHIVE_BYTES_MAX, FILE_BYTES_MAX, FILES_MAX = 64 << 20, 512 << 20, 20_000
+QUOTED = re.compile(r"""(?=["']([^"'\n\0]{2,200})["'])""")
+OF_MACHINE = re.compile(r"PATH|HOME|USER|PWD|SHELL|TMPDIR|HOSTNAME|LANG|VIRTUAL_ENV|PYTHON.*|LD_.*|XDG_.*")
+OF_MASTER = re.compile(r"\b(MasterRunner|WorkerRunner|send_message|register_message|worker_index|Distributor)\b")
+
+
+class Code:
+    """The test's own modules, as far as it has imported them."""
+
+    def __init__(self, locustfiles: list[str]) -> None:
+        self.locustfiles = [Path(os.path.abspath(it)) for it in locustfiles]
+        paths = [getattr(module, "__dict__", {}).get("__file__") for module in list(sys.modules.values())]
+        own = {Path(os.path.abspath(it)) for it in paths if isinstance(it, str) and it.endswith(".py") and is_own(it)}
+        self.modules = {it: it.read_text("utf-8", "replace") for it in {*own, *self.locustfiles} if it.is_file()}
+        self.words = {word for text in self.modules.values() for word in QUOTED.findall(text)}
+
+    def variables(self) -> dict[str, str]:
+        """Those that it names, except for those that describe this machine."""
+        return {name: it for name, it in os.environ.items() if name in self.words and not OF_MACHINE.fullmatch(name)}
+
+    def use_of_master(self) -> str | None:
+        for path, text in sorted(self.modules.items()):
+            if found := OF_MASTER.search(text):
+                return f"`{found[0]}` at {path.name}:{len(text[: found.end()].splitlines())}"
+        return None
+
+    def files(self) -> Iterator[Path]:
+        """The folders of the locustfiles, the modules, and files that the code names by relative paths."""
+        folders = {it.parent for it in self.locustfiles}
+        yield from self.modules
+        for base in {*folders, Path.cwd()}:
+            named = (word for word in self.words if not re.search(r"^/|(^|/)\.\w", word))
+            yield from (Path(os.path.abspath(base / word)) for word in named if os.path.isfile(base / word))
+        for folder in folders:
+            for here, below, names in os.walk(folder, followlinks=True):
+                below[:] = [it for it in below if not is_left_out(Path(here, it))]
+                yield from (Path(here, it) for it in names if it[0] != "." and os.path.isfile(Path(here, it)))
+
+    def archive(self, directory: str) -> dict[str, Any]:
+        """Writes `files.zip`, and returns the paths within it."""
+        sizes: dict[Path, int] = {}
+        total = 0
+        for path in self.files():
+            total += 0 if path in sizes else sizes.setdefault(path, path.stat().st_size)
+            if total > FILE_BYTES_MAX or len(sizes) > FILES_MAX:
+                raise too_large(sizes)
+        root, target = os.path.commonpath([Path.cwd(), *sizes]), Path(directory, "files.zip")
+        with zipfile.ZipFile(target, "w") as archive:
+            for path in sorted(sizes):
+                archive.writestr(zipfile.ZipInfo(os.path.relpath(path, root)), path.read_bytes(), zipfile.ZIP_DEFLATED)
+        if target.stat().st_size > ARCHIVE_BYTES_MAX:
+            raise too_large(sizes)
+        used = [it for it in sys.path if any(module.is_relative_to(os.path.abspath(it)) for module in self.modules)]
+        return {
+            "start_in": os.path.relpath(".", root),
+            "import_from": [os.path.relpath(it or ".", root) for it in used],
+            "locustfiles": [os.path.relpath(it) for it in self.locustfiles],
+        }
+
+
+def is_left_out(folder: Path) -> bool:
+    is_generated = any((folder / mark).exists() for mark in ("pyvenv.cfg", "CACHEDIR.TAG", "conda-meta"))
+    return is_generated or folder.name[0] == "." or folder.name in ("__pycache__", "node_modules")
+
+
+def too_large(sizes: dict[Path, int]) -> Refusal:
+    largest = max(sizes, key=sizes.__getitem__)
+    return Refusal(
+        f"the folder of the locustfile goes to the workers, and can have {FILES_MAX} files with "
+        f"{ARCHIVE_BYTES_MAX >> 20} MiB after compression; the largest is {largest}. Give the test its own folder"
+    )
+
+
+def packages(locustfiles: list[str], directory: str) -> dict[str, Any]:
+    """Locks requirements.txt for all platforms, with the versions that are installed here if they fit."""
+    wanted, own = install.requirements_of(locustfiles), f"locust=={locust.__version__}"
+    if wanted is None:
+        return {"locust": own}
+    given = wanted.read_text("utf-8-sig", "replace")
+    if "--hash=" in given and re.search(r"(?m)^locust==", given):
+        return {"lock": given}
+    uv = install.find_uv()
+    if uv is None:
+        raise Refusal(f"locking {wanted} for the workers needs uv; install it, or list all packages with hashes")
+    lock, more = Path(directory, "lock.txt"), Path(directory, "locust.txt")
+    lock.write_text("".join(f"{it.metadata['Name']}=={it.version}\n" for it in distributions()), encoding="utf-8")
+    more.write_text("locust<3", encoding="utf-8")
+    flags = ["--quiet", "--universal", "--generate-hashes", "--no-header", "--no-annotate", "--python", sys.executable]
+    install.run(f"lock {wanted}", [uv, "pip", "compile", *flags, "--output-file", str(lock), str(wanted), str(more)])
+    return {"lock": lock.read_text("utf-8")}

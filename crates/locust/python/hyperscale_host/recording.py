@@ -1,0 +1,164 @@
+"""Counts each request once: with the engine's time if that sent it, and otherwise with Python's."""
+
+from __future__ import annotations
+
+import socket
+import ssl
+from itertools import count
+from time import monotonic, perf_counter
+from typing import Any
+
+from gevent import GreenletExit, Timeout, getcurrent
+from locust import events
+from locust.contrib.fasthttp import FastHttpSession
+from locust.exception import CatchResponseError
+
+from . import frames
+from .link import Link
+from .users import Seat
+
+PASSED = frames.VERDICT_FIELDS.pack(frames.PASSED, 0)
+OUTCOMES = (
+    (socket.gaierror, b"dns"),
+    (ssl.SSLError, b"tls"),
+    (ConnectionRefusedError, b"connect"),
+    (ConnectionError, b"reset"),
+    ((TimeoutError, socket.timeout, Timeout), b"timeout"),
+    ((CatchResponseError, AssertionError), b"check_failed"),
+)
+numbers = count()
+
+
+class Call:
+    """One call of `client.request`, with its redirects, until its event fires."""
+
+    # The engine waits for its verdict.
+    is_open = False
+    # Python has sent some of it.
+    is_python = False
+    # The file has had the chance to read or change its time.
+    is_shown = False
+    is_given_up = False
+    milliseconds = 0.0
+
+    def __init__(self, link: Link, seat: Seat | None, method: str, name: Any) -> None:
+        self.link, self.seat, self.method, self.name = link, seat, method, name
+        self.number = next(numbers) & 0xFFFFFFFF
+
+    def close(self, verdict: bytes) -> None:
+        if self.is_open and self.seat:
+            self.is_open = False
+            self.seat.calls.pop(self.number, None)
+            self.link.send(frames.VERDICT, self.number, verdict)
+
+    def give_up(self) -> None:
+        """The target got the request, so it counts even though no event fires."""
+        if self.is_open:
+            self.is_given_up = True
+            self.close(frames.VERDICT_FIELDS.pack(frames.UNJUDGED, 0))
+
+    __del__ = give_up
+
+    def leave_to_python(self) -> None:
+        self.is_python = True
+        self.close(frames.VERDICT_FIELDS.pack(frames.REPLACED, 0))
+
+    def judge(self, event: dict[str, Any]) -> bool:
+        """Returns whether the engine counts the event."""
+        if not self.is_shown:
+            event["response_time"] = self.milliseconds
+        elif event.get("response_time") != self.milliseconds:
+            self.leave_to_python()
+            return False
+        method, name, error = event.get("request_type"), event.get("name"), event.get("exception")
+        renamed = b"" if name == self.name and method == self.method else label(method, name)
+        if error:
+            self.close(frames.VERDICT_FIELDS.pack(frames.REJECTED, len(renamed)) + renamed + message_of(error))
+        else:
+            self.close(frames.VERDICT_FIELDS.pack(frames.PASSED, len(renamed)) + renamed if renamed else PASSED)
+        return True
+
+
+def label(method: Any, name: Any) -> bytes:
+    return frames.text(f"{method}\0{name}")
+
+
+def message_of(error: Any) -> bytes:
+    return frames.text(str(error) if isinstance(error, (str, CatchResponseError)) else repr(error))
+
+
+def outcome_of(error: Any, status: int) -> bytes:
+    if 400 <= status < 600:
+        return b"http_4xx" if status < 500 else b"http_5xx"
+    for _ in range(8):  # Libraries wrap the cause.
+        for kinds, outcome in OUTCOMES:
+            if isinstance(error, kinds):
+                return outcome
+        error = getattr(error, "original", None) or getattr(error, "__context__", None)
+    return b"check_failed" if status else b"rejected"
+
+
+def current_seat() -> Seat | None:
+    """That of the user who runs this greenlet, or has spawned it."""
+    greenlet = getcurrent()
+    while greenlet is not None:
+        for argument in getattr(greenlet, "args", ())[:1]:
+            seat = argument if type(argument) is Seat else getattr(argument, "__dict__", {}).get("_hyperscale_seat")
+            if isinstance(seat, Seat):
+                return seat
+        parent = getattr(greenlet, "spawning_greenlet", None)
+        greenlet = parent and parent()
+    return None
+
+
+def send_sample(link: Link, name: bytes, figures: tuple[float, int, int], outcome: bytes, message: bytes) -> None:
+    seat = current_seat()
+    if seat:
+        seat.active_at = monotonic()
+    fields = frames.SAMPLE_FIELDS.pack(*figures, len(outcome), len(name))
+    link.send(frames.SAMPLE, seat.number if seat else 0, fields + outcome + name + message)
+
+
+def count_cut(link: Link, method: Any, name: Any, start: float) -> None:
+    """Locust leaves out a request whose user stops. A target that hangs would then look fast."""
+    send_sample(link, label(method, name), (perf_counter() - start, 0, 0), b"cancelled", b"")
+
+
+def number(value: Any, default: float) -> float:
+    try:
+        return float(value)
+    except (TypeError, ValueError):  # Locust's own listener reports what it cannot take.
+        return default
+
+
+def count_event(link: Link, event: dict[str, Any]) -> None:
+    error, status = event.get("exception"), getattr(event.get("response"), "status_code", 0)
+    status = status if isinstance(status, int) and 0 < status < 1000 else 0
+    size = int(min(max(0.0, number(event.get("response_length"), 0)), 0xFFFFFFFF))
+    figures = number(event.get("response_time"), float("nan")) / 1000, status, size
+    ended = (outcome_of(error, status), message_of(error)) if error else (b"ok", b"")
+    send_sample(link, label(event.get("request_type"), event.get("name")), figures, *ended)
+
+
+def install(link: Link) -> None:
+    fire, request = events.request.fire, FastHttpSession.request
+
+    def fire_counted(**event: Any) -> None:
+        call = getattr(event.get("response"), "_hyperscale_call", None)
+        if type(call) is not Call:
+            count_event(link, event)
+        elif call.is_given_up:
+            call.is_given_up = False
+        elif not (call.is_open and call.judge(event)):
+            count_event(link, event)
+        fire(**event)
+
+    def request_counted(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
+        start = perf_counter()
+        try:
+            return request(session, method, url, name, *more, **named)
+        except (GreenletExit, Timeout):
+            count_cut(link, method, name or url, start)
+            raise
+
+    events.request.fire, FastHttpSession.request = fire_counted, request_counted

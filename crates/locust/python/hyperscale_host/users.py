@@ -1,0 +1,169 @@
+"""Starts and stops users for the engine, and lets each of their tasks wait for its grant."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Callable
+from time import monotonic
+from typing import Any
+
+import gevent
+from gevent import GreenletExit, getcurrent
+from gevent.hub import Waiter
+from locust import User
+from locust.user.task import LOCUST_STATE_STOPPING, DefaultTaskSet, TaskSet
+
+from . import errors, frames
+from .link import Link
+
+# A task that is cut after waiting this long in its own client gets a warning.
+STUCK_S = 2.0
+
+
+class Seat:
+    """The engine's VU of a user."""
+
+    __slots__ = "number user greenlet waiter has_grant is_in_task is_killed is_gone calls active_at".split()
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+        self.user: Any = None
+        self.greenlet: Any = None
+        self.waiter: Any = None
+        self.has_grant = self.is_killed = self.is_gone = False
+        # Also during `on_start`. A `wait()` there is a plain sleep.
+        self.is_in_task = True
+        # Requests of its own greenlet whose event has not fired, by number.
+        self.calls: dict[int, Any] = {}
+        self.active_at = monotonic()
+
+
+class Users:
+    def __init__(self, link: Link, environment: Any, on_created: Callable[[], None]) -> None:
+        self.link, self.environment, self.on_created = link, environment, on_created
+        self.seats: dict[int, Seat] = {}
+        self.created = 0
+        # Set once the file has ended the test. No further task starts.
+        self.is_halted = False
+        self.last_error: BaseException | None = None
+        link.handlers.update({frames.START: self.on_start, frames.GRANT: self.on_grant})
+        environment.events.user_error.add_listener(self.on_error)
+        self.patch_tasks()
+
+    def on_start(self, number: int, name: bytes) -> None:
+        seat = self.seats[number] = Seat(number)
+        seat.greenlet = gevent.spawn(self.create, seat, name.decode())
+        seat.greenlet.rawlink(lambda greenlet: self.on_gone(seat, greenlet))
+
+    def create(self, seat: Seat, name: str) -> None:
+        if self.is_halted:
+            return
+        try:
+            kind = self.environment.user_classes_by_name[name]
+            user = object.__new__(kind)
+            user._hyperscale_seat = seat  # Its constructor may send requests.
+            user.__init__(self.environment)
+        except Exception as error:
+            self.is_halted = True
+            self.link.say(frames.FAILED, f"cannot create a user of {name}: {errors.describe(error)}")
+            return
+        user.start(self.environment.runner.user_greenlets)
+        seat.user, seat.greenlet = user, user._greenlet
+        seat.greenlet.rawlink(lambda greenlet: self.on_gone(seat, greenlet))
+        self.created += 1
+        self.on_created()
+
+    def on_gone(self, seat: Seat, greenlet: Any) -> None:
+        if greenlet is not seat.greenlet:
+            return
+        if greenlet.exception is not None and greenlet.exception is not self.last_error:
+            self.link.say(frames.EXCEPTION, errors.describe(greenlet.exception), seat.number)
+        settle(seat)
+        seat.is_gone = True
+        del self.seats[seat.number]
+        self.link.send(frames.GONE, seat.number, bytes([greenlet.exception is not None]))
+
+    def on_error(self, user_instance: Any = None, exception: Any = None, **_: Any) -> None:
+        user = user_instance.user if isinstance(user_instance, TaskSet) else user_instance
+        seat, self.last_error = getattr(user, "_hyperscale_seat", None), exception
+        text = errors.describe(exception) if isinstance(exception, BaseException) else str(exception)
+        self.link.say(frames.EXCEPTION, text, seat.number if seat else 0)
+
+    def on_grant(self, number: int, _: bytes) -> None:
+        seat = self.seats.get(number)
+        if seat and seat.waiter and not self.is_halted:
+            seat.waiter.switch(None)
+
+    def stop(self, number: int, is_forced: bool) -> None:
+        seat = self.seats.get(number)
+        if seat is None or seat.is_killed:
+            return
+        if not is_forced and seat.user and not seat.waiter and seat.user._state == "running":
+            seat.user._state = LOCUST_STATE_STOPPING
+            return
+        self.warn_if_stuck(seat)
+        seat.is_killed = True
+        seat.greenlet.kill(block=False)
+
+    def warn_if_stuck(self, seat: Seat) -> None:
+        """A call of an own client that never returns fires no event, so no figure shows it."""
+        frame = seat.greenlet.gr_frame
+        if frame and seat.is_in_task and monotonic() - seat.active_at > STUCK_S:
+            stack = list(traceback.walk_stack(frame))
+            if not any(it.f_code.co_name in ("sleep", "send_counted", "request_counted") for it, _ in stack):
+                what = f"a task was still waiting{errors.place(stack)} after over {STUCK_S:.0f} s when its user stopped"
+                self.link.say(frames.WARNING, f"{what}; no latency includes that wait")
+
+    def patch_tasks(self) -> None:
+        send, pack = self.link.send, frames.SECONDS.pack
+        run, execute = TaskSet.run, TaskSet.execute_next_task
+
+        def await_grant(seat: Seat, wait: float) -> None:
+            if seat.calls:
+                settle(seat)
+            send(frames.DONE, seat.number, pack(wait))
+            seat.waiter = Waiter()
+            try:
+                seat.waiter.get()
+            finally:
+                seat.waiter = None
+            seat.has_grant, seat.active_at = True, monotonic()
+
+        def run_tasks(tasks: Any) -> None:
+            seat = tasks._user._hyperscale_seat
+            if seat and not seat.is_killed:
+                seat.is_in_task = False
+                await_grant(seat, 0)
+            run(tasks)
+
+        def execute_granted(tasks: Any) -> None:
+            seat = getattr(tasks._user, "_hyperscale_seat", None)
+            if seat is None or seat.greenlet is not getcurrent():
+                execute(tasks)
+                return
+            if seat.is_killed:  # A bare `except` has swallowed the stop.
+                raise GreenletExit
+            if not seat.has_grant:
+                await_grant(seat, 0)
+            # Entering a nested TaskSet belongs to its first task.
+            is_nested = isinstance(tasks._task_queue[0], type)
+            seat.has_grant, seat.is_in_task = is_nested, not is_nested
+            try:
+                execute(tasks)
+            finally:
+                seat.has_grant = seat.is_in_task = False
+
+        def sleep(tasks: Any, seconds: float) -> None:
+            seat = getattr(tasks._user, "_hyperscale_seat", None)
+            if seat is None or seat.is_in_task or seat.is_killed or seat.greenlet is not getcurrent():
+                gevent.sleep(seconds)
+            else:
+                await_grant(seat, max(seconds, 0))
+
+        User._hyperscale_seat = None
+        DefaultTaskSet.run, TaskSet.execute_next_task, TaskSet._sleep = run_tasks, execute_granted, sleep
+
+
+def settle(seat: Seat) -> None:
+    for call in list(seat.calls.values()):
+        call.give_up()

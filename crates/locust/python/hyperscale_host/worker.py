@@ -1,0 +1,159 @@
+"""A process on a core of a worker. To the locustfile, it is a worker of Locust."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import zipfile
+from time import monotonic
+from typing import Any
+
+import gevent
+import locust.main
+from locust import events, runners
+from locust.rpc import Message, rpc
+
+from . import client, frames, options, post
+from .errors import Refusal, describe
+from .link import Link
+from .runners import UserHost, quieten
+from .schedule import Timeline
+
+# Time for the coordinator to acknowledge the last statistics.
+DRAIN_S = 10
+# Reports beyond this size are dropped while the coordinator is away.
+BACKLOG_BYTES_MAX = 32 << 20
+
+
+class Worker:
+    """Also the `rpc.Client` of its runner."""
+
+    def __init__(self, settings: dict[str, Any], link: Link) -> None:
+        self.settings, self.link = settings, link
+        self.post = post.Post(lambda letters: link.send(frames.LETTER_OUT, 0, letters[0][1]))
+        self.recv = self.post.recv
+        self.id = ""
+        self.host: UserHost | None = None
+        self.shares: list[Any] = []
+        link.handlers.update({frames.JOIN: self.on_join, frames.LETTER_IN: self.on_letter, frames.END: self.on_end})
+
+    def connect(self, _host: str, _port: int, own_id: str) -> Worker:
+        self.id = own_id
+        if self.settings["has_coordinator"]:
+            gevent.spawn(self.watch_coordinator)
+        else:
+            self.post.inbox.put(Message("ack", {"index": 0}, own_id).serialize())
+        return self
+
+    def send(self, message: Any) -> None:
+        is_full = len(self.post.stream(self.id).unacknowledged) > BACKLOG_BYTES_MAX
+        if self.settings["has_coordinator"] and not (is_full and self.is_alone()):
+            self.post.send(message)
+
+    def is_alone(self) -> bool:
+        return monotonic() - self.post.stream(self.id).heard_at > post.LOST_S
+
+    def on_letter(self, _: int, letter: bytes) -> None:
+        if letter.startswith(self.id.encode() + b"\0"):  # Else it is for an earlier process of this core.
+            self.post.on_letter(letter)
+
+    def on_join(self, _: int, shares: bytes) -> None:
+        self.shares += json.loads(shares)
+        if self.host:
+            self.send(Message(post.JOIN, self.shares, self.id))
+
+    def on_loaded(self, environment: Any) -> None:
+        timeline = Timeline(environment, self.settings)
+        host = self.host = UserHost(environment, timeline, self.link, has_all_users=False)
+        host.runner.register_message(post.BEGIN, lambda msg, **_: gevent.spawn(self.begin, host, msg.data))
+        host.runner.register_message(post.END, lambda msg, **_: host.end_test(*msg.data))
+        events.spawning_complete.add_listener(lambda **_: self.send_clock())
+        self.send(Message(post.JOIN, self.shares, self.id))
+        if not self.settings["has_coordinator"]:
+            gevent.spawn(self.begin, host, {})
+
+    def begin(self, host: UserHost, changed: dict[str, Any]) -> None:
+        if not host.has_begun:
+            vars(host.environment.parsed_options).update(changed)
+            host.environment.host = changed.get("host", host.environment.host)
+            host.runner.worker_state = runners.STATE_RUNNING
+            host.begin()
+
+    def send_clock(self) -> None:
+        if self.host and self.host.timeline.now:
+            self.send(Message(post.CLOCK, self.host.timeline.now, self.id))
+
+    def watch_coordinator(self) -> None:
+        while not self.is_alone():
+            self.send_clock()
+            gevent.sleep(1)
+        lost = f"the coordinator of the locustfile, which runs in its client, was silent for {post.LOST_S} s"
+        if self.settings["needs_coordinator"]:
+            self.link.say(frames.FAILED, lost)
+            return
+        self.link.say(frames.WARNING, f"{lost}, so the test went on without it")
+        self.post.inbox.put(Message("ack", {}, self.id).serialize())
+        while not self.host:
+            gevent.sleep(0.1)
+        self.begin(self.host, {})
+
+    def on_end(self, *_: Any) -> None:
+        if self.host:
+            gevent.spawn(self.shut_down, self.host)
+        else:
+            self.link.send(frames.ENDED)
+
+    def shut_down(self, host: UserHost) -> None:
+        try:
+            host.stop()
+            host.runner._send_stats()
+        finally:
+            host.shut_down()
+
+    def drain(self) -> None:
+        until = monotonic() + DRAIN_S
+        while self.post.stream(self.id).unacknowledged and monotonic() < until and not self.is_alone():
+            gevent.sleep(0.005)
+
+
+def enter_files(settings: dict[str, Any]) -> None:
+    archive = os.path.join(settings["directory"], "files.zip")
+    root = os.path.join(settings["directory"], "files")
+    # On the client's machine, the paths are absolute.
+    start = os.path.join(root, settings["start_in"])
+    if os.path.exists(archive):
+        with zipfile.ZipFile(archive) as files:
+            files.extractall(root)
+        os.makedirs(start, exist_ok=True)
+        sys.path += [os.path.join(root, it) for it in settings["import_from"]]
+    os.chdir(start)
+
+
+def main(settings: dict[str, Any]) -> None:
+    link = Link(settings["sockets"][1])
+    worker, fire_init = Worker(settings, link), events.init.fire
+
+    def init(**event: Any) -> None:
+        fire_init(**event)
+        worker.on_loaded(event["environment"])
+
+    events.init.fire, rpc.Client = init, worker.connect
+    # A lost worker takes its unreported statistics with it.
+    runners.WORKER_REPORT_INTERVAL, runners.MASTER_HEARTBEAT_TIMEOUT = 1.0, float("inf")
+    runners.WORKER_LOG_REPORT_INTERVAL = -1
+    quieten(settings["is_like_locust"], is_first=False)
+    client.install(link)
+    link.open()
+    options.replace_parser(lambda parser, _: options.of_worker(parser, settings))
+    sys.argv = ["locust", "--worker", "--locustfile", ",".join(settings["locustfiles"])]
+    try:
+        enter_files(settings)
+        locust.main.main()
+    except (Refusal, Exception, SystemExit) as error:
+        if worker.host and worker.host.has_stopped:
+            worker.drain()
+        else:
+            link.say(frames.FAILED, f"the locustfile failed on a worker: {describe(error)}")
+    link.flush()
+    link.close()

@@ -1,0 +1,67 @@
+//! What the client and the first process tell each other about the test.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::launch::Launch;
+
+/// The settings that Locust has no flags for.
+#[derive(Debug, Clone, Serialize)]
+pub struct Order {
+    /// The number of processes on this machine; `None` on a cluster.
+    pub processes: Option<u32>,
+    /// Whether the first process stays until the end of the test.
+    pub has_coordinator: bool,
+    /// Replaces `--run-time`.
+    pub seconds: Option<f64>,
+    /// When tasks start.
+    pub pace: Pace,
+}
+
+/// When tasks start.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Pace {
+    /// After the wait time of their user, as in Locust.
+    Users,
+    /// The same, until this many have run.
+    Iterations(u64),
+    /// At this rate per second.
+    Rate(f64),
+    /// One user of each class runs each of its tasks once.
+    Once,
+}
+
+/// A locustfile with its options.
+#[derive(Debug, Deserialize)]
+pub struct Description {
+    pub(crate) name: String,
+    pub(crate) classes: Vec<UserClass>,
+    /// The value of `--users`, if it is given.
+    pub(crate) users: Option<u32>,
+    pub(crate) seconds: f64,
+    pub(crate) stop_seconds: f64,
+    pub(crate) warmup_seconds: f64,
+    /// How cores get their processes.
+    pub launch: Launch,
+    /// The value of the secret [`crate::PRIVATE_SETTINGS`].
+    pub(crate) private: String,
+    /// The variables and own options that the file reads. Some may need masking.
+    pub(crate) values: BTreeMap<String, String>,
+    /// For the user.
+    pub warnings: Vec<String>,
+    #[serde(skip)]
+    pub(crate) archive: Option<Vec<u8>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct UserClass {
+    pub(crate) name: String,
+    pub(crate) weight: f64,
+    pub(crate) fixed_count: u32,
+    /// The number of its distinct tasks.
+    pub(crate) tasks: u64,
+    /// Each second at which its number of users changes, with the new number.
+    pub(crate) changes: Vec<(f64, u32)>,
+}

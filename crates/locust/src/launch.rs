@@ -1,0 +1,48 @@
+//! What a core needs to get the Python process of a job.
+
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::process::Process;
+
+/// The secret with the options and variables of a locustfile, as JSON. Any of them may be
+/// confidential, so they are not stored with the plan.
+pub const PRIVATE_SETTINGS: &str = "locust.settings";
+
+/// A local worker runs one job at a time, so there is one offer at most.
+static OFFERED: Mutex<Option<(Arc<Process>, UnixStream)>> = Mutex::new(None);
+
+/// Where the users of a locustfile run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Place {
+    /// In the process that has read the file, as in Locust without workers.
+    FirstProcess,
+    /// In one process per core of the client's machine.
+    Machine,
+    /// In one process per core of other machines, with a copy of the files.
+    Cluster,
+}
+
+/// The content of a plan's `launch` blob.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Launch {
+    /// Where the users run.
+    pub place: Place,
+    /// Whether processes write to the worker's standard output, and not to the test's log.
+    pub shares_output: bool,
+    /// Only Python reads these.
+    pub settings: Value,
+}
+
+pub(crate) fn offer(process: Option<(Arc<Process>, UnixStream)>) {
+    *OFFERED.lock().unwrap_or_else(PoisonError::into_inner) = process;
+}
+
+/// The process for [`Place::FirstProcess`] with its link, if the client runs in this process.
+pub fn take_offered() -> Option<(Arc<Process>, UnixStream)> {
+    OFFERED.lock().unwrap_or_else(PoisonError::into_inner).take()
+}

@@ -1,0 +1,121 @@
+//! The metrics of one user class on one core.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use hyperscale_engine::{Run, flow_series};
+use hyperscale_locust::NAME_TAG;
+use hyperscale_metrics::{
+    FlowMetric, LOCUST_REQUESTS, MetricKind, PartIndex, PartKey, SCRIPT_WARNINGS, SeriesIndex,
+    SeriesKey, TIMED_IN_PYTHON, Unit,
+};
+use hyperscale_plan::limits::NAME_CHARS_MAX;
+use hyperscale_plan::{LocustStep, StepIndex};
+
+/// The number of labels that are remembered. Names default to URLs, which may never repeat.
+const LABELS_MAX: usize = 4 * PartKey::MAX;
+
+/// The way that a request took.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Path {
+    Direct,
+    Prepared,
+    Python,
+}
+
+pub(crate) struct Class {
+    pub(crate) run: Rc<Run>,
+    pub(crate) name: String,
+    /// Its users that have not ended in Python.
+    pub(crate) users: Cell<u64>,
+    /// Set once its VUs have ended.
+    pub(crate) is_closing: Cell<bool>,
+    step: StepIndex,
+    /// The steps of the names that thresholds select.
+    named: Vec<(String, StepIndex)>,
+    labels: RefCell<HashMap<Vec<u8>, (StepIndex, PartIndex)>>,
+    paths: [SeriesIndex; 3],
+    /// By the index of a part.
+    timed_in_python: RefCell<HashMap<usize, SeriesIndex>>,
+}
+
+impl Class {
+    pub(crate) fn new(run: &Rc<Run>, task: &LocustStep) -> Self {
+        let steps = run.plan().steps.iter().zip((0..).map(StepIndex));
+        let named = (steps.filter(|(step, _)| step.workflow == run.work.workflow()))
+            .filter_map(|(step, index)| Some((step.tags.get(NAME_TAG)?.to_owned(), index)));
+        Self {
+            run: Rc::clone(run),
+            name: task.class.clone(),
+            users: Cell::new(0),
+            is_closing: Cell::new(false),
+            step: task.step,
+            named: named.collect(),
+            labels: RefCell::default(),
+            paths: ["direct", "prepared", "python"]
+                .map(|it| counter(run, LOCUST_REQUESTS, ("path", it))),
+            timed_in_python: RefCell::default(),
+        }
+    }
+
+    /// The step and the part under which the requests of a label count.
+    pub(crate) fn part(&self, label: &[u8]) -> (StepIndex, PartIndex) {
+        let mut labels = self.labels.borrow_mut();
+        if let Some(known) = labels.get(label) {
+            return *known;
+        }
+        let text = String::from_utf8_lossy(label);
+        let name = text.split_once('\0').map_or("", |(_, name)| name);
+        let step = self.named.iter().find(|(known, _)| known == name).map_or(self.step, |it| it.1);
+        let part = self.run.recorder.borrow_mut().part(step, &self.printable(&text));
+        if labels.len() < LABELS_MAX {
+            labels.insert(label.to_vec(), (step, part));
+        }
+        (step, part)
+    }
+
+    fn printable(&self, text: &str) -> String {
+        let masked = self.run.work.secrets.mask(text);
+        masked
+            .chars()
+            .map(|it| if it.is_control() { ' ' } else { it })
+            .take(NAME_CHARS_MAX)
+            .collect()
+    }
+
+    pub(crate) fn count_path(&self, path: Path) {
+        self.run.record(Some(self.paths[path as usize]), 1.0);
+    }
+
+    pub(crate) fn count_timed_in_python(&self, part: PartIndex) {
+        let series = *self.timed_in_python.borrow_mut().entry(part.get()).or_insert_with(|| {
+            let name = self.run.recorder.borrow().part_name(part);
+            counter(&self.run, TIMED_IN_PYTHON, ("request", &name))
+        });
+        self.run.record(Some(series), 1.0);
+        self.count_path(Path::Python);
+    }
+
+    pub(crate) fn count_exception(&self, text: &str) {
+        let (run, metric, text) = (&self.run, FlowMetric::IterationFailures, self.printable(text));
+        let series =
+            flow_series(&run.work, run.workflow(), &mut run.recorder.borrow_mut(), metric, &text);
+        run.record(Some(series), 1.0);
+    }
+
+    /// Adds a warning to the report.
+    pub(crate) fn warn(&self, text: &str) {
+        let text = self.run.work.secrets.mask(text);
+        self.run.record(Some(counter(&self.run, SCRIPT_WARNINGS, ("error", &text))), 1.0);
+    }
+}
+
+fn counter(run: &Run, metric: &str, tag: (&str, &str)) -> SeriesIndex {
+    let key = SeriesKey {
+        metric: metric.to_owned(),
+        tags: [tag].into_iter().collect(),
+        unit: Unit::default(),
+    };
+    run.recorder.borrow_mut().series(key, MetricKind::Counter)
+}

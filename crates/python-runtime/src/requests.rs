@@ -1,0 +1,191 @@
+//! Sends the requests of one Python process, and counts each when its event has fired.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use hyperscale_engine::{Deferred, Timeouts};
+use hyperscale_k6_runtime::sample_call;
+use hyperscale_metrics::OwnLimit;
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, FailureKind};
+use hyperscale_protocol_http::{Address, Protocols, Ready};
+use tokio::task::{JoinHandle, spawn_local};
+
+use crate::class::{Class, Path};
+use crate::frames::{self, Down, Request, Sample, Verdict};
+use crate::link::Link;
+use crate::user::User;
+
+/// The ends of an exchange that Python tells apart, as in `frames.py`.
+#[derive(Debug, Clone, Copy)]
+enum Ending {
+    Complete,
+    /// Nothing was sent, and Python's own client may do better.
+    Declined,
+    Refused,
+    ConnectTimeout,
+    Unreachable,
+    NoSuchHost,
+    Handshake,
+    Timeout,
+    Closed,
+    Reset,
+    Malformed,
+}
+
+struct Open {
+    class: Rc<Class>,
+    path: Path,
+    state: State,
+}
+
+enum State {
+    Sending(JoinHandle<()>),
+    Answered(Box<Deferred>),
+}
+
+#[derive(Default)]
+pub(crate) struct Requests {
+    pub(crate) link: Link,
+    open: RefCell<BTreeMap<u32, Open>>,
+    trusts: RefCell<BTreeMap<u32, Rc<Protocols>>>,
+}
+
+impl Requests {
+    pub(crate) fn add_trust(&self, number: u32, class: &Class, authorities: &str) {
+        let authorities = (!authorities.is_empty()).then(|| authorities.to_owned());
+        self.trusts.borrow_mut().insert(number, class.run.protocols.trusting(authorities).into());
+    }
+
+    /// Sends a request. If its number is open already, it follows a redirect or a challenge.
+    pub(crate) fn send(self: &Rc<Self>, number: u32, user: Rc<User>, request: &Request<'_>) {
+        let Ok(address) = Address::parse(&String::from_utf8_lossy(request.url)) else {
+            return self.respond(number, Duration::ZERO, Ending::Declined, 0, [&[]; 3]);
+        };
+        let ready = Ready::verbatim(address, request.head, request.body);
+        let (class, earlier) = (Rc::clone(&user.class), self.open.borrow_mut().remove(&number));
+        let mut call = match earlier {
+            Some(Open { state: State::Answered(call), .. }) => call,
+            _ => Deferred::begin(&class.run, class.part(request.label), sample_call).into(),
+        };
+        let trusted = self.trusts.borrow().get(&request.trust).cloned();
+        let timeouts = Timeouts { connect: request.connect, silence: request.silence };
+        let (requests, pool) = (Rc::clone(self), (request.pool, request.trust));
+        let task = spawn_local(async move {
+            let protocols = trusted.as_deref().unwrap_or(&user.class.run.protocols);
+            let mut connections = user.take_connections(pool);
+            let (took, failure) = call.exchange(protocols, &mut connections, ready, timeouts).await;
+            user.keep_connections(pool, connections);
+            requests.on_exchanged(number, &user, call, took, failure);
+        });
+        let path = if request.is_direct { Path::Direct } else { Path::Prepared };
+        self.open.borrow_mut().insert(number, Open { class, path, state: State::Sending(task) });
+    }
+
+    fn on_exchanged(
+        &self,
+        number: u32,
+        user: &User,
+        call: Box<Deferred>,
+        took: Duration,
+        failure: Option<Failure>,
+    ) {
+        let (kept, mut troubles) = (&call.response, user.troubles.borrow_mut());
+        troubles.unsent = troubles.unsent.or(call.unsent());
+        let (ending, message) = match &failure {
+            Some(failure) => (ending_of(failure), failure.message.as_str()),
+            None if kept.size > kept.body.len() as u64 => {
+                let limit =
+                    if kept.is_dropped { OwnLimit::WorkerMemory } else { OwnLimit::BodySize };
+                (Ending::Malformed, troubles.limit.insert(limit).words().sentence)
+            }
+            None => (Ending::Complete, ""),
+        };
+        let status = call.trace().status.get().unwrap_or(0);
+        self.respond(number, took, ending, status, [&kept.head, &kept.body, message.as_bytes()]);
+        if let Some(open) = self.open.borrow_mut().get_mut(&number) {
+            open.state = State::Answered(call);
+        }
+    }
+
+    fn respond(
+        &self,
+        number: u32,
+        took: Duration,
+        ending: Ending,
+        status: u16,
+        [head, body, message]: [&[u8]; 3],
+    ) {
+        let (took, status) = (took.as_secs_f64().to_le_bytes(), status.to_le_bytes());
+        let lengths = [head, body].map(|it| frames::length(it.len()));
+        let parts =
+            [&took, &[ending as u8][..], &status, lengths.as_flattened(), head, body, message];
+        self.link.send(Down::Response, number, &parts);
+    }
+
+    pub(crate) fn settle(&self, number: u32, verdict: Verdict<'_>) {
+        let Some(Open { class, path, state }) = self.open.borrow_mut().remove(&number) else {
+            return;
+        };
+        match (state, verdict) {
+            (State::Sending(task), _) => task.abort(),
+            (State::Answered(call), _) if call.unsent().is_some() => return,
+            (State::Answered(_), Verdict::Unjudged) => {}
+            (State::Answered(mut call), Verdict::Replaced) => return call.rename(None),
+            (State::Answered(mut call), Verdict::Judged { label, failure }) => {
+                if !label.is_empty() {
+                    call.rename(Some(class.part(label)));
+                }
+                call.judge(failure.map(Into::into));
+            }
+        }
+        class.count_path(path);
+    }
+
+    /// Counts the requests of a class that Python will not judge anymore.
+    pub(crate) async fn abandon(&self, class: &Rc<Class>) {
+        let is_own = |_: &u32, open: &mut Open| Rc::ptr_eq(&open.class, class);
+        let left: Vec<_> = self.open.borrow_mut().extract_if(.., is_own).collect();
+        for (_, Open { path, state, .. }) in left {
+            class.count_path(path);
+            if let State::Sending(task) = state {
+                task.abort();
+            }
+        }
+        tokio::task::yield_now().await; // Aborted tasks count their requests when they are dropped.
+    }
+}
+
+/// Counts a request that Python has sent and timed.
+pub(crate) fn count_sample(class: &Class, sample: Sample<'_>) {
+    let named = Outcome::ALL.into_iter().find(|it| it.as_str().as_bytes() == sample.outcome);
+    let (outcome, (step, part)) = (named.unwrap_or(Outcome::Rejected), class.part(sample.label));
+    class.count_timed_in_python(part);
+    let Some(took) = sample.took else {
+        return class.run.recorder.borrow_mut().untimed(step, Some(part), outcome);
+    };
+    let call = Deferred::begin(&class.run, (step, part), sample_call);
+    call.trace().status.set(Some(sample.status).filter(|status| *status > 0));
+    call.trace().bytes_in.set(sample.bytes);
+    call.report(took, outcome, sample.message.into());
+}
+
+fn ending_of(failure: &Failure) -> Ending {
+    let says = |words: &str| failure.message.contains(words);
+    match (failure.outcome, failure.kind) {
+        (_, FailureKind::Refused) => Ending::Refused,
+        // OpenSSL accepts some certificates and ciphers that rustls does not.
+        (_, FailureKind::UnknownAuthority | FailureKind::InvalidCertificate) => Ending::Declined,
+        (Outcome::Tls, _) if says("HandshakeFailure") || says("incompatible") => Ending::Declined,
+        (Outcome::Tls, _) => Ending::Handshake,
+        (Outcome::Connect, _) if says("no connection within") => Ending::ConnectTimeout,
+        (Outcome::Connect, _) => Ending::Unreachable,
+        (Outcome::Dns, _) => Ending::NoSuchHost,
+        (Outcome::Timeout, _) => Ending::Timeout,
+        (Outcome::Reset, _) if says("os error") => Ending::Reset,
+        (Outcome::Reset, _) => Ending::Closed,
+        _ => Ending::Malformed,
+    }
+}

@@ -1,0 +1,114 @@
+//! A VU that grants a user in Python one task after another.
+
+use std::ops::{Deref, DerefMut};
+use std::rc::Rc;
+
+use hyperscale_engine::{Behavior, FailedBy, Flow, Vu};
+use hyperscale_net::clock;
+use hyperscale_plan::LoadKind;
+
+use crate::class::Class;
+use crate::frames::Down;
+use crate::host::Host;
+use crate::user::{TaskEnd, Troubles, User};
+
+pub(crate) struct UserVu {
+    vu: Vu,
+    host: Rc<Host>,
+    class: Rc<Class>,
+    kind: LoadKind,
+    user: Option<Rc<User>>,
+    /// Set once the user has been asked to stop after its task.
+    is_dismissed: bool,
+}
+
+impl UserVu {
+    pub(crate) fn new(vu: Vu, host: Rc<Host>, class: Rc<Class>) -> Self {
+        let kind = vu.run.workflow().load.kind();
+        Self { vu, host, class, kind, user: None, is_dismissed: false }
+    }
+
+    fn stop_user(&self, user: &User, is_forced: bool) {
+        let run = &self.vu.run;
+        let is_over = run.is_stopping()
+            || run.clock.load_time(clock::now()) >= run.workflow().load.duration();
+        self.host.send(Down::Stop, user.number, &[is_forced.into(), is_over.into()]);
+    }
+
+    /// Waits until Python has finished `on_start` or a task.
+    async fn await_end(&mut self, user: &User) -> TaskEnd {
+        self.vu.iteration.first_due = Some(clock::now());
+        // A task may loop for good, and end only at one of its own calls of `wait()`.
+        let end = tokio::select! {
+            biased;
+            end = user.next_end() => end,
+            () = self.vu.until_leaving(), if self.kind == LoadKind::Looping => {
+                self.is_dismissed = true;
+                self.stop_user(user, false);
+                user.next_end().await
+            }
+        };
+        let Troubles { has_raised, unsent, limit } = user.troubles.take();
+        (self.vu.iteration.unsent, self.vu.iteration.limit) = (unsent, limit);
+        if has_raised && unsent.is_none() {
+            self.vu.note_failed(FailedBy::Rule);
+        }
+        end
+    }
+
+    fn on_gone(&mut self, has_failed: bool) -> Flow {
+        self.user = None;
+        // A ramp may want the VU back, and a rate needs a new user for each one that leaves.
+        let is_replaced = self.kind == LoadKind::Arrivals && self.vu.position.is_in_iteration;
+        if std::mem::take(&mut self.is_dismissed) || is_replaced {
+            return Flow::Next;
+        }
+        self.vu.has_stopped = !has_failed;
+        Flow::EndVu
+    }
+}
+
+impl Behavior for UserVu {
+    async fn start(&mut self) -> Flow {
+        let user = Rc::clone(self.user.insert(self.host.start_user(&self.class)));
+        match self.await_end(&user).await {
+            TaskEnd::Done(_) => Flow::Next,
+            TaskEnd::Gone { has_failed } => self.on_gone(has_failed),
+        }
+    }
+
+    async fn iterate(&mut self) -> Flow {
+        let flow = if self.user.is_none() { self.start().await } else { Flow::Next };
+        let Some(user) = self.user.clone() else { return flow };
+        if self.kind == LoadKind::Arrivals {
+            self.host.ping(&self.class); // Its reply measures how late the task starts.
+        }
+        self.host.send(Down::Grant, user.number, &[]);
+        match self.await_end(&user).await {
+            TaskEnd::Done(wait) if wait.is_zero() || self.kind == LoadKind::Arrivals => {}
+            TaskEnd::Done(wait) => self.vu.rest(wait).await,
+            TaskEnd::Gone { has_failed } => return self.on_gone(has_failed),
+        }
+        Flow::Next
+    }
+}
+
+impl Drop for UserVu {
+    fn drop(&mut self) {
+        self.user.iter().for_each(|user| self.stop_user(user, true));
+    }
+}
+
+impl Deref for UserVu {
+    type Target = Vu;
+
+    fn deref(&self) -> &Vu {
+        &self.vu
+    }
+}
+
+impl DerefMut for UserVu {
+    fn deref_mut(&mut self) -> &mut Vu {
+        &mut self.vu
+    }
+}

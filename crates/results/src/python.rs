@@ -1,0 +1,33 @@
+//! Says which latencies of a locustfile include Python's own delays.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyperscale_metrics::{Aggregate, Figures, Histogram, TIMED_IN_PYTHON};
+
+use crate::format::share;
+
+const NAMES_SHOWN: usize = 10;
+
+/// A warning that names the requests that Python has timed, if there are any.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "they are counts")]
+pub(crate) fn timed_in_python(figures: &Figures<Histogram>) -> Option<String> {
+    let mut counts = BTreeMap::<&str, u64>::new();
+    for (key, values) in figures.series.iter().filter(|(key, _)| key.metric == TIMED_IN_PYTHON) {
+        let count = values.aggregate(Aggregate::Count, Duration::ZERO).unwrap_or_default();
+        *counts.entry(key.tags.get("request").unwrap_or("others")).or_default() += count as u64;
+    }
+    let total = counts.values().copied().reduce(|a, b| a + b)?;
+    let mut names: Vec<&str> = counts.keys().copied().collect();
+    names.sort_by_key(|name| Reverse(counts[name]));
+    let more = match names.split_off(names.len().min(NAMES_SHOWN)).len() {
+        0 => String::new(),
+        more => format!(", and {more} more in the metric `{TIMED_IN_PYTHON}`"),
+    };
+    Some(format!(
+        "{} of the requests were timed in Python, so their latencies include its delays: {}{more}",
+        share(total, figures.requests()),
+        names.join(", ")
+    ))
+}
