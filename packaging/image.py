@@ -33,6 +33,9 @@ TIME_ZONES = Path("/usr/share/zoneinfo")
 ELF_MACHINES = {62: "amd64", 183: "arm64"}
 # Before 2.34, glibc loads these when it resolves a name, so `ldd` does not list them.
 RESOLVERS = ("libnss_dns.so.2", "libnss_files.so.2", "libresolv.so.2")
+PYTHON = "/opt/python"
+# The parts of glibc that Python and its wheels may link to, even if the program does not.
+PYTHON_LIBRARIES = ("libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1")
 LIBRARY_LICENSES = [
     Path("/usr/share/doc/libc6/copyright"),
     Path("/usr/share/doc/libgcc-s1/copyright"),
@@ -52,11 +55,12 @@ class BadInput(Exception):
 
 @dataclass(frozen=True)
 class Entry:
-    """A file, or a directory if it has no content."""
+    """A file, a symbolic link, or a directory if it has neither content nor target."""
 
     content: bytes | None = None
     mode: int = 0o644
     owner: int = 0
+    target: str = ""
 
 
 def digest(content: bytes) -> str:
@@ -80,6 +84,8 @@ def tar(entries: dict[str, Entry], time: int) -> bytes:
             header = tarfile.TarInfo(str(path))
             header.type = tarfile.DIRTYPE if entry.content is None else tarfile.REGTYPE
             header.size, header.mode, header.mtime = len(entry.content or b""), entry.mode, time
+            if entry.target:
+                header.type, header.linkname = tarfile.SYMTYPE, entry.target
             header.uid = header.gid = entry.owner
             archive.addfile(header, io.BytesIO(entry.content or b""))
     return packed.getvalue()
@@ -172,10 +178,26 @@ def system_files() -> dict[str, Entry]:
     return files | {str(path): Entry(path.read_bytes()) for path in copied}
 
 
-def settings(shared: list[Path]) -> Json:
+def python_files(prefix: Path) -> dict[str, Entry]:
+    """A Python that works in any directory, as that of conda-forge does."""
+    paths = [path for part in ("bin", "lib") for path in (prefix / part).rglob("*") if path.suffix != ".a"]
+    return {
+        f"{PYTHON}/{path.relative_to(prefix)}": (
+            Entry(target=os.readlink(path)) if path.is_symlink() else Entry(path.read_bytes(), 0o755)
+        )
+        for path in paths
+        if path.is_symlink() or path.is_file()
+    }
+
+
+def settings(shared: list[Path], has_python: bool) -> Json:
     environment = ["PATH=/usr/bin", f"HOME={HOME}", f"SSL_CERT_FILE={BUNDLE}"]
+    if has_python:
+        # The packages of tests are installed in /tmp, since nothing else needs to be writable.
+        environment = [f"PATH=/usr/bin:{PYTHON}/bin", *environment[1:], "XDG_CACHE_HOME=/tmp/cache"]
     if shared:
         directories = dict.fromkeys(str(path.parent) for path in shared)
+        directories |= dict.fromkeys([f"{PYTHON}/lib"] if has_python else [])
         environment.append("LD_LIBRARY_PATH=" + ":".join(directories))
     return {
         "User": f"{USER}:{USER}",
@@ -194,19 +216,23 @@ def settings(shared: list[Path]) -> Json:
     }
 
 
-def pack(archive: Archive, binary: Path, documents: list[Path], time: int) -> Json:
+def pack(archive: Archive, binary: Path, documents: list[Path], time: int, python: Path | None) -> Json:
     """Adds the image of a program, and returns its descriptor."""
     program = binary.read_bytes()
     platform = {"architecture": architecture(binary, program), "os": "linux"}
     shared = libraries(binary)
     files = system_files() | {PROGRAM: Entry(program, 0o755)}
+    if python:
+        shared += [it for it in libraries(python / "bin/python3") if not it.resolve().is_relative_to(python.resolve())]
+        shared += [it.with_name(name) for it in shared if it.name == "libc.so.6" for name in PYTHON_LIBRARIES]
+        files |= python_files(python)
     files |= {str(path): Entry(path.read_bytes(), 0o755) for path in shared}
     files |= {str(it): Entry(it.read_bytes()) for it in LIBRARY_LICENSES if shared and it.exists()}
     files |= {f"/usr/share/doc/hyperscale/{it.name}": Entry(it.read_bytes()) for it in documents}
     layer = tar(files, time)
     config = platform | {
         "created": datetime.fromtimestamp(time, timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ"),
-        "config": settings(shared),
+        "config": settings(shared, bool(python)),
         "rootfs": {"type": "layers", "diff_ids": [digest(layer)]},
     }
     manifest = {
@@ -234,6 +260,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--time", default=0, type=int, help="time of all files, in Unix seconds")
     commands = parser.add_subparsers(dest="command", required=True)
     one = commands.add_parser("pack", help="make the image of a program")
+    one.add_argument("--python", type=Path, metavar="PREFIX", help="a conda environment to add")
     one.add_argument("binary", type=Path)
     one.add_argument("documents", nargs="*", type=Path, help="files for /usr/share/doc/hyperscale")
     several = commands.add_parser("join", help="join images of several architectures in one index")
@@ -248,7 +275,7 @@ def main() -> None:
         raise BadInput(f"invalid image name `{given.name}`; expected NAME:TAG, with NAME in lower case")
     archive = Archive()
     if given.command == "pack":
-        images = [pack(archive, given.binary, given.documents, given.time)]
+        images = [pack(archive, given.binary, given.documents, given.time, given.python)]
     else:
         images = [adopt(archive, path) for path in given.archives]
     if len({image["platform"]["architecture"] for image in images}) < len(images):

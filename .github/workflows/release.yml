@@ -39,6 +39,8 @@ jobs:
       - run: packaging/build wheel
       - run: packaging/build archive
       - run: packaging/check
+      - uses: mamba-org/setup-micromamba@v2
+        if: runner.os == 'Linux'
       - name: Build the packages that only Linux has
         if: runner.os == 'Linux'
         run: |
@@ -46,6 +48,7 @@ jobs:
           cargo install --locked 'cargo-deb@^3'
           packaging/build deb
           IMAGE=$HYPERSCALE_IMAGE_REPOSITORY:$GITHUB_REF_NAME packaging/build image
+          IMAGE=$HYPERSCALE_IMAGE_REPOSITORY:$GITHUB_REF_NAME packaging/build python-image
       - name: Install the Debian package on Debian 12
         if: runner.os == 'Linux'
         run: |
@@ -58,17 +61,20 @@ jobs:
 
   image:
     needs: [ version, build ]
+    strategy:
+      matrix:
+        include: [ { suffix: "", files: oci }, { suffix: -python, files: python-oci } ]
     runs-on: ubuntu-24.04
     permissions: { contents: read, packages: write, id-token: write, attestations: write }
     env:
       HYPERSCALE_IMAGE_REPOSITORY: ${{ needs.version.outputs.repository }}
-      IMAGE: ${{ needs.version.outputs.repository }}:${{ github.ref_name }}
+      IMAGE: ${{ needs.version.outputs.repository }}:${{ github.ref_name }}${{ matrix.suffix }}
     steps:
       - uses: actions/checkout@v5
       - run: sudo apt-get update && sudo apt-get install --yes skopeo
       - uses: actions/download-artifact@v7
         with: { pattern: packages-*, path: packages, merge-multiple: true }
-      - run: packaging/image.py --name "$IMAGE" --out index.tar join packages/*.oci.tar
+      - run: packaging/image.py --name "$IMAGE" --out index.tar join packages/*.${{ matrix.files }}.tar
       # Skopeo and the attestation read Docker's credentials.
       - uses: docker/login-action@v3
         with:
