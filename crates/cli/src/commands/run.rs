@@ -76,7 +76,8 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
                 "hint: this runs each scenario once, without thresholds; `hyperscale k6 run --http-debug` runs the whole test",
             );
         }
-        return crate::running::debug::debug(test, args.step.as_deref(), &args.outputs).await;
+        return Box::pin(crate::running::debug::debug(test, args.step.as_deref(), &args.outputs))
+            .await;
     }
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
     let stale = files::without_baseline(&outs, &args.outputs, &test.compiled)?;

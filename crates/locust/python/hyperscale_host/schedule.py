@@ -34,9 +34,8 @@ class Shape:
         self.shape, self.environment = environment.shape_class, environment
         self.now, self.user_count = 0.0, 0
         self.random = random.Random().getstate()
-        self.fakes: dict[Any, Callable[..., Any]] = {time.sleep: self.sleep, gevent.sleep: self.sleep}
-        clocks: list[Callable[[], float]] = [time.time, time.monotonic, time.perf_counter]
-        for clock in clocks:
+        self.fakes: dict[Any, Any] = {time.sleep: self.sleep, gevent.sleep: self.sleep}
+        for clock in (time.time, time.monotonic, time.perf_counter):
             self.fakes[clock] = partial(self.since, clock())
 
     def __getattr__(self, name: str) -> Any:
