@@ -85,12 +85,9 @@ impl Engine {
         let mut cores = work.cores.clone();
         if let Some(workflow) = work.plan.workflow(work.workflow()) {
             // A core without VUs could not send its share of the load.
-            let policy = runtime_for(self.runtimes, workflow).map(|(_, policy)| policy);
-            cores.truncate(policy.unwrap_or_default().useful_cores(
-                &work.slice,
-                &workflow.load,
-                cores.len(),
-            ));
+            let policy = runtime_for(self.runtimes, workflow).map(|it| it.1).unwrap_or_default();
+            cores = policy.cores_in_order(&work);
+            cores.truncate(policy.useful_cores(&work.slice, &workflow.load, cores.len()));
         }
         let slices = work.slice.split_evenly(cores.len());
         let draws = Draws::of(&work).map(Arc::new);

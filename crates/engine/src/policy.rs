@@ -18,9 +18,23 @@ pub struct Policy {
     pub uses_proxy_variables: bool,
     /// The engine adds no samples of iterations, or of requests without a response.
     pub records_own_samples: bool,
+    /// Each workflow begins on the core after the last VU of the one before, so that the cores
+    /// that they share have equal numbers of VUs.
+    pub deals_vus_in_turn: bool,
 }
 
 impl Policy {
+    /// The cores of an attempt, in the order in which they get VUs.
+    pub(crate) fn cores_in_order(&self, work: &Work) -> Vec<u32> {
+        let mut cores = work.cores.clone();
+        if self.deals_vus_in_turn {
+            let earlier = work.plan.workflows.iter().take(work.workflow().0.into());
+            let dealt: u64 = earlier.map(|it| work.slice.count(it.load.vus_max().into())).sum();
+            cores.rotate_left(usize::try_from(dealt).unwrap_or(0) % work.cores.len().max(1));
+        }
+        cores
+    }
+
     /// The number of cores, out of `cores`, that would have VUs to run.
     pub(crate) fn useful_cores(&self, slice: &Slice, load: &Load, cores: usize) -> usize {
         let mut most = load.cores_max(slice);

@@ -32,7 +32,7 @@ pub struct PythonRuntime {
 
 impl Runtime for PythonRuntime {
     fn policy(&self, workflow: &Workflow) -> Option<Policy> {
-        workflow.locust().map(|_| Policy::default())
+        workflow.locust().map(|_| Policy { deals_vus_in_turn: true, ..Policy::default() })
     }
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {

@@ -260,8 +260,8 @@ impl Manager {
                 shards.extend(place_small(pool, claimant, workflow, &part.slice));
             }
             if shards.is_empty() {
-                let request =
-                    CoreRequest { load: &workflow.load, cores: workflow.cores, slice: &part.slice };
+                let cores = workflow.cores.or(plan.is_locustfile().then_some(u32::MAX));
+                let request = CoreRequest { load: &workflow.load, cores, slice: &part.slice };
                 let users = plan.workflows.iter().map(|it| u64::from(it.load.vus_max())).sum();
                 let beside = share(
                     &request,
@@ -320,8 +320,12 @@ impl Manager {
             let is_allowed = pool.allowance(claimant) >= asked.saturating_sub(held);
             return Err(if is_allowed { Lack::Workers } else { Lack::Allowance });
         }
-        // If the total differs from the requested one, workflows divide it by their number of VUs.
-        if offered.iter().map(|it| it.free).sum::<u32>() == wanted && cores == wanted {
+        if plan.is_locustfile() {
+            // As in Locust, all processes have the same mix: the others share the cores of the largest class.
+            let largest = requests.iter_mut().max_by_key(|it| it.useful_cores());
+            largest.into_iter().for_each(|it| it.cores = it.cores.or(Some(u32::MAX)));
+        } else if offered.iter().map(|it| it.free).sum::<u32>() == wanted && cores == wanted {
+            // With any other total, workflows divide it by their number of VUs.
             requests.iter_mut().zip(wanted_each).for_each(|(it, cores)| it.cores = Some(cores));
         }
         Ok(place(&requests, &offered).into_iter().map(Option::unwrap_or_default).collect())
