@@ -81,6 +81,8 @@ pub(crate) struct Request<'a> {
 pub(crate) enum Verdict<'a> {
     /// No event has fired, so the engine's outcome counts.
     Unjudged,
+    /// The file has stopped waiting for it, such as with `gevent.Timeout`.
+    TimedOut,
     /// A sample replaces the request.
     Replaced,
     /// The label is empty unless it has changed.
@@ -172,6 +174,7 @@ impl<'a> Reader<'a> {
             1 => Verdict::Replaced,
             2 => Verdict::Judged { label, failure: None },
             3 => Verdict::Judged { label, failure: Some(self.text()) },
+            4 => Verdict::TimedOut,
             _ => return None,
         })
     }

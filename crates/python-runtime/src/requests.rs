@@ -11,7 +11,8 @@ use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind};
 use hyperscale_protocol_http::{Address, Protocols, Ready};
-use tokio::task::{JoinHandle, spawn_local};
+use tokio::sync::oneshot;
+use tokio::task::spawn_local;
 
 use crate::class::{Class, Path};
 use crate::frames::{self, Down, Request, Sample, Verdict};
@@ -42,7 +43,8 @@ struct Open {
 }
 
 enum State {
-    Sending(JoinHandle<()>),
+    /// A message times the exchange out, and a drop cancels it.
+    Sending(oneshot::Sender<()>),
     Answered(Box<Deferred>),
 }
 
@@ -73,15 +75,22 @@ impl Requests {
         let trusted = self.trusts.borrow().get(&request.trust).cloned();
         let timeouts = Timeouts { connect: request.connect, silence: request.silence };
         let (requests, pool) = (Rc::clone(self), (request.pool, request.trust));
-        let task = spawn_local(async move {
+        let (interrupt, interrupted) = oneshot::channel();
+        spawn_local(async move {
             let protocols = trusted.as_deref().unwrap_or(&user.class.run.protocols);
             let mut connections = user.take_connections(pool);
-            let (took, failure) = call.exchange(protocols, &mut connections, ready, timeouts).await;
+            let (took, failure) = tokio::select! {
+                biased;
+                how = interrupted => return how.into_iter().for_each(|()| call.time_out()),
+                end = call.exchange(protocols, &mut connections, ready, timeouts) => end,
+            };
             user.keep_connections(pool, connections);
             requests.on_exchanged(number, &user, call, took, failure);
         });
         let path = if request.is_direct { Path::Direct } else { Path::Prepared };
-        self.open.borrow_mut().insert(number, Open { class, path, state: State::Sending(task) });
+        self.open
+            .borrow_mut()
+            .insert(number, Open { class, path, state: State::Sending(interrupt) });
     }
 
     fn on_exchanged(
@@ -130,9 +139,10 @@ impl Requests {
             return;
         };
         match (state, verdict) {
-            (State::Sending(task), _) => task.abort(),
+            // Its task lives as long as this state.
+            (State::Sending(interrupt), Verdict::TimedOut) => _ = interrupt.send(()),
             (State::Answered(call), _) if call.unsent().is_some() => return,
-            (State::Answered(_), Verdict::Unjudged) => {}
+            (State::Sending(_), _) | (_, Verdict::Unjudged | Verdict::TimedOut) => {}
             (State::Answered(mut call), Verdict::Replaced) => return call.rename(None),
             (State::Answered(mut call), Verdict::Judged { label, failure }) => {
                 if !label.is_empty() {
@@ -148,13 +158,8 @@ impl Requests {
     pub(crate) async fn abandon(&self, class: &Rc<Class>) {
         let is_own = |_: &u32, open: &mut Open| Rc::ptr_eq(&open.class, class);
         let left: Vec<_> = self.open.borrow_mut().extract_if(.., is_own).collect();
-        for (_, Open { path, state, .. }) in left {
-            class.count_path(path);
-            if let State::Sending(task) = state {
-                task.abort();
-            }
-        }
-        tokio::task::yield_now().await; // Aborted tasks count their requests when they are dropped.
+        left.into_iter().for_each(|(_, open)| class.count_path(open.path));
+        tokio::task::yield_now().await; // Cancelled tasks count their requests when they end.
     }
 }
 

@@ -110,7 +110,11 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
             Exit::Failed as u8
         }
         // None of these is a failure in Locust.
-        (_, Exit::ThresholdFailed | Exit::Inconclusive | Exit::Aborted | Exit::Interrupted) => 0,
+        (_, Exit::Aborted | Exit::Interrupted) => 0,
+        (_, Exit::ThresholdFailed | Exit::Inconclusive) => {
+            say("the exit code is 0, as in Locust; with --threshold, it follows this verdict");
+            0
+        }
         _ => code_of(exit),
     })
 }

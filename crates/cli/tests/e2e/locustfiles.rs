@@ -206,6 +206,71 @@ fn requests_that_hang_keep_a_threshold_from_passing_whoever_sends_them() {
     }
 }
 
+#[needs("locust")]
+#[test]
+fn a_request_that_the_file_stops_waiting_for_still_counts() {
+    let world = World::new().with_missing_load();
+    let target = world.target();
+    let spawned = "it = gevent.spawn(self.client.get, '/stall'); it.join(0.3)";
+    let cases = [
+        ("with gevent.Timeout(0.3, False): self.client.get('/stall')", "timeout"),
+        ("with gevent.Timeout(0.3, False): self.client.get('/stall', stream=True)", "timeout"),
+        (&format!("{spawned}; it.kill()"), "timeout"),
+        (spawned, "cancelled"),
+    ];
+    for kind in ["HttpUser", "FastHttpUser"] {
+        for (statement, outcome) in cases {
+            write(&world, &task(statement).replace("HttpUser", kind));
+            let (ended, summary) = run(&world, "run FILE -u 1 -n 2", &target.url(""));
+            let totals = &summary["totals"];
+            assert_eq!(
+                [&totals["requests"], &totals["outcomes"][outcome]],
+                [2, 2],
+                "{kind}, {statement}: {ended}"
+            );
+        }
+    }
+    write(&world, &task("with events.request.measure('rpc', 'hangs'): gevent.sleep(99)"));
+    let (ended, summary) = run(&world, "run FILE -u 1 -d 2s", &target.url(""));
+    assert_eq!(summary["totals"]["outcomes"]["cancelled"], 1, "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn each_failed_on_start_counts_once() {
+    let (world, target) = (World::new(), Recorder::start());
+    write(&world, &(task("pass") + "    def on_start(self): {}['token']"));
+    let (ended, _) = run(&world, "run FILE -u 4 -d 2s --cores 1", &target.url);
+    assert!(ended.stdout.contains("4 iterations failed: KeyError"), "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn processes_get_equal_numbers_of_users_and_their_listeners_know_them() {
+    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    write(
+        &world,
+        "
+class Reader(HttpUser):
+    weight, wait_time = 7, constant(999)
+    tasks = [lambda self: self.client.get(f'/{self.environment.runner.worker_index}')]
+class Writer(Reader):
+    weight = 1
+@events.init.add_listener
+def init(environment, runner, **_):
+    @events.spawning_complete.add_listener
+    def tell(**_): print(f'{type(runner).__name__} has {runner.user_count} of {runner.target_user_count}')",
+    );
+
+    let (ended, _) =
+        run(&world, "locust --headless -f FILE -u 8 -r 8 -t 4 --processes 2", &target.url);
+
+    assert_eq!([target.count("/0"), target.count("/1")], [4, 4], "{ended}");
+    for words in ["MasterRunner has 8 of 8", "WorkerRunner has 4 of 4"] {
+        assert!(ended.stdout.contains(words), "{ended}");
+    }
+}
+
 #[needs("python3")]
 #[test]
 fn the_unit_tests_of_the_python_modules_pass() {

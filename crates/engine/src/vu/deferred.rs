@@ -121,6 +121,12 @@ impl Deferred {
         self.ended = (outcome != Outcome::Cancelled).then_some((outcome, message));
     }
 
+    /// Ends an exchange for which the test has stopped waiting.
+    pub fn time_out(&mut self) {
+        self.took = clock::now() - self.call.start;
+        self.ended = Some((Outcome::Timeout, "the test stopped waiting for it".to_owned()));
+    }
+
     /// Moves the start, so that the time so far ends at `now`.
     fn resume_at(&mut self, now: Instant) {
         let start = now.checked_sub(self.took).unwrap_or(now);

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import os
 from itertools import count
-from time import perf_counter
 from typing import Any
 
-from gevent import GreenletExit, Timeout, get_hub, getcurrent
+from gevent import get_hub, getcurrent
 from gevent.hub import Waiter
 from locust.clients import HttpSession, LocustHttpAdapter
 from requests import Session
@@ -36,8 +35,6 @@ class Client:
     def __init__(self, link: Link) -> None:
         self.link = link
         self.waiters: dict[int, Any] = {}
-        # The call that each greenlet is making.
-        self.calls: dict[Any, Call] = {}
         self.trusts: dict[Any, int] = {}
         # Hosts whose TLS or HTTP only the library accepts, each with the value of `verify`.
         self.declined: set[tuple[str, Any]] = set()
@@ -164,7 +161,7 @@ def with_own_times(response: Any) -> Any:
 def install(link: Link) -> None:
     """Call this before the locustfile is imported, so that its own patches come on top."""
     client = Client(link)
-    calls, request, send_safely = client.calls, HttpSession.request, HttpSession._send_request_safe_mode
+    calls, request, send_safely = recording.calls, HttpSession.request, HttpSession._send_request_safe_mode
 
     def request_named(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
         session._hyperscale_name = name or session.request_name
@@ -176,20 +173,8 @@ def install(link: Link) -> None:
 
     def send_counted(session: Any, method: str, url: str, **named: Any) -> Any:
         seat = getattr(session.user, "_hyperscale_seat", None)
-        call, current, start = Call(link, seat, method, session._hyperscale_name), getcurrent(), perf_counter()
-        outer, calls[current] = calls.get(current), call
-        try:
-            response = send_safely(session, method, url, **named)
-        except BaseException as error:
-            if not call.is_open and isinstance(error, (GreenletExit, Timeout)):
-                recording.count_cut(link, method, call.name or url.removeprefix(session.base_url), start)
-            call.give_up()
-            raise
-        finally:
-            if outer:
-                calls[current] = outer
-            else:
-                del calls[current]
+        call = Call(link, seat, method, session._hyperscale_name, url.removeprefix(session.base_url or ""))
+        response = call.make(send_safely, (session, method, url), named)
         # An adapter of the file may have sent all of it, or its end.
         if not call.is_open or (response.status_code and "_wire_head" not in response.__dict__):
             call.leave_to_python()

@@ -31,6 +31,7 @@ class Server(post.Post):
         self.routes: dict[str, dict[str, Any]] = {}
         self.left: set[str] = set()
         self.has_sent_own = False
+        self.too_late: set[str] = set()
 
     def write_batch(self, letters: list[tuple[str, bytes]]) -> None:
         batch = [{**self.routes[to], "data": b64encode(it).decode()} for to, it in letters if to in self.routes]
@@ -42,9 +43,13 @@ class Server(post.Post):
             self.routes[self.on_letter(b64decode(letter.pop("data")))] = letter
 
     def send_to_client(self, message: Any) -> None:
-        self.has_sent_own |= message.type not in ("ack", "heartbeat", post.BEGIN, post.END)
+        is_own = message.type not in ("ack", "heartbeat", post.BEGIN, post.END)
+        self.has_sent_own |= is_own
         if message.node_id not in self.left:
             self.send(message)
+        elif is_own and message.type not in self.too_late:
+            self.too_late.add(message.type)
+            logger.warning("the message %r was not delivered, because its worker has ended", message.type)
 
     def recv_from_client(self) -> tuple[str, Any]:
         """Locust would end the test with its last worker, but another one may continue the load."""
@@ -59,6 +64,7 @@ class Coordinator(Role):
         self.server = server
         # For each process: the name of each class, its VUs there, and its VUs in all.
         self.shares: dict[str, list[tuple[str, int, int]]] = {}
+        self.ramps_left: dict[str, int] = {}
         self.joined_at = float("inf")
         self.is_running = False
         self.ending: tuple[int, str] | None = None
@@ -100,8 +106,15 @@ class Coordinator(Role):
             self.runner.send_message(post.END, self.ending, worker)
 
     def on_clock(self, msg: Any, **_: Any) -> None:
-        self.timeline.now = max(self.timeline.now, msg.data)
-        gevent.spawn(self.follow, None)
+        now, self.ramps_left[msg.node_id], counts = msg.data
+        if msg.node_id in self.runner.clients:
+            self.runner.clients[msg.node_id].user_classes_count = counts
+        self.timeline.now = max(self.timeline.now, now)
+        gevent.spawn(self.follow)
+
+    def is_reached(self, created: int, users: int) -> bool:
+        own = len(self.timeline.marks)
+        return all(self.ramps_left.get(worker, own) < own for worker in self.shares)
 
     def watch(self) -> None:
         while True:

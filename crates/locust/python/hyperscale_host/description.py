@@ -104,7 +104,7 @@ def launch_of(code: package.Code, settings: dict[str, Any], planned: dict[str, A
     use, paths = code.use_of_master(), [str(it) for it in code.locustfiles]
     if use and not settings["has_coordinator"]:
         raise Refusal(f"the locustfile needs a master for {use}; add --watch, so that this command is one")
-    launch = {name: settings[name] for name in ("has_coordinator", "is_like_locust")}
+    launch = {name: settings[name] for name in ("has_coordinator", "is_like_locust", "pace")}
     launch.update(needs_coordinator=bool(use), marks=planned["marks"][:MARKS_MAX])
     if settings["processes"]:
         return launch, {"interpreter": sys.executable, "start_in": settings["start_in"], "locustfiles": paths}

@@ -72,7 +72,7 @@ class FirstProcess:
         gevent.spawn(self.serve_client, self.role)
 
     def host_users(self, environment: Any, timeline: Timeline) -> UserHost:
-        host = UserHost(environment, timeline, self.link, has_all_users=self.settings["pace"] == "users")
+        host = UserHost(environment, timeline, self.link, follows_plan=self.settings["pace"] == "users")
         starter = gevent.Greenlet(host.begin)
         self.link.handlers[frames.JOIN] = lambda *_: starter.start()
         self.link.handlers[frames.END] = lambda *_: self.stopper.start()

@@ -13,7 +13,7 @@ from locust.rpc import Message
 
 from .stream import RESEND_S, Stream
 
-# Our own messages: a process has loaded the file; it may begin; its time of the load; it must end.
+# Our own messages: a process has loaded the file; it may begin; its progress; it must end.
 JOIN, BEGIN, CLOCK, END = (f"hyperscale:{name}" for name in ("join", "begin", "clock", "end"))
 # The other end is lost after this time without a letter.
 LOST_S = 30

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
+from collections.abc import Callable
 from itertools import count
 from time import monotonic, perf_counter
 from typing import Any
@@ -27,6 +28,8 @@ OUTCOMES = (
     ((CatchResponseError, AssertionError), b"check_failed"),
 )
 numbers = count()
+# The call that each greenlet is making.
+calls: dict[Any, Call] = {}
 
 
 class Call:
@@ -39,11 +42,42 @@ class Call:
     # The file has had the chance to read or change its time.
     is_shown = False
     is_given_up = False
+    # Python has counted it already.
+    is_counted = False
     milliseconds = 0.0
 
-    def __init__(self, link: Link, seat: Seat | None, method: str, name: Any) -> None:
-        self.link, self.seat, self.method, self.name = link, seat, method, name
-        self.number = next(numbers) & 0xFFFFFFFF
+    def __init__(self, link: Link, seat: Seat | None, method: str, name: Any, url: str) -> None:
+        self.link, self.seat, self.method, self.name, self.url = link, seat, method, name, url
+        self.number, self.start = next(numbers) & 0xFFFFFFFF, perf_counter()
+
+    def make(self, send: Callable[..., Any], arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
+        """Locust leaves out a call that is interrupted. A target that hangs would then look fast."""
+        current = getcurrent()
+        outer, calls[current] = calls.get(current), self
+        spawned = self.seat.spawned if self.seat and current is not self.seat.greenlet else []
+        spawned.append(self)
+        try:
+            return send(*arguments, **named)
+        except BaseException as error:
+            # Only a running task that kills another greenlet means that as a timeout.
+            is_stop = isinstance(error, GreenletExit) and not (self.seat and self.seat.is_working_beside(current))
+            if isinstance(error, (GreenletExit, Timeout)):
+                self.cut(b"cancelled" if is_stop else b"timeout")
+            self.give_up(frames.UNJUDGED if is_stop else frames.TIMED_OUT)
+            raise
+        finally:
+            spawned.remove(self)
+            if outer:
+                calls[current] = outer
+            else:
+                del calls[current]
+
+    def cut(self, outcome: bytes) -> None:
+        """Counts it as it is now, unless the engine does."""
+        if not (self.is_open or self.is_given_up or self.is_counted):
+            self.is_counted, name = True, label(self.method, self.name or self.url)
+            figures = perf_counter() - self.start, 0, 0
+            send_sample(self.link, self.seat, name, figures, outcome, b"the test stopped waiting for it")
 
     def close(self, verdict: bytes) -> None:
         if self.is_open and self.seat:
@@ -51,11 +85,11 @@ class Call:
             self.seat.calls.pop(self.number, None)
             self.link.send(frames.VERDICT, self.number, verdict)
 
-    def give_up(self) -> None:
+    def give_up(self, verdict: int = frames.UNJUDGED) -> None:
         """The target got the request, so it counts even though no event fires."""
         if self.is_open:
             self.is_given_up = True
-            self.close(frames.VERDICT_FIELDS.pack(frames.UNJUDGED, 0))
+            self.close(frames.VERDICT_FIELDS.pack(verdict, 0))
 
     __del__ = give_up
 
@@ -102,26 +136,26 @@ def current_seat() -> Seat | None:
     """That of the user who runs this greenlet, or has spawned it."""
     greenlet = getcurrent()
     while greenlet is not None:
-        for argument in getattr(greenlet, "args", ())[:1]:
-            seat = argument if type(argument) is Seat else getattr(argument, "__dict__", {}).get("_hyperscale_seat")
-            if isinstance(seat, Seat):
-                return seat
+        if isinstance(seat := getattr(greenlet, "_hyperscale_seat", None), Seat):
+            return seat
         parent = getattr(greenlet, "spawning_greenlet", None)
         greenlet = parent and parent()
     return None
 
 
-def send_sample(link: Link, name: bytes, figures: tuple[float, int, int], outcome: bytes, message: bytes) -> None:
-    seat = current_seat()
+def send_sample(
+    link: Link, seat: Seat | None, name: bytes, figures: tuple[float, int, int], outcome: bytes, message: bytes
+) -> None:
     if seat:
         seat.active_at = monotonic()
     fields = frames.SAMPLE_FIELDS.pack(*figures, len(outcome), len(name))
     link.send(frames.SAMPLE, seat.number if seat else 0, fields + outcome + name + message)
 
 
-def count_cut(link: Link, method: Any, name: Any, start: float) -> None:
-    """Locust leaves out a request whose user stops. A target that hangs would then look fast."""
-    send_sample(link, label(method, name), (perf_counter() - start, 0, 0), b"cancelled", b"")
+def cut_calls() -> None:
+    """Counts the calls that are left at the end of the test."""
+    for call in list(calls.values()):
+        call.cut(b"cancelled")
 
 
 def number(value: Any, default: float) -> float:
@@ -137,7 +171,10 @@ def count_event(link: Link, event: dict[str, Any]) -> None:
     size = int(min(max(0.0, number(event.get("response_length"), 0)), 0xFFFFFFFF))
     figures = number(event.get("response_time"), float("nan")) / 1000, status, size
     ended = (outcome_of(error, status), message_of(error)) if error else (b"ok", b"")
-    send_sample(link, label(event.get("request_type"), event.get("name")), figures, *ended)
+    seat = current_seat()
+    if seat and seat.is_killed and seat.is_in_task and not status and monotonic() - figures[0] < seat.active_at:
+        ended = b"cancelled", b""  # An own client reports the call that the stop of its user has interrupted.
+    send_sample(link, seat, label(event.get("request_type"), event.get("name")), figures, *ended)
 
 
 def install(link: Link) -> None:
@@ -146,19 +183,20 @@ def install(link: Link) -> None:
     def fire_counted(**event: Any) -> None:
         call = getattr(event.get("response"), "_hyperscale_call", None)
         if type(call) is not Call:
-            count_event(link, event)
-        elif call.is_given_up:
-            call.is_given_up = False
+            call = calls.get(getcurrent())  # `FastHttpUser` fires the event within the call.
+            if not (call and call.is_counted):
+                count_event(link, event)
+        elif call.is_given_up or call.is_counted:
+            call.is_given_up = call.is_counted = False
         elif not (call.is_open and call.judge(event)):
             count_event(link, event)
         fire(**event)
 
     def request_counted(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
-        start = perf_counter()
-        try:
-            return request(session, method, url, name, *more, **named)
-        except (GreenletExit, Timeout):
-            count_cut(link, method, name or url, start)
-            raise
+        call = Call(link, getattr(session.user, "_hyperscale_seat", None), method, name, url)
+        response = call.make(request, (session, method, url, name, *more), named)
+        if call.is_counted:
+            response._hyperscale_call = call
+        return response
 
     events.request.fire, FastHttpSession.request = fire_counted, request_counted

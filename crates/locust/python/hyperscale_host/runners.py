@@ -11,7 +11,7 @@ import gevent
 from gevent.event import Event
 from locust import runners
 
-from . import frames
+from . import frames, recording
 from .errors import Refusal, caller, describe
 from .link import Link
 from .schedule import Timeline
@@ -34,6 +34,9 @@ class Role:
     def end_test(self, kind: int, why: str) -> None:
         raise NotImplementedError
 
+    def is_reached(self, created: int, users: int) -> bool | None:
+        raise NotImplementedError
+
     def quit(self, **_: Any) -> None:
         if not self.is_stopping:
             self.end_test(frames.QUIT, f"the locustfile ended the test{caller()}")
@@ -47,7 +50,9 @@ class Role:
 
     def begin(self) -> None:
         environment, mix, self.has_begun = self.environment, self.mix(), True
-        self.runner.target_user_count = self.timeline.marks[-1][2] if self.timeline.marks else 0
+        self.runner.target_user_count = (
+            round(self.timeline.marks[-1][2] * self.timeline.share) if self.timeline.marks else 0
+        )
         environment.stats.clear_all()
         environment._filter_tasks_by_tags()
         try:
@@ -60,12 +65,12 @@ class Role:
         for kind in environment.user_classes if environment.host else ():
             kind.host = environment.host
         self.runner.state = runners.STATE_SPAWNING
-        self.follow(None)
+        self.follow()
 
-    def follow(self, created: int | None) -> None:
+    def follow(self) -> None:
         try:
             if not self.is_stopping:
-                self.timeline.advance(created)
+                self.timeline.advance(self.is_reached)
         except (Refusal, Exception) as error:
             self.end_test(frames.FAILED, describe(error))
 
@@ -102,10 +107,10 @@ class Role:
 class UserHost(Role):
     """A runner with users."""
 
-    def __init__(self, environment: Any, timeline: Timeline, link: Link, has_all_users: bool) -> None:
+    def __init__(self, environment: Any, timeline: Timeline, link: Link, follows_plan: bool) -> None:
         super().__init__(environment, timeline)
-        self.link, self.has_all_users = link, has_all_users
-        self.users = Users(link, environment, self.on_created)
+        self.link, self.follows_plan = link, follows_plan
+        self.users = Users(link, environment, self.follow)
         self.stopping: list[tuple[int, bool]] = []
         link.handlers.update({frames.PING: self.on_ping, frames.STOP: self.on_stop})
 
@@ -122,19 +127,21 @@ class UserHost(Role):
             self.is_announced.wait()
             gevent.sleep(1)  # The stop of this user interrupts it.
 
-    def created(self) -> int | None:
-        return self.users.created if self.has_all_users else None
+    def is_reached(self, created: int, users: int) -> bool | None:
+        return self.users.created >= created and len(self.users.seats) <= users if self.follows_plan else None
 
-    def on_created(self) -> None:
-        if self.has_all_users:
-            self.follow(self.created())
+    def stop(self) -> None:
+        try:
+            super().stop()
+        finally:
+            recording.cut_calls()
 
     def on_ping(self, _: int, payload: bytes) -> None:
         self.link.pong()
         timeline = self.timeline
         (timeline.now,) = frames.SECONDS.unpack(payload)
-        if timeline.now and (timeline.next_tick <= timeline.now or timeline.is_complete(self.created())):
-            gevent.spawn(self.follow, self.created())
+        if timeline.now and (timeline.next_tick <= timeline.now or timeline.is_complete(self.is_reached)):
+            gevent.spawn(self.follow)
 
     def on_stop(self, number: int, payload: bytes) -> None:
         is_forced, is_over = map(bool, payload)

@@ -154,22 +154,26 @@ class Timeline:
 
     def __init__(self, environment: Any, planned: dict[str, Any], shape: Shape | None = None) -> None:
         self.environment, self.shape = environment, shape
+        # The part of all users that this runner has.
+        self.share = 1.0
         # Latest first.
         self.marks, self.ticks = planned["marks"][::-1], planned.get("ticks", [])[::-1]
         self.now, self.next_tick = 0.0, 0.0 if shape else float("inf")
 
-    def is_complete(self, created: int | None) -> bool:
-        """A process that has all users knows better than the clock when the last one has started."""
+    def is_complete(self, is_reached: Callable[[int, int], bool | None]) -> bool:
+        """The function gets the users that are due so far and now. If it can tell, it knows better than the clock."""
         if not self.marks:
             return False
-        at, needed, _ = self.marks[-1]
-        return bool(self.now > (at if created is None else at - 0.25 if created >= needed else at + 1))
+        at, created, users = self.marks[-1]
+        reached = is_reached(round(created * self.share), round(users * self.share))
+        return bool(self.now > (at if reached is None else at - 0.25 if reached else at + 1))
 
-    def advance(self, created: int | None) -> None:
+    def advance(self, is_reached: Callable[[int, int], bool | None]) -> None:
         runner = self.environment.runner
-        while self.is_complete(created):
-            runner.target_user_count = self.marks.pop()[2]
-            self.environment.events.spawning_complete.fire(user_count=runner.target_user_count)
+        while self.is_complete(is_reached):
+            users = self.marks.pop()[2]
+            runner.target_user_count = round(users * self.share)
+            self.environment.events.spawning_complete.fire(user_count=users)
         while self.shape and self.next_tick <= self.now:
             while len(self.ticks) > 1 and self.ticks[-2][0] <= self.next_tick:
                 self.ticks.pop()

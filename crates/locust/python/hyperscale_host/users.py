@@ -11,6 +11,7 @@ import gevent
 from gevent import GreenletExit, getcurrent
 from gevent.hub import Waiter
 from locust import User
+from locust.runners import STATE_CLEANUP
 from locust.user.task import LOCUST_STATE_STOPPING, DefaultTaskSet, TaskSet
 
 from . import errors, frames
@@ -18,12 +19,13 @@ from .link import Link
 
 # A task that is cut after waiting this long in its own client gets a warning.
 STUCK_S = 2.0
+REPORTED = "_hyperscale_is_reported"
 
 
 class Seat:
     """The engine's VU of a user."""
 
-    __slots__ = "number user greenlet waiter has_grant is_in_task is_killed is_gone calls active_at".split()
+    __slots__ = "number user greenlet waiter has_grant is_in_task is_killed is_gone calls spawned active_at".split()
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -35,7 +37,12 @@ class Seat:
         self.is_in_task = True
         # Requests of its own greenlet whose event has not fired, by number.
         self.calls: dict[int, Any] = {}
+        # Calls of the greenlets that it has spawned, which can outlive it.
+        self.spawned: list[Any] = []
         self.active_at = monotonic()
+
+    def is_working_beside(self, greenlet: Any) -> bool:
+        return greenlet is not self.greenlet and self.is_in_task and not self.is_killed
 
 
 class Users:
@@ -45,15 +52,17 @@ class Users:
         self.created = 0
         # Set once the file has ended the test. No further task starts.
         self.is_halted = False
-        self.last_error: BaseException | None = None
         link.handlers.update({frames.START: self.on_start, frames.GRANT: self.on_grant})
         environment.events.user_error.add_listener(self.on_error)
         self.patch_tasks()
 
     def on_start(self, number: int, name: bytes) -> None:
         seat = self.seats[number] = Seat(number)
-        seat.greenlet = gevent.spawn(self.create, seat, name.decode())
-        seat.greenlet.rawlink(lambda greenlet: self.on_gone(seat, greenlet))
+        self.run_in(seat, gevent.spawn(self.create, seat, name.decode()))
+
+    def run_in(self, seat: Seat, greenlet: Any) -> None:
+        seat.greenlet, greenlet._hyperscale_seat = greenlet, seat
+        greenlet.rawlink(lambda _: self.on_gone(seat, greenlet))
 
     def create(self, seat: Seat, name: str) -> None:
         if self.is_halted:
@@ -68,24 +77,28 @@ class Users:
             self.link.say(frames.FAILED, f"cannot create a user of {name}: {errors.describe(error)}")
             return
         user.start(self.environment.runner.user_greenlets)
-        seat.user, seat.greenlet = user, user._greenlet
-        seat.greenlet.rawlink(lambda greenlet: self.on_gone(seat, greenlet))
+        seat.user = user
+        self.run_in(seat, user._greenlet)
         self.created += 1
         self.on_created()
 
     def on_gone(self, seat: Seat, greenlet: Any) -> None:
         if greenlet is not seat.greenlet:
             return
-        if greenlet.exception is not None and greenlet.exception is not self.last_error:
+        if greenlet.exception is not None and not hasattr(greenlet.exception, REPORTED):
             self.link.say(frames.EXCEPTION, errors.describe(greenlet.exception), seat.number)
         settle(seat)
+        for call in seat.spawned if self.environment.runner.state == STATE_CLEANUP else ():
+            call.cut(b"cancelled")
         seat.is_gone = True
         del self.seats[seat.number]
         self.link.send(frames.GONE, seat.number, bytes([greenlet.exception is not None]))
 
     def on_error(self, user_instance: Any = None, exception: Any = None, **_: Any) -> None:
         user = user_instance.user if isinstance(user_instance, TaskSet) else user_instance
-        seat, self.last_error = getattr(user, "_hyperscale_seat", None), exception
+        seat = getattr(user, "_hyperscale_seat", None)
+        if isinstance(exception, BaseException):
+            vars(exception)[REPORTED] = True
         text = errors.describe(exception) if isinstance(exception, BaseException) else str(exception)
         self.link.say(frames.EXCEPTION, text, seat.number if seat else 0)
 
@@ -102,7 +115,7 @@ class Users:
             seat.user._state = LOCUST_STATE_STOPPING
             return
         self.warn_if_stuck(seat)
-        seat.is_killed = True
+        seat.is_killed, seat.active_at = True, monotonic()
         seat.greenlet.kill(block=False)
 
     def warn_if_stuck(self, seat: Seat) -> None:
@@ -112,7 +125,7 @@ class Users:
             stack = list(traceback.walk_stack(frame))
             if not any(it.f_code.co_name in ("sleep", "send_counted", "request_counted") for it, _ in stack):
                 what = f"a task was still waiting{errors.place(stack)} after over {STUCK_S:.0f} s when its user stopped"
-                self.link.say(frames.WARNING, f"{what}; no latency includes that wait")
+                self.link.say(frames.WARNING, f"{what}; that wait counts only if its client fires an event for it")
 
     def patch_tasks(self) -> None:
         send, pack = self.link.send, frames.SECONDS.pack

@@ -65,7 +65,7 @@ class Worker:
 
     def on_loaded(self, environment: Any) -> None:
         timeline = Timeline(environment, self.settings)
-        host = self.host = UserHost(environment, timeline, self.link, has_all_users=False)
+        host = self.host = UserHost(environment, timeline, self.link, follows_plan=self.settings["pace"] == "users")
         host.runner.register_message(post.BEGIN, lambda msg, **_: gevent.spawn(self.begin, host, msg.data))
         host.runner.register_message(post.END, lambda msg, **_: host.end_test(*msg.data))
         events.spawning_complete.add_listener(lambda **_: self.send_clock())
@@ -77,12 +77,15 @@ class Worker:
         if not host.has_begun:
             vars(host.environment.parsed_options).update(changed)
             host.environment.host = changed.get("host", host.environment.host)
+            planned = sum({name: vus for name, _here, vus in self.shares}.values())
+            host.timeline.share = sum(here for _name, here, _vus in self.shares) / max(1, planned)
             host.runner.worker_state = runners.STATE_RUNNING
             host.begin()
 
     def send_clock(self) -> None:
-        if self.host and self.host.timeline.now:
-            self.send(Message(post.CLOCK, self.host.timeline.now, self.id))
+        if (host := self.host) and host.has_begun:
+            state = host.timeline.now, len(host.timeline.marks), host.runner.user_classes_count
+            self.send(Message(post.CLOCK, state, self.id))
 
     def watch_coordinator(self) -> None:
         while not self.is_alone():
