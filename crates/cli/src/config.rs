@@ -25,6 +25,7 @@ use crate::exit::{Exit, Failure};
 enum Kind {
     Text,
     Count,
+    Switch,
     List,
     /// A list of `KIND=URL`, shown without credentials.
     Outputs,
@@ -77,6 +78,7 @@ const SETTINGS: &[Setting] = &[
     setting("allow_target", Kind::List),
     setting("deny_target", Kind::List),
     setting("allow_plugin", Kind::List),
+    setting("allow_python", Kind::Switch),
     setting("window", Kind::Text),
     setting("execution_lease", Kind::Text),
     setting("renewal", Kind::Text),
@@ -328,7 +330,7 @@ impl ParsedArgs {
                     continue;
                 }
                 (Kind::Text, [first, ..]) => quoted(first),
-                (Kind::Count, [first, ..]) => first.clone(),
+                (Kind::Count | Kind::Switch, [first, ..]) => first.clone(),
                 (Kind::Secret, _) => quoted("********"),
                 (Kind::List, all) => list(all.iter().cloned()),
                 (Kind::Outputs, all) => list(all.iter().map(|out| redact_credentials(out))),

@@ -258,7 +258,7 @@ impl Vu {
         clock::sleep_until(clock::now() + time)
     }
 
-    /// Ends an iteration with a think time. That is no part of its duration, and ends early if the
+    /// Ends an iteration with a think time. That is outside its duration, and ends early if the
     /// VU has to leave.
     pub async fn rest(&mut self, time: Duration) {
         self.stop_timer(self.run.series.duration);

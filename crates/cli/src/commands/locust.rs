@@ -25,11 +25,11 @@ use crate::{gate, locust};
 #[command(
     name = "hyperscale locust",
     no_binary_name = true,
-    after_help = "All other flags are those of Locust, or of the locustfile.
-
-Examples:
+    mut_arg("gate", |it| it.help("API address of a gate; without one, the test runs on this machine")),
+    after_help = "Examples:
   hyperscale locust -f locustfile.py --headless -u 100 -r 10 -t 5m -H http://127.0.0.1:8080
-  hyperscale locust --headless -u 5000 -r 100 -t 10m --gate 10.0.0.5:7780 --csv results"
+  hyperscale locust --headless -u 5000 -r 100 -t 10m --gate 10.0.0.5:7780 --csv results
+  hyperscale locust --help    also lists the flags of Locust and of the locustfile"
 )]
 pub(crate) struct LocustArgs {
     /// Pass/fail criterion, such as 'latency.p95 < 300ms'; repeatable
@@ -72,9 +72,12 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
         own_flags: own_flags.collect(),
         ..Invocation::default()
     };
-    let wants_help = words.iter().any(|word| word == "--help" || word == "-h");
-    if wants_help {
+    let wants_help = words.iter().any(|word| word == "--help");
+    if wants_help || words.iter().any(|word| word == "-h") {
         print(&command.render_help().to_string())?;
+        if !wants_help {
+            return Ok(0);
+        }
     }
     process::raise_descriptor_limit();
     let (mut file, options) = match Locustfile::open(&invocation) {

@@ -121,6 +121,8 @@ fn texts(kind: Kind, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
         (Kind::Text | Kind::Secret, _) => Err("text in quotes"),
         (Kind::Count, DeValue::Integer(number)) => Ok(vec![number.to_string()]),
         (Kind::Count, _) => Err("a whole number"),
+        (Kind::Switch, DeValue::Boolean(is_on)) => Ok(vec![is_on.to_string()]),
+        (Kind::Switch, _) => Err("true or false"),
         (Kind::List | Kind::Outputs | Kind::Tokens, DeValue::Array(all)) => all
             .iter()
             .map(|value| match value.get_ref() {

@@ -39,6 +39,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("allow_target", r#"["*.example.com", "10.0.0.0/8:443"]"#, "*.example.com,10.0.0.0/8:443"),
     ("deny_target", r#"["10.1.0.0/16"]"#, "10.1.0.0/16"),
     ("allow_plugin", r#"["all"]"#, "all"),
+    ("allow_python", "true", "true"),
     ("window", r#""2s""#, "2s"),
     ("execution_lease", r#""20s""#, "20s"),
     ("renewal", r#""1500ms""#, "1500ms"),
@@ -134,7 +135,8 @@ fn cfg_03_each_setting_is_set_by_file_by_variable_and_by_flag() {
 
         let by_file = effective_of(&parsed(&[command, "--config", path], &[]), key);
         let by_variable = effective_of(&parsed(&[command], &[(&variable, text)]), key);
-        let by_flag = effective_of(&parsed(&[command, &flag, text], &[]), key);
+        let words = if *in_file == "true" { 2 } else { 3 }; // A switch has no value.
+        let by_flag = effective_of(&parsed(&[command, &flag, text][..words], &[]), key);
 
         assert_ne!(&default.0, text, "{key}: the sample is the default");
         assert_eq!(default.1, Origin::Default, "{key}");
@@ -288,8 +290,9 @@ fn page() -> String {
         let own = |command: &Command| {
             command.get_arguments().find(|arg| arg.get_id() == setting.key).cloned()
         };
-        // `k6` has the settings of k6 instead.
-        let readers = root.get_subcommands().filter(|command| command.get_name() != "k6");
+        // These have the settings of the other tool instead.
+        let readers =
+            root.get_subcommands().filter(|it| !["k6", "locust"].contains(&it.get_name()));
         let readers = readers.filter_map(|command| Some((command, own(command)?)));
         let readers = readers.map(|(command, arg)| (command.get_name(), arg));
         let mut readers: Vec<(&str, Arg)> = readers.collect();
@@ -304,6 +307,7 @@ fn page() -> String {
             let kind = match setting.kind {
                 Kind::Text | Kind::Secret => "text",
                 Kind::Count => "whole number",
+                Kind::Switch => "true or false",
                 Kind::List | Kind::Outputs | Kind::Tokens => "list of texts",
             };
             let default: Vec<_> =

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         "Write a test",
         &["new", "import", "record", "validate", "plan", "ping", "reference", "schema"],
     ),
-    ("Run a test", &["run", "k6", "capacity"]),
+    ("Run a test", &["run", "k6", "locust", "capacity"]),
     ("Read results", &["history", "results", "compare", "baseline"]),
     ("Use a cluster", &["submit", "jobs", "status", "watch", "cancel"]),
     ("Operate a cluster", &["serve", "gate", "manager", "worker", "cert", "nodes", "cluster"]),

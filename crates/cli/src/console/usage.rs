@@ -109,11 +109,8 @@ fn usage_hint(error: &clap::Error) -> Option<String> {
 
 /// Load flags of k6, Locust, wrk, hey, oha, and curl, each with our alternative.
 const FOREIGN_FLAGS: &[(&[&str], &str)] = &[
-    (
-        &["--target", "--host", "--url"],
-        "write the URL alone, or beside a test file --set target=URL",
-    ),
-    (&["--spawn-rate", "-r"], "use --stage 30s:20 for a ramp, or --rate for iterations per second"),
+    (&["--target", "--url"], "write the URL alone, or beside a test file --set target=URL"),
+    (&["-r"], "use --stage 30s:20 for a ramp, or --rate for iterations per second"),
     (
         &["-f", "--file", "--locustfile"],
         "write the file without a flag: `hyperscale run test.yaml`",
@@ -163,7 +160,7 @@ mod tests {
         };
         let rows = [
             ("hyperscale test.yaml", "hyperscale run test.yaml"),
-            ("hyperscale run test.yaml --host http://x", "--set target=URL"),
+            ("hyperscale run test.yaml --url http://x", "--set target=URL"),
             ("hyperscale run test.yaml --headless", "--quiet"),
             ("hyperscale run -t4 -c10 -d1s http://x", "--cores 4"),
             ("hyperscale run http://x --latency", "leave it out"),

@@ -339,8 +339,8 @@ pub(crate) fn headers(texts: &[String]) -> Result<Vec<(String, String)>, Failure
 /// The test that a command names.
 pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     if args.locust != LocustfileArgs::default() && !is_locustfile(source) {
-        let message = "--host, --spawn-rate and --threshold are for locustfiles; other tests have their own \
-                       target, load and thresholds, which --set overrides";
+        let message = "--host, --spawn-rate and --threshold are for locustfiles; other tests have \
+                       --set target=URL, --stage 30s:20 for a ramp, and thresholds in their files";
         return Err(Failure::new(Exit::Invalid, message));
     }
     let mut test = match as_url(source) {

@@ -143,7 +143,7 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "SHA256", env = "HYPERSCALE_ALLOW_PLUGIN", value_delimiter = ',')]
     pub(crate) allow_plugin: Vec<PluginRule>,
     /// Let a worker run locustfiles. Their code and packages can do all that the worker's user can
-    #[arg(long, env = "HYPERSCALE_ALLOW_PYTHON", value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(long, env = "HYPERSCALE_ALLOW_PYTHON")]
     pub(crate) allow_python: bool,
     #[command(flatten)]
     pub(crate) timers: TimerArgs,
