@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 /// The commands whose happy path is tested here or in another module.
-const CALLED: [&str; 33] = [
+const CALLED: [&str; 34] = [
     "baseline",
     "browser",
     "capacity",
@@ -23,6 +23,7 @@ const CALLED: [&str; 33] = [
     "submit",
     "jobs",
     "k6",
+    "locust",
     "status",
     "watch",
     "cancel",

@@ -70,7 +70,8 @@ class Shopper(HttpUser):
 fn the_account_of_a_killed_worker_agrees_with_the_target() {
     let (world, target) = (World::new().with_python().with_missing_load(), Recorder::start());
     let mut cluster = SmallCluster::start(&world, 3);
-    write(&world, &task("self.client.get(f'/{os.getppid()}/')"));
+    let code = task("self.client.get(f'/{os.getppid()}/')");
+    write(&world, &(code + "class Regular(Shopper): weight = 2"));
     let client = submit(&world, &cluster, "--rate 30/s -d 15s", &target.url);
     let of = |worker: &Process| format!("/{}/", worker.id());
     let victim = of(&cluster.workers[0]);
@@ -79,10 +80,13 @@ fn the_account_of_a_killed_worker_agrees_with_the_target() {
 
     let (ended, summary) = finish(&world, client);
 
-    let (account, received) = (&summary["account"][0], target.count("/") as f64);
-    let (done, lost) = (account["done"].as_f64().unwrap(), missing(account, "worker_lost"));
-    assert_eq!(account["planned"], 450, "{ended}");
-    assert_eq!(summary["totals"]["requests"], account["done"], "{ended}");
+    let sum =
+        |of: fn(&Value) -> f64| summary["account"].as_array().unwrap().iter().map(of).sum::<f64>();
+    let (done, lost) =
+        (sum(|it| it["done"].as_f64().unwrap()), sum(|it| missing(it, "worker_lost")));
+    let received = target.count("/") as f64;
+    assert_eq!([0, 1].map(|at| &summary["account"][at]["planned"]), [150, 300], "{ended}");
+    assert_eq!(summary["totals"]["requests"], done, "{ended}");
     // What the victim has sent since its last report counts as missing.
     assert!(
         lost > 0.0 && done <= received && received <= done + lost.min(20.0),
