@@ -9,7 +9,7 @@ import uuid
 import gevent
 from locust import events
 from locust.exception import StopUser
-from locust.runners import WorkerRunner
+from locust.runners import MasterRunner, WorkerRunner
 
 OTHER, SECURE, CLOSED, AUTHORITY = (os.environ[name] for name in ("OTHER", "SECURE", "CLOSED", "AUTHORITY"))
 NOTES = os.open("notes.jsonl", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
@@ -78,10 +78,19 @@ def init(environment, **_):
     options, runner, done = environment.parsed_options, environment.runner, []
     note("init", type(runner).__name__, options.color, options.rate)
 
+    spawned = gevent.event.Event()
+    events.spawning_complete.add_listener(lambda **_: spawned.set())
+
     def on_done(**_):
         done.append(1)
         if len(done) == options.expected:
-            gevent.spawn(runner.quit)
+            gevent.spawn(end)
+
+    def end():
+        # If Locust's master quits during its ramp, it sometimes fires the events of the stop twice.
+        if isinstance(runner, MasterRunner):
+            spawned.wait()
+        runner.quit()
 
     if not isinstance(runner, WorkerRunner):
         runner.register_message("done", on_done)
