@@ -13,7 +13,7 @@ from typing import Any
 from gevent import get_hub, getcurrent
 from gevent.hub import Waiter
 from locust.clients import HttpSession, LocustHttpAdapter
-from requests import Session
+from requests import RequestException, Session
 from requests.adapters import HTTPAdapter
 from requests.cookies import extract_cookies_to_jar
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
@@ -57,7 +57,7 @@ class Client:
 
     def exchange(self, call: Call, adapter: Any, request: Any, timeout: Any, verify: Any, is_direct: bool) -> Any:
         """The response; None if the engine has sent nothing."""
-        seat, link, parts = call.seat, self.link, direct.parts_of(request.url)
+        seat, link, parts = call.seat, self.link, direct.plain_parts(request.url) or direct.parts_of(request.url)
         if not (seat and parts and link.is_open) or seat.is_gone or call.is_python or get_hub() is not link.hub:
             return None
         if type(adapter) is not LocustHttpAdapter or HTTPAdapter.send is not ADAPTER_SEND:
@@ -173,18 +173,27 @@ def install(link: Link) -> None:
 
     def send_counted(session: Any, method: str, url: str, **named: Any) -> Any:
         seat = getattr(session.user, "_hyperscale_seat", None)
-        call = Call(link, seat, method, session._hyperscale_name, url.removeprefix(session.base_url or ""))
-        response = call.make(send_safely, (session, method, url), named)
+        call = Call(link, seat, method, session._hyperscale_name, url)
+        response = call.make(send_call, session, named)
         # An adapter of the file may have sent all of it, or its end.
         if not call.is_open or (response.status_code and "_wire_head" not in response.__dict__):
             call.leave_to_python()
         response._hyperscale_call = call
         return response
 
-    def request_quickly(session: Any, method: str, url: str, *more: Any, **named: Any) -> Any:
+    def send_call(call: Call, session: Any, named: dict[str, Any]) -> Any:
+        try:
+            response = client.request_directly(call, session, call.method, call.url, named)
+        except RequestException as error:
+            call.error = error
+            return send_safely(session, call.method, call.url, **named)
+        return send_safely(session, call.method, call.url, **named) if response is None else response
+
+    def request_by_library(session: Any, method: str, url: str, *more: Any, **named: Any) -> Any:
         call = calls.get(getcurrent())
-        response = client.request_directly(call, session, method, url, named) if call and not more else None
-        return with_own_times(Session.request(session, method, url, *more, **named)) if response is None else response
+        if call and call.error:
+            raise vars(call).pop("error")
+        return with_own_times(Session.request(session, method, url, *more, **named))
 
     def send(adapter: Any, request: Any, *more: Any, **named: Any) -> Any:
         response, call, get = request.__dict__.pop("_hyperscale_response", None), calls.get(getcurrent()), named.get
@@ -200,7 +209,7 @@ def install(link: Link) -> None:
         adapter._hyperscale_pool = None
         HTTPAdapter.close(adapter)
 
-    between = {"request": request_quickly, "_hyperscale_name": None, "_hyperscale_cookies": (None, None)}
+    between = {"request": request_by_library, "_hyperscale_name": None, "_hyperscale_cookies": (None, None)}
     HttpSession.__bases__ = (type("Session", (Session,), between),)
     HttpSession.request, HttpSession._send_request_safe_mode = request_named, send_counted
     LocustHttpAdapter.send, LocustHttpAdapter.close, LocustHttpAdapter._hyperscale_pool = send, close, None

@@ -25,26 +25,34 @@ PLAIN_URL = re.compile(
     re.ASCII,
 ).fullmatch
 TOKEN = r"[\w!#$%&'*+.^`|~-]+"
-VALID_HEAD = re.compile(rf"{TOKEN} \S+ HTTP/1\.1\r\n(?:{TOKEN}: (?:[!-~\xa1-\xff][\t -\xff]*)?\r\n)+\r\n", re.ASCII)
+VALID_FIELD = re.compile(rf"{TOKEN}: (?:[!-~\xa1-\xff][\t -\xff]*)?", re.ASCII).fullmatch
+VALID_START = re.compile(rf"{TOKEN} \S+ HTTP/1\.1\r\n", re.ASCII).fullmatch
 WITHOUT_BODY = frozenset(["GET", "HEAD", "DELETE", "TRACE", "OPTIONS"])
 ADAPTER = HTTPAdapter()
 
 
-@lru_cache(maxsize=256)
 def normalized(url: str, query: str) -> Any:
     whole = f"{url}{'&' if '?' in url else '?'}{query}" if query else url
-    if PLAIN_URL(whole) and not url.endswith("?"):
-        return whole
+    return whole if plain_parts(whole) and not url.endswith("?") else by_library(url, query)
+
+
+@lru_cache(maxsize=256)
+def by_library(url: str, query: str) -> Any:
     request = PreparedRequest()
     request.prepare_url(url, query)
     return request.url if "@" not in url and str(request.url).startswith(("http://", "https://")) else None
 
 
 @lru_cache(maxsize=256)
+def plain_parts(url: str) -> tuple[str, str, str, bytes] | None:
+    """As `parts_of`, for a plain URL."""
+    plain = PLAIN_URL(url)
+    return (plain[1], plain[2], plain[2], url.encode()) if plain else None
+
+
+@lru_cache(maxsize=256)
 def parts_of(url: str) -> tuple[str, str, str, bytes] | None:
     """The `Host`, the target on the wire, the default name, and the URL for the engine."""
-    if plain := PLAIN_URL(url):
-        return plain[1], plain[2], plain[2], url.encode()
     request = PreparedRequest()
     request.url = url
     try:
@@ -64,7 +72,7 @@ def prepare(session: Any, method: str, url: str, arguments: dict[str, Any]) -> A
         return None
     if (data and type(data) not in (str, bytes, dict)) or type(session.headers) is not CaseInsensitiveDict:
         return None
-    fields = dict(session.headers._store)
+    fields = dict(dict.items(session.headers._store))  # The iterator of an OrderedDict is slow.
     if given:
         for name, value in given.items():
             if type(name) is not str or ":" in name:
@@ -129,18 +137,23 @@ def serialize(request: Any, host: str, target: str) -> tuple[bytes, bytes] | Non
             return None
     elif type(body or b"") is not bytes or fields.get("content-length", "--")[1] != str(len(body or b"")):
         return None
-    lines = [f"{request.method} {target} HTTP/1.1"]
-    if "host" not in fields:
-        lines.append("Host: " + host)
-    if "accept-encoding" not in fields:
-        lines.append("Accept-Encoding: identity")
+    start, lines = f"{request.method} {target} HTTP/1.1\r\n", [*fields.values()]
     if "user-agent" not in fields:
-        lines.append("User-Agent: python-urllib3/" + urllib3.__dict__["__version__"])
+        lines.insert(0, ("User-Agent", "python-urllib3/" + urllib3.__dict__["__version__"]))
+    if "accept-encoding" not in fields:
+        lines.insert(0, ("Accept-Encoding", "identity"))
+    if "host" not in fields:
+        lines.insert(0, ("Host", host))
     try:
-        lines += map(": ".join, fields.values())
-    except TypeError:  # A value is not text.
+        head = f"{start}{''.join(map(line_of, lines))}\r\n"
+    except (TypeError, ValueError):  # A field is not text, or invalid.
         return None
-    head = "\r\n".join(lines) + "\r\n\r\n"
-    if not VALID_HEAD.fullmatch(head) or head.count("\n") != len(lines) + 1 or "@@@SKIP_HEADER" in head:
-        return None
-    return head.encode("latin-1"), body or b""
+    return (head.encode("latin-1"), body or b"") if VALID_START(start) else None
+
+
+@lru_cache(maxsize=2048)
+def line_of(field: tuple[str, str]) -> str:
+    line = ": ".join(field)
+    if not VALID_FIELD(line) or "@@@SKIP_HEADER" in line:
+        raise ValueError(line)
+    return line + "\r\n"

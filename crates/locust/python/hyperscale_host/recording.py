@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import ssl
 from collections.abc import Callable
@@ -27,6 +28,7 @@ OUTCOMES = (
     ((TimeoutError, socket.timeout, Timeout), b"timeout"),
     ((CatchResponseError, AssertionError), b"check_failed"),
 )
+ORIGIN = re.compile(r"^https?://[^/]*")
 numbers = count()
 # The call that each greenlet is making.
 calls: dict[Any, Call] = {}
@@ -45,19 +47,21 @@ class Call:
     # Python has counted it already.
     is_counted = False
     milliseconds = 0.0
+    # The failure of its direct request, which Locust turns into a response.
+    error: Exception | None = None
 
     def __init__(self, link: Link, seat: Seat | None, method: str, name: Any, url: str) -> None:
         self.link, self.seat, self.method, self.name, self.url = link, seat, method, name, url
         self.number, self.start = next(numbers) & 0xFFFFFFFF, perf_counter()
 
-    def make(self, send: Callable[..., Any], arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
+    def make(self, send: Callable[[Call, Any, dict[str, Any]], Any], session: Any, named: dict[str, Any]) -> Any:
         """Locust leaves out a call that is interrupted. A target that hangs would then look fast."""
         current = getcurrent()
         outer, calls[current] = calls.get(current), self
         spawned = self.seat.spawned if self.seat and current is not self.seat.greenlet else []
         spawned.append(self)
         try:
-            return send(*arguments, **named)
+            return send(self, session, named)
         except BaseException as error:
             # Only a running task that kills another greenlet means that as a timeout.
             is_stop = isinstance(error, GreenletExit) and not (self.seat and self.seat.is_working_beside(current))
@@ -75,7 +79,7 @@ class Call:
     def cut(self, outcome: bytes) -> None:
         """Counts it as it is now, unless the engine does."""
         if not (self.is_open or self.is_given_up or self.is_counted):
-            self.is_counted, name = True, label(self.method, self.name or self.url)
+            self.is_counted, name = True, label(self.method, self.name or ORIGIN.sub("", self.url))
             figures = perf_counter() - self.start, 0, 0
             send_sample(self.link, self.seat, name, figures, outcome, b"the test stopped waiting for it")
 
@@ -194,7 +198,7 @@ def install(link: Link) -> None:
 
     def request_counted(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
         call = Call(link, getattr(session.user, "_hyperscale_seat", None), method, name, url)
-        response = call.make(request, (session, method, url, name, *more), named)
+        response = call.make(lambda *_: request(session, method, url, name, *more, **named), session, named)
         if call.is_counted:
             response._hyperscale_call = call
         return response

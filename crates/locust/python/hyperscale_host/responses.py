@@ -22,6 +22,8 @@ from urllib3 import HTTPResponse, connection
 VALUE = r"[^\r\n]*[^ \t\r\n]|" if hasattr(connection, "_normalize_header_values") else r"[^\r\n]*"
 FIELDS = re.compile(rf"\n([^\s:]+):[ \t]*({VALUE})").findall
 CONTENT_TYPES = re.compile(rb"\n(?i:content-type):[ \t]*([^\r\n]*)").findall
+GUESS_ENCODING = vars(Response)["apparent_encoding"].fget
+REMEMBERED_BYTES_MAX = 16 << 10
 GZIP_WINDOW = 16 + zlib.MAX_WBITS
 
 
@@ -76,6 +78,18 @@ def encoding(response: Any) -> Any:
     return encoding_of(b", ".join(CONTENT_TYPES(response._wire_head)))
 
 
+@lru_cache(maxsize=64)
+def guessed_encoding(content: bytes) -> Any:
+    return GUESS_ENCODING(SimpleNamespace(content=content))
+
+
+def apparent_encoding(response: Any) -> Any:
+    """`text` needs it if the content type says nothing. The guess is slow, and bodies often repeat."""
+    content = response.content
+    is_small = type(content) is bytes and len(content) <= REMEMBERED_BYTES_MAX
+    return guessed_encoding(content) if is_small else GUESS_ENCODING(response)
+
+
 def raw(response: Any) -> Any:
     fields: Any = FIELDS(response._wire_head.decode("latin-1"))
     message = HTTPMessage()
@@ -120,3 +134,4 @@ class OnDemand:
 def install() -> None:
     for compute in (headers, encoding, raw, cookies, elapsed):
         setattr(Response, compute.__name__, OnDemand(compute))
+    setattr(Response, apparent_encoding.__name__, property(apparent_encoding))
