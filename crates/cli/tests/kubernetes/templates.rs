@@ -108,6 +108,7 @@ fn every_setting_of_the_schema_reaches_the_nodes_unchanged() {
         ("max_cores", _) => json!(["8"]),
         ("max_priority", _) => json!(["high"]),
         ("allow_plugin", _) => json!(["all"]),
+        ("allow_python", _) => json!(true),
         (_, Some("#/definitions/texts")) => json!(["*.example.com"]),
         (_, Some(_)) => json!(12_000_000),
         (_, None) => json!("7s"),
