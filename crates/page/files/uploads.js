@@ -10,7 +10,7 @@ const UPLOADS_MAX = 1000;
 /** @param {string} path */
 export const isScript = path => /\.(js|ts|mjs|cjs|mts)$/.test(path);
 /** @param {string} path */
-export const canBeTest = path => isScript(path) || /\.ya?ml$/i.test(path);
+export const canBeTest = path => isScript(path) || /(\.ya?ml|locustfile\.py)$/i.test(path);
 
 /** @param {number} bytes */
 export function size(bytes) {

@@ -52,6 +52,10 @@ impl Upload {
                 let message = format!("two files have the path `{path}`; rename or remove one");
                 (Err(self.refusal(&message)), BTreeSet::new())
             }
+            Ok(_) if hyperscale_locust::is_locustfile(self.name()) => {
+                let why = "a gate does not run Python; start a locustfile with `hyperscale submit`";
+                (Err(self.refusal(why)), BTreeSet::new())
+            }
             Ok(files) if is_script(self.name()) => {
                 let names = hyperscale_k6::variables(Path::new(self.name()), &files, &no_fetch);
                 (self.script(files).map_err(|why| self.refusal(&why)), names)

@@ -199,3 +199,9 @@ fn an_included_file_comes_from_the_upload_and_never_from_the_disk() {
         assert!(error.message.starts_with("cannot read the file"), "{error}");
     }
 }
+
+#[test]
+fn a_locustfile_is_refused_with_the_command_that_runs_it() {
+    let error = error_of(upload("locustfile.py", "from locust import HttpUser\n", &[]));
+    assert!(error.message.contains("`hyperscale submit`"), "{error:?}");
+}
