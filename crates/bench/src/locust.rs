@@ -9,7 +9,7 @@ use crate::Effort;
 use crate::duel::median;
 use crate::process::{Core, Target, hyperscale, is_installed, run_with_warnings};
 
-/// Users keep a cookie and a token, and mix GET and POST with 1 KB of JSON. From a second after
+/// Users keep a cookie and a token, and read some JSON or post 1 KB of it. From a second after
 /// the ramp, the file measures its own process, and its parent if that is Hyperscale.
 const FILE: &str = r#"
 import os, random, uuid, gevent, psutil
@@ -28,7 +28,7 @@ class Shopper(HttpUser):
     def read(self):
         url = f"{PATH}?id={random.randrange(100000)}"
         with self.client.get(url, name="read", headers=self.token, catch_response=True) as response:
-            if not response.text:
+            if not (response.json() if PATH == "/json" else response.content):
                 response.failure("empty")
     @task
     def order(self):
@@ -74,7 +74,7 @@ pub(crate) fn locust(effort: Effort) -> anyhow::Result<()> {
         };
         Ok([of(hyperscale()?.arg("locust"))?, of(&mut Command::new("locust"))?])
     };
-    let full = Setting { users: 50, wait: "0", path: "/bytes/1000" };
+    let full = Setting { users: 50, wait: "0", path: "/json" };
     let waiting = Setting { users: effort.choose(100, 500), wait: "1", ..full };
     for (name, setting) in [("locust.full", full), ("locust.waiting", waiting)] {
         let rounds = (0..effort.rounds()).map(|_| both(setting)).collect::<Result<Vec<_>, _>>()?;
