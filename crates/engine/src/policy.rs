@@ -71,6 +71,8 @@ pub struct Lifecycle {
     /// VUs implement [`Behavior::clean_up`](crate::Behavior::clean_up), so a stop must leave time
     /// for it.
     pub has_clean_up: bool,
+    /// Code of the test runs while its outpost closes, so a stop must leave time for that.
+    pub has_close: bool,
     /// VUs implement [`Behavior::stop`](crate::Behavior::stop).
     pub has_stop: bool,
     /// Iterations are meant to send requests, so one that sends none counts as idle.

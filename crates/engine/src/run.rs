@@ -267,7 +267,8 @@ impl Run {
     }
 
     pub(crate) fn set_stopping(&self, stop: Stop, by: Instant) {
-        self.stop.tighten(stop, by, self.lifecycle.has_clean_up);
+        let Lifecycle { has_clean_up, has_close, .. } = self.lifecycle;
+        self.stop.tighten(stop, by, has_clean_up || has_close);
         self.changed.notify_one();
     }
 

@@ -144,7 +144,7 @@ impl Locustfile {
 
 impl Drop for Locustfile {
     fn drop(&mut self) {
-        self.process.kill();
+        self.process.end();
         if self.link.is_none() {
             offer(None);
         }

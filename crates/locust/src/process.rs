@@ -25,7 +25,7 @@ macro_rules! modules {
 const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
     "__init__" "boot" "client" "coordinator" "description" "direct" "errors" "failures" "first" "frames"
-    "guard" "install" "link" "options" "package" "post" "recording" "responses"
+    "guard" "install" "link" "options" "package" "post" "python_clients" "recording" "responses"
     "runners" "schedule" "stream" "users" "worker"
 );
 /// Python writes its stack here when it crashes, or is asked to.
@@ -120,6 +120,11 @@ impl Process {
         }
     }
 
+    /// Its process ID.
+    pub fn id(&self) -> u32 {
+        self.child().id()
+    }
+
     /// The exit status, once the process has ended.
     pub fn status(&self) -> Option<ExitStatus> {
         self.child().try_wait().ok().flatten()
@@ -147,14 +152,22 @@ impl Process {
     pub fn kill(&self) {
         let _ended = kill_process_group(Pid::from_child(&self.child()), Signal::KILL);
     }
+
+    /// Kills it, and removes its files. The last owner may be a thread that the program does not
+    /// wait for, so a drop can come too late for that.
+    pub fn end(&self) {
+        self.kill();
+        if let Err(error) = self.wait().and_then(|_| std::fs::remove_dir_all(&self.directory))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%error, "cannot clean up after a Python process");
+        }
+    }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        self.kill();
-        if let Err(error) = self.wait() {
-            tracing::warn!(%error, "lost a Python process");
-        }
+        self.end();
     }
 }
 

@@ -85,3 +85,8 @@ pub const SCRIPT_WARNINGS: &str = "script_warnings";
 pub const LOCUST_REQUESTS: &str = "locust_requests";
 /// Counts the requests whose latency Python has measured, with their name in the tag `request`.
 pub const TIMED_IN_PYTHON: &str = "timed_in_python";
+/// Counts the tasks that were cut during an overdue wait which no request covers, such as in an own
+/// client. It has the tag `workflow`.
+pub const STUCK_TASKS: &str = "stuck_tasks";
+/// A gauge of the job time, in seconds, at which the users of a class have ended on a core.
+pub const USERS_ENDED: &str = "users_ended";

@@ -7,9 +7,10 @@ use std::rc::Rc;
 use hyperscale_engine::{Run, flow_series};
 use hyperscale_locust::NAME_TAG;
 use hyperscale_metrics::{
-    FlowMetric, LOCUST_REQUESTS, MetricKind, PartIndex, PartKey, SCRIPT_WARNINGS, SeriesIndex,
-    SeriesKey, TIMED_IN_PYTHON, Unit,
+    FlowMetric, LOCUST_REQUESTS, MetricKind, PartIndex, PartKey, SCRIPT_WARNINGS, STUCK_TASKS,
+    SeriesIndex, SeriesKey, TIMED_IN_PYTHON, USERS_ENDED, Unit,
 };
+use hyperscale_net::clock;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 use hyperscale_plan::{LocustStep, StepIndex};
 
@@ -104,6 +105,21 @@ impl Class {
         run.record(Some(series), 1.0);
     }
 
+    pub(crate) fn count_stuck(&self, warning: &str) {
+        let run = &self.run;
+        run.record(Some(counter(run, STUCK_TASKS, ("workflow", &run.workflow().name))), 1.0);
+        self.warn(warning);
+    }
+
+    /// Marks the end of its load. The attempt goes on until the process has ended.
+    pub(crate) fn note_end(&self) {
+        let run = &self.run;
+        let Some(now) = run.clock.job_time(clock::now()) else { return };
+        let key = key(USERS_ENDED, ("workflow", &run.workflow().name));
+        let series = run.recorder.borrow_mut().series(key, MetricKind::Gauge);
+        run.record(Some(series), now.as_secs_f64());
+    }
+
     /// Adds a warning to the report.
     pub(crate) fn warn(&self, text: &str) {
         let text = self.run.work.secrets.mask(text);
@@ -112,10 +128,13 @@ impl Class {
 }
 
 fn counter(run: &Run, metric: &str, tag: (&str, &str)) -> SeriesIndex {
-    let key = SeriesKey {
+    run.recorder.borrow_mut().series(key(metric, tag), MetricKind::Counter)
+}
+
+fn key(metric: &str, tag: (&str, &str)) -> SeriesKey {
+    SeriesKey {
         metric: metric.to_owned(),
         tags: [tag].into_iter().collect(),
         unit: Unit::default(),
-    };
-    run.recorder.borrow_mut().series(key, MetricKind::Counter)
+    }
 }

@@ -59,6 +59,8 @@ pub(crate) enum Up<'a> {
     Unfit(Cow<'a, str>),
     /// The listeners of `test_stop` have run.
     Ended,
+    /// A task was cut during an overdue wait that no request covers.
+    Stuck(Cow<'a, str>),
 }
 
 #[derive(Debug)]
@@ -95,6 +97,7 @@ pub(crate) struct Sample<'a> {
     pub(crate) took: Option<Duration>,
     pub(crate) status: u16,
     pub(crate) bytes: u64,
+    pub(crate) retries: u32,
     pub(crate) outcome: &'a [u8],
     pub(crate) label: &'a [u8],
     pub(crate) message: Cow<'a, str>,
@@ -142,6 +145,7 @@ impl<'a> Reader<'a> {
             13 => Up::Failed(self.text()),
             14 => Up::Unfit(self.text()),
             15 => Up::Ended,
+            16 => Up::Stuck(self.text()),
             _ => return None,
         })
     }
@@ -181,9 +185,10 @@ impl<'a> Reader<'a> {
 
     fn sample(mut self) -> Option<Sample<'a>> {
         let (took, status) = (self.time()?, u16::from_le_bytes(self.array()?));
-        let (bytes, outcome, label) = (self.u32()?.into(), self.u32()?, self.u32()?);
+        let (bytes, retries) = (self.u32()?.into(), self.u32()?);
+        let (outcome, label) = (self.u32()?, self.u32()?);
         let (outcome, label) = (self.take(outcome)?, self.take(label)?);
-        Some(Sample { took, status, bytes, outcome, label, message: self.text() })
+        Some(Sample { took, status, bytes, retries, outcome, label, message: self.text() })
     }
 
     fn take(&mut self, length: u32) -> Option<&'a [u8]> {
@@ -221,19 +226,19 @@ mod tests {
 
     #[test]
     fn any_payload_is_read_or_refused_and_only_when_it_is_complete() {
-        let (mut random, mut valid) = (SplitMix::new(1), [0; 17]);
+        let (mut random, mut valid) = (SplitMix::new(1), [0; 18]);
         for case in 0..100_000_usize {
             // Mostly zeros, so that the lengths inside are often small.
             let mut byte =
                 || if random.chance(0.9) { 0 } else { random.next_u64().to_le_bytes()[0] };
-            let payload: Vec<u8> = (0..case % 90).map(|_| byte()).collect();
-            let kind = [u8::try_from(case % 17).unwrap()];
+            let payload: Vec<u8> = (0..case % 91).map(|_| byte()).collect();
+            let kind = [u8::try_from(case % 18).unwrap()];
             let bytes = [&length(payload.len())[..], &kind, &[7, 0, 0, 0], &payload].concat();
             assert!(read(&bytes[..bytes.len() - 1]).is_none());
             let (size, number, frame) = read(&bytes).unwrap();
             assert_eq!((size, number), (bytes.len(), 7));
-            valid[case % 17] += u32::from(frame.is_some());
+            valid[case % 18] += u32::from(frame.is_some());
         }
-        assert!(valid[..16].iter().all(|count| *count > 100) && valid[16] == 0, "{valid:?}");
+        assert!(valid[..17].iter().all(|count| *count > 100) && valid[17] == 0, "{valid:?}");
     }
 }

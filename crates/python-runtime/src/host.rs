@@ -189,6 +189,7 @@ impl Host {
             }
             Up::Letter(bytes) => class().iter().for_each(|it| it.run.send_letter(bytes.to_vec())),
             Up::Warning(text) => class().iter().for_each(|class| class.warn(&text)),
+            Up::Stuck(text) => class().iter().for_each(|class| class.count_stuck(&text)),
             Up::Quit(why) => self.abort(Abort::Script, &why, Stop::Graceful),
             Up::Failed(why) => self.abort(Abort::InitFailed, &why, Stop::Graceful),
             Up::Unfit(why) => {

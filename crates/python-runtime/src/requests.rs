@@ -174,6 +174,7 @@ pub(crate) fn count_sample(class: &Class, sample: Sample<'_>) {
     let call = Deferred::begin(&class.run, (step, part), sample_call);
     call.trace().status.set(Some(sample.status).filter(|status| *status > 0));
     call.trace().bytes_in.set(sample.bytes);
+    call.trace().resent.set(sample.retries);
     call.report(took, outcome, sample.message.into());
 }
 

@@ -64,7 +64,7 @@ impl Program for ClassProgram {
     }
 
     fn lifecycle(&self) -> Lifecycle {
-        Lifecycle { has_start: true, ..Lifecycle::default() }
+        Lifecycle { has_start: true, has_close: true, ..Lifecycle::default() }
     }
 
     fn outpost(&self) -> Option<&dyn Outpost> {
@@ -131,6 +131,7 @@ async fn close(host: &Host, class: &Rc<Class>) {
     class.is_closing.set(true);
     host.until(|| class.users.get() == 0 || is_late()).await;
     host.requests.abandon(class).await;
+    class.note_end();
     let has_users = class.users.get() > 0;
     let is_first_process = host.place == Place::FirstProcess;
     let expects_more =
@@ -148,7 +149,7 @@ async fn close(host: &Host, class: &Rc<Class>) {
     if is_last {
         // The first process still has to write Locust's results. Its client ends it.
         if !is_first_process {
-            host.process.kill();
+            host.process.end();
         }
         host.advance(Phase::Ended);
     }

@@ -14,6 +14,7 @@ use hyperscale_locust::{Launch, PRIVATE_SETTINGS, Place, Process, Spawn, take_of
 use hyperscale_model::JobId;
 use hyperscale_net::clock;
 use hyperscale_plan::LocustStep;
+use hyperscale_system::memory::CountedChild;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -91,6 +92,7 @@ fn copy_to_log(run: Rc<Run>, output: PipeReader) -> io::Result<()> {
 }
 
 async fn supervise(host: Rc<Host>, socket: UnixStream) {
+    let _memory = CountedChild::new(host.process.id());
     let (from, to) = socket.into_split();
     let (requests, silent_beats) = (Rc::clone(&host.requests), Rc::new(Cell::new(0)));
     let writer = spawn_local(async move { requests.link.write_to(to).await });

@@ -1,10 +1,13 @@
-//! Says which latencies of a locustfile include Python's own delays.
+//! What is uncertain about the requests of a locustfile that the engine has not sent.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::{Aggregate, Figures, Histogram, TIMED_IN_PYTHON};
+use hyperscale_metrics::{
+    Aggregate, DatacenterMetrics, Figures, Filter, Histogram, STUCK_TASKS, SparseHistogram,
+    TIMED_IN_PYTHON, Values, of_series,
+};
 
 use crate::format::share;
 
@@ -30,4 +33,18 @@ pub(crate) fn timed_in_python(figures: &Figures<Histogram>) -> Option<String> {
         share(total, figures.requests()),
         names.join(", ")
     ))
+}
+
+/// The calls of own clients that never returned, in the workflows of a filter. Their names are
+/// unknown, so each could be one that it selects.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
+pub(crate) fn stuck_calls(
+    filter: &Filter,
+    scopes: &[DatacenterMetrics<'_, SparseHistogram>],
+) -> u64 {
+    let filter = Filter { workflow: filter.workflow.clone(), ..Filter::default() };
+    match of_series(STUCK_TASKS, &filter, scopes.iter().map(|scope| &scope.figures.series)) {
+        Some(Values::Counter(count)) => count.get() as u64,
+        Some(_) | None => 0,
+    }
 }

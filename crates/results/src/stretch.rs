@@ -89,8 +89,9 @@ impl<'a> Stretch<'a> {
 
     /// Whether the period's unanswered requests could make a threshold fail.
     pub(crate) fn is_undecided(&self, result: &JobResult, threshold: &Threshold) -> bool {
-        let has_unanswered = self.figures.steps.iter().any(|(_, step)| step.unanswered() > 0);
-        has_unanswered && threshold.filter.datacenter == DatacenterFilter::All && {
+        let may_have_unanswered = result.plan.is_locustfile()
+            || self.figures.steps.iter().any(|(_, step)| step.unanswered() > 0);
+        may_have_unanswered && threshold.filter.datacenter == DatacenterFilter::All && {
             let scopes =
                 [DatacenterMetrics { datacenter: "", figures: &self.figures.to_sparse(), vus: 0 }];
             crate::verdict::evidence::is_undecided(threshold, &result.plan, &scopes, self.length())

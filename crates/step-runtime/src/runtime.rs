@@ -47,6 +47,7 @@ impl Program for Steps {
         Lifecycle {
             has_start: !self.setup.is_empty(),
             has_clean_up: !self.finally.is_empty(),
+            has_close: false,
             has_stop: !self.teardown.is_empty(),
             has_requests: self.has_requests,
         }

@@ -2,6 +2,7 @@
 //! `conformance/locust/run` compares the rest.
 
 mod bad_input;
+mod bad_targets;
 mod clusters;
 
 use hyperscale_test_requires::needs;
@@ -30,7 +31,10 @@ fn task(statement: &str) -> String {
 /// `FILE` in the command line stands for the locustfile with its host.
 fn start(world: &World, line: &str, host: &str) -> Process {
     let line = line.replace("FILE", &format!("test/locustfile.py -H {host}"));
-    Process::start(world.command().args(line.split(' ')).env("SHOP_TOKEN", "hunter22"))
+    std::fs::create_dir_all(world.path("tmp")).unwrap();
+    let mut command = world.command();
+    command.env("TMPDIR", world.path("tmp")).env("SHOP_TOKEN", "hunter22");
+    Process::start(command.args(line.split(' ')))
 }
 
 fn run(world: &World, line: &str, host: &str) -> (Ended, Value) {
@@ -43,7 +47,15 @@ fn finish(world: &World, process: Process) -> (Ended, Value) {
     let summary = read_json(&world.path("out.json"));
     adds_up(&summary);
     until_processes(world, 0);
+    assert_no_files_left(world);
     (ended, summary)
+}
+
+fn assert_no_files_left(world: &World) {
+    for entry in std::fs::read_dir(world.path("tmp")).unwrap() {
+        let name = entry.unwrap().file_name();
+        assert!(!name.to_string_lossy().starts_with("hyperscale-python"), "{name:?} is left");
+    }
 }
 
 /// Waits until this many Python processes are left. An orphan may stay a zombie.
@@ -188,55 +200,6 @@ class Shopper(HttpUser):
 
 #[needs("locust")]
 #[test]
-fn requests_that_hang_keep_a_threshold_from_passing_whoever_sends_them() {
-    let world = World::new().with_missing_load();
-    let target = world.target();
-    for kind in ["HttpUser", "FastHttpUser"] {
-        write(
-            &world,
-            &task("self.client.get('/'); self.client.get('/stall')").replace("HttpUser", kind),
-        );
-        let (ended, summary) = run(
-            &world,
-            "run FILE -u 2 -d 4s --cores 1 --threshold latency.p90<1s",
-            &target.url(""),
-        );
-        assert!(matches!(ended.status.code(), Some(99 | 115)), "{ended}");
-        assert_eq!(summary["totals"]["outcomes"]["cancelled"], 2, "{ended}");
-    }
-}
-
-#[needs("locust")]
-#[test]
-fn a_request_that_the_file_stops_waiting_for_still_counts() {
-    let world = World::new().with_missing_load();
-    let target = world.target();
-    let spawned = "it = gevent.spawn(self.client.get, '/stall'); it.join(0.3)";
-    let cases = [
-        ("with gevent.Timeout(0.3, False): self.client.get('/stall')", "timeout"),
-        ("with gevent.Timeout(0.3, False): self.client.get('/stall', stream=True)", "timeout"),
-        (&format!("{spawned}; it.kill()"), "timeout"),
-        (spawned, "cancelled"),
-    ];
-    for kind in ["HttpUser", "FastHttpUser"] {
-        for (statement, outcome) in cases {
-            write(&world, &task(statement).replace("HttpUser", kind));
-            let (ended, summary) = run(&world, "run FILE -u 1 -n 2", &target.url(""));
-            let totals = &summary["totals"];
-            assert_eq!(
-                [&totals["requests"], &totals["outcomes"][outcome]],
-                [2, 2],
-                "{kind}, {statement}: {ended}"
-            );
-        }
-    }
-    write(&world, &task("with events.request.measure('rpc', 'hangs'): gevent.sleep(99)"));
-    let (ended, summary) = run(&world, "run FILE -u 1 -d 2s", &target.url(""));
-    assert_eq!(summary["totals"]["outcomes"]["cancelled"], 1, "{ended}");
-}
-
-#[needs("locust")]
-#[test]
 fn each_failed_on_start_counts_once() {
     let (world, target) = (World::new(), Recorder::start());
     write(&world, &(task("pass") + "    def on_start(self): {}['token']"));
@@ -269,6 +232,18 @@ def init(environment, runner, **_):
     for words in ["MasterRunner has 8 of 8", "WorkerRunner has 4 of 4"] {
         assert!(ended.stdout.contains(words), "{ended}");
     }
+}
+
+#[needs("locust")]
+#[test]
+fn a_slow_listener_of_the_stop_does_not_lower_the_rate() {
+    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    let listener = "events.test_stop.add_listener(lambda **_: time.sleep(5))";
+    write(&world, &(task("self.client.get('/')") + listener));
+    let (ended, summary) =
+        run(&world, "run FILE -u 1 -n 5 --threshold requests.rate>1/s", &target.url);
+    ended.expect(0);
+    assert!(summary["duration_ms"].as_u64().unwrap() < 5_000, "{ended}");
 }
 
 #[needs("python3")]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_metrics::Period;
+use hyperscale_metrics::{Aggregate, Filter, Period, USERS_ENDED, of_series};
 use hyperscale_plan::{DatacenterFilter, IdleCause, Pauses, TestClock, Threshold, WorkflowTimes};
 use hyperscale_results::DatacenterSkew;
 use hyperscale_wire::PartReport;
@@ -87,6 +87,21 @@ impl OwnedJob {
             now: test.at(elapsed),
             test,
             window,
+        }
+    }
+
+    /// Ends a locustfile with its last user, so that no rate includes the listeners of the stop.
+    /// That time is unknown if the last metrics of an attempt are lost.
+    pub(super) fn drop_stop_listeners(&mut self) {
+        if !self.plan.is_locustfile() || self.statistics.unfinished().next().is_some() {
+            return;
+        }
+        let ends = of_series(USERS_ENDED, &Filter::default(), [&self.statistics.merged().series]);
+        let last = ends.and_then(|it| it.aggregate(Aggregate::Max, Duration::ZERO));
+        let Some(Ok(last)) = last.map(Duration::try_from_secs_f64) else { return };
+        let reports = self.parts.iter_mut().filter_map(|part| part.report.as_mut());
+        for known in reports.flat_map(|report| &mut report.workflows) {
+            known.ended = known.ended.map(|at| at.min(last).max(known.started.unwrap_or(at)));
         }
     }
 

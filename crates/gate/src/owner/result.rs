@@ -103,6 +103,7 @@ impl OwnedJob {
         let accounts = self.account(state, name_of);
         let is_shorter = self.drop_last_waits(state, &accounts);
         let length = self.load_time().filter(|_| is_shorter).unwrap_or(length);
+        self.drop_stop_listeners();
         let (account, gaps) = (&accounts.views, &accounts.gaps);
         let is_partial = is_incomplete
             || !state.left_out.is_empty()

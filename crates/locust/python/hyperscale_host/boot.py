@@ -18,13 +18,15 @@ OLDEST, NEWEST = (2, 32), (2, 49)
 
 
 def main() -> None:
-    with open(os.path.join(DIRECTORY, "settings.json"), encoding="utf-8") as file:
+    path = os.path.join(DIRECTORY, "settings.json")
+    with open(path, encoding="utf-8") as file:
         settings: dict[str, Any] = json.load(file)
     settings.update(directory=DIRECTORY, warnings=[])
     sockets = settings["sockets"]
     guard.start(sockets[0], DIRECTORY)
     try:
         install.change_interpreter(settings)
+        os.remove(path)  # It has secrets, and nobody may be left to clean up.
         os.environ.update(settings["variables"])
         check_locust(settings["warnings"])
     except (Refusal, Exception) as error:

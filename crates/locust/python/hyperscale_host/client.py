@@ -18,7 +18,7 @@ from requests.adapters import HTTPAdapter
 from requests.cookies import extract_cookies_to_jar
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
-from . import direct, failures, frames, recording, responses
+from . import direct, failures, frames, python_clients, recording, responses
 from .link import Link
 from .recording import Call
 
@@ -169,6 +169,8 @@ def install(link: Link) -> None:
         call, event = response.__dict__.get("_hyperscale_call"), response.__dict__.get("request_meta")
         if call and event and not call.is_python:
             event["response_time"], call.is_shown = call.milliseconds, True
+        elif call and event and not (call.has_fired or call.is_counted):
+            call.hold(event, bool(named.get("stream") or session.stream))
         return response
 
     def send_counted(session: Any, method: str, url: str, **named: Any) -> Any:
@@ -215,3 +217,4 @@ def install(link: Link) -> None:
     LocustHttpAdapter.send, LocustHttpAdapter.close, LocustHttpAdapter._hyperscale_pool = send, close, None
     responses.install()
     recording.install(link)
+    python_clients.install(link)

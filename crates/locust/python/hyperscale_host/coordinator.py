@@ -43,7 +43,7 @@ class Server(post.Post):
             self.routes[self.on_letter(b64decode(letter.pop("data")))] = letter
 
     def send_to_client(self, message: Any) -> None:
-        is_own = message.type not in ("ack", "heartbeat", post.BEGIN, post.END)
+        is_own = message.type not in ("ack", "heartbeat", post.BEGIN, post.END, post.LEAVE)
         self.has_sent_own |= is_own
         if message.node_id not in self.left:
             self.send(message)
@@ -59,9 +59,13 @@ class Server(post.Post):
 
 
 class Coordinator(Role):
-    def __init__(self, environment: Any, timeline: Timeline, server: Server) -> None:
+    def __init__(self, environment: Any, timeline: Timeline, server: Server, last_stop_from: float) -> None:
         super().__init__(environment, timeline)
         self.server = server
+        # Before this time of the load, another process may continue for one that stops.
+        self.last_stop_from = last_stop_from
+        self.stopped: set[str] = set()
+        self.stopper = gevent.Greenlet(self.fire_stop)
         # For each process: the name of each class, its VUs there, and its VUs in all.
         self.shares: dict[str, list[tuple[str, int, int]]] = {}
         self.ramps_left: dict[str, int] = {}
@@ -71,6 +75,7 @@ class Coordinator(Role):
         self.counts: dict[str, int] = {}
         self.runner.register_message(post.JOIN, self.on_join)
         self.runner.register_message(post.CLOCK, self.on_clock)
+        self.runner.register_message(post.STOPPED, self.on_stopped)
         self.runner.check_stopped = lambda: None
         self.runner.greenlet.spawn(self.watch)
 
@@ -116,6 +121,9 @@ class Coordinator(Role):
         own = len(self.timeline.marks)
         return all(self.ramps_left.get(worker, own) < own for worker in self.shares)
 
+    def is_missing(self, worker: str) -> bool:
+        return monotonic() - self.server.stream(worker).heard_at > MISSING_S
+
     def watch(self) -> None:
         while True:
             gevent.sleep(1)
@@ -124,17 +132,33 @@ class Coordinator(Role):
             if self.runner.user_count:
                 self.counts = self.runner.reported_user_classes_count
             for worker in list(self.runner.clients.all):
-                if monotonic() - self.server.stream(worker.id).heard_at > MISSING_S:
+                if self.is_missing(worker.id):
                     worker.state, worker.user_classes_count = runners.STATE_MISSING, {}
 
+    def on_stopped(self, msg: Any, **_: Any) -> None:
+        """The listeners of the stop run after the last user, while their messages still reach the processes."""
+        self.stopped.add(msg.node_id)
+        others = self.shares.keys() - self.stopped - self.server.left
+        if self.stopper.dead or not (self.ending or msg.data >= self.last_stop_from):
+            self.runner.send_message(post.LEAVE, None, msg.node_id)
+        elif all(map(self.is_missing, others)):
+            self.stopper.start()
+
+    def fire_stop(self) -> None:
+        try:
+            super().stop()
+        finally:
+            self.runner.final_user_classes_count = self.counts
+            for worker in self.stopped:
+                self.runner.send_message(post.LEAVE, None, worker)
+
     def stop(self) -> None:
-        if self.has_stopped:
-            return
         # The last reports have arrived, but a slow listener may not have seen them yet.
         until = monotonic() + MISSING_S
         while not self.server.inbox.empty() and monotonic() < until:
             gevent.sleep(0.01)
         if self.is_running and (lost := len(self.shares.keys() - self.server.left)):
             logger.warning("Locust's statistics lack the last requests of %d of %d processes", lost, len(self.shares))
-        super().stop()
-        self.runner.final_user_classes_count = self.counts
+        self.is_running = False
+        self.stopper.start()
+        self.stopper.join()

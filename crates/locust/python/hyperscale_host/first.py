@@ -24,6 +24,9 @@ from .link import Link
 from .runners import Role, UserHost, quieten
 from .schedule import Timeline
 
+# A process knows the time of the load only from its last ping.
+CLOCK_MARGIN_S = 0.5
+
 
 class FirstProcess:
     def __init__(self, settings: dict[str, Any]) -> None:
@@ -61,7 +64,8 @@ class FirstProcess:
         parsed.expect_workers = 0 if parsed.master else 1
         self.tell({"Ok": test})
         if parsed.master:
-            self.role = Coordinator(environment, timeline, self.server)
+            last_stop_from = 0 if self.settings["processes"] else test["seconds"] - CLOCK_MARGIN_S
+            self.role = Coordinator(environment, timeline, self.server, last_stop_from)
         else:
             self.role = self.host_users(environment, timeline)
         # Locust's main function calls one of these once, and then waits for the runner's greenlets.

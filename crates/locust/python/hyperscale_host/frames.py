@@ -11,7 +11,7 @@ HEADER = Struct("<IBI")
 JOIN, START, GRANT, STOP, RESPONSE, PING, LETTER_IN, END = range(8)
 # To the engine.
 READY, REQUEST, VERDICT, SAMPLE, DONE, GONE, EXCEPTION, CLOSE = range(8)
-PONG, TRUST, LETTER_OUT, WARNING, QUIT, FAILED, UNFIT, ENDED = range(8, 16)
+PONG, TRUST, LETTER_OUT, WARNING, QUIT, FAILED, UNFIT, ENDED, STUCK = range(8, 17)
 
 SECONDS = Struct("<d")
 NUMBER = Struct("<I")
@@ -21,8 +21,8 @@ REQUEST_FIELDS = Struct("<III?ddIII")
 RESPONSE_FIELDS = Struct("<dBHII")
 # The verdict, and the length of a new label. A message follows that.
 VERDICT_FIELDS = Struct("<BI")
-# Time, status, bytes, and the lengths of outcome and label. A message follows those.
-SAMPLE_FIELDS = Struct("<dHIII")
+# Time, status, bytes, retries, and the lengths of outcome and label. A message follows those.
+SAMPLE_FIELDS = Struct("<dHIIII")
 
 # Verdicts.
 UNJUDGED, REPLACED, PASSED, REJECTED, TIMED_OUT = range(5)

@@ -5,12 +5,13 @@ It is imported before gevent patches anything, so its thread is a real one.
 
 from __future__ import annotations
 
+import atexit
 import faulthandler
 import os
 import signal
 from _thread import start_new_thread
 from os import _exit, killpg, read
-from select import POLLIN, poll
+from select import POLLHUP, POLLIN, poll
 from shutil import rmtree
 from time import monotonic
 from typing import NoReturn
@@ -34,6 +35,16 @@ def start(socket: int, directory: str) -> None:
 
     os._exit = exit_with_stack
     start_new_thread(watch, (socket, directory, stack))
+    atexit.register(end_if_orphaned, socket, directory)
+
+
+def end_if_orphaned(socket: int, directory: str) -> None:
+    """Locust also notices the end of the parent, and its exit would interrupt the guard."""
+    poller = poll()
+    poller.register(socket, POLLIN)
+    if any(events & POLLHUP for _, events in poller.poll(0)):
+        rmtree(directory, ignore_errors=True)
+        killpg(0, signal.SIGKILL)
 
 
 def watch(socket: int, directory: str, stack: int) -> None:

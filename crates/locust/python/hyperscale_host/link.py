@@ -59,8 +59,9 @@ class Link:
         self.send(frames.PONG, 0, b"".join(map(frames.SECONDS.pack, times)))
 
     def flush(self) -> None:
-        unsent, self.unsent = self.unsent, []
-        data = b"".join(unsent)
+        count = len(self.unsent)  # A thread of the file may add more meanwhile.
+        data = b"".join(self.unsent[:count])
+        del self.unsent[:count]
         try:
             while data:
                 data = data[os.write(self.socket, data) :]

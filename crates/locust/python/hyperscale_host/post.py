@@ -15,6 +15,8 @@ from .stream import RESEND_S, Stream
 
 # Our own messages: a process has loaded the file; it may begin; its progress; it must end.
 JOIN, BEGIN, CLOCK, END = (f"hyperscale:{name}" for name in ("join", "begin", "clock", "end"))
+# A process has stopped its users; the master has nothing more to say to it.
+STOPPED, LEAVE = "hyperscale:stopped", "hyperscale:leave"
 # The other end is lost after this time without a letter.
 LOST_S = 30
 

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from itertools import count
 from time import monotonic, perf_counter
 from typing import Any
+from weakref import WeakSet
 
 from gevent import GreenletExit, Timeout, getcurrent
 from locust import events
-from locust.contrib.fasthttp import FastHttpSession
 from locust.exception import CatchResponseError
 
 from . import frames
@@ -32,6 +32,8 @@ ORIGIN = re.compile(r"^https?://[^/]*")
 numbers = count()
 # The call that each greenlet is making.
 calls: dict[Any, Call] = {}
+# Those that Python has sent, while `catch_response` holds back their events.
+held: WeakSet[Call] = WeakSet()
 
 
 class Call:
@@ -46,7 +48,11 @@ class Call:
     is_given_up = False
     # Python has counted it already.
     is_counted = False
+    has_fired = is_stream = False
     milliseconds = 0.0
+    retries = 0
+    # Its event, while it is held.
+    event: dict[str, Any] | None = None
     # The failure of its direct request, which Locust turns into a response.
     error: Exception | None = None
 
@@ -80,7 +86,7 @@ class Call:
         """Counts it as it is now, unless the engine does."""
         if not (self.is_open or self.is_given_up or self.is_counted):
             self.is_counted, name = True, label(self.method, self.name or ORIGIN.sub("", self.url))
-            figures = perf_counter() - self.start, 0, 0
+            figures = perf_counter() - self.start, 0, 0, max(0, self.retries)
             send_sample(self.link, self.seat, name, figures, outcome, b"the test stopped waiting for it")
 
     def close(self, verdict: bytes) -> None:
@@ -89,11 +95,28 @@ class Call:
             self.seat.calls.pop(self.number, None)
             self.link.send(frames.VERDICT, self.number, verdict)
 
+    def hold(self, event: dict[str, Any], is_stream: bool) -> None:
+        self.event, self.is_stream = event, is_stream
+        held.add(self)
+        if self.seat and getcurrent() is self.seat.greenlet:
+            self.seat.calls[self.number] = self
+
+    def release(self) -> None:
+        self.event = None
+        if self.seat:
+            self.seat.calls.pop(self.number, None)
+
     def give_up(self, verdict: int = frames.UNJUDGED) -> None:
         """The target got the request, so it counts even though no event fires."""
         if self.is_open:
             self.is_given_up = True
             self.close(frames.VERDICT_FIELDS.pack(verdict, 0))
+        elif event := self.event:
+            self.release()
+            self.is_counted, response = True, event.get("response")
+            status = getattr(response, "status_code", 0) or 0
+            error = event.get("exception") or getattr(response, "error", None) or (400 <= status < 600 and str(status))
+            count_event(self.link, {**event, "exception": error}, self)
 
     __del__ = give_up
 
@@ -148,10 +171,10 @@ def current_seat() -> Seat | None:
 
 
 def send_sample(
-    link: Link, seat: Seat | None, name: bytes, figures: tuple[float, int, int], outcome: bytes, message: bytes
+    link: Link, seat: Seat | None, name: bytes, figures: tuple[float, int, int, int], outcome: bytes, message: bytes
 ) -> None:
     if seat:
-        seat.active_at = monotonic()
+        seat.note_progress(outcome == b"ok")
     fields = frames.SAMPLE_FIELDS.pack(*figures, len(outcome), len(name))
     link.send(frames.SAMPLE, seat.number if seat else 0, fields + outcome + name + message)
 
@@ -160,6 +183,8 @@ def cut_calls() -> None:
     """Counts the calls that are left at the end of the test."""
     for call in list(calls.values()):
         call.cut(b"cancelled")
+    for call in list(held):
+        call.give_up()
 
 
 def number(value: Any, default: float) -> float:
@@ -169,38 +194,35 @@ def number(value: Any, default: float) -> float:
         return default
 
 
-def count_event(link: Link, event: dict[str, Any]) -> None:
+def count_event(link: Link, event: dict[str, Any], call: Call | None) -> None:
     error, status = event.get("exception"), getattr(event.get("response"), "status_code", 0)
     status = status if isinstance(status, int) and 0 < status < 1000 else 0
     size = int(min(max(0.0, number(event.get("response_length"), 0)), 0xFFFFFFFF))
-    figures = number(event.get("response_time"), float("nan")) / 1000, status, size
+    retries = max(0, vars(call).pop("retries", 0)) if call else 0
+    figures = number(event.get("response_time"), float("nan")) / 1000, status, size, retries
     ended = (outcome_of(error, status), message_of(error)) if error else (b"ok", b"")
-    seat = current_seat()
-    if seat and seat.is_killed and seat.is_in_task and not status and monotonic() - figures[0] < seat.active_at:
-        ended = b"cancelled", b""  # An own client reports the call that the stop of its user has interrupted.
+    seat = (call and call.seat) or current_seat()
+    is_over = status or (call and call.is_counted)
+    if seat and seat.is_killed and seat.is_in_task and not is_over and monotonic() - figures[0] < seat.active_at:
+        ended, seat.has_cut_call = (b"cancelled", b""), True
     send_sample(link, seat, label(event.get("request_type"), event.get("name")), figures, *ended)
 
 
 def install(link: Link) -> None:
-    fire, request = events.request.fire, FastHttpSession.request
+    fire = events.request.fire
 
     def fire_counted(**event: Any) -> None:
         call = getattr(event.get("response"), "_hyperscale_call", None)
         if type(call) is not Call:
             call = calls.get(getcurrent())  # `FastHttpUser` fires the event within the call.
             if not (call and call.is_counted):
-                count_event(link, event)
+                count_event(link, event, call)
         elif call.is_given_up or call.is_counted:
             call.is_given_up = call.is_counted = False
         elif not (call.is_open and call.judge(event)):
-            count_event(link, event)
+            call.has_fired = True
+            call.release()
+            count_event(link, event, call)
         fire(**event)
 
-    def request_counted(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
-        call = Call(link, getattr(session.user, "_hyperscale_seat", None), method, name, url)
-        response = call.make(lambda *_: request(session, method, url, name, *more, **named), session, named)
-        if call.is_counted:
-            response._hyperscale_call = call
-        return response
-
-    events.request.fire, FastHttpSession.request = fire_counted, request_counted
+    events.request.fire = fire_counted

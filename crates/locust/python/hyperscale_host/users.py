@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import traceback
+from collections import defaultdict
 from collections.abc import Callable
 from time import monotonic
 from typing import Any
@@ -17,22 +18,28 @@ from locust.user.task import LOCUST_STATE_STOPPING, DefaultTaskSet, TaskSet
 from . import errors, frames
 from .link import Link
 
-# A task that is cut after waiting this long in its own client gets a warning.
-STUCK_S = 2.0
+# A wait is overdue after this time, if it has also taken twice as long as any other of its class.
+STUCK_S = 1.0
 REPORTED = "_hyperscale_is_reported"
+# For each class, the longest time that a task has needed to reach a successful event or its end.
+longest_waits: defaultdict[str, float] = defaultdict(float)
 
 
 class Seat:
     """The engine's VU of a user."""
 
-    __slots__ = "number user greenlet waiter has_grant is_in_task is_killed is_gone calls spawned active_at".split()
+    __slots__ = (
+        "number kind user greenlet waiter has_grant is_in_task is_killed is_gone has_cut_call calls spawned active_at"
+    ).split()
 
-    def __init__(self, number: int) -> None:
-        self.number = number
+    def __init__(self, number: int, kind: str) -> None:
+        self.number, self.kind = number, kind
         self.user: Any = None
         self.greenlet: Any = None
         self.waiter: Any = None
         self.has_grant = self.is_killed = self.is_gone = False
+        # Its client has fired an event for the call that the stop has interrupted.
+        self.has_cut_call = False
         # Also during `on_start`. A `wait()` there is a plain sleep.
         self.is_in_task = True
         # Requests of its own greenlet whose event has not fired, by number.
@@ -40,6 +47,22 @@ class Seat:
         # Calls of the greenlets that it has spawned, which can outlive it.
         self.spawned: list[Any] = []
         self.active_at = monotonic()
+
+    def note_progress(self, is_normal: bool) -> None:
+        before, self.active_at = self.active_at, monotonic()
+        if self.active_at - before > longest_waits[self.kind] and is_normal and self.is_in_task:
+            longest_waits[self.kind] = self.active_at - before
+
+    def overdue_wait(self) -> str | None:
+        """A call of an own client that never returns fires no event, so only its task shows it."""
+        frame, limit = self.greenlet.gr_frame, max(STUCK_S, 2 * longest_waits[self.kind])
+        if not (frame and self.is_in_task and monotonic() - self.active_at > limit) or self.spawned:
+            return None
+        stack = list(traceback.walk_stack(frame))
+        if any(it.f_code.co_name in ("sleep", "send_counted", "request_counted") for it, _ in stack):
+            return None
+        where = errors.place(stack)
+        return f"a task was stuck{where} when its user stopped; for thresholds, that is an unanswered request"
 
     def is_working_beside(self, greenlet: Any) -> bool:
         return greenlet is not self.greenlet and self.is_in_task and not self.is_killed
@@ -57,24 +80,24 @@ class Users:
         self.patch_tasks()
 
     def on_start(self, number: int, name: bytes) -> None:
-        seat = self.seats[number] = Seat(number)
-        self.run_in(seat, gevent.spawn(self.create, seat, name.decode()))
+        seat = self.seats[number] = Seat(number, name.decode())
+        self.run_in(seat, gevent.spawn(self.create, seat))
 
     def run_in(self, seat: Seat, greenlet: Any) -> None:
         seat.greenlet, greenlet._hyperscale_seat = greenlet, seat
         greenlet.rawlink(lambda _: self.on_gone(seat, greenlet))
 
-    def create(self, seat: Seat, name: str) -> None:
+    def create(self, seat: Seat) -> None:
         if self.is_halted:
             return
         try:
-            kind = self.environment.user_classes_by_name[name]
+            kind = self.environment.user_classes_by_name[seat.kind]
             user = object.__new__(kind)
             user._hyperscale_seat = seat  # Its constructor may send requests.
             user.__init__(self.environment)
         except Exception as error:
             self.is_halted = True
-            self.link.say(frames.FAILED, f"cannot create a user of {name}: {errors.describe(error)}")
+            self.link.say(frames.FAILED, f"cannot create a user of {seat.kind}: {errors.describe(error)}")
             return
         user.start(self.environment.runner.user_greenlets)
         seat.user = user
@@ -114,18 +137,15 @@ class Users:
         if not is_forced and seat.user and not seat.waiter and seat.user._state == "running":
             seat.user._state = LOCUST_STATE_STOPPING
             return
-        self.warn_if_stuck(seat)
+        warning = seat.overdue_wait()
         seat.is_killed, seat.active_at = True, monotonic()
         seat.greenlet.kill(block=False)
+        if warning:
+            self.link.hub.loop.run_callback(self.report_stuck, seat, warning)
 
-    def warn_if_stuck(self, seat: Seat) -> None:
-        """A call of an own client that never returns fires no event, so no figure shows it."""
-        frame = seat.greenlet.gr_frame
-        if frame and seat.is_in_task and monotonic() - seat.active_at > STUCK_S:
-            stack = list(traceback.walk_stack(frame))
-            if not any(it.f_code.co_name in ("sleep", "send_counted", "request_counted") for it, _ in stack):
-                what = f"a task was still waiting{errors.place(stack)} after over {STUCK_S:.0f} s when its user stopped"
-                self.link.say(frames.WARNING, f"{what}; that wait counts only if its client fires an event for it")
+    def report_stuck(self, seat: Seat, warning: str) -> None:
+        if not seat.has_cut_call:
+            self.link.say(frames.STUCK, warning, seat.number)
 
     def patch_tasks(self) -> None:
         send, pack = self.link.send, frames.SECONDS.pack
@@ -163,6 +183,7 @@ class Users:
             seat.has_grant, seat.is_in_task = is_nested, not is_nested
             try:
                 execute(tasks)
+                seat.note_progress(True)
             finally:
                 seat.has_grant = seat.is_in_task = False
 

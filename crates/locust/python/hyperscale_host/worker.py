@@ -11,6 +11,7 @@ from typing import Any
 
 import gevent
 import locust.main
+from gevent.event import Event
 from locust import events, runners
 from locust.rpc import Message, rpc
 
@@ -22,6 +23,8 @@ from .schedule import Timeline
 
 # Time for the coordinator to acknowledge the last statistics.
 DRAIN_S = 10
+# Time for the other processes to stop, and for the master's listeners of the stop.
+LINGER_S = 5
 # Reports beyond this size are dropped while the coordinator is away.
 BACKLOG_BYTES_MAX = 32 << 20
 
@@ -111,6 +114,11 @@ class Worker:
         try:
             host.stop()
             host.runner._send_stats()
+            if self.settings["needs_coordinator"] and not self.is_alone():
+                may_leave = Event()
+                host.runner.register_message(post.LEAVE, lambda **_: may_leave.set())
+                self.send(Message(post.STOPPED, host.timeline.now, self.id))
+                may_leave.wait(LINGER_S)
         finally:
             host.shut_down()
 

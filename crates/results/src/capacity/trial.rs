@@ -67,7 +67,7 @@ pub(super) fn judge(result: &JobResult, searching: &SearchState) -> (Trial, Vec<
     let ended = Stretch::of(Stretch::between(&result.series, from, u64::MAX));
     let loaded = Stretch::of(Stretch::between(&result.series, from, to));
     let thirds = Thirds::of(&result.series, from, to);
-    let thresholds = thresholds(result, &ended);
+    let mut thresholds = thresholds(result, &ended);
     let (latency, outcomes) = (Latency::of(&ended.latency), ended.figures.outcomes());
     let (slow, summary) = (iteration_seconds(result, 90.0), &result.summary);
     let mut trial = Trial {
@@ -150,6 +150,12 @@ pub(super) fn judge(result: &JobResult, searching: &SearchState) -> (Trial, Vec<
     };
     if let Some(found) = found {
         (trial.outcome, trial.reason) = found;
+    }
+    for (threshold, view) in result.plan.thresholds.iter().zip(&mut thresholds) {
+        if view.passed && ended.is_undecided(result, threshold) {
+            view.passed = false;
+            view.not_judged = Some("unanswered requests could break it".to_owned());
+        }
     }
     (trial, thresholds)
 }

@@ -10,6 +10,8 @@ use hyperscale_metrics::{
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, Plan, walk};
 
+use crate::python::stuck_calls;
+
 /// Beyond any limit that a test sets for a custom metric.
 const UNBOUNDED: f64 = 1e18;
 
@@ -68,14 +70,15 @@ impl<'a> MetricSamples<'a> {
     ) -> Self {
         let Threshold { metric, filter, .. } = threshold;
         let values = read(metric, filter, plan.names(), scopes);
-        let unanswered: u64 = steps.iter().map(|step| step.unanswered()).sum();
+        let stuck = if plan.is_locustfile() { stuck_calls(filter, scopes) } else { 0 };
+        let unanswered = stuck + steps.iter().map(|step| step.unanswered()).sum::<u64>();
         let requests = steps.iter().map(|step| step.outcomes.total()).sum();
         let reported = values.as_ref().and_then(Values::samples).unwrap_or(requests);
         let mut overdue = SparseHistogram::default();
         let mut add_ages = |is_selected: fn(Progress) -> bool| {
             let ages = steps.iter().flat_map(|step| step.overdue_ages(is_selected));
             ages.for_each(|ages| overdue.merge(ages));
-            0
+            stuck
         };
         let lacking = match BuiltIn::named(metric) {
             Some(BuiltIn::Latency | BuiltIn::ServiceTime) => add_ages(|_| true),

@@ -116,4 +116,5 @@ fn a_killed_client_takes_its_processes_with_it() {
     until_processes(&world, 3);
     client.kill();
     until_processes(&world, 0);
+    assert_no_files_left(&world);
 }

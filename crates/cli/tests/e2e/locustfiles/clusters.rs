@@ -139,3 +139,37 @@ fn a_worker_installs_the_locked_requirements_before_the_clock_starts() {
     assert_eq!(target.paths(), ["/6.1", "/6.1"]);
     assert_eq!(read_json(&world.path("out.json"))["account"][0]["missing"], 0);
 }
+
+#[needs("locust")]
+#[test]
+fn a_message_from_the_masters_test_stop_gets_its_replies() {
+    let (world, target) = (World::new().with_python().with_missing_load(), Recorder::start());
+    let cluster = SmallCluster::start(&world, 2);
+    let listeners = "
+@events.init.add_listener
+def init(environment, runner, **_):
+    def add(**_): environment.process_exit_code = (environment.process_exit_code or 0) + 10
+    runner.register_message('ask', lambda **_: runner.send_message('reply'))
+    runner.register_message('reply', add)
+    if isinstance(runner, MasterRunner):
+        events.test_stop.add_listener(lambda **_: runner.send_message('ask'))";
+    write(&world, &(task("self.client.get('/'); time.sleep(9)") + listeners));
+    for place in ["--processes 2".to_owned(), format!("--gate {}", cluster.control.api)] {
+        let line = format!("locust --headless -f FILE -u 2 -r 2 -t 2 {place}");
+        run(&world, &line, &target.url).0.expect(20);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[needs("locust")]
+#[test]
+fn the_memory_of_python_counts_toward_the_limit_of_its_worker() {
+    let (world, target) = (World::new().with_python(), Recorder::start());
+    let control = world.control();
+    let worker = world.worker_with(&control, &["--cores", "1", "--memory", "256MiB"]);
+    control.until_free(1);
+    write(&world, &task("self.data = b'x' * (256 << 20); time.sleep(99)"));
+    let line = format!("submit FILE -u 1 -d 5m --gate {}", control.api);
+    start(&world, &line, &target.url).end(WITHIN).expect(0);
+    worker.stderr.wait_for("almost out of memory", &worker.stdout);
+}
