@@ -14,7 +14,7 @@ use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
 use hyperscale_model::{ClientId, JobId, NodeId};
 use hyperscale_node::Part;
-use hyperscale_results::{BaselineVerdict, JobResult, Mark, notes_as_events};
+use hyperscale_results::{ClientVerdict, JobResult, Mark, notes_as_events};
 use hyperscale_wire::StopMode;
 
 use crate::events::is_set;
@@ -175,7 +175,7 @@ pub(crate) async fn result_of(
         Ok(Reply::Results(mut result)) => {
             // The history has these verdicts, but a result in memory is as it was at its end.
             let notes = api.read_history(move |history| history.notes(job)).await?;
-            for verdict in Vec::from_iter(BaselineVerdict::noted(&result, &notes)) {
+            for verdict in Vec::from_iter(ClientVerdict::noted(&result, &notes)) {
                 verdict.apply(&mut Arc::make_mut(&mut result).summary);
             }
             return Ok(result);

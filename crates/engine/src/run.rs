@@ -343,7 +343,7 @@ impl Run {
 
     /// Counts a VU's load since an instant as missing: one iteration, or the elapsed time if VUs
     /// loop.
-    pub(crate) fn count_as_missing(&self, cause: LoadCause, since: Instant) {
+    pub fn count_as_missing(&self, cause: LoadCause, since: Instant) {
         let load = &self.workflow().load;
         let amount = match load.kind() {
             LoadKind::Looping => {

@@ -22,7 +22,7 @@ use hyperscale_metrics::Histogram;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::{JobId, NewerFormat, WallTime};
 use hyperscale_results::{
-    BaselineVerdict, JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary,
+    ClientVerdict, JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary,
 };
 use rusqlite::{
     Connection, ErrorCode, OpenFlags, OptionalExtension as _, Transaction, TransactionBehavior,
@@ -174,7 +174,7 @@ impl History {
     /// note and its run can arrive in any order.
     fn apply_noted_verdicts(&self, job: JobId) -> Result<()> {
         let notes = self.notes(job)?;
-        let is_verdict = |it: &Mark| matches!(&it.what, Remark::Note { text, .. } if BaselineVerdict::of_note(text).is_some());
+        let is_verdict = |it: &Mark| matches!(&it.what, Remark::Note { text, .. } if ClientVerdict::of_note(text).is_some());
         if !notes.iter().any(is_verdict) {
             return Ok(());
         }
@@ -185,7 +185,7 @@ impl History {
             Err(error) => return Err(error),
         };
         let mut has_changed = false;
-        for verdict in Vec::from_iter(BaselineVerdict::noted(&result, &notes)) {
+        for verdict in Vec::from_iter(ClientVerdict::noted(&result, &notes)) {
             has_changed |= verdict.apply(&mut result.summary);
         }
         if has_changed { self.store(&result) } else { Ok(()) }

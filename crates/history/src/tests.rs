@@ -399,7 +399,7 @@ fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
     let run = slow_run(1, 40);
     let job = run.summary.job;
     let note = |by: &str| {
-        let text = BaselineVerdict::worse("main.json", "it is slower").note();
+        let text = ClientVerdict::worse("main.json", "it is slower").note();
         Mark { job, by: by.into(), at: WallTime(NOW), what: Remark::Note { at_ms: 0, text } }
     };
     for (by, is_first, outcome) in [

@@ -36,6 +36,8 @@ pub enum Pace {
 /// A locustfile with its options.
 #[derive(Debug, Deserialize)]
 pub struct Description {
+    /// Whether it ends by itself, and not only with Ctrl-C.
+    pub has_end: bool,
     pub(crate) name: String,
     pub(crate) classes: Vec<UserClass>,
     /// The value of `--users`, if it is given.

@@ -11,6 +11,8 @@ pub enum LoadCause {
     MaxDuration,
     VuFailed,
     SetupUnfinished,
+    TaskStuck,
+    TaskSkipped,
     VuStopped,
     RowsUsedUp,
     Aborted,
@@ -69,11 +71,13 @@ pub struct CauseDescription {
 
 impl LoadCause {
     /// All causes, in the order in which they are documented.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 35] = [
         Self::NoFreeVu,
         Self::MaxDuration,
         Self::VuFailed,
         Self::SetupUnfinished,
+        Self::TaskStuck,
+        Self::TaskSkipped,
         Self::VuStopped,
         Self::RowsUsedUp,
         Self::Aborted,
@@ -124,6 +128,14 @@ impl LoadCause {
             Self::SetupUnfinished => {
                 (Target, "VUs did not finish their setup", "see the steps of `each_vu.setup`")
             }
+            Self::TaskStuck => {
+                (Target, "tasks of a locustfile were stuck", "see what they wait for")
+            }
+            Self::TaskSkipped => (
+                Test,
+                "users stopped before their task sent a request",
+                "see whether they ran out of data",
+            ),
             Self::VuStopped => (Test, "VUs ended with `stop: vu`", ""),
             Self::RowsUsedUp => (Test, "the unique rows were used up", ""),
             Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
@@ -213,7 +225,12 @@ impl LoadCause {
     pub const fn is_taken_from_done(self) -> bool {
         matches!(
             self,
-            Self::SetupUnfinished | Self::NoDescriptors | Self::NoPorts | Self::TargetDenied
+            Self::SetupUnfinished
+                | Self::TaskStuck
+                | Self::TaskSkipped
+                | Self::NoDescriptors
+                | Self::NoPorts
+                | Self::TargetDenied
         )
     }
 

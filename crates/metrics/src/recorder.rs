@@ -187,8 +187,8 @@ impl Recorder {
     }
 
     /// Counts a retry.
-    pub fn retry(&mut self, step: StepIndex) {
-        count!(self, step, None, |figures| figures.retries += 1);
+    pub fn retry(&mut self, step: StepIndex, part: Option<PartIndex>) {
+        count!(self, step, part, |figures| figures.retries += 1);
     }
 
     /// Counts one evaluation of a check.

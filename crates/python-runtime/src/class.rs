@@ -3,16 +3,17 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use hyperscale_engine::{Run, flow_series};
 use hyperscale_locust::NAME_TAG;
 use hyperscale_metrics::{
-    FlowMetric, LOCUST_REQUESTS, MetricKind, PartIndex, PartKey, SCRIPT_WARNINGS, STUCK_TASKS,
-    SeriesIndex, SeriesKey, TIMED_IN_PYTHON, USERS_ENDED, Unit,
+    FlowMetric, LOCUST_REQUESTS, LoadCause, MetricKind, PartIndex, PartKey, SCRIPT_WARNINGS,
+    STUCK_TASKS, SeriesIndex, SeriesKey, TIMED_IN_PYTHON, USERS_ENDED, Unit,
 };
 use hyperscale_net::clock;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
-use hyperscale_plan::{LocustStep, StepIndex};
+use hyperscale_plan::{LoadKind, LocustStep, StepIndex};
 
 /// The number of labels that are remembered. Names default to URLs, which may never repeat.
 const LABELS_MAX: usize = 4 * PartKey::MAX;
@@ -105,9 +106,14 @@ impl Class {
         run.record(Some(series), 1.0);
     }
 
-    pub(crate) fn count_stuck(&self, warning: &str) {
+    pub(crate) fn count_stuck(&self, time: Duration, warning: &str) {
         let run = &self.run;
         run.record(Some(counter(run, STUCK_TASKS, ("workflow", &run.workflow().name))), 1.0);
+        if run.workflow().load.kind() == LoadKind::Looping
+            && let Some(since) = clock::now().checked_sub(time)
+        {
+            run.count_as_missing(LoadCause::TaskStuck, since);
+        }
         self.warn(warning);
     }
 

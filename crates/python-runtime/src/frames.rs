@@ -35,9 +35,7 @@ pub(crate) enum Up<'a> {
     /// A user has finished `on_start` or a task, and wants to wait for this time.
     Done(Duration),
     /// A user has ended.
-    Gone {
-        has_failed: bool,
-    },
+    Gone(Leaving),
     /// A user's code has raised an exception.
     Exception(Cow<'a, str>),
     /// A user has closed the connections of this pool.
@@ -60,7 +58,15 @@ pub(crate) enum Up<'a> {
     /// The listeners of `test_stop` have run.
     Ended,
     /// A task was cut during an overdue wait that no request covers.
-    Stuck(Cow<'a, str>),
+    Stuck(Duration, Cow<'a, str>),
+}
+
+/// How a user has ended.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Leaving {
+    pub(crate) has_failed: bool,
+    /// Whether its last task has sent a request. `on_start` and `on_stop` do not count.
+    pub(crate) has_sent: bool,
 }
 
 #[derive(Debug)]
@@ -134,7 +140,7 @@ impl<'a> Reader<'a> {
             2 => Up::Verdict(self.verdict()?),
             3 => Up::Sample(self.sample()?),
             4 => Up::Done(self.time()?.unwrap_or_default()),
-            5 => Up::Gone { has_failed: self.u8()? != 0 },
+            5 => Up::Gone(Leaving { has_failed: self.u8()? != 0, has_sent: self.u8()? != 0 }),
             6 => Up::Exception(self.text()),
             7 => Up::Close(self.u32()?),
             8 => Up::Pong { now: self.time()??, idle: self.time()?? },
@@ -145,7 +151,7 @@ impl<'a> Reader<'a> {
             13 => Up::Failed(self.text()),
             14 => Up::Unfit(self.text()),
             15 => Up::Ended,
-            16 => Up::Stuck(self.text()),
+            16 => Up::Stuck(self.time()??, self.text()),
             _ => return None,
         })
     }

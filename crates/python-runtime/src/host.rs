@@ -162,15 +162,16 @@ impl Host {
             }
             Up::Verdict(verdict) => self.requests.settle(number, verdict),
             Up::Sample(sample) => {
+                user(number).iter().for_each(|it| it.has_requested.set(true));
                 if let Some(class) = class() {
                     count_sample(&class, sample);
                 }
             }
             Up::Done(wait) => user(number).iter().for_each(|it| it.on_end(TaskEnd::Done(wait))),
-            Up::Gone { has_failed } => {
+            Up::Gone(leaving) => {
                 let Some(user) = self.users.borrow_mut().remove(&number) else { return };
                 user.class.users.update(|users| users - 1);
-                user.on_end(TaskEnd::Gone { has_failed });
+                user.on_end(TaskEnd::Gone(leaving));
                 self.wake();
             }
             Up::Exception(text) => {
@@ -189,7 +190,9 @@ impl Host {
             }
             Up::Letter(bytes) => class().iter().for_each(|it| it.run.send_letter(bytes.to_vec())),
             Up::Warning(text) => class().iter().for_each(|class| class.warn(&text)),
-            Up::Stuck(text) => class().iter().for_each(|class| class.count_stuck(&text)),
+            Up::Stuck(time, text) => {
+                class().iter().for_each(|class| class.count_stuck(time, &text))
+            }
             Up::Quit(why) => self.abort(Abort::Script, &why, Stop::Graceful),
             Up::Failed(why) => self.abort(Abort::InitFailed, &why, Stop::Graceful),
             Up::Unfit(why) => {

@@ -66,6 +66,7 @@ impl Requests {
         let Ok(address) = Address::parse(&String::from_utf8_lossy(request.url)) else {
             return self.respond(number, Duration::ZERO, Ending::Declined, 0, [&[]; 3]);
         };
+        user.has_requested.set(true);
         let ready = Ready::verbatim(address, request.head, request.body);
         let (class, earlier) = (Rc::clone(&user.class), self.open.borrow_mut().remove(&number));
         let mut call = match earlier {

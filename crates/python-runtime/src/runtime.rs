@@ -64,7 +64,7 @@ impl Program for ClassProgram {
     }
 
     fn lifecycle(&self) -> Lifecycle {
-        Lifecycle { has_start: true, has_close: true, ..Lifecycle::default() }
+        Lifecycle { has_start: true, has_close: true, has_requests: true, ..Lifecycle::default() }
     }
 
     fn outpost(&self) -> Option<&dyn Outpost> {

@@ -9,6 +9,7 @@ use hyperscale_metrics::{LoadCause, OwnLimit};
 use tokio::sync::Notify;
 
 use crate::class::Class;
+use crate::frames::Leaving;
 
 /// The end of a task, or of `on_start`.
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +17,7 @@ pub(crate) enum TaskEnd {
     /// The user wants to wait for this time.
     Done(Duration),
     /// The user has ended.
-    Gone { has_failed: bool },
+    Gone(Leaving),
 }
 
 /// What has gone wrong in the current task.
@@ -34,6 +35,8 @@ pub(crate) struct User {
     pub(crate) number: u32,
     pub(crate) class: Rc<Class>,
     pub(crate) troubles: RefCell<Troubles>,
+    /// Whether the current task has sent a request.
+    pub(crate) has_requested: Cell<bool>,
     end: Cell<Option<TaskEnd>>,
     has_end: Notify,
     idle: RefCell<Vec<(PoolKey, Connections)>>,
@@ -41,8 +44,8 @@ pub(crate) struct User {
 
 impl User {
     pub(crate) fn new(number: u32, class: Rc<Class>) -> Self {
-        let (troubles, end, has_end, idle) = Default::default();
-        Self { number, class, troubles, end, has_end, idle }
+        let (troubles, has_requested, end, has_end, idle) = Default::default();
+        Self { number, class, troubles, has_requested, end, has_end, idle }
     }
 
     pub(crate) fn on_end(&self, end: TaskEnd) {

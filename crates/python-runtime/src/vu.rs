@@ -4,11 +4,12 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 use hyperscale_engine::{Behavior, FailedBy, Flow, Vu};
+use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 use hyperscale_plan::LoadKind;
 
 use crate::class::Class;
-use crate::frames::Down;
+use crate::frames::{Down, Leaving};
 use crate::host::Host;
 use crate::user::{TaskEnd, Troubles, User};
 
@@ -50,20 +51,25 @@ impl UserVu {
         };
         let Troubles { has_raised, unsent, limit } = user.troubles.take();
         (self.vu.iteration.unsent, self.vu.iteration.limit) = (unsent, limit);
+        self.vu.iteration.has_requested = user.has_requested.take();
         if has_raised && unsent.is_none() {
             self.vu.note_failed(FailedBy::Rule);
         }
         end
     }
 
-    fn on_gone(&mut self, has_failed: bool) -> Flow {
+    fn on_gone(&mut self, Leaving { has_failed, has_sent }: Leaving) -> Flow {
         self.user = None;
         // A ramp may want the VU back, and a rate needs a new user for each one that leaves.
         let is_replaced = self.kind == LoadKind::Arrivals && self.vu.position.is_in_iteration;
+        if is_replaced && !has_sent {
+            self.vu.iteration.unsent.get_or_insert(LoadCause::TaskSkipped);
+        }
         if std::mem::take(&mut self.is_dismissed) || is_replaced {
             return Flow::Next;
         }
-        self.vu.has_stopped = !has_failed;
+        // A rate comes from the command line, so the file cannot mean to leave some of it out.
+        self.vu.has_stopped = !has_failed && self.kind != LoadKind::Arrivals;
         Flow::EndVu
     }
 }
@@ -73,7 +79,7 @@ impl Behavior for UserVu {
         let user = Rc::clone(self.user.insert(self.host.start_user(&self.class)));
         match self.await_end(&user).await {
             TaskEnd::Done(_) => Flow::Next,
-            TaskEnd::Gone { has_failed } => self.on_gone(has_failed),
+            TaskEnd::Gone(leaving) => self.on_gone(leaving),
         }
     }
 
@@ -87,7 +93,7 @@ impl Behavior for UserVu {
         match self.await_end(&user).await {
             TaskEnd::Done(wait) if wait.is_zero() || self.kind == LoadKind::Arrivals => {}
             TaskEnd::Done(wait) => self.vu.rest(wait).await,
-            TaskEnd::Gone { has_failed } => return self.on_gone(has_failed),
+            TaskEnd::Gone(leaving) => return self.on_gone(leaving),
         }
         Flow::Next
     }

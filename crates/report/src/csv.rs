@@ -66,14 +66,20 @@ pub fn csv(result: &JobResult) -> String {
     for point in &result.series {
         let clock = clock(point.at_ms);
         let mut checks = checks_by_step(&result.plan, point);
-        for (index, step) in &point.figures.steps {
-            let checks = checks.remove(index).unwrap_or_default();
+        // The steps of a locustfile only hold the names that it gives its requests.
+        let rows: Vec<_> = match result.plan.is_locustfile() {
+            true => point.figures.steps_and_parts().collect(),
+            false => point.figures.steps.iter().map(|(index, step)| (*index, None, step)).collect(),
+        };
+        for (index, part, step) in rows {
+            let checks = checks.remove(&index).unwrap_or_default();
             // A step whose requests have only started has nothing to show yet.
             if step.outcomes.total() + step.retries == 0 && checks.is_empty() {
                 continue;
             }
             let known = result.plan.steps.get(index.get());
-            let name = known.map_or("", |step| step.name.as_str());
+            let name =
+                known.map_or_else(String::new, |_| result.plan.names().step_or_part(index, part));
             let latency = of(&step.latency);
             let service_time = of(&step.service_time);
             let requests = step.outcomes.total();
@@ -82,7 +88,7 @@ pub fn csv(result: &JobResult) -> String {
                 "{},{},{clock},{},{requests},{},{},{},{},{},{},{},{},{},{},{},{},{},{},{},{},{},{}",
                 point.at_ms,
                 point.length_ms,
-                csv_field(name),
+                csv_field(&name),
                 step.outcomes.failed(),
                 nine_digits(per_second(requests, point.length_ms)),
                 step.retries,

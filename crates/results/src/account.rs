@@ -242,6 +242,14 @@ fn words_for(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
     let words = cause.words();
     match cause {
         _ if workflow.locust().is_none() => words,
+        LoadCause::VuFailed => CauseDescription {
+            sentence: "users failed, or stopped without doing their task",
+            advice: "see the failures, and whether they ran out of data",
+            ..words
+        },
+        LoadCause::CoreLost => {
+            CauseDescription { sentence: "a Python process or its load thread was lost", ..words }
+        }
         LoadCause::NoFreeVu => {
             CauseDescription { advice: "allow more users, or the target is too slow", ..words }
         }

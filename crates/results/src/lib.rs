@@ -10,11 +10,11 @@ extern crate self as hyperscale_results;
 
 mod account;
 mod annotations;
-mod baseline_verdict;
 mod breakdown;
 mod capacity;
 mod chance;
 mod charts;
+mod client_verdict;
 mod comparison;
 mod conclude;
 mod findings;
@@ -45,7 +45,6 @@ pub use crate::account::{
     AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, account_sentences,
 };
 pub use crate::annotations::{Mark, Remark, RunOutcome, notes_as_events};
-pub use crate::baseline_verdict::BaselineVerdict;
 pub use crate::breakdown::{ServerTiming, SlowView};
 pub use crate::capacity::overload::{Overload, TrialProgress};
 pub use crate::capacity::{conclude_trial, end_search, exact_rate, trial_text};
@@ -54,6 +53,7 @@ pub use crate::charts::{
     ChartDatacenter, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
     PlannedStep, ScaleChange, Schedule, Share, metrics_over_time, script_tags,
 };
+pub use crate::client_verdict::ClientVerdict;
 pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_percent};
 pub use crate::format::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, many, plain, rate,

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use clap::{CommandFactory as _, Parser as _};
 use hyperscale_locust::{Invocation, LoadError, Locustfile, Order};
 use hyperscale_metrics::Side;
+use hyperscale_model::Verdict;
 use hyperscale_results::JobResult;
 use hyperscale_test_loader::Test;
 
@@ -98,22 +99,34 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
             Err(LoadError::Ended(code)) => return Ok(code),
             described => described?,
         };
+    let has_end = description.has_end;
     let test = locust::compile(file, description, pace, &args.thresholds, &args.sets)?;
     let mut ended = Ended::default();
     let exit = run(&args, test, processes.or(cores.flatten()), &mut ended).await?;
     let Some(result) = &ended.result else { return Ok(code_of(exit)) };
+    let is_judged = !args.thresholds.is_empty();
+    // `runner.quit()` and Ctrl-C are normal ends in Locust, but they excuse no threshold or rate.
+    let exit = match (exit, result.summary.verdict) {
+        _ if !is_judged && args.rate.is_none() => exit,
+        (Exit::Aborted, Verdict::Broken) => Exit::ThresholdFailed,
+        (Exit::Aborted | Exit::Interrupted, Verdict::Inconclusive) => Exit::Inconclusive,
+        _ => exit,
+    };
     Ok(match (ended.locust_code, exit) {
         (None, _) => Exit::Inconclusive as u8,
         (Some(code @ 1..), _) => code,
-        (_, Exit::ThresholdFailed | Exit::Inconclusive) if !args.thresholds.is_empty() => {
-            exit as u8
-        }
+        (_, Exit::ThresholdFailed | Exit::Inconclusive) if is_judged => exit as u8,
+        (_, Exit::Interrupted) if is_judged && has_end => exit as u8,
         (_, Exit::Inconclusive) if lacks_load(result) => exit as u8,
         _ if result.summary.cause_kind.as_ref().is_some_and(|it| it != "test") => {
             Exit::Failed as u8
         }
         // None of these is a failure in Locust.
-        (_, Exit::Aborted | Exit::Interrupted) => 0,
+        (_, Exit::Interrupted) => 0,
+        (_, Exit::Aborted) => {
+            say("the exit code is 0, because that is a normal end in Locust");
+            0
+        }
         (_, Exit::ThresholdFailed | Exit::Inconclusive) => {
             say("the exit code is 0, as in Locust; with --threshold, it follows this verdict");
             0

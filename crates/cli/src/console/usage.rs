@@ -118,6 +118,8 @@ const FOREIGN_FLAGS: &[(&[&str], &str)] = &[
     (&["--json"], "use --out json=PATH"),
     (&["--html"], "use --out html=PATH"),
     (&["--csv"], "use --out csv=PATH"),
+    (&["--tags"], "use --tag, or for a locustfile `-- --tags NAME`"),
+    (&["--exclude-tags", "--stop-timeout"], "write the flags of a locustfile after `--`"),
     (&["--headless"], "use --quiet"),
     (&["-v", "--verbose"], "use --debug to see each request, or --log info"),
     (&["--latency"], "leave it out, the summary always shows latencies"),

@@ -7,7 +7,7 @@ use hyperscale_client::Api;
 use hyperscale_compare::{Comparison, Flaw, MismatchKind, Side, Tolerance};
 use hyperscale_model::JobId;
 use hyperscale_plan::Plan;
-use hyperscale_results::{BaselineVerdict, JobResult, plain, shortened};
+use hyperscale_results::{ClientVerdict, JobResult, plain, shortened};
 
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
@@ -42,7 +42,7 @@ pub(crate) enum HistoryLocation<'a> {
 #[derive(Default)]
 pub(crate) struct BaselineOutcome {
     comparison: Option<Comparison>,
-    verdict: Option<BaselineVerdict>,
+    verdict: Option<ClientVerdict>,
     is_of_file: bool,
     is_stdout_taken: bool,
 }
@@ -54,9 +54,21 @@ pub(crate) async fn judge(
     location: HistoryLocation<'_>,
 ) -> Result<BaselineOutcome, Failure> {
     let outcome = evaluate(baseline, result, location).await?;
+    if outcome.verdict.is_some() || outcome.comparison.is_some() {
+        amend(result, outcome.verdict.as_ref(), location).await;
+    }
+    Ok(outcome)
+}
+
+/// Updates the stored run after its client has changed the result.
+pub(crate) async fn amend(
+    result: &JobResult,
+    verdict: Option<&ClientVerdict>,
+    location: HistoryLocation<'_>,
+) {
     let job = result.summary.job;
-    match (location, &outcome.verdict) {
-        (HistoryLocation::Local, verdict) if verdict.is_some() || outcome.comparison.is_some() => {
+    match (location, verdict) {
+        (HistoryLocation::Local, _) => {
             // If there is none, the run has said why.
             if let Ok(Some(history)) = history::with_run(job) {
                 history::keep(&history, result);
@@ -66,14 +78,11 @@ pub(crate) async fn judge(
             let text = shortened(&verdict.note(), NOTE_CHARS_MAX);
             let note = Note { at_ms: result.summary.duration_ms, text };
             if let Err(error) = api.note(job, &note).await {
-                say(&format!(
-                    "warning: the gate's history lacks the verdict of the comparison: {error}"
-                ));
+                say(&format!("warning: the gate's history lacks this verdict: {error}"));
             }
         }
-        (HistoryLocation::Local | HistoryLocation::Gate(_), _) => {}
+        (HistoryLocation::Gate(_), None) => {}
     }
-    Ok(outcome)
 }
 
 /// Compares a result with the baseline, if there is one. The comparison and its verdict are recorded
@@ -145,10 +154,10 @@ impl Baseline {
             Some(comparison) if comparison.is_worse => {
                 let before = self.file.as_ref().map(|(name, _)| name.clone());
                 let before = before.unwrap_or_else(|| comparison.before.to_string());
-                Some(BaselineVerdict::worse(&before, comparison.reason()))
+                Some(ClientVerdict::worse(&before, comparison.reason()))
             }
             _ if self.is_strict() || comparison.as_ref().is_some_and(Comparison::is_alarming) => {
-                summary.not_compared.clone().map(BaselineVerdict::Inconclusive)
+                summary.not_compared.clone().map(ClientVerdict::Inconclusive)
             }
             Some(_) | None => None,
         };

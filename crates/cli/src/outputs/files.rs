@@ -405,6 +405,7 @@ pub(crate) fn exit_of(summary: &Summary) -> Exit {
     match (summary.status.as_str(), summary.verdict) {
         // As in k6, an aborted script takes precedence over thresholds.
         _ if let Some(exit) = summary.abort.and_then(exit_of_script) => exit,
+        ("completed", Verdict::Broken) if summary.is_only_rejected() => Exit::MarkedFailed,
         (_, Verdict::Broken) => Exit::ThresholdFailed,
         ("completed", Verdict::Inconclusive) => Exit::Inconclusive,
         ("completed", _) => Exit::Passed,

@@ -11,7 +11,7 @@ use hyperscale_plan::{Plan, Transcript, TranscriptEntry};
 use hyperscale_provision::kubernetes::{Kubernetes, Settings};
 use hyperscale_provision::transcript::Reader;
 use hyperscale_provision::{ClusterSpec, Keys};
-use hyperscale_results::JobResult;
+use hyperscale_results::{ClientVerdict, JobResult};
 use hyperscale_test_loader::Test;
 use hyperscale_testfile::Compiled;
 use serde_json::Value;
@@ -110,6 +110,22 @@ impl Ended {
     }
 }
 
+/// Makes reports and the history agree with the exit code of a locustfile.
+pub(crate) async fn add_exit_code(
+    result: &mut JobResult,
+    code: Option<u8>,
+    location: HistoryLocation<'_>,
+) {
+    let lost = || Some(ClientVerdict::Unattended("the locustfile's master was lost".to_owned()));
+    let verdict = code.map_or_else(lost, ClientVerdict::of_exit_code);
+    // Any other job is no success anyway, and keeps its own cause.
+    if let Some(verdict) = verdict.filter(|_| result.summary.status == "completed")
+        && verdict.apply(&mut result.summary)
+    {
+        baseline::amend(result, Some(&verdict), location).await;
+    }
+}
+
 /// As [`run`], but returns the exit code of the job alone.
 pub(crate) async fn run_with(
     location: RunLocation,
@@ -145,6 +161,7 @@ pub(crate) async fn run_with(
         async |mut result: JobResult, attendant: Option<Attendant>| -> Result<_, Failure> {
             if let Some(attendant) = attendant {
                 *locust_code = attendant.finish().await?;
+                add_exit_code(&mut result, *locust_code, HistoryLocation::Local).await;
             }
             let compared = baseline::judge(baseline, &mut result, HistoryLocation::Local).await?;
             Ok((result, compared))

@@ -19,7 +19,7 @@ use crate::outputs::stream::Streaming;
 use crate::outputs::{baseline, ending, files};
 use crate::running::follow;
 use crate::running::follow::FollowOutcome;
-use crate::running::runner::Ended;
+use crate::running::runner::{Ended, add_exit_code};
 
 pub(crate) async fn finish(
     api: &Api,
@@ -58,6 +58,7 @@ pub(crate) async fn attend(
     let Some(result) = &mut ended.result else { return Ok(Exit::Interrupted) };
     if let Some(attendant) = attendant {
         ended.locust_code = attendant.finish().await?;
+        add_exit_code(result, ended.locust_code, HistoryLocation::Gate(api)).await;
     }
     show(api, result, viewing, &outs, baseline, None).await
 }

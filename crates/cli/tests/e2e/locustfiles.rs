@@ -4,6 +4,7 @@
 mod bad_input;
 mod bad_targets;
 mod clusters;
+mod verdicts;
 
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Ended, Process, WITHIN, World, adds_up, read_json, until};
@@ -244,6 +245,24 @@ fn a_slow_listener_of_the_stop_does_not_lower_the_rate() {
         run(&world, "run FILE -u 1 -n 5 --threshold requests.rate>1/s", &target.url);
     ended.expect(0);
     assert!(summary["duration_ms"].as_u64().unwrap() < 5_000, "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn a_shape_can_read_the_date_and_the_csv_file_has_the_names() {
+    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    let shape = "
+from datetime import datetime
+class Shape(LoadTestShape):
+    start = None
+    def tick(self):
+        self.start = self.start or datetime.now()
+        return (1, 1) if (datetime.now() - self.start).total_seconds() < 1.5 else None";
+    write(&world, &(task("self.client.get('/', name='home'); time.sleep(9)") + shape));
+    let (ended, summary) = run(&world, "run FILE --cores 1 --out csv=out.csv", &target.url);
+    assert_eq!(summary["account"][0]["planned"], 2, "{ended}");
+    let rows = std::fs::read_to_string(world.path("out.csv")).unwrap();
+    assert!(rows.contains(",Shopper/GET home,1,0,"), "{rows}");
 }
 
 #[needs("python3")]

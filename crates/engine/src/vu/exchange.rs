@@ -126,7 +126,7 @@ async fn wait_for_retry<C: Caller>(
         (call.from, call.start) = (call.from + waited, call.start + waited);
     }
     // Counted last, because a stop during the wait prevents the retry.
-    vu.run.as_due_at(call.from, || vu.run.recorder.borrow_mut().retry(call.step));
+    vu.run.as_due_at(call.from, || vu.run.recorder.borrow_mut().retry(call.step, None));
 }
 
 /// Evaluates a try. Returns `Continue` with the start time of the next one, if the call is retried.
@@ -230,7 +230,7 @@ impl Vu {
             call.trace.restart();
             call.trace.is_retry.set(false);
             call.start = start;
-            self.run.as_due_at(call.from, || self.run.recorder.borrow_mut().retry(step));
+            self.run.as_due_at(call.from, || self.run.recorder.borrow_mut().retry(step, None));
             return call;
         }
         let from = self.next_request(start);

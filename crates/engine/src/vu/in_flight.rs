@@ -138,7 +138,7 @@ impl InFlight {
         run.extras.open_requests.borrow_mut().end(ticket);
         run.as_due_at(self.from, || {
             let mut recorder = run.recorder.borrow_mut();
-            (0..trace.resent.get()).for_each(|_| recorder.retry(*step));
+            (0..trace.resent.get()).for_each(|_| recorder.retry(*step, part));
             recorder.request_of_part(*step, part, sample);
             if trace.redirected.get() {
                 recorder.redirected(*step, part);

@@ -85,8 +85,10 @@ class Client:
             reply = waiter.get()
         finally:
             del self.waiters[call.number]
+            seat.note_request()
         seconds, ending, status, head_bytes, body_bytes = frames.RESPONSE_FIELDS.unpack_from(reply)
         call.milliseconds += seconds * 1000
+        seat.note_progress(ending == frames.COMPLETE)
         body_at = frames.RESPONSE_FIELDS.size + head_bytes
         head, body = reply[body_at - head_bytes : body_at], reply[body_at : body_at + body_bytes]
         if ending == frames.COMPLETE:

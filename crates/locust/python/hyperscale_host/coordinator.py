@@ -71,11 +71,14 @@ class Coordinator(Role):
         self.ramps_left: dict[str, int] = {}
         self.joined_at = float("inf")
         self.is_running = False
+        # One other than 0 that the file has set on a worker.
+        self.exit_code = 0
         self.ending: tuple[int, str] | None = None
         self.counts: dict[str, int] = {}
         self.runner.register_message(post.JOIN, self.on_join)
         self.runner.register_message(post.CLOCK, self.on_clock)
         self.runner.register_message(post.STOPPED, self.on_stopped)
+        self.runner.register_message(post.EXIT_CODE, self.on_exit_code)
         self.runner.check_stopped = lambda: None
         self.runner.greenlet.spawn(self.watch)
 
@@ -88,7 +91,7 @@ class Coordinator(Role):
         if self.is_running and is_new:
             if self.server.has_sent_own:
                 logger.warning("a process has joined the running test, and has missed the master's earlier messages")
-            self.admit(msg.node_id)
+            self.admit(msg.node_id, self.server.has_sent_own)
         elif msg.data and all(placed[name] >= vus for name, _here, vus in msg.data):
             gevent.spawn(self.begin)
 
@@ -98,12 +101,12 @@ class Coordinator(Role):
             super().begin()
             self.is_running = True
             for worker in self.shares:
-                self.admit(worker)
+                self.admit(worker, False)
 
-    def admit(self, worker: str) -> None:
+    def admit(self, worker: str, lacks_messages: bool) -> None:
         if self.ending:
             self.runner.send_message(post.END, self.ending, worker)
-        self.runner.send_message(post.BEGIN, options.at_start(self.environment), worker)
+        self.runner.send_message(post.BEGIN, (options.at_start(self.environment), lacks_messages), worker)
 
     def end_test(self, kind: int, why: str) -> None:
         self.ending = kind, why
@@ -143,6 +146,9 @@ class Coordinator(Role):
             self.runner.send_message(post.LEAVE, None, msg.node_id)
         elif all(map(self.is_missing, others)):
             self.stopper.start()
+
+    def on_exit_code(self, msg: Any, **_: Any) -> None:
+        self.exit_code = msg.data
 
     def fire_stop(self) -> None:
         try:

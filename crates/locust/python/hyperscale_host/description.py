@@ -61,6 +61,7 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
         "classes": [of_class(kind, planned) for kind in environment.user_classes],
         "users": settings["users"],
         "seconds": planned["seconds"],
+        "has_end": planned["seconds"] < schedule.ENDLESS_S,
         "stop_seconds": environment.stop_timeout,
         "warmup_seconds": planned["marks"][0][0] if parsed.reset_stats and planned["marks"] else 0,
         "launch": {
@@ -106,6 +107,7 @@ def launch_of(code: package.Code, settings: dict[str, Any], planned: dict[str, A
         raise Refusal(f"the locustfile needs a master for {use}; add --watch, so that this command is one")
     launch = {name: settings[name] for name in ("has_coordinator", "is_like_locust", "pace")}
     launch.update(needs_coordinator=bool(use), marks=planned["marks"][:MARKS_MAX])
+    launch.update(reads_statistics=any(".stats" in text for text in code.modules.values()))
     if settings["processes"]:
         return launch, {"interpreter": sys.executable, "start_in": settings["start_in"], "locustfiles": paths}
     return {**launch, **code.archive(settings["directory"]), **package.packages(paths, settings["directory"])}, {}

@@ -98,7 +98,10 @@ def prepare(session: Any, method: str, url: str, arguments: dict[str, Any]) -> A
         if cookies is not None:
             fields["cookie"] = "Cookie", cookies
     if data or json is not None or method != "GET":
-        request.prepare_body(data or None, None, json)
+        try:
+            request.prepare_body(data or None, None, json)
+        except Exception:  # The library raises it again, unless it finds an invalid header first.
+            return None
     return request
 
 

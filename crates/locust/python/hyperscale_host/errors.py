@@ -43,5 +43,5 @@ def describe(error: BaseException) -> str:
         return str(error)
     message = error.msg if isinstance(error, SyntaxError) else str(error)
     if isinstance(error, ModuleNotFoundError):
-        message += f"; list its package in requirements.txt, and install it for {sys.executable}"
+        message += f"; install its package for {sys.executable}. Workers need it in requirements.txt"
     return f"{type(error).__name__}{raised_at(error)}{': ' if message else ''}{message}"

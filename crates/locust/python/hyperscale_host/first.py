@@ -137,5 +137,7 @@ def main(settings: dict[str, Any]) -> None:
         locust.main.main()
     except BaseException as error:
         first.on_exit(error)
+        if isinstance(first.role, Coordinator) and isinstance(error, SystemExit) and not error.code:
+            sys.exit(first.role.exit_code)
         if first.role:
             raise

@@ -17,6 +17,7 @@ from .stream import RESEND_S, Stream
 JOIN, BEGIN, CLOCK, END = (f"hyperscale:{name}" for name in ("join", "begin", "clock", "end"))
 # A process has stopped its users; the master has nothing more to say to it.
 STOPPED, LEAVE = "hyperscale:stopped", "hyperscale:leave"
+EXIT_CODE = "hyperscale:exit_code"
 # The other end is lost after this time without a letter.
 LOST_S = 30
 

@@ -175,6 +175,7 @@ def send_sample(
 ) -> None:
     if seat:
         seat.note_progress(outcome == b"ok")
+        seat.note_request()
     fields = frames.SAMPLE_FIELDS.pack(*figures, len(outcome), len(name))
     link.send(frames.SAMPLE, seat.number if seat else 0, fields + outcome + name + message)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import datetime
 import json
 import os
 import random
@@ -24,7 +25,7 @@ from .errors import Refusal, caller, describe
 # The duration of a test without an end.
 ENDLESS_S = 7 * 86400
 PLANNING_MAX_S = 100
-ADVICE = "Hyperscale plans the load before the test, so a shape can depend only on time, users, and options"
+ADVICE = "Hyperscale plans the load before the test, so a shape can use only `get_run_time()`, users, and options"
 
 
 class Shape:
@@ -37,6 +38,12 @@ class Shape:
         self.fakes: dict[Any, Any] = {time.sleep: self.sleep, gevent.sleep: self.sleep}
         for clock in (time.time, time.monotonic, time.perf_counter):
             self.fakes[clock] = partial(self.since, clock())
+        real, clock = datetime.datetime, self.fakes[time.time]
+        methods = {
+            "now": lambda tz=None: real.fromtimestamp(clock(), tz),
+            "utcnow": lambda: real.fromtimestamp(clock(), datetime.timezone.utc).replace(tzinfo=None),
+        }
+        self.fakes[real] = type("datetime", (real,), methods)
 
     def __getattr__(self, name: str) -> Any:
         """It is also the shape's runner."""
@@ -52,7 +59,7 @@ class Shape:
 
     @contextlib.contextmanager
     def pretending(self) -> Iterator[None]:
-        scopes = vars(time), vars(gevent), self.shape.tick.__globals__
+        scopes = vars(time), vars(datetime), vars(gevent), self.shape.tick.__globals__
         clocks = set(map(id, self.fakes))
         real = [(it, name, value) for it in scopes for name, value in it.items() if id(value) in clocks]
         runner, state, self.shape.runner = self.shape.runner, random.getstate(), self

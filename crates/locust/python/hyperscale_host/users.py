@@ -29,7 +29,8 @@ class Seat:
     """The engine's VU of a user."""
 
     __slots__ = (
-        "number kind user greenlet waiter has_grant is_in_task is_killed is_gone has_cut_call calls spawned active_at"
+        "number kind user greenlet waiter has_grant is_in_task is_killed is_gone has_cut_call "
+        "has_sent calls spawned active_at"
     ).split()
 
     def __init__(self, number: int, kind: str) -> None:
@@ -40,6 +41,8 @@ class Seat:
         self.has_grant = self.is_killed = self.is_gone = False
         # Its client has fired an event for the call that the stop has interrupted.
         self.has_cut_call = False
+        # Whether its latest task has sent a request; None before the first one.
+        self.has_sent: bool | None = None
         # Also during `on_start`. A `wait()` there is a plain sleep.
         self.is_in_task = True
         # Requests of its own greenlet whose event has not fired, by number.
@@ -47,6 +50,10 @@ class Seat:
         # Calls of the greenlets that it has spawned, which can outlive it.
         self.spawned: list[Any] = []
         self.active_at = monotonic()
+
+    def note_request(self) -> None:
+        if self.has_sent is False and self.is_in_task:
+            self.has_sent = True
 
     def note_progress(self, is_normal: bool) -> None:
         before, self.active_at = self.active_at, monotonic()
@@ -75,6 +82,8 @@ class Users:
         self.created = 0
         # Set once the file has ended the test. No further task starts.
         self.is_halted = False
+        # Set if the process has missed messages of the master. Its users may then stop for lack of data.
+        self.lacks_messages = False
         link.handlers.update({frames.START: self.on_start, frames.GRANT: self.on_grant})
         environment.events.user_error.add_listener(self.on_error)
         self.patch_tasks()
@@ -115,7 +124,8 @@ class Users:
             call.cut(b"cancelled")
         seat.is_gone = True
         del self.seats[seat.number]
-        self.link.send(frames.GONE, seat.number, bytes([greenlet.exception is not None]))
+        has_failed = greenlet.exception is not None or self.lacks_messages
+        self.link.send(frames.GONE, seat.number, bytes([has_failed, bool(seat.has_sent)]))
 
     def on_error(self, user_instance: Any = None, exception: Any = None, **_: Any) -> None:
         user = user_instance.user if isinstance(user_instance, TaskSet) else user_instance
@@ -137,15 +147,16 @@ class Users:
         if not is_forced and seat.user and not seat.waiter and seat.user._state == "running":
             seat.user._state = LOCUST_STATE_STOPPING
             return
-        warning = seat.overdue_wait()
+        # The engine itself counts the time of an unfinished `on_start`.
+        warning, waited = seat.overdue_wait(), 0 if seat.has_sent is None else monotonic() - seat.active_at
         seat.is_killed, seat.active_at = True, monotonic()
         seat.greenlet.kill(block=False)
         if warning:
-            self.link.hub.loop.run_callback(self.report_stuck, seat, warning)
+            self.link.hub.loop.run_callback(self.report_stuck, seat, waited, warning)
 
-    def report_stuck(self, seat: Seat, warning: str) -> None:
+    def report_stuck(self, seat: Seat, waited: float, warning: str) -> None:
         if not seat.has_cut_call:
-            self.link.say(frames.STUCK, warning, seat.number)
+            self.link.send(frames.STUCK, seat.number, frames.SECONDS.pack(waited) + frames.text(warning))
 
     def patch_tasks(self) -> None:
         send, pack = self.link.send, frames.SECONDS.pack
@@ -160,7 +171,7 @@ class Users:
                 seat.waiter.get()
             finally:
                 seat.waiter = None
-            seat.has_grant, seat.active_at = True, monotonic()
+            seat.has_grant, seat.has_sent, seat.active_at = True, False, monotonic()
 
         def run_tasks(tasks: Any) -> None:
             seat = tasks._user._hyperscale_seat

@@ -39,6 +39,8 @@ class Worker:
         self.id = ""
         self.host: UserHost | None = None
         self.shares: list[Any] = []
+        # `process_exit_code` before the listeners of the stop.
+        self.early_code: Any = None
         link.handlers.update({frames.JOIN: self.on_join, frames.LETTER_IN: self.on_letter, frames.END: self.on_end})
 
     def connect(self, _host: str, _port: int, own_id: str) -> Worker:
@@ -69,15 +71,16 @@ class Worker:
     def on_loaded(self, environment: Any) -> None:
         timeline = Timeline(environment, self.settings)
         host = self.host = UserHost(environment, timeline, self.link, follows_plan=self.settings["pace"] == "users")
-        host.runner.register_message(post.BEGIN, lambda msg, **_: gevent.spawn(self.begin, host, msg.data))
+        host.runner.register_message(post.BEGIN, lambda msg, **_: gevent.spawn(self.begin, host, *msg.data))
         host.runner.register_message(post.END, lambda msg, **_: host.end_test(*msg.data))
         events.spawning_complete.add_listener(lambda **_: self.send_clock())
         self.send(Message(post.JOIN, self.shares, self.id))
         if not self.settings["has_coordinator"]:
             gevent.spawn(self.begin, host, {})
 
-    def begin(self, host: UserHost, changed: dict[str, Any]) -> None:
+    def begin(self, host: UserHost, changed: dict[str, Any], lacks_messages: bool = False) -> None:
         if not host.has_begun:
+            host.users.lacks_messages = lacks_messages
             vars(host.environment.parsed_options).update(changed)
             host.environment.host = changed.get("host", host.environment.host)
             planned = sum({name: vus for name, _here, vus in self.shares}.values())
@@ -111,6 +114,7 @@ class Worker:
             self.link.send(frames.ENDED)
 
     def shut_down(self, host: UserHost) -> None:
+        self.early_code = host.environment.process_exit_code
         try:
             host.stop()
             host.runner._send_stats()
@@ -121,6 +125,17 @@ class Worker:
                 may_leave.wait(LINGER_S)
         finally:
             host.shut_down()
+
+    def pass_exit_code(self, code: Any) -> None:
+        """Locust ignores that of a worker, but `run` starts workers without being asked to."""
+        if not code or self.settings["is_like_locust"]:
+            return
+        # A worker's statistics only hold what it has not reported, so a listener would misjudge them.
+        if self.settings["has_coordinator"] and (self.early_code or not self.settings["reads_statistics"]):
+            self.send(Message(post.EXIT_CODE, code if isinstance(code, int) else 1, self.id))
+        else:
+            what = f"a worker process set `process_exit_code` to {code}, but only that of the master counts"
+            self.link.say(frames.WARNING, f"{what}; with `run --cores 1`, one process is both")
 
     def drain(self) -> None:
         until = monotonic() + DRAIN_S
@@ -163,6 +178,7 @@ def main(settings: dict[str, Any]) -> None:
         locust.main.main()
     except (Refusal, Exception, SystemExit) as error:
         if worker.host and worker.host.has_stopped:
+            worker.pass_exit_code(worker.host.environment.process_exit_code)
             worker.drain()
         else:
             link.say(frames.FAILED, f"the locustfile failed on a worker: {describe(error)}")

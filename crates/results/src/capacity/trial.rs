@@ -140,6 +140,8 @@ pub(super) fn judge(result: &JobResult, searching: &SearchState) -> (Trial, Vec<
         }
     } else if let Some(reason) = dropped(&loaded, order.rate * order.measured_s) {
         Some((TrialOutcome::Generator, reason.to_owned()))
+    } else if trial.requests == 0 && ended.figures.iterations_idle > 0 {
+        Some((TrialOutcome::Disturbed, "no iteration after the warm-up sent a request".to_owned()))
     } else if slow > order.warm_up_s.max(1.0) {
         let reason = format!("iterations take {}, longer than the warm-up", us(slow * 1e6));
         Some((TrialOutcome::Unsettled, reason))

@@ -109,10 +109,12 @@ fn an_own_client_that_hangs_keeps_a_threshold_from_passing_but_a_slow_one_does_n
     let line =
         "run FILE -u 1 -d 7s --set run.max_missing=99% --threshold latency.p90{name=call}<9s";
 
-    write(&world, &own_client("['/', '/stall']"));
+    write(&world, &own_client("['/delay/500', '/stall']"));
     let (ended, _) = run(&world, line, &target.url(""));
     ended.expect(115);
-    assert!(ended.stdout.contains("stuck at locustfile.py:8"), "{ended}");
+    for words in ["stuck at locustfile.py:8", "1 unanswered request could break it"] {
+        assert!(ended.stdout.contains(words), "{ended}");
+    }
 
     write(&world, &own_client("['/delay/4000']"));
     run(&world, line, &target.url("")).0.expect(0);

@@ -173,3 +173,22 @@ fn the_memory_of_python_counts_toward_the_limit_of_its_worker() {
     start(&world, &line, &target.url).end(WITHIN).expect(0);
     worker.stderr.wait_for("almost out of memory", &worker.stdout);
 }
+
+#[needs("locust")]
+#[test]
+fn users_that_stop_because_their_process_has_missed_the_data_are_missing() {
+    let (world, target) = (World::new().with_python(), Recorder::start());
+    let cluster = SmallCluster::start(&world, 1);
+    let listeners = "
+rows = []
+@events.init.add_listener
+def init(runner, **_):
+    runner.register_message('row', lambda **_: rows.append(1))
+    if isinstance(runner, MasterRunner):
+        events.test_start.add_listener(lambda **_: runner.send_message('row'))";
+    let code = task("self.client.get('/'); os.kill(os.getpid(), 9) if rows else self.stop()");
+    write(&world, &(code + listeners));
+    let (ended, summary) = finish(&world, submit(&world, &cluster, "-u 1 -d 20s", &target.url));
+    ended.expect(115);
+    assert!(missing(&summary["account"][0], "vu_failed") > 0.0, "{ended}");
+}

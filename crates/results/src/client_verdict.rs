@@ -1,7 +1,7 @@
-//! The effect of a comparison with a baseline on the verdict of a run.
+//! The effect of a baseline, or of a locustfile's master, on the verdict of a run.
 //!
-//! A client compares a run after its gate has stored it. It tells the gate in a note, which all gates
-//! and backups get.
+//! A client learns these after its gate has stored the run. It tells the gate in a note, which all
+//! gates and backups get.
 
 use hyperscale_model::Verdict;
 
@@ -11,24 +11,37 @@ use crate::result::JobResult;
 use crate::summary::Summary;
 
 const WORSE_THAN: &str = "worse than ";
+const EXIT_CODE: &str = "the locustfile ended with exit code ";
 /// The beginnings of notes.
 const WORSE: &str = "failed by its baseline: ";
 const INCONCLUSIVE: &str = "inconclusive by its baseline: ";
+const REJECTED: &str = "failed by its locustfile: ";
+const UNATTENDED: &str = "inconclusive by its locustfile: ";
 
-/// A verdict that a comparison gives, with its reason.
+/// A verdict that a client gives, with its reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BaselineVerdict {
+pub enum ClientVerdict {
     /// Something got worse.
     Worse(String),
     /// The run could not be compared.
     Inconclusive(String),
+    /// A locustfile has ended with an exit code other than 0.
+    Rejected(String),
+    /// The master of a locustfile was lost.
+    Unattended(String),
 }
 
-impl BaselineVerdict {
+impl ClientVerdict {
     /// The verdict that a run is worse than a baseline with this name.
     #[must_use]
     pub fn worse(baseline: &str, reason: &str) -> Self {
         Self::Worse(format!("{WORSE_THAN}{baseline}: {reason}"))
+    }
+
+    /// The verdict of a locustfile's exit code, unless that is 0.
+    #[must_use]
+    pub fn of_exit_code(code: u8) -> Option<Self> {
+        (code > 0).then(|| Self::Rejected(format!("{EXIT_CODE}{code}")))
     }
 
     /// Lowers the verdict of a summary. Returns whether that has changed it.
@@ -37,11 +50,12 @@ impl BaselineVerdict {
             Self::Worse(reason) if summary.thresholds.iter().any(|it| it.expression == *reason) => {
                 return false;
             }
-            Self::Worse(reason) => {
+            Self::Rejected(_) if summary.verdict == Verdict::Broken => return false,
+            Self::Worse(reason) | Self::Rejected(reason) => {
                 summary.thresholds.push(ThresholdView::of_load(reason.clone()));
                 summary.verdict = Verdict::Broken;
             }
-            Self::Inconclusive(_)
+            Self::Inconclusive(_) | Self::Unattended(_)
                 if matches!(summary.verdict, Verdict::Broken | Verdict::Inconclusive) =>
             {
                 return false;
@@ -50,6 +64,10 @@ impl BaselineVerdict {
                 summary.verdict = Verdict::Inconclusive;
                 summary.inconclusive = Some(reason.clone());
                 summary.not_compared = Some(reason.clone());
+            }
+            Self::Unattended(reason) => {
+                summary.verdict = Verdict::Inconclusive;
+                summary.inconclusive = Some(reason.clone());
             }
         }
         true
@@ -61,15 +79,19 @@ impl BaselineVerdict {
         match self {
             Self::Worse(reason) => format!("{WORSE}{reason}"),
             Self::Inconclusive(reason) => format!("{INCONCLUSIVE}{reason}"),
+            Self::Rejected(reason) => format!("{REJECTED}{reason}"),
+            Self::Unattended(reason) => format!("{UNATTENDED}{reason}"),
         }
     }
 
     /// The verdict in the text of a note, if it has one.
     #[must_use]
     pub fn of_note(text: &str) -> Option<Self> {
-        let worse = text.strip_prefix(WORSE).map(|it| Self::Worse(it.to_owned()));
-        worse
-            .or_else(|| text.strip_prefix(INCONCLUSIVE).map(|it| Self::Inconclusive(it.to_owned())))
+        let after = |start| text.strip_prefix(start).map(str::to_owned);
+        (after(WORSE).map(Self::Worse))
+            .or_else(|| after(INCONCLUSIVE).map(Self::Inconclusive))
+            .or_else(|| after(REJECTED).map(Self::Rejected))
+            .or_else(|| after(UNATTENDED).map(Self::Unattended))
     }
 
     /// The verdicts that the client of a run has noted. Those of others are only notes.
@@ -83,6 +105,13 @@ impl BaselineVerdict {
 }
 
 impl Summary {
+    /// Whether it has failed, and only by the exit code of its locustfile.
+    #[must_use]
+    pub fn is_only_rejected(&self) -> bool {
+        let failed: Vec<_> = self.thresholds.iter().filter(|it| it.has_failed()).collect();
+        matches!(failed[..], [it] if it.is_about_load && it.expression.starts_with(EXIT_CODE))
+    }
+
     /// Takes back the verdict of an earlier comparison, so that another one can give its own.
     pub fn forget_comparison(&mut self) {
         let before = self.thresholds.len();

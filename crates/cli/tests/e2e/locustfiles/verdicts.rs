@@ -1,0 +1,59 @@
+//! What the file does to end a user or the test must not turn into a pass.
+
+use hyperscale_testkit::missing;
+
+use super::*;
+
+#[needs("locust")]
+#[test]
+fn thresholds_still_decide_after_the_file_has_quit() {
+    let (world, target) = (World::new(), Recorder::start());
+    write(&world, &task("self.client.get('/'); self.environment.runner.quit()"));
+    for (flags, code) in [("-u 1", 0), ("--threshold latency.p50<1us", 99), ("--rate 5/s", 115)] {
+        run(&world, &format!("locust --headless -f FILE -t 60 {flags}"), &target.url)
+            .0
+            .expect(code);
+    }
+}
+
+#[needs("locust")]
+#[test]
+fn the_exit_code_of_any_process_reaches_the_reports_and_the_history() {
+    let (world, target) = (World::new(), Recorder::start());
+    write(&world, &task("self.client.get('/'); self.environment.process_exit_code = 5"));
+    for cores in [1, 2] {
+        let (ended, summary) =
+            run(&world, &format!("run FILE -u 2 -n 2 --cores {cores}"), &target.url);
+        ended.expect(110);
+        for shown in [ended, world.run(["results", summary["job"].as_str().unwrap()])] {
+            assert!(
+                shown.stdout.contains("FAILED: the locustfile ended with exit code 5"),
+                "{shown}"
+            );
+        }
+    }
+}
+
+#[needs("locust")]
+#[test]
+fn users_that_stop_for_lack_of_data_do_not_fill_a_rate() {
+    let (world, target) = (World::new(), Recorder::start());
+    let code = task("ROWS and self.client.get(ROWS.pop()); raise exception.StopUser()");
+    let rest = "    def on_stop(self): self.client.get('/out')\nROWS = ['/row'] * 3\nfrom locust import exception";
+    write(&world, &(code + rest));
+    let (ended, summary) = run(&world, "run FILE --rate 5/s -d 3s --cores 1", &target.url);
+    ended.expect(115);
+    assert_eq!(target.count("/row"), 3);
+    assert_eq!(summary["account"][0]["done"], 3, "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn users_that_wait_for_data_are_missing_load() {
+    let (world, target) = (World::new(), Recorder::start());
+    let code = task("with ACCOUNT: self.client.get('/'); time.sleep(99)");
+    write(&world, &(code + "ACCOUNT = gevent.lock.Semaphore()"));
+    let (ended, summary) = run(&world, "run FILE -u 4 -d 4s --cores 1", &target.url);
+    ended.expect(115);
+    assert!((6.0..=12.0).contains(&missing(&summary["account"][0], "task_stuck")), "{ended}");
+}
