@@ -7,6 +7,7 @@
 mod brokers;
 mod cluster;
 mod conversation;
+mod python;
 mod script;
 mod sql;
 mod text;
@@ -46,6 +47,7 @@ const TARGETS: &[Target] = &[
     sql::STEP,
     cluster::FRAMES,
     cluster::GOSSIP,
+    python::FRAMES,
 ];
 
 static SELECTED: OnceLock<&Target> = OnceLock::new();
