@@ -11,7 +11,7 @@ from server import FIXED, LAST
 HEAD = """import io, os, time, gevent, requests
 from locust import *
 from locust.exception import *
-from requests.adapters import HTTPAdapter
+from requests.adapters import HTTPAdapter, Retry
 from requests.auth import HTTPDigestAuth
 from probe import *
 ROWS = open("rows.txt").read().split()
@@ -120,6 +120,7 @@ SESSION += [
     "params = {'p': 1}",
     "close()",
     "mount('http://', HTTPAdapter())",
+    "mount('http://', HTTPAdapter(max_retries=Retry(2, status_forcelist=[500, 503])))",
     "request_name = 'all'",
     "max_redirects = 1",
 ]
@@ -146,6 +147,12 @@ FLOW = [
     "self.wait()",
 ]
 FLOW += ["time.sleep(0.002)", "assert ROWS[0] == 'x'"]
+INTERRUPTIONS = [
+    "with gevent.Timeout(1, False): send('GET', {!r}, headers=dict(user().own))",
+    "it = gevent.spawn(send, 'GET', {!r}, headers=dict(user().own)); it.join(1); it.kill()",
+]
+FAST_PATHS = ["/a", "/status/500", "/gzip", "/redirect/302/%2Fa", "/cookie/" + COOKIES[0].encode().hex()]
+FAST_PATHS += ["/text", "/loop", "/drop", "/reset", "/short", "/garbage"]
 WAITS = ["constant(0)", "constant(0.002)", "between(0, 0.004)", "constant_pacing(0.004)", "constant_throughput(300)"]
 
 
@@ -212,12 +219,12 @@ class Generator(Random):
             fire = f"fire(request_type='db', name='query', response_time={time}, response_length=2, exception={error})"
             measure = f"with events.request.measure('rpc', 'call'): 1 / {self.randint(0, 1)}"
             return [self.choice(["events.request." + fire, measure]), "note('sent')"]
+        if self.random() < 0.005:
+            return [self.choice(INTERRUPTIONS).format(self.choice(["/hang", "/stall"]))]
         if kind == "FastHttpUser":
-            path = self.choice(
-                ["/a", "/status/500", "/gzip", "/redirect/302/%2Fa", "/cookie/" + COOKIES[0].encode().hex()]
-            )
-            call = f"send({self.choice(['GET', 'POST'])!r}, {path!r}, headers=dict(user().own)"
-            return [self.choice([f"note({call}).text)", f"with {call}, catch_response=True) as r: r.failure('bad')"])]
+            call = f"send({self.choice(['GET', 'POST'])!r}, {self.choice(FAST_PATHS)!r}, headers=dict(user().own)"
+            judged = f"with {call}, catch_response=True) as r: {self.choice(JUDGMENTS)}"
+            return [self.choice([f"note({call}).text)", judged])]
         if roll < 0.18:
             return ["self.client." + self.choice(SESSION)]
         if roll < 0.21:

@@ -81,6 +81,8 @@ class Handler(socketserver.StreamRequestHandler):
             answer = b"".join(
                 answer.rpartition(b"\r\n\r\n")[:2] if kind == "continue" else answer.partition(b"\r\n\r\n")[:2]
             )
+            # Without its body, the response is whole, and a close would race with the next request.
+            kind = "whole" if kind.startswith("short") or kind == "stall" else kind
         return self.write(kind, answer)
 
     def write(self, kind: str, answer: bytes) -> bool:

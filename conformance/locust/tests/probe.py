@@ -7,7 +7,7 @@ import random
 import uuid
 
 import gevent
-from locust import events
+from locust import __version__, events, stats
 from locust.exception import StopUser
 from locust.runners import MasterRunner, WorkerRunner
 
@@ -45,7 +45,8 @@ def step(name):
 
 
 def look(r):
-    seen = [r.status_code, r.reason, r.url, r.ok, r.encoding, list(r.headers.items()), r.cookies.get_dict(), r.links]
+    is_ok = r.status_code and r.ok  # It would raise the error, and the file could not judge that.
+    seen = [r.status_code, r.reason, r.url, is_ok, r.encoding, list(r.headers.items()), r.cookies.get_dict(), r.links]
     seen += [hashlib.md5(r.content or b"-").hexdigest(), r.text[:60], [(it.status_code, it.url) for it in r.history]]
     if r.request:
         seen += [r.request.method, r.request.url, list(r.request.headers.items())]
@@ -58,6 +59,9 @@ def send(*arguments, **named):
         response = user().client.request(*arguments, **named)
     except Exception as error:
         note("raised", error)
+        raise
+    except (gevent.Timeout, gevent.GreenletExit):
+        note("sent")
         raise
     note("sent")
     return response
@@ -108,3 +112,8 @@ def user_error(user_instance, exception, **_):
 
 for event in ("test_start", "test_stopping", "test_stop", "quitting"):
     getattr(events, event).add_listener(lambda event=event, **_: note(event))
+
+if __version__.startswith("2.32."):
+    # It writes its CSV files only at intervals, and not at the end. Timers fire in their order.
+    stats.CSV_STATS_INTERVAL_SEC = 0.1
+    events.quitting.add_listener(lambda **_: gevent.sleep(0.3))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import traceback
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from types import FrameType
 
 LIBRARIES = (os.path.dirname(os.__file__), os.path.dirname(__file__), "<")
@@ -38,10 +38,17 @@ def raised_at(error: BaseException) -> str:
     return place(reversed(list(traceback.walk_tb(error.__traceback__))))
 
 
+def text_of(error: object, convert: Callable[[object], str]) -> str:
+    try:
+        return convert(error)
+    except Exception:  # Some libraries' errors cannot be printed, but must count all the same.
+        return type(error).__name__
+
+
 def describe(error: BaseException) -> str:
     if isinstance(error, Refusal):
         return str(error)
-    message = error.msg if isinstance(error, SyntaxError) else str(error)
+    message = error.msg if isinstance(error, SyntaxError) else text_of(error, str)
     if isinstance(error, ModuleNotFoundError):
         message += f"; install its package for {sys.executable}. Workers need it in requirements.txt"
     return f"{type(error).__name__}{raised_at(error)}{': ' if message else ''}{message}"

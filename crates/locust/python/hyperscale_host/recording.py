@@ -16,6 +16,7 @@ from locust import events
 from locust.exception import CatchResponseError
 
 from . import frames
+from .errors import text_of
 from .link import Link
 from .users import Seat
 
@@ -145,7 +146,7 @@ def label(method: Any, name: Any) -> bytes:
 
 
 def message_of(error: Any) -> bytes:
-    return frames.text(str(error) if isinstance(error, (str, CatchResponseError)) else repr(error))
+    return frames.text(text_of(error, str if isinstance(error, (str, CatchResponseError)) else repr))
 
 
 def outcome_of(error: Any, status: int) -> bytes:

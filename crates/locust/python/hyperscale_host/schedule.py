@@ -39,7 +39,7 @@ class Shape:
         for clock in (time.time, time.monotonic, time.perf_counter):
             self.fakes[clock] = partial(self.since, clock())
         real, clock = datetime.datetime, self.fakes[time.time]
-        methods = {
+        methods: dict[str, Any] = {
             "now": lambda tz=None: real.fromtimestamp(clock(), tz),
             "utcnow": lambda: real.fromtimestamp(clock(), datetime.timezone.utc).replace(tzinfo=None),
         }
