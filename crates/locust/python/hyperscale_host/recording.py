@@ -6,12 +6,14 @@ import re
 import socket
 import ssl
 from collections.abc import Callable
+from http.client import IncompleteRead
 from itertools import count
 from time import monotonic, perf_counter
 from typing import Any
 from weakref import WeakSet
 
 from gevent import GreenletExit, Timeout, getcurrent
+from geventhttpclient.response import HTTPConnectionClosed
 from locust import events
 from locust.exception import CatchResponseError
 
@@ -25,7 +27,7 @@ OUTCOMES = (
     (socket.gaierror, b"dns"),
     (ssl.SSLError, b"tls"),
     (ConnectionRefusedError, b"connect"),
-    (ConnectionError, b"reset"),
+    ((ConnectionError, IncompleteRead, HTTPConnectionClosed), b"reset"),
     ((TimeoutError, socket.timeout, Timeout), b"timeout"),
     ((CatchResponseError, AssertionError), b"check_failed"),
 )
@@ -206,6 +208,7 @@ def count_event(link: Link, event: dict[str, Any], call: Call | None) -> None:
     seat = (call and call.seat) or current_seat()
     is_over = status or (call and call.is_counted)
     if seat and seat.is_killed and seat.is_in_task and not is_over and monotonic() - figures[0] < seat.active_at:
+        # An own client reports the call that the stop of its user has interrupted.
         ended, seat.has_cut_call = (b"cancelled", b""), True
     send_sample(link, seat, label(event.get("request_type"), event.get("name")), figures, *ended)
 

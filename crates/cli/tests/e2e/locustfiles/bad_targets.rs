@@ -148,3 +148,22 @@ fn a_failure_that_bypasses_the_events_gets_a_warning() {
     assert_eq!(summary["script_warnings"].as_array().map(Vec::len), Some(1), "{ended}");
     assert!(ended.stdout.contains("`stats.log_error` at locustfile.py:5"), "{ended}");
 }
+
+#[needs("locust")]
+#[test]
+fn a_stream_that_breaks_within_its_block_has_failed() {
+    let world = World::new();
+    let server = "
+import gevent.server
+def answer(client, _):
+    client.recv(9999)
+    client.sendall(b'HTTP/1.1 200 OK\\r\\nContent-Length: 9\\r\\n\\r\\nhalf')
+server = gevent.server.StreamServer(('127.0.0.1', 0), answer)
+server.start()
+URL = f'http://127.0.0.1:{server.server_port}'";
+    let code =
+        task("with self.client.get(URL, stream=True, catch_response=True) as it: it.content");
+    write(&world, &(code + server));
+    let (ended, summary) = run(&world, "run FILE -u 1 -n 2", "http://127.0.0.1:1");
+    assert_eq!(summary["totals"]["outcomes"]["reset"], 2, "{ended}");
+}
