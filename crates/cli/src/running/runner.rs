@@ -118,7 +118,7 @@ pub(crate) async fn add_exit_code(
 ) {
     let lost = || Some(ClientVerdict::Unattended("the locustfile's master was lost".to_owned()));
     let verdict = code.map_or_else(lost, ClientVerdict::of_exit_code);
-    // Any other job is no success anyway, and keeps its own cause.
+    // A job that has not completed keeps its own cause.
     if let Some(verdict) = verdict.filter(|_| result.summary.status == "completed")
         && verdict.apply(&mut result.summary)
     {
