@@ -23,7 +23,9 @@ use crate::commands::Command;
 use crate::config::ParseError;
 use crate::console::print::print;
 
-fn main() -> ExitCode {
+/// Runs the command that the arguments of this process name.
+#[must_use]
+pub fn main() -> ExitCode {
     let line: Vec<_> = std::env::args_os().collect();
     if let Some(ended) = crate::input::drafts::compile_for_gate(&line) {
         return ended.map_or_else(|failure| exit::report(&failure), |()| ExitCode::SUCCESS);

@@ -15,8 +15,8 @@ use crate::protocols::{k6, ours};
 use crate::{Effort, clock};
 
 const MESSAGE: &str = "0123456789abcdef0123456789abcdef";
-const KAFKA: &str = include_str!("../../cli/tests/servers/kafka.py");
-const DTLS: &str = include_str!("../../cli/tests/servers/dtls_echo.py");
+const KAFKA: &str = include_str!("../../e2e/tests/servers/kafka.py");
+const DTLS: &str = include_str!("../../e2e/tests/servers/dtls_echo.py");
 
 /// A temporary directory and a free port; `None` if a program is missing.
 fn prepare(programs: &[&str]) -> anyhow::Result<Option<(TempDir, u16)>> {

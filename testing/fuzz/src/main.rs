@@ -1,4 +1,4 @@
-//! All fuzz targets in one program. `fuzz/run` builds and runs it.
+//! All fuzz targets in one program. `testing/fuzz/run` builds and runs it.
 //!
 //! `FUZZ_TARGET` selects the target; without it, the program lists their names. With `FUZZ_SEEDS`,
 //! it first writes the target's seeds to that folder.

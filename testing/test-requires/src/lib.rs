@@ -36,7 +36,7 @@ fn lacks(names: TokenStream) -> Result<Vec<&'static str>, String> {
         match known.find(|(name, _)| format!("{name:?}") == token) {
             None => {
                 return Err(format!(
-                    "unknown need {token}: add it to crates/test-requires/needs.txt"
+                    "unknown need {token}: add it to testing/test-requires/needs.txt"
                 ));
             }
             Some((_, "")) => {}

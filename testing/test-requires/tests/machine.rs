@@ -8,7 +8,7 @@ use std::process::Command;
 use std::{env, fs};
 
 const PROJECT: &str = "[workspace]\n[package]\nname = 'sample'\nedition = '2024'\n\
-                       [lib]\ndoctest = false\n[dependencies]\nneeds.path = 'crates/test-requires'\n";
+                       [lib]\ndoctest = false\n[dependencies]\nneeds.path = 'testing/test-requires'\n";
 const COPY: &str = "[package]\nname = 'needs'\nedition = '2024'\n[lib]\nproc-macro = true\n";
 const TESTS: &str = r#"
 #[needs::needs("sample-tool")]
@@ -56,10 +56,10 @@ fn tests_are_ignored_while_something_is_missing_and_fail_if_all_is_required() {
     }
     write(root, "Cargo.toml", PROJECT);
     write(root, "src/lib.rs", TESTS);
-    write(root, "crates/test-requires/Cargo.toml", COPY);
-    write(root, "crates/test-requires/build.rs", include_str!("../build.rs"));
-    write(root, "crates/test-requires/src/lib.rs", include_str!("../src/lib.rs"));
-    write(root, "crates/test-requires/needs.txt", "sample-tool\nnpm:sample\n");
+    write(root, "testing/test-requires/Cargo.toml", COPY);
+    write(root, "testing/test-requires/build.rs", include_str!("../build.rs"));
+    write(root, "testing/test-requires/src/lib.rs", include_str!("../src/lib.rs"));
+    write(root, "testing/test-requires/needs.txt", "sample-tool\nnpm:sample\n");
     let no_program = "program ... ignored, needs the program `sample-tool`";
     let no_package = "package ... ignored, needs the npm package `sample`";
 

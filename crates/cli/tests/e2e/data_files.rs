@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use hyperscale_testkit::{WITHIN, World};
+use hyperscale_testkit::{Recorder, WITHIN, World};
 use serde_json::Value;
-
-use crate::recorder::Recorder;
 
 fn utf_16(text: &str) -> Vec<u8> {
     let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));

@@ -1,9 +1,7 @@
 //! Metrics and exit codes of scripts that could be wrong without any visible sign.
 
-use hyperscale_testkit::{Ended, Process, WITHIN, World, read_json};
+use hyperscale_testkit::{Ended, Process, Recorder, WITHIN, World, read_json};
 use serde_json::json;
-
-use crate::recorder::Recorder;
 
 const IMPORTS: &str = "import http from 'k6/http'; import exec from 'k6/execution';
     import { check } from 'k6'; import { Counter } from 'k6/metrics';";

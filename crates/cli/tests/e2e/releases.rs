@@ -4,7 +4,5 @@ mod accepted;
 mod commands;
 mod golden;
 mod outputs;
-pub(crate) mod receiver;
 mod stored;
 mod surface;
-mod upgrade;

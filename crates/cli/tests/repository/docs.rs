@@ -1,40 +1,10 @@
 //! The documentation refers only to what exists, and its table of contents leads to all of it.
 
-#![expect(clippy::unwrap_used, reason = "a test may fail")]
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
-}
-
-fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap()
-}
-
-fn shown(path: &Path) -> String {
-    path.strip_prefix(root()).unwrap().display().to_string()
-}
-
-/// Files with this extension, without those that builds and installs leave behind.
-fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_name().unwrap().to_string_lossy();
-        if name.starts_with('.') || name == "node_modules" || shown(&path) == "target" {
-            continue;
-        }
-        if path.is_dir() {
-            found.extend(files(&path, extension));
-        } else if path.extension().is_some_and(|known| known == extension) {
-            found.push(path);
-        }
-    }
-    found
-}
+use crate::tree::{files, read, root, rust_files, shown};
 
 /// The lines of a page outside of fenced blocks.
 fn prose(page: &str) -> Vec<&str> {
@@ -139,7 +109,11 @@ fn pages_for_developers_name_only_code_that_exists() {
 
     for page in pages {
         let text = read(&page);
-        let patterns = code_spans(&text).into_iter().filter(|span| span.starts_with("crates/"));
+        let patterns = code_spans(&text)
+            .into_iter()
+            .filter(|span| span.starts_with("crates/") || span.starts_with("testing/"));
+        // A command has arguments after its path.
+        let patterns = patterns.filter_map(|span| span.split(' ').next());
         for path in patterns.flat_map(expand) {
             count += 1;
             if !exists(&path) {
@@ -154,7 +128,7 @@ fn pages_for_developers_name_only_code_that_exists() {
 
 #[test]
 fn guarantees_name_only_tests_that_exist() {
-    let code: String = files(&root().join("crates"), "rs").iter().map(|path| read(path)).collect();
+    let code: String = rust_files().iter().map(|path| read(path)).collect();
     let page = read(&root().join("docs/guarantees.md"));
     // Settings and keys have fewer words than tests. `orp_04_…` abbreviates a name.
     let is_test = |span: &&str| span.ends_with('…') || span.matches('_').count() >= 4;
@@ -173,7 +147,7 @@ fn guarantees_name_only_tests_that_exist() {
 fn code_and_messages_name_only_pages_that_exist() {
     let (mut missing, mut count) = (Vec::new(), 0);
 
-    for source in files(&root().join("crates"), "rs") {
+    for source in rust_files() {
         let text = read(&source);
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/-_.".contains(c));
         let paths = words.map(|word| word.trim_end_matches('.'));

@@ -1,10 +1,10 @@
 //! Keeps phrases that are hard to understand out of the documentation, the comments, and everything
 //! that the programs print. Only phrases that are never right are listed.
 
-#![expect(clippy::unwrap_used, reason = "a test may fail")]
-
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use crate::tree::{files, root, rust_files};
 
 /// A phrase in lower case, and what to write instead.
 const PHRASES: &[(&str, &str)] = &[
@@ -40,23 +40,6 @@ const PHRASES: &[(&str, &str)] = &[
 
 /// Uses of "is no" that are right, and the name of a Unix user.
 const FINE: [&str; 3] = ["there is no ", "is no longer", "\"nobody\""];
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
-fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(files(&path, extension));
-        } else if path.extension().is_some_and(|known| known == extension) {
-            found.push(path);
-        }
-    }
-    found
-}
 
 /// The first listed phrase in a line, with what to write instead.
 fn phrase_in(line: &str) -> Option<&'static (&'static str, &'static str)> {
@@ -108,10 +91,10 @@ fn texts_for_people_use_no_phrase_that_puzzles_them() {
         );
     }
     let mut sources = files(&root().join("crates"), "rs");
-    // Only developers read what the simulator and the benchmarks print.
+    // Only developers read what tests and build scripts print.
     let is_internal = |path: &Path| {
         let path = path.strip_prefix(root()).unwrap().to_string_lossy();
-        ["tests", "crates/sim/", "crates/bench/", "build.rs"].iter().any(|part| path.contains(part))
+        ["tests", "build.rs"].iter().any(|part| path.contains(part))
     };
     sources.retain(|path| !is_internal(path));
     for source in sources {
@@ -130,7 +113,7 @@ fn texts_for_people_use_no_phrase_that_puzzles_them() {
 
 #[test]
 fn comments_use_no_such_phrase_either() {
-    let (mut complaints, mut sources) = (Vec::new(), files(&root().join("crates"), "rs"));
+    let (mut complaints, mut sources) = (Vec::new(), rust_files());
     sources.retain(|path| !path.ends_with("language.rs"));
 
     for source in sources {

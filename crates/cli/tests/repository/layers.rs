@@ -1,15 +1,21 @@
 //! The boundaries of `docs/internals/architecture.md` that the compiler does not enforce.
 
-#![expect(clippy::unwrap_used, reason = "a test may fail")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::tree::{crate_directories, root};
+
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
-fn crates() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+/// The directory of each crate that has a place in the layers, by its name.
+fn crates() -> BTreeMap<String, PathBuf> {
+    let unlayered = ["e2e", "fuzz", "shared-features"];
+    crate_directories()
+        .into_iter()
+        .map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), path))
+        .filter(|(name, _)| !unlayered.contains(&name.as_str()))
+        .collect()
 }
 
 fn entries(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> {
@@ -29,7 +35,7 @@ fn dependencies() -> Graph {
             lines.filter_map(|line| line.strip_prefix("hyperscale-")?.split(['.', ' ']).next());
         (name, used.map(str::to_owned).collect())
     };
-    entries(&crates()).map(of_crate).collect()
+    crates().into_iter().map(of_crate).collect()
 }
 
 fn reachable<'a>(graph: &'a Graph, from: &str) -> BTreeSet<&'a str> {
@@ -44,7 +50,7 @@ fn reachable<'a>(graph: &'a Graph, from: &str) -> BTreeSet<&'a str> {
 
 #[test]
 fn each_crate_is_in_the_picture_above_all_that_it_uses() {
-    let page = fs::read_to_string(crates().join("../docs/internals/architecture.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/internals/architecture.md")).unwrap();
     let picture = page.split("```").find(|block| block.contains("THE CLUSTER")).unwrap();
     let (mut levels, mut level) = (BTreeMap::new(), 0_u32);
     for word in picture.split_whitespace().filter(|word| !word.contains(char::is_uppercase)) {
@@ -108,7 +114,7 @@ fn an_edit_to_a_report_or_a_broker_rebuilds_few_crates() {
 /// The code of each module of a crate, without tests and comments, by a path such as `crate::a::b`.
 fn modules(name: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
-    let mut left = vec![("crate".to_owned(), crates().join(name).join("src"))];
+    let mut left = vec![("crate".to_owned(), crates()[name].join("src"))];
     while let Some((module, path)) = left.pop() {
         if path.is_dir() {
             let inner = entries(&path).filter(|(name, _)| !name.ends_with("tests"));

@@ -2,16 +2,12 @@
 //! tests (`scenarios/covered.tsv`). A test counts only if it is listed there, because a name alone
 //! proves nothing.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
+use crate::tree::{read, root, rust_files, shown};
 
 fn file(name: &str) -> PathBuf {
     root().join("crates/cli/tests/scenarios").join(name)
@@ -43,20 +39,10 @@ fn rows() -> Vec<Row> {
 /// All tests by the ids that their names begin with: `dsp_03_sta_05_what` has two.
 fn tests() -> BTreeMap<String, BTreeSet<String>> {
     let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    let mut directories = vec![root().join("crates")];
-    while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(&directory).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                directories.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let text = fs::read_to_string(&path).unwrap();
-                for name in text.lines().filter_map(test_name) {
-                    let place = path.strip_prefix(root()).unwrap().display();
-                    for id in ids(name) {
-                        found.entry(id).or_default().insert(format!("`{name}` ({place})"));
-                    }
-                }
+    for path in rust_files() {
+        for name in read(&path).lines().filter_map(test_name) {
+            for id in ids(name) {
+                found.entry(id).or_default().insert(format!("`{name}` ({})", shown(&path)));
             }
         }
     }
@@ -112,7 +98,7 @@ fn document() -> String {
              (`INV-…`) of the [simulator](../../../../docs/internals/simulator.md#invariants).\n\n";
     text += "This page is generated from `scenarios.tsv`, the requirements, and `covered.tsv`, the \
              tests for each requirement: \
-             `HYPERSCALE_WRITE_DOCS=1 cargo test --workspace --test scenarios`.\n\n";
+             `HYPERSCALE_WRITE_DOCS=1 cargo test --test repository`.\n\n";
     writeln!(text, "{with} of {all} requirements have a test.\n\n## Requirements without a test\n")
         .unwrap();
     for priority in ["P0", "P1", "P2"] {
@@ -149,8 +135,7 @@ fn the_page_of_scenarios_is_current() {
     let written = fs::read_to_string(&path).unwrap_or_default();
     assert!(
         written == expected,
-        "scenarios.md is outdated; run HYPERSCALE_WRITE_DOCS=1 cargo test --workspace \
-         --test scenarios"
+        "scenarios.md is outdated; run HYPERSCALE_WRITE_DOCS=1 cargo test --test repository"
     );
 }
 

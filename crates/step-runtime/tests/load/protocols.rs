@@ -336,12 +336,6 @@ fn the_example_of_each_protocol_works_with_the_target() {
     }
 }
 
-#[hyperscale_test_requires::needs("python3")]
-#[test]
-fn the_example_of_a_plug_in_works_with_the_target() {
-    example_works("plugin", include_str!("../../../../examples/plugin.yaml"));
-}
-
 fn example_works(name: &str, example: &str) {
     let mut world = World::new();
     world.config.plugins = vec![PluginRule::All];

@@ -31,7 +31,10 @@ fn text(world: &World, name: &str) -> String {
 
 /// What each release wrote: summaries in `local`, full results in `results`.
 fn golden(release: &str) -> Value {
-    let path = format!("{}/tests/golden/{release}/answers.json", env!("CARGO_MANIFEST_DIR"));
+    let path = format!(
+        "{}/../../crates/cli/tests/golden/{release}/answers.json",
+        env!("CARGO_MANIFEST_DIR")
+    );
     read_json(path.as_ref())
 }
 

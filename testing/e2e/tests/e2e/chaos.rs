@@ -1,7 +1,7 @@
 //! Steady submissions to a whole cluster whose nodes are randomly killed, frozen, partitioned, and
 //! slowed down, and lose gossip packets and disks.
 //!
-//! `HYPERSCALE_E2E=long cargo test --release -p hyperscale --test e2e
+//! `HYPERSCALE_E2E=long cargo test --release -p hyperscale-e2e --test e2e
 //! chaos` runs for five minutes before a release, and `HYPERSCALE_E2E=nightly` for half an hour. In
 //! both, some faults last until nodes are declared dead. The seed is printed first;
 //! `HYPERSCALE_SEED` sets it.

@@ -1,10 +1,8 @@
 //! Shared iterations and unique rows go to whichever worker, workflow, or datacenter has a free VU.
 
-use hyperscale_testkit::{WITHIN, World, missing, read_json};
+use hyperscale_testkit::{Recorder, SmallCluster, WITHIN, World, missing, read_json};
 
 use crate::playground::Playground;
-use crate::recorder::Recorder;
-use crate::small_cluster::SmallCluster;
 
 /// The numbers that the target has received below a path, in order of size.
 fn numbers(target: &Recorder, prefix: &str) -> Vec<u64> {

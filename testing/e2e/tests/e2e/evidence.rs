@@ -9,7 +9,7 @@ use serde_json::Value;
 
 const UNRELIABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/servers/unreliable.py");
 const CONFORMANCE_RUNNER: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../conformance/verdicts/run");
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/verdicts/run");
 
 /// 20 iterations. Each has at least 1.5 s before it is cut.
 const STEADY: &str = "load: { rate: 10/s, duration: 2s, max_vus: 50 }, graceful_stop: 1500ms";
@@ -507,7 +507,7 @@ fn requests_that_a_worker_may_not_send_are_missing_load() {
 fn generated_verdicts_agree_with_the_log_of_the_target() {
     let world = World::new();
     let mut command = world.of(CONFORMANCE_RUNNER);
-    command.args(["--hyperscale", env!("CARGO_BIN_EXE_hyperscale")]);
+    command.args(["--hyperscale", crate::HYPERSCALE]);
     command.args(["--cases", "32..48", "--at-once", "16"]);
 
     // Longer than the conformance runner's timeout for a hung run, so that it ends its own

@@ -1,6 +1,6 @@
 //! Processes that are killed and frozen while load runs.
 //!
-//! `HYPERSCALE_E2E=long cargo test --release -p hyperscale --test e2e faults` is the run of a
+//! `HYPERSCALE_E2E=long cargo test --release -p hyperscale-e2e --test e2e faults` is the run of a
 //! minute that guards a release: a worker is killed at 20 s, another is frozen from 30 s to 45 s.
 
 use std::ffi::OsStr;

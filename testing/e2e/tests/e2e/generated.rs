@@ -11,12 +11,11 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::SplitMix;
-use hyperscale_testkit::{Ended, StallWatch, World, adds_up, http, missing, now};
+use hyperscale_testkit::{
+    Ended, LEASE, Recorder, SmallCluster, StallWatch, World, adds_up, http, missing, now, pass,
+};
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::recorder::Recorder;
-use crate::small_cluster::{LEASE, SmallCluster, pass};
 
 const VUS: u64 = 6;
 /// VUs of arrival rates: enough, unless the target stalls.

@@ -90,7 +90,7 @@ fn the_report_names_the_figures_that_the_system_cannot_give() {
     let script = r#"mount -t tmpfs tmpfs /proc && exec "$0" run test.yaml --out json=hidden.json"#;
     command.args(["--map-root-user", "--mount", "sh", "-c", script]);
 
-    let hidden = Process::start(command.arg(env!("CARGO_BIN_EXE_hyperscale"))).end(WITHIN);
+    let hidden = Process::start(command.arg(crate::HYPERSCALE)).end(WITHIN);
     let (usual, _) = world.run_test(&test, &[]);
 
     hidden.expect(0);

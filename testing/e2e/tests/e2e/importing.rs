@@ -112,22 +112,6 @@ fn a_recorded_session_of_an_issue_tracker_runs_without_an_edit() {
 }
 
 #[test]
-fn verify_sends_no_placeholder() {
-    let world = World::new();
-    let target = world.target();
-    let item =
-        json!({ "name": "a", "request": { "method": "GET", "url": target.url("/?key={{key}}") } });
-    let info =
-        json!({ "schema": "https://schema.getpostman.com/json/collection/v2.1.0/collection.json" });
-    world.write("a.json", json!({ "info": info, "item": [item] }).to_string());
-
-    let ended = world.run(["import", "a.json", "-o", "a.yaml", "--verify"]);
-
-    ended.refuses(104, &["CHANGE-ME", "a.yaml --debug"]);
-    assert_eq!(target.counted().requests, 0);
-}
-
-#[test]
 fn a_browser_that_does_not_start_is_reported_with_its_output() {
     let ended =
         World::new().run(["record", "http://127.0.0.1:1", "-o", "t.yaml", "--browser", "./none"]);

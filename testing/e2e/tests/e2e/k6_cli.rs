@@ -3,17 +3,15 @@
 use std::process::Command;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Ended, Process, WITHIN, World, read_json};
+use hyperscale_testkit::{Ended, Process, Recorder, WITHIN, World, read_json};
 use serde_json::Value;
-
-use crate::recorder::Recorder;
 
 const EMPTY: &str = "export default function () {}";
 
 /// A world in which `./k6` is a link to Hyperscale.
 fn world() -> World {
     let world = World::new();
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_hyperscale"), world.path("k6")).unwrap();
+    std::os::unix::fs::symlink(crate::HYPERSCALE, world.path("k6")).unwrap();
     world
 }
 

@@ -9,11 +9,10 @@ use std::sync::{Arc, Mutex};
 
 use hyperscale_protocol::decode::encode;
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Process, WITHIN, World, get_json, outcomes, until};
+use hyperscale_testkit::{Process, Recorder, WITHIN, World, get_json, outcomes, until};
 use serde_json::Value;
 
 use crate::playground::Playground;
-use crate::recorder::Recorder;
 
 const THRESHOLD_FAILED: i32 = 99;
 
@@ -369,7 +368,7 @@ fn pass_error_codes(program: &str) {
 
 #[test]
 fn failures_have_their_error_codes() {
-    pass_error_codes(env!("CARGO_BIN_EXE_hyperscale"));
+    pass_error_codes(crate::HYPERSCALE);
 }
 
 #[needs("k6")]

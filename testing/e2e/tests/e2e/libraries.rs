@@ -8,7 +8,8 @@ use hyperscale_testkit::{Process, WITHIN, World, read_json};
 /// Runs a script of `scripts/libraries`, which has one check for each of its comparisons.
 fn compare(script: &str, comparisons: u64) {
     let world = World::new();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/libraries");
+    let folder =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/cli/tests/scripts/libraries");
     let mut command = world.command();
     command.args(["run", "--quiet", "--summary-export", "summary.json"]).arg(folder.join(script));
 

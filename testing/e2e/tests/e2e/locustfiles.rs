@@ -1,5 +1,5 @@
 //! What Locust cannot judge about locustfiles: load models, verdicts, bad input, and clusters.
-//! `conformance/locust/run` compares the rest.
+//! `testing/conformance/locust/run` compares the rest.
 
 mod bad_input;
 mod bad_targets;
@@ -7,10 +7,8 @@ mod clusters;
 mod verdicts;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Ended, Process, WITHIN, World, adds_up, read_json, until};
+use hyperscale_testkit::{Ended, Process, Recorder, WITHIN, World, adds_up, read_json, until};
 use serde_json::Value;
-
-use crate::recorder::Recorder;
 
 /// Each process leaves a file with its ID.
 const FIRST_LINE: &str = "import os, time, gevent; from locust import *; from locust.runners import *; \
@@ -268,7 +266,7 @@ class Shape(LoadTestShape):
 #[needs("python3")]
 #[test]
 fn the_unit_tests_of_the_python_modules_pass() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../locust/python");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/locust/python");
     let world = World::new();
     let words = ["-B", "-m", "unittest", "discover", "-s", "tests"];
     Process::start(world.of("python3").args(words).current_dir(folder)).end(WITHIN).expect(0);

@@ -6,12 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyperscale_testkit::{
-    Control, Process, WITHIN, World, free_addresses, is_whole, measured, now, read_json, try_http,
-    until,
+    Control, Process, Recorder, WITHIN, World, free_addresses, is_whole, measured, now, read_json,
+    try_http, until,
 };
 use rustix::process::Signal;
-
-use crate::recorder::Recorder;
 
 const MANAGERS: usize = 3;
 const WORKERS: usize = 2;

@@ -1,11 +1,11 @@
 //! What k6 cannot judge about scripts with many VUs: clusters, secrets, and the choice of a dialect.
-//! `conformance/run crowds` compares the rest.
+//! `testing/conformance/run crowds` compares the rest.
 
-use hyperscale_testkit::{Ended, Process, WITHIN, World, free_addresses, read_json};
+use hyperscale_testkit::{
+    Ended, Process, Recorder, SmallCluster, WITHIN, World, free_addresses, read_json,
+};
 
 use crate::playground::Playground;
-use crate::recorder::Recorder;
-use crate::small_cluster::SmallCluster;
 
 const IMPORTS: &str = "import http from 'k6/http'; import exec from 'k6/execution';
 import { sleep } from 'k6'; import { SharedArray } from 'k6/data';";

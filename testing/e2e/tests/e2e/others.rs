@@ -271,7 +271,7 @@ pub(crate) fn grpc_server(world: &World) -> (Process, String) {
     (server, target)
 }
 
-const STREAMS: &str = include_str!("../scripts/sockets/streams.js");
+const STREAMS: &str = include_str!("../../../../crates/cli/tests/scripts/sockets/streams.js");
 
 fn run_streams(world: &World, mut command: Command, target: &str) -> BTreeMap<String, String> {
     command.args(["run", "--quiet", "--summary-export", "export.json", "-e", target, "streams.js"]);
@@ -289,7 +289,10 @@ fn streams_and_schemas_of_scripts_work_with_a_grpc_server() {
     let slow = "syntax = 'proto3'; package slow; message N { int32 n = 1; } \
                 service Slow { rpc List(N) returns (stream N); }";
     world.write("slow.proto", slow);
-    world.write("schemas.js", include_str!("../scripts/sockets/schemas.js"));
+    world.write(
+        "schemas.js",
+        include_str!("../../../../crates/cli/tests/scripts/sockets/schemas.js"),
+    );
     let protoc = ["-m", "grpc_tools.protoc", "-I.", "--descriptor_set_out=slow.pb", "slow.proto"];
     Process::start(world.of("python3").args(protoc)).end(WITHIN).expect(0);
     world.run(["run", "--quiet", "-e", &target, "schemas.js"]).expect(0);
@@ -304,7 +307,7 @@ fn streams_and_schemas_of_scripts_work_with_a_grpc_server() {
 fn sockets_streams_and_calls_of_one_vu_overlap_as_in_k6() {
     let world = World::new();
     let ((_server, target), web) = (grpc_server(&world), world.target());
-    world.write("mixed.js", include_str!("../scripts/sockets/mixed.js"));
+    world.write("mixed.js", include_str!("../../../../crates/cli/tests/scripts/sockets/mixed.js"));
     let web = web.url("").replace("http://", "WEB=");
 
     for mut command in [world.command(), world.of("k6")] {

@@ -83,7 +83,7 @@ fn the_action_runs_a_test_and_keeps_its_inputs_text() {
     );
     world.write(name, test);
     world.write("name=expanded", "");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_hyperscale"), world.path("hyperscale")).unwrap();
+    std::os::unix::fs::symlink(crate::HYPERSCALE, world.path("hyperscale")).unwrap();
     let path = format!("{}:{}", world.path("").display(), std::env::var("PATH").unwrap());
     let run = |arguments: &str| {
         let mut action = world.of(format!("{ROOT}/packaging/action/run"));

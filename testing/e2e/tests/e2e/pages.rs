@@ -20,7 +20,7 @@ pub(crate) fn node(world: &World) -> Command {
 }
 
 pub(crate) fn script(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/cli/tests/browser").join(name)
 }
 
 #[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]

@@ -73,7 +73,7 @@ fn follow(world: &World, page: &str) -> Process {
             other => panic!("a block of {other:?}"),
         }
     }
-    symlink(env!("CARGO_BIN_EXE_hyperscale"), world.path("hyperscale")).unwrap();
+    symlink(crate::HYPERSCALE, world.path("hyperscale")).unwrap();
     let mut shell = world.of("bash");
     let path = std::env::var("PATH").unwrap();
     shell.args(["-c", &script]).env("PATH", format!("{}:{path}", world.path("").display()));

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{
-    Ended, Process, WITHIN, World, free_addresses, http, read_json, try_http, until,
+    Ended, Process, Receiver, WITHIN, World, free_addresses, http, read_json, try_http, until,
 };
 use serde_json::Value;
-
-use crate::releases::receiver::Receiver;
 
 /// Labels and tags collide with names that outputs use themselves, and step names differ only in
 /// characters that metric paths cannot contain.

@@ -4,12 +4,10 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
 use hyperscale_testkit::{
-    Process, WITHIN, World, free_addresses, http, read_json, try_http, until,
+    Process, Receiver, WITHIN, World, free_addresses, http, read_json, try_http, until,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::releases::receiver::Receiver;
 
 fn points(file: &Path, metric: &str) -> Vec<Value> {
     let text = std::fs::read_to_string(file).unwrap();

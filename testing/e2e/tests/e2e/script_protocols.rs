@@ -11,7 +11,7 @@ use crate::others::grpc_server;
 use crate::scripts::export_counts;
 
 fn script(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sockets").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/cli/tests/scripts/sockets").join(name)
 }
 
 /// What a script logs between `@@`.

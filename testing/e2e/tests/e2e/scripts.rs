@@ -149,7 +149,7 @@ fn normalized(method: &str, path: &str, headers: &[(String, String)], body: &[u8
 }
 
 fn scripts() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/cli/tests/scripts");
     let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let mut scripts: Vec<PathBuf> = entries.filter(|path| path.is_file()).collect();
     scripts.sort();
@@ -303,7 +303,9 @@ fn pass_socket_scripts(program: &str) {
     let target = world.start(["target", "--listen", "127.0.0.1:0"]);
     let target = format!("TARGET=ws://{}", target.announced("listening on http://"));
     for name in ["ws.js", "websockets.js", "group.js"] {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sockets").join(name);
+        let script = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../../crates/cli/tests/scripts/sockets")
+            .join(name);
         let mut command = world.of(program);
         command.args(["run", "-e", &target]).arg(&script);
         Process::start(&mut command).end(WITHIN).expect(0);
@@ -312,7 +314,7 @@ fn pass_socket_scripts(program: &str) {
 
 #[test]
 fn scripts_with_sockets_pass() {
-    pass_socket_scripts(env!("CARGO_BIN_EXE_hyperscale"));
+    pass_socket_scripts(crate::HYPERSCALE);
 }
 
 #[needs("k6")]
@@ -663,7 +665,7 @@ fn scripts_find_named_secret_sources_and_variables_behind_helpers() {
 #[test]
 fn debugging_sends_nothing_after_setup_has_aborted() {
     let (world, server) = (World::new(), RecordingServer::start());
-    world.write("test.js", include_str!("../scripts/setup-aborts.js"));
+    world.write("test.js", include_str!("../../../../crates/cli/tests/scripts/setup-aborts.js"));
 
     let ended = world.run(["run", "test.js", "--debug", "-e", &format!("TARGET={}", server.url)]);
 

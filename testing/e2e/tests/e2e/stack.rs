@@ -135,7 +135,8 @@ fn fails_at_bad_servers(world: &World, step: &str) {
 /// Runs a script of `tests/scripts/stack`, whose thresholds must pass.
 #[track_caller]
 fn script_passes(world: &World, name: &str, variable: &str) {
-    let script = format!("{}/tests/scripts/stack/{name}", env!("CARGO_MANIFEST_DIR"));
+    let script =
+        format!("{}/../../crates/cli/tests/scripts/stack/{name}", env!("CARGO_MANIFEST_DIR"));
     let ended = world.run(["run", "-e", variable, &script]);
     ended.expect(0);
     assert!(!ended.stderr.contains("error: "), "{ended}");

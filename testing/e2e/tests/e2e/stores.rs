@@ -6,10 +6,10 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Ended, Process, WITHIN, World, free_addresses, read_json, until};
+use hyperscale_testkit::{
+    Ended, Process, Receiver, WITHIN, World, free_addresses, read_json, until,
+};
 use serde_json::Value;
-
-use crate::releases::receiver::Receiver;
 
 /// 40 requests, 20 checks, and 40 orders, over more than one second.
 const TEST: &str = r#"

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use hyperscale_testkit::{Ended, Process, WITHIN, World, get_json, read_json, until};
+use hyperscale_testkit::{
+    Ended, Process, Recorder, WITHIN, World, get_json, pass, read_json, until,
+};
 use serde_json::Value;
 
 use crate::playground::{Playground, play};
-use crate::recorder::Recorder;
-use crate::small_cluster::pass;
 
 const SIZES: [&str; 8] =
     ["--gates", "1", "--datacenters", "2", "--managers", "1", "--workers", "1"];

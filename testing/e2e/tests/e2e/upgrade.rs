@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 const RATE: u64 = 50;
-const CURRENT: &str = env!("CARGO_BIN_EXE_hyperscale");
+const CURRENT: &str = crate::HYPERSCALE;
 
 fn previous() -> PathBuf {
     std::env::var_os("HYPERSCALE_PREVIOUS").map_or_else(|| CURRENT.into(), PathBuf::from)

@@ -4,13 +4,13 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
 
-use hyperscale_testkit::{Ended, Process, WITHIN, World, missing, now, read_json};
+use hyperscale_testkit::{
+    Ended, Process, Recorder, SmallCluster, WITHIN, World, missing, now, read_json,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::playground::{Playground, submission};
-use crate::recorder::Recorder;
-use crate::small_cluster::SmallCluster;
 
 fn test(world: &World, target: &Recorder, load: &str, steps: &str) -> PathBuf {
     let text = format!(

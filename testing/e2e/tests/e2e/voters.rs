@@ -363,7 +363,7 @@ fn a_backup_of_a_running_cluster_is_restored_to_all_gates_of_another() {
     );
     new.keep_only("g2", "g0 g1");
     assert_eq!(new.history("g2"), history);
-    other.write("1.jsonl", include_bytes!("../golden/backup-1.jsonl"));
+    other.write("1.jsonl", include_bytes!("../../../../crates/cli/tests/golden/backup-1.jsonl"));
     new.expect_output("g2", "cluster restore 1.jsonl", "restored 1 run;");
     let both = new.history("g2");
     let golden = &both["runs"][1];

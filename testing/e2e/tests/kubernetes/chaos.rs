@@ -117,7 +117,7 @@ fn a_watch_through_its_own_port_forward_outlasts_the_only_gate() {
         namespace.kubectl(&["get", "secret", name, &template])
     };
     std::fs::write(namespace.path("ca.crt"), secret("hyperscale-api", "ca.crt")).unwrap();
-    let mut command = namespace.command(env!("CARGO_BIN_EXE_hyperscale"));
+    let mut command = namespace.command(crate::HYPERSCALE);
     command.env("HYPERSCALE_GATE", format!("kubernetes://{}/hyperscale-api", namespace.name));
     command.env("HYPERSCALE_TOKEN", secret("hyperscale-token-admin", "token"));
     command.args(["submit", &target.url("/"), "--rate=10/s", "--duration=20s", "--watch"]);

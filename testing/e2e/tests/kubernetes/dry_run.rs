@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// With a kubeconfig that has no cluster.
 fn dry_run(flags: &[&str], patch: Option<&[u8]>) -> Ended {
     let directory = tempfile::tempdir().unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hyperscale"));
+    let mut command = Command::new(crate::HYPERSCALE);
     command.args(["run", "http://shop", "--on", "kubernetes", "--dry-run"]).args(flags);
     command.current_dir(&directory).env("KUBECONFIG", "/dev/null").env("HYPERSCALE_IMAGE", "own:1");
     if let Some(patch) = patch {
@@ -63,7 +63,7 @@ fn flags_that_cannot_work_are_refused_before_the_cluster_is_asked() {
     dry_run(&["--namespace", ""], None).refuses(104, &["--namespace"]);
     dry_run(&["--worker-memory", "512m"], None).refuses(104, &["512Mi"]);
     dry_run(&["--client-timeout", "1s"], None).refuses(104, &["at least 10s"]);
-    let mut without = Command::new(env!("CARGO_BIN_EXE_hyperscale"));
+    let mut without = Command::new(crate::HYPERSCALE);
     without.args(["run", "http://127.0.0.1:1", "--workers", "20"]);
     Process::start(&mut without).end(WITHIN).refuses(104, &["--on"]);
 }

@@ -15,3 +15,6 @@ mod image;
 mod release;
 mod run;
 mod templates;
+
+/// The path of the program under test.
+const HYPERSCALE: &str = env!("CARGO_BIN_EXE_hyperscale-e2e");

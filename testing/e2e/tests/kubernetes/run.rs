@@ -45,7 +45,7 @@ impl User {
     }
 
     fn hyperscale(&self, words: &str) -> Process {
-        let mut command = self.namespace.command(env!("CARGO_BIN_EXE_hyperscale"));
+        let mut command = self.namespace.command(crate::HYPERSCALE);
         command
             .env("KUBECONFIG", self.namespace.path("kubeconfig"))
             .env("HYPERSCALE_IMAGE", image());

@@ -119,7 +119,7 @@ fn every_setting_of_the_schema_reaches_the_nodes_unchanged() {
     for role in ["gate", "manager", "worker"] {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, field(&manifest, &format!("{role}.toml")).as_str().unwrap()).unwrap();
-        let mut node = Command::new(env!("CARGO_BIN_EXE_hyperscale"));
+        let mut node = Command::new(crate::HYPERSCALE);
         let ended =
             run(node.env_clear().args([role, "--print-config", "--config"]).arg(file.path()));
 
@@ -189,7 +189,7 @@ fn the_hook_explains_wrong_use() {
         ("--api-secret=a", "--api-host"),
         ("--cluster=blue", "--node-secret"),
     ] {
-        let mut hook = Command::new(env!("CARGO_BIN_EXE_hyperscale"));
+        let mut hook = Command::new(crate::HYPERSCALE);
 
         run(hook.args(["cert", "kubernetes", arguments])).refuses(104, &[reason]);
     }

@@ -5,12 +5,12 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Instant;
 
-use hyperscale_testkit::{WITHIN, now, until};
+use crate::{WITHIN, now, until};
 
 const LOGIN: &str = "/login";
 
-pub(crate) struct Recorder {
-    pub(crate) url: String,
+pub struct Recorder {
+    pub url: String,
     shared: Arc<(Mutex<Log>, Condvar)>,
 }
 
@@ -22,7 +22,7 @@ struct Log {
 
 impl Recorder {
     /// Serves until the test is over.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let shared = Arc::<(Mutex<Log>, Condvar)>::default();
@@ -37,30 +37,30 @@ impl Recorder {
         Self { url, shared }
     }
 
-    pub(crate) fn paths(&self) -> Vec<String> {
+    pub fn paths(&self) -> Vec<String> {
         self.requests().into_iter().map(|(_, path)| path).collect()
     }
 
     /// Each path with the time of its arrival.
-    pub(crate) fn requests(&self) -> Vec<(Instant, String)> {
+    pub fn requests(&self) -> Vec<(Instant, String)> {
         self.shared.0.lock().unwrap().requests.clone()
     }
 
     /// The number of paths with a prefix.
-    pub(crate) fn count(&self, prefix: &str) -> usize {
+    pub fn count(&self, prefix: &str) -> usize {
         let log = self.shared.0.lock().unwrap();
         log.requests.iter().filter(|(_, path)| path.starts_with(prefix)).count()
     }
 
     #[track_caller]
-    pub(crate) fn until_count(&self, prefix: &str, count: usize) {
+    pub fn until_count(&self, prefix: &str, count: usize) {
         until(&format!("{count} × {prefix}"), WITHIN, || {
             (self.count(prefix) >= count).then_some(())
         });
     }
 
     /// While stalled, it reads requests but does not respond.
-    pub(crate) fn stall(&self, is_stalled: bool) {
+    pub fn stall(&self, is_stalled: bool) {
         self.shared.0.lock().unwrap().is_stalled = is_stalled;
         self.shared.1.notify_all();
     }

@@ -4,12 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use hyperscale_testkit::{
-    Control, Ended, Process, WITHIN, World, free_addresses, now, read_json, until,
-};
 use serde_json::Value;
 
-pub(crate) const LEASE: Duration = Duration::from_secs(3);
+use crate::{Control, Ended, Process, WITHIN, World, free_addresses, now, read_json, until};
+
+pub const LEASE: Duration = Duration::from_secs(3);
 const SETTINGS: [&str; 12] = [
     "--sizing",
     "all",
@@ -25,15 +24,15 @@ const SETTINGS: [&str; 12] = [
     "250ms",
 ];
 
-pub(crate) struct SmallCluster<'a> {
+pub struct SmallCluster<'a> {
     world: &'a World,
-    pub(crate) control: Control,
+    pub control: Control,
     /// Named `w0`, `w1`, and so on.
-    pub(crate) workers: Vec<Process>,
+    pub workers: Vec<Process>,
 }
 
 impl<'a> SmallCluster<'a> {
-    pub(crate) fn start(world: &'a World, workers: usize) -> Self {
+    pub fn start(world: &'a World, workers: usize) -> Self {
         // These ports are still free when the leader comes back.
         let addresses = free_addresses(2);
         let control = world.control_with(&addresses[0], &addresses[1], &SETTINGS);
@@ -43,19 +42,19 @@ impl<'a> SmallCluster<'a> {
         cluster
     }
 
-    pub(crate) fn add_worker(&mut self) {
+    pub fn add_worker(&mut self) {
         let name = format!("w{}", self.workers.len());
         let words = [&["--cores", "1", "--name", &name, "--drain", "20s"][..], &SETTINGS].concat();
         self.workers.push(self.world.worker_with(&self.control, &words));
     }
 
     #[track_caller]
-    pub(crate) fn submit(&self, test: &Path) -> String {
+    pub fn submit(&self, test: &Path) -> String {
         self.world.submit(&self.control, test)
     }
 
     /// Kills the leader, and starts it again after a time.
-    pub(crate) fn lose_leader(&mut self, outage: Duration) {
+    pub fn lose_leader(&mut self, outage: Duration) {
         self.control.process.kill();
         pass(outage);
         self.control = self.world.control_with(&self.control.nodes, &self.control.api, &SETTINGS);
@@ -63,7 +62,7 @@ impl<'a> SmallCluster<'a> {
 
     /// Watches a job to its end. Its JUnit report is in `junit.xml`.
     #[track_caller]
-    pub(crate) fn watch(&self, job: &str) -> (Ended, Value) {
+    pub fn watch(&self, job: &str) -> (Ended, Value) {
         let outs = ["--out", "json=summary.json", "--out", "junit=junit.xml"];
         let ended = self.world.run(["watch", job, "--gate", &self.control.api].iter().chain(&outs));
         assert!(self.world.path("summary.json").exists(), "{ended}");
@@ -72,7 +71,7 @@ impl<'a> SmallCluster<'a> {
 }
 
 /// Waits for the duration of a fault.
-pub(crate) fn pass(time: Duration) {
+pub fn pass(time: Duration) {
     let since = now();
     until("the end of a fault", time + WITHIN, || (since.elapsed() >= time).then_some(()));
 }

@@ -10,9 +10,14 @@ use tempfile::TempDir;
 use super::turns::{Phase, Turn};
 use crate::{Control, Ended, Process, Target, WITHIN, read_json};
 
-/// The binary that Cargo has built next to the directory of this test's binary.
+/// The program under test. Cargo keeps only the binaries of a test's own package up to date, so
+/// `testing/e2e` links the program a second time, under its own name.
 fn binary() -> PathBuf {
-    std::env::current_exe().unwrap().parent().unwrap().with_file_name("hyperscale")
+    ["CARGO_BIN_EXE_hyperscale", "CARGO_BIN_EXE_hyperscale-e2e"]
+        .into_iter()
+        .find_map(std::env::var_os)
+        .expect("run this test with `cargo test`, or set CARGO_BIN_EXE_hyperscale to the program")
+        .into()
 }
 
 /// A test's temporary directory and its processes, which use the product's defaults unless the test

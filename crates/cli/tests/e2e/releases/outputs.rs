@@ -5,12 +5,10 @@ use std::io::Read as _;
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 
-use hyperscale_testkit::{Process, WITHIN, World, read_json};
-use parquet::file::reader::{FileReader as _, SerializedFileReader};
+use hyperscale_testkit::{Process, Receiver, WITHIN, World, read_json};
 use serde_json::Value;
 
 use super::commands::output;
-use super::receiver::Receiver;
 
 /// It has failures, checks, a custom metric, labels, and unique rows, so that no list is empty.
 const TEST: &str = "
@@ -84,7 +82,6 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
         ("html", "out.html".to_owned()),
         ("jsonl", "out.jsonl".to_owned()),
         ("live-csv", "live.csv".to_owned()),
-        ("parquet", "parquet".to_owned()),
         ("influxdb", format!("http://{}/write?db=a", http.address)),
         ("otlp", format!("http://{}", http.address)),
         ("prometheus", format!("http://{}", http.address)),
@@ -97,7 +94,8 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
     for (kind, path) in outs.iter().filter(|(kind, _)| known.contains(kind)) {
         run.arg(format!("--out={kind}={path}"));
     }
-    let others = ["http", "webhook", "kafka", "postgres", "mysql", "sqlite", "mongodb", "redis"];
+    let others =
+        ["http", "webhook", "kafka", "postgres", "mysql", "sqlite", "mongodb", "redis", "parquet"];
     let kinds = outs.iter().map(|(kind, _)| *kind).chain(others);
     found.extend(kinds.filter(|kind| known.contains(kind)).map(|kind| format!("output {kind}")));
     Process::start(&mut run).end(WITHIN).expect(99);
@@ -149,15 +147,6 @@ fn files(world: &World, found: &mut BTreeSet<String>) {
         let attributes =
             attributes.split('"').step_by(2).filter_map(|part| part.trim().strip_suffix('='));
         found.extend(attributes.map(|attribute| format!("output junit {name} {attribute}")));
-    }
-    for table in ["steps", "load"] {
-        let Ok(mut files) = std::fs::read_dir(world.path("parquet").join(table)) else { continue };
-        let file = std::fs::File::open(files.next().unwrap().unwrap().path()).unwrap();
-        let reader = SerializedFileReader::new(file).unwrap();
-        for column in reader.metadata().file_metadata().schema_descr().columns() {
-            let (name, kind) = (column.path().string(), column.physical_type());
-            found.insert(format!("output parquet {table} {name}: {kind}"));
-        }
     }
     let history = world.path("state/hyperscale/history.db");
     if history.exists() {

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
 use hyperscale_results::JobResult;
-use hyperscale_testkit::{Control, WITHIN, World, get_json, http, now, read_json, until};
+use hyperscale_testkit::{Control, Receiver, WITHIN, World, get_json, http, now, read_json, until};
 use redb::ReadableTable as _;
 use serde_json::{Value, json};
 
@@ -12,7 +12,6 @@ use super::golden::{
     FIRST, RELEASES, SECOND, THIRD, assert_kept, assert_result_kept, assert_summary_kept, control,
     file, serve, unpack,
 };
-use super::receiver::Receiver;
 
 fn job_of(result: &Value) -> &str {
     result["summary"]["job"].as_str().unwrap()

@@ -13,6 +13,12 @@ use super::{commands, outputs};
 /// Lines of earlier releases that were withdrawn, each below its reason.
 const WITHDRAWN: &str = "withdrawn.txt";
 
+/// Lines that were added since the latest release. A release renames this file after its commit.
+const UNRELEASED: &str = "unreleased.txt";
+
+/// The default build writes no Parquet files, so a test in `testing/e2e` checks these lines.
+const PARQUET_COLUMN: &str = "output parquet ";
+
 /// Prints the names that script modules export. `IMPORTS` is replaced by their imports.
 const EXPORTS: &str = "IMPORTS
 export default function () {
@@ -141,6 +147,7 @@ fn broken(current: &BTreeSet<String>) -> Vec<String> {
     let withdrawn = lines(&directory().join(WITHDRAWN));
     promised()
         .into_iter()
+        .filter(|line| !line.starts_with(PARQUET_COLUMN))
         .filter(|line| !current.contains(line) && !withdrawn.contains(line))
         .collect()
 }
@@ -156,7 +163,7 @@ fn nothing_that_a_release_offered_disappears_or_changes_its_type() {
     let mut current = surface(Path::new(binary), Path::new(docs));
 
     if std::env::var_os("HYPERSCALE_WRITE_DOCS").is_some() {
-        let path = directory().join(concat!(env!("CARGO_PKG_VERSION"), ".txt"));
+        let path = directory().join(UNRELEASED);
         let all: BTreeSet<String> =
             (&current - &promised()).into_iter().chain(lines(&path)).collect();
         fs::write(path, all.into_iter().map(|line| line + "\n").collect::<String>()).unwrap();

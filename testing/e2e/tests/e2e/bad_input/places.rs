@@ -77,7 +77,7 @@ fn mounted(world: &World, options: &str) -> Command {
     let script = format!("mount -t tmpfs -o {options} tmpfs mount && exec \"$0\" \"$@\"");
     let mut command = world.of("unshare");
     command.args(["--map-root-user", "--mount", "sh", "-c", &script]);
-    command.arg(env!("CARGO_BIN_EXE_hyperscale"));
+    command.arg(crate::HYPERSCALE);
     command
 }
 

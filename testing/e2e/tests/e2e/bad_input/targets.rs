@@ -137,14 +137,7 @@ fn a_missing_route_is_a_failed_connection() {
     let script = "ip link set lo up && ip route del local 127.0.0.0/8 table local && \
                   exec \"$0\" \"$@\"";
     let mut command = world.of("unshare");
-    command.args([
-        "--map-root-user",
-        "--net",
-        "sh",
-        "-c",
-        script,
-        env!("CARGO_BIN_EXE_hyperscale"),
-    ]);
+    command.args(["--map-root-user", "--net", "sh", "-c", script, crate::HYPERSCALE]);
     command.arg("run").arg(&file).arg("--force");
 
     let ended = Process::start(&mut command).end(WITHIN);

@@ -64,7 +64,7 @@ fn a_terminal_that_is_closed_stops_the_test_gracefully() {
     let inside = || Stdio::from(File::options().read(true).write(true).open(&name).unwrap());
     let mut command = world.of("setsid");
     command
-        .args(["--ctty", env!("CARGO_BIN_EXE_hyperscale"), "run", "--force"])
+        .args(["--ctty", crate::HYPERSCALE, "run", "--force"])
         .arg(&file)
         .args(["--out", "json=summary.json"])
         .env_remove("NO_COLOR")

@@ -1,14 +1,11 @@
-//! Replays of logs. `HYPERSCALE_E2E=long cargo test --release -p hyperscale --test e2e
+//! Replays of logs. `HYPERSCALE_E2E=long cargo test --release -p hyperscale-e2e --test e2e
 //! everyday::replay -- --nocapture --test-threads 1` replays 100,000 lines, and prints their timing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{SplitMix, calendar};
-use hyperscale_testkit::{World, adds_up, is_long, missing, outcomes};
-
-use crate::recorder::Recorder;
-use crate::small_cluster::SmallCluster;
+use hyperscale_testkit::{Recorder, SmallCluster, World, adds_up, is_long, missing, outcomes};
 
 const SPEED: u64 = 10;
 
@@ -103,7 +100,7 @@ fn each_session_stays_on_one_vu_and_in_order_while_the_target_stalls() {
     let job = cluster.submit(&world.path("test.yaml"));
     server.until_count("/", 100);
     server.stall(true);
-    crate::small_cluster::pass(Duration::from_secs(1));
+    hyperscale_testkit::pass(Duration::from_secs(1));
     server.stall(false);
     let (ended, summary) = cluster.watch(&job);
 

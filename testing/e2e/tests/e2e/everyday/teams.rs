@@ -2,14 +2,12 @@
 
 use hyperscale_test_loader::{Purpose, test_file};
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{WITHIN, World, read_json};
+use hyperscale_testkit::{Recorder, SmallCluster, WITHIN, World, read_json};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::Server;
 use crate::readme::{blocks, save};
-use crate::recorder::Recorder;
-use crate::small_cluster::SmallCluster;
 
 fn test(path: &str, more: &str) -> String {
     format!(

@@ -8,12 +8,7 @@ use serde_json::Value;
 fn judged(arguments: &[&str]) -> (String, u64) {
     let (world, judges) = (World::new(), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/judges"));
     let mut command = world.of("python3");
-    command.current_dir(judges).args([
-        "-B",
-        "judge.py",
-        "--binary",
-        env!("CARGO_BIN_EXE_hyperscale"),
-    ]);
+    command.current_dir(judges).args(["-B", "judge.py", "--binary", crate::HYPERSCALE]);
     let ended = Process::start(command.args(arguments)).end(10 * WITHIN);
     ended.expect(0);
     let counts: Value = serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap();

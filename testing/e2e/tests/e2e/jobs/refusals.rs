@@ -5,10 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Control, Process, WITHIN, World, free_addresses, http, now, until};
+use hyperscale_testkit::{Control, Process, WITHIN, World, free_addresses, http, now, pass, until};
 use serde_json::Value;
-
-use crate::small_cluster::pass;
 
 /// A value of a node's metrics; 0 if it is not there.
 fn metric(api: &str, headers: &[(&str, &str)], name: &str) -> u64 {

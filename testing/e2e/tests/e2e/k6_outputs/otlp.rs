@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use hyper::{HeaderMap, Response};
+use hyperscale_testkit::Receiver;
 
 use super::is_exact;
-use crate::releases::receiver::Receiver;
 
 /// The header `x-team` and the message.
 type Export = (String, Vec<u8>);

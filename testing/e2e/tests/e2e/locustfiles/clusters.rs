@@ -1,10 +1,9 @@
 //! Locustfiles on workers, which may be lost.
 
-use hyperscale_testkit::missing;
+use hyperscale_testkit::{SmallCluster, missing};
 use rustix::process::Signal;
 
 use super::*;
-use crate::small_cluster::SmallCluster;
 
 fn submit(world: &World, cluster: &SmallCluster<'_>, flags: &str, host: &str) -> Process {
     let gate = &cluster.control.api;

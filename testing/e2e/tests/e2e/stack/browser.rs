@@ -4,12 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Process, WITHIN, World, is_long, outcomes, sums_up};
+use hyperscale_testkit::{Process, SmallCluster, WITHIN, World, is_long, outcomes, sums_up};
 use serde_json::{Value, json};
 
 use super::{metric, requests};
 use crate::applications::{Application, PASSWORD};
-use crate::small_cluster::SmallCluster;
 
 const VITALS: [&str; 4] = ["ttfb", "fcp", "lcp", "cls"];
 

@@ -11,7 +11,7 @@ fn agrees_with(server: &str, examples: u64) {
     command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/judges/sessions"));
     command.args(["-B", "judge.py", server, "--examples", "--binary"]);
 
-    let ended = Process::start(command.arg(env!("CARGO_BIN_EXE_hyperscale"))).end(10 * WITHIN);
+    let ended = Process::start(command.arg(crate::HYPERSCALE)).end(10 * WITHIN);
 
     ended.expect(0);
     let counts: Value = serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap();

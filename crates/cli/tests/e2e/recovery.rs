@@ -3,11 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hyperscale_testkit::{Process, WITHIN, World, free_addresses, missing, read_json, until};
+use hyperscale_testkit::{
+    Process, Recorder, WITHIN, World, free_addresses, missing, pass, read_json, until,
+};
 use rustix::process::Signal;
-
-use crate::recorder::Recorder;
-use crate::small_cluster::pass;
 
 fn test(world: &World, target: &Recorder, seconds: u32) -> PathBuf {
     let load = format!("{{ rate: 10/s, duration: {seconds}s }}");

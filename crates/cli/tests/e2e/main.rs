@@ -1,0 +1,15 @@
+//! End-to-end tests of the main jobs, with real processes, sockets, and files.
+//!
+//! They are part of `cargo test`, so they must be quick and need no other software. All other
+//! end-to-end tests are in `testing/e2e`.
+
+#![expect(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
+
+mod commands;
+mod data_files;
+mod demo;
+mod importing;
+mod k6_results;
+mod recovery;
+mod releases;
+mod reports;

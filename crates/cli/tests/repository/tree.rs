@@ -1,0 +1,52 @@
+//! Finds and reads the files of the repository.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The folders that contain crates.
+const CODE_FOLDERS: [&str; 2] = ["crates", "testing"];
+
+pub(crate) fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+}
+
+pub(crate) fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap()
+}
+
+pub(crate) fn shown(path: &Path) -> String {
+    path.strip_prefix(root()).unwrap().display().to_string()
+}
+
+/// Files with this extension, without those that builds and installs leave behind.
+pub(crate) fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_string_lossy();
+        if name.starts_with('.') || name == "node_modules" || shown(&path) == "target" {
+            continue;
+        }
+        if path.is_dir() {
+            found.extend(files(&path, extension));
+        } else if path.extension().is_some_and(|known| known == extension) {
+            found.push(path);
+        }
+    }
+    found
+}
+
+/// The Rust files of the product and of all tests.
+pub(crate) fn rust_files() -> Vec<PathBuf> {
+    CODE_FOLDERS.iter().flat_map(|folder| files(&root().join(folder), "rs")).collect()
+}
+
+/// The directory of each crate.
+pub(crate) fn crate_directories() -> Vec<PathBuf> {
+    CODE_FOLDERS
+        .iter()
+        .flat_map(|folder| fs::read_dir(root().join(folder)).unwrap())
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.join("Cargo.toml").exists())
+        .collect()
+}

@@ -1,0 +1,8 @@
+//! The `hyperscale` program, as the tests of this package start it.
+//!
+//! Cargo rebuilds only the binaries of the package that it tests. Without this copy, the tests could
+//! run an outdated program, or one with other features.
+
+fn main() -> std::process::ExitCode {
+    hyperscale::main()
+}
