@@ -1,24 +1,20 @@
 //! Parquet files in object storage or a directory: one per table and minute, rewritten on updates.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+mod encoder;
+mod schema;
 
-use arrow_json::ReaderBuilder;
-use arrow_schema::{DataType, Field, Schema, TimeUnit};
+use std::collections::{BTreeMap, BTreeSet};
+
 use hyperscale_net::Dialer;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, parse_url_opts};
-use parquet::arrow::ArrowWriter;
-use parquet::basic::Compression;
-use parquet::errors::ParquetError;
-use parquet::file::properties::WriterProperties;
 use serde::Deserialize;
 use url::Url;
 
 use crate::delivery::failure::Failure;
 use crate::delivery::send::{Receiver, Sending, Transport};
 use crate::destinations::json::Json;
-use crate::live::custom::{STATISTICS, Tags};
+use crate::live::custom::Tags;
 use crate::{OutputKind, OutputParts};
 
 pub(crate) const OUTPUT: OutputKind = OutputKind { name: "parquet", open };
@@ -132,15 +128,14 @@ impl Receiver for Storage {
 impl Storage {
     async fn write(&self, number: u64) -> Result<(), Failure> {
         let Some(minute) = self.minutes.get(&number) else { return Ok(()) };
-        for (name, schema) in [("steps", steps()), ("load", load()), ("metrics", metrics())] {
+        for (name, schema) in schema::tables() {
             let own = minute.iter().filter(|(row, _)| row.table() == name);
             let mut lines = own.map(|(row, line)| (&row.run, line)).peekable();
             let Some((run, _)) = lines.peek().copied() else { continue };
             // The start of the minute in Unix seconds.
             let file = format!("{run}-{}.parquet", number * 60);
-            let text: String = lines.map(|(_, line)| format!("{line}\n")).collect();
-            let bytes =
-                encode(schema, &text).map_err(|error| Failure::Permanent(error.to_string()))?;
+            let bytes = encoder::encode(&schema, lines.map(|(_, line)| line.as_str()))
+                .map_err(|error| Failure::Permanent(error.to_string()))?;
             let destination = self.directory.clone().join(name).join(file);
             let stored = self.store.put(&destination, bytes.into()).await;
             stored.map_err(|error| failure(&error, self.hint))?;
@@ -160,74 +155,4 @@ fn failure(error: &Error, hint: &str) -> Failure {
         | Error::Unauthenticated { .. } => Failure::Permanent(why),
         _ => Failure::Transient(why),
     }
-}
-
-fn encode(schema: Schema, lines: &str) -> Result<Vec<u8>, ParquetError> {
-    let schema = Arc::new(schema);
-    let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
-    let mut writer = ArrowWriter::try_new(Vec::new(), Arc::clone(&schema), Some(properties))?;
-    for rows in ReaderBuilder::new(schema).build(lines.as_bytes())? {
-        writer.write(&rows?)?;
-    }
-    writer.into_inner()
-}
-
-fn text(name: &str) -> Field {
-    Field::new(name, DataType::Utf8, false)
-}
-
-fn number(name: &str) -> Field {
-    Field::new(name, DataType::Float64, true)
-}
-
-fn count(name: &str) -> Field {
-    Field::new(name, DataType::Int64, false)
-}
-
-fn map(name: &str, value: DataType) -> Field {
-    let (key, value) = (text("key"), Field::new("value", value, true));
-    Field::new_map(name, "key_value", key, value, false, false)
-}
-
-fn time() -> Field {
-    Field::new("at", DataType::Timestamp(TimeUnit::Millisecond, Some("+00:00".into())), false)
-}
-
-fn steps() -> Schema {
-    Schema::new(vec![
-        time(),
-        text("run"),
-        text("test"),
-        text("step"),
-        text("datacenter"),
-        count("requests"),
-        count("failed"),
-        map("failures", DataType::Int64),
-        number("p50_ms"),
-        number("p95_ms"),
-        number("p99_ms"),
-        number("max_ms"),
-        map("labels", DataType::Utf8),
-        map("tags", DataType::Utf8),
-        map("checks", DataType::Struct(vec![count("passed"), count("failed")].into())),
-    ])
-}
-
-fn metrics() -> Schema {
-    let texts = ["run", "test", "metric", "kind", "unit"].map(text);
-    let maps = ["tags", "labels"].map(|name| map(name, DataType::Utf8));
-    Schema::new([[time()].as_slice(), &texts, &STATISTICS.map(number), &maps].concat())
-}
-
-fn load() -> Schema {
-    Schema::new(vec![
-        time(),
-        text("run"),
-        text("test"),
-        text("datacenter"),
-        count("vus"),
-        number("busy_share"),
-        number("lag_ms"),
-        map("labels", DataType::Utf8),
-    ])
 }
