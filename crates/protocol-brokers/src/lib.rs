@@ -17,7 +17,7 @@ pub use crate::kafka::PROTOCOL as KAFKA;
 pub use crate::kafka::producer::{KafkaAddress, KafkaProducer};
 
 /// The entry for the registry.
-pub const MQTT: Registered = Registered::of::<broker::BrokerProtocol<mqtt::Mqtt>>();
+pub static MQTT: Registered = Registered::of::<broker::BrokerProtocol<mqtt::Mqtt>>();
 
 /// The entry for the registry.
-pub const NATS: Registered = Registered::of::<broker::BrokerProtocol<nats::Nats>>();
+pub static NATS: Registered = Registered::of::<broker::BrokerProtocol<nats::Nats>>();

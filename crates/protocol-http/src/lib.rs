@@ -26,22 +26,22 @@ mod websocket;
 use hyperscale_protocol::Registered;
 
 /// The entry for the registry.
-pub const WEBSOCKET: Registered = Registered::of::<websocket::WebSocket>();
+pub static WEBSOCKET: Registered = Registered::of::<websocket::WebSocket>();
 
 /// The entry for the registry.
-pub const GRPC: Registered = Registered::of::<grpc::Grpc>();
+pub static GRPC: Registered = Registered::of::<grpc::Grpc>();
 
 /// The entry for the registry.
-pub const LLM: Registered = Registered::of::<llm::Llm>();
+pub static LLM: Registered = Registered::of::<llm::Llm>();
 
 /// The entry for the registry.
-pub const SOCKETIO: Registered = Registered::of::<socketio::SocketIo>();
+pub static SOCKETIO: Registered = Registered::of::<socketio::SocketIo>();
 
 /// The entry for the registry.
-pub const GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
+pub static GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
 
 /// The entry for the registry.
-pub const MCP: Registered = Registered::of::<mcp::Mcp>();
+pub static MCP: Registered = Registered::of::<mcp::Mcp>();
 
 pub use crate::client::{Protocols, Sessions};
 pub use crate::http::cache::{Cache, Cached};

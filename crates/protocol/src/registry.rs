@@ -14,11 +14,14 @@ use crate::spec::Spec;
 
 /// All protocols but HTTP, whose steps have keys of their own.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Registry(pub &'static [Registered]);
+pub struct Registry(pub &'static [&'static Registered]);
 
 type Prepare = fn(&Value, &Files) -> Result<Rc<dyn AnyCall>, String>;
 
 /// A type-erased protocol.
+///
+/// Export an entry as a `static`. With a `const`, the protocol's async code would be compiled in the
+/// crate that lists all protocols, which would repeat the generic code that it uses.
 #[derive(Debug)]
 pub struct Registered {
     /// Its keys and metrics.
@@ -36,10 +39,10 @@ macro_rules! optional {
     ($feature:literal, $protocol:ty, $spec:path) => {
         /// The entry for the registry.
         #[cfg(feature = $feature)]
-        pub const PROTOCOL: $crate::Registered = $crate::Registered::of::<$protocol>();
+        pub static PROTOCOL: $crate::Registered = $crate::Registered::of::<$protocol>();
         /// The entry for the registry, which refuses all steps.
         #[cfg(not(feature = $feature))]
-        pub const PROTOCOL: $crate::Registered = $crate::Registered::lacking(&$spec, $feature);
+        pub static PROTOCOL: $crate::Registered = $crate::Registered::lacking(&$spec, $feature);
     };
 }
 
@@ -56,7 +59,7 @@ impl Registry {
     /// The protocol whose steps have this key.
     #[must_use]
     pub fn find(self, name: &str) -> Option<&'static Registered> {
-        self.0.iter().find(|protocol| protocol.name() == name)
+        self.0.iter().copied().find(|protocol| protocol.name() == name)
     }
 
     /// The keys and metrics of each protocol.
