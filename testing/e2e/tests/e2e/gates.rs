@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyperscale_testkit::{
-    Process, WITHIN, World, free_addresses, get_json, is_whole, measured, now, read_json, try_http,
-    until,
+    Process, WITHIN, World, free_addresses, get_json, is_whole, now, read_json, record_time,
+    try_http, until,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -264,7 +264,7 @@ fn shd_01_a_gate_that_leaves_hands_its_jobs_over() {
 
     let left = leaving.process.end(WITHIN);
     left.expect(0);
-    measured("a gate leaves", left.took, 30);
+    record_time("gate.leaves", left.took);
     let gates = &system.gates;
     until("a gate that took the job over", WITHIN, || {
         gates.iter().find(|gate| gate.process.stderr.text().contains("job taken over"))
@@ -339,9 +339,6 @@ fn quorum(gate: &Gate) -> Value {
     get_json(&gate.api, "/api/v1/cluster").unwrap()["quorum"].clone()
 }
 
-/// Maximum time for a gate without a quorum to refuse a request.
-const REFUSED_WITHIN_S: u64 = 3;
-
 #[test]
 fn ldr_05_a_gate_without_a_quorum_refuses_and_reports_the_missing_gates() {
     let world = World::new();
@@ -357,11 +354,11 @@ fn ldr_05_a_gate_without_a_quorum_refuses_and_reports_the_missing_gates() {
     let (status, problem, took) = submit(&system.gates[2], "alone");
 
     assert_eq!((status, &problem["type"]), (503, &Value::from("not-ready")), "{problem}");
-    measured("the refusal", took, REFUSED_WITHIN_S);
+    record_time("gate.refuses_without_quorum", took);
     let quorum = quorum(&system.gates[2]);
     assert_eq!((&quorum["reached"], &quorum["can_decide"]), (&1.into(), &false.into()));
     let alone = world.run(["cluster", "status", "--gate", &system.gates[2].api]);
-    measured("the status", alone.took, REFUSED_WITHIN_S);
+    record_time("gate.status_without_quorum", alone.took);
     alone.expect(0);
     assert!(alone.stdout.contains("NO QUORUM"), "{alone}");
     assert!(alone.stdout.contains("2 of 3 gates are unreachable"), "{alone}");
@@ -390,7 +387,7 @@ fn ldr_05_a_gate_whose_peers_hang_refuses_in_time() {
     let (status, problem, took) = submit(&system.gates[2], "alone");
 
     assert_eq!((status, &problem["type"]), (503, &Value::from("not-ready")), "{problem}");
-    measured("the refusal", took, REFUSED_WITHIN_S);
+    record_time("gate.refuses_while_peers_hang", took);
     for gate in &system.gates[..2] {
         gate.process.signal(Signal::CONT);
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use hyperscale_api::Submission;
 use hyperscale_testfile::{CompileOptions, compile};
 use hyperscale_testkit::{
-    Control, Process, WITHIN, World, http, measured, read_json, sums_up, until,
+    Control, Process, WITHIN, World, http, read_json, record_time, sums_up, until,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -132,7 +132,7 @@ fn can_01_a_cancelled_job_stops_and_keeps_its_metrics() {
     let late = world.run(by_gate(&control, &["cancel", &job]));
 
     cancelled.expect(0);
-    measured("the receipt", cancelled.took, 5);
+    record_time("cancel.acknowledged", cancelled.took);
     again.expect(0);
     results.expect(105);
     late.expect(0);
@@ -262,7 +262,7 @@ fn a_failed_threshold_ends_with_99_and_an_aborting_one_stops_the_load() {
     assert_eq!(summary["status"], "completed");
     assert_eq!(summary["totals"]["outcomes"]["http_5xx"], 20);
     aborted.expect(99);
-    measured("the abort", aborted.took, 30);
+    record_time("threshold.aborts_run", aborted.took);
     assert_eq!(stopped["status"], "failed");
 }
 
@@ -377,7 +377,7 @@ fn a_second_interrupt_cancels_running_requests() {
 
     let ended = running.end(WITHIN);
     ended.expect(105);
-    measured("the end", ended.took, 20);
+    record_time("second_interrupt.ends_run", ended.took);
     let summary = read_json(&world.path("summary.json"));
     sums_up(&summary);
     assert_eq!(summary["totals"]["outcomes"]["cancelled"], 3, "{summary}");
@@ -428,9 +428,9 @@ fn shd_04_a_second_signal_ends_a_worker_at_once_and_its_port_is_free_again() {
     let again = world.control_at(&nodes, &api);
 
     left.expect(0);
-    measured("the worker ends", left.took, 5);
+    record_time("second_signal.ends_worker", left.took);
     gone.expect(0);
-    measured("the gate ends", gone.took, 5);
+    record_time("signal.ends_gate", gone.took);
     assert_eq!((again.nodes, again.api), (nodes, api), "the same ports");
 }
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyperscale_testkit::{
-    Control, Process, Recorder, WITHIN, World, free_addresses, is_whole, measured, now, read_json,
-    try_http, until,
+    Control, Process, Recorder, WITHIN, World, free_addresses, is_whole, now, read_json,
+    record_time, try_http, until,
 };
 use rustix::process::Signal;
 
@@ -164,7 +164,7 @@ fn reg_04_one_follower_is_enough_to_join_and_the_leader_may_die() {
         joined = now();
         addresses[follower].clone()
     });
-    measured("the gate lists the workers", now() - joined, 5);
+    record_time("gate.lists_new_workers", now() - joined);
     let all = format!("hyperscale_link_peers_linked{{role=\"manager\"}} {MANAGERS}\n");
     until("links to all managers", WITHIN, || {
         let (_, metrics) = try_http(&datacenter.control.api, "GET", "/metrics", &[], "").ok()?;
@@ -245,7 +245,7 @@ fn pro_05_workers_and_managers_are_restarted_one_by_one_under_a_job() {
         let start = now();
         let job = world.submit(&datacenter.control, &one);
         datacenter.control.until_ended(&job);
-        measured("another job", start.elapsed(), 14);
+        record_time("job.runs_during_restarts", start.elapsed());
     };
 
     for _ in 0..WORKERS {

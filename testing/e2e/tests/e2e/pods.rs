@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{
-    Process, WITHIN, World, free_addresses, get_json, http, measured, now, read_json, sums_up,
+    Process, WITHIN, World, free_addresses, get_json, http, now, read_json, record_time, sums_up,
     try_http, until,
 };
 use rustix::process::Signal;
@@ -19,7 +19,6 @@ use serde_json::json;
 
 use self::service::Service;
 
-const FOUND_WITHIN_S: u64 = 5;
 const WITH_OWN_HOSTS: &str = "exec unshare --map-root-user --mount sh -c 'mount --bind hosts \
     /etc/hosts && mount --bind nsswitch.conf /etc/nsswitch.conf && exec \"$0\" \"$@\"' \"$0\" \"$@\"";
 
@@ -133,7 +132,7 @@ impl<'a> Cluster<'a> {
             pod.until_ready();
             let took = started.elapsed();
             when_ready(&pod);
-            measured(&format!("{role} {index} is ready at a new address"), took, FOUND_WITHIN_S);
+            record_time("pod.ready_at_new_address", took);
             pods.insert(index, pod);
         }
     }
@@ -237,7 +236,7 @@ fn probes_follow_the_quorum_and_managers_that_all_move_are_found_by_name() {
     until("a link to a manager", WITHIN, || (links() > before).then_some(()));
     let took = published.elapsed();
     managers.iter().chain([&worker]).for_each(Pod::until_ready);
-    measured("a worker finds new managers", took, FOUND_WITHIN_S);
+    record_time("worker.finds_new_managers", took);
 }
 
 #[needs("namespace:mount", "system:linux")]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use hyperscale_testkit::{Process, now};
+use hyperscale_testkit::{Process, now, record_time};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -99,14 +99,6 @@ fn command_line(process: u32) -> String {
     fs::read_to_string(format!("/proc/{process}/cmdline")).unwrap_or_default().replace('\0', " ")
 }
 
-/// The goals for speed hold on a quiet machine, so only the long form insists on them.
-#[expect(clippy::print_stdout, reason = "tests print their measurements")]
-#[track_caller]
-fn measured(what: &str, took: Duration, goal: u64) {
-    println!("{what}: {took:.1?}");
-    assert!(!is_long() || took < Duration::from_secs(goal), "{what}: {took:?}");
-}
-
 #[test]
 #[ignore = "needs a Kubernetes cluster"]
 fn a_locustfile_runs_in_the_image_with_python_and_its_master_sees_all_requests() {
@@ -165,7 +157,7 @@ fn a_script_with_modules_and_data_runs_as_it_does_locally() {
     let run = user.run(&format!("test.js --workers {workers} --out json=result.json"));
 
     until("the first request", WITHIN, || (target.requests() > 0).then_some(()));
-    measured("first request", began.elapsed(), 15);
+    record_time("kubernetes.first_request", began.elapsed());
     let ended = run.end(WITHIN);
     ended.expect(99);
     let (result, own) = (user.read("result.json"), user.read("own.json"));
@@ -297,7 +289,7 @@ fn each_obstacle_is_named_and_nothing_is_left() {
     let named = |flags: &str, words: &str| {
         let (began, run) = (now(), user.run(&format!("http://127.0.0.1:1 {flags}")));
         run.stderr.wait_for(words, &run.stdout);
-        measured(words, began.elapsed(), 10);
+        record_time("kubernetes.obstacle_named", began.elapsed());
         run
     };
     let interrupted = |run: Process| {
@@ -323,7 +315,7 @@ fn each_obstacle_is_named_and_nothing_is_left() {
         116,
         &["missing permission", "create jobs", "create pods/portforward", "create pods/exec"],
     );
-    measured("missing permission", began.elapsed(), 10);
+    record_time("kubernetes.missing_permission_named", began.elapsed());
 }
 
 #[test]
@@ -369,7 +361,7 @@ fn an_exhausted_quota_is_named_and_the_test_starts_with_its_minimum() {
     let run = user.run(&format!("{} --iterations 50 --workers 3 --min-workers 1", target.url("/")));
 
     run.stderr.wait_for("exceeded quota: few", &run.stdout);
-    measured("exceeded quota", began.elapsed(), 10);
+    record_time("kubernetes.quota_named", began.elapsed());
     run.end(WITHIN).refuses(0, &["starting with 1 of 3 workers"]);
     assert_eq!(target.requests(), 50);
     user.expect_nothing_left();

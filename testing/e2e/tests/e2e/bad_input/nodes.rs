@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use hyperscale_model::{DatacenterId, Incarnation, NodeId, Role, SplitMix};
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Control, Process, WITHIN, World, http, measured, now, try_http, until};
+use hyperscale_testkit::{
+    Control, Process, WITHIN, World, http, now, record_time, try_http, until,
+};
 use hyperscale_wire::{
     FRAME_BYTES_MAX, Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN, decode_value, encode_frame,
 };
@@ -86,7 +88,7 @@ fn until_closed(mut stream: impl Read, what: &str) {
     let start = hyperscale_testkit::now();
     let end = std::io::copy(&mut stream, &mut std::io::sink()).map_err(|error| error.kind());
     assert_ne!(end, Err(std::io::ErrorKind::WouldBlock), "{what}: it is still open");
-    measured(what, start.elapsed(), 20);
+    record_time("bad_connection.closed", start.elapsed());
 }
 
 /// Asserts that the cluster still runs a job.

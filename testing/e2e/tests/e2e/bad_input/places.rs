@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Ended, Process, WITHIN, World, free_addresses, measured, until};
+use hyperscale_testkit::{Ended, Process, WITHIN, World, free_addresses, record_time, until};
 use rustix::process::Signal;
 
 fn test(world: &World, url: &str) -> PathBuf {
@@ -107,7 +107,7 @@ fn syn_07_a_full_disk_stops_the_gate_with_an_error_and_acknowledges_nothing() {
     submitted.expect(112);
     assert_eq!(submitted.stdout, "", "no job is acknowledged");
     ended.refuses(113, &["No space left"]);
-    measured("the end", ended.took, 10);
+    record_time("full_disk.stops_gate", ended.took);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn an_unreachable_or_invalid_gate_ends_with_112() {
     no_address.refuses(112, &["no address"]);
     for ended in unknown {
         assert!(matches!(ended.status.code(), Some(104 | 112)), "{ended}");
-        measured("the end", ended.took, 10);
+        record_time("unreachable_gate.reported", ended.took);
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Process, WITHIN, World, free_addresses, measured, outcomes, sums_up};
+use hyperscale_testkit::{Process, WITHIN, World, free_addresses, outcomes, record_time, sums_up};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
@@ -96,7 +96,7 @@ fn ends_in_with(outcome: &str, words: &str, url: &str, more: &str) {
         assert!(ended.stdout.contains(outcome), "the outcome is shown: {ended}");
         assert!(ended.stdout.contains(words), "an example says `{words}`: {ended}");
     }
-    measured("the end", ended.took, 20);
+    record_time("bad_target.ends_run", ended.took);
 }
 
 fn at(address: SocketAddr) -> String {

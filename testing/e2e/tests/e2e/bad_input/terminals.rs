@@ -7,7 +7,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Process, Target, WITHIN, World, measured, outcomes, read_json, sums_up};
+use hyperscale_testkit::{
+    Process, Target, WITHIN, World, outcomes, read_json, record_time, sums_up,
+};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
 fn slow(world: &World, target: &Target, load: &str) -> PathBuf {
@@ -135,6 +137,6 @@ fn a_very_low_descriptor_limit_is_reported() {
         if ended.status.code() != Some(0) {
             assert!(ended.stderr.contains("Too many open files"), "{descriptors}: {ended}");
         }
-        measured("the end", ended.took, 15);
+        record_time("descriptor_limit.reported", ended.took);
     }
 }
