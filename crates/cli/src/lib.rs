@@ -14,6 +14,8 @@ mod k6;
 mod locust;
 mod nodes;
 mod outputs;
+#[cfg(test)]
+mod refusal_tests;
 mod running;
 mod system;
 

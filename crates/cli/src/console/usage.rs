@@ -86,7 +86,7 @@ pub(crate) fn is_test(word: &str) -> bool {
 }
 
 /// What to write instead of a flag of another tool, or of a test file without `run`.
-fn usage_hint(error: &clap::Error) -> Option<String> {
+pub(crate) fn usage_hint(error: &clap::Error) -> Option<String> {
     use clap::error::{ContextKind, ContextValue};
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),

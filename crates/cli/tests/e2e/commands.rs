@@ -434,3 +434,19 @@ fn the_summary_has_the_vus_that_ran() {
     assert_eq!(vus["max"], 3, "{vus}");
     assert!(vus["avg"].as_f64().is_some_and(|mean| mean > 1.0 && mean <= 3.0), "{vus}");
 }
+
+#[test]
+fn an_unknown_command_ends_with_104() {
+    World::new().run(["frobnicate"]).refuses(104, &["frobnicate"]);
+}
+
+/// A node changes the settings of its process first, so these cannot be library tests.
+#[test]
+fn a_node_names_the_flag_that_is_missing_or_invalid() {
+    let world = World::new();
+
+    world.run(["worker"]).refuses(104, &["--join"]);
+    world.run(["worker", "--join", "127.0.0.1:1"]).refuses(104, &["--certs"]);
+    world.run(["serve", "--api", "0.0.0.0:0"]).refuses(104, &["--token"]);
+    world.run(["serve", "--token", "a:king:12345678"]).refuses(104, &["NAME:ROLE:TOKEN"]);
+}

@@ -147,45 +147,6 @@ fn an_interrupted_search_reports_its_partial_result() {
     assert_eq!([&capacity["ended"], &capacity["holds"]], [&json!("stopped"), &Value::Null]);
 }
 
-#[test]
-fn a_search_refuses_a_test_without_a_single_rate_or_a_threshold() {
-    let world = World::new();
-    let step = "steps: [ { get: 'http://127.0.0.1:1' } ]";
-    let rate = format!("load: {{ rate: 1/s, duration: 1s }}, {step}");
-    let rows = [
-        (format!("workflows: {{ a: {{ {rate} }} }}"), "", "no threshold"),
-        (
-            format!(
-                "thresholds: failed < 1%\nworkflows: {{ a: {{ {rate} }}, b: {{ after: a, {rate} }} }}"
-            ),
-            "",
-            "`b` does not start with",
-        ),
-        (
-            format!(
-                "thresholds: failed < 1%\nworkflows: {{ a: {{ {rate} }}, b: {{ load: {{ vus: 1, duration: 1s }}, {step} }} }}"
-            ),
-            "",
-            "`b` has no arrival rate",
-        ),
-        (
-            format!("thresholds: failed < 1%\nworkflows: {{ a: {{ {rate} }} }}"),
-            " --time-limit 1s",
-            "too short",
-        ),
-        (
-            format!("thresholds: failed < 1%\nworkflows: {{ a: {{ {rate} }} }}"),
-            " -o statsd=127.0.0.1:1",
-            "only the outputs",
-        ),
-    ];
-    for (text, flags, why) in rows {
-        world.write("t.yaml", text);
-
-        world.run(words(&format!("capacity t.yaml --max-rate 9{flags}"))).refuses(104, &[why]);
-    }
-}
-
 #[needs(
     "chromium",
     "node",

@@ -301,17 +301,3 @@ fn a_playground_that_is_killed_leaves_no_node_behind() {
     });
     play(&world, &["list"]).refuses(112, &["no playground runs in"]);
 }
-
-#[test]
-fn invalid_sizes_and_occupied_directories_are_refused() {
-    let world = World::new();
-    world.write("taken", "");
-    std::fs::create_dir(world.path("full")).unwrap();
-    world.write("full/file", "");
-
-    world.run(["playground", "--gates", "2"]).refuses(104, &["1, 3 or 5"]);
-    world.run(["playground", "--managers", "4"]).refuses(104, &["1, 3 or 5"]);
-    world.run(["playground", "--dir", "taken"]).refuses(113, &["taken"]);
-    world.run(["playground", "--dir", "full"]).refuses(104, &["is not empty"]);
-    play(&world, &["list"]).refuses(112, &["no playground runs in"]);
-}

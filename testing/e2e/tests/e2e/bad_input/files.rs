@@ -41,20 +41,6 @@ fn files_that_cannot_be_read_are_named() {
 }
 
 #[test]
-fn files_without_a_test_are_refused() {
-    let world = World::new();
-    let refuses = |bytes: &[u8], words: &[&str]| {
-        refused(&world, &world.write("test.yaml", bytes), words);
-    };
-    refuses(b"", &["test.yaml", "empty"]);
-    refuses(b"\n\n# nothing\n", &["test.yaml"]);
-    refuses(b"\x7fELF\x02\x01\x01\x00\x00\xff\xfe\x00", &["test.yaml", "UTF-8"]);
-    refuses(&[0; 1000], &["test.yaml"]);
-    refuses(b"\xef\xbb\xbf", &["test.yaml"]);
-    refuses(b"\xff\xfeh\0e\0l\0l\0o", &["test.yaml", "UTF-16LE", "UTF-8"]);
-}
-
-#[test]
 fn files_that_are_huge_are_refused_unread() {
     let world = World::new();
     let huge = world.path("huge.yaml");
@@ -126,34 +112,4 @@ fn data_files_that_are_missing_or_huge_are_named() {
     refused(&world, &test("huge.csv"), &["huge.csv", "bytes"]);
     world.write("binary.csv", b"a,b\n\xff\xfe\x00,1\n");
     refused(&world, &test("binary.csv"), &["binary.csv"]);
-}
-
-#[test]
-fn invalid_flags_are_refused_with_what_was_expected() {
-    let world = World::new();
-    let cases: [(&[&str], &[&str]); 14] = [
-        (&["run"], &["FILE|URL"]),
-        (&["run", "http://127.0.0.1:1", "--vus", "many"], &["--vus", "many"]),
-        (&["run", "http://127.0.0.1:1", "--vus", "0"], &["vus"]),
-        (&["run", "http://127.0.0.1:1", "--duration", "10x"], &["duration"]),
-        (&["run", "http://127.0.0.1:1", "--duration=-1s"], &["duration"]),
-        (&["run", "http://127.0.0.1:1", "--rate", "fast"], &["fast"]),
-        (&["run", "http://127.0.0.1:1", "--rate", "1/s", "-n", "5"], &["exclude"]),
-        (&["run", "http://", "-n", "1"], &["http://"]),
-        (&["run", "http://127.0.0.1:99999", "-n", "1"], &["99999"]),
-        (&["run", "http://127.0.0.1:1", "-H", "no colon"], &["no colon"]),
-        (&["run", "http://127.0.0.1:1", "--out", "pdf=x"], &["pdf", "json=PATH"]),
-        (&["run", "http://127.0.0.1:1", "--set", "workflows.main.load.vus"], &["path=value"]),
-        (&["run", "http://127.0.0.1:1", "--set", "nowhere.at=1"], &["nowhere"]),
-        (&["frobnicate"], &["frobnicate"]),
-    ];
-    for (arguments, words) in cases {
-        world.run(arguments).refuses(104, words);
-    }
-    world.run(["status", "job_nonsense"]).refuses(104, &["job_nonsense"]);
-    world.run(["serve", "--roles", "king"]).refuses(104, &["king"]);
-    world.run(["worker"]).refuses(104, &["--join"]);
-    world.run(["worker", "--join", "127.0.0.1:1"]).refuses(104, &["--certs"]);
-    world.run(["serve", "--api", "0.0.0.0:0"]).refuses(104, &["--token"]);
-    world.run(["serve", "--token", "a:king:12345678"]).refuses(104, &["NAME:ROLE:TOKEN"]);
 }

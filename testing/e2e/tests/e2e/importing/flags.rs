@@ -32,13 +32,6 @@ fn verify_fails_if_a_test_in_a_script_step_fails() {
     assert!(ended.stderr.contains("✗ check all short"), "{ended}");
 }
 
-#[test]
-fn a_url_of_another_protocol_is_not_taken_for_a_file() {
-    World::new()
-        .run(["run", "ws://127.0.0.1:1/chat"])
-        .refuses(104, &["only http:// and https://", "ws://"]);
-}
-
 #[needs("postgresql:initdb", "psql")]
 #[test]
 fn jdbc_samplers_store_what_their_statements_say() {

@@ -1,0 +1,132 @@
+//! Command lines that are refused before they have any effect, so their tests need no process.
+
+use std::ffi::OsString;
+use std::fs;
+
+use tempfile::{TempDir, tempdir};
+
+use crate::config::{self, ParseError};
+use crate::console::usage::usage_hint;
+use crate::exit::{Exit, Failure};
+
+const URL: &str = "http://127.0.0.1:1";
+
+/// Runs a command line, and asserts its exit code and the words of its error message.
+#[track_caller]
+fn assert_refused(arguments: &[&str], exit: Exit, words: &[&str]) {
+    let line = ["hyperscale"].iter().chain(arguments).map(OsString::from);
+    let failure = match config::parse(line, &|_| None) {
+        Ok(parsed) => parsed.args.command.run().unwrap_err(),
+        Err(ParseError::Setting(failure)) => failure,
+        Err(ParseError::Usage(error)) => {
+            assert!(error.use_stderr(), "{arguments:?} only asks for help");
+            Failure::new(Exit::Invalid, usage_hint(&error).unwrap_or_else(|| error.to_string()))
+        }
+    };
+
+    assert_eq!(failure.exit(), exit, "{arguments:?}: {failure}");
+    for word in words {
+        assert!(failure.message().contains(word), "{arguments:?}: no `{word}` in: {failure}");
+    }
+}
+
+#[track_caller]
+fn assert_invalid(arguments: &[&str], words: &[&str]) {
+    assert_refused(arguments, Exit::Invalid, words);
+}
+
+/// Writes a file, and returns its path.
+fn write(directory: &TempDir, name: &str, content: impl AsRef<[u8]>) -> String {
+    let path = directory.path().join(name);
+    fs::write(&path, content).unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn invalid_flags_of_a_run_are_refused_with_what_was_expected() {
+    assert_invalid(&["run"], &["FILE|URL"]);
+    assert_invalid(&["run", URL, "--vus", "many"], &["--vus", "many"]);
+    assert_invalid(&["run", URL, "--vus", "0"], &["vus"]);
+    assert_invalid(&["run", URL, "--duration", "10x"], &["duration"]);
+    assert_invalid(&["run", URL, "--duration=-1s"], &["duration"]);
+    assert_invalid(&["run", URL, "--rate", "fast"], &["fast"]);
+    assert_invalid(&["run", URL, "--rate", "1/s", "-n", "5"], &["exclude"]);
+    assert_invalid(&["run", "http://", "-n", "1"], &["http://"]);
+    assert_invalid(&["run", "http://127.0.0.1:99999", "-n", "1"], &["99999"]);
+    assert_invalid(&["run", URL, "-H", "no colon"], &["no colon"]);
+    assert_invalid(&["run", URL, "--out", "pdf=x"], &["pdf", "json=PATH"]);
+    assert_invalid(&["run", URL, "--set", "workflows.main.load.vus"], &["path=value"]);
+    assert_invalid(&["run", URL, "--set", "nowhere.at=1"], &["nowhere"]);
+}
+
+#[test]
+fn an_invalid_job_id_or_role_is_named() {
+    assert_invalid(&["status", "job_nonsense"], &["job_nonsense"]);
+    assert_invalid(&["serve", "--roles", "king"], &["king"]);
+}
+
+#[test]
+fn a_url_of_another_protocol_is_not_taken_for_a_file() {
+    assert_invalid(&["run", "ws://127.0.0.1:1/chat"], &["only http:// and https://", "ws://"]);
+}
+
+#[test]
+fn files_without_a_test_are_refused() {
+    let directory = tempdir().unwrap();
+    let cases: [(&[u8], &[&str]); 6] = [
+        (b"", &["test.yaml", "empty"]),
+        (b"\n\n# nothing\n", &["test.yaml"]),
+        (b"\x7fELF\x02\x01\x01\x00\x00\xff\xfe\x00", &["test.yaml", "UTF-8"]),
+        (&[0; 1000], &["test.yaml"]),
+        (b"\xef\xbb\xbf", &["test.yaml"]),
+        (b"\xff\xfeh\0e\0l\0l\0o", &["test.yaml", "UTF-16LE", "UTF-8"]),
+    ];
+
+    for (content, words) in cases {
+        let file = write(&directory, "test.yaml", content);
+
+        for command in ["validate", "run", "submit"] {
+            assert_invalid(&[command, &file], words);
+        }
+    }
+}
+
+#[test]
+fn a_playground_refuses_invalid_sizes_and_occupied_directories() {
+    let directory = tempdir().unwrap();
+    let file = write(&directory, "taken", "");
+    let occupied = directory.path().to_str().unwrap();
+
+    assert_invalid(&["playground", "--gates", "2"], &["1, 3 or 5"]);
+    assert_invalid(&["playground", "--managers", "4"], &["1, 3 or 5"]);
+    assert_invalid(&["playground", "--dir", occupied], &["is not empty"]);
+    assert_refused(&["playground", "--dir", &file], Exit::Io, &["taken"]);
+    assert_refused(
+        &["playground", "list", "--dir", occupied],
+        Exit::Refused,
+        &["no playground runs in"],
+    );
+}
+
+#[test]
+fn a_search_refuses_a_test_without_a_single_rate_or_a_threshold() {
+    let directory = tempdir().unwrap();
+    let steps = format!("steps: [ {{ get: '{URL}' }} ]");
+    let at_a_rate = format!("load: {{ rate: 1/s, duration: 1s }}, {steps}");
+    let looping = format!("load: {{ vus: 1, duration: 1s }}, {steps}");
+    let workflows = format!("workflows:\n  a: {{ {at_a_rate} }}\n");
+    let valid = format!("thresholds: failed < 1%\n{workflows}");
+    let cases: [(&str, &[&str], &str); 5] = [
+        (&workflows, &[], "no threshold"),
+        (&format!("{valid}  b: {{ after: a, {at_a_rate} }}"), &[], "`b` does not start with"),
+        (&format!("{valid}  b: {{ {looping} }}"), &[], "`b` has no arrival rate"),
+        (&valid, &["--time-limit", "1s"], "too short"),
+        (&valid, &["-o", "statsd=127.0.0.1:1"], "only the outputs"),
+    ];
+
+    for (test, flags, reason) in cases {
+        let file = write(&directory, "test.yaml", test);
+
+        assert_invalid(&[&["capacity", &file, "--max-rate", "9"], flags].concat(), &[reason]);
+    }
+}
