@@ -53,6 +53,7 @@ impl Machine {
         let (is_met, description) = match kind {
             "program" => (self.has_program(name, Vec::new()), "the program"),
             "postgresql" => (self.has_postgresql(name), "the PostgreSQL program"),
+            "mysql" => (self.has_mysql(name), "the MySQL (not MariaDB) program"),
             "python" => (self.has_python_module(name), "the Python module"),
             "npm" => (self.has_npm_package(name), "the npm package"),
             "namespace" => (self.has_namespace(name), "the right to create the namespace"),
@@ -76,6 +77,11 @@ impl Machine {
         let versions = fs::read_dir(POSTGRESQL).into_iter().flatten().flatten();
         let directories = versions.map(|version| version.path().join("bin"));
         self.has_program(name, directories.chain([POSTGRESQL.into()]).collect())
+    }
+
+    fn has_mysql(&mut self, name: &str) -> bool {
+        let version = stdout_of(Command::new(name).arg("--version"));
+        self.has_program(name, Vec::new()) && version.is_some_and(|text| !text.contains("MariaDB"))
     }
 
     fn has_python_module(&mut self, name: &str) -> bool {

@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
@@ -48,18 +48,24 @@ fn expect(root: &Path, require_all: &str, expected: &[&str]) -> String {
     printed
 }
 
-#[test]
-fn tests_are_ignored_while_something_is_missing_and_fail_if_all_is_required() {
-    let root = &Path::new(env!("CARGO_TARGET_TMPDIR")).join("needs");
+/// Creates a project with these tests and this `needs.txt`, and returns its directory.
+fn create_project(name: &str, tests: &str, needs: &str) -> PathBuf {
+    let root = &Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     if root.exists() {
         fs::remove_dir_all(root).unwrap();
     }
     write(root, "Cargo.toml", PROJECT);
-    write(root, "src/lib.rs", TESTS);
+    write(root, "src/lib.rs", tests);
     write(root, "testing/test-requires/Cargo.toml", COPY);
     write(root, "testing/test-requires/build.rs", include_str!("../build.rs"));
     write(root, "testing/test-requires/src/lib.rs", include_str!("../src/lib.rs"));
-    write(root, "testing/test-requires/needs.txt", "sample-tool\nnpm:sample\n");
+    write(root, "testing/test-requires/needs.txt", needs);
+    root.clone()
+}
+
+#[test]
+fn tests_are_ignored_while_something_is_missing_and_fail_if_all_is_required() {
+    let root = &create_project("needs", TESTS, "sample-tool\nnpm:sample\n");
     let no_program = "program ... ignored, needs the program `sample-tool`";
     let no_package = "package ... ignored, needs the npm package `sample`";
 
@@ -81,4 +87,20 @@ fn tests_are_ignored_while_something_is_missing_and_fail_if_all_is_required() {
     expect(root, "1", &["unknown need \"other\""]);
     write(root, "src/lib.rs", "#[test] #[needs::needs(\"sample-tool\")] fn misplaced() {}");
     expect(root, "1", &["put `#[needs]` above `#[test]`"]);
+}
+
+#[test]
+fn the_mysqld_of_mariadb_is_not_taken_for_mysql() {
+    let test = "#[needs::needs(\"mysql:mysqld\")] #[test] fn server() {}";
+    let root = &create_project("needs-mysql", test, "mysql:mysqld\n");
+
+    for (version, result) in [
+        ("10.11.14-MariaDB-0+deb12u2", "server ... ignored, needs the MySQL (not MariaDB) program"),
+        ("9.6.0 for Linux on x86_64", "server ... ok"),
+    ] {
+        write(root, "bin/mysqld", &format!("#!/bin/sh\necho mysqld Ver {version}\n"));
+        fs::set_permissions(root.join("bin/mysqld"), fs::Permissions::from_mode(0o755)).unwrap();
+
+        expect(root, "", &[result]);
+    }
 }

@@ -37,7 +37,7 @@ fn reports_agree_with_mariadb() {
     agrees_with("mariadb", 9);
 }
 
-#[needs("mariadb", "mysqld", "openssl", "python3", "system:linux")]
+#[needs("mariadb", "mysql:mysqld", "openssl", "python3", "system:linux")]
 #[test]
 fn reports_agree_with_mysql() {
     agrees_with("mysql", 9);
