@@ -8,7 +8,7 @@ use hyperscale_provision::kubernetes::Kubernetes;
 use hyperscale_results::{JobResult, exact_rate, threshold_label};
 use hyperscale_testfile::Compiled;
 
-use crate::console::print::say;
+use crate::console::print::{note_unoptimized_build, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::load::{BehaviorArgs, LoadArgs};
@@ -156,6 +156,9 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
         RunLocation::Local { cores } => {
             if !args.force {
                 reach::check(&first.plan, &first.secrets, Checker::Client).await?;
+            }
+            if !args.outputs.quiet {
+                note_unoptimized_build();
             }
             // Only the answer and the failing trial are stored in the history.
             let local = Local::start(cores::of(cores), None, None).await?;

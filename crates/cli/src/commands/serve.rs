@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use self::exports::export_all_jobs;
-use crate::console::print::say;
+use crate::console::print::{UNOPTIMIZED_BUILD, say};
 use crate::exit::{Exit, Failure};
 use crate::input::drafts::COMPILER;
 use crate::nodes::{CONFINED_RUNTIMES, RUNTIMES, announce, failed, role, stopped};
@@ -141,6 +141,9 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     // Handle signals before the announcements: their reader may stop the node at once.
     let mut signals = Signals::new()?;
     let node = Node::start(config).map_err(|error| failed(&error))?;
+    if cfg!(debug_assertions) && roles.contains(&Role::Worker) {
+        tracing::warn!("{UNOPTIMIZED_BUILD}");
+    }
     if let Some(address) = node.listening() {
         announce(&format!("listening for nodes on {address}"));
     }

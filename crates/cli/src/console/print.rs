@@ -7,6 +7,10 @@ use serde::Serialize;
 use crate::console::k6_log::{K6Log, Level};
 use crate::exit::{Exit, Failure, for_terminal};
 
+/// What a development build says before it sends load.
+pub(crate) const UNOPTIMIZED_BUILD: &str = "this build is not optimized for heavy load; get one \
+    that is with `cargo install --locked --path crates/cli`";
+
 /// How a job is shown as it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Display {
@@ -26,6 +30,13 @@ pub(crate) fn say(text: &str) {
     }
     // If standard error is closed, the error cannot be reported.
     drop(writeln!(std::io::stderr(), "{}", for_terminal(text)));
+}
+
+/// Tells the user if this is a development build, which sends only a fraction of the usual load.
+pub(crate) fn note_unoptimized_build() {
+    if cfg!(debug_assertions) {
+        say(&format!("note: {UNOPTIMIZED_BUILD}"));
+    }
 }
 
 /// Writes text to standard output, without control characters.

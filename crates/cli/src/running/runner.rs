@@ -16,7 +16,7 @@ use hyperscale_test_loader::Test;
 use hyperscale_testfile::Compiled;
 use serde_json::Value;
 
-use crate::console::print::{Display, print_json, say};
+use crate::console::print::{Display, note_unoptimized_build, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::platform::PlatformArgs;
 use crate::input::source;
@@ -196,6 +196,9 @@ pub(crate) async fn run_with(
     };
     match location {
         RunLocation::Local { cores } => {
+            if display != Display::Quiet {
+                note_unoptimized_build();
+            }
             let local = Local::start(cores::of(one_core.or(cores)), history, log.clone()).await?;
             let relay = attendant.as_ref().map(Attendant::relay);
             let result = local.run(compiled, relay, display, outs, opens).await?;

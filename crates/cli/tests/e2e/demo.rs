@@ -26,6 +26,8 @@ fn a_demo_needs_nothing_and_leaves_a_report() {
     demo.expect(0);
     assert!(demo.stdout.contains("PASSED"), "{demo}");
     assert!(!demo.stderr.contains("warning"), "{demo}");
+    let notes = demo.stderr.matches("not optimized for heavy load").count();
+    assert_eq!(notes, usize::from(cfg!(debug_assertions)), "{demo}");
     let requests = whole_journeys(&read_json(&world.path("summary.json")));
     assert!(requests <= 400, "{requests} requests in 2 s");
     assert!(demo.stderr.contains(&format!("the target counted {requests} requests")), "{demo}");
