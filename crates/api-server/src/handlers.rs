@@ -163,7 +163,12 @@ pub(crate) async fn results(
     } else {
         result_of(&api, client, job).await?
     };
-    Ok(Json(&*result).into_response())
+
+    // `Json` has its own type of writer, for which all types of a result would be compiled again.
+    let json = serde_json::to_vec(&*result).map_err(|error| {
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", &error.to_string())
+    })?;
+    Ok(([(axum::http::header::CONTENT_TYPE, "application/json")], json).into_response())
 }
 
 pub(crate) async fn result_of(

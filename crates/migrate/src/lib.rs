@@ -16,6 +16,7 @@ use hyperscale_plan::{PLAN_BYTES_MAX, Plan};
 use hyperscale_results::{JobResult, RESULT_FORMAT};
 use hyperscale_wire::{DecodeError, decode_value};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 pub use crate::additions::addition_in;
@@ -60,14 +61,14 @@ pub enum ReadError {
 ///
 /// If it does not have the shape of a known format.
 pub fn plan(json: &str) -> Result<Plan, ReadError> {
-    let Stamp { format, .. } = serde_json::from_str(json)?;
+    let Stamp { format, .. } = serde_json::from_slice(json.as_bytes())?;
     if format == 1 && json.len() > UNTYPED_BYTES_MAX {
         return Err(ReadError::TooLarge);
     }
     if format == 1 {
-        return plan_1::read(serde_json::from_str(json)?);
+        return plan_1::read(serde_json::from_slice(json.as_bytes())?);
     }
-    serde_json::from_str(json).or_else(|error| {
+    serde_json::from_slice(json.as_bytes()).or_else(|error| {
         Plan::FORMAT.check(format, None)?;
         Err(error.into())
     })
@@ -113,6 +114,14 @@ fn result(
         return result_1::read(json);
     }
     current
+}
+
+/// Converts untyped JSON to `T` by way of its bytes.
+///
+/// Serde compiles a type's reader once for each kind of input, and plans and results have hundreds
+/// of types. So all of their JSON goes through `from_slice`, never `from_value` or `from_str`.
+fn typed<T: DeserializeOwned>(json: &Value) -> serde_json::Result<T> {
+    serde_json::from_slice(&serde_json::to_vec(json)?)
 }
 
 /// Removes a field of an object.

@@ -6,7 +6,7 @@ use hyperscale_metrics::BuiltIn;
 use hyperscale_plan::{Metric, Plan, Unit};
 use serde_json::{Value, json};
 
-use crate::{ReadError, items, put, take, take_if_there};
+use crate::{ReadError, items, put, take, take_if_there, typed};
 
 pub(crate) fn read(mut plan: Value) -> Result<Plan, ReadError> {
     put(&mut plan, "format", json!(2))?;
@@ -25,7 +25,7 @@ pub(crate) fn read(mut plan: Value) -> Result<Plan, ReadError> {
             put(threshold, "metric", custom_name(name))?;
         }
     }
-    let mut plan: Plan = serde_json::from_value(plan)?;
+    let mut plan: Plan = typed(&plan)?;
     for threshold in &mut plan.thresholds {
         let own = plan.metrics.iter().find(|metric| metric.name == threshold.metric);
         let built_in = BuiltIn::named(&threshold.metric);
@@ -135,7 +135,7 @@ fn constant(value: &Value) -> Value {
 
 /// Names with templates, as an object of a call.
 fn texts(pairs: Value) -> Result<Value, ReadError> {
-    let pairs: Vec<(String, Value)> = serde_json::from_value(pairs)?;
+    let pairs: Vec<(String, Value)> = typed(&pairs)?;
     let pairs = pairs.into_iter().map(|(name, template)| json!([name, { "text": template }]));
     Ok(json!({ "object": pairs.collect::<Value>() }))
 }

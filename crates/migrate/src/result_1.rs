@@ -11,18 +11,18 @@ use hyperscale_results::{
 use serde_json::{Value, json};
 
 use crate::figures_1::Point;
-use crate::{ReadError, plan_1, put, take};
+use crate::{ReadError, plan_1, put, take, typed};
 
 /// Format 1 does not divide its metrics by datacenter.
 const DATACENTER: &str = "all datacenters";
 
 pub(crate) fn read(mut json: Value) -> Result<JobResult, ReadError> {
     let plan = plan_1::read(take(&mut json, "plan")?)?;
-    let points: Vec<Point> = serde_json::from_value(take(&mut json, "series")?)?;
+    let points: Vec<Point> = typed(&take(&mut json, "series")?)?;
     let series = points.into_iter().map(|point| point.convert(&plan)).collect::<Result<_, _>>()?;
-    put(&mut json, "plan", serde_json::to_value(&plan)?)?;
+    put(&mut json, "plan", serde_json::from_slice(&plan.to_bytes())?)?;
     put(&mut json, "series", json!([]))?;
-    let mut result = JobResult { series, ..serde_json::from_value(json)? };
+    let mut result = JobResult { series, ..typed(&json)? };
     thresholds(&mut result);
     metrics(&mut result);
     result.count_vus();

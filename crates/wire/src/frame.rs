@@ -88,7 +88,10 @@ pub fn decode_message(body: &[u8]) -> Result<Message, DecodeError> {
 ///
 /// If the value cannot be serialized.
 pub fn encode_value<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    rmp_serde::to_vec_named(value).map_err(EncodeError::Unwritable)
+    // `to_vec_named` has another type of writer than frames, so each serializer would be compiled twice.
+    let mut bytes = Vec::new();
+    rmp_serde::encode::write_named(&mut bytes, value).map_err(EncodeError::Unwritable)?;
+    Ok(bytes)
 }
 
 /// Decodes bytes that [`encode_value`] produced.

@@ -95,7 +95,7 @@ fn parse(bytes: &[u8]) -> Result<StoredRun, ResultFileError> {
         if schema > SUMMARY_SCHEMA {
             return Err(ResultFileError::Newer(schema));
         }
-        StoredRun::Summary(with_failures(serde_json::from_str(text)?).into())
+        StoredRun::Summary(with_failures(serde_json::from_slice(text.as_bytes())?).into())
     } else if has("root_group") {
         return Err(ResultFileError::Other("a summary in the format of k6"));
     } else if has("headline") {

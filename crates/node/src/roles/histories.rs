@@ -200,7 +200,7 @@ impl GateHandle {
     /// Serves a query of another gate. It is never forwarded, because that could form a cycle.
     async fn answer(&self, question: &str) -> Result<Vec<u8>, String> {
         let question: HistoryRequest =
-            serde_json::from_str(question).map_err(|error| chain(&error))?;
+            serde_json::from_slice(question.as_bytes()).map_err(|error| chain(&error))?;
         if question.needs_complete_history()
             && self.history_gate().await.map_err(|error| chain(&error))?.is_some()
         {

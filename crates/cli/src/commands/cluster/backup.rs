@@ -68,6 +68,6 @@ pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit
 }
 
 fn write_line(file: &mut impl io::Write, value: &impl Serialize) -> io::Result<()> {
-    serde_json::to_writer(&mut *file, value)?;
+    file.write_all(&serde_json::to_vec(value)?)?;
     file.write_all(b"\n")
 }

@@ -82,7 +82,7 @@ fn archives(file: &Path) -> Result<impl Iterator<Item = Result<Archive, Failure>
     let lines = lines.filter(|(line, _)| !line.as_ref().is_ok_and(|it| it.trim().is_empty()));
     Ok(lines.map(move |(line, number): (_, u64)| {
         let line = line.map_err(|error| unreadable(file, error))?;
-        let archive: Archive = serde_json::from_str(&line)
+        let archive: Archive = serde_json::from_slice(line.as_bytes())
             .map_err(|error| unreadable(file, format!("line {number} is damaged ({error})")))?;
         archive.check().map_err(|error| unreadable(file, error))?;
         Ok(archive)
