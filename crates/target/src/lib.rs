@@ -33,6 +33,7 @@ mod tls;
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -112,8 +113,13 @@ impl Target {
     }
 
     /// Serves until it is dropped.
-    pub async fn serve(self) {
-        tokio::join!(self.accept(), echo::datagrams(self.datagrams.as_ref(), &self.counters));
+    ///
+    /// The future is boxed so that it is compiled in this crate, which is optimized for speed. The
+    /// body of an `async fn` is compiled in the crate that awaits it.
+    pub fn serve(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async move {
+            tokio::join!(self.accept(), echo::datagrams(self.datagrams.as_ref(), &self.counters));
+        })
     }
 
     async fn accept(&self) {
