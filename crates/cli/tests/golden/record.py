@@ -2,7 +2,7 @@
 
     python3 crates/cli/tests/golden/record.py BINARY crates/cli/tests/golden/COMMIT
 
-Run it once for each release that has a new format. Golden files never change afterwards.
+Run it once for each release. Golden files never change afterwards.
 
 | file              | content                                                                  |
 |-------------------|--------------------------------------------------------------------------|

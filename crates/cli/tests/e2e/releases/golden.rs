@@ -11,7 +11,9 @@ pub(super) const FIRST: &str = "82e4026";
 pub(super) const SECOND: &str = "1349494";
 /// Data format 3.
 pub(super) const THIRD: &str = "0.2.0";
-pub(super) const RELEASES: [&str; 3] = [FIRST, SECOND, THIRD];
+/// Data format 3 too, with more optional fields.
+const FOURTH: &str = "ede3cb24";
+pub(super) const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];
 
 pub(super) fn file(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(release).join(name)
