@@ -33,6 +33,6 @@ pub use receiver::{Received, Receiver};
 pub use recorder::Recorder;
 pub use small_cluster::{LEASE, SmallCluster, pass};
 pub use stalls::StallWatch;
-pub use summary::{is_whole, outcomes, read_json, sums_up};
+pub use summary::{assert_kept, is_whole, outcomes, read_json, sums_up};
 pub use times::record_time;
 pub use world::World;

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyperscale_testkit::{
-    Process, WITHIN, World, adds_up, free_addresses, get_json, read_json, sums_up, until,
+    Process, WITHIN, World, adds_up, assert_kept, free_addresses, get_json, read_json, sums_up,
+    until,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -206,7 +207,7 @@ fn a_cluster_that_was_killed_is_upgraded_as_a_whole() {
     cluster.nodes.iter_mut().for_each(|(.., process)| *process = None);
     (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index, Path::new(CURRENT), "new"));
 
-    super::golden::assert_kept(&before, &cluster.summary(&finished), "summary");
+    assert_kept(&before, &cluster.summary(&finished), "summary");
     assert_eq!(cluster.summary(&running)["partial"], true);
     let sent = target.counted().requests;
     let job = cluster.submit(Path::new(CURRENT), "short", &target.url(""), "vus: 1, iterations: 5");

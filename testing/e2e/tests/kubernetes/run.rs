@@ -1,7 +1,6 @@
 //! `hyperscale run --on kubernetes`, by a user who has only the role `edit` in one namespace.
 
 use std::fs;
-use std::time::Duration;
 
 use hyperscale_testkit::{Process, now, record_time};
 use rustix::process::{Pid, Signal, kill_process};

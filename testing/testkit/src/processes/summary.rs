@@ -57,3 +57,23 @@ pub fn outcomes(summary: &Value) -> BTreeMap<String, u64> {
         .filter(|(_, count)| *count > 0)
         .collect()
 }
+
+/// Asserts that each value of `old` is in `new`, at the same path. Objects may have more fields.
+#[track_caller]
+pub fn assert_kept(old: &Value, new: &Value, path: &str) {
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => {
+            for (name, old) in old {
+                let new = new.get(name).unwrap_or_else(|| panic!("{path}.{name} is missing"));
+                assert_kept(old, new, &format!("{path}.{name}"));
+            }
+        }
+        (Value::Array(old), Value::Array(new)) => {
+            assert_eq!(old.len(), new.len(), "length of {path}");
+            for (index, (old, new)) in old.iter().zip(new).enumerate() {
+                assert_kept(old, new, &format!("{path}[{index}]"));
+            }
+        }
+        _ => assert_eq!(old, new, "{path}"),
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use hyperscale_testkit::{Control, Process, WITHIN, World, read_json};
+use hyperscale_testkit::{Control, Process, WITHIN, World, assert_kept, read_json};
 use serde_json::Value;
 
 /// Data format 1.
@@ -40,26 +40,6 @@ pub(super) fn control(world: &World) -> Control {
     let nodes = process.announced("listening for nodes on ");
     let api = process.announced("API on http://").trim_end_matches("/api/v1").to_owned();
     Control { process, nodes, api }
-}
-
-/// Asserts that each value of `old` is in `new`, at the same path. Objects may have more fields.
-#[track_caller]
-pub(super) fn assert_kept(old: &Value, new: &Value, path: &str) {
-    match (old, new) {
-        (Value::Object(old), Value::Object(new)) => {
-            for (name, old) in old {
-                let new = new.get(name).unwrap_or_else(|| panic!("{path}.{name} is missing"));
-                assert_kept(old, new, &format!("{path}.{name}"));
-            }
-        }
-        (Value::Array(old), Value::Array(new)) => {
-            assert_eq!(old.len(), new.len(), "length of {path}");
-            for (index, (old, new)) in old.iter().zip(new).enumerate() {
-                assert_kept(old, new, &format!("{path}[{index}]"));
-            }
-        }
-        _ => assert_eq!(old, new, "{path}"),
-    }
 }
 
 #[track_caller]

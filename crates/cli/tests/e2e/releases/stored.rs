@@ -4,13 +4,15 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
 use hyperscale_results::JobResult;
-use hyperscale_testkit::{Control, Receiver, WITHIN, World, get_json, http, now, read_json, until};
+use hyperscale_testkit::{
+    Control, Receiver, WITHIN, World, assert_kept, get_json, http, now, read_json, until,
+};
 use redb::ReadableTable as _;
 use serde_json::{Value, json};
 
 use super::golden::{
-    FIRST, RELEASES, SECOND, THIRD, assert_kept, assert_result_kept, assert_summary_kept, control,
-    file, serve, unpack,
+    FIRST, RELEASES, SECOND, THIRD, assert_result_kept, assert_summary_kept, control, file, serve,
+    unpack,
 };
 
 fn job_of(result: &Value) -> &str {
