@@ -87,3 +87,24 @@ fn cargo_test_ignores_no_test() {
         assert!(!can_be_ignored, "{} has a test that belongs in testing/e2e", shown(path));
     }
 }
+
+/// The lines of one table in the manifest of the workspace.
+fn workspace_table(header: &str) -> Vec<String> {
+    let manifest = read(&root().join("Cargo.toml"));
+    let lines = manifest.lines().skip_while(|line| *line != header).skip(1);
+    lines.take_while(|line| !line.starts_with('[')).map(str::to_owned).collect()
+}
+
+#[test]
+fn packages_optimize_all_code_that_they_link() {
+    let release = workspace_table("[profile.release.package]");
+    let dist = workspace_table("[profile.dist.package]");
+
+    let unoptimized: Vec<&str> = release
+        .iter()
+        .filter_map(|line| line.strip_suffix(" = { opt-level = 0 }"))
+        .filter(|name| !dist.iter().any(|line| line.starts_with(&format!("{name} ="))))
+        .collect();
+
+    assert_eq!(unoptimized, ["rquickjs-sys"], "give the others a level in the profile `dist`");
+}
