@@ -326,7 +326,8 @@ mod tests {
             len in 0usize..3 * BLOB_CHUNK_BYTES,
             fates in proptest::collection::vec(0u8..3, 0..30),
         ) {
-            let bytes: Vec<u8> = (0..len).map(|i| u8::try_from(i % 251).unwrap()).collect();
+            let mut bytes = Vec::from_iter(0..251_u8).repeat(len.div_ceil(251));
+            bytes.truncate(len);
             let (mut holder, mut seeker) = (Blobs::default(), Blobs::default());
             let hash = holder.insert(bytes.clone().into());
             let mut now = Time::ZERO;

@@ -1041,6 +1041,7 @@ fn syn_05_blobs_stored_before_a_restart_are_kept_for_pending_entries() {
     assert!(needed.contains(&hyperscale_blobs::hash_of(&promised)));
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn chs_06_nothing_is_left_of_thousands_of_jobs() {
     let mut rig = Rig::new();

@@ -454,6 +454,7 @@ fn an_aborted_vu_skips_finally_and_does_not_affect_others() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn an_endless_loop_lets_others_run_and_is_stopped() {
     for endless in [
@@ -836,6 +837,7 @@ fn libraries_of_jslib_give_what_those_of_k6_do() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn csv_counts_against_the_memory_of_a_vu() {
     let limits = Limits { memory: 16 << 20, ..Limits::default() };

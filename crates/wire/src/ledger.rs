@@ -98,7 +98,8 @@ mod tests {
             faults in proptest::collection::vec(0u8..10, 0..20),
         ) {
             let payload = |number: u64, len: usize| -> Vec<u8> {
-                (0..len).map(|i| u8::try_from((i as u64 + number) % 251).unwrap()).collect()
+                let period = (0..251).map(|i| u8::try_from((i + number) % 251).unwrap());
+                Vec::from_iter(period).repeat(len.div_ceil(251))[..len].to_vec()
             };
             let mut assembly = Assembly::default();
             let mut faults = faults.into_iter().chain(std::iter::repeat(0));

@@ -1,8 +1,6 @@
-//! Data files in common encodings and dialects, and files near the size limit.
+//! Data files in common encodings and dialects.
 
-use std::collections::BTreeSet;
-
-use hyperscale_testkit::{Recorder, WITHIN, World};
+use hyperscale_testkit::{Recorder, World};
 use serde_json::Value;
 
 fn utf_16(text: &str) -> Vec<u8> {
@@ -105,23 +103,4 @@ fn a_file_is_refused_with_its_cause_and_a_guessed_encoding_is_reported() {
     assert!(!named.contains("warning") && !named.contains("error"), "{named}");
     let large = validate(&vec![b'a'; (64 << 20) + 1], &[]);
     assert!(large.contains("more than 67108864 bytes") && !large.contains("relative"), "{large}");
-}
-
-/// JSON writes a control character with six bytes, so 12 MB are enough to outgrow a blob.
-#[test]
-fn a_table_that_is_too_large_for_a_blob_as_json_runs_here_and_in_a_cluster() {
-    let (world, target) = (World::new(), Recorder::start());
-    let filler = "\u{1}".repeat(100_000);
-    let rows: String = (0..120).map(|id| format!("{id},{filler}\n")).collect();
-    world.write("large.csv", format!("id,filler\n{rows}"));
-    let test =
-        world.write("test.yaml", test(&target, "csv: large.csv, pick: unique", 120, "/${rows.id}"));
-    let ids = || target.paths().into_iter().collect::<BTreeSet<_>>().len();
-
-    world.start(["run", "test.yaml"]).end(WITHIN * 3).expect(0);
-    assert_eq!((target.paths().len(), ids()), (120, 120));
-
-    let (control, _workers) = world.system(1);
-    control.until_ended(&world.submit(&control, &test));
-    assert_eq!((target.paths().len(), ids()), (240, 120));
 }

@@ -8,8 +8,8 @@
 mod commands;
 mod data_files;
 mod demo;
+mod failover;
 mod importing;
 mod k6_results;
-mod recovery;
 mod releases;
 mod reports;

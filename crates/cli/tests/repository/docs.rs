@@ -149,7 +149,10 @@ fn code_and_messages_name_only_pages_that_exist() {
 
     for source in rust_files() {
         let text = read(&source);
-        let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/-_.".contains(c));
+        let lines = text.lines().filter(|line| line.contains("docs/"));
+        let words = lines.flat_map(|line| {
+            line.split(|c: char| !c.is_ascii_alphanumeric() && !"/-_.".contains(c))
+        });
         let paths = words.map(|word| word.trim_end_matches('.'));
         for page in paths.filter(|path| path.starts_with("docs/") && path.ends_with(".md")) {
             count += 1;

@@ -43,6 +43,10 @@ const FINE: [&str; 3] = ["there is no ", "is no longer", "\"nobody\""];
 
 /// The first listed phrase in a line, with what to write instead.
 fn phrase_in(line: &str) -> Option<&'static (&'static str, &'static str)> {
+    if line.is_empty() {
+        return None;
+    }
+
     let line = FINE.iter().fold(line.to_lowercase(), |line, fine| line.replace(fine, ""));
     let is_in_word = |c: char| c.is_alphanumeric() || c == '_';
     PHRASES.iter().find(|(phrase, _)| {

@@ -46,7 +46,7 @@ fn has_doctest(source: &str) -> bool {
         .map(str::trim_start)
         .filter_map(|line| line.strip_prefix("/// ```").or_else(|| line.strip_prefix("//! ```")));
     let mut opening_fences = fences.step_by(2);
-    opening_fences.any(|language| !["text", "json", "sh", "yaml"].contains(&language))
+    opening_fences.any(|language| !["text", "json", "sh", "sql", "yaml"].contains(&language))
 }
 
 fn has_attribute(source: &str, starts: &[&str]) -> bool {

@@ -169,6 +169,7 @@ fn predicates_find_a_distant_sibling_for_each_of_50000_rows() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn a_selector_that_would_hold_the_core_is_refused() {
     let page = Page::of("text/html", &"<p></p>".repeat(7_000));

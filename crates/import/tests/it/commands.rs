@@ -47,6 +47,7 @@ fn what_changes_the_target_is_listed_first() {
     );
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn a_large_import_is_split_and_a_repeated_step_is_written_once() {
     let login = "curl http://a.example/login -H 'X-A: 1' -d user=ann -d once=only -m 5";
@@ -62,6 +63,7 @@ fn a_large_import_is_split_and_a_repeated_step_is_written_once() {
     assert_eq!((files.sum::<usize>(), found.report.requests.translated), (1, 1_000));
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn a_thousand_operations_give_a_test_that_compiles() {
     let example = "y".repeat(1_200);

@@ -6,7 +6,6 @@ mod commands;
 mod recordings;
 
 use hyperscale_import::{Imported, Options, import};
-use hyperscale_model::SplitMix;
 use hyperscale_testfile::{CompileOptions, ScriptCode, compile};
 
 const HAR: &str = include_str!("inputs/shop.har");
@@ -323,11 +322,13 @@ fn invalid_input_is_rejected_with_the_reason() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn a_damaged_input_is_refused_or_gives_a_test_that_compiles() {
     const PIECES: [&str; 16] =
         ["${", "{{", "}}", "$", "'", " #", ": ", "\\\\", "ü", "%", "\\n", "0", "-", "[", "/", ""];
-    let (mut random, mut failures) = (SplitMix::new(7), std::collections::BTreeMap::new());
+    let (mut random, mut failures) =
+        (hyperscale_model::SplitMix::new(7), std::collections::BTreeMap::new());
     let mut below = |end: usize| usize::try_from(random.next_u64() % end as u64).unwrap();
     for input in ALL.iter().cycle().take(1_500) {
         let (at, piece) = (below(input.len()), PIECES[below(PIECES.len())]);

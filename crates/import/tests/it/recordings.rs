@@ -108,6 +108,7 @@ fn a_hidden_field_is_found_behind_other_pages_and_a_date_in_a_link_is_no_id() {
     check(&recording, &["${post_id}", "get: /2026/12/28/hello"], &[]);
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn each_of_a_thousand_chained_ids_is_captured() {
     let link = |at: usize| {

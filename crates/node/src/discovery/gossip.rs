@@ -419,6 +419,9 @@ mod tests {
             .run_until(async {
                 let tune = |config: &mut Config| {
                     config.probe_period /= 5;
+                    config.suspicion_base /= 5;
+                    config.suspicion_min /= 5;
+                    config.suspicion_max /= 5;
                 };
                 let key = |byte| ClusterKey::new(&[byte; 32]);
                 let clock = Clock::start();

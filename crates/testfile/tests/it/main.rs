@@ -93,14 +93,22 @@ fn doubtful_files_get_the_warnings_beside_them() {
     });
 }
 
+fn only_lacks_features(errors: &Diagnostics) -> bool {
+    errors.items.iter().all(|error| error.to_string().contains("this build lacks the feature"))
+}
+
 #[test]
 fn examples_compile_without_warnings() {
     let files = yaml_files(&root().join("../../examples"));
 
     assert!(files.len() >= 8, "only {} examples", files.len());
     for file in files {
-        let compiled =
-            compile_file(&file).unwrap_or_else(|errors| panic!("{}:\n{errors}", file.display()));
+        let compiled = match compile_file(&file) {
+            Ok(compiled) => compiled,
+            // `cargo test --workspace` has the optional protocols, and compiles these examples too.
+            Err(errors) if only_lacks_features(&errors) => continue,
+            Err(errors) => panic!("{}:\n{errors}", file.display()),
+        };
         let warnings: String = compiled.warnings.iter().map(ToString::to_string).collect();
         assert!(warnings.is_empty(), "{}:\n{warnings}", file.display());
     }

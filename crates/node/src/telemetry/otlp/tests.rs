@@ -196,6 +196,7 @@ async fn an_unresponsive_collector_delays_shutdown_only_briefly() {
         let export = Export::start(endpoint, Arc::clone(&queue));
         queue.push(span(0));
         let (_open, _) = silent.accept().await.unwrap();
+        tokio::time::pause(); // From here on, the test only waits.
         let end = tokio::time::timeout(FLUSH_LIMIT + FLUSH_LIMIT, export.finish()).await;
 
         assert!(end.is_ok(), "it leaves after {FLUSH_LIMIT:?}");
