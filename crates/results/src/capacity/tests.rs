@@ -27,13 +27,23 @@ struct Queue {
     damage: f64,
     /// Backlog at the start of each trial, in seconds of work.
     burst: f64,
+    /// Whether the metrics of each trial end before its warm-up does.
+    loses_metrics: bool,
 }
 
 impl Queue {
     fn new(servers: u32, limit: f64, seed: u64) -> Self {
         let (free_at, random) = ((0..servers).map(|_| 0.0).collect(), SplitMix::new(seed));
         let service = f64::from(servers) / limit;
-        Self { free_at, service, random, generator: f64::MAX, damage: 1.0, burst: 0.0 }
+        Self {
+            free_at,
+            service,
+            random,
+            generator: f64::MAX,
+            damage: 1.0,
+            burst: 0.0,
+            loses_metrics: false,
+        }
     }
 
     /// Requests start evenly. Service times vary by 50 % per request, and by 2 % per trial.
@@ -74,6 +84,9 @@ impl Queue {
         // A job waits for its last requests, but only until their timeout.
         let end = self.free_at[0].clamp(seconds, seconds + 10.0);
         self.free_at.iter_mut().for_each(|at| *at -= end);
+        if self.loses_metrics {
+            windows.truncate(1);
+        }
         let busiest_core = if rate > self.generator { 1_000 } else { 100 };
         let point = |(figures, at): (Figures<_>, u64)| SeriesPoint {
             at_ms: at * 250,
@@ -266,4 +279,16 @@ fn the_answer_keeps_a_margin_that_is_wider_if_few_requests_come_at_random() {
     assert!((0.029..0.031).contains(&usual), "{usual}");
     // Two standard deviations of the 300 requests in a proof.
     assert!((0.114..0.117).contains(&margin(&search)), "{}", margin(&search));
+}
+
+#[test]
+fn a_trial_that_measured_nothing_does_not_pass() {
+    let queue = Queue { loses_metrics: true, ..Queue::new(4, 90.0, 1) };
+
+    let result = queue.search(0.3, 40.0, 900.0);
+
+    let capacity = capacity_of(&result);
+    assert_eq!(capacity.holds, None, "{}", capacity.text);
+    assert!(capacity.text.contains("nothing was measured after the warm-up"), "{}", capacity.text);
+    assert_eq!(result.summary.verdict, Verdict::Inconclusive);
 }

@@ -145,6 +145,8 @@ pub(super) fn judge(result: &JobResult, searching: &SearchState) -> (Trial, Vec<
     } else if slow > order.warm_up_s.max(1.0) {
         let reason = format!("iterations take {}, longer than the warm-up", us(slow * 1e6));
         Some((TrialOutcome::Unsettled, reason))
+    } else if !is_stopped && trial.requests == 0 && ended.figures.iterations == 0 {
+        Some((TrialOutcome::Disturbed, "nothing was measured after the warm-up".to_owned()))
     } else if let Some(metric) = silent.filter(|_| signs.is_long).map(metric_label) {
         Some((TrialOutcome::Disturbed, format!("{metric} has no data; raise --trial")))
     } else {
