@@ -3,7 +3,7 @@
 //! They are part of `cargo test`, so they must be quick and need no other software. All other
 //! end-to-end tests are in `testing/e2e`.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
+#![expect(clippy::unwrap_used, reason = "a test may fail")]
 
 mod commands;
 mod data_files;
