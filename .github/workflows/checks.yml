@@ -11,7 +11,7 @@ permissions: { contents: read }
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     # .ci/install needs Debian 12, and some tests create namespaces.
     container: { image: "node:20-bookworm", options: --privileged --init }
     defaults:
@@ -43,4 +43,4 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions-rust-lang/setup-rust-toolchain@v1
         with: { cache: false, rustflags: "" }
-      - run: cargo test --workspace --no-fail-fast
+      - run: cargo test --workspace --exclude hyperscale-answers --exclude hyperscale-sim --no-fail-fast

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clock::now;
 use crate::{
     Ask, Bundle, CallResponse, Host, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits,
     Module, ModuleKind, Next, Place, Program, Reply, ScenarioInfo, Tags, Thrown, Vu,
@@ -492,7 +491,7 @@ fn an_endless_loop_lets_others_run_and_is_stopped() {
         let program = program(&code, limits).unwrap();
         let lines = Rc::default();
         let (mut one, mut other) = (vu(&program, 1, &lines), vu(&program, 2, &lines));
-        let start = now();
+        let start = crate::clock::now();
         one.call("default", None, false).unwrap();
         assert!(matches!(one.step(Reply::Done), Next::Asks(Ask::Turn)), "{endless}");
         other.call("other", None, true).unwrap();
