@@ -28,7 +28,7 @@ fn reports_agree_with_postgresql() {
 #[needs("openssl", "pgbouncer", "postgresql:initdb", "psql", "python3", "system:linux")]
 #[test]
 fn reports_agree_with_postgresql_behind_pgbouncer() {
-    agrees_with("pgbouncer", 6);
+    agrees_with("pgbouncer", 7);
 }
 
 #[needs("mariadb", "mariadb-install-db", "mariadbd", "openssl", "python3", "system:linux")]

@@ -14,6 +14,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from cancel_guard import CancelGuard
 from running import until
 
 
@@ -134,11 +135,13 @@ class PgBouncer(PostgreSql):
 
     def launch(self):
         super().launch()
-        self.port = self.ports[0] = free_port()
+        pool_port = free_port()
+        self.guard = CancelGuard([pool_port])
+        self.port = self.ports[0] = self.guard.ports[pool_port]
         self.address = f"127.0.0.1:{self.port}"
         (self.directory / "pool.ini").write_text(
             f"[databases]\npostgres = host=127.0.0.1 port={self.own_port} user=shop\n[pgbouncer]\n"
-            f"listen_addr = 127.0.0.1\nlisten_port = {self.port}\nunix_socket_dir =\nauth_type = any\n"
+            f"listen_addr = 127.0.0.1\nlisten_port = {pool_port}\nunix_socket_dir =\nauth_type = any\n"
             "pool_mode = transaction\ndefault_pool_size = 8\nserver_round_robin = 1\nserver_login_retry = 1\n"
             "max_client_conn = 500\nclient_tls_sslmode = allow\nclient_tls_cert_file = cert.pem\n"
             "client_tls_key_file = key.pem\n"
@@ -148,6 +151,10 @@ class PgBouncer(PostgreSql):
 
     def is_ready(self):
         return printed("psql", "-XAtc", "SELECT 1", self.url())
+
+    def stop(self):
+        super().stop()
+        self.guard.close()
 
 
 class MariaDb(Server):

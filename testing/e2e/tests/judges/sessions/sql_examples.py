@@ -1,6 +1,11 @@
 """Fixed cases for SQL."""
 
+import socket
+import struct
+import time
+
 import servers
+from cancel_guard import CANCEL_REQUEST
 from running import on, run, run_steps, until, workflow
 
 POSTGRES, MYSQL = ("postgresql", "pgbouncer"), ("mariadb", "mysql")
@@ -54,6 +59,32 @@ def commits_after_deadlocks_are_stored(server):
         server.ask("UPDATE pair SET n = 0")
         commits = run(server.directory, {"workflows": {"w": workflow(own, 2, 10)}})["commit"].ok
         assert server.ask("SELECT n FROM pair") == [[str(commits)]] * 2 and (commits == 20) == is_whole, commits
+
+
+def with_length(body):
+    return struct.pack("!i", len(body) + 4) + body
+
+
+@on("pgbouncer")
+def the_pool_survives_cancel_requests_that_break_off(server):
+    address = ("127.0.0.1", server.port)
+    for attempt in range(20):
+        with socket.create_connection(address, 60) as session:
+            session.sendall(with_length(b"\0\3\0\0user\0shop\0database\0postgres\0\0"))
+            greeting = b""
+            while not greeting.endswith(b"Z\0\0\0\5I"):
+                received = session.recv(1024)
+                assert received, greeting
+                greeting += received
+            cancel_key = greeting.split(b"K\0\0\0\x0c")[1][:8]
+
+            session.sendall(b"Q" + with_length(b"SELECT pg_sleep(0.4)\0"))
+            with socket.create_connection(address, 60) as cancel:
+                cancel.sendall(CANCEL_REQUEST + cancel_key)
+                time.sleep(attempt * 0.0002)  # Each attempt breaks off at another step of the forwarding.
+            session.recv(1024)
+
+    assert server.is_ready()
 
 
 @on("pgbouncer")
