@@ -102,7 +102,8 @@ fn packages_optimize_all_code_that_they_link() {
 
     let unoptimized: Vec<&str> = release
         .iter()
-        .filter_map(|line| line.strip_suffix(" = { opt-level = 0 }"))
+        .filter_map(|line| line.split_once(" = { opt-level = 0"))
+        .map(|(name, _)| name)
         .filter(|name| !dist.iter().any(|line| line.starts_with(&format!("{name} ="))))
         .collect();
 
