@@ -53,9 +53,11 @@ class Proxy:
                 if time.monotonic() < self.refuses_until or server.connect_ex(("127.0.0.1", port)):
                     end(client, server)
                     continue
+                # Before the threads start: they may close both sockets, and an error here would end this loop.
+                for connection in (client, server):
+                    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 state = {}
                 for source, sink in ((client, server), (server, client)):
-                    sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     arguments = source, sink, source is client, state
                     threading.Thread(target=self.pass_on, args=arguments, daemon=True).start()
 
