@@ -237,7 +237,10 @@ impl Trace {
             Duration::ZERO
         });
         let connect = take(connect);
-        Phases { delay: start.saturating_duration_since(from), connect, tls, wait: left, receive }
+
+        // Most requests start on time, and comparing instants is much cheaper than subtracting.
+        let delay = if start > from { start - from } else { Duration::ZERO };
+        Phases { delay, connect, tls, wait: left, receive }
     }
 
     /// Counts sent bytes.

@@ -190,11 +190,16 @@ impl InFlight {
         let trace = &self.trace;
         // After a timeout, the end is a lower bound of the time to first byte.
         let first_byte = trace.answered().or((outcome == Outcome::Timeout).then_some(end));
+        let latency = end.saturating_duration_since(self.from);
+        let is_on_time = self.start == self.from;
+        let service_time =
+            if is_on_time { latency } else { end.saturating_duration_since(self.start) };
+
         Sample {
             outcome,
             status: trace.status.get(),
-            latency: end.saturating_duration_since(self.from),
-            service_time: end.saturating_duration_since(self.start),
+            latency,
+            service_time,
             first_byte: first_byte.map(|at| at.min(end).saturating_duration_since(self.start)),
             connect: trace.connect.get(),
             tls: trace.tls.get(),
