@@ -1,7 +1,7 @@
 """Lets the engine send the requests of `HttpUser`. Cookies and redirects stay in Python.
 
 Each call takes one of three paths: `direct` for ordinary arguments, `prepared` by the library for
-most others, and `python` if only the library can send it.
+most others, and `python` if only the library can send it. `fast_path.py` has the rules.
 """
 
 from __future__ import annotations
@@ -19,15 +19,20 @@ from requests.cookies import extract_cookies_to_jar
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
 from . import direct, failures, frames, python_clients, recording, responses
+from .fast_path import CUSTOM_ADAPTER, FastPath
 from .link import Link
 from .recording import Call
 
 ORDINARY = frozenset(["params", "data", "json", "headers", "timeout", "allow_redirects", "verify"])
-# Tracing and mocking libraries replace these, and must then see each request.
-SESSION_METHODS = Session.request, Session.prepare_request, HttpSession.prepare_request, HttpSession.send
-ADAPTER_SEND = HTTPAdapter.send
 NO_TIMEOUTS = float("inf"), float("inf")
 BODY_BYTES_MAX = 1 << 30
+# The arguments of `HTTPAdapter.send` that only Python supports, each with the reason for the summary.
+PYTHON_ARGUMENTS = {
+    "stream": "their responses are streamed",
+    "cert": "they have a client certificate",
+    "proxies": "a proxy is configured",
+}
+DECLINED_HOST = "only Python accepts the TLS or the headers of their host"
 pools = count(1)
 
 
@@ -38,7 +43,15 @@ class Client:
         self.trusts: dict[Any, int] = {}
         # Hosts whose TLS or HTTP only the library accepts, each with the value of `verify`.
         self.declined: set[tuple[str, Any]] = set()
+        self.fast_path = FastPath()
+        self.reported_reasons: set[str] = set()
         link.handlers[frames.RESPONSE] = self.on_response
+
+    def report_reason(self, call: Call, reason: str) -> None:
+        """Tells the summary why Python sends a request. Each reason is reported once."""
+        if call.seat and reason not in self.reported_reasons:
+            self.reported_reasons.add(reason)
+            self.link.say(frames.WARNING, f"Python sent and timed some requests, because {reason}", call.seat.number)
 
     def on_response(self, number: int, payload: bytes) -> None:
         if waiter := self.waiters.get(number):
@@ -60,18 +73,21 @@ class Client:
         seat, link, parts = call.seat, self.link, direct.plain_parts(request.url) or direct.parts_of(request.url)
         if not (seat and parts and link.is_open) or seat.is_gone or call.is_python or get_hub() is not link.hub:
             return None
-        if type(adapter) is not LocustHttpAdapter or HTTPAdapter.send is not ADAPTER_SEND:
+        if reason := self.fast_path.reason_against_engine(adapter, request):
+            self.report_reason(call, reason)
             return None
-        if adapter.max_retries.total != 0 or getattr(seat.user, "pool_manager", None) is not None:
-            return None
+
         host, target, path, url = parts
         timeouts = NO_TIMEOUTS if timeout is None else timeouts_of(timeout)
         trust = self.trust(verify) if url.startswith(b"https") else 0
         wire = direct.serialize(request, host, target)
         if not (wire and timeouts) or trust is None or len(wire[1]) > BODY_BYTES_MAX:
+            self.report_reason(call, "they have a streamed body, or an unusual header, `timeout`, or `verify`")
             return None
         if self.declined and (host, verify) in self.declined:
+            self.report_reason(call, DECLINED_HOST)
             return None
+
         if adapter._hyperscale_pool is None:
             adapter._hyperscale_pool = Pool(link, seat.number)
         call.name, call.is_open = call.name or path, True
@@ -103,7 +119,7 @@ class Client:
 
     def request_directly(self, call: Call, session: Any, method: str, url: str, arguments: dict[str, Any]) -> Any:
         """The response; None if the library has to prepare the request."""
-        if not (ORDINARY.issuperset(arguments) and is_ordinary(session) and type(method) is str):
+        if not (ORDINARY.issuperset(arguments) and self.fast_path.can_prepare(session) and type(method) is str):
             return None
         request = direct.prepare(session, method, url, arguments)
         if request is None:
@@ -137,17 +153,6 @@ class Pool:
             self.link.send(frames.CLOSE, self.user, frames.NUMBER.pack(self.number))
 
 
-def is_ordinary(session: Any) -> bool:
-    methods = Session.request, Session.prepare_request, HttpSession.prepare_request, HttpSession.send
-    return (
-        type(session) is HttpSession
-        and methods == SESSION_METHODS
-        and not (session.auth or session.params or session.proxies or session.stream or session.cert)
-        and not (session.trust_env or session.hooks.get("response") or len(session.adapters) != 2)
-        and not ("send" in session.__dict__ or "prepare_request" in session.__dict__)
-    )
-
-
 def timeouts_of(timeout: Any) -> tuple[float, ...] | None:
     both = [NO_TIMEOUTS[0] if it is None else it for it in (timeout if type(timeout) is tuple else (timeout, timeout))]
     return tuple(both) if len(both) == 2 and all(type(it) in (int, float) and it > 0 for it in both) else None
@@ -162,7 +167,6 @@ def with_own_times(response: Any) -> Any:
 
 def install(link: Link) -> None:
     """Call this before the locustfile is imported, so that its own patches come on top."""
-    client = Client(link)
     calls, request, send_safely = recording.calls, HttpSession.request, HttpSession._send_request_safe_mode
 
     def request_named(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
@@ -181,6 +185,8 @@ def install(link: Link) -> None:
         response = call.make(send_call, session, named)
         # An adapter of the file may have sent all of it, or its end.
         if not call.is_open or (response.status_code and "_wire_head" not in response.__dict__):
+            if any(type(adapter) is not LocustHttpAdapter for adapter in session.adapters.values()):
+                client.report_reason(call, CUSTOM_ADAPTER)
             call.leave_to_python()
         response._hyperscale_call = call
         return response
@@ -201,8 +207,11 @@ def install(link: Link) -> None:
 
     def send(adapter: Any, request: Any, *more: Any, **named: Any) -> Any:
         response, call, get = request.__dict__.pop("_hyperscale_response", None), calls.get(getcurrent()), named.get
-        if response is None and call and not (more or get("stream") or get("cert") or get("proxies")):
-            response = client.exchange(call, adapter, request, get("timeout"), get("verify", True), False)
+        if response is None and call and not more:
+            if argument := next(filter(get, PYTHON_ARGUMENTS), None):
+                client.report_reason(call, PYTHON_ARGUMENTS[argument])
+            else:
+                response = client.exchange(call, adapter, request, get("timeout"), get("verify", True), False)
         if response is not None:
             return response
         if call:
@@ -220,3 +229,6 @@ def install(link: Link) -> None:
     responses.install()
     recording.install(link)
     python_clients.install(link)
+
+    # The client comes last, because it treats all later patches as those of the locustfile.
+    client = Client(link)

@@ -68,7 +68,7 @@ def parts_of(url: str) -> tuple[str, str, str, bytes] | None:
 def prepare(session: Any, method: str, url: str, arguments: dict[str, Any]) -> Any:
     get = arguments.get
     params, given, data, json = get("params"), get("headers"), get("data"), get("json")
-    if (params and type(params) is not dict) or (given and type(given) is not dict):
+    if (params and type(params) is not dict) or (given is not None and type(given) is not dict):
         return None
     if (data and type(data) not in (str, bytes, dict)) or type(session.headers) is not CaseInsensitiveDict:
         return None

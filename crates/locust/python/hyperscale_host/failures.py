@@ -74,12 +74,14 @@ def replay(request: Any, timeout: Any, ending: int, head: bytes, body: bytes, me
         return Recorded(received, error)
 
     def connect(link: Any) -> None:
-        # Nothing here waits, so no other user sees the replacement.
-        real, connection.create_connection = connection.create_connection, open_socket
+        # Nothing here waits, so no other user sees the replacement. Writing to the module's dictionary
+        # avoids a scan by `patches.py` for each failure.
+        real = connection.create_connection
+        vars(connection)["create_connection"] = open_socket
         try:
             link.sock, link.is_verified = link._new_conn(), True
         finally:
-            connection.create_connection = real
+            vars(connection)["create_connection"] = real
 
     adapter: Any = HTTPAdapter()
     pool = adapter.poolmanager.connection_from_url(request.url)

@@ -1,0 +1,141 @@
+"""Detects changes to the library code that the engine takes the place of.
+
+A locustfile can replace any function between its session and the socket, at any time. The engine
+would ignore that change, and might send the load to another server. So each request first asks a
+`PatchDetector` whether the libraries are still as they were before the file was imported.
+
+Comparing all of their attributes takes longer than a request, so there are three checks:
+
+- Modules report each assignment to one of their attributes.
+- Classes cannot do that. Their attributes are fewer, and one list comparison covers them all.
+- A full scan follows when either check notices something. It also runs every second, to find
+  direct writes to a module's `__dict__`.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import sys
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import partial
+from operator import is_
+from time import perf_counter
+from types import FunctionType, MethodType, ModuleType
+from typing import Any
+
+SCAN_INTERVAL_S = 1.0
+STANDARD_LIBRARY = os.path.dirname(os.__file__)
+STOCK_PACKAGES = frozenset(["gevent", "greenlet", "locust", "requests", "urllib3", "typing_extensions", __package__])
+# Python adds the first three by itself. Many files replace the last one, which only `urllib` reads.
+HARMLESS_NAMES = frozenset(["__slotnames__", "__annotations__", "__warningregistry__", "_create_default_https_context"])
+MISSING = object()
+
+
+class WatchedModule(ModuleType):
+    """The class of the modules that a detector watches."""
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        super().__setattr__(name, value)
+        for detector in detectors:
+            detector.next_scan_at = 0.0
+
+
+@dataclass
+class Snapshot:
+    """The attributes of a module or a class, or the items of a table, before the locustfile ran."""
+
+    name: str
+    live: Any
+    original: Any
+    # A new attribute of a class can override an inherited one. No code reads a new attribute of a module.
+    allows_additions: bool = False
+
+    def changed_names(self) -> list[str]:
+        if isinstance(self.live, list):
+            return [] if self.live == self.original else [self.name]
+
+        names = self.original if self.allows_additions else {**self.original, **self.live}
+        changed = [name for name in names if self.live.get(name, MISSING) is not self.original.get(name, MISSING)]
+        return [f"{self.name}.{name}" for name in changed if name not in HARMLESS_NAMES]
+
+    def foreign_names(self) -> list[str]:
+        """Returns the attributes that were replaced before the snapshot, for example by `sitecustomize`."""
+        attributes = self.original if isinstance(self.original, dict) else {}
+        return [f"{self.name}.{name}" for name, value in attributes.items() if is_foreign_code(value)]
+
+
+class PatchDetector:
+    def __init__(
+        self, modules: Iterable[str], classes: Iterable[type], tables: dict[str, Any], ignored: Iterable[str] = ()
+    ) -> None:
+        """`tables` are lists and dictionaries that code can change in place. `ignored` are qualified names."""
+        self.ignored = frozenset(ignored)
+        self.snapshots = [Snapshot(name, table, table.copy()) for name, table in tables.items()]
+        for kind in classes:
+            # `vars` returns a read-only proxy, which refers to the real dictionary.
+            (attributes,) = gc.get_referents(vars(kind))
+            self.snapshots.append(Snapshot(f"{kind.__module__}.{kind.__name__}", attributes, attributes.copy()))
+        self.polled = tuple(snapshot.live for snapshot in self.snapshots)
+
+        for name in modules:
+            module = sys.modules[name]
+            if type(module) is ModuleType:
+                module.__class__ = WatchedModule
+            self.snapshots.append(Snapshot(name, vars(module), vars(module).copy(), allows_additions=True))
+
+        self.patched_at_startup = [name for snapshot in self.snapshots for name in snapshot.foreign_names()]
+        self.scanned_values: list[Any] = []
+        self.next_scan_at = 0.0
+        self.patched: str | None = None
+        detectors.append(self)
+
+    def add_to_scans(self, *classes: type) -> None:
+        """Watches more classes without a cost for each request. A change is noticed within a second."""
+        self.snapshots += [Snapshot(kind.__name__, vars(kind), vars(kind).copy()) for kind in classes]
+
+    def patched_name(self) -> str | None:
+        """Returns the qualified name of one changed attribute, or None if everything is stock."""
+        values = gc.get_referents(*self.polled)  # This is the fastest way to list the values of many dictionaries.
+        is_unchanged = values == self.scanned_values
+        if is_unchanged and "wrapt" in sys.modules:
+            # Tracing libraries patch with the proxies of `wrapt`, which equal the function that they wrap.
+            is_unchanged = all(map(is_, values, self.scanned_values))
+
+        if not is_unchanged or perf_counter() >= self.next_scan_at:
+            self.scanned_values = values
+            self.next_scan_at = perf_counter() + SCAN_INTERVAL_S
+            self.patched = self.scan()
+        return self.patched
+
+    def scan(self) -> str | None:
+        changed = [name for snapshot in self.snapshots for name in snapshot.changed_names()]
+        return next((name for name in changed + self.patched_at_startup if name not in self.ignored), None)
+
+
+detectors: list[PatchDetector] = []
+
+
+def is_foreign_code(value: Any) -> bool:
+    """Whether this is a function or a class from outside the standard library and Locust's dependencies."""
+    kind = type(value)
+    if kind is MethodType:
+        return is_foreign_code(value.__func__)
+    if kind is FunctionType:
+        # `functools.wraps` copies `__module__`, but a wrapper keeps its own globals.
+        return not is_stock_module(value.__globals__.get("__name__", ""))
+    if issubclass(kind, type):
+        return not (issubclass(value, BaseException) or is_stock_module(value.__module__))
+    if kind is partial or kind.__name__.endswith("FunctionWrapper"):
+        return True
+    # Cython's functions have a type without a module.
+    is_cython = kind.__name__ == "cython_function_or_method"
+    return callable(value) and not is_stock_module(str(value.__module__ if is_cython else kind.__module__))
+
+
+def is_stock_module(name: str) -> bool:
+    if name.partition(".")[0] in STOCK_PACKAGES or name in sys.builtin_module_names:
+        return True
+    path = getattr(sys.modules.get(name), "__file__", None) or ""
+    return path.startswith(STANDARD_LIBRARY) and "-packages/" not in path and name not in ("site", "sitecustomize")
