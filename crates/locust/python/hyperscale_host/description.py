@@ -54,6 +54,7 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
     code = package.Code(environment.parsed_locustfiles)
     variables = {**code.variables(), **settings["variables"]}
     launch, private = launch_of(code, settings, planned) if parsed.master else ({}, {})
+    private.update(variables=variables, options=settings["options"], command_line=settings["command_line"])
     place = "first_process" if not parsed.master else "machine" if settings["processes"] else "cluster"
     path = code.locustfiles[0]
     test = {
@@ -69,7 +70,7 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
             "shares_output": place == "machine" and settings["is_like_locust"],
             "settings": launch,
         },
-        "private": json.dumps({**private, "variables": variables, "options": settings["options"]}),
+        "private": json.dumps(private),
         "values": {**variables, **{name: it for name, it in options.of_file(parsed).items() if type(it) is str}},
         "warnings": warnings,
     }

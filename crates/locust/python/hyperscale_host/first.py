@@ -48,6 +48,8 @@ class FirstProcess:
         options.check(parsed, words, settings["is_like_locust"])
         self.tell({"Ok": {"own": own, "processes": parsed.processes}})
         settings.update(json.loads(self.lines.readline()))
+        # Our own flags can hold the gate's token, which must not reach other machines.
+        settings["command_line"] = settings["arguments"] if settings["processes"] else words
         has_shape = bool(LoadTestShape.__subclasses__())
         description.add_defaults(parsed, settings, has_shape)
         has_one_user = settings["pace"] == "once" or (parsed.num_users == 1 and not has_shape)

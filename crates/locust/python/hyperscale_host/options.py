@@ -95,5 +95,14 @@ def of_worker(parser: Any, settings: dict[str, Any]) -> Namespace:
 def at_start(environment: Any) -> dict[str, Any]:
     """What the master's listeners may have changed for its workers."""
     options = environment.parsed_options
-    plain = {name: it for name, it in of_file(options).items() if type(it) in (str, int, float, bool)}
+    plain = {name: value for name, value in of_file(options).items() if is_plain_data(value)}
     return {**plain, "host": environment.host, "expect_workers": options.expect_workers}
+
+
+def is_plain_data(value: Any) -> bool:
+    """Whether a value survives Locust's messages unchanged."""
+    if type(value) is list:
+        return all(map(is_plain_data, value))
+    if type(value) is dict:
+        return all(map(is_plain_data, [*value, *value.values()]))
+    return value is None or type(value) in (str, int, float, bool)

@@ -6,6 +6,7 @@ import json
 import os
 import sys
 import zipfile
+from functools import partial
 from time import monotonic
 from typing import Any
 
@@ -156,6 +157,14 @@ def enter_files(settings: dict[str, Any]) -> None:
     os.chdir(start)
 
 
+def restore_command_line(settings: dict[str, Any]) -> None:
+    """A file may read `sys.argv` itself, for example to choose its target, so it must see the user's arguments."""
+    as_worker = ["--worker", "--locustfile", ",".join(settings["locustfiles"])]
+    locust.main.parse_locustfile_option = partial(locust.main.parse_locustfile_option, as_worker)
+    # Clients of earlier releases do not send their command line.
+    sys.argv = ["locust", *settings.get("command_line", as_worker)]
+
+
 def main(settings: dict[str, Any]) -> None:
     link = Link(settings["sockets"][1])
     worker, fire_init = Worker(settings, link), events.init.fire
@@ -172,7 +181,7 @@ def main(settings: dict[str, Any]) -> None:
     client.install(link)
     link.open()
     options.replace_parser(lambda parser, _: options.of_worker(parser, settings))
-    sys.argv = ["locust", "--worker", "--locustfile", ",".join(settings["locustfiles"])]
+    restore_command_line(settings)
     try:
         enter_files(settings)
         locust.main.main()
