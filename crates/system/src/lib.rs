@@ -7,6 +7,7 @@ mod cpu_quota;
 pub mod limits;
 pub mod memory;
 mod ports;
+mod signals;
 mod timer;
 pub mod usage;
 mod vital_sign;
@@ -16,6 +17,7 @@ use std::path::PathBuf;
 
 pub use crate::cpu_quota::{CpuQuota, Throttling};
 pub use crate::ports::{ephemeral_ports, take_next_free_port};
+pub use crate::signals::is_signal_ignored;
 pub use crate::timer::Timer;
 pub use crate::vital_sign::VitalSign;
 

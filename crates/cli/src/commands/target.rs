@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use hyperscale_target::{Target, acceptor};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 
 use crate::exit::{Exit, Failure};
 use crate::flags::values;
+use crate::system::signals::Signals;
 
 /// Flags of `target`.
 #[derive(Debug, clap::Args)]
@@ -63,14 +64,12 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
         Target::bind(args.listen, tls).await.map_err(|error| cannot(args.listen, &error))?;
     target.any_path = args.any_path;
     let address = target.address().map_err(|error| cannot(args.listen, &error))?;
+    let mut signals = Signals::of(&[SignalKind::interrupt(), SignalKind::terminate()])?;
     // Scripts wait for this line.
     drop(writeln!(std::io::stdout(), "listening on {scheme}://{address}"));
-    let mut terminated = signal(SignalKind::terminate())
-        .map_err(|error| Failure::internal("cannot handle signals", &error))?;
     tokio::select! {
         () = target.serve() => {}
-        _ = tokio::signal::ctrl_c() => {}
-        _ = terminated.recv() => {}
+        () = signals.next() => {}
     }
     Ok(Exit::Passed)
 }

@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::outputs::files::Out;
+use crate::system::signals::until_interrupted;
 
 /// Maximum time to flush to network receivers at the end of a test. Files have no practical limit.
 const RECEIVERS_WITHIN: Duration = Duration::from_secs(10);
@@ -48,7 +49,7 @@ pub(crate) async fn finish_here(mut writer: SampleWriter) {
         say("waiting for the outputs of samples; Ctrl-C skips that");
         tokio::select! {
             () = done() => {}
-            _ = tokio::signal::ctrl_c() => {}
+            () = until_interrupted() => {}
         }
     }
     for loss in writer.losses() {

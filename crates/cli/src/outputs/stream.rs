@@ -15,6 +15,7 @@ use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::outputs::files::Out;
 use crate::outputs::samples;
+use crate::system::signals::until_interrupted;
 
 /// Maximum time to flush the outputs at the end of a test.
 const FINISH_MAX: Duration = Duration::from_secs(10);
@@ -97,7 +98,7 @@ impl Streaming {
                 say("waiting for the receivers of the figures, at most 10 s; Ctrl-C skips that");
                 tokio::select! {
                     ended = finishing => ended,
-                    _ = tokio::signal::ctrl_c() => return Ok(()),
+                    () = until_interrupted() => return Ok(()),
                 }
             }
         };

@@ -1,5 +1,11 @@
 //! Signals that ask this process to stop.
+//!
+//! A signal that was ignored at startup, as under `nohup`, gets no handler. It therefore stays
+//! ignored, also in child processes. All handlers are installed here, so that no command forgets.
 
+use std::task::Poll;
+
+use hyperscale_system::is_signal_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::console::print::say;
@@ -13,21 +19,28 @@ pub(crate) async fn until_stopped() -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
+/// Waits for Ctrl-C. Never returns if that signal is ignored.
+pub(crate) async fn until_interrupted() {
+    match Signals::of(&[SignalKind::interrupt()]) {
+        Ok(mut signals) => signals.next().await,
+        // Without a handler, Ctrl-C ends the process, which also ends the wait.
+        Err(_unhandled) => std::future::pending().await,
+    }
 }
 
+pub(crate) struct Signals(Vec<Signal>);
+
 impl Signals {
+    /// Listens for all signals that ask to stop.
     pub(crate) fn new() -> Result<Self, Failure> {
-        let listen =
-            |kind| signal(kind).map_err(|error| Failure::internal("cannot handle signals", &error));
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hangup: listen(SignalKind::hangup())?,
-        })
+        Self::of(&[SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()])
+    }
+
+    /// Listens for those of `kinds` that are not ignored.
+    pub(crate) fn of(kinds: &[SignalKind]) -> Result<Self, Failure> {
+        let wanted = kinds.iter().filter(|kind| !is_signal_ignored(kind.as_raw_value()));
+        let listeners: Result<_, _> = wanted.copied().map(signal).collect();
+        listeners.map(Self).map_err(|error| Failure::internal("cannot handle signals", &error))
     }
 
     /// Whether one has arrived that nothing has waited for.
@@ -38,10 +51,10 @@ impl Signals {
 
     /// Waits for a signal that asks to stop.
     pub(crate) async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
-        }
+        std::future::poll_fn(|context| {
+            let has_arrived = self.0.iter_mut().any(|signal| signal.poll_recv(context).is_ready());
+            if has_arrived { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 }

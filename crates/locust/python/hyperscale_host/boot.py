@@ -6,6 +6,7 @@ import gc
 import json
 import os
 import re
+import signal
 import sys
 from typing import Any
 
@@ -38,6 +39,7 @@ def main() -> None:
         sys.exit(1)
     for socket in sockets:
         os.set_inheritable(socket, False)
+    keep_ignored_signals()
     output: Any = sys.stdout
     output.reconfigure(line_buffering=True)
     if settings.get("is_first"):
@@ -48,6 +50,20 @@ def main() -> None:
         from . import worker
 
         worker.main(settings)
+
+
+def keep_ignored_signals() -> None:
+    """Locust handles SIGTERM even if the process was started with that signal ignored."""
+    import gevent
+
+    if signal.getsignal(signal.SIGTERM) != signal.SIG_IGN:
+        return
+    add_handler = gevent.signal_handler
+
+    def add_other_handler(number: int, *more: Any, **named: Any) -> Any:
+        return None if number == signal.SIGTERM else add_handler(number, *more, **named)
+
+    gevent.signal_handler = add_other_handler
 
 
 def check_locust(warnings: list[str]) -> None:
