@@ -559,7 +559,7 @@ impl Roles {
             None
         };
         let worker = if has(Role::Worker) {
-            let identity = storage.identity("worker", &config.home(Role::Worker))?;
+            let (identity, lock) = storage.worker_identity(&config.home(Role::Worker)).await?;
             let memory = MemoryGauge::new(config.memory);
             let limit = memory.read().map_or(u64::MAX, |memory| memory.limit);
             let mut targets = config.targets.clone();
@@ -599,6 +599,7 @@ impl Roles {
                 WorkerHost::new(settings, engine, writers, memory, shared_blobs, observer);
             host.traces = traces(Role::Worker, identity);
             (host.links.cluster, host.vital_sign) = (cluster, vital_sign);
+            host.directory_lock = lock;
             Some((host, identity, cores))
         } else {
             None

@@ -6,3 +6,4 @@ pub(crate) mod mapped;
 pub(crate) mod migration;
 pub(crate) mod seal;
 pub(crate) mod shared_blobs;
+pub(crate) mod worker_lock;

@@ -49,10 +49,8 @@ impl VitalSign {
     /// The same text for all processes of one running kernel.
     #[must_use]
     pub fn host() -> String {
-        match std::fs::read_to_string("/proc/sys/kernel/random/boot_id") {
-            Ok(id) => id.trim().to_owned(),
-            Err(_) => rustix::system::uname().nodename().to_string_lossy().into_owned(),
-        }
+        crate::boot_id()
+            .unwrap_or_else(|| rustix::system::uname().nodename().to_string_lossy().into_owned())
     }
 }
 

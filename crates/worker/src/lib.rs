@@ -25,6 +25,7 @@ mod attempt;
 mod config;
 mod draws;
 mod health;
+mod identity;
 mod io;
 mod lease;
 mod memory;
@@ -42,6 +43,7 @@ use hyperscale_wire::{AttemptEnd, ManagerToWorker, Message, RefuseAttempt, StopM
 
 use crate::attempt::{Attempt, Phase};
 pub use crate::config::WorkerConfig;
+pub use crate::identity::{LockId, may_keep_node_id};
 pub use crate::io::{EngineCommand, EngineEvent, Event, Input, Output, Preparation};
 use crate::memory::Memory;
 

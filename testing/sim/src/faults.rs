@@ -32,6 +32,7 @@ enum Kind {
     CutGate,
     CutSome,
     FalseDeath,
+    CloneWorker,
 }
 
 impl World {
@@ -53,6 +54,7 @@ impl World {
             (faults.false_death, Kind::FalseDeath),
             (faults.cut_gate && self.gates.len() >= 3, Kind::CutGate),
             (faults.cut_some, Kind::CutSome),
+            (faults.clone_worker, Kind::CloneWorker),
         ]
         .into_iter()
         .filter_map(|(is_on, kind)| is_on.then_some(kind))
@@ -256,6 +258,10 @@ impl World {
             }
             Kind::CutGate => self.cut_gate(),
             Kind::CutSome => self.cut_some(),
+            Kind::CloneWorker => {
+                let Some(node) = self.any_node(Some(Role::Worker)) else { return };
+                self.clone_worker(node);
+            }
             Kind::Flap => {
                 let Some(edge) = self.any_edge() else { return };
                 self.break_link(edge, Duration::ZERO);
@@ -565,7 +571,7 @@ impl World {
     }
 
     /// Adds a new worker, which starts after a delay.
-    fn add_worker(&mut self, after: Duration, cores: u32, dc_index: Option<usize>) {
+    pub(crate) fn add_worker(&mut self, after: Duration, cores: u32, dc_index: Option<usize>) {
         let highest = self.hosts.keys().next_back().map_or(0, |id| id.0);
         let node = NodeId(highest + 1);
         self.add(node, Role::Worker, dc_index, cores);

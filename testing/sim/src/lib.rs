@@ -14,6 +14,7 @@ mod account;
 mod changes;
 mod client;
 mod clock;
+mod clones;
 mod committed;
 mod departed;
 #[cfg(test)]

@@ -149,6 +149,8 @@ mutations! {
     ForgetLeftOut = "forget-left-out",
     /// A closed link counts as proof that its worker has died.
     TrustClosedLinks = "trust-closed-links",
+    /// A worker keeps the node ID of a copied data directory.
+    TrustCopiedIdentity = "trust-copied-identity",
     /// Attempts never give unused draws back.
     KeepDraws = "keep-draws",
     /// Datacenters never pass numbers on to others.
@@ -197,6 +199,7 @@ impl Mutation {
             | Self::RaiseTooFar
             | Self::HoardWindows
             | Self::TrustClosedLinks
+            | Self::TrustCopiedIdentity
             | Self::KeepDraws
             | Self::EndWhenScarce
             | Self::ForgetLostRows => Kind::Local,

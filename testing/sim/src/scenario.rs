@@ -123,6 +123,8 @@ pub(crate) struct Faults {
     pub(crate) lose_ledger: bool,
     /// A random set of links is cut, each in one or both directions.
     pub(crate) cut_some: bool,
+    /// A worker starts from a copy of the data directory of a running worker.
+    pub(crate) clone_worker: bool,
     /// Ledgers are resized to one, three, or five voters; removed nodes never return.
     pub(crate) resize: bool,
     /// Gates and managers start from old copies of their disks.
@@ -188,6 +190,7 @@ impl Faults {
             &mut self.resize,
             &mut self.restore,
             &mut self.lose_datacenter,
+            &mut self.clone_worker,
         ]
     }
 
@@ -214,6 +217,7 @@ impl Faults {
             replace: false,
             lose_ledger: false,
             cut_some: false,
+            clone_worker: false,
             resize: false,
             restore: false,
             lose_datacenter: false,
@@ -266,6 +270,7 @@ impl Scenario {
         faults.cut_gate = with_faults && SplitMix::new(seed.rotate_left(24)).chance(0.3);
         faults.lose_ledger = with_faults && SplitMix::new(seed.rotate_left(40)).chance(0.2);
         faults.cut_some = with_faults && SplitMix::new(seed.rotate_left(48)).chance(0.25);
+        faults.clone_worker = with_faults && SplitMix::new(seed.rotate_left(52)).chance(0.2);
         let mut operator = SplitMix::new(seed.rotate_left(56));
         faults.resize = with_faults && kind == Kind::Cluster && operator.chance(0.3);
         faults.restore = with_faults && kind == Kind::Cluster && operator.chance(0.25);

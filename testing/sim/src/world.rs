@@ -115,7 +115,7 @@ pub(crate) struct World {
     pub(crate) gate_trouble_until: Time,
     /// The time until which one gate may be cut off from a datacenter.
     pub(crate) cut_gate_until: Time,
-    tampering: Tampering,
+    pub(crate) tampering: Tampering,
     /// The time since which nothing has been left to do.
     quiet_since: Option<Time>,
     /// The gates that the client knows, in its order.

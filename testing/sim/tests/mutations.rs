@@ -30,6 +30,7 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         | Mutation::ShedLeases
         | Mutation::HoardWindows
         | Mutation::TrustClosedLinks
+        | Mutation::TrustCopiedIdentity
         | Mutation::KeepDraws
         | Mutation::KeepStocks
         | Mutation::AwaitLostLedger

@@ -18,6 +18,7 @@ use crate::discovery::witness::has_ended_here;
 use crate::roles::drive::{Host, NodeError, Progress};
 use crate::roles::samples::Writers;
 use crate::storage::shared_blobs::SharedBlobs;
+use crate::storage::worker_lock::WorkerLock;
 use crate::telemetry::observe::{Count, Observer, Part};
 use crate::telemetry::readiness::HealthReport;
 use crate::telemetry::traces::{Traces, trace_of};
@@ -57,6 +58,8 @@ pub(crate) struct WorkerHost {
     has_left: bool,
     pub(crate) traces: Traces,
     pub(crate) vital_sign: Option<VitalSign>,
+    /// Fields are dropped in order, so the lock outlives the engine.
+    pub(crate) directory_lock: Option<WorkerLock>,
 }
 
 impl WorkerHost {
@@ -84,6 +87,7 @@ impl WorkerHost {
             has_left: false,
             traces: Traces::default(),
             vital_sign: None,
+            directory_lock: None,
         }
     }
 

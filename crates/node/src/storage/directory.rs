@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! ROLE.json      node ID, incarnation, and data format of a role
+//! ROLE.address   where a gate or manager listened last
+//! worker.lock    locked while a worker runs
 //! secret.key     encrypts ledgers, checkpoints and the secrets of jobs
 //! ROLE.redb      the log of a role
 //! ROLE-blobs/    plans and data that a role needs, by hash
@@ -25,6 +27,7 @@ use hyperscale_blobs::hash_of;
 use hyperscale_certs::Seal;
 use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, MemoryStore, Store, StoreError};
 use hyperscale_model::{BlobHash, Incarnation, NodeId, RELEASE, Role};
+use hyperscale_worker::{LockId, may_keep_node_id};
 use serde::{Deserialize, Serialize};
 
 use crate::roles::drive::NodeError;
@@ -34,6 +37,7 @@ use crate::storage::mapped::map;
 use crate::storage::migration::{DATA_FORMAT, migrate};
 use crate::storage::seal::Sealed;
 use crate::storage::shared_blobs::SharedBlobs;
+use crate::storage::worker_lock::WorkerLock;
 
 /// Blobs that are larger than this are read from the disk.
 const IN_MEMORY_MAX: usize = 64 << 10;
@@ -51,6 +55,13 @@ pub(crate) struct Identity {
     pub(crate) incarnation: Incarnation,
 }
 
+impl Identity {
+    fn random(incarnation: Incarnation) -> Result<Self, NodeError> {
+        // Zero is reserved for "no node".
+        Ok(Self { node: NodeId(random()?.max(1)), incarnation })
+    }
+}
+
 /// The content of `ROLE.json`.
 #[derive(Debug, Serialize, Deserialize)]
 struct IdentityFile {
@@ -66,6 +77,9 @@ struct IdentityFile {
     /// without it: it would vote again on what it has voted on already.
     #[serde(default)]
     has_ledger: bool,
+    /// The lock that a worker held while it used this ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lock: Option<String>,
 }
 
 /// The part of `ROLE.json` that every release keeps. Formats 1 and 2 lack it.
@@ -105,6 +119,34 @@ impl Storage {
         self.identity_from(name, home, Incarnation(1))
     }
 
+    /// The identity of a worker, which is new if the directory may be a copy. The caller must keep
+    /// the lock for as long as the worker can send load.
+    pub(crate) async fn worker_identity(
+        &self,
+        home: &str,
+    ) -> Result<(Identity, Option<WorkerLock>), NodeError> {
+        let Some(root) = &self.root else { return Ok((self.identity("worker", home)?, None)) };
+        let path = root.join("worker.json");
+        // Reading comes first, so that the directory of a later release is refused unchanged.
+        let previous_lock = read_identity(&path)?.and_then(|stored| stored.lock).map(LockId);
+
+        let lock = WorkerLock::acquire(root).await?;
+        let identity = self.identity("worker", home)?;
+        if may_keep_node_id(previous_lock.as_ref(), lock.id.as_ref()) {
+            return Ok((identity, Some(lock)));
+        }
+
+        let renewed = IdentityFile {
+            version: Version::current(),
+            identity: Identity::random(Incarnation(1))?,
+            home: home.to_owned(),
+            has_ledger: false,
+            lock: lock.id.clone().map(|id| id.0),
+        };
+        write_identity(&path, &renewed)?;
+        Ok((renewed.identity, Some(lock)))
+    }
+
     /// Like [`Self::identity`], with a minimum incarnation.
     pub(crate) fn identity_from(
         &self,
@@ -112,11 +154,7 @@ impl Storage {
         home: &str,
         lowest: Incarnation,
     ) -> Result<Identity, NodeError> {
-        let fresh = || -> Result<Identity, NodeError> {
-            // Zero is reserved for "no node".
-            Ok(Identity { node: NodeId(random()?.max(1)), incarnation: lowest })
-        };
-        let Some(root) = &self.root else { return fresh() };
+        let Some(root) = &self.root else { return Identity::random(lowest) };
         let path = root.join(format!("{name}.json"));
         let stored = match read_identity(&path)? {
             Some(known) if known.home != home => {
@@ -145,9 +183,10 @@ impl Storage {
             }
             None => IdentityFile {
                 version: Version::current(),
-                identity: fresh()?,
+                identity: Identity::random(lowest)?,
                 home: home.to_owned(),
                 has_ledger: false,
+                lock: None,
             },
         };
         write_identity(&path, &stored)?;

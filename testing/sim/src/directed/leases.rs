@@ -91,3 +91,33 @@ fn orp_05_mutations_that_send_load_twice_are_detected() {
         assert!(what.as_deref().is_some_and(|what| what.starts_with("INV-15")), "{what:?}");
     }
 }
+
+/// Clones the only worker while it sends 40 iterations per second for 30 s.
+fn clone_busy_worker(mutation: Option<Mutation>) -> World {
+    let job = test(0, 3, arrivals(40.0, seconds(30)));
+    let mut world = world(scenario(1, vec![datacenter(1, &[1])], vec![job]), 8, mutation);
+    world.run_until(at(8));
+
+    world.clone_worker(World::worker_id(0, 0));
+    world.run_until(at(25));
+    world
+}
+
+#[test]
+fn a_cloned_worker_is_a_separate_worker_and_adds_no_load() {
+    let mut world = clone_busy_worker(None);
+
+    let outcome = &world.finish()["test-0"];
+
+    assert_eq!(world.all(Role::Worker).len(), 2);
+    assert_eq!((outcome.requests, outcome.partial), (1_200, false));
+}
+
+#[test]
+fn a_clone_that_keeps_the_node_id_exceeds_the_planned_load() {
+    let world = clone_busy_worker(Some(Mutation::TrustCopiedIdentity));
+
+    let violation = world.broken();
+
+    assert!(violation.is_some_and(|text| text.starts_with("INV-15")), "{violation:?}");
+}

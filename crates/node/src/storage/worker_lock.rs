@@ -1,0 +1,53 @@
+//! The lock that ties a worker's node ID to one process.
+
+use std::fs::{File, TryLockError};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use hyperscale_worker::LockId;
+
+use crate::roles::drive::NodeError;
+use crate::storage::directory::disk;
+
+/// A worker that was just killed holds its lock until the kernel has freed its memory.
+const RELEASED_WITHIN: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The lock on `worker.lock`, which is released when this is dropped.
+#[derive(Debug)]
+pub(crate) struct WorkerLock {
+    /// `None` if this system cannot tell the file from a copy.
+    pub(crate) id: Option<LockId>,
+    _file: File,
+}
+
+impl WorkerLock {
+    pub(crate) async fn acquire(root: &Path) -> Result<Self, NodeError> {
+        let path = root.join("worker.lock");
+        let file = File::create(&path).map_err(disk(&path, "cannot create the file"))?;
+        let metadata = file.metadata().map_err(disk(&path, "cannot read the file"))?;
+
+        let deadline = tokio::time::Instant::now() + RELEASED_WITHIN;
+        let boot_id = loop {
+            match file.try_lock() {
+                Ok(()) => break hyperscale_system::boot_id(),
+                Err(TryLockError::Error(error)) => {
+                    tracing::warn!(%error, "data directory not locked, so each start has a new node ID");
+                    break None;
+                }
+                Err(error @ TryLockError::WouldBlock)
+                    if tokio::time::Instant::now() >= deadline =>
+                {
+                    let problem = "another worker is using this directory; give each worker its own \
+                                   `--data-dir`, or none";
+                    return Err(disk(root, problem)(error.into()));
+                }
+                Err(TryLockError::WouldBlock) => tokio::time::sleep(RETRY_INTERVAL).await,
+            }
+        };
+
+        let id = boot_id.map(|boot_id| LockId::new(&boot_id, metadata.dev(), metadata.ino()));
+        Ok(Self { id, _file: file })
+    }
+}
