@@ -36,6 +36,7 @@ const fn exit_of(error: &NodeError) -> Exit {
         | NodeError::LedgerFailed(_)
         | NodeError::History(_)
         | NodeError::Outdated { .. }
+        | NodeError::Cloned { .. }
         | NodeError::Newer { .. }
         | NodeError::Unreadable { .. }
         | NodeError::Io { .. } => Exit::Io,

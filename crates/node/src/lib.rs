@@ -66,6 +66,7 @@ use crate::telemetry::readiness::HealthReport;
 pub use crate::telemetry::readiness::{ProbeError, Unready};
 use crate::telemetry::traces::{Source, Traces};
 pub use crate::timers::Timers;
+use crate::transport::clones::CloneGuard;
 use crate::transport::dialer::Dialer;
 use crate::transport::net::Net;
 
@@ -231,6 +232,7 @@ impl NodeConfig {
             incarnation: identity.incarnation,
             address: None,
             ports: self.targets.own_ports.iter().copied().filter(|&port| port > 0).collect(),
+            process: None,
         }
     }
 }
@@ -646,7 +648,8 @@ impl Roles {
             manager: manager_id.map(|identity| (identity, to_manager.clone())),
             gate: gate_id.map(|identity| (identity, to_gate.clone())),
         };
-        let net = Rc::new(Net { config, observer: Arc::clone(&observer), own });
+        let clones = CloneGuard::new(crate::storage::directory::random()?);
+        let net = Rc::new(Net { config, observer: Arc::clone(&observer), own, clones });
         let config = &net.config;
         if let Some(certificates) = config.certificates.clone() {
             let worker_id = worker.as_ref().map(|worker| worker.1);
@@ -665,6 +668,7 @@ impl Roles {
             if let Some(identity) = manager_id {
                 let ours = config.hello(identity, Role::Manager, hello.role);
                 crate::transport::net::join(
+                    &net,
                     hello.clone(),
                     to_dialer.clone(),
                     ours,
@@ -801,6 +805,7 @@ impl Roles {
         };
         let result = tokio::select! {
             result = all => result,
+            error = net.clones.until_refused() => Err(error),
             () = leaving => Ok(()),
         };
         if let Some(export) = export {

@@ -1,5 +1,6 @@
 //! Connections between roles, in one process or across the network.
 
+pub(crate) mod clones;
 pub(crate) mod dial_list;
 pub(crate) mod dialer;
 pub(crate) mod ledger_chunks;

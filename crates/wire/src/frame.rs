@@ -333,6 +333,7 @@ mod tests {
                 incarnation: hyperscale_model::Incarnation(3),
                 address: Some(([127, 0, 0, 1], 1).into()),
                 ports: Vec::new(),
+                process: None,
             };
             let refused: Result<(), crate::HelloError> =
                 Err(crate::HelloError::Protocol { min: 1, max: 2 });

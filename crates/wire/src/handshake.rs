@@ -38,6 +38,26 @@ pub struct Hello {
     /// Ports on which its process listens.
     #[serde(default)]
     pub ports: Vec<u16>,
+    /// The sender's process. Earlier releases leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub process: Option<ProcessStamp>,
+}
+
+/// Tells two processes apart that have the same node ID, because a data directory was copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessStamp {
+    /// A random number that the process draws when it starts.
+    pub token: u64,
+    /// The time since its start. Unlike a date, this does not depend on the machines' clocks.
+    pub uptime: std::time::Duration,
+}
+
+impl ProcessStamp {
+    /// Whether this is another process that started later. The token breaks a tie.
+    #[must_use]
+    pub fn is_younger_than(self, other: Self) -> bool {
+        self.token != other.token && (self.uptime, self.token) < (other.uptime, other.token)
+    }
 }
 
 /// The reason that a link is refused.
@@ -93,6 +113,9 @@ pub enum HelloError {
     /// A node connected to itself.
     #[error("the node connected to itself")]
     Itself,
+    /// An older process has the same node ID. Only a peer that sent a [`ProcessStamp`] gets this.
+    #[error("another running process has the same node ID, because its data directory was copied")]
+    Cloned,
     /// The address was that of another node.
     #[error("expected {expected} at this address, found {found}")]
     Expected {
@@ -184,6 +207,7 @@ mod tests {
             incarnation: Incarnation(1),
             address: None,
             ports: Vec::new(),
+            process: None,
         }
     }
 

@@ -42,7 +42,7 @@ pub use frame::{
     DecodeError, EncodeError, FRAME_BYTES_MAX, FrameDecoder, FrameError, decode_message,
     decode_value, encode_frame, encode_message, encode_value,
 };
-pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN};
+pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN, ProcessStamp};
 pub use hyperscale_metrics::LoadCause;
 pub use ledger::{Assembly, LEDGER_BYTES_MAX, ledger_chunks};
 pub use message::{

@@ -118,6 +118,17 @@ pub enum NodeError {
         /// This node.
         node: NodeId,
     },
+    /// An older process runs as the same node.
+    #[error(
+        "the data directory is a copy: the {role} {node} is already running in another process; \
+         start this {role} with an empty data directory, or stop the other process first"
+    )]
+    Cloned {
+        /// The role that runs twice.
+        role: Role,
+        /// Its ID.
+        node: NodeId,
+    },
     /// Settings contradict each other.
     #[error("{0}")]
     Config(String),

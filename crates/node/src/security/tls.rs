@@ -357,6 +357,7 @@ mod tests {
             incarnation: Incarnation(1),
             address: None,
             ports: Vec::new(),
+            process: None,
         };
 
         assert_eq!(certified.check(&hello("blue", "eu", Role::Worker)), Ok(()));

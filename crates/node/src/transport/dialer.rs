@@ -17,7 +17,7 @@ use crate::discovery::addresses;
 use crate::discovery::advertised::{self, AdvertisedNodes};
 use crate::discovery::voter_list::VoterList;
 use crate::roles::gate::chain;
-use crate::storage::directory::random;
+use crate::storage::directory::{put, random};
 use crate::telemetry::observe::Part;
 use crate::transport::dial_list::{DialClaim, DialList};
 use crate::transport::link::{self, End, ExpectedPeer, LinkError, LinkEvent};
@@ -107,9 +107,33 @@ impl Dialer {
         for address in &given {
             spawn_local(Rc::clone(&dialer).dial(address.clone()));
         }
+        spawn_local(Rc::clone(&dialer).look_for_original());
         // A single voter may have to dial back the nodes that join it.
         if dialer.net.own.is_some() {
             dialer.follow(advertised, &given);
+        }
+    }
+
+    /// Dials the address that this node had before, in case its data directory is a copy and the
+    /// original still runs there. The clone of a single voter has no peer that could tell it.
+    async fn look_for_original(self: Rc<Self>) {
+        let (Some(root), Some(own)) = (&self.net.config.data_dir, &self.net.own) else { return };
+        let path = root.join(format!("{}.address", self.hello.role));
+        let current = own.borrow().to_string();
+
+        // The file is missing at the first start. If it is unreadable, it is replaced below.
+        if let Ok(previous) = std::fs::read_to_string(&path) {
+            if previous == current {
+                return;
+            }
+            self.dial_once(&previous, ExpectedPeer::Node(self.hello.node)).await;
+        }
+
+        // A clone keeps the original's address, so that its next start is refused too.
+        if !self.net.clones.is_clone()
+            && let Err(error) = put(&path, current.as_bytes())
+        {
+            tracing::warn!(error = chain(&error), "own address not stored");
         }
     }
 
@@ -217,7 +241,8 @@ impl Dialer {
         claim.mark_connected();
         let hello = self.net.with_address(self.hello.clone());
         let end = End::Dialer(&hello, wanted);
-        let link = link::run(stream, end, Some(&certified), Some(self.events.clone()));
+        let link =
+            link::run(stream, end, Some(&certified), &self.net.clones, Some(self.events.clone()));
         let error: LinkError = self.net.until_moved(link).await;
         if error.is_itself() {
             DialOutcome::Itself(claim)

@@ -22,6 +22,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::roles::drive::deliver;
 use crate::security::tls::PeerIdentity;
+use crate::transport::clones::{CloneGuard, LinkedProcess};
 
 /// Maximum number of queued frames per link, not counting control frames.
 const WAITING_MAX: usize = 500;
@@ -60,7 +61,7 @@ pub(crate) enum LinkError {
     Forbidden { from: Role, to: Role, name: &'static str },
 }
 
-/// Maximum time for the handshake.
+/// Maximum time for the handshake, which includes the check for a clone.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 /// Idle timeout at the dialing end, and between managers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -257,6 +258,7 @@ pub(crate) async fn run<S>(
     stream: S,
     end: End<'_>,
     certified: Option<&PeerIdentity>,
+    clones: &CloneGuard,
     events: Option<mpsc::Sender<LinkEvent>>,
 ) -> LinkError
 where
@@ -265,14 +267,15 @@ where
     let (mut reader, mut writer) = tokio::io::split(stream);
     let mut frames = Frames { decoder: FrameDecoder::default(), reader: &mut reader };
     let is_dialer = matches!(end, End::Dialer(..));
-    let greeting = handshake(&mut frames, &mut writer, end, certified);
-    let (ours, theirs, picked) = match tokio::time::timeout(HANDSHAKE, greeting).await {
-        Ok(Ok(greeting)) => greeting,
-        Ok(Err(error)) => return error,
-        Err(_) => return LinkError::Silent,
-    };
+    let greeting = handshake(&mut frames, &mut writer, end, certified, clones);
+    let Greeting { our_role, theirs, picked, process } =
+        match tokio::time::timeout(HANDSHAKE, greeting).await {
+            Ok(Ok(greeting)) => greeting,
+            Ok(Err(error)) => return error,
+            Err(_) => return LinkError::Silent,
+        };
     let Some(events) = picked.or(events) else { return LinkError::Closed };
-    let (peer, role, our_role) = (theirs.node, theirs.role, ours);
+    let Hello { node: peer, role, .. } = theirs;
     // In-process links lose nothing, so they need no idle timeout.
     let is_over_network = certified.is_some();
     let has_short_timeout = is_dialer || (role, our_role) == (Role::Manager, Role::Manager);
@@ -297,6 +300,9 @@ where
             } else {
                 frames.next().await
             };
+            if let Some(process) = &process {
+                process.note_frame();
+            }
             if body.as_ref().is_ok_and(Vec::is_empty) {
                 continue; // A keepalive.
             }
@@ -352,6 +358,7 @@ where
         error = writing => error,
         error = revoked => error,
     };
+    drop(process);
     deliver(&events, LinkEvent::Down { peer, outbox }).await;
     guard.down = None;
     error
@@ -381,34 +388,50 @@ impl<R: AsyncRead + Unpin> Frames<'_, R> {
     }
 }
 
-/// The dialing end sends its hello, then the accepting end; then each sends its verdict. Returns
-/// the local role, the peer's hello, and the event channel that the accepting end has selected.
+/// The result of a handshake.
+struct Greeting {
+    our_role: Role,
+    theirs: Hello,
+    /// The event channel of the role that the accepting end has selected.
+    picked: Option<mpsc::Sender<LinkEvent>>,
+    process: Option<Rc<LinkedProcess>>,
+}
+
+/// The dialing end sends its hello, then the accepting end; then each sends its verdict.
 async fn handshake<R, W>(
     frames: &mut Frames<'_, R>,
     writer: &mut W,
     end: End<'_>,
     certified: Option<&PeerIdentity>,
-) -> Result<(Role, Hello, Option<mpsc::Sender<LinkEvent>>), LinkError>
+    clones: &CloneGuard,
+) -> Result<Greeting, LinkError>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
     let (ours, theirs, expected, picked) = match end {
         End::Dialer(ours, expected) => {
-            send(writer, ours).await?;
-            (ours.clone(), frames.value::<Hello>().await?, expected, None)
+            let ours = clones.stamped(ours.clone());
+            send(writer, &ours).await?;
+            (ours, frames.value::<Hello>().await?, expected, None)
         }
         End::Acceptor(pick) => {
             let theirs: Hello = frames.value().await?;
             let Some((ours, events)) = pick(&theirs) else {
                 return Err(LinkError::NoRole(theirs.to));
             };
+            let ours = clones.stamped(ours);
             send(writer, &ours).await?;
             (ours, theirs, ExpectedPeer::Any, Some(events))
         }
     };
+
     let verdict = ours.check(&theirs);
-    let verdict = verdict.and_then(|()| certified.map_or(Ok(()), |is| is.check(&theirs)));
+    let mut verdict = verdict.and_then(|()| certified.map_or(Ok(()), |is| is.check(&theirs)));
+    let mut process = None;
+    if verdict.is_ok() {
+        verdict = clones.admit(&ours, &theirs).await.map(|admitted| process = admitted);
+    }
     let verdict = verdict.and_then(|()| match expected {
         ExpectedPeer::Node(expected) if expected != theirs.node => {
             Err(HelloError::Expected { expected, found: theirs.node })
@@ -428,11 +451,15 @@ where
         )
         .await;
     }
+
     send(writer, &verdict).await?;
     verdict.map_err(LinkError::Refused)?;
     let verdict: Result<(), HelloError> = frames.value().await?;
+    if verdict == Err(HelloError::Cloned) {
+        clones.on_refused(&ours, &theirs);
+    }
     verdict.map_err(LinkError::RefusedByPeer)?;
-    Ok((ours.role, theirs, picked))
+    Ok(Greeting { our_role: ours.role, theirs, picked, process })
 }
 
 async fn send<W: AsyncWrite + Unpin>(
@@ -444,13 +471,13 @@ async fn send<W: AsyncWrite + Unpin>(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use hyperscale_model::{DatacenterId, Incarnation};
     use hyperscale_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 
     use super::*;
 
-    fn hello(node: u64, role: Role, to: Role) -> Hello {
+    pub(crate) fn hello(node: u64, role: Role, to: Role) -> Hello {
         Hello {
             cluster: "c".to_owned(),
             environment: "e".to_owned(),
@@ -463,6 +490,7 @@ mod tests {
             incarnation: Incarnation(1),
             address: None,
             ports: Vec::new(),
+            process: None,
         }
     }
 
@@ -470,12 +498,13 @@ mod tests {
     async fn a_link_whose_task_is_cancelled_is_reported_as_down() {
         let (acceptor, mut dialer) = tokio::io::duplex(1 << 16);
         let (to_role, mut events) = mpsc::channel(8);
+        let clones = CloneGuard::new(1);
         let pick = |_: &Hello| Some((hello(1, Role::Manager, Role::Gate), to_role.clone()));
         send(&mut dialer, &hello(2, Role::Gate, Role::Manager)).await.unwrap();
         send(&mut dialer, &Ok::<(), HelloError>(())).await.unwrap();
 
         tokio::select! {
-            error = run(acceptor, End::Acceptor(&pick), None, None) => panic!("ended: {error}"),
+            error = run(acceptor, End::Acceptor(&pick), None, &clones, None) => panic!("ended: {error}"),
             up = events.recv() => assert!(matches!(up, Some(LinkEvent::Up { .. }))),
         }
 
@@ -490,6 +519,7 @@ mod tests {
         }
         let (acceptor, mut dialer) = tokio::io::duplex(1 << 16);
         let (to_role, mut events) = mpsc::channel(8);
+        let clones = CloneGuard::new(1);
         let pick = |_: &Hello| Some((hello(1, Role::Manager, Role::Gate), to_role.clone()));
         let known = Message::Drain { node: NodeId(3) };
         let sending = async {
@@ -500,7 +530,8 @@ mod tests {
             dialer.write_all(&[0, 0, 0, 1, 0xc1]).await.unwrap(); // Invalid MessagePack.
         };
 
-        let (error, ()) = tokio::join!(run(acceptor, End::Acceptor(&pick), None, None), sending);
+        let (error, ()) =
+            tokio::join!(run(acceptor, End::Acceptor(&pick), None, &clones, None), sending);
 
         assert!(matches!(events.recv().await, Some(LinkEvent::Up { .. })));
         let skipped = events.recv().await;

@@ -376,6 +376,7 @@ mod tests {
             incarnation: Incarnation(incarnation),
             address: None,
             ports: Vec::new(),
+            process: None,
         });
         let certificate = Some(certificate.to_owned());
         (LinkEvent::Up { peer, certificate, address: None, outbox: outbox.clone() }, outbox)

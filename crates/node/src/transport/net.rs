@@ -19,6 +19,7 @@ use crate::roles::gate::chain;
 use crate::security::tls::PeerIdentity;
 use crate::storage::directory::Identity;
 use crate::telemetry::observe::{Observer, Part};
+use crate::transport::clones::CloneGuard;
 use crate::transport::link::{self, End, ExpectedPeer, LinkError, LinkEvent};
 
 /// Maximum time for a TLS handshake.
@@ -39,6 +40,7 @@ pub(crate) struct Net {
     pub(crate) observer: Arc<Observer>,
     /// The advertised address of this process, if it listens.
     pub(crate) own: Option<watch::Receiver<SocketAddr>>,
+    pub(crate) clones: CloneGuard,
 }
 
 impl Net {
@@ -61,17 +63,32 @@ impl Net {
 }
 
 /// Links two roles of this process through memory.
-pub(crate) fn join(dialer: Hello, to_dialer: Events, acceptor: Hello, to_acceptor: Events) {
+pub(crate) fn join(
+    net: &Rc<Net>,
+    dialer: Hello,
+    to_dialer: Events,
+    acceptor: Hello,
+    to_acceptor: Events,
+) {
     let (left, right) = tokio::io::duplex(1 << 20);
+    let dialer_net = Rc::clone(net);
+    let acceptor_net = Rc::clone(net);
+
     tokio::task::spawn_local(async move {
         // In-process links do not fail, so this one runs until a role leaves.
-        let error =
-            link::run(left, End::Dialer(&dialer, ExpectedPeer::Any), None, Some(to_dialer)).await;
+        let error = link::run(
+            left,
+            End::Dialer(&dialer, ExpectedPeer::Any),
+            None,
+            &dialer_net.clones,
+            Some(to_dialer),
+        )
+        .await;
         tracing::debug!(link = %dialer, error = chain(&error), "in-process link ended");
     });
     tokio::task::spawn_local(async move {
         let pick = |_: &Hello| Some((acceptor.clone(), to_acceptor.clone()));
-        let error = link::run(right, End::Acceptor(&pick), None, None).await;
+        let error = link::run(right, End::Acceptor(&pick), None, &acceptor_net.clones, None).await;
         tracing::debug!(link = %acceptor, error = chain(&error), "in-process link ended");
     });
 }
@@ -165,8 +182,9 @@ async fn accept_link(
         let hello = net.config.hello(*identity, theirs.to, theirs.role);
         Some((net.with_address(hello), events.clone()))
     };
-    let error =
-        net.until_moved(link::run(stream, End::Acceptor(&pick), Some(certified), None)).await;
+    let error = net
+        .until_moved(link::run(stream, End::Acceptor(&pick), Some(certified), &net.clones, None))
+        .await;
     if error.dials_back() || error.is_itself() {
         return Ok(());
     }
@@ -194,7 +212,8 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let acceptors = Acceptors { manager: None, gate: None };
         let local = tokio::task::LocalSet::new();
-        let net = Net { config, observer: Observer::start(), own: None };
+        let net =
+            Net { config, observer: Observer::start(), own: None, clones: CloneGuard::new(1) };
         local.spawn_local(listen(Rc::new(net), listener, acceptors));
         let flood_then_connect = async {
             let mut pending = Vec::new();

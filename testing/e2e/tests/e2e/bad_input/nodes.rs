@@ -63,6 +63,7 @@ fn hello(cluster: &str, role: Role, datacenter: &str) -> Hello {
         incarnation: Incarnation(1),
         address: None,
         ports: Vec::new(),
+        process: None,
     }
 }
 
