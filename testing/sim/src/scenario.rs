@@ -137,7 +137,7 @@ pub(crate) struct Faults {
 
 impl Faults {
     /// The name of each kind, in the order of `all`.
-    pub(crate) const NAMES: [&str; 24] = [
+    pub(crate) const NAMES: [&str; 25] = [
         "crash-gate",
         "crash-manager",
         "crash-worker",
@@ -162,9 +162,10 @@ impl Faults {
         "resize",
         "restore",
         "lose-datacenter",
+        "clone-worker",
     ];
 
-    fn all(&mut self) -> [&mut bool; 24] {
+    fn all(&mut self) -> [&mut bool; 25] {
         [
             &mut self.crash_gate,
             &mut self.crash_manager,
