@@ -8,6 +8,7 @@ pub(crate) mod exchange;
 pub(crate) mod helpers;
 pub(crate) mod in_flight;
 pub(crate) mod lifecycle;
+mod pacing;
 pub(crate) mod retry;
 mod timers;
 pub(crate) mod watchdog;
@@ -263,10 +264,7 @@ impl Vu {
     pub async fn rest(&mut self, time: Duration) {
         self.stop_timer(self.run.series.duration);
         self.iteration.is_resting = true;
-        tokio::select! {
-            () = clock::sleep_until(clock::now() + time) => {}
-            () = self.until_leaving() => {}
-        }
+        self.idle_until(clock::now() + time).await;
     }
 
     /// Waits until the VU may start no further iteration.

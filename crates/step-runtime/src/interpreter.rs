@@ -8,7 +8,7 @@ use hyperscale_engine::{FailedBy, Flow, UNSENT_PAUSE};
 use hyperscale_expr::{EvalError, Evaluate as _, Render as _};
 use hyperscale_model::SplitMix;
 use hyperscale_net::clock;
-use hyperscale_plan::expr::Value;
+use hyperscale_plan::expr::{Template, Value};
 use hyperscale_plan::{Pause, StopScope, VuState, parse_duration};
 use tokio::task::coop::consume_budget;
 
@@ -30,7 +30,10 @@ impl StepVu {
                         Ok(false) => continue,
                         Err(error) => {
                             let error = format!("`when`: {error}");
-                            return Box::pin(self.on_missing_value(op, error)).await;
+                            let flow = Box::pin(self.on_missing_value(op, error)).await;
+                            self.keep_think_time(flow, std::slice::from_ref(op), 1);
+                            self.keep_think_time(flow, rest.as_slice(), 1);
+                            return flow;
                         }
                     }
                 }
@@ -59,6 +62,7 @@ impl StepVu {
                     if self.iteration.failed_by == Some(FailedBy::Request) {
                         self.count_unrecorded(rest.as_slice());
                     }
+                    self.keep_think_time(flow, rest.as_slice(), 1);
                     return flow;
                 }
             }
@@ -82,7 +86,11 @@ impl StepVu {
     async fn run_cold_step(&mut self, op: &Op) -> Flow {
         match self.try_cold_step(&op.kind).await {
             Ok(flow) => flow,
-            Err(error) => self.on_missing_value(op, error.0).await,
+            Err(error) => {
+                let flow = self.on_missing_value(op, error.0).await;
+                self.keep_think_time(flow, std::slice::from_ref(op), 1);
+                flow
+            }
         }
     }
 
@@ -115,12 +123,8 @@ impl StepVu {
                 Flow::Next
             }
             OpKind::PauseFor(time) => {
-                let mut text = String::new();
-                self.evaluate(|scope| time.render(scope, &mut text))?;
-                let time = parse_duration(text.strip_prefix('-').unwrap_or(&text));
-                let time = time.map_err(|why| EvalError(format!("`pause`: {why}")))?;
-                // What is left of a period is negative once it has passed.
-                self.pause(if text.starts_with('-') { Duration::ZERO } else { time }).await;
+                let time = self.computed_pause(time)?;
+                self.pause(time).await;
                 Flow::Next
             }
             OpKind::Set(assignments) => {
@@ -150,6 +154,8 @@ impl StepVu {
                     let flow = self.steps(ops).await;
                     // `finally` can read the element at which the iteration has ended.
                     if flow != Flow::Next {
+                        let count = i64::try_from(items.len()).unwrap_or(i64::MAX);
+                        self.keep_think_time(flow, ops, count - at - 1);
                         return Ok(flow);
                     }
                 }
@@ -184,9 +190,10 @@ impl StepVu {
                         )));
                     }
                 };
-                for _ in 0..times {
+                for remaining in (0..times).rev() {
                     let flow = self.steps(ops).await;
                     if flow != Flow::Next {
+                        self.keep_think_time(flow, ops, remaining);
                         return Ok(flow);
                     }
                 }
@@ -223,16 +230,8 @@ impl StepVu {
                 self.steps(if is_true { then } else { otherwise }).await
             }
             OpKind::Choose { total, choices } => {
-                let mut drawn = self.random.below(*total);
-                let chosen = choices.iter().find(|(weight, _)| {
-                    let is_it = drawn < *weight;
-                    drawn = drawn.saturating_sub(*weight);
-                    is_it
-                });
-                match chosen {
-                    Some((_, ops)) => self.steps(ops).await,
-                    None => Flow::Next,
-                }
+                let chosen = self.draw_choice(*total, choices);
+                self.steps(chosen).await
             }
             OpKind::Parallel(ops) => self.parallel(ops).await,
             OpKind::Clear(parts) => {
@@ -268,6 +267,32 @@ impl StepVu {
                 Flow::Next
             }
         })
+    }
+
+    pub(crate) fn computed_pause(&mut self, time: &Template) -> Result<Duration, EvalError> {
+        let mut text = String::new();
+        self.evaluate(|scope| time.render(scope, &mut text))?;
+        let time = parse_duration(text.strip_prefix('-').unwrap_or(&text));
+        let time = time.map_err(|why| EvalError(format!("`pause`: {why}")))?;
+
+        // What is left of a period is negative once it has passed.
+        Ok(if text.starts_with('-') { Duration::ZERO } else { time })
+    }
+
+    /// Picks one branch of a `choose`. `total` is the sum of their weights.
+    pub(crate) fn draw_choice<'o>(
+        &mut self,
+        total: u64,
+        choices: &'o [(u64, Vec<Op>)],
+    ) -> &'o [Op] {
+        let mut drawn = self.random.below(total);
+        for (weight, ops) in choices {
+            if drawn < *weight {
+                return ops;
+            }
+            drawn -= weight;
+        }
+        &[]
     }
 
     /// Runs steps concurrently, sharing cookies and multiplexed connections. Variables that they
@@ -339,7 +364,7 @@ impl StepVu {
     }
 }
 
-fn draw_pause(pause: Pause, random: &mut SplitMix) -> Duration {
+pub(crate) fn draw_pause(pause: Pause, random: &mut SplitMix) -> Duration {
     let seconds = |seconds: f64| {
         Duration::try_from_secs_f64(seconds.clamp(0.0, 86_400.0)).unwrap_or_default()
     };

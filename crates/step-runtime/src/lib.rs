@@ -13,6 +13,7 @@ mod scope;
 mod sequences;
 mod steps;
 mod streams;
+mod think_time;
 mod tokens;
 mod visit;
 mod vu;

@@ -99,6 +99,21 @@ impl StepVu {
 }
 
 impl Request {
+    /// The VU's next iteration would connect again at once, so a failed connection delays it.
+    fn back_off_if_disconnected(&self, vu: &StepVu, outcome: Outcome) {
+        let is_http = self.step.call.protocol == "http";
+        let is_disconnected = match outcome {
+            Outcome::Dns | Outcome::Connect | Outcome::Tls | Outcome::Reset => true,
+            // A server refuses the handshake of a WebSocket or a stream with a status.
+            Outcome::Http4xx | Outcome::Http5xx => !is_http,
+            _ => false,
+        };
+        if is_disconnected {
+            // A healthy HTTP request can take far less time than any backoff.
+            vu.note_failed_connection(if is_http { Duration::ZERO } else { UNSENT_PAUSE });
+        }
+    }
+
     /// Records the metrics of its protocol, and then the last silence of a stream.
     fn record(&self, run: &Run, values: Vec<(usize, f64)>, silence: Option<(usize, Duration)>) {
         for (metric, value) in values {
@@ -211,6 +226,9 @@ impl Caller for Request {
         evaluation.output.is_unwritten = is_unsent
             || (matches!(outcome, Outcome::Reset | Outcome::Rejected)
                 && call.trace.bytes_out.get() == 0);
+        if evaluation.outcome != Outcome::Ok {
+            self.back_off_if_disconnected(vu, outcome);
+        }
         evaluation
     }
 }

@@ -7,6 +7,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
+use crate::vu::pacing::Pacing;
+
 /// The start of an iteration.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Start {
@@ -42,6 +44,10 @@ pub(crate) struct Control {
     start: Cell<Option<Start>>,
     session: RefCell<Option<Box<Session>>>,
     waker: RefCell<Option<Waker>>,
+    /// The VU's helpers share this struct with it, so their failures delay it too.
+    pub(super) pacing: RefCell<Option<Box<Pacing>>>,
+    /// The start of the VU's first iteration, or of the one after its last failed connection.
+    pub(super) healthy_since: Cell<Option<Instant>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -270,6 +270,10 @@ impl Vu {
             if self.control.is_leaving() || !has_more {
                 return None;
             }
+            if let Some(start) = self.take_delayed_start() {
+                Box::pin(self.idle_until(start)).await;
+                continue;
+            }
             match run.draw() {
                 Ok(draw) => {
                     if run.rows.are_needed() {
