@@ -1,5 +1,9 @@
 //! Fetches OAuth tokens when a request needs one, and renews them before they expire or after a
 //! 401.
+//!
+//! Identity providers often belong to third parties, so failed token requests back off. During a
+//! long backoff, the steps that need a token fail without being sent. If their VUs waited instead,
+//! the outage would hardly show in the error rate.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -15,14 +19,25 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
-use hyperscale_protocol_http::{OAuth2, Ready, Token};
+use hyperscale_protocol_http::{OAuth2, Ready, Token, retry_after};
 
 use crate::steps::Request;
-use crate::tokens::Slot;
+use crate::tokens::{Cooldown, Slot};
 use crate::vu::StepVu;
 
 /// Maximum number of tokens per VU and per core. Beyond that, all are dropped and fetched again.
 const TOKENS_MAX: (usize, usize) = (16, 10_000);
+
+/// A VU waits for a backoff up to this long, so that a single failure costs a single iteration.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The reason that a request has no token.
+enum NoToken {
+    /// The token request has failed, and is counted.
+    Failed,
+    /// No token may be requested for this long.
+    BackingOff(Duration),
+}
 
 /// A request for a token.
 struct TokenRequest {
@@ -71,7 +86,14 @@ impl Caller for TokenRequest {
                 self.is_refused.set(true);
                 Evaluation::new(Outcome::Ok, String::new(), None)
             }
-            (outcome, message) => Evaluation::new(outcome, message, None),
+            (outcome, message) => {
+                // Throttling applies to the whole client, whatever the credentials of a VU are.
+                let asked = retry_after(&vu.net.kept);
+                if asked.is_some() || call.trace.status.get() == Some(429) {
+                    vu.program.throttled.borrow_mut().entry(self.step).or_default().start(asked);
+                }
+                Evaluation::new(outcome, message, None)
+            }
         }
     }
 }
@@ -92,32 +114,98 @@ impl StepVu {
                 return false;
             }
         };
-        let slot = match oauth.is_shared {
-            true => self.program.tokens.slot(&grant, TOKENS_MAX.1),
-            false => self.state.visit.get_or_insert_default().tokens.slot(&grant, TOKENS_MAX.0),
-        };
+        let slot = self.token_slot(oauth, &grant);
         let refused = self.net.sessions.authorization().clone().filter(|_| is_refused);
-        let mut token = slot.usable(refused.as_ref());
-        if token.is_none() {
-            let since = clock::now();
-            let _fetching = slot.fetching.lock().await;
-            // That time is in the latency of the other VU's request for the token.
-            self.iteration.intended =
-                self.iteration.intended.map(|intended| intended + (clock::now() - since));
-            token = slot.usable(refused.as_ref());
-            if token.is_none() {
-                token =
-                    self.fetch_token(oauth, &grant, &slot, request.step.timeout).await.map(Rc::new);
-                token.iter().for_each(|new| drop(slot.token.replace(Some(Rc::clone(new)))));
-            }
-        }
-        let Some(token) = token else {
-            // Without a pause, instant failures would swamp the metrics.
-            clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
-            return false;
+
+        let token = match slot.usable(refused.as_ref()) {
+            Some(token) => Ok(token),
+            None => self.renew_token(oauth, &grant, &slot, refused, request.step.timeout).await,
         };
-        *self.net.sessions.authorization() = Some(Rc::clone(&token.authorization));
-        true
+
+        match &token {
+            Ok(token) => *self.net.sessions.authorization() = Some(Rc::clone(&token.authorization)),
+            Err(NoToken::BackingOff(remaining)) if !is_refused => {
+                let seconds = remaining.as_secs_f64().ceil();
+                let reason = format!(
+                    "the last token request failed, and the next one is due in {seconds} s"
+                );
+                self.count_unsent(request.step.step, &request.step.checks, reason).await;
+            }
+            // Without a pause, instant failures would swamp the metrics.
+            Err(_) => clock::sleep_until(clock::now() + UNSENT_PAUSE).await,
+        }
+        token.is_ok()
+    }
+
+    /// Whether to repeat a request with another token, after the target has refused the last one.
+    pub(crate) fn may_replace_token(&mut self, oauth: &OAuth2, was_new: bool) -> bool {
+        let Ok(grant) = self.token_request(oauth, None) else { return false };
+        let slot = self.token_slot(oauth, &grant);
+        if was_new {
+            slot.after_refusal.start(None);
+            return false;
+        }
+
+        let is_replaced = slot.usable(self.net.sessions.authorization().as_ref()).is_some();
+        is_replaced
+            || (slot.after_refusal.remaining().is_zero()
+                && self.token_backoff(oauth, &slot) <= WAIT_MAX)
+    }
+
+    fn token_slot(&mut self, oauth: &OAuth2, grant: &Ready) -> Rc<Slot> {
+        match oauth.is_shared {
+            true => self.program.tokens.slot(grant, TOKENS_MAX.1),
+            false => self.state.visit.get_or_insert_default().tokens.slot(grant, TOKENS_MAX.0),
+        }
+    }
+
+    /// The time until a token may be requested for this slot.
+    fn token_backoff(&self, oauth: &OAuth2, slot: &Slot) -> Duration {
+        let throttled = self.program.throttled.borrow().get(&oauth.step).map(Cooldown::remaining);
+        slot.after_failure.remaining().max(throttled.unwrap_or_default())
+    }
+
+    /// Fetches a token, unless another VU does so first or a backoff forbids it.
+    async fn renew_token(
+        &mut self,
+        oauth: &OAuth2,
+        grant: &Ready,
+        slot: &Slot,
+        refused: Option<Rc<str>>,
+        timeout: Duration,
+    ) -> Result<Rc<Token>, NoToken> {
+        let since = clock::now();
+        let _fetching = slot.fetching.lock().await;
+        // That time is in the latency of the other VU's request for the token.
+        self.iteration.intended =
+            self.iteration.intended.map(|intended| intended + (clock::now() - since));
+        if let Some(token) = slot.usable(refused.as_ref()) {
+            return Ok(token);
+        }
+
+        // Another VU can extend the backoff during the wait.
+        while let backoff = self.token_backoff(oauth, slot)
+            && !backoff.is_zero()
+        {
+            if let Some(token) = slot.unexpired().filter(|_| refused.is_none()) {
+                return Ok(token);
+            }
+            if backoff > WAIT_MAX {
+                return Err(NoToken::BackingOff(backoff));
+            }
+            clock::sleep_until(clock::now() + backoff).await;
+        }
+
+        let Some(token) = self.fetch_token(oauth, grant, slot, timeout).await.map(Rc::new) else {
+            slot.after_failure.start(None);
+            return Err(NoToken::Failed);
+        };
+        slot.after_failure.note_success();
+        if let Some(throttled) = self.program.throttled.borrow().get(&oauth.step) {
+            throttled.note_success();
+        }
+        slot.token.replace(Some(Rc::clone(&token)));
+        Ok(token)
     }
 
     fn token_request(&mut self, oauth: &OAuth2, refresh: Option<&str>) -> Result<Ready, EvalError> {
@@ -143,11 +231,15 @@ impl StepVu {
         // It has the same placeholders as the grant, which was rendered successfully.
         if let Some(Ok(ready)) =
             refresh.as_deref().map(|token| self.token_request(oauth, Some(token)))
-            && let Some(token) = exchange(self, &ready, &renewal).await
         {
-            return Some(Token { refresh: token.refresh.or(refresh), ..token });
-        }
-        if renewal.is_refused.get() {
+            if let Some(token) = exchange(self, &ready, &renewal).await {
+                return Some(Token { refresh: token.refresh.or(refresh), ..token });
+            }
+            // After any other failure, the current refresh token is tried again later. Servers that
+            // rotate these tokens take the reuse of the initial one for theft, and revoke them all.
+            if !renewal.is_refused.get() {
+                return None;
+            }
             slot.token.replace(None);
         }
         exchange(self, grant, &caller(false)).await

@@ -153,13 +153,15 @@ impl Caller for Request {
         true
     }
 
-    fn refusal(&self, trace: &Trace) -> Option<&'static str> {
-        match self.oauth.as_ref().and(trace.status.get())? {
-            401 => Some("status 401, renewing the token"),
+    fn refusal(&self, vu: &mut StepVu, trace: &Trace, is_renewed: bool) -> Option<&'static str> {
+        let oauth = self.oauth.as_ref()?;
+        let message = match trace.status.get()? {
+            401 => "status 401, renewing the token",
             // UNAUTHENTICATED in gRPC.
-            16 => Some("status 16, renewing the token"),
-            _ => None,
-        }
+            16 => "status 16, renewing the token",
+            _ => return None,
+        };
+        vu.may_replace_token(oauth, is_renewed).then_some(message)
     }
 
     async fn renew_credentials(&self, vu: &mut StepVu) {

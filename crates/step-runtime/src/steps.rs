@@ -2,7 +2,7 @@
 //! and captures are compiled.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use hyperscale_engine::{Run, flow_series};
@@ -21,7 +21,7 @@ use hyperscale_protocol_http::{Caching, HttpCall, Like, OAuth2, PageCall, Planne
 use crate::rows::{LastRows, Rows};
 use crate::sequences::Sequences;
 use crate::streams::StepSeries;
-use crate::tokens::Tokens;
+use crate::tokens::{Cooldown, Tokens};
 
 /// State shared by all cores of an attempt.
 #[derive(Default)]
@@ -49,6 +49,8 @@ pub(crate) struct Steps {
     pub(crate) has_visits: bool,
     /// The tokens that VUs share.
     pub(crate) tokens: Tokens,
+    /// The token endpoints that have throttled this core, by their steps.
+    pub(crate) throttled: RefCell<BTreeMap<StepIndex, Cooldown>>,
     /// The warnings that this core has reported.
     pub(crate) warnings: RefCell<BTreeSet<&'static str>>,
 }
@@ -185,6 +187,7 @@ impl Steps {
                 sequences: Arc::clone(sequences),
                 has_visits: reads_pages || has_tokens || has_cache,
                 tokens: Tokens::default(),
+                throttled: RefCell::default(),
                 warnings: RefCell::default(),
             };
             program.has_requests = assign_requests(&mut program.steps, None).is_some();

@@ -43,8 +43,13 @@ pub trait Caller {
     }
 
     /// Returns a message for the transcript if the response demands new credentials. The call is
-    /// then repeated once, after [`Self::renew_credentials`].
-    fn refusal(&self, _trace: &Trace) -> Option<&'static str> {
+    /// then repeated once, after [`Self::renew_credentials`]. `is_renewed` is set for that repetition.
+    fn refusal(
+        &self,
+        _vu: &mut Self::Vu,
+        _trace: &Trace,
+        _is_renewed: bool,
+    ) -> Option<&'static str> {
         None
     }
 

@@ -65,7 +65,7 @@ pub fn exchange<C: Caller>(
                 let result = watchdog.limit(start, timeout, first_byte_limit, pin!(sending)).await;
                 end_try(result, &mut pending.answer, caller.options(), &call)
             };
-            let (again, is_refused) = match caller.refusal(&call.trace).filter(|_| !is_renewed) {
+            let (again, is_refused) = match caller.refusal(vu, &call.trace, is_renewed) {
                 Some(why) => {
                     (note_refused(vu.as_mut(), ready, caller, &call, try_result, why), true)
                 }

@@ -22,6 +22,8 @@ pub struct Token {
     pub refresh: Option<String>,
     /// Time of the renewal, if the lifetime is known.
     pub renew_at: Option<Instant>,
+    /// The end of its lifetime, if that is known.
+    pub expires_at: Option<Instant>,
 }
 
 impl OAuth2 {
@@ -96,6 +98,7 @@ impl Token {
         Ok(Self {
             authorization: format!("Bearer {token}").into(),
             refresh: text("refresh_token"),
+            expires_at: lifetime.and_then(|lifetime| requested_at.checked_add(lifetime)),
             renew_at: lifetime
                 .and_then(|it| requested_at.checked_add(it - (it / 5).min(MARGIN_MAX))),
         })
