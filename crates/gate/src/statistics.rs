@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use hyperscale_metrics::{
     Arrival, AttemptTotals, ChartPoint, DatacenterMetrics, Delta, Exchange, Figures, Histogram,
-    LoadCause, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest, SparseHistogram,
-    Timeline, Watermark, WindowFigures, judge,
+    LoadCause, PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest,
+    SparseHistogram, Timeline, Watermark, WindowFigures, judge,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, StepIndex, Threshold};
@@ -56,6 +56,9 @@ pub(crate) struct Source {
     /// End of the last window in which an iteration ended.
     #[serde(default)]
     active_until: Duration,
+    /// The requests in flight at the end of its newest window.
+    #[serde(skip)]
+    pending: PendingRequests,
 }
 
 /// Activity of an attempt in its newest window.
@@ -95,6 +98,10 @@ impl Source {
             self.active_until = self.active_until.max(end);
         }
         self.has_ended |= delta.figures.is_last;
+        // A large window comes as several deltas, of which only the first has these requests.
+        if end != self.newest.until || delta.figures.is_last {
+            self.pending.clone_from(&delta.figures.pending);
+        }
         self.newest.add(&delta.figures, end, length);
         let Some(counts) = &delta.figures.load else { return };
         let (lasted, missing) = (counts.without_lease, counts.missing_for(LoadCause::NoLeader));
@@ -531,6 +538,42 @@ impl Statistics {
             times.run,
             false,
         )
+    }
+
+    /// Evaluates a threshold as if the requests in flight ended now, and returns the result if it
+    /// fails even so. Those requests can only get slower.
+    pub(crate) fn failure_with_pending(
+        &self,
+        threshold: &Threshold,
+        plan: &Plan,
+        names: &[&str],
+        times: Times,
+    ) -> Option<hyperscale_metrics::ThresholdResult> {
+        if !threshold.aborts_on_pending_requests() {
+            return None;
+        }
+        let totals_of =
+            |part| self.of_part(PartIndex(part)).map(Figures::to_sparse).unwrap_or_default();
+        let mut by_datacenter = match times.during {
+            Some(period) => self.due_in(period, names),
+            None => names.iter().copied().zip((0..).map(totals_of)).collect(),
+        };
+
+        let (from, to) = times.during.unwrap_or((Duration::ZERO, Duration::MAX));
+        for (attempt, source) in &self.sources {
+            // A period may have a single entry for all datacenters.
+            let index =
+                if by_datacenter.len() == 1 { 0 } else { usize::from(attempt.shard.part.0) };
+            if let Some((_, figures)) = by_datacenter.get_mut(index) {
+                let is_in_period = |age| (from..to).contains(&source.until.saturating_sub(age));
+                source.pending.add_to_latencies(figures, is_in_period);
+            }
+        }
+
+        let figures = by_datacenter.iter().map(|(name, figures)| (*name, figures));
+        let scopes = self.scopes(threshold, figures, times, false);
+        Some(judge(threshold, plan.names(), &scopes, times.run, false))
+            .filter(|result| !result.holds)
     }
 
     /// Metrics of the requests due in a period: by datacenter if available, otherwise merged.

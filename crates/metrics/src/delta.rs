@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::figures::entry;
 use crate::{
-    Figures, LoadCounts, Reading, ScreenshotPiece, SlowRequest, SparseHistogram, StepIndex, Strain,
+    Figures, LoadCounts, PendingRequests, Reading, ScreenshotPiece, SlowRequest, SparseHistogram,
+    StepIndex, Strain,
 };
 
 /// The metrics of one attempt in one interval of job time.
@@ -36,6 +37,9 @@ pub struct WindowFigures {
     /// Age of the oldest request in flight.
     #[serde(default)]
     pub oldest: Duration,
+    /// The requests that wait for their response, if a threshold with `abort` needs them.
+    #[serde(default, skip_serializing_if = "PendingRequests::is_empty")]
+    pub pending: PendingRequests,
     /// Set in the last window of the attempt.
     #[serde(default)]
     pub is_last: bool,
@@ -96,6 +100,11 @@ impl WindowFigures {
             ),
             false => (later.in_flight, later.oldest, later.is_last),
         };
+        if same_window {
+            self.pending.merge(&later.pending);
+        } else {
+            self.pending = later.pending;
+        }
         self.exchanges.extend(later.exchanges);
         Exchange::trim_to_limits(&mut self.exchanges);
         self.slowest.extend(later.slowest);

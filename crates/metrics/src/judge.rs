@@ -96,6 +96,17 @@ pub fn judge<H: ToSparse>(
 }
 
 impl Threshold {
+    /// Whether requests that are still in flight can make this threshold stop the job. Their ages
+    /// can only prove that an upper limit on the latency is exceeded. k6 does not count them.
+    #[must_use]
+    pub fn aborts_on_pending_requests(&self) -> bool {
+        self.abort
+            && !self.as_counted
+            && BuiltIn::named(&self.metric) == Some(BuiltIn::Latency)
+            && matches!(self.op, Comparison::Less | Comparison::LessEqual)
+            && self.aggregate != Aggregate::Deviation
+    }
+
     /// The threshold's aggregate of `values`, which were collected during `over`.
     #[must_use]
     pub fn value_of(&self, values: Option<&Values<Histogram>>, over: Duration) -> Option<f64> {

@@ -33,6 +33,7 @@ mod metric;
 mod names;
 pub mod otlp;
 mod overdue;
+mod pending;
 mod phases;
 pub mod protobuf;
 mod recorder;
@@ -61,6 +62,7 @@ pub use load_counts::{Leftover, LoadCounts, vu_micros};
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
 pub use overdue::{Overdue, Progress, Unfinished};
+pub use pending::PendingRequests;
 pub use phases::{Phases, ServerTime, Spent};
 pub use recorder::{PartIndex, Recorder, SeriesIndex};
 pub use samples::{

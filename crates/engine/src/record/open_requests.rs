@@ -2,11 +2,21 @@
 
 use std::time::{Duration, Instant};
 
+use hyperscale_metrics::{PendingRequests, StepIndex};
+
 /// Start times in reusable slots, so that a request allocates nothing.
 #[derive(Debug, Default)]
 pub(crate) struct OpenRequests {
-    slots: Vec<Option<Instant>>,
+    slots: Vec<Option<OpenRequest>>,
     free: Vec<u32>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct OpenRequest {
+    start: Instant,
+    step: StepIndex,
+    /// Cleared once its age may exceed its latency, for example when Python has its response.
+    is_pending: bool,
 }
 
 /// The slot of a request.
@@ -14,12 +24,12 @@ pub(crate) struct OpenRequests {
 pub(crate) struct Ticket(u32);
 
 impl OpenRequests {
-    pub(crate) fn begin(&mut self, start: Instant) -> Ticket {
+    pub(crate) fn begin(&mut self, step: StepIndex, start: Instant) -> Ticket {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX)
         });
-        self.slots[slot as usize] = Some(start);
+        self.slots[slot as usize] = Some(OpenRequest { start, step, is_pending: true });
         Ticket(slot)
     }
 
@@ -28,10 +38,26 @@ impl OpenRequests {
         self.free.push(slot);
     }
 
+    /// Leaves a request out of [`Self::pending`], although it stays open.
+    pub(crate) fn note_answered(&mut self, Ticket(slot): Ticket) {
+        if let Some(request) = &mut self.slots[slot as usize] {
+            request.is_pending = false;
+        }
+    }
+
+    /// The ages of the requests that wait for the target.
+    pub(crate) fn pending(&self, now: Instant) -> PendingRequests {
+        let mut pending = PendingRequests::default();
+        for request in self.slots.iter().flatten().filter(|request| request.is_pending) {
+            pending.record(request.step, now.saturating_duration_since(request.start));
+        }
+        pending
+    }
+
     /// The number of requests, and the age of the oldest.
     pub(crate) fn at(&self, now: Instant) -> (u32, Duration) {
         let count = u32::try_from(self.slots.len() - self.free.len()).unwrap_or(u32::MAX);
-        let oldest = self.slots.iter().flatten().min();
-        (count, oldest.map_or(Duration::ZERO, |start| now.saturating_duration_since(*start)))
+        let oldest = self.slots.iter().flatten().map(|request| request.start).min();
+        (count, oldest.map_or(Duration::ZERO, |start| now.saturating_duration_since(start)))
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Strain, WindowFigures};
+use hyperscale_metrics::{PendingRequests, Strain, Threshold, WindowFigures};
 use hyperscale_net::clock;
 use hyperscale_plan::Workflow;
 
@@ -46,6 +46,18 @@ impl Reporter {
         }
     }
 
+    /// A request that waits for the lease says nothing about the target.
+    fn pending_requests(&self) -> PendingRequests {
+        let now = clock::now();
+        let is_needed =
+            self.run.plan().thresholds.iter().any(Threshold::aborts_on_pending_requests);
+        if is_needed && self.run.lease.holds(now) {
+            self.run.extras.open_requests.borrow().pending(now)
+        } else {
+            PendingRequests::default()
+        }
+    }
+
     pub(crate) async fn report(&mut self, at: Instant, is_last: bool) {
         let run = &self.run;
         run.request_rows();
@@ -82,6 +94,7 @@ impl Reporter {
             load: Some(run.take_counts()),
             in_flight,
             oldest,
+            pending: self.pending_requests(),
             is_last,
             slowest,
             readings: run.extras.readings.take(),

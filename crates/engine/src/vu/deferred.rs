@@ -103,6 +103,7 @@ impl Deferred {
         };
         let took = clock::now() - start;
         self.took += took;
+        self.call.note_answered();
         self.ended = Some(match &result {
             Ok(outcome) => (*outcome, String::new()),
             Err(failure) => {

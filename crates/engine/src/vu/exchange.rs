@@ -122,6 +122,7 @@ async fn wait_for_retry<C: Caller>(
     clock::sleep_until(at).await;
     call.start = clock::now();
     if !vu.run.lease.holds(call.start) {
+        call.note_answered();
         let waited = vu.wait_for_lease(call.start).await;
         (call.from, call.start) = (call.from + waited, call.start + waited);
     }
@@ -249,9 +250,11 @@ impl Vu {
         match role {
             Role::Opens(stream, _) if outcome == Outcome::Ok => {
                 call.is_held = true;
+                call.note_answered();
                 self.streams.get_or_insert_default().insert(stream, call);
             }
             Role::Request(_) if let Some(group) = self.group.as_mut().filter(|it| it.is_due()) => {
+                call.note_answered();
                 group.hold(call);
             }
             Role::Request(_) | Role::Opens(..) | Role::Closes(_) | Role::Message => {

@@ -49,7 +49,7 @@ impl InFlight {
     ) -> Self {
         run.recorder.borrow_mut().start(step, part);
         let mut call = Self::uncounted(run, step, from, start);
-        call.open = Some((run.extras.open_requests.borrow_mut().begin(start), part));
+        call.open = Some((run.extras.open_requests.borrow_mut().begin(step, start), part));
         call
     }
 
@@ -61,6 +61,13 @@ impl InFlight {
 
     pub(crate) const fn is_request(&self) -> bool {
         self.open.is_some()
+    }
+
+    /// Marks a request whose latency may stop growing before it is counted.
+    pub(crate) fn note_answered(&self) {
+        if let Some((ticket, _)) = self.open {
+            self.run.extras.open_requests.borrow_mut().note_answered(ticket);
+        }
     }
 
     /// The name of its part of the step, if it has one.

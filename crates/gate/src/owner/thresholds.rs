@@ -56,7 +56,11 @@ impl OwnedJob {
                     evidence.assess(threshold, scopes, times.run)
                 }),
                 None => {
-                    let judged = self.statistics.judge(threshold, &self.plan, &names, times);
+                    let failure =
+                        self.statistics.failure_with_pending(threshold, &self.plan, &names, times);
+                    let judged = failure.unwrap_or_else(|| {
+                        self.statistics.judge(threshold, &self.plan, &names, times)
+                    });
                     Assessment { judged, doubt: None, warning: None }
                 }
             };
