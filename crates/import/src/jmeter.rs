@@ -89,6 +89,8 @@ struct Group<'e> {
     /// Of each thread, if they are certain.
     iterations: Option<u64>,
     is_new_user: bool,
+    /// Whether a schedule ends its threads.
+    has_duration: bool,
     /// Whether an iteration can end early.
     restarts: bool,
     /// Steps at the start of each iteration.
@@ -315,6 +317,9 @@ impl<'e> Reader<'_, '_, 'e> {
         }
         workflow.steps.append(&mut self.group.first);
         workflow.steps.extend(body.into_steps());
+        if self.group.has_duration {
+            load::stop_loops_on_time(&mut workflow);
+        }
         workflow.columns = std::mem::take(&mut self.group.columns);
         for (position, draws) in std::mem::take(&mut self.group.draws) {
             let all = draws.zip(self.group.iterations).map(|it| it.0 * it.1 * self.group.threads);

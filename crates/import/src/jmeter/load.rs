@@ -3,7 +3,7 @@
 use super::Reader;
 use super::tree::Element;
 use crate::model::Workflow;
-use crate::step::Step;
+use crate::step::{Step, each_step};
 use crate::yaml::Yaml;
 
 /// JMeter lets loops take as long as they need.
@@ -21,6 +21,25 @@ fn ramp(vus: u64, [rise, hold, fall]: [u64; 3]) -> Yaml {
     let hold = (hold > 0).then(|| Yaml::map([("hold", seconds(hold))]));
     let stages = [Some(change(vus, rise)), hold, (fall > 0).then(|| change(0, fall))];
     Yaml::map([("stages", Yaml::List(stages.into_iter().flatten().collect()))])
+}
+
+/// JMeter stops a thread when its time is over, even within a loop. By default, our iterations get
+/// another 30 s to finish, during which a long loop would send at full load.
+pub(super) fn stop_loops_on_time(workflow: &mut Workflow) {
+    let mut has_loop = false;
+    each_step(&mut workflow.steps, &mut |step| {
+        has_loop |= matches!(step, Step::While(..) | Step::Repeat(..) | Step::ForEach(..));
+    });
+    if !has_loop {
+        return;
+    }
+
+    workflow.keys.push(("graceful_stop", seconds(0)));
+    if let Yaml::Map(load) = &mut workflow.load
+        && load.iter().any(|(key, _)| key == "stages")
+    {
+        load.push(("graceful_ramp_down".to_owned(), seconds(0)));
+    }
 }
 
 impl Reader<'_, '_, '_> {
@@ -52,6 +71,7 @@ impl Reader<'_, '_, '_> {
         }
         workflow.keys.extend((delay > 0).then(|| ("start_after", seconds(delay))));
         workflow.load = ramp(threads, times);
+        self.group.has_duration = true;
         Ok(threads)
     }
 
@@ -66,6 +86,7 @@ impl Reader<'_, '_, '_> {
             group.property("ThreadGroup.main_controller").ok_or("it has no loop count")?;
         let loops = self.number(controller, "LoopController.loops")?;
         workflow.keys.extend((delay > 0).then(|| ("start_after", seconds(delay))));
+        self.group.has_duration = duration > 0 || loops < 0;
         if loops < 0 {
             if duration == 0 {
                 self.note(
