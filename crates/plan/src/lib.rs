@@ -19,6 +19,7 @@
 mod address;
 mod clock;
 mod context;
+pub mod credentials;
 mod data;
 mod due;
 pub mod expr;

@@ -1,0 +1,5 @@
+//! Recognizes credentials.
+
+mod names;
+
+pub use names::{is_secret, words};

@@ -1,0 +1,56 @@
+//! Recognizes the names of fields that hold credentials.
+
+/// The words of a name such as `X-Api-Key` or `accessToken`, in lower case.
+#[must_use]
+pub fn words(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    let mut last = ' ';
+    for c in name.chars() {
+        if c.is_ascii_uppercase() && (last.is_ascii_lowercase() || last.is_ascii_digit()) {
+            spaced.push(' ');
+        }
+        spaced.push(if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { ' ' });
+        last = c;
+    }
+    spaced.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Whether a field of this name holds a password, a key, or a token.
+#[must_use]
+pub fn is_secret(name: &str) -> bool {
+    const ENDS: [&str; 20] = [
+        "password",
+        "passwd",
+        "passphrase",
+        "passcode",
+        "secret",
+        "token",
+        "apikey",
+        "accesskey",
+        "authkey",
+        "appkey",
+        "clientkey",
+        "consumerkey",
+        "functionskey",
+        "licensekey",
+        "secretkey",
+        "privatekey",
+        "subscriptionkey",
+        "credentials",
+        "authorization",
+        "sessionid",
+    ];
+    const WORDS: [&str; 9] = ["bearer", "pass", "pwd", "pw", "pin", "otp", "jwt", "auth", "cookie"];
+    let words = words(name);
+    let joined = words.concat();
+    let joined = joined.trim_end_matches(|c: char| c.is_ascii_digit());
+    let is_repeated = joined.contains("password")
+        && ["confirm", "repeat", "again", "new", "old", "check"]
+            .iter()
+            .any(|it| joined.contains(it));
+    is_repeated
+        || ENDS.iter().any(|end| joined.ends_with(end))
+        || words.last().is_some_and(|last| {
+            WORDS.contains(&last.trim_end_matches(|c: char| c.is_ascii_digit()))
+        })
+}
