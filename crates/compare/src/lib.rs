@@ -275,7 +275,9 @@ fn is_same_test(before: Side<'_>, after: Side<'_>) -> bool {
     let (Side::Result(before), Side::Result(after)) = (before, after) else {
         return before.summary().name == after.summary().name;
     };
-    let (old, new) = (&before.plan, &after.plan);
+    // Results of earlier releases still have their credentials.
+    let old = before.plan.without_credentials();
+    let new = after.plan.without_credentials();
     // Another release compiles the same file with other defaults.
     let is_same_file =
         before.written_by != after.written_by && old.source.is_some() && old.source == new.source;

@@ -258,7 +258,7 @@ impl Run {
 
     /// Writes a line to the transcript or the worker's log. Lines beyond a rate limit are dropped.
     pub fn log(&self, line: &str) {
-        self.log.write(&self.work, self.transcript(), line);
+        self.log.write(self, line);
     }
 
     /// Returns whether a stop or an abort has been requested.
@@ -430,7 +430,7 @@ impl Run {
         self.stop
             .aborted
             .borrow_mut()
-            .get_or_insert_with(|| (abort, self.work.secrets.mask(&message)));
+            .get_or_insert_with(|| (abort, self.redactor().mask(&message)));
         self.set_stopping(stop, clock::now() + self.stop_limit());
     }
 
@@ -444,7 +444,7 @@ impl Run {
                 latency: Duration::ZERO,
                 request: String::new(),
                 answer: String::new(),
-                error: self.work.secrets.mask_cut(error.as_bytes(), Exchange::TEXT_BYTES_MAX),
+                error: self.redactor().mask_cut(error.as_bytes(), Exchange::TEXT_BYTES_MAX),
                 screenshot: String::new(),
             };
             self.keep_example(example, at);

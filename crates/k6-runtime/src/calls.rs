@@ -143,7 +143,7 @@ fn prepare_call(
     let ScriptCall { ready, counts, metrics } =
         ScriptCall::new(&request.protocol, request.keys.take(), &named, run.context())?;
     let part = |name: &str| {
-        let label = run.work.secrets.mask(format!("{} {name}", request.protocol).trim_end());
+        let label = run.work.secrets.mask_name(format!("{} {name}", request.protocol).trim_end());
         run.recorder.borrow_mut().part(op.step.step, &label)
     };
     let role = match counts {

@@ -141,14 +141,14 @@ impl VuHost {
     /// Counts an exception, and logs the first one of its kind.
     pub(crate) fn count_error(&self, thrown: &Thrown) {
         let place = thrown.stack.first().map_or(String::new(), |call| format!(" at {call}"));
-        let text = self.run.work.secrets.mask(&format!("{}{place}", thrown.message));
+        let text = self.run.redactor().mask(&format!("{}{place}", thrown.message));
         let is_first = {
             let mut recorder = self.run.recorder.borrow_mut();
             let mut meters = self.source.meters.borrow_mut();
             meters.error(&mut recorder, ERRORS, &text, self.now())
         };
         if is_first {
-            self.run.log(&format!("error: {thrown}"));
+            self.run.log(&self.run.redactor().mask(&format!("error: {thrown}")));
         }
     }
 }

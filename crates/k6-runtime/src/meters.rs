@@ -328,7 +328,7 @@ impl Meters {
             return *part;
         }
         let path = match name {
-            Some(name) => self.secrets.mask(name),
+            Some(name) => self.secrets.mask_name(name),
             None => pattern(&self.secrets.mask(url)),
         };
         let label: String = format!("{method} {path}")

@@ -1,6 +1,6 @@
 //! Masks secrets in human-readable text, even if they are encoded.
 //!
-//! The text is decoded in all ways that a test file offers (URL, form, JSON, base64), including
+//! The text is decoded in all ways that a test file offers (URL, form, JSON, HTML, base64), including
 //! nested ones, and each decoded byte keeps its source range. The source ranges of matches are
 //! masked. Listing the encodings of each secret would not work: a client may encode more characters
 //! than it has to, in upper or lower case.
@@ -10,7 +10,7 @@ use std::ops::Range;
 use crate::context::Secrets;
 
 /// The replacement for a secret.
-const MASK: &str = "***";
+pub(crate) const MASK: &str = "***";
 
 /// Number of nested encodings that are decoded, such as base64 in a form.
 const LAYERS: usize = 2;
@@ -74,6 +74,14 @@ impl Secrets {
     }
 }
 
+/// A value as it was sent, and as it reads if it was encoded for a URL, a form, or JSON.
+pub(crate) fn decodings(value: &str) -> Vec<String> {
+    let sent = DecodedText::of(value.as_bytes(), false);
+    let all =
+        [sent.without_percents(false), sent.without_percents(true), sent.without_escapes(), sent];
+    all.iter().map(|decoded| String::from_utf8_lossy(&decoded.bytes).into_owned()).collect()
+}
+
 /// The form that a secret takes in a URL if it is not encoded (WHATWG URL, 4.4).
 fn in_url(secret: &str) -> String {
     let sent = secret.split('#').next().unwrap_or_default();
@@ -133,6 +141,9 @@ impl DecodedText {
         if is_there(b'\\') {
             self.without_escapes().search(secrets, layers - 1, found);
         }
+        if is_there(b'&') && is_there(b';') {
+            self.without_entities().search(secrets, layers - 1, found);
+        }
         for skipped in 0..4 {
             self.without_base64(skipped).search(secrets, layers - 1, found);
         }
@@ -177,6 +188,24 @@ impl DecodedText {
                     at += 1;
                 }
             }
+        }
+        view
+    }
+
+    /// Decodes the character references with which servers escape text in HTML and XML.
+    fn without_entities(&self) -> Self {
+        let mut view = self.empty();
+        let mut at = 0;
+        while let Some(&byte) = self.bytes.get(at) {
+            let Some((character, length)) = entity(&self.bytes[at..]) else {
+                view.push(byte, self.from[at].clone());
+                at += 1;
+                continue;
+            };
+            for byte in character.encode_utf8(&mut [0; 4]).bytes() {
+                view.push(byte, self.from[at].start..self.from[at + length - 1].end);
+            }
+            at += length;
         }
         view
     }
@@ -277,6 +306,23 @@ enum Escaped {
     /// The text ends within the escape.
     Cut,
     Nothing,
+}
+
+/// The character and the length of the reference, such as `&amp;`, with which a text begins.
+fn entity(text: &[u8]) -> Option<(char, usize)> {
+    let rest = text.strip_prefix(b"&")?;
+    let end = rest.iter().take("#x10ffff;".len()).position(|&byte| byte == b';')?;
+    let character = match &rest[..end] {
+        b"amp" => '&',
+        b"lt" => '<',
+        b"gt" => '>',
+        b"quot" => '"',
+        b"apos" => '\'',
+        [b'#', b'x' | b'X', digits @ ..] => char::from_u32(hex(digits)?)?,
+        [b'#', digits @ ..] => char::from_u32(str::from_utf8(digits).ok()?.parse().ok()?)?,
+        _ => return None,
+    };
+    Some((character, end + "&;".len()))
 }
 
 fn hex(digits: &[u8]) -> Option<u32> {

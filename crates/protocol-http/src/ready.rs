@@ -123,6 +123,18 @@ impl Ready {
         }
     }
 
+    /// The request with its credentials, and with its body up to `length` bytes. Never show this.
+    #[must_use]
+    pub fn unmasked_text(&self, length: usize) -> Vec<u8> {
+        match self {
+            Self::Http(request) => {
+                let (head, body) = request.head_and_body(length);
+                [head, &body].concat()
+            }
+            Self::Other(_, keys) => keys.bytes().take(length).collect(),
+        }
+    }
+
     /// The request for display: its head, and its body up to `length` bytes.
     #[must_use]
     pub fn head_and_body(&self, length: usize) -> (&[u8], Vec<u8>) {

@@ -200,6 +200,7 @@ impl StepVu {
             slot.after_failure.start(None);
             return Err(NoToken::Failed);
         };
+        self.run.mask_authorization(&token.authorization);
         slot.after_failure.note_success();
         if let Some(throttled) = self.program.throttled.borrow().get(&oauth.step) {
             throttled.note_success();

@@ -32,6 +32,7 @@ mod web;
 mod workflows;
 
 use hyperscale_expr::Note;
+use hyperscale_plan::credentials::{Redactor, Syntax, mask_labeled};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -609,7 +610,10 @@ impl<'n> Compiler<'n> {
             let included = self.without_credentials(&file.text, *source);
             text.extend(included.lines().flat_map(|line| ["# ", line, "\n"]));
         }
-        let text = self.secrets.mask(&without_passwords(&text));
+        let mut redactor = Redactor::new(&self.secrets);
+        redactor.learn_from_plan(plan);
+        let text =
+            mask_labeled(&redactor.known().mask(&without_passwords(&text)), Syntax::TestFile);
         // A character of the text takes at most six bytes in JSON.
         if counter.0 + 6 * text.len() + 64 <= WITH_SOURCE_BYTES_MAX {
             plan.source = Some(text);

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use hyperscale_metrics::Reading;
 
+use crate::record::credentials::KnownCredentials;
 use crate::record::examples::Examples;
 use crate::record::open_requests::OpenRequests;
 use crate::record::screenshots::SavedScreenshots;
@@ -18,6 +19,7 @@ pub(crate) struct WindowExtras {
     pub(crate) open_requests: RefCell<OpenRequests>,
     pub(crate) slowest: RefCell<Slowest>,
     pub(crate) examples: RefCell<Examples>,
+    pub(super) credentials: KnownCredentials,
     pub(crate) screenshots: RefCell<SavedScreenshots>,
     /// Scraped since the last window.
     pub(crate) readings: RefCell<Vec<Reading>>,

@@ -122,7 +122,9 @@ impl Sampler {
     ) {
         let since = clock::now().saturating_duration_since(self.zero.0).as_nanos();
         let at_ns = self.zero.1.saturating_add(u64::try_from(since).unwrap_or(u64::MAX));
-        self.buffer.borrow_mut().record(at_ns, values, tags, |text| self.work.secrets.mask(text));
+        self.buffer
+            .borrow_mut()
+            .record(at_ns, values, tags, |text| self.work.secrets.mask_name(text));
     }
 
     /// Returns whether the test enables this built-in tag on its samples.

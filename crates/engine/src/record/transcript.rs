@@ -1,8 +1,9 @@
 //! Support for transcripts, which show a test's log lines and, for debugging, every request with
 //! its response.
 
+use hyperscale_plan::WholeExchange;
+use hyperscale_plan::credentials::Redactor;
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Secrets, WholeExchange};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep, KeptResponse, readable_body};
 
 /// A transcript shows every response, even if the test does not read it.
@@ -12,13 +13,13 @@ pub(crate) const KEEP: Keep = Keep::All(KEPT_BYTES_MAX);
 pub(crate) fn variables(
     names: &[String],
     values: &[Option<Value>],
-    secrets: &Secrets,
+    redactor: &Redactor,
 ) -> Vec<(String, String)> {
     let named = names.iter().zip(values);
     named
         .filter_map(|(name, value)| {
             let text = value.as_ref()?.json_text();
-            Some((name.clone(), secrets.mask_cut(text.as_bytes(), 1 << 10)))
+            Some((name.clone(), redactor.mask_cut(text.as_bytes(), 1 << 10)))
         })
         .collect()
 }

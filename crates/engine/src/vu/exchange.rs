@@ -164,6 +164,11 @@ fn conclude<C: Caller>(
     };
     if outcome != Outcome::Ok && call.is_request() {
         vu.net.sessions.drop_broken();
+        vu.net
+            .sessions
+            .authorization()
+            .iter()
+            .for_each(|header| call.run.mask_authorization(header));
         let failed =
             FailedTry { outcome, has_failed_check, trace: &call.trace, response: &vu.net.kept };
         outcome = with_doubt(&call.trace, outcome, &mut message);
@@ -297,6 +302,18 @@ impl Vu {
         let (Some(transcript), Some(notes)) = (run.transcript(), &mut net.notes) else { return };
         let (secrets, trace) = (&run.work.secrets, &call.trace);
         let Notes { exchanges, page, checks, first, .. } = notes.finish(secrets, &net.kept);
+
+        let mut redactor = run.redactor();
+        redactor.learn_from(first.as_deref().unwrap_or_default());
+        redactor.learn_from(&net.kept.head);
+        exchanges.iter().for_each(|(_, response)| redactor.learn_from(response.as_bytes()));
+        for (name, value) in run.workflow().locals.iter().zip(locals.iter()) {
+            value.iter().for_each(|value| redactor.learn_field(name, &value.to_string()));
+        }
+        let exchanges = exchanges
+            .iter()
+            .map(|(request, response)| (redactor.mask(request), redactor.mask(response)));
+
         let first = first.filter(|_| transcript.has_whole_exchanges);
         transcript.request(RequestEntry {
             workflow: run.work.workflow(),
@@ -304,15 +321,15 @@ impl Vu {
             part: call.part_name(),
             attempt: tries + 1,
             outcome,
-            error: secrets.mask(error),
-            exchanges,
-            page,
+            error: redactor.mask(error),
+            exchanges: exchanges.collect(),
+            page: page.map(|page| redactor.mask(&page)),
             latency: end.saturating_duration_since(call.from),
             first_byte: trace.answered().map(|at| at.saturating_duration_since(call.start)),
             connect: trace.connect.get(),
             tls: trace.tls.get(),
             checks,
-            variables: transcript::variables(&run.workflow().locals, locals, secrets),
+            variables: transcript::variables(&run.workflow().locals, locals, &redactor),
             whole: first.map(|request| transcript::whole(request, &net.kept)),
         });
     }

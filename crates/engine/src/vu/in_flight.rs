@@ -17,6 +17,9 @@ use crate::record::sampler::Unmeasured;
 use crate::record::slowest::FinishedRequest;
 use crate::run::Run;
 
+/// How much of a body is searched for credentials that the rest of an example may repeat.
+const SEARCHED_BYTES_MAX: usize = 32 << 10;
+
 /// A call in progress. If it is a request and its VU is cut, it counts with the outcome of its
 /// previous try, or as cancelled if there was none.
 pub struct InFlight {
@@ -229,19 +232,25 @@ impl InFlight {
         if screenshot.is_none() && !run.extras.examples.borrow().wants(*step, outcome) {
             return;
         }
-        let secrets = &run.work.secrets;
-        let text = |bytes: &[u8]| secrets.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
+
+        let (response_body, is_whole) = readable_body(kept);
+        let mut redactor = run.redactor();
+        redactor.learn_from(&prepared.unmasked_text(SEARCHED_BYTES_MAX));
+        redactor.learn_from(&kept.head);
+        redactor.learn_from(&response_body[..response_body.len().min(SEARCHED_BYTES_MAX)]);
+
+        let text = |bytes: &[u8]| redactor.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
         // One extra byte reveals that the text is truncated.
         let (head, body) = prepared.head_and_body(Exchange::TEXT_BYTES_MAX + 1);
         let mut request = without_credentials(&with_response_version(head, &kept.head));
         request.extend(body);
         let mut response = text(&without_credentials(&kept.head));
-        let shown = page_text(kept, secrets, Exchange::TEXT_BYTES_MAX).unwrap_or_else(|| {
-            let (body, is_whole) = readable_body(kept);
+        let page = page_text(kept, redactor.known(), Exchange::TEXT_BYTES_MAX);
+        let shown = page.map(|page| text(page.as_bytes())).unwrap_or_else(|| {
             // Dropping the last byte of a truncated body lets masking know that a secret may be cut
             // there.
-            let shown = if is_whole { usize::MAX } else { body.len().saturating_sub(1) };
-            secrets.mask_cut(&body, shown.min(Exchange::TEXT_BYTES_MAX))
+            let shown = if is_whole { usize::MAX } else { response_body.len().saturating_sub(1) };
+            redactor.mask_cut(&response_body, shown.min(Exchange::TEXT_BYTES_MAX))
         });
         response.push_str(&shown);
         let example = Exchange {

@@ -186,7 +186,7 @@ impl OwnedJob {
                 ..Summary::build(input)
             },
             client: Some(state.key.client.clone()),
-            plan: self.plan.as_ref().clone(),
+            plan: self.plan.without_credentials(),
             started,
             series: SeriesPoint::all(self.statistics.series(), |it| {
                 evidence.settled(it.figures.clone())

@@ -54,3 +54,27 @@ pub fn is_secret(name: &str) -> bool {
             WORDS.contains(&last.trim_end_matches(|c: char| c.is_ascii_digit()))
         })
 }
+
+/// Whether reports hide the value of a field with this name.
+pub(super) fn is_masked(name: &str) -> bool {
+    // These tokens grant no access, and a user needs to see them to debug a test.
+    const HARMLESS: [&str; 9] = [
+        "csrf",
+        "xsrf",
+        "authenticity",
+        "pagetoken",
+        "nexttoken",
+        "continuation",
+        "firsttoken",
+        "pertoken",
+        "allowcredentials",
+    ];
+    const MORE_ENDS: [&str; 6] =
+        ["assertion", "signature", "codeverifier", "sessid", "sessionkey", "credential"];
+
+    let joined = words(name).concat();
+    let is_credential = is_secret(name)
+        || ["psk", "sig"].contains(&joined.as_str())
+        || MORE_ENDS.iter().any(|end| joined.ends_with(end));
+    is_credential && !HARMLESS.iter().any(|word| joined.contains(word))
+}

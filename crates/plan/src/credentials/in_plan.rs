@@ -1,0 +1,125 @@
+//! The credentials that are written into a test, and so are part of its plan.
+//!
+//! A constant is inlined wherever it is used, in any kind of step or expression. The plan's JSON
+//! has only three forms of literals, so this walks the JSON instead of the types.
+
+use serde_json::Value;
+
+use super::Redactor;
+use super::labels::{in_field, mask_ranges};
+use crate::{Plan, Workflow};
+
+/// Receives the name of a field and a literal in it, and returns a replacement for the literal.
+type Visitor<'v> = &'v mut dyn FnMut(&str, &str) -> Option<String>;
+
+impl Redactor {
+    /// Learns the credentials that are written into a test.
+    pub fn learn_from_plan(&mut self, plan: &Plan) {
+        visit_plan(&mut json_of(plan), &mut |name, literal| {
+            self.learn_field(name, literal);
+            self.learn_from(literal.as_bytes());
+            None
+        });
+    }
+}
+
+impl Plan {
+    /// Returns the plan as a result keeps it, with its credentials masked. It can no longer run.
+    #[must_use]
+    pub fn without_credentials(&self) -> Self {
+        let mut redactor = Redactor::default();
+        redactor.learn_from_plan(self);
+
+        let mut json = json_of(self);
+        let mut has_credentials = false;
+        visit_plan(&mut json, &mut |name, literal| {
+            let masked = redactor.mask(&mask_ranges(literal, &in_field(name, literal)));
+            has_credentials |= masked != literal;
+            (masked != literal).then_some(masked)
+        });
+        if !has_credentials {
+            return self.clone();
+        }
+
+        // A handcrafted plan may have a typed field that looks like a literal. It then loses its steps.
+        serde_json::from_slice(json.to_string().as_bytes())
+            .unwrap_or_else(|_mistyped| self.without_literals())
+    }
+
+    fn without_literals(&self) -> Self {
+        let mut plan = self.clone();
+        plan.vars.clear();
+        plan.env.clear();
+        for workflow in &mut plan.workflows {
+            let Workflow { steps, vu_setup, vu_teardown, finally, .. } = workflow;
+            [steps, vu_setup, vu_teardown, finally].into_iter().for_each(Vec::clear);
+        }
+        plan
+    }
+}
+
+/// Returns null for a plan that is nested too deeply for JSON, which no gate accepts.
+fn json_of(plan: &Plan) -> Value {
+    serde_json::from_slice(&plan.to_bytes()).unwrap_or_default()
+}
+
+fn visit_plan(plan: &mut Value, visitor: Visitor<'_>) {
+    for (key, value) in plan.as_object_mut().into_iter().flatten() {
+        match key.as_str() {
+            "vars" | "env" => visit_data(value, "", visitor),
+            "workflows" => visit_code(value, "", visitor),
+            _ => {}
+        }
+    }
+}
+
+/// Visits the literals of steps, templates, and expressions.
+fn visit_code(code: &mut Value, field: &str, visitor: Visitor<'_>) {
+    match code {
+        Value::Array(items) => match &mut items[..] {
+            [Value::String(name), value] => visit_code(value, name, visitor),
+            items => items.iter_mut().for_each(|item| visit_code(item, field, visitor)),
+        },
+        Value::Object(members) => {
+            for (key, value) in members {
+                match (key.as_str(), value) {
+                    ("constant", Value::String(json)) => visit_constant(json, field, visitor),
+                    ("literal", value) | ("text", value @ Value::String(_)) => {
+                        visit_data(value, field, visitor)
+                    }
+                    ("text" | "placeholder", value) => visit_code(value, field, visitor),
+                    (_, value) => visit_code(value, "", visitor),
+                }
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+fn visit_constant(json: &mut String, field: &str, visitor: Visitor<'_>) {
+    let Ok(original) = serde_json::from_slice::<Value>(json.as_bytes()) else { return };
+
+    let mut data = original.clone();
+    visit_data(&mut data, field, visitor);
+    if data != original {
+        *json = data.to_string();
+    }
+}
+
+/// Visits the strings and numbers of plain data.
+fn visit_data(data: &mut Value, field: &str, visitor: Visitor<'_>) {
+    let replacement = match data {
+        Value::String(text) => visitor(field, text),
+        Value::Number(number) => visitor(field, &number.to_string()),
+        Value::Array(items) => {
+            return items.iter_mut().for_each(|item| visit_data(item, field, visitor));
+        }
+        Value::Object(members) => {
+            return members.iter_mut().for_each(|(name, value)| visit_data(value, name, visitor));
+        }
+        Value::Null | Value::Bool(_) => None,
+    };
+    if let Some(replacement) = replacement {
+        *data = replacement.into();
+    }
+}

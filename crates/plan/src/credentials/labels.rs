@@ -1,0 +1,282 @@
+//! Finds credentials by the names beside them.
+//!
+//! Examples are truncated, and error pages quote one format within another. So this scans for names
+//! instead of parsing, and decides by the characters around a name where its value ends.
+
+use std::ops::Range;
+
+use super::names::is_masked;
+use crate::mask::MASK;
+
+const NAME_BYTES_MAX: usize = 64;
+/// How far to look for the value of a form's part or of an `<input>`, or for the `@` of a URL.
+const LOOKAHEAD_BYTES: usize = 300;
+/// A shorter word after `Bearer` or `Basic` is probably prose.
+const TOKEN_BYTES_MIN: usize = 16;
+const SCHEMES: [&str; 6] = ["bearer", "basic", "digest", "token", "negotiate", "ntlm"];
+/// These values say that there is no credential, which helps to debug a test.
+const ABSENT: [&str; 6] = ["null", "none", "true", "false", "undefined", "off"];
+
+/// The kind of text to search.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Syntax {
+    /// A request, a response, or an error. Without quotes, `name: value` counts only as a header, so
+    /// that "invalid token: expired" stays readable.
+    Message,
+    /// A test file, whose placeholders and JSONPaths are not credentials.
+    TestFile,
+}
+
+/// Replaces the credentials that have a label or a telling form.
+#[must_use]
+pub fn mask_labeled(text: &str, syntax: Syntax) -> String {
+    mask_ranges(text, &find(text, syntax))
+}
+
+pub(super) fn mask_ranges(text: &str, ranges: &[Range<usize>]) -> String {
+    let mut masked = String::with_capacity(text.len());
+    let mut copied = 0;
+    for range in ranges {
+        masked.extend([&text[copied..range.start], MASK]);
+        copied = range.end;
+    }
+    masked + &text[copied..]
+}
+
+/// Returns the positions of the credentials in a text, in order and without overlaps.
+pub(super) fn find(text: &str, syntax: Syntax) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
+    let mut position = 0;
+    while let Some(offset) = text[position..].find(is_in_name) {
+        let (before, rest) = text.split_at(position + offset);
+        let (name, after) = rest.split_at(until(rest, |character| !is_in_name(character)).len());
+        position = before.len() + name.len();
+
+        let word = Word { before, name, after };
+        let Some((label, value)) = word.credential(syntax) else { continue };
+        let start = offset_in(text, value);
+        position = position.max(start + value.len());
+
+        let is_expression =
+            value.contains("${") || value.starts_with("$.") || value.starts_with("$[");
+        if !(syntax == Syntax::TestFile && is_expression) {
+            found.extend(
+                in_field(label, value)
+                    .into_iter()
+                    .map(|range| start + range.start..start + range.end),
+            );
+        }
+    }
+    found
+}
+
+/// Returns the secret parts of a field's value. Schemes and the names of cookies are not secret.
+pub(super) fn in_field(name: &str, value: &str) -> Vec<Range<usize>> {
+    if !is_masked(name) {
+        return Vec::new();
+    }
+
+    let name = name.to_ascii_lowercase();
+    let parts: Vec<&str> = if name.ends_with("cookie") {
+        // The other pairs of `Set-Cookie` are attributes.
+        let cookies = value.split(';').take(if name == "set-cookie" { 1 } else { usize::MAX });
+        cookies.filter_map(|cookie| Some(cookie.split_once('=')?.1)).collect()
+    } else {
+        match value.split_once(' ') {
+            Some((scheme, rest))
+                if name.ends_with("authorization") || is_one_of(scheme, &SCHEMES) =>
+            {
+                vec![rest]
+            }
+            Some(_) | None => vec![value],
+        }
+    };
+
+    let secret =
+        parts.into_iter().filter(|part| !part.trim().is_empty() && !is_one_of(part, &ABSENT));
+    secret.map(|part| offset_in(value, part)..offset_in(value, part) + part.len()).collect()
+}
+
+/// A word of the text, which may be a label.
+struct Word<'t> {
+    before: &'t str,
+    name: &'t str,
+    after: &'t str,
+}
+
+impl<'t> Word<'t> {
+    /// Returns the label and the value, if this word is a credential or introduces one.
+    fn credential(&self, syntax: Syntax) -> Option<(&'t str, &'t str)> {
+        if let Some(value) = self.by_form() {
+            return Some(("secret", value));
+        }
+
+        let is_label = self.name.len() <= NAME_BYTES_MAX
+            && self
+                .after
+                .trim_start_matches(' ')
+                .starts_with(['=', ':', '"', '\'', '\\', '&', ']', '>'])
+            || self.before.ends_with(['<', ':']);
+        // Forms write `user[password]` as `user%5Bpassword%5D`.
+        let label = self.name.trim_end_matches("%5D").trim_end_matches("%5d");
+        if !(is_label && is_masked(label)) {
+            return None;
+        }
+        let value = self
+            .element_text()
+            .or_else(|| self.form_control_value())
+            .or_else(|| self.assigned_value(syntax))?;
+        Some((label, value))
+    }
+
+    /// A JWT, the password of a URL, the token after a scheme, or the body of a private key.
+    fn by_form(&self) -> Option<&'t str> {
+        if self.name.starts_with("eyJ") && self.name.matches('.').count() >= 2 {
+            return Some(self.name);
+        }
+        if let Some(rest) = self.after.strip_prefix("://") {
+            let authority = until(lookahead(rest), |character| {
+                character.is_whitespace() || "/?#\"'".contains(character)
+            });
+            return Some(authority.rsplit_once('@')?.0.split_once(':')?.1);
+        }
+        if self.name == "KEY-----" && self.before.ends_with("PRIVATE ") {
+            let is_start =
+                self.before.rsplit("-----").next().is_some_and(|line| line.starts_with("BEGIN"));
+            return self.after.split("-----END").next().filter(|_| is_start);
+        }
+        if is_one_of(self.name, &["bearer", "basic"]) {
+            let token = until(self.after.strip_prefix(' ')?, |character| {
+                !is_in_name(character) && !"+/~=".contains(character)
+            });
+            // `Bearer error_description="…"` is a challenge.
+            let is_words =
+                token.bytes().all(|byte| byte.is_ascii_lowercase() || b"_=".contains(&byte));
+            return (token.len() >= TOKEN_BYTES_MIN && !is_words).then_some(token);
+        }
+        None
+    }
+
+    /// The text of `<password>…</password>`, also with a namespace or attributes.
+    fn element_text(&self) -> Option<&'t str> {
+        let before = self
+            .before
+            .strip_suffix(':')
+            .map_or(self.before, |prefix| prefix.trim_end_matches(is_in_name));
+        let tag_end = before.ends_with('<').then(|| lookahead(self.after).find('>')).flatten()?;
+
+        let content = &self.after[tag_end + 1..];
+        let text = until(content, |character| character == '<');
+        // Without an end tag, it is prose such as "expected Bearer <token> here".
+        content[text.len()..].starts_with("</").then_some(text)
+    }
+
+    /// The value that follows `name="password"` in a multipart body or in an `<input>`.
+    fn form_control_value(&self) -> Option<&'t str> {
+        let attribute = self
+            .before
+            .strip_suffix('[')
+            .map_or(self.before, |outer| outer.trim_end_matches(is_in_name));
+        let attribute = attribute.strip_suffix(" name=\"")?;
+
+        if attribute.ends_with(';') {
+            let start = lookahead(self.after).find("\r\n\r\n")? + 4;
+            return self.after[start..].split("\r\n--").next();
+        }
+        let tag = until(lookahead(self.after), |character| character == '>');
+        quoted(&self.after[tag.find(" value=")? + " value=".len()..])
+    }
+
+    /// The value of `name=value`, `"name": "value"`, or a header.
+    fn assigned_value(&self, syntax: Syntax) -> Option<&'t str> {
+        let after = self.after.strip_prefix(']').unwrap_or(self.after);
+        let quote = opening_quote(after).unwrap_or_default();
+        let after = &after[quote.len()..];
+
+        let assignment = after.trim_start_matches(' ');
+        let rest = assignment.strip_prefix("=>").or_else(|| assignment.strip_prefix(['=', ':']))?;
+        let value = rest.trim_start_matches(' ');
+        // Echo services list the values of a header or a field.
+        let listed =
+            value.strip_prefix('[').filter(|_| syntax == Syntax::Message).map(str::trim_start);
+        let is_pair = after.starts_with('=');
+        // In `"/login?token="`, the quote ends the URL.
+        if is_pair && self.before.ends_with(['?', '&']) {
+            return Some(form_value(rest));
+        }
+        if let Some(text) = quoted(listed.unwrap_or(value)) {
+            return Some(text);
+        }
+
+        if value.starts_with(['=', '{', '[', '|', '>']) {
+            None
+        } else if is_pair {
+            Some(form_value(rest))
+        } else if !assignment.starts_with(':') {
+            None
+        } else if syntax == Syntax::TestFile {
+            let is_flow = self.before.trim_end().ends_with(['{', ',']);
+            let line = until(value, |character| {
+                "\r\n".contains(character) || (is_flow && ",}".contains(character))
+            });
+            rest.starts_with(' ').then(|| line.trim_end())
+        } else if !quote.is_empty() {
+            Some(until(value, |character| !character.is_ascii_digit()))
+        } else {
+            self.before
+                .ends_with('\n')
+                .then(|| until(value, |character| "\r\n".contains(character)))
+        }
+    }
+}
+
+fn form_value(text: &str) -> &str {
+    until(text, |character| character.is_whitespace() || "&\"'`<>\\".contains(character))
+}
+
+/// The quote with which a text begins. It may be escaped for a JSON string or for HTML.
+fn opening_quote(text: &str) -> Option<&'static str> {
+    ["\"", "'", "\\\"", "&quot;", "&#34;", "&#39;", "&#x27;"]
+        .into_iter()
+        .find(|quote| text.starts_with(quote))
+}
+
+/// The content of the string with which a text begins. A truncated string ends with its line.
+fn quoted(text: &str) -> Option<&str> {
+    let quote = opening_quote(text)?;
+    let content = &text[quote.len()..];
+
+    let mut characters = content.char_indices();
+    while let Some((at, character)) = characters.next() {
+        if content[at..].starts_with(quote) || matches!(character, '\r' | '\n') {
+            return Some(&content[..at]);
+        }
+        if character == '\\' {
+            // Within an escaped string, an inner quote has three backslashes.
+            let is_inner_quote = quote == "\\\"" && content[at..].starts_with(r#"\\\""#);
+            characters.nth(if is_inner_quote { 2 } else { 0 });
+        }
+    }
+    Some(content)
+}
+
+const fn is_in_name(character: char) -> bool {
+    character.is_ascii_alphanumeric() || matches!(character, '_' | '-' | '.' | '%')
+}
+
+fn is_one_of(word: &str, list: &[&str]) -> bool {
+    list.iter().any(|known| known.eq_ignore_ascii_case(word))
+}
+
+fn until(text: &str, is_end: impl Fn(char) -> bool) -> &str {
+    &text[..text.find(is_end).unwrap_or(text.len())]
+}
+
+fn lookahead(text: &str) -> &str {
+    &text[..text.floor_char_boundary(LOOKAHEAD_BYTES)]
+}
+
+/// The position of `part`, which must be a slice of `whole`.
+fn offset_in(whole: &str, part: &str) -> usize {
+    part.as_ptr().addr() - whole.as_ptr().addr()
+}
