@@ -5,8 +5,10 @@ use hyperscale_model::JobId;
 use hyperscale_provision::kubernetes::forward_to_service;
 use hyperscale_testfile::Compiled;
 
+use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
+use crate::input::uploads::{total_of, uploads_of};
 
 pub(crate) fn api(args: &GateArgs) -> Api {
     let usual = [DEFAULT_GATE.to_owned()];
@@ -61,7 +63,16 @@ fn is_loopback(address: &str) -> bool {
     host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
+/// Says what leaves this machine, and submits the test.
 pub(crate) async fn submit(api: &Api, test: Compiled) -> Result<JobId, Failure> {
+    let uploads = uploads_of(&test)?;
+    if !uploads.is_empty() {
+        say(&format!(
+            "uploading {}; `hyperscale plan` lists the files of a test",
+            total_of(&uploads)
+        ));
+    }
+
     let job = Box::pin(api.submit(test.plan, test.blobs, test.secrets)).await;
     job.map_err(|error| not_submitted(&error))
 }

@@ -4,3 +4,4 @@ pub(crate) mod drafts;
 pub(crate) mod importing;
 pub(crate) mod result_file;
 pub(crate) mod source;
+pub(crate) mod uploads;

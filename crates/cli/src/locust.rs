@@ -77,6 +77,7 @@ pub(crate) fn of_args(source: &str, args: &LoadArgs, sets: &[String]) -> Result<
     let order = Order {
         processes: args.script.behavior.is_local.then(|| args.cores.unwrap_or_else(all_cores)),
         has_coordinator: args.usage != Usage::Detached,
+        lists_files: args.usage == Usage::Plan,
         seconds: duration.map(|it| it.as_secs_f64()),
         pace,
     };

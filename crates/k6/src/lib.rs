@@ -26,6 +26,7 @@ mod threshold;
 mod travel;
 
 pub use crate::secrets::is_secret;
+pub use crate::travel::bundled_files;
 pub use archive::K6_VERSION;
 pub use files::Files;
 pub use form::{Form, stages};

@@ -289,6 +289,7 @@ pub fn compile(
         plan,
         secrets,
         blobs: blobs.into_iter().collect(),
+        files: BTreeMap::new(),
         warnings: Vec::new(),
         outputs: Vec::new(),
         detected: BTreeMap::new(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use hyperscale_model::BlobHash;
 use hyperscale_script::Bundle;
+use hyperscale_testfile::Compiled;
 use sha2::{Digest as _, Sha256};
 
 use crate::inspect::Inspection;
@@ -59,6 +60,31 @@ impl Cargo {
         }
         Ok(blobs)
     }
+}
+
+/// Returns the sizes of the modules and files that the scripts of a test take along, by path.
+///
+/// # Errors
+///
+/// If a bundle of the test is missing or malformed.
+pub fn bundled_files(test: &Compiled) -> serde_json::Result<BTreeMap<String, usize>> {
+    let blobs: BTreeMap<String, &[u8]> =
+        test.blobs.iter().map(|(hash, bytes)| (hash.to_string(), &bytes[..])).collect();
+    let blob = |hash: &String| blobs.get(hash).copied().unwrap_or_default();
+
+    let mut sizes = BTreeMap::new();
+    for script in &test.plan.scripts {
+        let bundle: Bundle = serde_json::from_slice(blob(&script.bundle.to_string()))?;
+        sizes.extend(bundle.modules.into_iter().map(|(path, module)| (path, module.code.len())));
+        sizes.extend(bundle.files.into_iter().map(|(path, hash)| (path, blob(&hash).len())));
+        for (name, chunks) in bundle.arrays {
+            sizes.insert(
+                format!("SharedArray {name}"),
+                chunks.iter().map(|hash| blob(hash).len()).sum(),
+            );
+        }
+    }
+    Ok(sizes)
 }
 
 pub(crate) fn add(blobs: &mut Blobs, bytes: Vec<u8>) -> BlobHash {

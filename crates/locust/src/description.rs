@@ -13,6 +13,8 @@ pub struct Order {
     pub processes: Option<u32>,
     /// Whether the first process stays until the end of the test.
     pub has_coordinator: bool,
+    /// Whether to list the files that a cluster would get, although the test stays on this machine.
+    pub lists_files: bool,
     /// Replaces `--run-time`.
     pub seconds: Option<f64>,
     /// When tasks start.
@@ -51,6 +53,8 @@ pub struct Description {
     pub(crate) private: String,
     /// The variables and own options that the file reads. Some may need masking.
     pub(crate) values: BTreeMap<String, String>,
+    /// The sizes of the files that workers on other machines get, by path.
+    pub(crate) files: BTreeMap<String, usize>,
     /// For the user.
     pub warnings: Vec<String>,
     #[serde(skip)]

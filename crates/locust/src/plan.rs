@@ -65,6 +65,7 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
         "thresholds": thresholds,
     });
     let mut compiled = compile_file(&file, options.sets)?;
+    compiled.files = test.files;
     let Compiled { plan, secrets, blobs, .. } = &mut compiled;
     let mut attach = |bytes: Vec<u8>| {
         let hash = BlobHash(Sha256::digest(&bytes).into());

@@ -34,6 +34,7 @@ mod workflows;
 use hyperscale_expr::Note;
 use hyperscale_plan::credentials::{Redactor, Syntax, mask_labeled};
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -132,6 +133,9 @@ pub struct Compiled {
     pub secrets: Secrets,
     /// Rows, bodies, and scripts that the plan references by hash, without duplicates.
     pub blobs: Vec<(BlobHash, Vec<u8>)>,
+    /// The sizes of the files whose content is sent with the test, by path. The modules and files of
+    /// scripts are named by their bundles instead.
+    pub files: BTreeMap<String, usize>,
     /// Warnings, sorted by position.
     pub warnings: Vec<Diagnostic>,
     /// Requested outputs as kind and path, as in `--out KIND=PATH`.
@@ -165,6 +169,14 @@ fn compile_with(
     options: &CompileOptions<'_>,
     may_lack_secrets: bool,
 ) -> Result<Compiled, Diagnostics> {
+    let files = RefCell::new(BTreeMap::from([(options.name.to_owned(), text.len())]));
+    let read_file = |path: &str, bytes_max: usize| {
+        let bytes = (options.read_file)(path, bytes_max)?;
+        files.borrow_mut().insert(path.to_owned(), bytes.len());
+        Ok(bytes)
+    };
+    let options = &CompileOptions { read_file: &read_file, ..*options };
+
     let mut collector = Collector::default();
     let text = &*decode(text, (options.name, 0), &mut collector);
     let set_texts: Vec<String> =
@@ -210,6 +222,7 @@ fn compile_with(
         plan,
         secrets,
         blobs: blobs.into_iter().collect(),
+        files: files.take(),
         warnings,
         outputs,
         detected,

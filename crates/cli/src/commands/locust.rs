@@ -94,11 +94,16 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
     let is_local = args.gate.gate.is_empty() && args.engine.on.is_none();
     let processes = is_local.then(|| cores.map_or(1, |it| it.unwrap_or_else(locust::all_cores)));
     let pace = locust::pace_of(args.rate.as_ref())?;
-    let description =
-        match file.describe(&Order { processes, has_coordinator: true, seconds: None, pace }) {
-            Err(LoadError::Ended(code)) => return Ok(code),
-            described => described?,
-        };
+    let description = match file.describe(&Order {
+        processes,
+        has_coordinator: true,
+        lists_files: false,
+        seconds: None,
+        pace,
+    }) {
+        Err(LoadError::Ended(code)) => return Ok(code),
+        described => described?,
+    };
     let has_end = description.has_end;
     let test = locust::compile(file, description, pace, &args.thresholds, &args.sets)?;
     let mut ended = Ended::default();

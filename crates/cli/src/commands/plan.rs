@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use hyperscale_report::{Assumptions, Estimate, Outline, Point, WorkflowOutline, outline};
-use hyperscale_results::{count, many, plain};
+use hyperscale_results::{bytes, count, many, plain};
 
 use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
+use crate::flags::locust::Usage;
 use crate::flags::values;
 use crate::input::source;
+use crate::input::uploads::{Upload, total_of, uploads_of};
 use crate::running::cores;
 
 /// Flags of `plan`.
@@ -32,8 +34,17 @@ pub(crate) struct PlanArgs {
     pub(crate) output: String,
 }
 
+/// The output of `--output json`.
+#[derive(serde::Serialize)]
+struct PlanOutput {
+    #[serde(flatten)]
+    outline: Outline,
+    uploads: Vec<Upload>,
+}
+
 pub(crate) fn plan(args: &mut PlanArgs) -> Result<Exit, Failure> {
     args.load.script.behavior.is_local = true;
+    args.load.usage = Usage::Plan;
     let compiled = source::of(&args.source, &args.load)?.compiled;
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
@@ -43,10 +54,12 @@ pub(crate) fn plan(args: &mut PlanArgs) -> Result<Exit, Failure> {
     for data in &mut outline.data {
         data.detected = compiled.detected.get(&data.name).cloned();
     }
+
+    let uploads = uploads_of(&compiled)?;
     if args.output == "json" {
-        print_json(&outline)?
+        print_json(&PlanOutput { outline, uploads })?
     } else {
-        print(&shown(&outline))?
+        print(&(shown(&outline) + &upload_lines(&uploads)))?
     }
     Ok(Exit::Passed)
 }
@@ -118,6 +131,19 @@ fn order_line(outline: &Outline) -> String {
         rounds[round].push(name);
     }
     rounds.iter().map(|round| round.join(" + ")).collect::<Vec<_>>().join(" → ")
+}
+
+fn upload_lines(uploads: &[Upload]) -> String {
+    if uploads.is_empty() {
+        return String::new();
+    }
+
+    let mut lines =
+        format!("\n\nuploads       {}, if the test runs on a cluster", total_of(uploads));
+    for upload in uploads {
+        lines += &format!("\n{:>12}  {}", bytes(upload.bytes), plain(&upload.path));
+    }
+    lines
 }
 
 fn shown(outline: &Outline) -> String {

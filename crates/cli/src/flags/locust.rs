@@ -31,4 +31,6 @@ pub(crate) enum Usage {
     Debug,
     /// It sets the rate itself.
     Search,
+    /// It only describes the test.
+    Plan,
 }

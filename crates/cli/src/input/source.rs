@@ -120,6 +120,7 @@ pub(crate) fn of_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure>
         &flag_errors,
     )?;
     compiled.plan.source = None;
+    compiled.files.remove(source);
     // There is no file that could declare secrets.
     compiled.warnings.retain(|warning| warning.link != Some("secrets"));
     for warning in compiled.warnings.iter_mut().filter(|warning| !is_of_set(warning)) {

@@ -13,6 +13,7 @@ from locust import TaskSet, User
 
 from . import options, package, schedule
 from .errors import Refusal
+from .uploads import Uploads, shown
 
 # The defaults of `hyperscale run`, as for other tests.
 USERS, SECONDS, ITERATIONS_MAX_S, GRACEFUL_STOP_S = 10, 10, 600, 30
@@ -53,7 +54,9 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
         take_turns(environment)
     code = package.Code(environment.parsed_locustfiles)
     variables = {**code.variables(), **settings["variables"]}
-    launch, private = launch_of(code, settings, planned) if parsed.master else ({}, {})
+    values = {**variables, **{name: value for name, value in options.of_file(parsed).items() if type(value) is str}}
+    uploads = select_uploads(code, values, settings)
+    launch, private = launch_of(code, uploads, settings, planned) if parsed.master else ({}, {})
     private.update(variables=variables, options=settings["options"], command_line=settings["command_line"])
     place = "first_process" if not parsed.master else "machine" if settings["processes"] else "cluster"
     path = code.locustfiles[0]
@@ -71,7 +74,8 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
             "settings": launch,
         },
         "private": json.dumps(private),
-        "values": {**variables, **{name: it for name, it in options.of_file(parsed).items() if type(it) is str}},
+        "values": values,
+        "files": {shown(path): size for path, size in uploads.sizes.items()} if uploads else {},
         "warnings": warnings,
     }
     return test, schedule.Timeline(environment, planned, shape)
@@ -101,7 +105,25 @@ def take_turns(environment: Any) -> None:
     TaskSet.wait_time = lambda _: 0
 
 
-def launch_of(code: package.Code, settings: dict[str, Any], planned: dict[str, Any]) -> tuple[Any, Any]:
+def select_uploads(code: package.Code, values: dict[str, str], settings: dict[str, Any]) -> Uploads | None:
+    is_local = bool(settings["processes"])
+    if is_local and not settings["lists_files"]:
+        return None
+
+    try:
+        uploads = Uploads(code.locustfiles, code.modules, {*code.words, *values.values()})
+    except (Refusal, OSError) as error:
+        if not is_local:
+            raise
+        settings["warnings"].append(f"the test cannot be uploaded to a cluster: {error}")
+        return None
+    settings["warnings"] += uploads.warnings()
+    return uploads
+
+
+def launch_of(
+    code: package.Code, uploads: Uploads | None, settings: dict[str, Any], planned: dict[str, Any]
+) -> tuple[Any, Any]:
     """The settings of the other processes: those that are stored with the plan, and the private ones."""
     use, paths = code.use_of_master(), [str(it) for it in code.locustfiles]
     if use and not settings["has_coordinator"]:
@@ -109,6 +131,7 @@ def launch_of(code: package.Code, settings: dict[str, Any], planned: dict[str, A
     launch = {name: settings[name] for name in ("has_coordinator", "is_like_locust", "pace")}
     launch.update(needs_coordinator=bool(use), marks=planned["marks"][:MARKS_MAX])
     launch.update(reads_statistics=any(".stats" in text for text in code.modules.values()))
-    if settings["processes"]:
+    if settings["processes"] or not uploads:
         return launch, {"interpreter": sys.executable, "start_in": settings["start_in"], "locustfiles": paths}
-    return {**launch, **code.archive(settings["directory"]), **package.packages(paths, settings["directory"])}, {}
+    archive = code.archive(uploads, settings["directory"])
+    return {**launch, **archive, **package.packages(paths, settings["directory"])}, {}

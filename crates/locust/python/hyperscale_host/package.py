@@ -6,7 +6,6 @@ import os
 import re
 import sys
 import zipfile
-from collections.abc import Iterator
 from importlib.metadata import distributions
 from pathlib import Path
 from typing import Any
@@ -15,9 +14,8 @@ import locust
 
 from . import install
 from .errors import Refusal, is_own
+from .uploads import ARCHIVE_BYTES_MAX, Uploads
 
-# What a gate accepts, and a limit before compression that refuses a home directory quickly.
-ARCHIVE_BYTES_MAX, FILE_BYTES_MAX, FILES_MAX = 64 << 20, 512 << 20, 20_000
 QUOTED = re.compile(r"""(?=["']([^"'\n\0]{2,200})["'])""")
 OF_MACHINE = re.compile(r"PATH|HOME|USER|PWD|SHELL|TMPDIR|HOSTNAME|LANG|VIRTUAL_ENV|PYTHON.*|LD_.*|XDG_.*")
 OF_MASTER = re.compile(r"\b(MasterRunner|WorkerRunner|send_message|register_message|worker_index|Distributor)\b")
@@ -43,51 +41,21 @@ class Code:
                 return f"`{found[0]}` at {path.name}:{len(text[: found.end()].splitlines())}"
         return None
 
-    def files(self) -> Iterator[Path]:
-        """The folders of the locustfiles, the modules, and files that the code names by relative paths."""
-        folders = {it.parent for it in self.locustfiles}
-        yield from self.modules
-        for base in {*folders, Path.cwd()}:
-            named = (word for word in self.words if not re.search(r"^/|(^|/)\.\w", word))
-            yield from (Path(os.path.abspath(base / word)) for word in named if os.path.isfile(base / word))
-        for folder in folders:
-            for here, below, names in os.walk(folder, followlinks=True):
-                below[:] = [it for it in below if not is_left_out(Path(here, it))]
-                yield from (Path(here, it) for it in names if it[0] != "." and os.path.isfile(Path(here, it)))
-
-    def archive(self, directory: str) -> dict[str, Any]:
+    def archive(self, uploads: Uploads, directory: str) -> dict[str, Any]:
         """Writes `files.zip`, and returns the paths within it."""
-        sizes: dict[Path, int] = {}
-        total = 0
-        for path in self.files():
-            total += 0 if path in sizes else sizes.setdefault(path, path.stat().st_size)
-            if total > FILE_BYTES_MAX or len(sizes) > FILES_MAX:
-                raise too_large(sizes)
-        root, target = os.path.commonpath([Path.cwd(), *sizes]), Path(directory, "files.zip")
+        root = os.path.commonpath([Path.cwd(), *uploads.sizes])
+        target = Path(directory, "files.zip")
         with zipfile.ZipFile(target, "w") as archive:
-            for path in sorted(sizes):
+            for path in sorted(uploads.sizes):
                 archive.writestr(zipfile.ZipInfo(os.path.relpath(path, root)), path.read_bytes(), zipfile.ZIP_DEFLATED)
         if target.stat().st_size > ARCHIVE_BYTES_MAX:
-            raise too_large(sizes)
+            raise uploads.too_large()
         used = [it for it in sys.path if any(module.is_relative_to(os.path.abspath(it)) for module in self.modules)]
         return {
             "start_in": os.path.relpath(".", root),
             "import_from": [os.path.relpath(it or ".", root) for it in used],
             "locustfiles": [os.path.relpath(it) for it in self.locustfiles],
         }
-
-
-def is_left_out(folder: Path) -> bool:
-    is_generated = any((folder / mark).exists() for mark in ("pyvenv.cfg", "CACHEDIR.TAG", "conda-meta"))
-    return is_generated or folder.name[0] == "." or folder.name in ("__pycache__", "node_modules")
-
-
-def too_large(sizes: dict[Path, int]) -> Refusal:
-    largest = max(sizes, key=sizes.__getitem__)
-    return Refusal(
-        f"the folder of the locustfile goes to the workers, and can have {FILES_MAX} files with "
-        f"{ARCHIVE_BYTES_MAX >> 20} MiB after compression; the largest is {largest}. Give the test its own folder"
-    )
 
 
 def packages(locustfiles: list[str], directory: str) -> dict[str, Any]:
