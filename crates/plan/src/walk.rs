@@ -51,6 +51,47 @@ pub fn steps<'p>(workflow: &'p Workflow, visit: &mut impl FnMut(&'p Step)) {
     }
 }
 
+/// Like [`steps`], for a visitor that changes them.
+pub fn steps_mut(workflow: &mut Workflow, visit: &mut dyn FnMut(&mut Step)) {
+    let Workflow { steps, vu_setup, vu_teardown, finally, .. } = workflow;
+    for steps in [steps, vu_setup, vu_teardown, finally] {
+        below_mut(steps, visit);
+    }
+}
+
+fn below_mut(steps: &mut [Step], visit: &mut dyn FnMut(&mut Step)) {
+    for step in steps {
+        visit(step);
+        match &mut step.action {
+            Action::Group(steps)
+            | Action::Parallel(steps)
+            | Action::Retried { steps, .. }
+            | Action::Repeat { steps, .. }
+            | Action::ForEach { steps, .. }
+            | Action::While { steps, .. } => below_mut(steps, visit),
+            Action::If { then, otherwise, .. } => {
+                below_mut(then, visit);
+                below_mut(otherwise, visit);
+            }
+            Action::Choose(choices) => {
+                choices.iter_mut().for_each(|choice| below_mut(&mut choice.steps, visit));
+            }
+            Action::Request(_)
+            | Action::Script(_)
+            | Action::Locust(_)
+            | Action::Pause(_)
+            | Action::PauseFor(_)
+            | Action::Log(_)
+            | Action::Set { .. }
+            | Action::Stop(_)
+            | Action::Clear(_)
+            | Action::Assert(_)
+            | Action::Fail(_)
+            | Action::Record { .. } => {}
+        }
+    }
+}
+
 /// Visits every expression of a workflow, including subexpressions.
 pub fn expressions<'p>(workflow: &'p Workflow, visit: &mut impl FnMut(&'p Expr)) {
     roots(workflow, &mut |expr| of_expr(expr, visit));

@@ -1,5 +1,6 @@
 //! Writes an imported test with its files and secrets, reports what was translated, and replays it.
 
+mod deletions;
 mod verifying;
 
 use std::io::Write as _;
@@ -37,6 +38,9 @@ pub(crate) struct ImportFlags {
     /// Run the test once; for a recording, until two sessions in a row lack no capture
     #[arg(long)]
     pub(crate) verify: bool,
+    /// Let --verify also delete data that it did not create
+    #[arg(long, requires = "verify")]
+    pub(crate) allow_deletes: bool,
     /// Fail, and write nothing, if the test would differ from the original
     #[arg(long)]
     pub(crate) strict: bool,
@@ -113,7 +117,14 @@ pub(crate) async fn import_to_file(input: Input<'_>, flags: &ImportFlags) -> Res
     if flags.verify {
         return verifying::verify(&input, flags, imported, false).await;
     }
-    source::of_text(&imported.text, &shown, directory_of(&flags.test_file))?;
+    let mut test = source::of_text(&imported.text, &shown, directory_of(&flags.test_file))?;
+    let deleting = deletions::hold_back_deletions(&mut test.plan, imported.report.format).skipped;
+    if !deleting.is_empty() {
+        say(&format!(
+            "warning: these steps can delete existing data when you run the test: {}",
+            plain(&deleting.join(", "))
+        ));
+    }
     if imported.report.format == Format::Har {
         say("the captures are a guess from one session; --verify finds those that are missing");
     }

@@ -5,6 +5,7 @@ use hyperscale_plan::{Action, Plan, Step};
 use hyperscale_results::plain;
 use hyperscale_testfile::Compiled;
 
+use super::deletions::{HeldBack, hold_back_deletions};
 use super::{ImportFlags, Input, directory_of, translate, write};
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
@@ -71,6 +72,18 @@ fn compiled(flags: &ImportFlags) -> Result<Compiled, Failure> {
     Ok(test)
 }
 
+fn announce(HeldBack { skipped, conditional }: &HeldBack) {
+    for step in skipped {
+        say(&format!("skipping {}, which could delete existing data", plain(step)));
+    }
+    for step in conditional {
+        say(&format!("sending {} only if its object is created with status 201", plain(step)));
+    }
+    if !(skipped.is_empty() && conditional.is_empty()) {
+        say("add --allow-deletes to verify every deletion; `hyperscale run` always sends them");
+    }
+}
+
 /// With `is_kept`, the test file stays as it is, and a missing capture is a failure.
 pub(super) async fn verify(
     input: &Input<'_>,
@@ -82,10 +95,18 @@ pub(super) async fn verify(
     let shown = flags.test_file.display();
     while sessions.len() < SESSIONS_MAX {
         let is_recording = imported.report.format == Format::Har;
+        let mut test = compiled(flags)?;
+        if !flags.allow_deletes {
+            let held_back = hold_back_deletions(&mut test.plan, imported.report.format);
+            if sessions.is_empty() {
+                announce(&held_back);
+            }
+        }
+
         if is_recording {
             say(&format!("session {}:", sessions.len() + 1));
         }
-        let (exit, sent) = debug::verify(compiled(flags)?, is_recording).await?;
+        let (exit, sent) = debug::verify(test, is_recording).await?;
         if !is_recording {
             return Ok(exit);
         }

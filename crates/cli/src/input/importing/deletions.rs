@@ -1,0 +1,205 @@
+//! Keeps `--verify` from deleting data that it did not create.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hyperscale_import::Format;
+use hyperscale_plan::credentials::words;
+use hyperscale_plan::expr::{BinaryOp, Expr, Piece, Template, Value, Var};
+use hyperscale_plan::{
+    Action, Capture, CaptureFrom, LocalIndex, Plan, RequestStep, Step, StepIndex, Workflow, walk,
+};
+use hyperscale_protocol_http::HttpCall;
+
+/// An operation of an OpenAPI document deletes data if the end of its path has one of these words.
+const DELETING_WORDS: [&str; 11] = [
+    "clear", "delete", "destroy", "drop", "erase", "flush", "prune", "purge", "remove", "truncate",
+    "wipe",
+];
+/// `DELETE /session` only ends the test's own login.
+const LOGOUT_WORDS: [&str; 3] = ["logout", "signout", "session"];
+/// Members of a response that wrap the new object, unlike `owner` or `parent`.
+const ENVELOPES: [&str; 3] = ["data", "result", "item"];
+
+/// The steps that `--verify` holds back, by name.
+#[derive(Debug, Default)]
+pub(super) struct HeldBack {
+    /// These are never sent.
+    pub(super) skipped: Vec<String>,
+    /// These are sent only if an earlier step has got the status 201 (Created) for their object.
+    pub(super) conditional: Vec<String>,
+}
+
+/// When a step that deletes data may be sent.
+#[derive(Debug, Clone, Copy)]
+enum Permission {
+    Never,
+    IfCreatedBy(StepIndex),
+}
+
+/// Adds conditions to the steps that could delete existing data.
+pub(super) fn hold_back_deletions(plan: &mut Plan, format: Format) -> HeldBack {
+    let mut held_back = HeldBack::default();
+    for workflow in &mut plan.workflows {
+        let permissions = permissions_of(workflow, format);
+        add_conditions(workflow, &permissions);
+
+        for (step, permission) in permissions {
+            let names = match permission {
+                Permission::Never => &mut held_back.skipped,
+                Permission::IfCreatedBy(_) => &mut held_back.conditional,
+            };
+            names.extend(plan.steps.get(step.get()).map(|step| step.name.clone()));
+        }
+    }
+    held_back
+}
+
+struct HttpStep<'p> {
+    request: &'p RequestStep,
+    call: HttpCall,
+    /// The URL without its query, with a marker for each placeholder.
+    path: String,
+}
+
+fn permissions_of(workflow: &Workflow, format: Format) -> BTreeMap<StepIndex, Permission> {
+    let mut steps = Vec::new();
+    // The variables that may come from an object which the test has written.
+    let mut own_values = BTreeSet::new();
+    walk::steps(workflow, &mut |step| match &step.action {
+        Action::Request(request) => {
+            if let Ok(Some(call)) = HttpCall::read(&request.call) {
+                own_values.extend(
+                    request
+                        .captures
+                        .iter()
+                        .filter(|_| call.method != "GET")
+                        .map(|capture| capture.local),
+                );
+                steps.push(HttpStep { request, path: path_of(&call.url), call });
+            }
+        }
+        Action::Set { local, value } if reads_any(value, &own_values) => {
+            drop(own_values.insert(*local))
+        }
+        Action::Script(script) => own_values.extend(script.result),
+        _ => {}
+    });
+
+    let mut permissions = BTreeMap::new();
+    for (position, step) in steps.iter().enumerate().filter(|(_, step)| step.deletes(format)) {
+        // In the other formats, a person has chosen which response provides the ID.
+        let mut templates = step.call.query.iter().map(|(_, value)| value).chain([&step.call.url]);
+        let has_own_id = templates
+            .any(|template| template.placeholders().any(|value| reads_any(value, &own_values)));
+        if format != Format::OpenApi && has_own_id {
+            continue;
+        }
+
+        let creator = steps[..position].iter().find(|earlier| earlier.creates(&step.path));
+        let permission = creator
+            .map_or(Permission::Never, |creator| Permission::IfCreatedBy(creator.request.step));
+        permissions.insert(step.request.step, permission);
+    }
+    permissions
+}
+
+impl HttpStep<'_> {
+    fn deletes(&self, format: Format) -> bool {
+        let last_name =
+            self.path.rsplit('/').find(|segment| !segment.starts_with('{')).unwrap_or_default();
+        if self.call.method.eq_ignore_ascii_case("DELETE") {
+            return !(self.path.ends_with(last_name) && LOGOUT_WORDS.contains(&last_name));
+        }
+
+        let words = words(last_name);
+        format == Format::OpenApi
+            && (words == ["reset"]
+                || words.iter().any(|word| DELETING_WORDS.contains(&word.as_str())))
+    }
+
+    /// Whether the status 201 of this step means that it has created the object at `path`.
+    fn creates(&self, path: &str) -> bool {
+        let is_its_id = |capture: &Capture| {
+            let id = marker_of(&Expr::Var(Var::Local(capture.local)));
+            path == format!("{}/{id}", self.path) && self.is_member_of_new_object(capture)
+        };
+        match self.call.method.as_str() {
+            "POST" => self.request.captures.iter().any(is_its_id),
+            "PUT" => self.path == path,
+            _ => false,
+        }
+    }
+
+    fn is_member_of_new_object(&self, capture: &Capture) -> bool {
+        let (CaptureFrom::Json(json_path), None) = (&capture.from, &capture.default) else {
+            return false;
+        };
+        let collection = self.path.rsplit('/').next().unwrap_or_default();
+        match json_path.split('.').collect::<Vec<_>>()[..] {
+            ["$", _] => true,
+            ["$", outer, _] => ENVELOPES.contains(&outer) || collection.starts_with(outer),
+            _ => false,
+        }
+    }
+}
+
+fn path_of(url: &Template) -> String {
+    let pieces = url.0.iter().map(|piece| match piece {
+        Piece::Text(text) => text.clone(),
+        Piece::Placeholder(value) => marker_of(value),
+    });
+    let url: String = pieces.collect();
+    url.split('?').next().unwrap_or_default().trim_end_matches('/').to_owned()
+}
+
+/// Equal values get equal markers, with or without a function such as `url_encode` around them.
+fn marker_of(value: &Expr) -> String {
+    match value {
+        Expr::Call(_, arguments) if let [inner] = &arguments[..] => marker_of(inner),
+        _ => format!("{{{value:?}}}").replace(['/', '?'], "_"),
+    }
+}
+
+fn reads_any(value: &Expr, locals: &BTreeSet<LocalIndex>) -> bool {
+    matches!(value, Expr::Var(Var::Local(local)) if locals.contains(local))
+        || value.children().into_iter().any(|child| reads_any(child, locals))
+}
+
+/// Each creating step captures its status in a new variable, which its deletion then checks.
+fn add_conditions(workflow: &mut Workflow, permissions: &BTreeMap<StepIndex, Permission>) {
+    let mut statuses = BTreeMap::new();
+    for permission in permissions.values() {
+        if let Permission::IfCreatedBy(creator) = permission {
+            let local = LocalIndex(u16::try_from(workflow.locals.len()).unwrap_or(u16::MAX));
+            workflow.locals.push(format!("status_of_step_{}", creator.get()));
+            statuses.insert(*creator, local);
+        }
+    }
+
+    walk::steps_mut(workflow, &mut |Step { action, when, .. }| {
+        let Action::Request(request) = action else { return };
+        if let Some(&local) = statuses.get(&request.step) {
+            let default = Some(Value::Int(0));
+            request.captures.push(Capture {
+                local,
+                from: CaptureFrom::Status,
+                default,
+                index: Default::default(),
+                keeps: false,
+            });
+        }
+
+        let is_allowed = match permissions.get(&request.step) {
+            None => return,
+            Some(Permission::Never) => Expr::Literal(Value::Bool(false)),
+            Some(Permission::IfCreatedBy(creator)) => {
+                let status = Expr::Var(Var::Local(statuses[creator]));
+                Expr::Binary(BinaryOp::Equal, status.into(), Expr::Literal(Value::Int(201)).into())
+            }
+        };
+        *when = Some(match when.take() {
+            Some(own) => Expr::Binary(BinaryOp::And, own.into(), is_allowed.into()),
+            None => is_allowed,
+        });
+    });
+}
