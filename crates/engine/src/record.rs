@@ -1,7 +1,7 @@
 //! The metrics, samples, and logs that a core records, and their reporting by window.
 
 pub(crate) mod collected;
-mod credentials;
+pub(crate) mod credentials;
 pub(crate) mod examples;
 pub(crate) mod iteration_series;
 mod late;

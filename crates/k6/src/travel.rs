@@ -1,6 +1,7 @@
 //! The data that travels with a script: the files that it opens, and its `SharedArray`s.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use hyperscale_model::BlobHash;
 use hyperscale_script::Bundle;
@@ -76,7 +77,13 @@ pub fn bundled_files(test: &Compiled) -> serde_json::Result<BTreeMap<String, usi
     for script in &test.plan.scripts {
         let bundle: Bundle = serde_json::from_slice(blob(&script.bundle.to_string()))?;
         sizes.extend(bundle.modules.into_iter().map(|(path, module)| (path, module.code.len())));
-        sizes.extend(bundle.files.into_iter().map(|(path, hash)| (path, blob(&hash).len())));
+        for (key, hash) in &bundle.files {
+            // The key is the module that opens the file, and the path from there.
+            let (module, path) = key.split_once('\n').unwrap_or(("", key));
+            let path: PathBuf =
+                Path::new(module).with_file_name("").join(path).components().collect();
+            sizes.insert(path.display().to_string(), blob(hash).len());
+        }
         for (name, chunks) in bundle.arrays {
             sizes.insert(
                 format!("SharedArray {name}"),

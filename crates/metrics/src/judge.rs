@@ -6,8 +6,9 @@ use hyperscale_model::OutcomeCounts;
 
 use crate::threshold::matches_any;
 use crate::{
-    Aggregate, AllSeries, BuiltIn, DatacenterFilter, Figures, Filter, Fixed, Gauge, Histogram,
-    Merge, Names, SeriesKey, SparseHistogram, StepFigures, StepIndex, StepName, Threshold, Values,
+    Aggregate, AllSeries, BuiltIn, Comparison, DatacenterFilter, Figures, Filter, Fixed, Gauge,
+    Histogram, Merge, Names, SeriesKey, SparseHistogram, StepFigures, StepIndex, StepName,
+    Threshold, Values,
 };
 
 /// With fewer samples, a result is tentative until the job ends.

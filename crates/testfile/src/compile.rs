@@ -607,6 +607,8 @@ impl<'n> Compiler<'n> {
     /// Checks that the plan is within the size limit and can be decoded. Embeds the source text if
     /// there is room.
     fn fit(&mut self, plan: &mut Plan, text: &str) {
+        plan.mask_step_names();
+
         let mut counter = ByteCounter(0);
         let is_small = serde_json::to_writer(&mut counter, plan).is_ok();
         if !is_small {

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from random import Random
 from urllib.parse import quote
 
+from connections import AT_IMPORT, AT_RUN_TIME
 from server import FIXED, LAST
 
 HEAD = """import io, os, time, gevent, requests
@@ -168,6 +169,12 @@ def indented(lines: list[str]) -> list[str]:
 
 
 class Generator(Random):
+    # Whether the file customizes its connections.
+    customizes = False
+
+    def customization(self, kind: str, share: float) -> list[str]:
+        return self.maybe(share, *AT_RUN_TIME) if self.customizes and kind == "HttpUser" else []
+
     def maybe(self, share: float, *among: str) -> list[str]:
         return [self.choice(among)] if self.random() < share else []
 
@@ -246,7 +253,7 @@ class Generator(Random):
         for number in range(self.randint(1, 4)):
             # Tags leave each class its first task.
             lines += self.maybe(0.6, "@tag('a')", "@tag('b')", "@tag('a', 'b')") if number else ["@tag('a')"]
-            body = [f"step('{depth}.{number}')", *self.block(kind, 1, 4)]
+            body = [f"step('{depth}.{number}')", *self.block(kind, 1, 4), *self.customization(kind, 0.25)]
             body += self.maybe(0.4 if depth else 0, "self.interrupt()", "self.interrupt(reschedule=False)")
             lines += [f"@task({self.randint(1, 3)})", f"def task_{number}(self):", *indented(body)]
         if depth < 2 and self.random() < 0.4:
@@ -260,13 +267,15 @@ class Generator(Random):
         kind = self.choice(["HttpUser"] * 8 + ["FastHttpUser", "User"])
         start = [f"begin(self, {self.randrange(99)}, {self.randint(3, 10)})"]
         start += ["self.client.headers.update(self.own)"] if kind == "HttpUser" else []
+        start += self.customization(kind, 0.4)
         body = [f"weight = {self.randint(1, 3)}", *self.maybe(0.2 if number else 0, "fixed_count = 1", "weight = 0")]
         body += self.maybe(0.2, "def context(self): return {'class': type(self).__name__}")
         body += ["def on_start(self):", *indented(start + self.block(kind, 0, 1))]
         body += ["def on_stop(self):", *indented(["note('on_stop')", *self.block(kind, 0, 1)])]
         return [f"class User{number}({kind}):", *indented(body + self.tasks(kind, 0))]
 
-    def case(self) -> Case:
+    def case(self, customizes: bool) -> Case:
+        self.customizes = customizes
         users = self.randint(1, 5)
         lines = [line for number in range(self.randint(1, 3)) for line in self.user_class(number)]
         lines += self.maybe(
@@ -282,6 +291,8 @@ class Generator(Random):
             "@events.test_stop.add_listener\ndef _(**_): 1 / 0",
             "real = requests.Session.send\nrequests.Session.send = lambda *a, **k: (note('traced'), real(*a, **k))[1]",
         )
+        if customizes:
+            lines = ["from customize import *", *self.maybe(0.4, *AT_IMPORT), *lines]
         case = Case(
             {"locustfile.py": HEAD + "\n".join(lines) + "\n", "rows.txt": "ann\nbob\n"},
             ["--headless", f"--expected={users}"],

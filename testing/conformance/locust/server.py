@@ -13,6 +13,7 @@ import time
 import zlib
 from urllib.parse import unquote
 
+ANY_PORT = "127.0.0.1", 0
 JSON = b'{"id": 7, "token": "t-1", "name": "Zo\xc3\xab", "items": [1, 2]}'
 DIGEST = 'WWW-Authenticate: Digest realm="r", nonce="n"'
 
@@ -73,8 +74,11 @@ class Handler(socketserver.StreamRequestHandler):
         body = self.rfile.read(int(length[1])) if length else b""
         while b": chunked" in head and not body.endswith(b"0\r\n\r\n") and (line := self.rfile.readline()):
             body += line
-        self.server.requests.append((head + b"\r\n" + body).decode("latin-1"))
+        route = f"{self.client_address[0]} to {self.server.name}: "
+        self.server.requests.append(route + (head + b"\r\n" + body).decode("latin-1"))
         method, target, _ = head.decode("latin-1").split(" ", 2)
+        # As a proxy, the server answers by itself, and refuses tunnels.
+        target = "/status/403" if method == "CONNECT" else re.sub(r"^http://[^/]*", "", target)
         kind, _, rest = target[1:].partition("?")[0].partition("/")
         answer = answer_for(kind, rest, head)
         if method == "HEAD":
@@ -118,11 +122,15 @@ def answer_for(kind: str, rest: str, head: bytes) -> bytes:
 
 class Recorder(socketserver.ThreadingTCPServer):
     daemon_threads, request_queue_size = True, 128
+    allow_reuse_address = True
 
-    def __init__(self, requests: list[str], certificate: str | None = None) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
+    def __init__(
+        self, name: str, requests: list[str], certificate: str | None = None, address: tuple[str, int] = ANY_PORT
+    ) -> None:
+        super().__init__(address, Handler)
+        self.name = name
         self.requests = requests
-        self.url = f"http{'s' if certificate else ''}://127.0.0.1:{self.server_address[1]}"
+        self.url = f"http{'s' if certificate else ''}://{address[0]}:{self.server_address[1]}"
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(certificate)

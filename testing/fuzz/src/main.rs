@@ -35,6 +35,7 @@ const TARGETS: &[Target] = &[
     script::JSON,
     text::HTML,
     text::CSV,
+    text::CREDENTIALS,
     script::CSV,
     brokers::KAFKA,
     brokers::KAFKA_BATCH,

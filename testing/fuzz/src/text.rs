@@ -1,7 +1,8 @@
-//! JSON, HTML, and CSV.
+//! JSON, HTML, CSV, and the credentials in any text.
 
 use hyperscale_data_files::Options;
 use hyperscale_expr::{JsonFault, JsonIndex, JsonPath, parse_json};
+use hyperscale_plan::credentials::{Redactor, Syntax, mask_labeled};
 use serde_json::value::RawValue;
 
 use crate::{Target, texts};
@@ -94,5 +95,30 @@ pub(crate) const CSV: Target = Target {
         ]);
         seeds.push("\u{feff}a\tb\r\né\t2".encode_utf16().flat_map(u16::to_le_bytes).collect());
         seeds
+    },
+};
+
+/// A credential of the request must be masked in whatever text the server repeats it.
+pub(crate) const CREDENTIALS: Target = Target {
+    name: "credentials",
+    run: |input| {
+        const PASSWORD: &str = "Zq7-planted";
+        let text = String::from_utf8_lossy(input);
+        let mut redactor = Redactor::default();
+        redactor.learn_field("password", PASSWORD);
+        redactor.learn_from(input);
+
+        let masked = redactor.mask(&format!("{text}{PASSWORD}"));
+
+        assert!(!masked.contains(PASSWORD), "{masked}");
+        mask_labeled(&text, Syntax::TestFile) != text
+    },
+    seeds: || {
+        texts(&[
+            "GET http://a:b@c/?token=d%41 HTTP/1.1\r\nauthorization: Basic YTpi\r\ncookie: a=b; c=d\r\n",
+            r#"{"pin":1,"pwd":["a\u0041"],"b":"{\"token\":\"eyJa.b.c\"}"}"#,
+            "<a:Password b>c&#65;</a:Password><input name=\"u[pw]\" value=\"d\">",
+            "form-data; name=\"secret\"\r\n\r\na\r\n-- -----BEGIN PRIVATE KEY-----b-----END",
+        ])
     },
 };

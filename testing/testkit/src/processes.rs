@@ -29,7 +29,7 @@ pub use length::{is_long, is_nightly, is_soak};
 pub use nodes::{Control, Target, TargetCounters};
 pub use ports::free_addresses;
 pub use process::{Ended, Lines, Process, WITHIN, now, until};
-pub use receiver::{Received, Receiver};
+pub use receiver::{Received, Receiver, http_response};
 pub use recorder::Recorder;
 pub use small_cluster::{LEASE, SmallCluster, pass};
 pub use stalls::StallWatch;

@@ -19,7 +19,7 @@ pub(crate) struct WindowExtras {
     pub(crate) open_requests: RefCell<OpenRequests>,
     pub(crate) slowest: RefCell<Slowest>,
     pub(crate) examples: RefCell<Examples>,
-    pub(super) credentials: KnownCredentials,
+    pub(crate) credentials: KnownCredentials,
     pub(crate) screenshots: RefCell<SavedScreenshots>,
     /// Scraped since the last window.
     pub(crate) readings: RefCell<Vec<Reading>>,

@@ -115,8 +115,22 @@ impl Deferred {
         (took, result.err())
     }
 
-    /// Ends a request that the other process has sent and timed.
-    pub fn report(mut self, took: Duration, outcome: Outcome, message: String) {
+    /// Ends a request that the other process has sent and timed. The request itself may follow the
+    /// message after a NUL. It is never shown, but has the credentials that the message may repeat.
+    pub fn report(mut self, took: Duration, outcome: Outcome, mut message: String) {
+        if let Some((error, request)) = message.split_once('\0') {
+            let InFlight { run, step, .. } = &self.call;
+            let is_shown =
+                self.notes.is_some() || run.extras.examples.borrow().wants(*step, outcome);
+            message = if is_shown {
+                let mut redactor = run.redactor();
+                redactor.learn_from(request.as_bytes());
+                redactor.mask(error)
+            } else {
+                String::new()
+            };
+        }
+
         self.took = took;
         self.resume_at(clock::now());
         self.ended = (outcome != Outcome::Cancelled).then_some((outcome, message));

@@ -148,7 +148,21 @@ def label(method: Any, name: Any) -> bytes:
 
 
 def message_of(error: Any) -> bytes:
-    return frames.text(text_of(error, str if isinstance(error, (str, CatchResponseError)) else repr))
+    return frames.text(text_of(error, str if isinstance(error, (str, CatchResponseError)) else repr).replace("\0", " "))
+
+
+def request_of(event: dict[str, Any]) -> bytes:
+    """Returns a NUL and the request as text, so that the engine can mask its credentials in the message."""
+    request: Any = getattr(event.get("response"), "request", None)
+    if not hasattr(getattr(request, "headers", None), "items"):
+        return b""
+
+    headers = "".join(f"{name}: {value}\r\n" for name, value in request.headers.items())
+    body = getattr(request, "body", None) or getattr(request, "payload", None)
+    if isinstance(body, bytes):
+        body = body[: frames.TEXT_CHARS_MAX].decode("utf-8", "replace")
+    head = frames.text(f"\0{event.get('url')}\r\n{headers}\r\n")
+    return head + frames.text(body) if isinstance(body, str) else head
 
 
 def outcome_of(error: Any, status: int) -> bytes:
@@ -204,7 +218,7 @@ def count_event(link: Link, event: dict[str, Any], call: Call | None) -> None:
     size = int(min(max(0.0, number(event.get("response_length"), 0)), 0xFFFFFFFF))
     retries = max(0, vars(call).pop("retries", 0)) if call else 0
     figures = number(event.get("response_time"), float("nan")) / 1000, status, size, retries
-    ended = (outcome_of(error, status), message_of(error)) if error else (b"ok", b"")
+    ended = (outcome_of(error, status), message_of(error) + request_of(event)) if error else (b"ok", b"")
     seat = (call and call.seat) or current_seat()
     is_over = status or (call and call.is_counted)
     if seat and seat.is_killed and seat.is_in_task and not is_over and monotonic() - figures[0] < seat.active_at:

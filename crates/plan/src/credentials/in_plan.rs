@@ -6,8 +6,8 @@
 use serde_json::Value;
 
 use super::Redactor;
-use super::labels::{in_field, mask_ranges};
-use crate::{Plan, Workflow};
+use super::labels::{Syntax, in_field, mask_labeled, mask_ranges};
+use crate::{Plan, StepName, Workflow};
 
 /// Receives the name of a field and a literal in it, and returns a replacement for the literal.
 type Visitor<'v> = &'v mut dyn FnMut(&str, &str) -> Option<String>;
@@ -24,6 +24,26 @@ impl Redactor {
 }
 
 impl Plan {
+    /// Masks credentials in the names of steps, which by default contain their URLs. A step keeps its
+    /// name if a threshold would otherwise select other steps than it was written for.
+    pub fn mask_step_names(&mut self) {
+        for index in 0..self.steps.len() {
+            let step = &self.steps[index];
+            let masked = mask_labeled(&step.name, Syntax::StepName);
+            if masked == step.name {
+                continue;
+            }
+
+            let is_taken = self.steps.iter().any(|other| other.name == masked);
+            let name = if is_taken { format!("{masked} {}", index + 1) } else { masked };
+            let renamed = StepName { name, ..step.clone() };
+            let mut filters = self.thresholds.iter().map(|threshold| &threshold.filter);
+            if filters.all(|filter| filter.chooses(step) == filter.chooses(&renamed)) {
+                self.steps[index] = renamed;
+            }
+        }
+    }
+
     /// Returns the plan as a result keeps it, with its credentials masked. It can no longer run.
     #[must_use]
     pub fn without_credentials(&self) -> Self {

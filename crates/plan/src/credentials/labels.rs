@@ -23,7 +23,9 @@ pub enum Syntax {
     /// A request, a response, or an error. Without quotes, `name: value` counts only as a header, so
     /// that "invalid token: expired" stays readable.
     Message,
-    /// A test file, whose placeholders and JSONPaths are not credentials.
+    /// Like a message, but placeholders are not credentials.
+    StepName,
+    /// A test file, whose placeholders are not credentials.
     TestFile,
 }
 
@@ -57,9 +59,7 @@ pub(super) fn find(text: &str, syntax: Syntax) -> Vec<Range<usize>> {
         let start = offset_in(text, value);
         position = position.max(start + value.len());
 
-        let is_expression =
-            value.contains("${") || value.starts_with("$.") || value.starts_with("$[");
-        if !(syntax == Syntax::TestFile && is_expression) {
+        if syntax == Syntax::Message || !value.contains("${") {
             found.extend(
                 in_field(label, value)
                     .into_iter()

@@ -75,7 +75,7 @@ fn a_test_file_keeps_its_expressions() {
         secrets: { TOKEN: { env: TOKEN } }
         password: VALUE
         json: { user: ann, password: VALUE, token: \"${secrets.TOKEN}\" }
-        capture: { token: $.token }
+        capture: { token: { json: $.token } }
         auth: none";
 
     let masked = mask_labeled(&file.replace("VALUE", "two words"), Syntax::TestFile);

@@ -4,6 +4,7 @@
 mod bad_input;
 mod bad_targets;
 mod clusters;
+mod connections;
 mod verdicts;
 
 use hyperscale_test_requires::needs;

@@ -51,6 +51,7 @@ mod pods;
 mod readme;
 mod receivers;
 mod recovery;
+mod safety;
 mod samples;
 mod script_protocols;
 mod scripts;

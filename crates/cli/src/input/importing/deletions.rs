@@ -79,7 +79,7 @@ fn permissions_of(workflow: &Workflow, format: Format) -> BTreeMap<StepIndex, Pe
             }
         }
         Action::Set { local, value } if reads_any(value, &own_values) => {
-            drop(own_values.insert(*local))
+            own_values.extend([*local])
         }
         Action::Script(script) => own_values.extend(script.result),
         _ => {}
