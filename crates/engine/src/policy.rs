@@ -21,6 +21,9 @@ pub struct Policy {
     /// Each workflow begins on the core after the last VU of the one before, so that the cores
     /// that they share have equal numbers of VUs.
     pub deals_vus_in_turn: bool,
+    /// What the test prints to the user's terminal has only declared secrets masked. Programs read
+    /// that output, for example to collect the tokens that a run has created.
+    pub prints_undeclared_credentials: bool,
 }
 
 impl Policy {

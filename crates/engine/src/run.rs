@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Recorder, Screenshot, SeriesIndex};
 use hyperscale_model::{Abort, Outcome, SplitMix};
 use hyperscale_net::{Dialer, Targets, clock};
+use hyperscale_plan::credentials::Redactor;
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
     Batch, CheckIndex, Load, LoadKind, LoadSteering, LocalIndex, Plan, Slice, StepIndex, Supply,
@@ -258,7 +259,13 @@ impl Run {
 
     /// Writes a line to the transcript or the worker's log. Lines beyond a rate limit are dropped.
     pub fn log(&self, line: &str) {
-        self.log.write(self, line);
+        let shows_credentials =
+            self.policy.prints_undeclared_credentials && self.transcript().is_some();
+        let masked = |bytes_max| match shows_credentials {
+            true => self.work.secrets.mask_cut(line.as_bytes(), bytes_max),
+            false => self.redactor().mask_cut(line.as_bytes(), bytes_max),
+        };
+        self.log.write(&self.work, self.transcript(), masked);
     }
 
     /// Returns whether a stop or an abort has been requested.
@@ -423,6 +430,17 @@ impl Run {
                 }
             }
         }
+    }
+
+    /// Masks a fetched token from now on. It is added while a request is sent, so a redactor cannot
+    /// learn it from that request.
+    pub fn mask_authorization(&self, header: &Rc<str>) {
+        self.extras.credentials.add_authorization(header);
+    }
+
+    /// Returns a redactor for text that leaves this core.
+    pub fn redactor(&self) -> Redactor {
+        self.extras.credentials.redactor(&self.work)
     }
 
     /// Aborts the job on behalf of the test. The first abort determines the reason.

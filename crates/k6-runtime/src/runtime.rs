@@ -39,6 +39,7 @@ impl Runtime for K6Runtime {
             uses_proxy_variables: true,
             records_own_samples: true,
             deals_vus_in_turn: false,
+            prints_undeclared_credentials: true,
         })
     }
 

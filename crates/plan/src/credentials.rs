@@ -12,7 +12,7 @@ mod tests;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-pub use labels::{Syntax, mask_labeled};
+pub use labels::{Syntax, mask_labeled, mask_source_line};
 pub use names::{is_secret, words};
 
 use crate::context::Secrets;

@@ -78,7 +78,7 @@ impl Class {
     }
 
     fn printable(&self, text: &str) -> String {
-        let masked = self.run.redactor().mask(text);
+        let masked = self.run.work.secrets.mask_name(text);
         masked
             .chars()
             .map(|it| if it.is_control() { ' ' } else { it })

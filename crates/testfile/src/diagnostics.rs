@@ -5,6 +5,7 @@
 //! [`DIAGNOSTICS_MAX`].
 
 use hyperscale_expr::Note;
+use hyperscale_plan::credentials::mask_source_line;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -39,12 +40,12 @@ pub struct Location {
 }
 
 impl Location {
-    /// Masks the highlighted characters with asterisks.
+    /// Masks the highlighted characters with asterisks, and other credentials in the line.
     fn hidden(mut self) -> Self {
         let begin = self.column.saturating_sub(1) as usize;
         let end = begin + self.width as usize;
         let star = |(at, c)| if (begin..end).contains(&at) { '*' } else { c };
-        self.text = self.text.chars().enumerate().map(star).collect();
+        self.text = mask_source_line(&self.text).chars().enumerate().map(star).collect();
         self
     }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use hyperscale_plan::credentials::Redactor;
 
-use crate::run::Run;
+use crate::work::Work;
 
 /// A VU adds its token again before its request is shown, so a few are enough.
 const AUTHORIZATIONS_MAX: usize = 16;
@@ -16,32 +16,31 @@ pub(crate) struct KnownCredentials {
     of_plan: OnceCell<Redactor>,
     /// The most recent `authorization` headers with tokens that Hyperscale has fetched.
     authorizations: RefCell<VecDeque<Rc<str>>>,
+    /// A test often logs or throws the response to a failed request, which may repeat its credentials.
+    pub(crate) last_failed_request: RefCell<Vec<u8>>,
 }
 
-impl Run {
-    /// Masks a fetched token from now on. It is added while a request is sent, so a redactor cannot
-    /// learn it from that request.
-    pub fn mask_authorization(&self, header: &Rc<str>) {
-        let mut recent = self.extras.credentials.authorizations.borrow_mut();
+impl KnownCredentials {
+    pub(crate) fn add_authorization(&self, header: &Rc<str>) {
+        let mut recent = self.authorizations.borrow_mut();
         if !recent.iter().any(|known| Rc::ptr_eq(known, header)) {
             recent.push_front(Rc::clone(header));
             recent.truncate(AUTHORIZATIONS_MAX);
         }
     }
 
-    /// Returns a redactor for text that leaves this core.
-    pub fn redactor(&self) -> Redactor {
-        let KnownCredentials { of_plan, authorizations } = &self.extras.credentials;
-        let of_plan = of_plan.get_or_init(|| {
-            let mut redactor = Redactor::new(&self.work.secrets);
-            redactor.learn_from_plan(self.plan());
+    pub(crate) fn redactor(&self, work: &Work) -> Redactor {
+        let of_plan = self.of_plan.get_or_init(|| {
+            let mut redactor = Redactor::new(&work.secrets);
+            redactor.learn_from_plan(&work.plan);
             redactor
         });
 
         let mut redactor = of_plan.clone();
-        for header in authorizations.borrow().iter() {
+        for header in self.authorizations.borrow().iter() {
             redactor.learn_field("authorization", header);
         }
+        redactor.learn_from(&self.last_failed_request.borrow());
         redactor
     }
 }

@@ -4,8 +4,9 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use hyperscale_net::clock;
+use hyperscale_plan::Transcript;
 
-use crate::run::Run;
+use crate::work::Work;
 
 /// Rate limit of a test's log, per core.
 const LOG_LINES_PER_SECOND: u32 = 10;
@@ -19,11 +20,13 @@ pub(crate) struct TestLog(Cell<(Option<Instant>, u32)>);
 
 impl TestLog {
     /// Writes a line to the transcript or the worker's log. Lines beyond the rate limit are
-    /// dropped.
-    pub(crate) fn write(&self, run: &Run, line: &str) {
-        let work = &run.work;
-        let transcript = run.transcript();
-
+    /// dropped. `masked_line` gets the maximum length.
+    pub(crate) fn write(
+        &self,
+        work: &Work,
+        transcript: Option<&Transcript>,
+        masked_line: impl FnOnce(usize) -> String,
+    ) {
         let now = clock::now();
         let (since, count) = self.0.get();
         let is_new = since.is_none_or(|since| now.duration_since(since) >= Duration::from_secs(1));
@@ -35,11 +38,7 @@ impl TestLog {
         };
         if count <= lines {
             let line = match count < lines {
-                // Programs read what a k6 script prints, such as the tokens that it was run to create.
-                true if transcript.is_some() && work.plan.is_script() => {
-                    work.secrets.mask_cut(line.as_bytes(), bytes)
-                }
-                true => run.redactor().mask_cut(line.as_bytes(), bytes),
+                true => masked_line(bytes),
                 false => "more lines in this second are not shown".to_owned(),
             };
             match transcript {

@@ -226,6 +226,11 @@ impl InFlight {
         kept: &KeptResponse,
     ) {
         let Self { run, step, start, .. } = self;
+        run.extras
+            .credentials
+            .last_failed_request
+            .replace(prepared.unmasked_text(Exchange::TEXT_BYTES_MAX));
+
         let screenshot = self.trace.take_screenshot();
         let screenshot =
             screenshot.filter(|_| run.extras.examples.borrow().wants_screenshot(*step, outcome));

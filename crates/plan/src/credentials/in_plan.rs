@@ -97,6 +97,7 @@ fn visit_plan(plan: &mut Value, visitor: Visitor<'_>) {
 fn visit_code(code: &mut Value, field: &str, visitor: Visitor<'_>) {
     match code {
         Value::Array(items) => match &mut items[..] {
+            [Value::String(name), value] if is_content(name) => visit_code(value, field, visitor),
             [Value::String(name), value] => visit_code(value, name, visitor),
             items => items.iter_mut().for_each(|item| visit_code(item, field, visitor)),
         },
@@ -107,7 +108,7 @@ fn visit_code(code: &mut Value, field: &str, visitor: Visitor<'_>) {
                     ("literal", value) | ("text", value @ Value::String(_)) => {
                         visit_data(value, field, visitor)
                     }
-                    ("text" | "placeholder", value) => visit_code(value, field, visitor),
+                    ("text" | "placeholder" | "object", value) => visit_code(value, field, visitor),
                     (_, value) => visit_code(value, "", visitor),
                 }
             }
@@ -135,11 +136,22 @@ fn visit_data(data: &mut Value, field: &str, visitor: Visitor<'_>) {
             return items.iter_mut().for_each(|item| visit_data(item, field, visitor));
         }
         Value::Object(members) => {
-            return members.iter_mut().for_each(|(name, value)| visit_data(value, name, visitor));
+            // As in `{"type": "password", "value": "…"}`, a sibling can name the content.
+            let sibling = ["name", "type"].iter().find_map(|key| members.get(*key)?.as_str());
+            let content_field = sibling.unwrap_or(field).to_owned();
+            for (name, value) in members {
+                visit_data(value, if is_content(name) { &content_field } else { name }, visitor);
+            }
+            None
         }
         Value::Null | Value::Bool(_) => None,
     };
     if let Some(replacement) = replacement {
         *data = replacement.into();
     }
+}
+
+/// Whether a member holds the content of the field around it, as `text` does in a multipart body.
+fn is_content(member: &str) -> bool {
+    matches!(member, "text" | "value")
 }

@@ -35,6 +35,14 @@ pub fn mask_labeled(text: &str, syntax: Syntax) -> String {
     mask_ranges(text, &find(text, syntax))
 }
 
+/// Masks a line of a test file character by character, so that its columns stay in place.
+#[must_use]
+pub fn mask_source_line(line: &str) -> String {
+    let ranges = find(line, Syntax::TestFile);
+    let is_secret = |at: usize| ranges.iter().any(|range| range.contains(&at));
+    line.char_indices().map(|(at, character)| if is_secret(at) { '*' } else { character }).collect()
+}
+
 pub(super) fn mask_ranges(text: &str, ranges: &[Range<usize>]) -> String {
     let mut masked = String::with_capacity(text.len());
     let mut copied = 0;
@@ -125,6 +133,7 @@ impl<'t> Word<'t> {
         let value = self
             .element_text()
             .or_else(|| self.form_control_value())
+            .or_else(|| self.sibling_value())
             .or_else(|| self.assigned_value(syntax))?;
         Some((label, value))
     }
@@ -143,7 +152,7 @@ impl<'t> Word<'t> {
         if self.name == "KEY-----" && self.before.ends_with("PRIVATE ") {
             let is_start =
                 self.before.rsplit("-----").next().is_some_and(|line| line.starts_with("BEGIN"));
-            return self.after.split("-----END").next().filter(|_| is_start);
+            return self.after.split("-----END").next().map(str::trim).filter(|_| is_start);
         }
         if is_one_of(self.name, &["bearer", "basic"]) {
             let token = until(self.after.strip_prefix(' ')?, |character| {
@@ -166,6 +175,9 @@ impl<'t> Word<'t> {
         let tag_end = before.ends_with('<').then(|| lookahead(self.after).find('>')).flatten()?;
 
         let content = &self.after[tag_end + 1..];
+        if let Some(data) = content.strip_prefix("<![CDATA[") {
+            return data.split("]]>").next();
+        }
         let text = until(content, |character| character == '<');
         // Without an end tag, it is prose such as "expected Bearer <token> here".
         content[text.len()..].starts_with("</").then_some(text)
@@ -187,6 +199,12 @@ impl<'t> Word<'t> {
         quoted(&self.after[tag.find(" value=")? + " value=".len()..])
     }
 
+    /// The value in `{"type": "password", "value": "…"}`.
+    fn sibling_value(&self) -> Option<&'t str> {
+        let next_member = self.after.strip_prefix("\",")?.trim_start();
+        quoted(next_member.strip_prefix("\"value\":")?.trim_start())
+    }
+
     /// The value of `name=value`, `"name": "value"`, or a header.
     fn assigned_value(&self, syntax: Syntax) -> Option<&'t str> {
         let after = self.after.strip_prefix(']').unwrap_or(self.after);
@@ -205,7 +223,10 @@ impl<'t> Word<'t> {
             return Some(form_value(rest));
         }
         if let Some(text) = quoted(listed.unwrap_or(value)) {
-            return Some(text);
+            // Frameworks also list what is wrong with a field, such as "This field is required."
+            let is_complaint =
+                listed.is_some() && text.matches(' ').count() >= 2 && !text.contains('=');
+            return (!is_complaint).then_some(text);
         }
 
         if value.starts_with(['=', '{', '[', '|', '>']) {

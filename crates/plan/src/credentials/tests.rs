@@ -3,7 +3,9 @@ use proptest::prelude::*;
 use super::*;
 
 /// `VALUE` stands for the credential.
-const LABELED: [&str; 20] = [
+const LABELED: [&str; 22] = [
+    "<password><![CDATA[VALUE]]></password>",
+    r#"{"type":"password","value":"VALUE"}"#,
     "GET /login?user=ann&password=VALUE&next=1 HTTP/1.1",
     "GET / HTTP/1.1\r\nX-Api-Key: VALUE\r\naccept: */*",
     "GET / HTTP/1.1\r\nauthorization: Bearer VALUE\r\n",
@@ -23,7 +25,7 @@ const LABELED: [&str; 20] = [
     r#"<input type="hidden" name="api_key" value="VALUE">"#,
     "Content-Disposition: form-data; name=\"password\"\r\n\r\nVALUE\r\n--boundary",
     "cannot reach postgres://ann:VALUE@db/shop",
-    "-----BEGIN EC PRIVATE KEY-----VALUE-----END EC PRIVATE KEY----- end",
+    "-----BEGIN EC PRIVATE KEY-----\nVALUE\n-----END EC PRIVATE KEY----- end",
 ];
 
 #[test]
@@ -40,6 +42,7 @@ fn text_that_only_mentions_credentials_stays_readable() {
     for text in [
         "invalid token: it has expired",
         "expected Bearer <token> in the header",
+        r#"{"password":["This field is required."]}"#,
         "check failed: token == null",
         r#"{"token":null,"token_type":"Bearer","max_tokens":50,"csrf_token":"abc"}"#,
         r#"<a href="/reset?token=">again</a>"#,

@@ -126,8 +126,8 @@ fn those_of_a_script_are_masked() {
 import http from 'k6/http';
 export default function () {
   http.get('http://SERVER/url?token=PLANT101', { headers: { 'X-Api-Key': 'PLANT102' } });
-  http.post('http://SERVER/form', { password: 'PLANT103' });
-  throw new Error(JSON.stringify({ client_secret: 'PLANT104' }));
+  const response = http.post('http://SERVER/form', { password: 'PLANT103' });
+  throw new Error(JSON.stringify({ client_secret: 'PLANT104' }) + response.body);
 }";
 
     run_and_search("test.js", script, &[], 2);
