@@ -8,12 +8,12 @@ use hyperscale_engine::{FailedBy, Flow, UNSENT_PAUSE};
 use hyperscale_expr::{EvalError, Evaluate as _, Render as _};
 use hyperscale_model::SplitMix;
 use hyperscale_net::clock;
-use hyperscale_plan::expr::{Template, Value};
+use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Pause, StopScope, VuState, parse_duration};
 use tokio::task::coop::consume_budget;
 
 use crate::request::StepOutcome;
-use crate::steps::{FailureRule, Loop, Op, OpKind};
+use crate::steps::{ComputedPause, FailureRule, Loop, Op, OpKind};
 use crate::vu::StepVu;
 
 impl StepVu {
@@ -122,8 +122,9 @@ impl StepVu {
                 self.run.log(&line);
                 Flow::Next
             }
-            OpKind::PauseFor(time) => {
-                let time = self.computed_pause(time)?;
+            OpKind::PauseFor(pause) => {
+                let time = self.computed_pause(pause)?;
+                pause.latest.set(Some(time));
                 self.pause(time).await;
                 Flow::Next
             }
@@ -269,9 +270,9 @@ impl StepVu {
         })
     }
 
-    pub(crate) fn computed_pause(&mut self, time: &Template) -> Result<Duration, EvalError> {
+    pub(crate) fn computed_pause(&mut self, pause: &ComputedPause) -> Result<Duration, EvalError> {
         let mut text = String::new();
-        self.evaluate(|scope| time.render(scope, &mut text))?;
+        self.evaluate(|scope| pause.template.render(scope, &mut text))?;
         let time = parse_duration(text.strip_prefix('-').unwrap_or(&text));
         let time = time.map_err(|why| EvalError(format!("`pause`: {why}")))?;
 

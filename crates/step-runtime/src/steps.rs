@@ -4,6 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use hyperscale_engine::{Run, flow_series};
 use hyperscale_expr::{CompiledCapture, EvalError};
@@ -69,7 +70,7 @@ pub(crate) struct Op {
 pub(crate) enum OpKind {
     Request(Box<Request>),
     Pause(Pause),
-    PauseFor(Template),
+    PauseFor(ComputedPause),
     Log(Template),
     /// The assignments of one step, in their order.
     Set(Vec<(LocalIndex, Expr)>),
@@ -106,6 +107,14 @@ pub(crate) enum OpKind {
         series: SeriesIndex,
         value: Expr,
     },
+}
+
+/// A `pause` with placeholders.
+#[derive(Debug)]
+pub(crate) struct ComputedPause {
+    pub(crate) template: Template,
+    /// Its latest value on this core, which stands in when a failure leaves it without one.
+    pub(crate) latest: Cell<Option<Duration>>,
 }
 
 /// The head of a `while`.
@@ -307,7 +316,9 @@ impl Compiler<'_> {
             }
             Action::Pause(pause) => OpKind::Pause(*pause),
             Action::Log(text) => OpKind::Log(text.clone()),
-            Action::PauseFor(time) => OpKind::PauseFor(time.clone()),
+            Action::PauseFor(time) => {
+                OpKind::PauseFor(ComputedPause { template: time.clone(), latest: Cell::new(None) })
+            }
             Action::Set { local, value } => OpKind::Set(vec![(*local, value.clone())]),
             Action::Group(steps)
                 if step.name.is_none()

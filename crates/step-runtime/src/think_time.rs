@@ -14,6 +14,9 @@ use crate::vu::StepVu;
 /// rest of the test, as it would before a loop that is meant never to end.
 const REPETITIONS_MAX: Duration = Duration::from_secs(60);
 
+/// This stands in for a computed pause that has never had a value.
+const UNKNOWN_PAUSE: Duration = Duration::from_secs(1);
+
 impl StepVu {
     /// If `flow` ends the iteration because of a failure, keeps the think time of the steps that
     /// would have run `passes` more times.
@@ -38,11 +41,13 @@ impl StepVu {
     }
 
     /// Expressions may need values that the failed step did not capture. A loop then counts once, a
-    /// branch counts with its longer side, and a computed pause does not count.
+    /// branch counts with its longer side, and a computed pause has its latest value.
     fn think_time_of_step(&mut self, kind: &OpKind) -> Duration {
         match kind {
             OpKind::Pause(pause) => draw_pause(*pause, &mut self.vu.random),
-            OpKind::PauseFor(time) => self.computed_pause(time).unwrap_or_default(),
+            OpKind::PauseFor(pause) => {
+                self.computed_pause(pause).ok().or(pause.latest.get()).unwrap_or(UNKNOWN_PAUSE)
+            }
             OpKind::Group(_, ops) | OpKind::Retried(_, ops) | OpKind::While(_, ops) => {
                 self.think_time(ops)
             }

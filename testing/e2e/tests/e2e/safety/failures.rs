@@ -15,6 +15,7 @@ fn the_think_time_after_a_failed_step_is_kept() {
     let server = Receiver::with(|_| http_response("503 Busy", ""));
     let endings = [
         ("capture", "{ get: /capture, capture: { id: { json: $.id } } }, { pause: 1s }"),
+        ("poll", "{ get: /poll, capture: { wait: { json: $.wait } } }, { pause: '${wait}s' }"),
         ("socket", "{ websocket: { connect: 'ws://SERVER/socket' } }, { pause: 1s }"),
         ("graphql", "{ post: /graphql, graphql: { query: '{ a }' } }, { pause: 1s }"),
         ("inside", "{ repeat: { times: 10, steps: [ { get: /inside }, { pause: 100ms } ] } }"),
