@@ -572,8 +572,10 @@ impl Statistics {
 
         let figures = by_datacenter.iter().map(|(name, figures)| (*name, figures));
         let scopes = self.scopes(threshold, figures, times, false);
-        Some(judge(threshold, plan.names(), &scopes, times.run, false))
-            .filter(|result| !result.holds)
+        let mut result = judge(threshold, plan.names(), &scopes, times.run, false);
+        // A few VUs that hang never collect many samples, and a maximum cannot recover anyway.
+        result.is_tentative &= threshold.aggregate != hyperscale_metrics::Aggregate::Max;
+        (!result.holds).then_some(result)
     }
 
     /// Metrics of the requests due in a period: by datacenter if available, otherwise merged.

@@ -147,3 +147,21 @@ thresholds:
     assert!(summary["cause"].to_string().contains("step=main/hanging"), "{ended}");
     assert!(target.counted().requests < 800, "{ended}");
 }
+
+#[test]
+fn a_single_vu_that_hangs_aborts_the_test_by_its_maximum_latency() {
+    let world = World::new().with_missing_load();
+    let target = world.target();
+    let test = "
+workflows:
+  main:
+    load: { vus: 1, duration: 5m }
+    graceful_stop: 0s
+    steps: [ { get: 'URL', timeout: 5m } ]
+thresholds: [ { expect: latency.max < 1s, abort: true } ]";
+
+    let (ended, _) =
+        world.run_test(&world.write("test.yaml", test.replace("URL", &target.url("/stall"))), &[]);
+
+    ended.expect(99);
+}
