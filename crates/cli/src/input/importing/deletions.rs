@@ -1,6 +1,6 @@
 //! Keeps `--verify` from deleting data that it did not create.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use hyperscale_import::Format;
 use hyperscale_plan::credentials::words;
@@ -8,7 +8,7 @@ use hyperscale_plan::expr::{BinaryOp, Expr, Piece, Template, Value, Var};
 use hyperscale_plan::{
     Action, Capture, CaptureFrom, LocalIndex, Plan, RequestStep, Step, StepIndex, Workflow, walk,
 };
-use hyperscale_protocol_http::HttpCall;
+use hyperscale_protocol_http::{Body, HttpCall};
 
 /// An operation of an OpenAPI document deletes data if the end of its path has one of these words.
 const DELETING_WORDS: [&str; 11] = [
@@ -63,38 +63,16 @@ struct HttpStep<'p> {
 
 fn permissions_of(workflow: &Workflow, format: Format) -> BTreeMap<StepIndex, Permission> {
     let mut steps = Vec::new();
-    // The variables that may come from an object which the test has written.
-    let mut own_values = BTreeSet::new();
-    walk::steps(workflow, &mut |step| match &step.action {
-        Action::Request(request) => {
-            if let Ok(Some(call)) = HttpCall::read(&request.call) {
-                own_values.extend(
-                    request
-                        .captures
-                        .iter()
-                        .filter(|_| call.method != "GET")
-                        .map(|capture| capture.local),
-                );
-                steps.push(HttpStep { request, path: path_of(&call.url), call });
-            }
+    walk::steps(workflow, &mut |step| {
+        if let Action::Request(request) = &step.action
+            && let Ok(Some(call)) = HttpCall::read(&request.call)
+        {
+            steps.push(HttpStep { request, path: path_of(&call.url), call });
         }
-        Action::Set { local, value } if reads_any(value, &own_values) => {
-            own_values.extend([*local])
-        }
-        Action::Script(script) => own_values.extend(script.result),
-        _ => {}
     });
 
     let mut permissions = BTreeMap::new();
     for (position, step) in steps.iter().enumerate().filter(|(_, step)| step.deletes(format)) {
-        // In the other formats, a person has chosen which response provides the ID.
-        let mut templates = step.call.query.iter().map(|(_, value)| value).chain([&step.call.url]);
-        let has_own_id = templates
-            .any(|template| template.placeholders().any(|value| reads_any(value, &own_values)));
-        if format != Format::OpenApi && has_own_id {
-            continue;
-        }
-
         let creator = steps[..position].iter().find(|earlier| earlier.creates(&step.path));
         let permission = creator
             .map_or(Permission::Never, |creator| Permission::IfCreatedBy(creator.request.step));
@@ -107,14 +85,33 @@ impl HttpStep<'_> {
     fn deletes(&self, format: Format) -> bool {
         let last_name =
             self.path.rsplit('/').find(|segment| !segment.starts_with('{')).unwrap_or_default();
-        if self.call.method.eq_ignore_ascii_case("DELETE") {
-            return !(self.path.ends_with(last_name) && LOGOUT_WORDS.contains(&last_name));
+        let words = words(last_name);
+        if self.has_delete_method() {
+            return !(self.path.ends_with(last_name)
+                && LOGOUT_WORDS.contains(&words.concat().as_str()));
         }
 
-        let words = words(last_name);
         format == Format::OpenApi
             && (words == ["reset"]
                 || words.iter().any(|word| DELETING_WORDS.contains(&word.as_str())))
+    }
+
+    /// Forms cannot send `DELETE`, so frameworks also take the method from a field or a header.
+    fn has_delete_method(&self) -> bool {
+        let HttpCall { method, url, headers, query, body, .. } = &self.call;
+        let form = if let Body::Form(fields) = body { &fields[..] } else { &[] };
+        let raw_body = if let Body::Text(text) = body { text_of(text) } else { String::new() };
+
+        let fields = headers
+            .iter()
+            .chain(query)
+            .chain(form)
+            .map(|(name, value)| format!("{name}={}", text_of(value)));
+        let mut texts = fields.chain([text_of(url), raw_body]).map(|text| text.to_lowercase());
+        method.eq_ignore_ascii_case("DELETE")
+            || texts.any(|text| {
+                text.contains("method=delete") || text.contains("method-override=delete")
+            })
     }
 
     /// Whether the status 201 of this step means that it has created the object at `path`.
@@ -131,7 +128,10 @@ impl HttpStep<'_> {
     }
 
     fn is_member_of_new_object(&self, capture: &Capture) -> bool {
-        let (CaptureFrom::Json(json_path), None) = (&capture.from, &capture.default) else {
+        // An ID that is a default, or is left from an earlier step, belongs to another object.
+        let has_fallback =
+            capture.default.as_ref().is_some_and(|value| *value != Value::Null) || capture.keeps;
+        let (CaptureFrom::Json(json_path), false) = (&capture.from, has_fallback) else {
             return false;
         };
         let collection = self.path.rsplit('/').next().unwrap_or_default();
@@ -143,13 +143,16 @@ impl HttpStep<'_> {
     }
 }
 
-fn path_of(url: &Template) -> String {
-    let pieces = url.0.iter().map(|piece| match piece {
+fn text_of(template: &Template) -> String {
+    let pieces = template.0.iter().map(|piece| match piece {
         Piece::Text(text) => text.clone(),
         Piece::Placeholder(value) => marker_of(value),
     });
-    let url: String = pieces.collect();
-    url.split('?').next().unwrap_or_default().trim_end_matches('/').to_owned()
+    pieces.collect()
+}
+
+fn path_of(url: &Template) -> String {
+    text_of(url).split('?').next().unwrap_or_default().trim_end_matches('/').to_owned()
 }
 
 /// Equal values get equal markers, with or without a function such as `url_encode` around them.
@@ -158,11 +161,6 @@ fn marker_of(value: &Expr) -> String {
         Expr::Call(_, arguments) if let [inner] = &arguments[..] => marker_of(inner),
         _ => format!("{{{value:?}}}").replace(['/', '?'], "_"),
     }
-}
-
-fn reads_any(value: &Expr, locals: &BTreeSet<LocalIndex>) -> bool {
-    matches!(value, Expr::Var(Var::Local(local)) if locals.contains(local))
-        || value.children().into_iter().any(|child| reads_any(child, locals))
 }
 
 /// Each creating step captures its status in a new variable, which its deletion then checks.

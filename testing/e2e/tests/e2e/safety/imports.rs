@@ -82,6 +82,10 @@ curl -X PUT http://SERVER/notes/new
 curl -X PUT http://SERVER/notes/old
 curl -X DELETE http://SERVER/notes/new
 curl -X DELETE http://SERVER/notes/old
+FOUND=$(curl -X POST http://SERVER/notes/search | jq -r .id)
+curl -X DELETE http://SERVER/notes/$FOUND
+curl -d _method=delete http://SERVER/flush-by-form
+curl -X POST -H 'X-HTTP-Method-Override: DELETE' http://SERVER/flush-by-header
 curl -X DELETE http://SERVER/notes";
 
     assert_eq!(deletions(commands, &[]), ["DELETE /notes/new"]);
