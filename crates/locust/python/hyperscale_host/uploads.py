@@ -9,7 +9,11 @@ from __future__ import annotations
 import os
 import re
 import sys
+import tarfile
+import zipfile
+import zlib
 from collections.abc import Iterable
+from itertools import islice
 from pathlib import Path
 
 from .errors import Refusal
@@ -20,8 +24,10 @@ ARCHIVE_BYTES_MAX = 64 << 20
 FILE_BYTES_MAX = 512 << 20
 FILES_MAX = 20_000
 NAMES_IN_WARNING_MAX = 5
+JOINED_PARTS_MAX = 4
+ARCHIVE_MEMBERS_MAX = 1_000
 
-KEY_NAME = re.compile(r"(?i).*\.(key(\..*)?|p8|p12|pfx|pk8|jks|keystore|ppk|keytab)")
+KEY_NAME = re.compile(r"(?i).*\.(key(\..*)?|p8|p12|pfx|pk8|jks|keystore|ppk|keytab|env)")
 SEARCHED_BYTES_MAX = 256 << 10
 KEY_CONTENT = re.compile(
     rb"-----BEGIN [A-Z ]*PRIVATE KEY"
@@ -59,6 +65,8 @@ class Uploads:
             self.add_folder(folder)
         for base in {*self.folders, Path.cwd()}:
             self.add_named(base)
+        for folder in self.folders:
+            self.find_joined_paths(folder.parent, JOINED_PARTS_MAX)
 
     def add(self, path: Path) -> None:
         if path not in self.sizes:
@@ -92,6 +100,8 @@ class Uploads:
 
     def is_named(self, relative: Path) -> bool:
         """Code often joins a path from its parts, or appends it to a folder."""
+        if str(relative).isalpha():  # A plain word is more likely the name of a request.
+            return False
         return self.strings.issuperset(relative.parts) or f"/{relative}" in self.strings
 
     def add_named(self, base: Path) -> None:
@@ -104,6 +114,9 @@ class Uploads:
                 # The worker would not find a copy under this name.
                 self.unreachable.update([path] if os.path.isfile(path) else [])
             elif os.path.isfile(path) and path not in self.sizes:
+                if string.isalpha() and is_private(path, base):
+                    self.withheld.add(path)
+                    continue
                 self.add(path)
                 self.unreachable.discard(path)
                 if has_hidden_part(Path(string)) or is_private(path, path.parent):
@@ -111,6 +124,18 @@ class Uploads:
             elif string.startswith("../") and os.path.isdir(path):
                 is_used = any(uploaded.is_relative_to(path) for uploaded in self.sizes)
                 self.unreachable.update([] if is_used else [path])
+
+    def find_joined_paths(self, folder: Path, depth: int) -> None:
+        """Finds files such as `HERE.parent / "shared" / "users.csv"`. This is too vague a reason to upload them."""
+        for name in self.strings:
+            if "/" in name or not name.strip("."):
+                continue
+
+            path = folder / name
+            if os.path.isfile(path) and path not in self.sizes:
+                self.unreachable.add(path)
+            elif depth > 1 and os.path.isdir(path) and path not in self.folders:
+                self.find_joined_paths(path, depth - 1)
 
     def warnings(self) -> list[str]:
         advice = "To upload a file, name it in the locustfile by its relative path"
@@ -133,7 +158,7 @@ class Uploads:
 
 def is_private(path: Path, test_folder: Path) -> bool:
     """Whether a file is a private key, an imported secret, or a part of the cluster's own files."""
-    if KEY_NAME.fullmatch(path.name):
+    if any(map(KEY_NAME.fullmatch, [path.name, *archived_names(path)])):
         return True
 
     between = [folder for folder in path.parents if folder != test_folder and folder.is_relative_to(test_folder)]
@@ -144,6 +169,19 @@ def is_private(path: Path, test_folder: Path) -> bool:
     with path.open("rb") as file:
         content = file.read(SEARCHED_BYTES_MAX)
     return bool(KEY_CONTENT.search(content) or (path.suffix == ".toml" and CLIENT_TOKEN.search(content)))
+
+
+def archived_names(path: Path) -> list[str]:
+    try:
+        if path.suffix == ".zip":
+            with zipfile.ZipFile(path) as archive:
+                return archive.namelist()
+        if {".tar", ".tgz"}.intersection(path.suffixes):
+            with tarfile.open(path) as members:
+                return [member.name for member in islice(members, ARCHIVE_MEMBERS_MAX)]
+    except (zipfile.BadZipFile, tarfile.TarError, EOFError, zlib.error):
+        return []  # A test may send a broken archive on purpose.
+    return []
 
 
 def has_any(folder: Path, names: Iterable[str]) -> bool:
