@@ -132,7 +132,8 @@ fn add(history: &History, run: &JobResult) -> Option<Comparison> {
 fn earlier_regressions_hide_no_later_one() {
     let (history, mut random) = (History::in_memory().unwrap(), SplitMix::new(2));
     let earlier = [40.0, 60.0, 40.0, 120.0, 300.0];
-    let runs = earlier.into_iter().chain([40.0, 40.0, 46.0].repeat(10));
+    let rounds = if cfg!(feature = "slow-tests") { 10 } else { 3 };
+    let runs = earlier.into_iter().chain([40.0, 40.0, 46.0].repeat(rounds));
 
     for (ms, minutes) in runs.zip((0..100).rev()) {
         let latency = Duration::from_secs_f64(ms * (0.99 + 0.02 * random.unit()) / 1e3);

@@ -520,6 +520,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if cfg!(feature = "slow-tests") { 256 } else { 32 }))]
+
         #[test]
         fn sec_04_no_bytes_open_or_panic(bytes in prop::collection::vec(any::<u8>(), 0..1_400)) {
             prop_assert!(sealer(1).open(NOW, &bytes).is_err());

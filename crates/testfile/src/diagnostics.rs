@@ -5,9 +5,10 @@
 //! [`DIAGNOSTICS_MAX`].
 
 use hyperscale_expr::Note;
-use hyperscale_plan::credentials::mask_source_line;
 use std::collections::BTreeSet;
 use std::fmt;
+
+use hyperscale_plan::credentials::mask_source_line;
 
 /// Maximum number of errors shown for one file.
 pub const DIAGNOSTICS_MAX: usize = 20;

@@ -193,7 +193,8 @@ mod tests {
     fn pro_02_any_single_cut_gives_the_same_messages() {
         let sent = corpus();
         let bytes = stream(&sent);
-        for cut in 0..bytes.len() {
+        let stride = if cfg!(feature = "slow-tests") { 1 } else { 7 };
+        for cut in (0..bytes.len()).step_by(stride) {
             let (mut decoder, mut received) = (FrameDecoder::default(), Vec::new());
             for piece in [&bytes[..cut], &bytes[cut..]] {
                 decoder.feed(piece);

@@ -304,8 +304,9 @@ mod tests {
 
     #[test]
     fn trees_that_are_built_directly_are_those_of_html5ever() {
+        let default = if cfg!(feature = "slow-tests") { 10_000 } else { 2_000 };
         let cases =
-            std::env::var("HYPERSCALE_FUZZ_CASES").map_or(10_000, |cases| cases.parse().unwrap());
+            std::env::var("HYPERSCALE_FUZZ_CASES").map_or(default, |cases| cases.parse().unwrap());
         let (mut random, mut direct) = (fastrand::Rng::with_seed(1), 0);
         for _ in 0..cases {
             let text = nested(&mut random);

@@ -96,7 +96,7 @@ fn ten_times_the_rows_take_ten_times_the_steps() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(feature = "slow-tests") { 2_000 } else { 400 }))]
 
     #[test]
     fn chains_match_what_the_library_matches(

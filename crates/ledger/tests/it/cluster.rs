@@ -17,6 +17,8 @@ use hyperscale_ledger::{
 };
 use hyperscale_model::{Electorate, ElectorateChange, NodeId, ProposalId, SplitMix, Time};
 
+use crate::sweep;
+
 /// A disk that outlives its node.
 #[derive(Clone, Default)]
 struct Disk(Rc<RefCell<MemoryStore>>);
@@ -359,7 +361,7 @@ fn seeds(default: Range<u64>) -> Range<u64> {
 
 #[test]
 fn ldr_01_ledgers_agree_under_faults() {
-    let seeds = seeds(0..6);
+    let seeds = seeds(sweep(6));
     let (count, start) = (seeds.end - seeds.start, std::time::Instant::now());
 
     let dropped: u64 = seeds.map(|seed| trial(seed).1).sum();
@@ -401,7 +403,7 @@ fn a_node_is_current_only_with_a_leader_and_all_committed_entries() {
 #[test]
 fn ldr_02_a_killed_leader_has_a_successor_within_the_settings() {
     let config = LedgerConfig::new(NodeId(1));
-    for seed in 0..10 {
+    for seed in sweep(10) {
         let mut world = grown(seed, 3);
         world.run_until(Time::from_secs(3));
         for _ in 0..5 {
@@ -434,7 +436,7 @@ fn ldr_02_a_killed_leader_has_a_successor_within_the_settings() {
 /// it as a voter, and then forms a majority with the only remaining original node.
 #[test]
 fn a_node_with_an_empty_disk_takes_the_place_of_one_that_is_lost() {
-    for seed in 0..5 {
+    for seed in sweep(5) {
         let mut world = grown(seed, 3);
         world.run_until(Time::from_secs(3));
         // Enough for a snapshot.
@@ -512,7 +514,7 @@ fn review(world: &mut World, out: &BTreeSet<NodeId>) {
 /// committing throughout.
 #[test]
 fn ldr_04_nodes_that_are_lost_with_their_disks_are_replaced_one_after_the_other() {
-    for seed in seeds(0..4) {
+    for seed in seeds(sweep(4)) {
         let mut world = grown(seed, 3);
         world.run_until(Time::from_secs(3));
         let mut out: BTreeSet<NodeId> = BTreeSet::new();
@@ -582,7 +584,7 @@ fn ldr_04_nodes_that_are_lost_with_their_disks_are_replaced_one_after_the_other(
 /// A leaving leader names its successor, which takes over without an election timeout.
 #[test]
 fn shd_02_a_leader_that_leaves_hands_over_at_once() {
-    for seed in 0..10 {
+    for seed in sweep(10) {
         let mut world = grown(seed, 3);
         world.run_until(Time::from_secs(3));
         let leader = world.leader().unwrap();
@@ -627,7 +629,7 @@ impl World {
 
 #[test]
 fn ldr_02_a_member_that_was_cut_off_forces_no_election_when_it_is_back() {
-    for seed in 0..4 {
+    for seed in sweep(4) {
         let mut world = grown(seed, 3);
         world.run_until(Time::from_secs(3));
         let leader = world.leader().unwrap();

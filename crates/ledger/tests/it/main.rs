@@ -10,3 +10,8 @@ mod cluster;
 mod formats;
 mod node;
 mod store;
+
+/// The first `count` seeds with the feature `slow-tests`, and otherwise a third of them.
+fn sweep(count: u64) -> std::ops::Range<u64> {
+    0..if cfg!(feature = "slow-tests") { count } else { count.div_ceil(3) }
+}

@@ -5,6 +5,8 @@ use hyperscale_ledger::{
 };
 use hyperscale_model::{NodeId, ProposalId, SplitMix, Time};
 
+use crate::sweep;
+
 const ALONE: NodeId = NodeId(1);
 
 fn open(store: Box<dyn Store>, seed: u64) -> Ledger {
@@ -158,7 +160,7 @@ impl AppliedState {
 fn syn_02_late_duplicate_or_lost_messages_never_roll_a_node_back() {
     const ENTRIES: u64 = 300;
     let mut restored = 0;
-    for seed in 0..20 {
+    for seed in sweep(20) {
         let nodes = [1, 2, 3].map(NodeId);
         let mut random = SplitMix::new(seed);
         let mut ledgers = nodes.map(|node| {

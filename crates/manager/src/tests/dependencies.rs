@@ -260,7 +260,8 @@ fn dag_01_dag_02_any_graph_ends_with_each_dependent_run_in_order_or_skipped_with
 
 /// Number of random graphs; `HYPERSCALE_DAGS` overrides it.
 fn dags() -> u64 {
-    std::env::var("HYPERSCALE_DAGS").map_or(1_000, |count| count.parse().unwrap())
+    let default = if cfg!(feature = "slow-tests") { 1_000 } else { 100 };
+    std::env::var("HYPERSCALE_DAGS").map_or(default, |count| count.parse().unwrap())
 }
 
 /// `a` publishes its token to `b`, on two workers.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyperscale_membership::{Input, MemberState};
 use hyperscale_model::NodeId;
 
+use crate::sweep;
 use crate::world::{Network, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -28,7 +29,7 @@ fn mem_02_crashed_node_is_dead_everywhere_within_12_s() {
         (60, Network::calm(), 6),
     ] {
         let mut all: Vec<Duration> = Vec::new();
-        for seed in 0..seeds {
+        for seed in sweep(seeds) {
             let mut world = World::formed(seed, network.clone(), count);
             let victim = 1 + seed % count;
             all.push(time_to_death(&mut world, victim));
@@ -55,7 +56,7 @@ fn mem_02_crashed_node_is_dead_everywhere_within_12_s() {
 #[test]
 fn mem_02_closed_links_speed_up_detection_without_false_deaths() {
     let mut worst = Duration::ZERO;
-    for seed in 0..40 {
+    for seed in sweep(40) {
         let mut world = World::formed(seed, Network::rough(), 12);
         for observer in 2..=12 {
             world.input(observer, Input::LinkClosed { node: NodeId(1) });
@@ -76,7 +77,7 @@ fn mem_02_closed_links_speed_up_detection_without_false_deaths() {
 #[test]
 fn mem_02_single_lost_probe_changes_nothing() {
     let mut lost = 0;
-    for seed in 0..50 {
+    for seed in sweep(50) {
         let mut world = World::formed(seed, Network::calm(), 5);
         for from in 2..=5 {
             world.lose_next.insert((from, 1), 1);
@@ -93,7 +94,7 @@ fn mem_02_single_lost_probe_changes_nothing() {
 fn mem_02_probes_of_a_suspect_do_not_flood() {
     for count in [3, 12, 20] {
         let (mut steady, mut suspecting) = (0, 0);
-        for seed in 0..10 {
+        for seed in sweep(10) {
             let mut world = World::formed(seed, Network::calm(), count);
             let before = world.probes();
             world.run_for(20 * SECOND);
@@ -114,7 +115,7 @@ fn mem_02_probes_of_a_suspect_do_not_flood() {
 
 #[test]
 fn mem_03_each_observer_reports_a_death_once_whether_detected_or_gossiped() {
-    for seed in 0..20 {
+    for seed in sweep(20) {
         let mut world = World::formed(seed, Network::rough(), 12);
         // Half of the observers lose their links, so some detect the death and others get gossip.
         world.crash(1);
@@ -140,7 +141,7 @@ fn mem_03_each_observer_reports_a_death_once_whether_detected_or_gossiped() {
 
 #[test]
 fn leaving_is_announced_and_is_no_failure() {
-    for seed in 0..20 {
+    for seed in sweep(20) {
         let mut world = World::formed(seed, Network::rough(), 12);
         world.input(5, Input::Leave);
         world.run_for(3 * SECOND);

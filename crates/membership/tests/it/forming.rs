@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyperscale_membership::{Event, Input, MemberState, Metadata};
 use hyperscale_model::{NodeId, SplitMix};
 
+use crate::sweep;
 use crate::world::{Network, World, address};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ fn permutations(nodes: &[u64]) -> Vec<Vec<u64>> {
 #[test]
 fn mem_01_three_gates_and_nine_managers_form_in_any_start_order() {
     let mut worst = Duration::ZERO;
-    for seed in 0..150 {
+    for seed in sweep(150) {
         let gap_ms = [1, 200, 3_000, 20_000][usize::try_from(seed % 4).unwrap()];
         let network = if seed % 2 == 0 { Network::rough() } else { Network::calm() };
         worst = worst.max(form(seed, &shuffled(seed, 12), gap_ms, network));
@@ -158,7 +159,7 @@ fn all_hold(world: &World, number: u64) -> bool {
 
 #[test]
 fn reg_03_metadata_reaches_all_whatever_was_lost() {
-    for seed in 0..10 {
+    for seed in sweep(10) {
         let mut world = World::new(seed, Network::rough());
         for node in 1..=12 {
             world.start(node, &GATES);

@@ -18,3 +18,8 @@ mod world;
 fn is_long() -> bool {
     std::env::var("HYPERSCALE_TRIAL").is_ok_and(|value| value == "long")
 }
+
+/// The first `count` seeds with the feature `slow-tests`, and otherwise a third of them.
+fn sweep(count: u64) -> std::ops::Range<u64> {
+    0..if cfg!(feature = "slow-tests") { count } else { count.div_ceil(3) }
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyperscale_membership::{Event, MemberState};
 
 use crate::is_long;
+use crate::sweep;
 use crate::world::{Network, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -66,7 +67,7 @@ fn mem_06_noise_causes_no_false_deaths() {
     let mut deadly = Vec::new();
     for (count, seeds) in [3, 12, 20].into_iter().zip(seeds) {
         let mut all = Totals::default();
-        for seed in 0..seeds {
+        for seed in sweep(seeds) {
             let totals = noise(seed, count, length);
             assert!(totals.dropped > 0, "the network lost nothing");
             if totals.dead > 0 {
@@ -82,7 +83,7 @@ fn mem_06_noise_causes_no_false_deaths() {
 
 #[test]
 fn mem_06_indirect_probes_prevent_suspicion_over_a_one_way_cut() {
-    for seed in 0..10 {
+    for seed in sweep(10) {
         let mut world = World::formed(seed, Network::calm(), 6);
         world.network.cuts = [(1, 2)].into();
         let dropped = world.dropped;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyperscale_membership::{Event, MemberState, Refusal};
 use hyperscale_model::{Incarnation, NodeId};
 
+use crate::sweep;
 use crate::world::{Network, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -12,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 #[test]
 fn mem_05_zombie_is_refused_until_it_raises_its_incarnation() {
     let mut refused = 0;
-    for seed in 0..20 {
+    for seed in sweep(20) {
         let mut world = World::formed(seed, Network::rough(), 12);
         let old = world.stored(4);
         world.pause(4, 25 * SECOND);
@@ -72,7 +73,7 @@ fn mem_05_incarnation_survives_restarts() {
 
 #[test]
 fn sides_of_a_partition_find_each_other_again() {
-    for seed in 0..10 {
+    for seed in sweep(10) {
         let mut world = World::formed(seed, Network::rough(), 12);
         let sides: [Vec<u64>; 2] = [(1..=6).collect(), (7..=12).collect()];
         for (a, b) in sides[0].iter().flat_map(|&a| sides[1].iter().map(move |&b| (a, b))) {

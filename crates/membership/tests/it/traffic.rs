@@ -31,7 +31,13 @@ fn report(count: u64, [datagrams, bytes, dying_datagrams, dying_bytes]: [f64; 4]
 
 #[test]
 fn traffic_of_a_node_does_not_grow_with_its_cluster() {
-    let many = if is_long() { 1_000 } else { 200 };
+    let many = if is_long() {
+        1_000
+    } else if cfg!(feature = "slow-tests") {
+        200
+    } else {
+        100
+    };
     let (small, large) = (traffic(10), traffic(many));
     report(10, small);
     report(many, large);

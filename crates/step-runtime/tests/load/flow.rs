@@ -50,37 +50,42 @@ fn requests_that_the_target_holds_have_started_and_are_in_flight() {
 
 #[test]
 fn time_without_a_lease_is_in_no_latency_and_no_duration() {
-    // The lease ends during the pause or the backoff, and is renewed after 5 s.
-    let rows = [
-        "{ group: { name: g, steps: [ { pause: 1500ms }, { get: / } ] } }",
+    lose_lease_during("{ group: { name: g, steps: [ { pause: 1500ms }, { get: / } ] } }");
+}
+
+#[test]
+fn time_without_a_lease_is_not_in_the_latency_of_a_retry() {
+    lose_lease_during(
         "{ group: { name: g, steps: [ { get: /status/503, retry: { times: 1, backoff: 1500ms } } ] } }",
-    ];
-    for steps in rows {
-        let mut world = World::new();
-        world.lease = SECOND + SECOND / 4;
-        let text = format!(
-            "target: TARGET\nworkflows: {{ main: {{ load: {{ rate: 2/s, duration: 1s, max_vus: 2 }}, steps: [ {steps} ] }} }}\n"
-        );
-        let begin = Instant::now();
+    );
+}
 
-        let observed = world.run_watched(
-            compile_work(&world, &text),
-            |_| {},
-            |engine, _| {
-                if begin.elapsed() > 6 * SECOND {
-                    engine.lease(Instant::now() + 60 * SECOND);
-                }
-            },
-        );
+/// The lease ends during the pause or the backoff of these steps, and is renewed after 5 s.
+fn lose_lease_during(steps: &str) {
+    let mut world = World::new();
+    world.lease = SECOND + SECOND / 4;
+    let text = format!(
+        "target: TARGET\nworkflows: {{ main: {{ load: {{ rate: 2/s, duration: 1s, max_vus: 2 }}, steps: [ {steps} ] }} }}\n"
+    );
+    let begin = Instant::now();
 
-        assert!(begin.elapsed() > 6 * SECOND, "it has waited for the lease");
-        for metric in ["iteration_duration", "group_duration"] {
-            let longest = value(&observed, metric, Aggregate::Max).unwrap();
-            assert!((1.4..3.5).contains(&longest), "{metric} of {steps}: {longest}");
-        }
-        let latency = observed.figures.steps[0].1.latency.max();
-        assert!(latency < 3 * SECOND + SECOND / 2, "{steps}: {latency:?}");
+    let observed = world.run_watched(
+        compile_work(&world, &text),
+        |_| {},
+        |engine, _| {
+            if begin.elapsed() > 6 * SECOND {
+                engine.lease(Instant::now() + 60 * SECOND);
+            }
+        },
+    );
+
+    assert!(begin.elapsed() > 6 * SECOND, "it has waited for the lease");
+    for metric in ["iteration_duration", "group_duration"] {
+        let longest = value(&observed, metric, Aggregate::Max).unwrap();
+        assert!((1.4..3.5).contains(&longest), "{metric} of {steps}: {longest}");
     }
+    let latency = observed.figures.steps[0].1.latency.max();
+    assert!(latency < 3 * SECOND + SECOND / 2, "{steps}: {latency:?}");
 }
 
 #[test]

@@ -797,12 +797,16 @@ fn computed(plan: &Plan) {
     }
 }
 
+/// It is compiled once for all cases of the property tests.
+static PLAN_OF_EVERYTHING: std::sync::LazyLock<Plan> =
+    std::sync::LazyLock::new(|| good(EVERYTHING).plan);
+
 proptest! {
     #[test]
     fn pro_03_plans_that_somebody_made_up_are_refused_or_harmless(
         changes in proptest::collection::vec((any::<prop::sample::Index>(), 0usize..14), 1..4),
     ) {
-        let mut plan = serde_json::to_value(good(EVERYTHING).plan).unwrap();
+        let mut plan = serde_json::to_value(&*PLAN_OF_EVERYTHING).unwrap();
         let extremes = serde_json::json!([
             0, 1, -1, 255, 65_535, 65_536, 4_294_967_295u64, 10_000_000, i64::MIN, u64::MAX, 1e300,
             -0.5, "", null
@@ -821,7 +825,7 @@ proptest! {
 
     #[test]
     fn pro_03_damaged_plans_never_panic(at in any::<prop::sample::Index>(), flip in 1u8..=255) {
-        let mut bytes = good(EVERYTHING).plan.to_bytes();
+        let mut bytes = PLAN_OF_EVERYTHING.to_bytes();
         *at.get_mut(&mut bytes) ^= flip;
 
         if let Ok(plan) = Plan::from_bytes(&bytes) {

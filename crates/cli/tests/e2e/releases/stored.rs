@@ -105,6 +105,15 @@ fn the_data_directory_of_each_release_opens_whole_and_takes_new_jobs() {
 
 #[test]
 fn a_migration_that_is_killed_at_any_step_is_completed_by_the_next_start() {
+    kill_migration_at_each_step(FIRST);
+}
+
+#[test]
+fn a_killed_migration_from_the_second_format_is_completed_too() {
+    kill_migration_at_each_step(SECOND);
+}
+
+fn kill_migration_at_each_step(release: &'static str) {
     let steps = [
         "gate.redb.new",
         "gate.redb",
@@ -113,7 +122,7 @@ fn a_migration_that_is_killed_at_any_step_is_completed_by_the_next_start() {
         "manager.redb.new",
         "manager.redb",
     ];
-    for (release, step) in [FIRST, SECOND].into_iter().flat_map(|r| steps.map(|step| (r, step))) {
+    for step in steps {
         let world = World::new();
         let answers = unpack(&world, release);
         // Each step creates or replaces its file, or writes to it.
