@@ -214,7 +214,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
 
 fn replay(seed: u64, options: &Options) -> String {
     let mut command =
-        format!("cargo run --release -p hyperscale-sim -- --seeds {seed}..{}", seed + 1);
+        format!("cargo run --profile sweeps -p hyperscale-sim -- --seeds {seed}..{}", seed + 1);
     if options.kind != Kind::Local {
         command += &format!(" --world {}", options.kind.as_str());
     }

@@ -1,7 +1,7 @@
 //! Tests of the consensus library: whole clusters under faults, in virtual time.
 //!
 //! Short by default. To run many seeds, or to replay one:
-//! `HYPERSCALE_TRIAL_SEEDS=0..2000 cargo test --release -p hyperscale-ledger --test it -- --nocapture`
+//! `HYPERSCALE_TRIAL_SEEDS=0..2000 cargo test --profile sweeps -p hyperscale-ledger --test it -- --nocapture`
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -294,7 +294,7 @@ impl World {
 
 fn replay(seed: u64) -> String {
     format!(
-        "HYPERSCALE_TRIAL_SEEDS={seed}..{} cargo test --release -p hyperscale-ledger --test it",
+        "HYPERSCALE_TRIAL_SEEDS={seed}..{} cargo test --profile sweeps -p hyperscale-ledger --test it",
         seed + 1
     )
 }
