@@ -108,7 +108,9 @@ fn visit_code(code: &mut Value, field: &str, visitor: Visitor<'_>) {
                     ("literal", value) | ("text", value @ Value::String(_)) => {
                         visit_data(value, field, visitor)
                     }
-                    ("text" | "placeholder" | "object", value) => visit_code(value, field, visitor),
+                    ("text" | "placeholder" | "object" | "call", value) => {
+                        visit_code(value, field, visitor)
+                    }
                     (_, value) => visit_code(value, "", visitor),
                 }
             }
@@ -151,7 +153,8 @@ fn visit_data(data: &mut Value, field: &str, visitor: Visitor<'_>) {
     }
 }
 
-/// Whether a member holds the content of the field around it, as `text` does in a multipart body.
+/// Whether a member holds the content of the field around it, as `text` does in a multipart body,
+/// or as the argument of a function that only encodes it.
 fn is_content(member: &str) -> bool {
-    matches!(member, "text" | "value")
+    matches!(member, "text" | "value" | "url_encode" | "json_encode" | "base64")
 }
