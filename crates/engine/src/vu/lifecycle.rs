@@ -271,7 +271,7 @@ impl Vu {
                 return None;
             }
             if let Some(start) = self.take_delayed_start() {
-                Box::pin(self.idle_until(start)).await;
+                Box::pin(self.delay_iteration(start)).await;
                 continue;
             }
             match run.draw() {

@@ -12,6 +12,7 @@
 use std::time::{Duration, Instant};
 
 use hyperscale_net::clock;
+use hyperscale_plan::LoadKind;
 
 use crate::vu::Vu;
 
@@ -98,6 +99,19 @@ impl Vu {
             self.control.healthy_since.set(now.checked_add(delay));
         }
         now.checked_add(delay).filter(|_| delay >= TIMER_RESOLUTION)
+    }
+
+    /// Waits for a delayed start. The wait belongs to the last iteration, so it is missing load if
+    /// the generator could not send that iteration's requests.
+    pub(super) async fn delay_iteration(&self, start: Instant) {
+        let since = clock::now();
+        self.idle_until(start).await;
+
+        if let Some(cause) = self.iteration.unsent
+            && self.run.workflow().load.kind() == LoadKind::Looping
+        {
+            self.run.count_as_missing(cause, since);
+        }
     }
 
     /// Waits until `end`, or until the VU may start no further iteration.

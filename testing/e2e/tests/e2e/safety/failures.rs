@@ -165,3 +165,26 @@ thresholds: [ { expect: latency.max < 1s, abort: true } ]";
 
     ended.expect(99);
 }
+
+#[test]
+fn the_think_time_after_a_request_that_could_not_be_sent_is_missing_load() {
+    let world = World::new();
+    let allowed = Receiver::start();
+    let denied = Receiver::start();
+    let control = world.control();
+    let _worker = world.worker_with(&control, &["--cores", "1", "--deny-target", &denied.address]);
+    let test = "
+workflows:
+  main:
+    load: { vus: 1, duration: 2s }
+    steps: [ { get: 'http://ALLOWED/' }, { get: 'http://DENIED/' }, { pause: 1s } ]";
+    world.write(
+        "test.yaml",
+        test.replace("ALLOWED", &allowed.address).replace("DENIED", &denied.address),
+    );
+
+    let ended = world.run(["submit", "test.yaml", "--watch", "--gate", &control.api]);
+
+    ended.expect(115);
+    assert!((1..=3).contains(&allowed.count("GET")), "{ended}");
+}
