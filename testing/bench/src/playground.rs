@@ -174,9 +174,9 @@ impl Playground {
 
 impl Drop for Playground {
     fn drop(&mut self) {
-        // With SIGINT, the playground stops its nodes; with SIGKILL, it could not.
+        // With SIGTERM, the playground stops its nodes; with SIGKILL, it could not.
         let asked =
-            i32::try_from(self.child.id()).map(|pid| kill(Pid::from_raw(pid), Signal::SIGINT));
+            i32::try_from(self.child.id()).map(|pid| kill(Pid::from_raw(pid), Signal::SIGTERM));
         debug_assert!(matches!(asked, Ok(Ok(()))), "a child can be interrupted");
         let ended = self.child.wait();
         debug_assert!(ended.is_ok(), "a child can be waited for");

@@ -2,10 +2,12 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, Once};
 use std::time::{Duration, Instant};
 
+use hyperscale_system::is_signal_ignored;
 use rustix::process::{Pid, Signal, kill_process};
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Default timeout: anything that takes longer is considered hung.
 pub const WITHIN: Duration = Duration::from_secs(60);
@@ -77,6 +79,7 @@ impl Ended {
 impl Process {
     #[track_caller]
     pub fn start(command: &mut Command) -> Self {
+        let_children_receive_signals();
         let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = match command.spawn() {
             Ok(child) => child,
@@ -90,6 +93,7 @@ impl Process {
     /// Starts a command without capturing its output.
     #[track_caller]
     pub fn start_as_it_is(command: &mut Command) -> Self {
+        let_children_receive_signals();
         Self { child: command.spawn().unwrap(), stdout: Lines::none(), stderr: Lines::none() }
     }
 
@@ -262,4 +266,21 @@ impl Lines {
             ),
         }
     }
+}
+
+/// Tests may run under `nohup` or in the background, and their children would then ignore the signals
+/// that they send. A handler that does nothing has the same effect here, but is not inherited.
+fn let_children_receive_signals() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let _context = runtime.enter();
+
+        for kind in [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()] {
+            if is_signal_ignored(kind.as_raw_value()) {
+                // Tokio never removes a handler.
+                drop(signal(kind).unwrap());
+            }
+        }
+    });
 }
