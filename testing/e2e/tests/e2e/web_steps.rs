@@ -174,9 +174,11 @@ workflows:
 
     let (ended, summary) =
         run(&world, &notes.address, &test.replace("${secrets.password}", "x${vu.id}"));
-    let steps = summary["steps"].as_array().unwrap();
-    assert!(steps.iter().all(|step| step["name"] != "w/GET /me"), "{ended}");
-    assert_eq!(outcomes(&summary)["http_4xx"], 75);
+    // During the backoff after a refusal, the step fails without asking for a token.
+    let refused = outcomes(&summary)["http_4xx"];
+    assert!((3..30).contains(&refused), "{ended}");
+    assert_eq!(requests_of(&summary, "w/oauth2 token"), refused);
+    assert_eq!(refused + outcomes(&summary)["check_failed"], 75);
 }
 
 #[needs("python:fastapi", "python:uvicorn")]
