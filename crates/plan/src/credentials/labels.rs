@@ -220,7 +220,8 @@ impl<'t> Word<'t> {
         let is_pair = after.starts_with('=');
         // In `"/login?token="`, the quote ends the URL.
         if is_pair && self.before.ends_with(['?', '&']) {
-            return Some(form_value(rest));
+            // A parameter called `cookie` asks the server to set one, and is not the client's session.
+            return (self.name != "cookie").then(|| form_value(rest));
         }
         if let Some(text) = quoted(listed.unwrap_or(value)) {
             // Frameworks also list what is wrong with a field, such as "This field is required."

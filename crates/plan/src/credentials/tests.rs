@@ -47,7 +47,7 @@ fn text_that_only_mentions_credentials_stays_readable() {
         r#"{"token":null,"token_type":"Bearer","max_tokens":50,"csrf_token":"abc"}"#,
         r#"<a href="/reset?token=">again</a>"#,
         "\r\nwww-authenticate: Bearer error_description=\"expired\"",
-        "http://localhost:8080/users/@ann",
+        "http://localhost:8080/users/@ann?cookie=theme=dark",
     ] {
         assert_eq!(Redactor::default().mask(text), text);
     }
