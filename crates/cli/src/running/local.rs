@@ -31,8 +31,9 @@ use crate::outputs::stream::Streaming;
 use crate::running::follow::{self, FollowOutcome};
 use crate::system::browser;
 
-/// Maximum time for the in-process nodes to become ready.
-const READY_WITHIN: Duration = Duration::from_secs(10);
+/// Maximum time for the in-process nodes to become ready. It takes milliseconds, but can take over
+/// 10 s under valgrind, with which the benchmarks count instructions.
+const READY_WITHIN: Duration = Duration::from_secs(60);
 
 const LOCAL_CLIENT: &str = "local";
 
@@ -67,7 +68,8 @@ impl Local {
         match tokio::time::timeout(READY_WITHIN, ready(&api, cores)).await {
             Ok(ready) => ready?,
             Err(_) => {
-                let message = "the local system is not ready after 10 s";
+                let message =
+                    format!("the local system is not ready after {} s", READY_WITHIN.as_secs());
                 return Err(Failure::new(Exit::Internal, message));
             }
         }
