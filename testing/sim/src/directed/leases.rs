@@ -110,7 +110,9 @@ fn a_cloned_worker_is_a_separate_worker_and_adds_no_load() {
     let outcome = &world.finish()["test-0"];
 
     assert_eq!(world.all(Role::Worker).len(), 2);
-    assert_eq!((outcome.requests, outcome.partial), (1_200, false));
+    assert_eq!((world.oracle.lost(), outcome.partial), (0, false));
+    assert_eq!(world.oracle.requests_of(|node| node == World::worker_id(0, 0)), outcome.requests);
+    assert_eq!(world.oracle.requests_of(|node| node != World::worker_id(0, 0)), 0);
 }
 
 #[test]
