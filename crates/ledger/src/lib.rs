@@ -368,6 +368,9 @@ impl Ledger {
                     drop(waiter.send(snapshot)); // The builder may have been dropped.
                 }
             }
+            // A leader that has removed itself leads for a moment longer, and OpenRaft would let it
+            // change a membership to which it no longer belongs.
+            Input::Change(_) if !self.metrics().1.contains(&node.id.0) => {}
             // These fail on a follower; the caller sees that the electorate does not change.
             Input::Change(ElectorateChange::Learn(learner)) => spawn(async move {
                 drop(raft.add_learner(learner.0, EmptyNode {}, false).await);

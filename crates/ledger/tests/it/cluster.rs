@@ -668,3 +668,21 @@ fn a_leader_that_restarts_does_not_lead_again_in_the_same_term() {
 
     assert!(world.term(world.leader().unwrap()) > term);
 }
+
+#[test]
+fn a_leader_that_has_removed_itself_adds_no_learner() {
+    let mut world = grown(1, 3);
+    world.run_until(Time::from_secs(3));
+    let leader = world.leader().unwrap();
+    let others: BTreeSet<NodeId> = (1..=3).filter(|id| *id != leader).map(NodeId).collect();
+
+    world.input(leader, Input::Change(ElectorateChange::Vote(others.clone())));
+    for millis in 3_001..3_500 {
+        world.run_until(Time::from_millis(millis));
+        world.input(leader, Input::Change(ElectorateChange::Learn(NodeId(leader))));
+    }
+    world.run_until(Time::from_secs(10));
+
+    let electorate = &world.electorates[&world.leader().unwrap()];
+    assert_eq!((&electorate.voters, electorate.learners.len()), (&others, 0));
+}
