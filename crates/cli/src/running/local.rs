@@ -180,6 +180,7 @@ async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
 async fn ready(api: &Api, cores: u32) -> Result<(), Failure> {
     // It is usually ready sooner than a timer can fire.
     let mut eager_tries = 0..20;
+    let started = tokio::time::Instant::now();
     loop {
         match api.get::<Vec<DatacenterView>>("/datacenters").await {
             Ok(views) if views.iter().any(|view| view.is_fresh && view.free_cores >= cores) => {
@@ -190,7 +191,8 @@ async fn ready(api: &Api, cores: u32) -> Result<(), Failure> {
             Err(error) => return Err(refused(&error)),
         }
         if eager_tries.next().is_none() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
+            // On a very slow machine, constant polling keeps the node overloaded, and so never ready.
+            tokio::time::sleep((started.elapsed() / 10).max(Duration::from_millis(2))).await;
         }
     }
 }
