@@ -113,7 +113,7 @@ pub(crate) enum OpKind {
 #[derive(Debug)]
 pub(crate) struct ComputedPause {
     pub(crate) template: Template,
-    /// Its latest value on this core, which stands in when a failure leaves it without one.
+    /// Its latest value on this core, which applies when a failure leaves it without one.
     pub(crate) latest: Cell<Option<Duration>>,
 }
 

@@ -14,7 +14,7 @@ use crate::vu::StepVu;
 /// rest of the test, as it would before a loop that is meant never to end.
 const REPETITIONS_MAX: Duration = Duration::from_secs(60);
 
-/// This stands in for a computed pause that has never had a value.
+/// This replaces a computed pause that has never had a value.
 const UNKNOWN_PAUSE: Duration = Duration::from_secs(1);
 
 impl StepVu {

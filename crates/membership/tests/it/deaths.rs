@@ -87,7 +87,7 @@ fn mem_02_single_lost_probe_changes_nothing() {
         lost += world.dropped - dropped;
         assert_eq!(world.changes, [], "a lost datagram changed something (seed {seed})");
     }
-    assert_eq!(lost, 4 * 50, "the datagrams were not lost");
+    assert_eq!(lost, 4 * sweep(50).end, "the datagrams were not lost");
 }
 
 #[test]
