@@ -4,7 +4,7 @@ use crate::Target;
 
 // The module needs nothing of its crate, which would add the whole engine to this build.
 #[expect(dead_code, reason = "only its reader is used")]
-#[path = "../../../crates/python-runtime/src/frames.rs"]
+#[path = "../../../crates/languages/locust-runtime/src/frames.rs"]
 mod frames;
 
 pub(crate) const FRAMES: Target = Target { name: "python", run, seeds };

@@ -704,7 +704,7 @@ mod tests {
 
     #[test]
     fn a_key_of_another_certificate_is_found_before_anything_runs() {
-        let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../net/tests/data");
+        let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../core/net/tests/data");
         let test = |key: &str| {
             let tls = format!("{{ cert: {data}/client-ec.pem, key: {data}/{key} }}");
             compiled(&format!("defaults: {{ tls: {tls} }}\n{TWO}"), &[])

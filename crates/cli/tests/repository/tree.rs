@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The folders that contain crates.
-const CODE_FOLDERS: [&str; 2] = ["crates", "testing"];
+const CODE_FOLDERS: [&str; 3] = ["crates", "patches", "testing"];
 
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
@@ -45,8 +45,8 @@ pub(crate) fn rust_files() -> Vec<PathBuf> {
 pub(crate) fn crate_directories() -> Vec<PathBuf> {
     CODE_FOLDERS
         .iter()
-        .flat_map(|folder| fs::read_dir(root().join(folder)).unwrap())
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.join("Cargo.toml").exists())
+        .flat_map(|folder| files(&root().join(folder), "toml"))
+        .filter(|path| path.ends_with("Cargo.toml"))
+        .map(|manifest| manifest.parent().unwrap().to_owned())
         .collect()
 }

@@ -267,7 +267,7 @@ class Shape(LoadTestShape):
 #[needs("python3")]
 #[test]
 fn the_unit_tests_of_the_python_modules_pass() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/locust/python");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/languages/locust/python");
     let world = World::new();
     let words = ["-B", "-m", "unittest", "discover", "-s", "tests"];
     Process::start(world.of("python3").args(words).current_dir(folder)).end(WITHIN).expect(0);

@@ -161,7 +161,7 @@ fn old_certificates_work_without_verification_and_old_ciphers_are_explained() {
     let world = World::new();
     certify(&world);
     // Certificates of X.509 version 1.
-    let old = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/net/tests/data/client");
+    let old = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/core/net/tests/data/client");
     openssl(
         &world,
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -keyout p521.key -out p521.pem -subj /CN=x",

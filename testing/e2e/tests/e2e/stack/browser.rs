@@ -272,7 +272,7 @@ fn a_screenshot_waits_for_the_first_frame_of_a_page() {
         };
         const page = { isClosed: () => false, context: () => ({ newCDPSession: async () => ({ send, detach() {} }) }) };
         screenshot(page, { outcome: 'http_5xx', error: '' }, 'open').then(console.log);";
-    let driver = repository("crates/protocol-browser/src/browser/driver/failure.cjs");
+    let driver = repository("crates/load/protocol-browser/src/browser/driver/failure.cjs");
 
     let output = std::process::Command::new("node").args(["-e", script]).arg(driver).output();
 

@@ -1,4 +1,4 @@
-// Sends the calls of `k6/browser` to the driver, which is in `crates/protocol-browser/src/browser/driver`.
+// Sends the calls of `k6/browser` to the driver, which is in `crates/load/protocol-browser/src/browser/driver`.
 'use strict';
 const { my, inRun } = require('../../vu.js');
 const { promised } = require('../../loop.js');

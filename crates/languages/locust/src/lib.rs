@@ -1,0 +1,27 @@
+//! Locustfiles: from a file to a plan, and the Python processes that run it.
+//!
+//! The real `locust` package reads the flags, imports the file, and runs its users. The modules in
+//! `python/` connect it to the engine. The [first process](Locustfile) describes the test, and then
+//! either runs all users or coordinates those on workers. `docs/internals/python.md` has the design.
+
+mod description;
+mod first;
+mod launch;
+mod load;
+mod plan;
+mod process;
+
+pub use crate::description::{Description, Order, Pace};
+pub use crate::first::{Invocation, LoadError, Locustfile, Options};
+pub use crate::launch::{Launch, PRIVATE_SETTINGS, Place, take_offered};
+pub use crate::plan::{NAME_TAG, PlanOptions, compile};
+pub use crate::process::{Process, Spawn};
+
+/// The file that `hyperscale new locustfile.py` writes.
+pub const TEMPLATE: &str = include_str!("../../../../examples/locust/locustfile.py");
+
+/// Whether an argument names a locustfile.
+#[must_use]
+pub fn is_locustfile(source: &str) -> bool {
+    source.ends_with(".py") && !source.contains("://")
+}

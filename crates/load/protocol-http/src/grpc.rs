@@ -1,0 +1,201 @@
+//! gRPC without generated code: `.proto` files are attached to the test, and messages are converted
+//! from JSON. The VUs of a core share their connections.
+
+pub(crate) mod call;
+pub(crate) mod channel;
+mod limits;
+mod messages;
+pub(crate) mod schema;
+mod status;
+mod streams;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, clock};
+use hyperscale_protocol::spec::Kind::{Bool, Json, List, Map, OneOf, Template, Text};
+use hyperscale_protocol::spec::{AuthSpec, Kind, Section, Spec, key, sub};
+use hyperscale_protocol::{
+    Answer, Counts, Files, Keys, Protocol, Shared, VuContext, address_of, listened,
+};
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+use url::Url;
+
+use crate::grpc::call::{Call, Method, Server, StreamOp};
+use crate::grpc::channel::{
+    Core, RECONNECT_FACTOR, RECONNECT_PAUSE, RECONNECT_PAUSE_MAX, complete_call,
+};
+use crate::grpc::streams::Session;
+
+pub(crate) struct Grpc;
+
+static SECTION: Section = Section {
+    name: "grpc",
+    heading: "gRPC",
+    anchor: "grpc",
+    doc: "Unary calls and streams over HTTP/2. `message` has the JSON format of Protocol Buffers; a list sends several messages to a method that takes a stream. `auth` is sent as metadata.\n\n- **Responses.** Checks and captures read the response as JSON (`json(\"$.id\")`), as a list if the method returns a stream, and its status code as `status`: 0 is success. Fields have their JSON names, such as `replyText` for `reply_text`, and numbers of 64 bits are text: write `int(json(\"$.n\")) == 5`.\n- **Failures.** A response without a status, such as the 503 of a proxy, and a stream that the server resets get the status that gRPC prescribes.\n- **Encodings.** Responses may be compressed with gzip or deflate. An `Any` of an unknown type is read as its `@type`, and its `value` in base64.\n\nWith `open: true`, a stream stays open for later steps, which `send` messages, `expect` some, and `close` it. `send` and `expect` in one step measure a round trip, and skip messages that arrived earlier. A stream that ends with an error fails the next step that uses it; without one, it [counts as a failed request](connections.md#streams-that-end-between-steps) of the step that opened it.",
+    required: &[],
+    keys: &[
+        key(
+            "url",
+            Kind::Url("http"),
+            "",
+            "Server, as `http://host:port`, or `https://` with TLS; `/` is the server of `target`",
+        ),
+        key("call", Text, "", "Method, as `package.Service/Method`"),
+        key(
+            "proto",
+            OneOf(&[Kind::File, List(&Kind::File)]),
+            "",
+            "The `.proto` file that defines the service, followed by the files that it imports; without it, workers ask the server (reflection)",
+        ),
+        key("message", Json, "an empty message", "Message to send"),
+        key("metadata", Map(&Template), "", "Metadata, sent as headers"),
+        key(
+            "deadline",
+            Kind::Duration,
+            "",
+            "Time after which the server gives up, with status 4; `timeout` limits how long the VU waits",
+        ),
+        key("open", Bool, "false", "Leave the stream open for later steps"),
+        key(
+            "keep",
+            Bool,
+            "false",
+            "With `open`: keep up to 1,000 messages that `expect` skips, for later steps",
+        ),
+        key("send", Json, "", "Message to send on the open stream"),
+        key(
+            "expect",
+            Template,
+            "",
+            "Wait for a message on the open stream whose JSON contains this text; empty for any message",
+        ),
+        key("close", Bool, "", "Send nothing more, and wait for the end of the stream"),
+    ],
+};
+
+impl Protocol for Grpc {
+    const SPEC: Spec = Spec {
+        key: key("grpc", sub("grpc"), "", "Call a gRPC method"),
+        title: Some("call"),
+        section: &SECTION,
+        example: include_str!("../../../../examples/grpc.yaml"),
+        auth: Some(AuthSpec { url: "url", headers: "metadata", signs: false }),
+        schemes: &["grpc", "grpcs"],
+        ..Spec::USUAL
+    };
+    type Core = Core;
+    type Session = Session;
+    type Call = Call;
+
+    fn core(shared: &Shared) -> Core {
+        Core { shared: shared.clone(), channels: RefCell::default(), described: Mutex::default() }
+    }
+
+    fn prepare(keys: &Value, files: &Files) -> Result<Call, String> {
+        let named = Keys(keys);
+        if named.is_set("dial") {
+            let (server, _) = Server::read(&named)?;
+            return Ok(if named.is_set("waits") {
+                Call::AwaitServer(server)
+            } else {
+                Call::Dial(server)
+            });
+        }
+        if let Some(streams) = listened(keys) {
+            return Ok(Call::StreamOp(0, StreamOp::Listen(streams)));
+        }
+        let Some(stream) = keys.get("stream").and_then(Value::as_u64) else {
+            let (send, expect) = (keys.get("send").cloned(), named.text("expect"));
+            let is_round_trip = send.is_some() || expect.is_some();
+            let calls = named.text("url").is_some() && named.text("call").is_some();
+            return match (calls, is_round_trip, named.is_set("close")) {
+                (true, false, false) => {
+                    let method = Method::new(keys, files)?;
+                    Ok(match method.stays_open {
+                        true => Call::StreamOp(0, StreamOp::Open(Box::new(method))),
+                        false => Call::Complete(Box::new(method)),
+                    })
+                }
+                (false, true, false) => Ok(Call::StreamOp(0, StreamOp::RoundTrip(send, expect))),
+                (false, false, true) => Ok(Call::StreamOp(0, StreamOp::End)),
+                _ => Err("use one of: `url` and `call`, `send` and `expect`, `close`".to_owned()),
+            };
+        };
+        let part = if let Some(message) = keys.get("send") {
+            StreamOp::Send(message.clone())
+        } else if keys.get("finish").is_some() {
+            StreamOp::Finish
+        } else if keys.get("close").is_some() {
+            StreamOp::Close { is_late: named.is_set("late") }
+        } else {
+            StreamOp::Open(Box::new(Method::new(keys, files)?))
+        };
+        Ok(Call::StreamOp(stream, part))
+    }
+
+    fn ping(url: &Url) -> Option<Value> {
+        let scheme = match url.scheme() {
+            "grpc" => "http",
+            "grpcs" => "https",
+            _ => return None,
+        };
+        let port = if scheme == "http" { 80 } else { 443 };
+        let url = format!("{scheme}://{}", address_of(url, port));
+        Some(json!({ "url": url, "call": "grpc.health.v1.Health/Check" }))
+    }
+
+    fn counts(keys: &Value) -> Counts {
+        let (named, stream) = (Keys(keys), keys.get("stream").and_then(Value::as_u64));
+        match (named.text("call"), stream) {
+            (Some(call), Some(stream)) => Counts::Opens(stream, call),
+            (Some(call), None) => Counts::Request(call),
+            (None, Some(stream)) if keys.get("close").is_some() => Counts::Closes(stream),
+            (None, Some(_)) => Counts::Message,
+            (None, None) if named.is_set("dial") || listened(keys).is_some() => Counts::Message,
+            (None, None) => Counts::Request("message".to_owned()),
+        }
+    }
+
+    fn session(core: &Rc<Core>) -> Session {
+        Session::new(core)
+    }
+
+    fn end_iteration(session: &mut Session, _is_whole: bool) {
+        session.end_iteration();
+    }
+
+    async fn call(
+        session: &mut Session,
+        call: &Call,
+        vu: VuContext<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<Outcome, Failure> {
+        match call {
+            Call::Dial(server) => {
+                session.core.connection(server, answer).await.map(|_| Outcome::Ok)
+            }
+            Call::AwaitServer(server) => {
+                let mut pause = RECONNECT_PAUSE;
+                while !session.core.connection(server, answer).await?.wait_for_settings().await {
+                    clock::sleep_until(clock::now() + pause).await;
+                    pause = pause.mul_f64(RECONNECT_FACTOR).min(RECONNECT_PAUSE_MAX);
+                }
+                Ok(Outcome::Ok)
+            }
+            Call::Complete(method) => {
+                let own = method.with_token(vu.token);
+                complete_call(&session.core, own.as_ref().unwrap_or(method), answer).await
+            }
+            Call::StreamOp(stream, StreamOp::Open(method))
+                if let Some(own) = method.with_token(vu.token) =>
+            {
+                session.part(*stream, &StreamOp::Open(own), answer).await
+            }
+            Call::StreamOp(stream, part) => session.part(*stream, part, answer).await,
+        }
+    }
+}

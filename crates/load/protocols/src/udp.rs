@@ -1,0 +1,173 @@
+//! UDP: a datagram out and, if one is expected, a datagram in.
+
+pub(crate) mod call;
+#[cfg(feature = "dtls")]
+mod dtls;
+
+use std::rc::Rc;
+
+use hyperscale_model::Outcome;
+use hyperscale_net::{DatagramSocket, Failure, Origin, Psk};
+use hyperscale_protocol::spec::Kind::{Bool, Template};
+use hyperscale_protocol::spec::{Section, Spec, key, sub};
+use hyperscale_protocol::{
+    Answer, Files, Keys, Protocol, Shared, VuContext, address_of, built_without, host_and_port,
+};
+use serde_json::{Value, json};
+use url::Url;
+
+use crate::udp::call::Call;
+
+pub(crate) struct Udp;
+
+/// The largest datagram.
+const DATAGRAM_BYTES_MAX: usize = 65_507;
+/// The largest message in a DTLS record.
+const RECORD_BYTES_MAX: usize = 16_384;
+
+static SECTION: Section = Section {
+    name: "udp",
+    heading: "UDP",
+    anchor: "udp",
+    doc: "`udp: { to: \"metrics.example.com:8125\", send: \"hits:1|c\" }`. Lost datagrams are noticed only with `reply`, as timeouts. Checks and captures read the reply as `body`. The first datagram after the request counts as its reply, even a late copy of an earlier one: to rule that out, send a unique value and check it.\n\n- **DTLS.** With DTLS, each VU keeps a session of DTLS 1.2 or 1.3, by the test's TLS settings; without `reply`, it does not notice that a restarted server has lost the session.\n- **Certificates.** Certificates must have keys of P-256 or P-384, `tls.ca` must have the direct issuer of the server's, and no server name is sent. Without `tls.cert`, a server that asks for a certificate gets a self-signed one.",
+    required: &["to"],
+    keys: &[
+        key(
+            "to",
+            Template,
+            "",
+            "Address to send to, as `host:port`, or `dtls://host:port` for DTLS, which needs the feature `dtls`",
+        ),
+        key("send", Template, "", "Text to send"),
+        key("base64", Template, "", "Binary data to send, as base64"),
+        key("reply", Bool, "`false`", "Wait for a datagram in return"),
+        key(
+            "psk",
+            Template,
+            "",
+            "Pre-shared key in hexadecimal, instead of certificates. It uses DTLS 1.2 with `PSK_AES128_CCM_8`, as CoAP does",
+        ),
+        key("psk_identity", Template, "", "Identity that goes with `psk`"),
+    ],
+};
+
+/// Sockets of a VU.
+pub(crate) struct Session {
+    shared: Shared,
+    open: Vec<(Origin, DatagramSocket)>,
+    #[cfg(feature = "dtls")]
+    secured: dtls::Sessions,
+}
+
+impl Protocol for Udp {
+    const SPEC: Spec = Spec {
+        key: key("udp", sub("udp"), "", "Send a UDP datagram"),
+        section: &SECTION,
+        example: include_str!("../../../../examples/udp.yaml"),
+        schemes: &["udp", "dtls"],
+        ..Spec::USUAL
+    };
+    type Core = Shared;
+    type Session = Session;
+    type Call = Call;
+
+    fn core(shared: &Shared) -> Shared {
+        shared.clone()
+    }
+
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+        let keys = Keys(keys);
+        let to = keys.text("to").unwrap_or_default();
+        // Part of the address, because a worker without DTLS would ignore a key and send clear
+        // text.
+        let secured = to.strip_prefix("dtls://");
+        let (host, port) = host_and_port(secured.unwrap_or(&to))?;
+        let send = keys.message()?.ok_or("use `send` or `base64`")?;
+        if send.len() > DATAGRAM_BYTES_MAX {
+            return Err(format!("a datagram has at most {DATAGRAM_BYTES_MAX} bytes"));
+        }
+        let origin = Origin { is_tls: false, host, port };
+        let (has_reply, is_dtls) = (keys.is_set("reply"), secured.is_some());
+        let call = Call { origin, send, has_reply, is_dtls, psk: psk(&keys)? };
+        match call.is_dtls {
+            false if call.psk.is_some() => Err("`psk` needs an address with `dtls://`".to_owned()),
+            true if !cfg!(feature = "dtls") => Err(built_without("dtls")),
+            true if !(1..=RECORD_BYTES_MAX).contains(&call.send.len()) => {
+                Err(format!("a message of DTLS has 1 to {RECORD_BYTES_MAX} bytes"))
+            }
+            _ => Ok(call),
+        }
+    }
+
+    fn ping(url: &Url) -> Option<Value> {
+        let scheme = if url.scheme() == "dtls" { "dtls://" } else { "" };
+        Some(
+            json!({ "to": format!("{scheme}{}", address_of(url, 0)), "send": "ping", "reply": true }),
+        )
+    }
+
+    fn session(core: &Rc<Shared>) -> Session {
+        Session {
+            shared: Shared::clone(core),
+            open: Vec::new(),
+            #[cfg(feature = "dtls")]
+            secured: dtls::Sessions::default(),
+        }
+    }
+
+    #[cfg(feature = "dtls")]
+    async fn close(session: &mut Session) {
+        session.secured.close_beyond(0, &session.shared).await;
+    }
+
+    async fn call(
+        session: &mut Session,
+        call: &Call,
+        _vu: VuContext<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<Outcome, Failure> {
+        #[cfg(feature = "dtls")]
+        if call.is_dtls {
+            return session.secured.call(&session.shared, call, answer).await;
+        }
+        // A closed port causes an error at the next send or receive.
+        let lost = |error: std::io::Error| Failure::new(Outcome::Connect, error.to_string());
+        // Removed during the call: a reply to a cancelled call must not reach the next one.
+        let found = session.open.iter().position(|(origin, _)| *origin == call.origin);
+        let (origin, socket) = match found {
+            Some(found) => session.open.swap_remove(found),
+            None => (call.origin.clone(), Box::pin(session.shared.dialer.udp(&call.origin)).await?),
+        };
+        // Discard earlier datagrams, which cannot be the reply. Yield, so that a flood cannot block
+        // the core.
+        while call.has_reply && socket.try_read(&mut [0]).is_ok() {
+            tokio::task::coop::consume_budget().await;
+        }
+        socket.send(&call.send).await.map_err(lost)?;
+        answer.trace.sent(call.send.len());
+        if call.has_reply {
+            let read = socket.read(&session.shared.scratch).await.map_err(lost)?;
+            answer.trace.received(read);
+            answer.keep_message("", &session.shared.scratch.borrow()[..read]);
+        }
+        session.open.push((origin, socket));
+        Ok(Outcome::Ok)
+    }
+}
+
+fn psk(keys: &Keys<'_>) -> Result<Option<Psk>, String> {
+    let (key, identity) = match (keys.text("psk"), keys.text("psk_identity")) {
+        (None, None) => return Ok(None),
+        (Some(key), Some(identity)) => (key, identity.into_bytes()),
+        _ => return Err("use `psk` and `psk_identity` together".to_owned()),
+    };
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let bytes = key
+        .as_bytes()
+        .chunks(2)
+        .map(|pair| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok());
+    match bytes.collect::<Option<Vec<u8>>>() {
+        Some(key) if (1..=512).contains(&key.len()) && identity.len() <= 256 => Ok(Some(Psk { identity, key })),
+        _ => Err("`psk` must be up to 512 pairs of hexadecimal digits, and `psk_identity` up to 256 bytes".to_owned()),
+    }
+}
