@@ -43,4 +43,4 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions-rust-lang/setup-rust-toolchain@v1
         with: { cache: false, rustflags: "" }
-      - run: cargo test --workspace --exclude hyperscale-answers --exclude hyperscale-sim --no-fail-fast
+      - run: cargo test --workspace --exclude hyperscale-accuracy-bench --exclude hyperscale-sim --no-fail-fast

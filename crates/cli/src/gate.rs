@@ -3,7 +3,7 @@
 use hyperscale_client::{Api, ApiError, DEFAULT_GATE, SubmitError};
 use hyperscale_model::JobId;
 use hyperscale_provision::kubernetes::forward_to_service;
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};

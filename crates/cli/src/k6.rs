@@ -11,7 +11,7 @@ use hyperscale_k6::{
     CompileError, Dialect, Form, Loaded, Notice, Script, Setting, Settings, SettingsError, Values,
 };
 use hyperscale_plan::units;
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 use serde_json::{Value, json};
 pub(crate) use summary::{report_errors, show as show_summary};
 

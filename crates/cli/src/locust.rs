@@ -5,9 +5,9 @@ mod attendant;
 use std::io::Write as _;
 
 pub(crate) use attendant::{Attendant, Relay};
+use hyperscale_loader::Test;
 use hyperscale_locust::{Invocation, LoadError, Locustfile, Order, Pace, PlanOptions};
 use hyperscale_plan::units;
-use hyperscale_test_loader::Test;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure, for_terminal};

@@ -3,10 +3,10 @@
 use std::io::Write as _;
 
 use hyperscale_k6_runtime::K6Runtime;
+use hyperscale_locust_runtime::PythonRuntime;
 use hyperscale_model::Role;
 use hyperscale_node::{NodeError, Runtimes};
-use hyperscale_python_runtime::PythonRuntime;
-use hyperscale_step_runtime::StepRuntime;
+use hyperscale_yaml_runtime::StepRuntime;
 
 use crate::exit::{Exit, Failure};
 

@@ -1,11 +1,11 @@
-//! `hyperscale-answers FROM..TO [ANSWER…]` prints each miss, and then the scores.
+//! `hyperscale-accuracy-bench FROM..TO [ANSWER…]` prints each miss, and then the scores.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line")]
 
 use std::ops::Range;
 use std::process::ExitCode;
 
-use hyperscale_answers::{ANSWERS, Score, score};
+use hyperscale_accuracy_bench::{ANSWERS, Score, score};
 
 fn seeds_of(text: &str) -> Option<Range<u64>> {
     let (from, to) = text.split_once("..")?;
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
         Some(true) => ExitCode::SUCCESS,
         Some(false) => ExitCode::FAILURE,
         None => {
-            eprintln!("usage: hyperscale-answers FROM..TO [{}]…", ANSWERS.join("|"));
+            eprintln!("usage: hyperscale-accuracy-bench FROM..TO [{}]…", ANSWERS.join("|"));
             ExitCode::from(2)
         }
     }

@@ -12,11 +12,11 @@ use hyperscale_model::{
     PartId, PartIndex, Pressure, SplitMix, Time, Version, WallTime,
 };
 use hyperscale_plan::{Secrets, Slice, StepIndex};
-use hyperscale_testfile::{CompileOptions, compile};
 use hyperscale_wire::{
     AttemptPhase, AttemptReport, GateToManager, ManagerToWorker, Message, PartOffer, Tenant, Usage,
     WorkerReport, WorkerToManager, decode_message, encode_message,
 };
+use hyperscale_yaml::{CompileOptions, compile};
 
 use crate::{Effort, clock};
 
@@ -100,7 +100,7 @@ impl Leader {
             sets: &[],
             environment: &|_| None,
             read_file: &|_, _| Err("no files here".to_owned()),
-            read_script: &hyperscale_testfile::no_scripts,
+            read_script: &hyperscale_yaml::no_scripts,
         };
         let compiled = compile(test.as_bytes(), &options);
         let plan = compiled.map_err(|error| anyhow::anyhow!("{error:?}"))?.plan;

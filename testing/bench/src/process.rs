@@ -183,7 +183,7 @@ impl Target {
     }
 
     /// The target's counters. Fails for a target with TLS.
-    pub(crate) fn stats(&self) -> anyhow::Result<hyperscale_target::Stats> {
+    pub(crate) fn stats(&self) -> anyhow::Result<hyperscale_demo_server::Stats> {
         anyhow::ensure!(!self.is_tls, "the counters of a target with TLS are not read");
         let body = crate::http::get(&self.address, "/_target/stats")?;
         serde_json::from_slice(&body).context("the target's counters")

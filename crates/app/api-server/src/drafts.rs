@@ -15,7 +15,7 @@ use hyperscale_model::JobId;
 use hyperscale_plan::{Datacenters, Plan, Split};
 use hyperscale_report::{Assumptions, outline};
 use hyperscale_results::{ChartPlan, Share};
-use hyperscale_testfile::{Diagnostic, Severity, TEMPLATES};
+use hyperscale_yaml::{Diagnostic, Severity, TEMPLATES};
 use serde::{Deserialize, Serialize};
 
 use crate::handlers::unexpected;

@@ -10,8 +10,8 @@ use hyperscale_model::{
     WallTime,
 };
 use hyperscale_node::{Node, NodeConfig};
-use hyperscale_testfile::{CompileOptions, compile};
 use hyperscale_wire::NodeState;
+use hyperscale_yaml::{CompileOptions, compile};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -22,13 +22,13 @@ use super::*;
 const COMPILER: DraftCompiler = DraftCompiler {
     is_plain: |_| true,
     compile: |hyperscale_api::Draft { name, text, variables, .. }| {
-        let upload = hyperscale_test_loader::Upload { name, text, variables, ..Default::default() };
+        let upload = hyperscale_loader::Upload { name, text, variables, ..Default::default() };
         upload.compile(hyperscale_protocol::Registry(&[]))
     },
 };
 
 fn node_config() -> NodeConfig {
-    NodeConfig { runtimes: &[&hyperscale_step_runtime::StepRuntime], ..NodeConfig::local(1) }
+    NodeConfig { runtimes: &[&hyperscale_yaml_runtime::StepRuntime], ..NodeConfig::local(1) }
 }
 
 /// A gate with its API server, and a minimal HTTP client.
@@ -184,7 +184,7 @@ fn submission(key: &str) -> String {
         sets: &[],
         environment: &|_| None,
         read_file: &|_, _| Err("no files here".to_owned()),
-        read_script: &hyperscale_testfile::no_scripts,
+        read_script: &hyperscale_yaml::no_scripts,
     };
     let plan = compile(test.as_bytes(), &options).unwrap().plan;
     json!({ "key": key, "plan": plan }).to_string()

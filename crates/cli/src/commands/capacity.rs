@@ -6,7 +6,7 @@ use hyperscale_plan::{Search, Template};
 use hyperscale_provision::Keys;
 use hyperscale_provision::kubernetes::Kubernetes;
 use hyperscale_results::{JobResult, exact_rate, threshold_label};
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 
 use crate::console::print::{note_unoptimized_build, say};
 use crate::exit::{Exit, Failure};

@@ -1,8 +1,8 @@
 //! `hyperscale demo`: an ordinary test file against the shop of the built-in target.
 
-use hyperscale_target::Target;
-use hyperscale_test_loader::Test;
-use hyperscale_testfile::{CompileOptions, Compiled, compile};
+use hyperscale_demo_server::Target;
+use hyperscale_loader::Test;
+use hyperscale_yaml::{CompileOptions, Compiled, compile};
 
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};

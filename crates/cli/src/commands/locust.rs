@@ -3,11 +3,11 @@
 use std::ffi::OsString;
 
 use clap::{CommandFactory as _, Parser as _};
+use hyperscale_loader::Test;
 use hyperscale_locust::{Invocation, LoadError, Locustfile, Order};
 use hyperscale_metrics::Side;
 use hyperscale_model::Verdict;
 use hyperscale_results::JobResult;
-use hyperscale_test_loader::Test;
 
 use crate::console::print::{Display, print, say};
 use crate::exit::{Exit, Failure};

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_locust::is_locustfile;
-use hyperscale_testfile::{TEMPLATES, Template, nearest};
+use hyperscale_yaml::{TEMPLATES, Template, nearest};
 use serde_json::json;
 
 use crate::console::print::{print, print_json, say};
@@ -91,7 +91,7 @@ fn list(args: &NewArgs) -> Result<Exit, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_testfile::{CompileOptions, compile};
+    use hyperscale_yaml::{CompileOptions, compile};
 
     use super::*;
 
@@ -104,7 +104,7 @@ mod tests {
                 sets: &[],
                 environment: &|name| (name == "API_PASSWORD").then(|| "secret".to_owned()),
                 read_file: &|_, _| Err("no files here".to_owned()),
-                read_script: &hyperscale_testfile::no_scripts,
+                read_script: &hyperscale_yaml::no_scripts,
             };
 
             let compiled = compile(template.text.as_bytes(), &options);

@@ -552,9 +552,9 @@ mod tests {
 
     async fn target(is_tls: bool) -> SocketAddr {
         let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
-        let acceptor = is_tls.then(|| hyperscale_target::acceptor(names).unwrap().0);
+        let acceptor = is_tls.then(|| hyperscale_demo_server::acceptor(names).unwrap().0);
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let target = hyperscale_target::Target::bind(any, acceptor).await.unwrap();
+        let target = hyperscale_demo_server::Target::bind(any, acceptor).await.unwrap();
         let address = target.address().unwrap();
         tokio::spawn(target.serve());
         address

@@ -224,7 +224,7 @@ fn shown(outline: &Outline) -> String {
 mod tests {
     use std::time::Duration;
 
-    use hyperscale_testfile::{CompileOptions, compile};
+    use hyperscale_yaml::{CompileOptions, compile};
 
     use super::*;
 
@@ -235,7 +235,7 @@ mod tests {
             sets: &[],
             environment: &|_| None,
             read_file: &|_, _| Err("no files here".to_owned()),
-            read_script: &hyperscale_testfile::no_scripts,
+            read_script: &hyperscale_yaml::no_scripts,
         };
         let plan = compile(test.as_bytes(), &options).unwrap_or_else(|e| panic!("{e}")).plan;
         outline(&plan, Assumptions::new(Duration::from_millis(100), 2))

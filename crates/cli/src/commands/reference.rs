@@ -15,7 +15,7 @@ pub(crate) struct ReferenceArgs {
 
 /// Prints the reference of test files, or one section of it.
 pub(crate) fn reference(args: &ReferenceArgs) -> Result<Exit, Failure> {
-    let page = hyperscale_testfile::reference(hyperscale_protocols::ALL);
+    let page = hyperscale_yaml::reference(hyperscale_protocols::ALL);
     let Some(topic) = &args.topic else {
         print(page.trim_end())?;
         return Ok(Exit::Passed);

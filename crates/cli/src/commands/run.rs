@@ -4,7 +4,7 @@ mod suite;
 
 use std::path::Path;
 
-use hyperscale_test_loader::Test;
+use hyperscale_loader::Test;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};

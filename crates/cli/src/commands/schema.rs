@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use hyperscale_testfile::json_schema;
+use hyperscale_yaml::json_schema;
 
 use crate::exit::{Exit, Failure};
 

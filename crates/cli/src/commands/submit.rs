@@ -1,7 +1,7 @@
 //! `hyperscale submit`: submits a test to a gate.
 
 use hyperscale_client::PROPAGATION_TIMEOUT;
-use hyperscale_test_loader::Test;
+use hyperscale_loader::Test;
 
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use hyperscale_target::{Target, acceptor};
+use hyperscale_demo_server::{Target, acceptor};
 use tokio::signal::unix::SignalKind;
 
 use crate::exit::{Exit, Failure};

@@ -1,8 +1,8 @@
 //! `hyperscale validate`: checks tests without running them.
 
+use hyperscale_loader::Purpose;
 use hyperscale_results::many;
-use hyperscale_test_loader::Purpose;
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 
 use crate::console::print::print;
 use crate::exit;

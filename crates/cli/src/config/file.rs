@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::Path;
 
-use hyperscale_testfile::nearest;
+use hyperscale_yaml::nearest;
 use toml::de::{DeTable, DeValue};
 
 use super::{Kind, SETTINGS};

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use hyperscale_k6::{Form, Setting};
-use hyperscale_test_loader::is_script;
+use hyperscale_loader::is_script;
 
 use crate::exit::{Exit, for_terminal};
 use crate::flags::values;

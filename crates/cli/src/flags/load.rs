@@ -64,7 +64,7 @@ pub(crate) struct LoadArgs {
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub(crate) warmup: Option<std::time::Duration>,
     #[arg(skip)]
-    pub(crate) purpose: hyperscale_test_loader::Purpose,
+    pub(crate) purpose: hyperscale_loader::Purpose,
     #[command(flatten)]
     pub(crate) observe: ObserveArgs,
     #[command(flatten)]

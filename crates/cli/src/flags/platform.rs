@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_plan::{Datacenters, RunSettings, Split};
 use hyperscale_provision::ClusterSpec;
 use hyperscale_provision::kubernetes::{Context, Cpu, Memory, Patch, Settings};
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 
 use crate::exit::{Exit, Failure};
 use crate::flags::values;

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use hyperscale_api::Draft;
 use hyperscale_api_server::{COMPILE_DRAFT, DraftCompiler, compile_draft};
-use hyperscale_test_loader::Upload;
+use hyperscale_loader::Upload;
 
 use crate::exit::{Exit, Failure};
 

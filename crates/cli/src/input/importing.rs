@@ -233,7 +233,7 @@ pub(crate) fn write_schema_beside(test: &Path) -> Result<(), Failure> {
     }
     let written = std::fs::write(
         &path,
-        format!("{:#}\n", hyperscale_testfile::json_schema(hyperscale_protocols::ALL)),
+        format!("{:#}\n", hyperscale_yaml::json_schema(hyperscale_protocols::ALL)),
     );
     written.map_err(|error| {
         Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)

@@ -4,10 +4,10 @@ use std::io::Read as _;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
+use hyperscale_loader::{LoadError, Purpose, Test};
 use hyperscale_locust::is_locustfile;
 use hyperscale_plan::{Load, Plan};
-use hyperscale_test_loader::{LoadError, Purpose, Test};
-use hyperscale_testfile::{Compiled, Diagnostic, Diagnostics, is_k6_script, url_without_scheme};
+use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, is_k6_script, url_without_scheme};
 use serde_json::{Value, json};
 use url::Url;
 
@@ -393,11 +393,11 @@ fn tests_in(folder: &str) -> Result<Vec<String>, Failure> {
         let ending = path.extension().unwrap_or_default().to_ascii_lowercase();
         if ending == "yaml" || ending == "yml" {
             let file = TestFile::read(&name)?;
-            match hyperscale_test_loader::is_library(&file.text, &name, &file.directory) {
+            match hyperscale_loader::is_library(&file.text, &name, &file.directory) {
                 true => say(&format!("left out: {name}, which has no workflows")),
                 false => tests.push(name),
             }
-        } else if hyperscale_test_loader::is_script(&name) || is_locustfile(&name) {
+        } else if hyperscale_loader::is_script(&name) || is_locustfile(&name) {
             say(&format!("left out: {name}; a script runs only if it is named"));
         }
     }
@@ -447,7 +447,7 @@ pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
         override_with(&settings(LOCUSTFILE, args)?, "", &mut sets);
         return crate::locust::of_args(source, args, &sets);
     }
-    if hyperscale_test_loader::is_script(source) {
+    if hyperscale_loader::is_script(source) {
         return script(source, None);
     }
     let file = TestFile { purpose: args.purpose, ..TestFile::read(source)? };
@@ -629,20 +629,13 @@ fn compiled(
             }
         })
         .collect::<Result<Vec<_>, _>>()?;
-    hyperscale_test_loader::test_file(
-        text,
-        name,
-        directory,
-        &sets,
-        hyperscale_protocols::ALL,
-        purpose,
-    )
-    .map_err(|error| match &error {
-        LoadError::Invalid(errors) => refused(errors),
-        LoadError::Certificate(_) => {
-            Failure::new(Exit::Invalid, format!("the test is invalid\n\n{error}"))
-        }
-    })
+    hyperscale_loader::test_file(text, name, directory, &sets, hyperscale_protocols::ALL, purpose)
+        .map_err(|error| match &error {
+            LoadError::Invalid(errors) => refused(errors),
+            LoadError::Certificate(_) => {
+                Failure::new(Exit::Invalid, format!("the test is invalid\n\n{error}"))
+            }
+        })
 }
 
 #[cfg(test)]

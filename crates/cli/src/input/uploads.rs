@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hyperscale_results::{bytes, many};
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 use serde::Serialize;
 
 use crate::exit::Failure;

@@ -8,7 +8,7 @@ use hyperscale_outputs::{Output, SampleOutput, Variables, redact_credentials};
 use hyperscale_page::html;
 use hyperscale_report::{Suite, csv, junit, markdown, summary_text};
 use hyperscale_results::{JobResult, Summary};
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};

@@ -8,7 +8,7 @@ use hyperscale_metrics::Values;
 use hyperscale_node::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING};
 use hyperscale_outputs::{SampleOutput, SampleWriter, Site};
 use hyperscale_results::{JobResult, many};
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 use tokio::time::{sleep, timeout};
 
 use crate::console::print::say;

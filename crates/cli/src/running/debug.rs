@@ -9,6 +9,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use hyperscale_import::Replayed;
+use hyperscale_loader::Test;
 use hyperscale_model::{Outcome, WorkflowIndex};
 use hyperscale_plan::{
     Action, After, DEADLINE_DEFAULT, Load, Plan, RequestEntry, ScriptPart, Transcript,
@@ -16,8 +17,7 @@ use hyperscale_plan::{
 };
 use hyperscale_report::flow_lines;
 use hyperscale_results::{duration, many, plain};
-use hyperscale_test_loader::Test;
-use hyperscale_testfile::{Compiled, nearest};
+use hyperscale_yaml::{Compiled, nearest};
 
 use crate::console::print::{Display, say};
 use crate::exit::{Exit, Failure, for_terminal};
@@ -326,7 +326,7 @@ fn timings(entry: &RequestEntry) -> String {
 #[cfg(test)]
 mod tests {
     use hyperscale_plan::{CheckIndex, StepIndex};
-    use hyperscale_testfile::{CompileOptions, compile};
+    use hyperscale_yaml::{CompileOptions, compile};
 
     use super::*;
 
@@ -343,7 +343,7 @@ mod tests {
             sets: &[],
             environment: &|_| None,
             read_file: &|_, _| Err("no files here".to_owned()),
-            read_script: &hyperscale_testfile::no_scripts,
+            read_script: &hyperscale_yaml::no_scripts,
         };
         compile(TEST.as_bytes(), &options).unwrap_or_else(|error| panic!("{error}")).plan
     }

@@ -15,7 +15,7 @@ use hyperscale_node::{GateHandle, Node, NodeConfig, Sampling};
 use hyperscale_plan::Transcript;
 use hyperscale_results::JobResult;
 use hyperscale_terminal::Interrupt;
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 use tokio::net::TcpListener;
 
 use crate::console::print::Display;

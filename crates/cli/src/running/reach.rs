@@ -193,7 +193,7 @@ pub(crate) const fn tls_hint(cause: FailureKind) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_testfile::{CompileOptions, Compiled, compile};
+    use hyperscale_yaml::{CompileOptions, Compiled, compile};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
@@ -213,7 +213,7 @@ mod tests {
             sets: &[],
             environment: &|_| None,
             read_file: &|_, _| Err("no files here".to_owned()),
-            read_script: &hyperscale_testfile::no_scripts,
+            read_script: &hyperscale_yaml::no_scripts,
         };
         compile(text.as_bytes(), &options).unwrap_or_else(|error| panic!("{error}"))
     }

@@ -10,8 +10,8 @@ use hyperscale_model::JobId;
 use hyperscale_provision::{ClusterSpec, Platform, until_lost, until_ready};
 use hyperscale_results::{JobResult, duration, many};
 use hyperscale_terminal::{Interrupt, Log};
-use hyperscale_testfile::Compiled;
 use hyperscale_wire::SOFTWARE;
+use hyperscale_yaml::Compiled;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -6,14 +6,14 @@ use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 
 use hyperscale_k6::Dialect;
+use hyperscale_loader::Test;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{Plan, Transcript, TranscriptEntry};
 use hyperscale_provision::kubernetes::{Kubernetes, Settings};
 use hyperscale_provision::transcript::Reader;
 use hyperscale_provision::{ClusterSpec, Keys};
 use hyperscale_results::{ClientVerdict, JobResult};
-use hyperscale_test_loader::Test;
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 use serde_json::Value;
 
 use crate::console::print::{Display, note_unoptimized_build, print_json, say};

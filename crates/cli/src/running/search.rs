@@ -10,7 +10,7 @@ use hyperscale_results::{
     JobResult, Overload, TrialProgress, conclude_trial, end_search, exact_rate, job_time, plain,
     trial_text,
 };
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 use tokio::time::{Instant, sleep_until};
 
 use crate::console::print::say;

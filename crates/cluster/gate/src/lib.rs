@@ -52,7 +52,7 @@ use hyperscale_model::{
     BlobHash, DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartId, ProposalId,
     SplitMix, Time, Unreadable, WallTime,
 };
-use hyperscale_quorum::Peers;
+use hyperscale_replication::Peers;
 use hyperscale_results::{JobResult, stopped_by};
 use hyperscale_wire::{
     BetweenPeers, BlobTransfer, GateToGate, GateToManager, ManagerToGate, Message, decode_value,

@@ -40,7 +40,7 @@ use hyperscale_model::{
     Version, WallTime, WorkflowIndex,
 };
 use hyperscale_plan::{Plan, Secrets};
-use hyperscale_quorum::Peers;
+use hyperscale_replication::Peers;
 use hyperscale_resilience::{Crossing, ManagersAlert};
 use hyperscale_wire::{
     BetweenPeers, BlobTransfer, GateToManager, LoadCause, ManagerToGate, Message, PartOffer,

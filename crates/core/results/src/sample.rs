@@ -10,8 +10,8 @@ use hyperscale_model::{EndStatus, JobId, NodeId, Outcome, ShardId, Verdict, Wall
 use hyperscale_results::{
     EventRecord, JobResult, SeriesPoint, Summary, SummaryInput, ThresholdView,
 };
-use hyperscale_testfile::{CompileOptions, compile};
 use hyperscale_wire::{Gap, LoadCause};
+use hyperscale_yaml::{CompileOptions, compile};
 
 const TEST: &str = r#"
 name: webshop
@@ -33,7 +33,7 @@ pub(crate) fn plan(test: &str) -> hyperscale_plan::Plan {
         sets: &[],
         environment: &|_| None,
         read_file: &|_, _| Err("no files here".to_owned()),
-        read_script: &hyperscale_testfile::no_scripts,
+        read_script: &hyperscale_yaml::no_scripts,
     };
     compile(test.as_bytes(), &options).unwrap().plan
 }

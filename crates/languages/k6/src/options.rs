@@ -16,9 +16,7 @@ use hyperscale_plan::{
 };
 use hyperscale_protocol_http::{Cookies, HttpSettings};
 use hyperscale_script::{ARRAYS_KEY, Bundle, Dialect, Difference, Level, SharedArray};
-use hyperscale_testfile::{
-    CompileOptions, Compiled, ScriptCode, compile as compile_test, no_scripts,
-};
+use hyperscale_yaml::{CompileOptions, Compiled, ScriptCode, compile as compile_test, no_scripts};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_model::BlobHash;
 use hyperscale_script::Bundle;
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 use sha2::{Digest as _, Sha256};
 
 use crate::inspect::Inspection;

@@ -8,7 +8,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use hyperscale_k6::{Files, Script};
-use hyperscale_testfile::{CompileOptions, Compiled, Diagnostics, check, compile};
+use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, check, compile};
 
 pub use upload::Upload;
 
@@ -93,7 +93,7 @@ pub fn test_file(
 
 /// Whether a file in `directory` is only meant to be included by tests.
 pub fn is_library(text: &[u8], name: &str, directory: &Path) -> bool {
-    hyperscale_testfile::is_library(text, name, &|path, bytes_max| read(directory, path, bytes_max))
+    hyperscale_yaml::is_library(text, name, &|path, bytes_max| read(directory, path, bytes_max))
 }
 
 fn read(directory: &Path, path: &str, bytes_max: usize) -> Result<Vec<u8>, String> {

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use hyperscale_k6::{Dialect, Files, Loaded, Notice, Settings, Values};
 use hyperscale_protocol::Registry;
-use hyperscale_testfile::{
+use hyperscale_yaml::{
     CompileOptions, Compiled, Diagnostic, Diagnostics, Location, Severity, is_k6_script,
 };
 

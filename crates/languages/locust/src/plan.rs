@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{Action, Load, LocustStep, Step};
 use hyperscale_protocol::Registry;
-use hyperscale_testfile::{CompileOptions, Compiled, no_scripts};
+use hyperscale_yaml::{CompileOptions, Compiled, no_scripts};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -107,8 +107,8 @@ fn compile_file(file: &Value, sets: &[(String, String)]) -> Result<Compiled, Str
         read_file: &|path, _| std::fs::read(path).map_err(|error| error.to_string()),
         read_script: &no_scripts,
     };
-    let mut compiled = hyperscale_testfile::compile(file.to_string().as_bytes(), &options)
-        .map_err(|errors| {
+    let mut compiled =
+        hyperscale_yaml::compile(file.to_string().as_bytes(), &options).map_err(|errors| {
             errors.items.iter().map(|it| it.one_line()).collect::<Vec<_>>().join("\n")
         })?;
     compiled.plan.source = None;

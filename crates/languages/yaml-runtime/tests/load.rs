@@ -9,6 +9,7 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hyperscale_demo_server::{Handle, Stats, Target};
 use hyperscale_engine::{
     AttemptUpdate, Engine, EngineConfig, PluginRule, RunEnd, Runtime, Stop, Work,
 };
@@ -23,9 +24,8 @@ use hyperscale_plan::{
     RowLease, Secrets, Slice, Stage, Step, StepIndex, StepName, Workflow,
 };
 use hyperscale_protocol_http::HttpCall;
-use hyperscale_step_runtime::StepRuntime;
-use hyperscale_target::{Handle, Stats, Target};
-use hyperscale_testfile::{CompileOptions, compile};
+use hyperscale_yaml::{CompileOptions, compile};
+use hyperscale_yaml_runtime::StepRuntime;
 
 #[path = "load/bad_responses.rs"]
 mod bad_responses;
@@ -606,7 +606,7 @@ fn compile_work(world: &World, text: &str) -> Work {
         sets: &[],
         environment: &|_| None,
         read_file: &read_file,
-        read_script: &hyperscale_testfile::no_scripts,
+        read_script: &hyperscale_yaml::no_scripts,
     };
     let compiled = compile(text.as_bytes(), &options).unwrap_or_else(|errors| panic!("{errors}"));
     let blobs = compiled.blobs.into_iter().map(|(hash, bytes)| (hash, bytes.into())).collect();
@@ -802,7 +802,7 @@ fn requests_go_through_a_proxy_by_their_whole_url() {
 #[test]
 fn https_goes_through_a_tunnel_of_a_proxy() {
     let world = World::new();
-    let (acceptor, _) = hyperscale_target::acceptor(vec!["127.0.0.1".to_owned()]).unwrap();
+    let (acceptor, _) = hyperscale_demo_server::acceptor(vec!["127.0.0.1".to_owned()]).unwrap();
     let address = "127.0.0.1:0".parse().unwrap();
     let target = world.runtime.block_on(Target::bind(address, Some(acceptor))).unwrap();
     let address = target.address().unwrap();

@@ -3,7 +3,7 @@
 //! All errors in a file are reported together, each with its position:
 //!
 //! ```
-//! use hyperscale_testfile::{CompileOptions, compile};
+//! use hyperscale_yaml::{CompileOptions, compile};
 //!
 //! let options = CompileOptions {
 //!     protocols: Default::default(),
@@ -11,7 +11,7 @@
 //!     sets: &[],
 //!     environment: &|_| None,
 //!     read_file: &|_, _| Err("no files here".to_owned()),
-//!     read_script: &hyperscale_testfile::no_scripts,
+//!     read_script: &hyperscale_yaml::no_scripts,
 //! };
 //! let text = b"workflows:\n  front:\n    load: { vus: 50, duration: 30 }\n    steps: [ { get: http://h/ } ]\n";
 //!

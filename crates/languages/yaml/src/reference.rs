@@ -210,7 +210,7 @@ pub fn reference(protocols: Registry) -> String {
 const PROTOCOLS: &str = "\
 # Protocols
 
-<!-- Generated from the tables of the protocols: HYPERSCALE_WRITE_DOCS=1 cargo test -p hyperscale-testfile -->
+<!-- Generated from the tables of the protocols: HYPERSCALE_WRITE_DOCS=1 cargo test -p hyperscale-yaml -->
 
 Requests of all protocols have the same metrics (`latency`, `requests`, `failed`, ...), checks, captures, timeouts, and \
 retries, and they can be mixed in one test. Examples with port 8080 work with `hyperscale target`.

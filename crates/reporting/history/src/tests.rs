@@ -3,7 +3,7 @@ use hyperscale_compare::Comparison;
 use hyperscale_metrics::{Figures, Recorder, Sample, StepIndex};
 use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
 use hyperscale_results::{Limited, SeriesPoint, SummaryInput};
-use hyperscale_testfile::{CompileOptions, compile};
+use hyperscale_yaml::{CompileOptions, compile};
 
 use super::*;
 
@@ -26,7 +26,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         sets: &[],
         environment: &|_| None,
         read_file: &|_, _| Err("no files here".to_owned()),
-        read_script: &hyperscale_testfile::no_scripts,
+        read_script: &hyperscale_yaml::no_scripts,
     };
     let plan = compile(test.as_bytes(), &options).unwrap().plan;
     let created = NOW - minutes * 60_000;

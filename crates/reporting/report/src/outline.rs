@@ -333,7 +333,7 @@ fn whole(estimate: f64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_testfile::{CompileOptions, compile};
+    use hyperscale_yaml::{CompileOptions, compile};
 
     use super::*;
 
@@ -344,7 +344,7 @@ mod tests {
             sets: &[],
             environment: &|_| None,
             read_file: &|_, _| Err("no files here".to_owned()),
-            read_script: &hyperscale_testfile::no_scripts,
+            read_script: &hyperscale_yaml::no_scripts,
         };
         compile(test.as_bytes(), &options).unwrap_or_else(|e| panic!("{e}")).plan
     }

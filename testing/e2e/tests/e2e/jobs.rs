@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyperscale_api::Submission;
-use hyperscale_testfile::{CompileOptions, compile};
 use hyperscale_testkit::{
     Control, Process, WITHIN, World, http, read_json, record_time, sums_up, until,
 };
+use hyperscale_yaml::{CompileOptions, compile};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -37,7 +37,7 @@ pub(crate) fn submission(test: &str, key: &str) -> String {
         sets: &[],
         environment: &|_| None,
         read_file: &|_, _| Err("no files here".to_owned()),
-        read_script: &hyperscale_testfile::no_scripts,
+        read_script: &hyperscale_yaml::no_scripts,
     };
     let compiled = compile(test.as_bytes(), &options).unwrap();
     let submission = Submission {

@@ -200,7 +200,7 @@ impl Target<'_> {
         format!("http://target.{}.svc:8080{path}", self.namespace.name)
     }
 
-    /// The fields of `hyperscale_target::Stats`, such as `requests` and `per_second`.
+    /// The fields of `hyperscale_demo_server::Stats`, such as `requests` and `per_second`.
     #[track_caller]
     pub(crate) fn stats(&self) -> Value {
         let pod = format!("/api/v1/namespaces/{}/pods/target:8080", self.namespace.name);

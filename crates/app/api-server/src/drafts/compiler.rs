@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use hyperscale_api::{Blob, Problem};
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_system::{limits, own_program};
-use hyperscale_testfile::{Compiled, Diagnostics};
+use hyperscale_yaml::{Compiled, Diagnostics};
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgMatches, FromArgMatches as _};
 use hyperscale_client::PROPAGATION_TIMEOUT;
 use hyperscale_k6::{Dialect, Settings};
-use hyperscale_test_loader::Test;
+use hyperscale_loader::Test;
 
 use super::{load, outs, usage};
 use crate::console::k6_log::{Format, K6Log};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use hyperscale_loader::Test;
 use hyperscale_report::{Suite, SuiteTest};
 use hyperscale_results::JobResult;
-use hyperscale_test_loader::Test;
 
 use super::{RunArgs, locate};
 use crate::console::print::{print, say};

@@ -3,7 +3,7 @@
 use hyperscale_import::{Format, Imported, PLACEHOLDER, Replayed};
 use hyperscale_plan::{Action, Plan, Step};
 use hyperscale_results::plain;
-use hyperscale_testfile::Compiled;
+use hyperscale_yaml::Compiled;
 
 use super::deletions::{HeldBack, hold_back_deletions};
 use super::{ImportFlags, Input, directory_of, translate, write};

@@ -6,7 +6,7 @@ mod commands;
 mod recordings;
 
 use hyperscale_import::{Imported, Options, import};
-use hyperscale_testfile::{CompileOptions, ScriptCode, compile};
+use hyperscale_yaml::{CompileOptions, ScriptCode, compile};
 
 const HAR: &str = include_str!("inputs/shop.har");
 const CURL: &str = include_str!("inputs/curl.txt");

@@ -119,7 +119,7 @@ fn no_plan_and_no_message_contains_the_password_of_a_proxy() {
             sets: &[],
             environment: &environment,
             read_file: &|_, _| Err("there is no such file".to_owned()),
-            read_script: &hyperscale_testfile::no_scripts,
+            read_script: &hyperscale_yaml::no_scripts,
         };
         compile(text.as_bytes(), &options)
     };

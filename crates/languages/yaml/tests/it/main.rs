@@ -6,7 +6,7 @@ mod sharing;
 
 use std::path::{Path, PathBuf};
 
-use hyperscale_testfile::{CompileOptions, Compiled, Diagnostics, compile};
+use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, compile};
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -32,7 +32,7 @@ fn compile_file(path: &Path) -> Result<Compiled, Diagnostics> {
             let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
             if bytes.len() > max { Err("it is too large".to_owned()) } else { Ok(bytes) }
         },
-        read_script: &hyperscale_testfile::no_scripts,
+        read_script: &hyperscale_yaml::no_scripts,
     };
     compile(&std::fs::read(path).unwrap(), &options)
 }

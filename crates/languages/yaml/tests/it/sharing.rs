@@ -1,7 +1,7 @@
 //! Tests that consist of several files, and the mistakes in them.
 
 use hyperscale_plan::{Load, RecordedStart};
-use hyperscale_testfile::{CompileOptions, Compiled, compile};
+use hyperscale_yaml::{CompileOptions, Compiled, compile};
 use proptest::prelude::*;
 
 const WORKFLOWS: &str = "\nworkflows: { w: { load: once, steps: [ { get: \"http://h/\" } ] } }";
@@ -19,7 +19,7 @@ fn compiled(files: &[(&str, &str)], sets: &[(&str, &str)]) -> Result<Compiled, S
             let found = files.iter().find(|(name, _)| *name == path.replace("lib/../", ""));
             found.map(|(_, text)| text.as_bytes().to_vec()).ok_or("no such file".to_owned())
         },
-        read_script: &hyperscale_testfile::no_scripts,
+        read_script: &hyperscale_yaml::no_scripts,
     };
     compile(files[0].1.as_bytes(), &options).map_err(|errors| errors.to_string())
 }

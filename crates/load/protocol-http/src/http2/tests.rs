@@ -70,7 +70,7 @@ async fn the_end_of_an_upload_to_a_slow_server_does_not_stay_in_the_tls_buffer()
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let listener = socket.listen(1).unwrap();
     let port = listener.local_addr().unwrap().port();
-    let (acceptor, _) = hyperscale_target::acceptor(vec!["localhost".to_owned()]).unwrap();
+    let (acceptor, _) = hyperscale_demo_server::acceptor(vec!["localhost".to_owned()]).unwrap();
     let mut settings = NetSettings::default();
     settings.tls.insecure = true;
     let dialer = Dialer::new(String::new(), &settings, &Secrets::default(), &Rc::default());

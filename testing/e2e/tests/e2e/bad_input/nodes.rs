@@ -446,15 +446,15 @@ fn pro_03_forged_plans_crash_no_node() {
          steps: [ {{ parallel: [ {{ get: / }}, {{ get: /x }} ] }} ]\n",
         target.url("")
     );
-    let options = hyperscale_testfile::CompileOptions {
+    let options = hyperscale_yaml::CompileOptions {
         protocols: hyperscale_protocols::ALL,
         name: "test.yaml",
         sets: &[],
         environment: &|_| None,
         read_file: &|_, _| Err("no files here".to_owned()),
-        read_script: &hyperscale_testfile::no_scripts,
+        read_script: &hyperscale_yaml::no_scripts,
     };
-    let compiled = hyperscale_testfile::compile(text.as_bytes(), &options).unwrap();
+    let compiled = hyperscale_yaml::compile(text.as_bytes(), &options).unwrap();
     let plan = serde_json::to_value(&compiled.plan).unwrap();
     let blobs: Vec<String> = {
         use base64::Engine as _;

@@ -1,6 +1,6 @@
 //! Included files, environments, and suites.
 
-use hyperscale_test_loader::{Purpose, test_file};
+use hyperscale_loader::{Purpose, test_file};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Recorder, SmallCluster, WITHIN, World, read_json};
 use rustix::process::Signal;
