@@ -1,9 +1,9 @@
 //! Comparisons of builds whose differences are known.
 
-use hyperscale_compare::{Comparison, Side, compare};
 use hyperscale_model::{JobId, SplitMix};
 use hyperscale_plan::{Aggregate, BuiltIn, Threshold, Unit};
 use hyperscale_results::JobResult;
+use hyperscale_results::compare::{Comparison, Side, compare};
 
 use crate::draw::{self, Draw as _};
 use crate::run::run;

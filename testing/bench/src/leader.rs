@@ -110,7 +110,7 @@ impl Leader {
             part,
             owner: GATE,
             fence: Fence(3),
-            plan: hyperscale_blobs::hash_of(&bytes),
+            plan: hyperscale_model::BlobHash::of(&bytes),
             slice: Slice::whole(),
             rows: Slice::whole(),
             is_shared: false,

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_blobs::hash_of;
 use hyperscale_model::{NodeId, SplitMix, Time, WorkflowIndex};
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{
@@ -461,7 +460,7 @@ fn draw_data(random: &mut SplitMix, plan: &mut Plan) -> Vec<Bytes> {
         let blob: Bytes = lines.into_bytes().into();
         plan.data.push(DataSource {
             name: format!("d{index}"),
-            blob: hash_of(&blob),
+            blob: hyperscale_model::BlobHash::of(&blob),
             rows,
             columns: None,
             pick: Pick::Unique,

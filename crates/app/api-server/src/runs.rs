@@ -5,12 +5,12 @@ use axum::extract::{Extension, Query as UrlQuery, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use hyperscale_api::{Note, Page, Problem, Run};
-use hyperscale_compare::{Comparison, Tolerance};
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
 use hyperscale_model::{ClientId, JobId};
 use hyperscale_node::{ConsultError, History, HistoryError, Part};
 use hyperscale_results::Remark;
+use hyperscale_results::compare::{Comparison, Tolerance};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

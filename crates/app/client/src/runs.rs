@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use hyperscale_api::{Page, Query};
-use hyperscale_compare::{Comparison, Tolerance};
 use hyperscale_model::JobId;
 use hyperscale_results::JobResult;
+use hyperscale_results::compare::{Comparison, Tolerance};
 use url::form_urlencoded::Serializer;
 
 use crate::{Api, ApiError};

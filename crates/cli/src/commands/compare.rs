@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use hyperscale_compare::{Comparison, Tolerance};
 use hyperscale_model::JobId;
+use hyperscale_results::compare::{Comparison, Tolerance};
 use hyperscale_results::plain;
 
 use crate::console::print::{print, print_json};
@@ -52,7 +52,7 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
         Some(before) => {
             let (before, after) =
                 (stored(before, &args.gate).await?, stored(after, &args.gate).await?);
-            hyperscale_compare::compare(before.side(), after.side(), args.tolerance, &[])
+            hyperscale_results::compare::compare(before.side(), after.side(), args.tolerance, &[])
         }
         None => of_jobs(before, after, &args).await?.ok_or_else(|| match before {
             None if is_strict => Failure::new(Exit::Inconclusive, NO_EARLIER_RUN),
@@ -62,7 +62,7 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
             ),
         })?,
     };
-    hyperscale_compare::accept(&mut comparison, &args.accept.accept);
+    hyperscale_results::compare::accept(&mut comparison, &args.accept.accept);
     if args.output == "json" {
         print_json(&comparison)?;
     } else {

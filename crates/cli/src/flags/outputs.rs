@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::builder::FalseyValueParser;
-use hyperscale_compare::{MismatchKind, Tolerance};
+use hyperscale_results::compare::{MismatchKind, Tolerance};
 
 use crate::console::print::Display;
 

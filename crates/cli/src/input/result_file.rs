@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::Path;
 
-use hyperscale_compare::Side;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::Outcome;
+use hyperscale_results::compare::Side;
 use hyperscale_results::{JobResult, Latency, SUMMARY_SCHEMA, Summary};
 use serde::Deserialize;
 use serde::de::IgnoredAny;

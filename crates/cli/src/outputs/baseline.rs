@@ -4,9 +4,9 @@ use std::path::Path;
 
 use hyperscale_api::Note;
 use hyperscale_client::Api;
-use hyperscale_compare::{Comparison, Flaw, MismatchKind, Side, Tolerance};
 use hyperscale_model::JobId;
 use hyperscale_plan::Plan;
+use hyperscale_results::compare::{Comparison, Flaw, MismatchKind, Side, Tolerance};
 use hyperscale_results::{ClientVerdict, JobResult, plain, shortened};
 
 use crate::console::print::{print, say};
@@ -132,7 +132,7 @@ impl Baseline {
         let found = match (&self.file, location) {
             (Some((_, before)), _) => {
                 let after = Side::Result(result);
-                Ok(hyperscale_compare::compare(before.side(), after, self.tolerance, &[]))
+                Ok(hyperscale_results::compare::compare(before.side(), after, self.tolerance, &[]))
             }
             (None, HistoryLocation::Local) => self.compare_here(job)?,
             (None, HistoryLocation::Gate(api)) => {
@@ -142,7 +142,7 @@ impl Baseline {
         };
         let (doubt, comparison) = match found {
             Ok(mut comparison) => {
-                hyperscale_compare::accept(&mut comparison, &self.accepted);
+                hyperscale_results::compare::accept(&mut comparison, &self.accepted);
                 (comparison.inconclusive.clone(), Some(comparison))
             }
             Err(why) => (Some(why.to_owned()), None),

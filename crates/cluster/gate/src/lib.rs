@@ -47,12 +47,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_blobs::Blobs;
 use hyperscale_model::{
     BlobHash, DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartId, ProposalId,
     SplitMix, Time, Unreadable, WallTime,
 };
 use hyperscale_replication::Peers;
+use hyperscale_replication::blobs::Blobs;
 use hyperscale_results::{JobResult, stopped_by};
 use hyperscale_wire::{
     BetweenPeers, BlobTransfer, GateToGate, GateToManager, ManagerToGate, Message, decode_value,

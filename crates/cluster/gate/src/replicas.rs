@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_blobs::hash_of;
 use hyperscale_metrics::{Delta, Period};
 use hyperscale_model::{AttemptId, BlobHash, DeltaSeq, Fence, JobId, NodeId, Pressure, Time};
 use hyperscale_resilience::{PressureConfig, PressureGauge};
@@ -834,7 +833,7 @@ fn pack(changes: Vec<Change>) -> Result<Vec<Vec<u8>>, EncodeError> {
 /// Encodes a value, and returns the hash and bytes of the blob.
 pub(crate) fn as_blob<T: Serialize>(value: &T) -> Result<(BlobHash, Bytes), EncodeError> {
     let bytes: Bytes = Bytes::from(encode_value(value)?);
-    Ok((hash_of(&bytes), bytes))
+    Ok((BlobHash::of(&bytes), bytes))
 }
 
 /// Maximum number of events kept per job, for clients that reconnect.

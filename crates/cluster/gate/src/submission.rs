@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use hyperscale_api::{RequestError, RequestErrorKind};
-use hyperscale_blobs::hash_of;
 use hyperscale_model::{BlobHash, JobId, Time};
 use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_plan::{PLAN_BYTES_MAX, Plan, Secrets};
@@ -30,7 +29,7 @@ pub(crate) struct PendingSubmission {
 }
 
 // Every accepted data file must be transferable.
-const _: () = assert!(DATA_BYTES_MAX as u64 <= hyperscale_blobs::BLOB_BYTES_MAX);
+const _: () = assert!(DATA_BYTES_MAX as u64 <= hyperscale_replication::blobs::BLOB_BYTES_MAX);
 
 impl Gate {
     pub(crate) fn submit(
@@ -43,7 +42,7 @@ impl Gate {
         secrets: Secrets,
     ) -> Result<(), RequestError> {
         let refuse = |kind, message: String| Err(RequestError { kind, message });
-        let hash = hash_of(plan);
+        let hash = BlobHash::of(plan);
         if let Some(job) = self.state.job_of(&key) {
             let is_same = self.state.jobs.get(&job).is_some_and(|job| job.plan == hash);
             if is_same {
@@ -100,7 +99,7 @@ impl Gate {
                 format!("a data file has {size} bytes, but at most {DATA_BYTES_MAX} are allowed");
             return refuse(RequestErrorKind::BadPlan, message);
         }
-        let given: BTreeSet<_> = blobs.iter().map(|blob| hash_of(blob)).collect();
+        let given: BTreeSet<_> = blobs.iter().map(|blob| BlobHash::of(blob)).collect();
         if let Some(missing) = read.blobs().difference(&given).next() {
             let message = format!("the data file with the hash {missing} was not submitted");
             return refuse(RequestErrorKind::BadPlan, message);

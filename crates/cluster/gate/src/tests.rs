@@ -1038,7 +1038,7 @@ fn syn_05_blobs_stored_before_a_restart_are_kept_for_pending_entries() {
     rig.connect(2);
 
     let needed = rig.needed.last().expect("a session drops what nothing names");
-    assert!(needed.contains(&hyperscale_blobs::hash_of(&promised)));
+    assert!(needed.contains(&hyperscale_model::BlobHash::of(&promised)));
 }
 
 #[cfg(feature = "slow-tests")]

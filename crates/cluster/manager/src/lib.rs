@@ -33,7 +33,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_blobs::{Blobs, TransferError};
 use hyperscale_model::{
     AttemptId, BlobHash, Class, DatacenterId, Decision, Electorate, ElectorateChange, EndStatus,
     Fence, Incarnation, JobClock, JobId, NodeId, OwnHealth, PartId, ProposalId, Time, Unreadable,
@@ -41,6 +40,7 @@ use hyperscale_model::{
 };
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_replication::Peers;
+use hyperscale_replication::blobs::{Blobs, TransferError};
 use hyperscale_resilience::{Crossing, ManagersAlert};
 use hyperscale_wire::{
     BetweenPeers, BlobTransfer, GateToManager, LoadCause, ManagerToGate, Message, PartOffer,

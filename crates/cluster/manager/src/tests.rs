@@ -181,7 +181,7 @@ impl Bench {
 
     fn offer_part(&mut self, part: PartId, plan: &Plan) {
         let bytes: Bytes = plan.to_bytes().into();
-        let hash = hyperscale_blobs::hash_of(&bytes);
+        let hash = hyperscale_model::BlobHash::of(&bytes);
         self.blobs.push(bytes.clone());
         self.input(Input::Blob { bytes });
         let offer = PartOffer {
@@ -922,7 +922,7 @@ fn drawing(rows: u64) -> (Plan, Bytes) {
         (0..rows).map(|row| format!("{row}\n")).collect::<String>().into_bytes().into();
     let source = DataSource {
         name: "users".to_owned(),
-        blob: hyperscale_blobs::hash_of(&blob),
+        blob: hyperscale_model::BlobHash::of(&blob),
         rows,
         columns: None,
         pick: Pick::Unique,

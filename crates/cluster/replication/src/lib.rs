@@ -12,12 +12,13 @@
 //! An entry that refers to blobs is proposed only when a majority has stored them, so that the next
 //! leader has them or has a peer that does.
 
+pub mod blobs;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_blobs::Blobs;
+use crate::blobs::Blobs;
 use hyperscale_model::{
     BlobHash, DatacenterId, Electorate, ElectorateChange, NodeId, OverloadState, OwnHealth, Time,
     VOTERS_MAX, WallTime, WantedVoters,

@@ -37,8 +37,8 @@ mod running;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_blobs::Blobs;
 use hyperscale_model::{AttemptId, Fence, NodeId, OverloadState, Pressure, Time, Version};
+use hyperscale_replication::blobs::Blobs;
 use hyperscale_wire::{AttemptEnd, ManagerToWorker, Message, RefuseAttempt, StopMode, Witness};
 
 use crate::attempt::{Attempt, Phase};

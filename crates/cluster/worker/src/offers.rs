@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use hyperscale_blobs::TransferError;
 use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, Time};
 use hyperscale_plan::{Load, LoadKind, Plan, RowLease};
+use hyperscale_replication::blobs::TransferError;
 use hyperscale_wire::{Assignment, BlobTransfer, DrawOrder, RefuseAttempt, WorkerToManager};
 
 use super::{Worker, bad_plan};

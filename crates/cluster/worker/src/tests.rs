@@ -44,7 +44,7 @@ fn assignment(number: u32, cores: u32) -> Assignment {
     Assignment {
         attempt: attempt(number),
         fence: FENCE,
-        plan: hyperscale_blobs::hash_of(&plan().to_bytes()),
+        plan: hyperscale_model::BlobHash::of(&plan().to_bytes()),
         slice: Slice::whole(),
         cores,
         seat: attempt(number),

@@ -15,6 +15,7 @@ mod capacity;
 mod chance;
 mod charts;
 mod client_verdict;
+pub mod compare;
 mod comparison;
 mod conclude;
 mod findings;

@@ -1,6 +1,7 @@
 //! The list of all protocols, and those that are too small for a crate of their own.
 
 mod dns;
+mod files;
 mod plugin;
 mod redis;
 mod smtp;
@@ -27,9 +28,9 @@ pub static ALL: Registry = Registry(&[
     &hyperscale_protocol_brokers::NATS,
     &hyperscale_protocol_brokers::AMQP,
     &Registered::of::<Dialog<smtp::Smtp>>(),
-    &hyperscale_protocol_files::FTP,
-    &hyperscale_protocol_files::SFTP,
-    &hyperscale_protocol_files::SCP,
+    &files::FTP,
+    &files::SFTP,
+    &files::SCP,
     &Registered::of::<dns::Dns>(),
     &hyperscale_protocol_browser::BROWSER,
     &Registered::of::<plugin::Plugin>(),

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_blobs::hash_of;
 use hyperscale_model::{Format, JobId, WallTime};
 use hyperscale_results::{Mark, Remark};
 use rusqlite::{Connection, TransactionBehavior};
@@ -87,7 +86,9 @@ impl Archive {
     ///
     /// [`HistoryError::Damaged`] for the first mismatch.
     pub fn check(&self) -> Result<()> {
-        let is_damaged = |run: &&Archived| hash_of(run.json.as_bytes()).to_string() != run.sha256;
+        let is_damaged = |run: &&Archived| {
+            hyperscale_model::BlobHash::of(run.json.as_bytes()).to_string() != run.sha256
+        };
         self.runs.iter().find(is_damaged).map_or(Ok(()), |run| Err(HistoryError::Damaged(run.job)))
     }
 }
@@ -185,7 +186,7 @@ impl History {
             match self.json(job) {
                 Ok(Some(json)) => {
                     bytes += json.len();
-                    let sha256 = hash_of(json.as_bytes()).to_string();
+                    let sha256 = hyperscale_model::BlobHash::of(json.as_bytes()).to_string();
                     archive.runs.push(Archived { job, json, sha256, is_imported });
                 }
                 Ok(None) => {} // Its retention has just ended.

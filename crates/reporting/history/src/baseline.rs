@@ -1,7 +1,9 @@
 //! The choice of the run with which another is compared.
 
-use hyperscale_compare::{Comparison, Flaw, MismatchKind, Side, Tolerance, accept, compare};
 use hyperscale_model::{JobId, Verdict};
+use hyperscale_results::compare::{
+    Comparison, Flaw, MismatchKind, Side, Tolerance, accept, compare,
+};
 use hyperscale_results::{JobResult, RunOutcome, Summary};
 use rusqlite::params;
 

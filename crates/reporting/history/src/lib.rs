@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use hyperscale_blobs::hash_of;
 use hyperscale_metrics::Histogram;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::{JobId, NewerFormat, WallTime};
@@ -216,7 +215,7 @@ impl History {
             Ok((row.get::<_, String>(0)?, row.get::<_, String>(1)?))
         });
         let Some((sha256, json)) = found.optional()? else { return Ok(None) };
-        if hash_of(json.as_bytes()).to_string() != sha256 {
+        if hyperscale_model::BlobHash::of(json.as_bytes()).to_string() != sha256 {
             return Err(HistoryError::Damaged(job));
         }
         Ok(Some(json))
@@ -317,7 +316,7 @@ fn read(job: JobId, json: &str) -> Result<JobResult> {
 fn test_of(result: &JobResult) -> Result<String> {
     let (plan, name) = (&result.plan, &result.summary.name);
     let whole = serde_json::to_vec(&(name, &plan.workflows, &plan.net, &plan.protocols))?;
-    Ok(hash_of(&whole).to_string())
+    Ok(hyperscale_model::BlobHash::of(&whole).to_string())
 }
 
 fn remove(change: &Transaction<'_>, job: &str) -> Result<()> {
@@ -413,7 +412,7 @@ fn insert(change: &Transaction<'_>, result: &JobResult, test: &str, json: &str) 
             [point.at_ms, point.length_ms, requests, failed].map(as_int);
         add.execute(params![job, at, length, point.vus, requests, failed, p50, p95, p99])?;
     }
-    let sha256 = hash_of(json.as_bytes()).to_string();
+    let sha256 = hyperscale_model::BlobHash::of(json.as_bytes()).to_string();
     change.execute("INSERT INTO results VALUES (?1, ?2, ?3)", params![job, sha256, json])?;
     Ok(())
 }

@@ -1,7 +1,7 @@
 use hyperscale_api::{Page, Query};
-use hyperscale_compare::Comparison;
 use hyperscale_metrics::{Figures, Recorder, Sample, StepIndex};
 use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
+use hyperscale_results::compare::Comparison;
 use hyperscale_results::{Limited, SeriesPoint, SummaryInput};
 use hyperscale_yaml::{CompileOptions, compile};
 

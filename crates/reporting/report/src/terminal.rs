@@ -597,6 +597,23 @@ mod tests {
     use crate::sample;
 
     #[test]
+    fn the_headline_of_a_search_states_its_capacity() {
+        let mut summary = sample::result().summary;
+        summary.verdict = hyperscale_model::Verdict::Passed;
+        summary.capacity = Some(hyperscale_results::Capacity {
+            holds: Some(86.0),
+            fails: Some(91.0),
+            ended: Some(hyperscale_plan::SearchEnd::Found),
+            text: "Holds at 86/s".to_owned(),
+            broke: Vec::new(),
+            failing_job: None,
+            trials: Vec::new(),
+        });
+
+        assert_eq!(headline(&summary), "Holds at 86/s");
+    }
+
+    #[test]
     fn ten_steps_fit_on_one_screen() {
         let mut result = sample::result();
         let step = result.summary.steps[0].clone();

@@ -21,7 +21,7 @@ fn reading_rows(load: Load, rows: u64) -> Test {
     let blob = bytes::Bytes::from("[1]\n".repeat(usize::try_from(rows).unwrap()));
     job.plan.data.push(DataSource {
         name: "d".to_owned(),
-        blob: hyperscale_blobs::hash_of(&blob),
+        blob: hyperscale_model::BlobHash::of(&blob),
         rows,
         columns: None,
         pick: Pick::Unique,

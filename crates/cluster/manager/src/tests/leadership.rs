@@ -139,7 +139,7 @@ fn ldr_10_three_gates_that_offer_one_part_make_one_of_it() {
     let mut bench = Bench::new();
     let plan = plan(vec![workflow("a", After::default())]);
     let bytes: Bytes = plan.to_bytes().into();
-    let hash = hyperscale_blobs::hash_of(&bytes);
+    let hash = hyperscale_model::BlobHash::of(&bytes);
     bench.input(Input::Blob { bytes });
     bench.connect_worker(WORKER);
     // Successive owners, whose offers arrive out of order and repeatedly.

@@ -504,7 +504,7 @@ fn a_worker_of_0_2_0_gets_no_script_with_additions() {
         let mut plan = plan(vec![workflow("a", After::default())]);
         bench.connect_gate();
         bench.connect_worker(WORKER);
-        let bundle = hyperscale_blobs::hash_of(b"code");
+        let bundle = hyperscale_model::BlobHash::of(b"code");
         bench.input(Input::Blob { bytes: Bytes::from_static(b"code") });
         plan.scripts.push(hyperscale_plan::Script { bundle, files: Vec::new(), has_additions });
         bench.offer(&plan);

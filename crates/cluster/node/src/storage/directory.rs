@@ -23,7 +23,6 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use hyperscale_blobs::hash_of;
 use hyperscale_certs::Seal;
 use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, MemoryStore, Store, StoreError};
 use hyperscale_model::{BlobHash, Incarnation, NodeId, RELEASE, Role};
@@ -316,7 +315,7 @@ impl Storage {
         let mut blobs = Vec::new();
         for (name, path) in self.files(&blobs_of(role))? {
             let bytes = map(&path).map_err(disk(&path, "cannot read the file"))?;
-            if hash_of(&bytes).to_string() == name {
+            if BlobHash::of(&bytes).to_string() == name {
                 blobs.push(bytes);
             } else {
                 tracing::error!(path = %path.display(), "damaged blob removed");
@@ -455,7 +454,7 @@ mod tests {
     fn a_blob_dropped_by_one_role_remains_for_the_other() {
         let directory = tempfile::tempdir().unwrap();
         let storage = Storage::at(directory.path()).unwrap();
-        let hash = hash_of(b"plan");
+        let hash = BlobHash::of(b"plan");
         for role in [Role::Gate, Role::Manager] {
             storage.put_blob(role, hash, b"plan").unwrap();
         }
@@ -470,8 +469,9 @@ mod tests {
     fn chs_06_dropping_a_blob_among_thousands_takes_no_time() {
         let directory = tempfile::tempdir().unwrap();
         let storage = Storage::at(directory.path()).unwrap();
-        storage.put_blob(Role::Gate, hash_of(b"first"), b"first").unwrap();
-        let needed: BTreeSet<BlobHash> = (0..4_000u32).map(|n| hash_of(&n.to_be_bytes())).collect();
+        storage.put_blob(Role::Gate, BlobHash::of(b"first"), b"first").unwrap();
+        let needed: BTreeSet<BlobHash> =
+            (0..4_000u32).map(|n| BlobHash::of(&n.to_be_bytes())).collect();
         for hash in &needed {
             let path = directory.path().join("gate-blobs").join(hash.to_string());
             fs::write(path, b"").unwrap();
@@ -490,7 +490,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let storage = Storage::at(directory.path()).unwrap();
         let large = vec![7; IN_MEMORY_MAX + 1];
-        let hash = hash_of(&large);
+        let hash = BlobHash::of(&large);
 
         let stored = storage.put_blob(Role::Gate, hash, &large).unwrap();
         assert_eq!(stored.unwrap(), large);

@@ -40,7 +40,7 @@ impl Bench {
     /// Offers an attempt of this plan, and sends the plan.
     fn offer(&mut self, number: u32, cores: u32, plan: &Plan) -> Vec<Output> {
         let (bytes, mut assignment) = (plan.to_bytes(), assignment(number, cores));
-        assignment.plan = hyperscale_blobs::hash_of(&bytes);
+        assignment.plan = hyperscale_model::BlobHash::of(&bytes);
         let (hash, total) = (assignment.plan, bytes.len() as u64);
         let mut outputs = self.receive(offer(assignment));
         outputs.extend(self.receive(Message::BlobTransfer(BlobTransfer::BlobChunk {

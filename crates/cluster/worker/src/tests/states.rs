@@ -1,7 +1,7 @@
 //! Every state of an attempt against every input.
 
 use crate::attempt::Stopping;
-use hyperscale_blobs::TransferError;
+use hyperscale_replication::blobs::TransferError;
 use hyperscale_wire::{BlobTransfer, ManagerToWorker, Message, WorkerToManager};
 
 use super::*;

@@ -4,8 +4,8 @@ use hyperscale_protocol::dialog::KEEP_OPEN;
 use hyperscale_protocol::spec::Kind::Template;
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 
-use crate::ssh::{HOST_KEY, KEY, USER};
-use crate::transfer::{BASE64, DELETE, FILE, GET, LIST, PASSWORD, PUT, SEND, SIZE};
+use crate::files::ssh::{HOST_KEY, KEY, USER};
+use crate::files::transfer::{BASE64, DELETE, FILE, GET, LIST, PASSWORD, PUT, SEND, SIZE};
 
 pub(crate) static SECTION: Section = Section {
     name: "sftp",
@@ -35,7 +35,7 @@ pub(crate) const SPEC: Spec = Spec {
     key: key("sftp", sub("sftp"), "", "Transfer a file with SFTP"),
     actions: &["get", "put", "list", "delete"],
     section: &SECTION,
-    example: include_str!("../../../../../../examples/sftp.yaml"),
+    example: include_str!("../../../../../../../examples/sftp.yaml"),
     schemes: &["sftp"],
     ..Spec::USUAL
 };

@@ -1,15 +1,13 @@
 //! Changes of the duration of iterations, and of the custom metrics that have a threshold.
 
+use crate::{Better, Change, Latency, MetricSummary, Mismatch, MismatchKind, Summary, count_rise};
 use hyperscale_metrics::{FlowMetric, MetricKind, Unit};
-use hyperscale_results::{
-    Better, Change, Latency, MetricSummary, Mismatch, MismatchKind, Summary, count_rise,
-};
 
-use crate::alike::mismatch;
-use crate::measured::RunLatencies;
-use crate::noise::{Percentile, Step};
-use crate::percentiles::judge;
-use crate::shares::{self, REAL, SUSPECT};
+use crate::compare::alike::mismatch;
+use crate::compare::measured::RunLatencies;
+use crate::compare::noise::{Percentile, Step};
+use crate::compare::percentiles::judge;
+use crate::compare::shares::{self, REAL, SUSPECT};
 
 /// The series of a metric are compared one by one if it has at most this many.
 const SERIES_MAX: usize = 20;

@@ -11,10 +11,10 @@ use russh::{Channel, ChannelMsg};
 use serde_json::Value;
 use url::Url;
 
-use crate::ssh::connection;
-use crate::ssh::connection::{Connection, Server, failure};
-use crate::transfer::task;
-use crate::transfer::task::{Content, Task, Verb, download};
+use crate::files::ssh::connection;
+use crate::files::ssh::connection::{Connection, Server, failure};
+use crate::files::transfer::task;
+use crate::files::transfer::task::{Content, Task, Verb, download};
 
 const LINE_BYTES_MAX: usize = 8 << 10;
 const READY: &[u8] = &[0];
@@ -22,7 +22,7 @@ const READY: &[u8] = &[0];
 pub(crate) struct Scp(Connection);
 
 impl Client for Scp {
-    const SPEC: Spec = crate::ssh::scp::spec::SPEC;
+    const SPEC: Spec = crate::files::ssh::scp::spec::SPEC;
     type Server = Server;
     type Task = Task;
 

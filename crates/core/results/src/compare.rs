@@ -11,9 +11,7 @@ mod metrics;
 mod noise;
 mod outliers;
 mod percentiles;
-#[cfg(test)]
-#[path = "../../results/src/sample.rs"]
-mod sample;
+
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -21,9 +19,9 @@ mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use crate::{Change, Comparison, MismatchKind};
+use crate::{IDLE_SHOWN_MS, Summary, count, short_percent};
 use hyperscale_model::Verdict;
-pub use hyperscale_results::{Change, Comparison, MismatchKind};
-use hyperscale_results::{IDLE_SHOWN_MS, Summary, count, short_percent};
 
 use self::measured::RunLatencies;
 pub use self::measured::Side;

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use crate::{Change, Latency, us};
 use hyperscale_metrics::Histogram;
-use hyperscale_results::{Change, Latency, us};
 
-use crate::measured::RunLatencies;
-use crate::noise::{REQUESTS_MIN, STALL};
-use crate::shares;
+use crate::compare::measured::RunLatencies;
+use crate::compare::noise::{REQUESTS_MIN, STALL};
+use crate::compare::shares;
 
 /// A request is far slower if it takes this many times the baseline's p99, and some time on top.
 const FACTOR: f64 = 2.0;

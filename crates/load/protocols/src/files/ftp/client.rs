@@ -19,10 +19,10 @@ use suppaftp::{FtpError, FtpResult, Mode, Status};
 use tokio::io::{AsyncRead as _, AsyncWriteExt as _, ReadBuf};
 use url::Url;
 
-use crate::ftp::dialing;
-use crate::ftp::dialing::{DialHandle, DialState};
-use crate::transfer::task;
-use crate::transfer::task::{Listing, Task, Verb, download};
+use crate::files::ftp::dialing;
+use crate::files::ftp::dialing::{DialHandle, DialState};
+use crate::files::transfer::task;
+use crate::files::transfer::task::{Listing, Task, Verb, download};
 
 const SCHEMES: [Scheme; 3] = [("ftp", 21, false), ("ftpes", 21, false), ("ftps", 990, true)];
 /// The server closes the connection after this reply.
@@ -61,7 +61,7 @@ fn task_error(error: FtpError, dial_state: &DialState) -> TaskError {
 }
 
 impl Client for Ftp {
-    const SPEC: Spec = crate::ftp::spec::SPEC;
+    const SPEC: Spec = crate::files::ftp::spec::SPEC;
     type Server = ServerUrl;
     type Task = Task;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::{JobResult, Latency, Summary};
 use hyperscale_metrics::Histogram;
-use hyperscale_results::{JobResult, Latency, Summary};
 
 /// Number of equal time slices into which a run is cut.
 const SLICES: usize = 20;

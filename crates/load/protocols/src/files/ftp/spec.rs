@@ -4,7 +4,7 @@ use hyperscale_protocol::dialog::KEEP_OPEN;
 use hyperscale_protocol::spec::Kind::Template;
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 
-use crate::transfer::{BASE64, DELETE, FILE, GET, LIST, PASSWORD, PUT, SEND, SIZE};
+use crate::files::transfer::{BASE64, DELETE, FILE, GET, LIST, PASSWORD, PUT, SEND, SIZE};
 
 pub(crate) static SECTION: Section = Section {
     name: "ftp",
@@ -37,7 +37,7 @@ pub(crate) const SPEC: Spec = Spec {
     key: key("ftp", sub("ftp"), "", "Transfer a file with FTP or FTPS"),
     actions: &["get", "put", "list", "delete"],
     section: &SECTION,
-    example: include_str!("../../../../../examples/ftp.yaml"),
+    example: include_str!("../../../../../../examples/ftp.yaml"),
     schemes: &["ftp", "ftpes", "ftps"],
     ..Spec::USUAL
 };

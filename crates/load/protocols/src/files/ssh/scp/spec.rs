@@ -4,8 +4,8 @@ use hyperscale_protocol::dialog::KEEP_OPEN;
 use hyperscale_protocol::spec::Kind::Template;
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 
-use crate::ssh::{HOST_KEY, KEY, USER};
-use crate::transfer::{BASE64, FILE, GET, PASSWORD, PUT, SEND, SIZE};
+use crate::files::ssh::{HOST_KEY, KEY, USER};
+use crate::files::transfer::{BASE64, FILE, GET, PASSWORD, PUT, SEND, SIZE};
 
 pub(crate) static SECTION: Section = Section {
     name: "scp",
@@ -33,7 +33,7 @@ pub(crate) const SPEC: Spec = Spec {
     key: key("scp", sub("scp"), "", "Transfer a file with SCP"),
     actions: &["get", "put"],
     section: &SECTION,
-    example: include_str!("../../../../../../examples/scp.yaml"),
+    example: include_str!("../../../../../../../examples/scp.yaml"),
     schemes: &["scp"],
     ..Spec::USUAL
 };

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
+use crate::{JobResult, Latency, SeriesPoint};
 use hyperscale_metrics::{Figures, Histogram, SparseHistogram, StepFigures, StepIndex, Strain};
 use hyperscale_model::{Outcome, SplitMix};
-use hyperscale_results::{JobResult, Latency, SeriesPoint};
 
 use super::*;
 use crate::sample;
@@ -237,8 +237,8 @@ fn changed(change: impl Fn(&mut [Summary; 2])) -> Comparison {
     compare(Side::Summary(&runs[0]), Side::Summary(&runs[1]), None, &[])
 }
 
-fn slow(request: &str) -> Vec<hyperscale_results::SlowView> {
-    vec![hyperscale_results::SlowView {
+fn slow(request: &str) -> Vec<crate::SlowView> {
+    vec![crate::SlowView {
         at_ms: 0,
         latency_us: 1.0,
         phases_us: Default::default(),
@@ -284,7 +284,7 @@ fn steps_that_are_named_after_ids_are_compared_together() {
             for (run, (first, ms)) in runs.iter_mut().zip([(0, 40.0), (100, 40.0 * factor)]) {
                 let mut step = steady(1, 1, ms).summary.steps.remove(1);
                 (step.totals.requests, step.totals.failed) = (1, 0);
-                let named = |id| hyperscale_results::StepSummary {
+                let named = |id| crate::StepSummary {
                     name: format!("browse/GET /item/{id}"),
                     ..step.clone()
                 };
@@ -318,8 +318,8 @@ fn a_step_that_fails_is_not_offset_by_one_that_was_repaired() {
 
 #[test]
 fn a_custom_metric_is_compared_in_the_direction_of_its_threshold() {
-    use hyperscale_results::Better::{Higher, Lower, Same};
-    let doubled = |better: Option<hyperscale_results::Better>| {
+    use crate::Better::{Higher, Lower, Same};
+    let doubled = |better: Option<crate::Better>| {
         let found = changed(|runs| {
             for (run, factor) in runs.iter_mut().zip([1.0, 2.0]) {
                 let cart = run.metrics.iter_mut().find(|it| it.name == "cart").unwrap();
@@ -413,7 +413,7 @@ fn searches_compare_by_their_rates() {
     let found = |holds: f64, fails: Option<f64>| {
         let mut result = sample::result();
         result.summary.verdict = hyperscale_model::Verdict::Passed;
-        result.summary.capacity = Some(hyperscale_results::Capacity {
+        result.summary.capacity = Some(crate::Capacity {
             holds: Some(holds),
             fails,
             ended: Some(if fails.is_some() { SearchEnd::Found } else { SearchEnd::MaxRate }),
@@ -433,7 +433,6 @@ fn searches_compare_by_their_rates() {
         (sample::result(), "NOT CONCLUSIVE: only one of the runs"),
     ];
 
-    assert_eq!(hyperscale_report::headline(&before.summary), "Holds at 86/s");
     for (after, start) in rows {
         let comparison = compare(Side::Result(&before), Side::Result(&after), None, &[]);
 

@@ -1,10 +1,10 @@
 //! Comparison of two capacity searches.
 
+use crate::{Capacity, Change, Comparison, Summary};
 use hyperscale_metrics::Unit;
 use hyperscale_plan::SearchEnd;
-use hyperscale_results::{Capacity, Change, Comparison, Summary};
 
-use crate::tolerance::{Tolerance, USUAL_MAX};
+use crate::compare::tolerance::{Tolerance, USUAL_MAX};
 
 /// `None` unless a run is the end of a search. Only the rates are compared, because the latencies
 /// depend on the rate that was found.

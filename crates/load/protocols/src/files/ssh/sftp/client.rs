@@ -13,10 +13,10 @@ use russh_sftp::protocol::{FileAttributes, OpenFlags, StatusCode};
 use serde_json::Value;
 use url::Url;
 
-use crate::ssh::connection;
-use crate::ssh::connection::{Connection, Server};
-use crate::transfer::task;
-use crate::transfer::task::{CHUNK_BYTES, Content, Listing, Task, Verb, download};
+use crate::files::ssh::connection;
+use crate::files::ssh::connection::{Connection, Server};
+use crate::files::transfer::task;
+use crate::files::transfer::task::{CHUNK_BYTES, Content, Listing, Task, Verb, download};
 
 /// Maximum number of reads or writes in flight, as in OpenSSH.
 const IN_FLIGHT_MAX: usize = 64;
@@ -54,7 +54,7 @@ fn unless_end<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
 }
 
 impl Client for Sftp {
-    const SPEC: Spec = crate::ssh::sftp::spec::SPEC;
+    const SPEC: Spec = crate::files::ssh::sftp::spec::SPEC;
     type Server = Server;
     type Task = Task;
 

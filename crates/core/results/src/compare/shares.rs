@@ -1,7 +1,7 @@
 //! Changes of shares: failed requests, failed checks, and custom rates.
 
+use crate::{Change, Summary, share_rise};
 use hyperscale_metrics::Unit;
-use hyperscale_results::{Change, Summary, share_rise};
 
 /// Standard deviations from which a change of a count is real, and from which it is suspect.
 pub(crate) const REAL: f64 = 3.5;
@@ -36,7 +36,7 @@ pub(crate) fn change(name: String, before: (u64, u64), after: (u64, u64)) -> Opt
 
 /// The failed requests of each step and of all together, and the failures of each check.
 pub(crate) fn failures([before, after]: [&Summary; 2]) -> Vec<Change> {
-    let of = |totals: &hyperscale_results::Totals| (totals.failed, totals.ended());
+    let of = |totals: &crate::Totals| (totals.failed, totals.ended());
     let steps = after.steps.iter().filter(|_| before.steps.len().max(after.steps.len()) > 1);
     let steps = steps.filter_map(|new| {
         let old = before.steps.iter().find(|it| it.name == new.name)?;

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_metrics::{FlowMetric, SparseHistogram};
-use hyperscale_results::{
+use crate::{
     AccountUnit, AccountView, Latency, LoadShape, Mismatch, MismatchKind, StepSummary, Summary,
     count_rise, decimal, length, many, us,
 };
+use hyperscale_metrics::{FlowMetric, SparseHistogram};
 
-use crate::shares::REAL;
+use crate::compare::shares::REAL;
 
 /// A step behind a condition can miss a run by chance if the other has at most this many requests.
 const BY_CHANCE_MAX: u64 = 6;

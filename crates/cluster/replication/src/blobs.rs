@@ -6,7 +6,7 @@
 //! so that other traffic, above all heartbeats, is hardly delayed.
 //!
 //! ```
-//! use hyperscale_blobs::Blobs;
+//! use hyperscale_replication::blobs::Blobs;
 //! use hyperscale_model::{NodeId, Time};
 //!
 //! let (mut holder, mut seeker) = (Blobs::default(), Blobs::default());
@@ -29,7 +29,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyperscale_model::{BlobHash, NodeId, Time};
 use hyperscale_wire::{BLOB_CHUNK_BYTES, BlobTransfer, Message};
-use sha2::{Digest, Sha256};
 
 /// Maximum size of a blob that can be transferred.
 pub const BLOB_BYTES_MAX: u64 = 64 << 20;
@@ -53,12 +52,6 @@ pub enum TransferError {
     /// The sender's copy does not match the hash.
     #[error("cannot transfer a file of the test: it arrived damaged {DAMAGED_MAX} times")]
     Damaged,
-}
-
-/// The SHA-256 that identifies a blob with this content.
-#[must_use]
-pub fn hash_of(bytes: &[u8]) -> BlobHash {
-    BlobHash(Sha256::digest(bytes).into())
 }
 
 /// The blobs that a node holds, and those that it fetches.
@@ -176,7 +169,7 @@ impl Blobs {
 
     /// Holds these bytes and returns their hash.
     pub fn insert(&mut self, bytes: Bytes) -> BlobHash {
-        let hash = hash_of(&bytes);
+        let hash = BlobHash::of(&bytes);
         self.fetching.remove(&hash);
         self.held.insert(hash, bytes);
         hash
@@ -276,7 +269,7 @@ impl Blobs {
             fetch.ask(now, hash, &mut self.outputs);
             return Ok(None);
         }
-        if hash_of(&fetch.received) != hash {
+        if BlobHash::of(&fetch.received) != hash {
             return fetch.on_damage(now).map(|()| None);
         }
         let bytes = std::mem::take(&mut fetch.received).into();
@@ -406,7 +399,7 @@ mod tests {
     #[test]
     fn a_damaged_blob_is_not_taken_and_fails_the_third_time() {
         let mut seeker = Blobs::default();
-        let hash = hash_of(b"right");
+        let hash = BlobHash::of(b"right");
         seeker.fetch(Time::ZERO, hash, HOLDER);
 
         let taken = [(); 3].map(|()| seeker.on_chunk(Time::ZERO, hash, 0, 5, b"wrong"));

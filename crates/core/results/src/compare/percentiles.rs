@@ -1,11 +1,11 @@
 //! Changes of the percentiles of latencies.
 
+use crate::{Change, Summary};
 use hyperscale_metrics::Unit;
-use hyperscale_results::{Change, Summary};
 
-use crate::measured::{self, RunLatencies};
-use crate::noise::{self, Percentile, REQUESTS_MIN, Step};
-use crate::tolerance::{self, Tolerance, USUAL_MAX};
+use crate::compare::measured::{self, RunLatencies};
+use crate::compare::noise::{self, Percentile, REQUESTS_MIN, Step};
+use crate::compare::tolerance::{self, Tolerance, USUAL_MAX};
 
 /// Chance stays below this share of the most that it explains in more than 99 of 100 runs.
 const LIKELY: f64 = 0.75;

@@ -19,8 +19,8 @@ use serde_json::Value;
 use tokio::sync::watch;
 use url::Url;
 
-use crate::transfer::task;
-use crate::transfer::task::{CHUNK_BYTES, Task};
+use crate::files::transfer::task;
+use crate::files::transfer::task::{CHUNK_BYTES, Task};
 
 const ANY: &str = "any";
 /// Maximum rounds of keyboard-interactive authentication; PAM ends with an empty one.

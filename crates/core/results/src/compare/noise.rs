@@ -6,10 +6,10 @@
 //! both alike, so only the differences between corresponding slices count. A summary has no slices;
 //! there, the number of requests bounds the error of a percentile's rank.
 
+use crate::Latency;
 use hyperscale_metrics::Histogram;
-use hyperscale_results::Latency;
 
-use crate::measured::{RunLatencies, TimeSlice};
+use crate::compare::measured::{RunLatencies, TimeSlice};
 
 /// Fewer requests show only a drastic change.
 pub(crate) const REQUESTS_MIN: u64 = 20;
