@@ -419,6 +419,7 @@ impl Test {
             scripts: Vec::new(),
             thresholds,
             run: RunSettings { deadline, priority, datacenters, split, ..RunSettings::default() },
+            stated_policies: None,
             source: None,
         };
         let latest = if kind == Kind::Local { 120_000 } else { 360_000 };

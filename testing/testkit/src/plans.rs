@@ -46,6 +46,7 @@ pub fn plan(workflows: Vec<Workflow>) -> Plan {
         scripts: Vec::new(),
         thresholds: Vec::new(),
         run: Default::default(),
+        stated_policies: None,
         source: None,
     }
 }

@@ -233,7 +233,7 @@ impl CapacityArgs {
         }
         let usual = template
             .own_rate()
-            .filter(|_| !test.plan.is_locustfile())
+            .filter(|_| !test.plan.policies().iterations_are_tasks)
             .unwrap_or_else(|| (max_rate / 16.0).ceil());
         let own = Some(test.plan.run.warmup).filter(|it| !it.is_zero());
         let search = Search {
@@ -249,7 +249,8 @@ impl CapacityArgs {
         let order = search.next().map_err(|_end| {
             invalid("--time-limit is too short for the first trial; raise it, or --start-rate")
         })?;
-        let locustfile = test.plan.is_locustfile().then(|| (self.source.clone(), load));
+        let locustfile =
+            hyperscale_locust::is_locustfile(&self.source).then(|| (self.source.clone(), load));
         Ok(Searcher { test, locustfile, template, search, order, is_quiet: self.outputs.quiet })
     }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hyperscale_plan::{Datacenters, RunSettings, Split};
+use hyperscale_plan::{Datacenters, RunSettings, RuntimeName, Split};
 use hyperscale_provision::ClusterSpec;
 use hyperscale_provision::kubernetes::{Context, Cpu, Memory, Patch, Settings};
 use hyperscale_yaml::Compiled;
@@ -81,8 +81,12 @@ impl PlatformArgs {
         let settings = Settings {
             contexts,
             namespace: self.namespace.clone(),
-            image: image(self.image.as_deref(), REPOSITORY, test.plan.is_locustfile())
-                .map_err(invalid)?,
+            image: image(
+                self.image.as_deref(),
+                REPOSITORY,
+                test.plan.uses_runtime(RuntimeName::Locust),
+            )
+            .map_err(invalid)?,
             workers,
             cpu: self.worker_cpu,
             memory: self.worker_memory,

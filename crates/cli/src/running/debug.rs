@@ -167,7 +167,7 @@ const DIM: &str = "2";
 impl Printer {
     fn new(plan: Plan, only: Option<&str>, is_colored: bool) -> Result<Self, Failure> {
         if let Some(only) = only
-            && !plan.is_locustfile()
+            && !plan.policies().names_requests_at_run_time
             && !plan.steps.iter().any(|step| is_named(&step.name, only))
         {
             let names = plan.steps.iter().map(|step| step.name.as_str());
@@ -206,7 +206,8 @@ impl Printer {
     }
 
     fn request(&mut self, entry: &RequestEntry) -> String {
-        let part = entry.part.as_deref().filter(|_| self.plan.is_locustfile());
+        let part =
+            entry.part.as_deref().filter(|_| self.plan.policies().names_requests_at_run_time);
         let name = self.plan.names().step_or_part(entry.step, part);
         let is_ok = entry.outcome == Outcome::Ok;
         self.requests += 1;

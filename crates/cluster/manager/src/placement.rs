@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use hyperscale_model::{AttemptId, Fitness, Incarnation, NodeId};
-use hyperscale_plan::{Load, Slice};
+use hyperscale_plan::{Load, RuntimeName, Slice};
 use hyperscale_wire::{Revision, WorkerReport, is_current};
 
 use crate::state::Placement;
@@ -47,7 +47,7 @@ impl Release {
     /// The earliest release that reads all of a plan.
     pub(crate) fn for_plan(plan: &hyperscale_plan::Plan) -> Self {
         match () {
-            () if plan.is_locustfile() => Self::Python,
+            () if plan.uses_runtime(RuntimeName::Locust) => Self::Python,
             () if hyperscale_migrate::later_addition_in(plan).is_some() => Self::Language,
             () if plan.scripts.iter().any(|script| script.has_additions) => Self::Recovery,
             () if hyperscale_migrate::addition_in(plan).is_some() => Self::Second,

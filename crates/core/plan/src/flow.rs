@@ -51,7 +51,9 @@ impl Plan {
     /// Whether the plan records this metric, and no script or custom metric uses its name.
     #[must_use]
     pub fn records(&self, metric: FlowMetric) -> bool {
-        if self.is_script() || self.metrics.iter().any(|own| own.name == metric.name()) {
+        if self.policies().records_own_metrics
+            || self.metrics.iter().any(|own| own.name == metric.name())
+        {
             return false;
         }
         let has_threshold =

@@ -20,6 +20,7 @@ use crate::expr::{Expr, Template, Value};
 pub use crate::index::*;
 use crate::load::Load;
 use crate::net::NetSettings;
+use crate::policies::Policies;
 
 /// The format of [`Plan`] that this version reads and writes.
 pub const PLAN_FORMAT: u32 = 2;
@@ -79,6 +80,9 @@ pub struct Plan {
     pub thresholds: Vec<Threshold>,
     /// Settings for the whole job.
     pub run: RunSettings,
+    /// Absent in the plans of earlier releases, so read them with [`Self::policies`].
+    #[serde(default, rename = "policies", skip_serializing_if = "Option::is_none")]
+    pub stated_policies: Option<Policies>,
     /// The test file as it was written, for the report. Absent if the test came from a URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
@@ -146,6 +150,7 @@ impl Plan {
             scripts: Vec::new(),
             thresholds: Vec::new(),
             run: RunSettings::default(),
+            stated_policies: None,
             source: None,
         }
     }
@@ -237,17 +242,6 @@ impl Plan {
             };
         }
         is_known.then(|| ends.into_iter().max().unwrap_or_default())
-    }
-
-    /// Whether a script defines its iterations. Only the script's own thresholds then apply.
-    #[must_use]
-    pub fn is_script(&self) -> bool {
-        let first = self.workflows.iter().filter_map(|workflow| workflow.steps.first());
-        let is_it = |step: &Step| match &step.action {
-            Action::Script(script) => script.part != ScriptPart::Step,
-            _ => false,
-        };
-        first.into_iter().any(is_it)
     }
 
     /// The names of everything that the plan measures.

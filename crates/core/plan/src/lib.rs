@@ -28,7 +28,6 @@ mod index;
 mod ir;
 pub mod limits;
 mod load;
-mod locust;
 mod mask;
 mod need;
 mod net;
@@ -36,8 +35,10 @@ mod numbers;
 mod observe;
 pub mod packed_rows;
 mod pass;
+mod policies;
 mod recording;
 mod rows;
+mod runtime_name;
 mod search;
 mod slice;
 mod steering;
@@ -61,8 +62,10 @@ pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, Tls
 pub use numbers::Numbers;
 pub use observe::{Observe, Scrape};
 pub use pass::Pass;
+pub use policies::{CoreSpread, Policies, TimeBase};
 pub use recording::{RecordedStart, Recording};
 pub use rows::{RowLease, UniqueRows};
+pub use runtime_name::RuntimeName;
 pub use search::{
     Bound, Bounds, Excess, Order, Search, SearchEnd, SearchSetupError, SearchState, Template,
     Trial, TrialKind, TrialOutcome, Usual, UsualStep,

@@ -264,10 +264,9 @@ fn words_for(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
 /// Whether load that is missing for a cause counts toward `max_missing`.
 pub(crate) fn counts(plan: &Plan, cause: LoadCause) -> bool {
     use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts};
-    // k6 leaves these to thresholds on `dropped_iterations` and `http_req_failed`.
-    let is_as_in_k6 =
-        plan.is_script() && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts);
-    !cause.is_intended() && !is_as_in_k6
+    let is_excused = plan.policies().excuses_generator_limits
+        && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts);
+    !cause.is_intended() && !is_excused
 }
 
 /// With one decimal, or with three if it would be zero.

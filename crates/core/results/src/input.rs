@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Figures, Histogram, StepIndex};
 use hyperscale_model::{EndStatus, JobId, Verdict};
-use hyperscale_plan::Plan;
+use hyperscale_plan::{Plan, TimeBase};
 use hyperscale_wire::RowsUsed;
 
 use crate::account::AccountView;
@@ -58,6 +58,7 @@ impl SummaryInput<'_> {
         let running = workflow.and_then(|index| *self.running.get(index)?);
         // Only rates use this time, and they need it to be nonzero.
         let time = running.map(|(start, end)| end.saturating_sub(start));
-        time.filter(|time| !time.is_zero() && !self.plan.is_script()).unwrap_or(self.duration)
+        time.filter(|time| !time.is_zero() && self.plan.policies().time_base != TimeBase::WholeTest)
+            .unwrap_or(self.duration)
     }
 }

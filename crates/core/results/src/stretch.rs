@@ -89,7 +89,7 @@ impl<'a> Stretch<'a> {
 
     /// Whether the period's unanswered requests could make a threshold fail.
     pub(crate) fn is_undecided(&self, result: &JobResult, threshold: &Threshold) -> bool {
-        let may_have_unanswered = result.plan.is_locustfile()
+        let may_have_unanswered = result.plan.policies().has_external_requests
             || self.figures.steps.iter().any(|(_, step)| step.unanswered() > 0);
         may_have_unanswered && threshold.filter.datacenter == DatacenterFilter::All && {
             let scopes =

@@ -253,7 +253,8 @@ fn script_warnings(plan: &Plan, figures: &Figures<Histogram>) -> Vec<String> {
     let keys = figures.series.iter().map(|(key, _)| key);
     let texts =
         keys.filter(|key| key.metric == SCRIPT_WARNINGS).filter_map(|it| it.tags.get("error"));
-    let of_python = crate::python::timed_in_python(figures).filter(|_| plan.is_locustfile());
+    let of_python =
+        crate::python::timed_in_python(figures).filter(|_| plan.policies().has_external_requests);
     texts.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).chain(of_python).collect()
 }
 
@@ -321,7 +322,8 @@ fn judged_metrics(plan: &Plan) -> BTreeMap<String, Better> {
     let is_own = |name: &str| {
         BuiltIn::named(name).is_none()
             && !name.starts_with(FlowMetric::IterationDuration.name())
-            && !(plan.is_script() && of_scripts.iter().any(|it| name.starts_with(it)))
+            && !(plan.policies().records_own_metrics
+                && of_scripts.iter().any(|it| name.starts_with(it)))
     };
     let mut judged = BTreeMap::new();
     for threshold in plan.thresholds.iter().filter(|it| is_own(&it.metric)) {

@@ -60,7 +60,8 @@ impl MetricSummary {
             // List even a single series if its tag names a group, a loop, or a failure reason.
             let is_named = |name| {
                 FlowMetric::named(name).is_some_and(|it| it.tag().is_some() && plan.records(it))
-                    || (plan.is_locustfile() && [LOCUST_REQUESTS, TIMED_IN_PYTHON].contains(&name))
+                    || (plan.policies().names_requests_at_run_time
+                        && [LOCUST_REQUESTS, TIMED_IN_PYTHON].contains(&name))
             };
             let several =
                 series.iter().filter(|(key, _)| series.len() > 1 || is_named(&key.metric));
@@ -157,7 +158,9 @@ impl MetricSummary {
     #[must_use]
     pub fn is_listed(&self, plan: &Plan) -> bool {
         match FlowMetric::named(&self.name).filter(|metric| plan.records(*metric)) {
-            None if plan.is_locustfile() => self.name == LOCUST_REQUESTS && !self.tags.is_empty(),
+            None if plan.policies().names_requests_at_run_time => {
+                self.name == LOCUST_REQUESTS && !self.tags.is_empty()
+            }
             None => !self.is_built_in(),
             Some(FlowMetric::IterationDuration) => self.tags.is_empty(),
             // The merged duration of different groups is meaningless.

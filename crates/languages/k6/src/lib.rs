@@ -15,6 +15,7 @@ mod load;
 mod machine_readable;
 mod options;
 mod outside;
+mod policies;
 mod read;
 mod requirements;
 mod secrets;

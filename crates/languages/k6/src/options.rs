@@ -24,6 +24,7 @@ use crate::bundle::{ComputedImports, Fetch, bundle};
 use crate::files::Files;
 use crate::inspect::{Disk, Inspection, inspect, try_vus};
 use crate::load::{Scenario, time};
+use crate::policies::script_policies;
 use crate::read::{CompileError, Loaded};
 use crate::segment::Segment;
 use crate::settings::{Notice, Settings};
@@ -231,6 +232,7 @@ pub fn compile(
 
     let (mut plan, mut secrets) = base_plan(&name, &options, sets, &settings.files)?;
     plan.scripts = vec![script];
+    plan.stated_policies = Some(script_policies());
     let all = Value::Object(options.clone());
     let no_thresholds = settings.is_on("noThresholds");
     notices.extend(refusals(&all, no_thresholds).into_iter().map(Notice::Refusal));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_model::BlobHash;
-use hyperscale_plan::{Action, Load, LocustStep, Step};
+use hyperscale_plan::{Action, CoreSpread, Load, LocustStep, Policies, Step, TimeBase};
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{CompileOptions, Compiled, no_scripts};
 use serde_json::{Map, Value, json};
@@ -86,6 +86,7 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
             *graceful_ramp_down = workflow.graceful_stop;
         }
     }
+    plan.stated_policies = Some(locustfile_policies());
     plan.run.warmup = plan.run.warmup.max(Duration::from_secs_f64(test.warmup_seconds));
     // Each request has its own timeouts. Without any, Python waits about as long as the kernel.
     plan.net.connect_timeout = Duration::from_secs(130);
@@ -96,6 +97,18 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
         secrets.0.insert(name, value);
     }
     plan.validate().map(|()| compiled)
+}
+
+/// Returns the rules that spread and count users as Locust does.
+fn locustfile_policies() -> Policies {
+    Policies {
+        time_base: TimeBase::UntilLastVu,
+        core_spread: CoreSpread::SameMixOnEachCore,
+        names_requests_at_run_time: true,
+        has_external_requests: true,
+        iterations_are_tasks: true,
+        ..Policies::default()
+    }
 }
 
 fn compile_file(file: &Value, sets: &[(String, String)]) -> Result<Compiled, String> {

@@ -600,6 +600,7 @@ impl<'n> Compiler<'n> {
             scripts: Vec::new(),
             thresholds: Vec::new(),
             run: hyperscale_plan::RunSettings::default(),
+            stated_policies: Some(hyperscale_plan::Policies::default()),
             source: None,
         }
     }

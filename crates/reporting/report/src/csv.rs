@@ -67,7 +67,7 @@ pub fn csv(result: &JobResult) -> String {
         let clock = clock(point.at_ms);
         let mut checks = checks_by_step(&result.plan, point);
         // The steps of a locustfile only hold the names that it gives its requests.
-        let rows: Vec<_> = match result.plan.is_locustfile() {
+        let rows: Vec<_> = match result.plan.policies().names_requests_at_run_time {
             true => point.figures.steps_and_parts().collect(),
             false => point.figures.steps.iter().map(|(index, step)| (*index, None, step)).collect(),
         };

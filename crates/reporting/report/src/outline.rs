@@ -124,7 +124,7 @@ pub fn outline(plan: &Plan, assumptions: Assumptions) -> Outline {
         ends[index] = starts[index] + workflow.load.duration();
     }
     let mut notes = Vec::new();
-    if plan.is_locustfile() {
+    if plan.policies().iterations_are_tasks {
         notes.push("the estimates assume one request for each task, and no wait time".to_owned());
     }
     let workflows: Vec<WorkflowOutline> = (plan.workflows.iter().zip(&starts))

@@ -36,7 +36,8 @@ pub(crate) fn own_charts(result: &JobResult) -> Option<TargetMetrics> {
     let JobResult { summary, plan, series: points, .. } = result;
     let own = summary.metrics.iter().filter(|metric| {
         let is_usual = |start: &&str| {
-            metric.name.starts_with(start) && (plan.is_script() || *start == "iteration")
+            metric.name.starts_with(start)
+                && (plan.policies().records_own_metrics || *start == "iteration")
         };
         metric.is_listed(plan)
             && metric.tags.is_empty()

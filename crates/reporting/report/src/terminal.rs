@@ -182,7 +182,7 @@ pub(crate) fn unfinished_texts(JobResult { plan, summary, .. }: &JobResult) -> V
             _ => Some(format!("{name}: {unanswered} ({part}) unanswered when the load ended")),
         }
     });
-    let as_in_k6 = (plan.is_script() && totals.unanswered > 0)
+    let as_in_k6 = (plan.policies().ignores_unanswered && totals.unanswered > 0)
         .then(|| "as in k6, the script's metrics leave out unanswered requests".to_owned());
     let overlooked = summary.thresholds.iter().filter_map(|threshold| {
         Some(plain(&format!("`{}`: {}", threshold.label(), threshold.warning.as_ref()?)))
@@ -339,7 +339,9 @@ fn write_summary(text: &mut Screen, result: &JobResult) -> std::fmt::Result {
     // If there is no room for all, the totals come before those of single steps.
     let has_room = own.clone().count() <= METRICS_SHOWN;
     let own = own.filter(|metric| has_room || !metric.tags.contains_key("step"));
-    for metric in own.take(if result.plan.is_script() { 0 } else { METRICS_SHOWN }) {
+    for metric in
+        own.take(if result.plan.policies().prints_own_summary { 0 } else { METRICS_SHOWN })
+    {
         writeln!(text, " {}", metric_text(metric))?;
     }
     for (what, ms) in
@@ -420,7 +422,8 @@ fn write_wrapped(text: &mut Screen, prefix: &str, sentence: &str) -> std::fmt::R
 /// count either.
 fn iterations_of_load(JobResult { plan, summary, .. }: &JobResult) -> u64 {
     let once = plan.workflows.iter().filter(|it| matches!(it.load, Load::Once { .. }));
-    let once: Vec<&String> = once.filter(|_| plan.is_script()).map(|it| &it.name).collect();
+    let once: Vec<&String> =
+        once.filter(|_| plan.policies().once_is_lifecycle).map(|it| &it.name).collect();
     let calls = summary.account.iter().filter(|account| once.contains(&&account.workflow));
     summary.totals.iterations.saturating_sub(calls.map(|account| account.iterations).sum())
 }

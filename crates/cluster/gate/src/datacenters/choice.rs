@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_api::{RequestError, RequestErrorKind};
 use hyperscale_model::{DatacenterHealth, DatacenterId, JobId, PartId, PartIndex, Role, Time};
-use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split, Stock};
+use hyperscale_plan::{Datacenters, Plan, RunSettings, RuntimeName, Slice, Split, Stock};
 use hyperscale_wire::{NodeStatus, Revision, is_current};
 
 use crate::router::{
@@ -110,7 +110,9 @@ impl Gate {
     fn too_old(&self, plan: &Plan, datacenter: &DatacenterId) -> Option<String> {
         let nodes = &self.datacenters.status_of(datacenter)?.nodes;
         let unknown = match self.datacenters.revision(datacenter) {
-            known if known < Revision::PYTHON && plan.is_locustfile() => Some("Python".to_owned()),
+            known if known < Revision::PYTHON && plan.uses_runtime(RuntimeName::Locust) => {
+                Some("Python".to_owned())
+            }
             known if known < Revision::LANGUAGE => hyperscale_migrate::later_addition_in(plan),
             _ => None,
         };

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_metrics::{Aggregate, Filter, Period, USERS_ENDED, of_series};
-use hyperscale_plan::{DatacenterFilter, IdleCause, Pauses, TestClock, Threshold, WorkflowTimes};
+use hyperscale_plan::{
+    DatacenterFilter, IdleCause, Pauses, TestClock, Threshold, TimeBase, WorkflowTimes,
+};
 use hyperscale_results::DatacenterSkew;
 use hyperscale_wire::PartReport;
 
@@ -93,7 +95,9 @@ impl OwnedJob {
     /// Ends a locustfile with its last user, so that no rate includes the listeners of the stop.
     /// That time is unknown if the last metrics of an attempt are lost.
     pub(super) fn drop_stop_listeners(&mut self) {
-        if !self.plan.is_locustfile() || self.statistics.unfinished().next().is_some() {
+        if self.plan.policies().time_base != TimeBase::UntilLastVu
+            || self.statistics.unfinished().next().is_some()
+        {
             return;
         }
         let ends = of_series(USERS_ENDED, &Filter::default(), [&self.statistics.merged().series]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Figures, Histogram};
 use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
-use hyperscale_plan::{IdleCause, Secrets};
+use hyperscale_plan::{IdleCause, Secrets, TimeBase};
 use hyperscale_results::{
     DatacenterFigures, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
     SummaryInput, job_time, max_missing, verdict,
@@ -120,7 +120,7 @@ impl OwnedJob {
         self.judge(state, &names, length, Some((status, &evidence)));
         let unjudged = self.unjudged_failures(&names, &clock, &evidence);
         let load = length_of(clock.running.iter().flatten().copied());
-        let load = load.filter(|_| !self.plan.is_script());
+        let load = load.filter(|_| self.plan.policies().time_base != TimeBase::WholeTest);
         if self.cut_short.is_some() {
             for threshold in &mut self.thresholds {
                 (threshold.passed, threshold.not_judged) =
@@ -210,8 +210,7 @@ impl OwnedJob {
         if *status == EndStatus::TimedOut && !state.is_over_limit && given_up.is_some() {
             result.summary.cause = given_up;
         }
-        // Scripts record it themselves.
-        if !result.plan.is_script() {
+        if !result.plan.policies().records_own_metrics {
             result.count_vus();
         }
         let by_due = SeriesPoint::all(self.statistics.series(), |it| evidence.settled(it.due()));

@@ -76,8 +76,9 @@ impl OwnedJob {
                 None => has_begun && clock.now >= threshold.after && !judged.is_tentative,
             };
             let not_judged = match end {
-                // As in k6, the thresholds of a script pass on no data.
-                Some(_) if !counts && !self.plan.is_script() => Some(NEVER_BEGAN.to_owned()),
+                Some(_) if !counts && !self.plan.policies().passes_without_data => {
+                    Some(NEVER_BEGAN.to_owned())
+                }
                 Some(_) | None => doubt.map(|doubt| doubt.to_string()),
             };
             let is_broken = !judged.holds && counts && not_judged.is_none();
@@ -242,8 +243,7 @@ impl OwnedJob {
         figures: &Figures<SparseHistogram>,
         unjudged: &UnjudgedFailures,
     ) {
-        // As in k6, only its own thresholds fail a script.
-        if self.plan.steps.is_empty() || self.plan.is_script() {
+        if self.plan.steps.is_empty() || self.plan.policies().fails_only_by_thresholds {
             return;
         }
         let (mut failures, outcomes) = (Vec::new(), figures.outcomes());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyperscale_model::{
     AttemptId, AttemptNumber, ClientId, PartId, ShardIndex, Time, WorkflowIndex,
 };
-use hyperscale_plan::{Need, Plan, Slice, Workflow};
+use hyperscale_plan::{CoreSpread, Need, Plan, Slice, Workflow};
 use hyperscale_wire::{Demand, Lack, WaitingJob, is_current};
 
 use super::workflows::WorkflowView;
@@ -260,7 +260,8 @@ impl Manager {
                 shards.extend(place_small(pool, claimant, workflow, &part.slice));
             }
             if shards.is_empty() {
-                let cores = workflow.cores.or(plan.is_locustfile().then_some(u32::MAX));
+                let uses_all_cores = plan.policies().core_spread == CoreSpread::SameMixOnEachCore;
+                let cores = workflow.cores.or(uses_all_cores.then_some(u32::MAX));
                 let request = CoreRequest { load: &workflow.load, cores, slice: &part.slice };
                 let users = plan.workflows.iter().map(|it| u64::from(it.load.vus_max())).sum();
                 let beside = share(
@@ -320,8 +321,8 @@ impl Manager {
             let is_allowed = pool.allowance(claimant) >= asked.saturating_sub(held);
             return Err(if is_allowed { Lack::Workers } else { Lack::Allowance });
         }
-        if plan.is_locustfile() {
-            // As in Locust, all processes have the same mix: the others share the cores of the largest class.
+        if plan.policies().core_spread == CoreSpread::SameMixOnEachCore {
+            // The largest workflow takes all cores, and the others share them.
             let largest = requests.iter_mut().max_by_key(|it| it.useful_cores());
             largest.into_iter().for_each(|it| it.cores = it.cores.or(Some(u32::MAX)));
         } else if offered.iter().map(|it| it.free).sum::<u32>() == wanted && cores == wanted {

@@ -182,16 +182,16 @@ impl Evidence<'_> {
         let is_left_out = !sent.is_empty() && sent.iter().all(|it| it.is_left_out);
         // Missing load does not excuse a measured failure.
         let has_failed = !judged.holds && judged.value.is_some() && !is_left_out;
-        let is_script = self.plan.is_script();
+        let policies = self.plan.policies();
         let mut assessment = Assessment { judged, doubt: None, warning: None };
         if has_failed {
             assessment.doubt = self.delayed(threshold, (scopes, sent), &workflows, over);
             return assessment;
         }
         let is_unanswered = sampled.could_break((0.0, 0), true, over);
-        if is_script && !sampled.has_data() && threshold.unit == Unit::SHARE {
+        if policies.passes_without_data && !sampled.has_data() && threshold.unit == Unit::SHARE {
             assessment.warning = Some("it has no data, and passes as in k6".to_owned());
-        } else if is_script && is_unanswered {
+        } else if policies.ignores_unanswered && is_unanswered {
             let doubt = Doubt::Unanswered(sampled.unknown());
             assessment.warning = Some(format!("{doubt}, but it passes as in k6"));
         }
@@ -203,12 +203,14 @@ impl Evidence<'_> {
         let profiles = self.profiles(workflows.iter().copied(), sent);
         let unsent = || {
             let share = unsent_share(&steps);
-            (!is_script && exceeds(share, allowed)).then_some(Doubt::Unsent(share))
+            (!policies.excuses_generator_limits && exceeds(share, allowed))
+                .then_some(Doubt::Unsent(share))
         };
         let unanswered = || {
             let has_no_data = judged.value.is_none() && sampled.unknown() > 0;
             let doubt = if source.is_some() { Doubt::Unanswered } else { Doubt::Unfinished };
-            (!is_script && (has_no_data || is_unanswered)).then(|| doubt(sampled.unknown()))
+            (!policies.ignores_unanswered && (has_no_data || is_unanswered))
+                .then(|| doubt(sampled.unknown()))
         };
         let unreported = || {
             let (range, counts) = (during(threshold).unwrap_or(ALWAYS), self.counts_for(threshold));
@@ -217,8 +219,9 @@ impl Evidence<'_> {
             #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
             let doubt = Doubt::Unreported(lost.ceil() as u64);
             let is_of_requests = source != Some(Source::Load);
-            (is_of_requests && sampled.could_break((lost, reported), !is_script, over))
-                .then_some(doubt)
+            (is_of_requests
+                && sampled.could_break((lost, reported), !policies.ignores_unanswered, over))
+            .then_some(doubt)
         };
         // A count of zero would pass, but it may only mean that all VUs hang.
         let silent = || {

@@ -32,7 +32,7 @@ impl UnjudgedFailures {
     ) {
         // The tags of a script's requests are not known here, so any submetric counts as covering
         // all.
-        if plan.is_script() && threshold.metric.starts_with("http_req_failed") {
+        if plan.policies().records_own_metrics && threshold.metric.starts_with("http_req_failed") {
             self.0.clear();
         }
         if threshold.metric != BuiltIn::Failed.definition().name {

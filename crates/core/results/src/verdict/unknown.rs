@@ -50,7 +50,7 @@ pub(super) fn steps_of<'f>(
         plan.steps.get(index.get()).is_some_and(|step| match source {
             Some(Source::Request | Source::Check) => threshold.filter.chooses(step),
             Some(Source::Load) => false,
-            None if named.is_empty() || plan.is_script() => {
+            None if named.is_empty() || plan.policies().records_own_metrics => {
                 is_in_scope(usize::from(step.workflow.0))
             }
             None => named.contains(&step.name.as_str()),
@@ -70,7 +70,8 @@ impl<'a> MetricSamples<'a> {
     ) -> Self {
         let Threshold { metric, filter, .. } = threshold;
         let values = read(metric, filter, plan.names(), scopes);
-        let stuck = if plan.is_locustfile() { stuck_calls(filter, scopes) } else { 0 };
+        let stuck =
+            if plan.policies().has_external_requests { stuck_calls(filter, scopes) } else { 0 };
         let unanswered = stuck + steps.iter().map(|step| step.unanswered()).sum::<u64>();
         let requests = steps.iter().map(|step| step.outcomes.total()).sum();
         let reported = values.as_ref().and_then(Values::samples).unwrap_or(requests);
@@ -89,7 +90,7 @@ impl<'a> MetricSamples<'a> {
             Some(BuiltIn::Failed) => unanswered,
             Some(BuiltIn::Requests) if !filter.status.is_empty() => unanswered,
             // In a test file, the checks of unanswered requests already count as failed.
-            Some(BuiltIn::Checks) if plan.is_script() => unanswered,
+            Some(BuiltIn::Checks) if plan.policies().ignores_unanswered => unanswered,
             Some(_) => 0,
             None => {
                 let unfinished = || scopes.iter().map(|scope| &scope.figures.unfinished);

@@ -188,7 +188,9 @@ fn scopes(parts: &[Figures<SparseHistogram>]) -> Vec<DatacenterMetrics<'_, Spars
     named.map(|(datacenter, figures)| DatacenterMetrics { datacenter, figures, vus: 0 }).collect()
 }
 
+/// Turns the plan into that of a script from an earlier release, whose policies are implied.
 fn as_script(plan: &mut Plan) {
+    plan.stated_policies = None;
     plan.workflows[1].steps[0].action = Action::Script(Box::new(ScriptStep {
         step: StepIndex(2),
         script: ScriptIndex(0),

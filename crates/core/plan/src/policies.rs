@@ -1,0 +1,106 @@
+//! The rules in which test languages differ.
+//!
+//! A k6 script must get the verdict that k6 would give, and a locustfile must spread its users as
+//! Locust does. Each compiler states such rules in the plan, so that the cluster, the verdict, and
+//! the reports never ask which language a test was written in.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ir::Plan;
+use crate::runtime_name::RuntimeName;
+
+/// The rules for running, evaluating, and reporting a test. The defaults are those of YAML tests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Policies {
+    /// A threshold without data passes, instead of being inconclusive.
+    pub passes_without_data: bool,
+    /// Metrics and checks leave out requests that were unanswered when the load ended. Such
+    /// requests cause a warning, but do not make a threshold inconclusive.
+    pub ignores_unanswered: bool,
+    /// Failed requests alone do not fail the test. Only its own thresholds do.
+    pub fails_only_by_thresholds: bool,
+    /// Load that is missing for lack of VUs, time, ports, or file descriptors does not count toward
+    /// `max_missing`, because the test is expected to have thresholds for it.
+    pub excuses_generator_limits: bool,
+
+    /// The period by which counts are divided to give rates.
+    pub time_base: TimeBase,
+    /// The number of cores over which the VUs are spread.
+    pub core_spread: CoreSpread,
+
+    /// The runtime records requests, iterations, groups, and VUs as series under k6's names, such
+    /// as `http_req_duration`. These series have no `step` tag.
+    pub records_own_metrics: bool,
+    /// The test prints its own summary of custom metrics, so ours leaves them out.
+    pub prints_own_summary: bool,
+    /// Workflows that run once only set up and tear down, so their iterations are not load.
+    pub once_is_lifecycle: bool,
+    /// Requests get their names while the test runs. The steps of the plan only collect them.
+    pub names_requests_at_run_time: bool,
+    /// Another process may send and time requests, so they can hang without the engine seeing them.
+    pub has_external_requests: bool,
+    /// An iteration is one task of a user, and the plan says nothing about its requests or pauses.
+    pub iterations_are_tasks: bool,
+}
+
+/// The period by which counts are divided to give rates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TimeBase {
+    /// The time in which the workflow in question was running.
+    #[default]
+    Workflow,
+    /// The whole test, including its setup and teardown.
+    WholeTest,
+    /// Like `Workflow`, but the time ends with the last VU, before the code that runs at the stop.
+    UntilLastVu,
+}
+
+/// The number of cores over which VUs are spread, unless a workflow sets `cores`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CoreSpread {
+    /// Each workflow gets its own cores, as many as its load needs.
+    #[default]
+    PerWorkflow,
+    /// All workflows share all cores of the job, so that each core has the same mix of VUs.
+    SameMixOnEachCore,
+}
+
+impl Plan {
+    /// Returns the policies that the compiler has stated, or those that an earlier release implied.
+    #[must_use]
+    pub fn policies(&self) -> Policies {
+        self.stated_policies.unwrap_or_else(|| implied_policies(self))
+    }
+}
+
+/// Releases up to 0.2.0 stated no policies, and their gates drop the field from the plans that they
+/// accept. These values describe what those releases did, so they must not follow the compilers.
+fn implied_policies(plan: &Plan) -> Policies {
+    if plan.uses_runtime(RuntimeName::K6) {
+        Policies {
+            passes_without_data: true,
+            ignores_unanswered: true,
+            fails_only_by_thresholds: true,
+            excuses_generator_limits: true,
+            time_base: TimeBase::WholeTest,
+            records_own_metrics: true,
+            prints_own_summary: true,
+            once_is_lifecycle: true,
+            ..Policies::default()
+        }
+    } else if plan.uses_runtime(RuntimeName::Locust) {
+        Policies {
+            time_base: TimeBase::UntilLastVu,
+            core_spread: CoreSpread::SameMixOnEachCore,
+            names_requests_at_run_time: true,
+            has_external_requests: true,
+            iterations_are_tasks: true,
+            ..Policies::default()
+        }
+    } else {
+        Policies::default()
+    }
+}
