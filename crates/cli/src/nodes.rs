@@ -10,12 +10,14 @@ use hyperscale_yaml_runtime::StepRuntime;
 
 use crate::exit::{Exit, Failure};
 
-/// The test languages. Steps come last, because they accept every workflow.
+const YAML_RUNTIME: StepRuntime = StepRuntime { scripts: Some(&K6Runtime) };
+
+/// The test languages.
 pub(crate) const RUNTIMES: Runtimes =
-    &[&K6Runtime, &PythonRuntime { is_allowed: true }, &StepRuntime];
+    &[&K6Runtime, &PythonRuntime { is_allowed: true }, &YAML_RUNTIME];
 /// The same for a worker without `--allow-python`.
 pub(crate) const CONFINED_RUNTIMES: Runtimes =
-    &[&K6Runtime, &PythonRuntime { is_allowed: false }, &StepRuntime];
+    &[&K6Runtime, &PythonRuntime { is_allowed: false }, &YAML_RUNTIME];
 
 pub(crate) fn failed(error: &NodeError) -> Failure {
     Failure::caused(exit_of(error), "cannot start the node", error)

@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use hyperscale_model::Timings;
 use serde_json::Value;
 
 /// An operation for which a script suspends.
@@ -317,30 +318,5 @@ impl HttpResponse {
     /// Approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
         self.body.len() + self.head.len() + self.request.bytes()
-    }
-}
-
-/// Durations of a request.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Timings {
-    /// Time waiting for a connection.
-    pub blocked: Duration,
-    /// Time to connect.
-    pub connecting: Duration,
-    /// Time for the TLS handshake.
-    pub tls: Duration,
-    /// Time to send the request.
-    pub sending: Duration,
-    /// Time from the end of sending to the first byte of the response.
-    pub waiting: Duration,
-    /// Time from the first to the last byte of the response.
-    pub receiving: Duration,
-}
-
-impl Timings {
-    /// Sending, waiting and receiving.
-    #[must_use]
-    pub fn duration(&self) -> Duration {
-        self.sending + self.waiting + self.receiving
     }
 }

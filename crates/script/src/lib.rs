@@ -39,7 +39,7 @@ mod ticker;
 
 pub use ask::{
     Ask, BodyAs, CallResponse, CookieAsk, HttpOptions, HttpRequest, HttpResponse, JarSlot,
-    NewCookie, Operation, ProtocolAsk, ProtocolEvent, Reply, StreamAsk, StreamPart, Timings, Wait,
+    NewCookie, Operation, ProtocolAsk, ProtocolEvent, Reply, StreamAsk, StreamPart, Wait,
 };
 pub use bundle::{Bundle, Environment, Module, ModuleKind};
 pub use dialect::Dialect;

@@ -1,12 +1,13 @@
 //! k6's response: its fields become values of the script only when the script reads them.
 
 use hyperscale_charset::cookie;
+use hyperscale_model::Timings;
 use rquickjs::class::{JsClass, Readable};
 use rquickjs::function::Constructor;
 use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Value};
 
 use crate::api::HostObject;
-use crate::ask::{BodyAs, HttpRequest, HttpResponse, Timings};
+use crate::ask::{BodyAs, HttpRequest, HttpResponse};
 use crate::data::lossy;
 use crate::differences::Difference;
 use crate::json_path;

@@ -28,7 +28,10 @@ const COMPILER: DraftCompiler = DraftCompiler {
 };
 
 fn node_config() -> NodeConfig {
-    NodeConfig { runtimes: &[&hyperscale_yaml_runtime::StepRuntime], ..NodeConfig::local(1) }
+    NodeConfig {
+        runtimes: &[&hyperscale_yaml_runtime::StepRuntime { scripts: None }],
+        ..NodeConfig::local(1)
+    }
 }
 
 /// A gate with its API server, and a minimal HTTP client.

@@ -27,6 +27,7 @@ mod random;
 mod signals;
 mod status;
 mod time;
+mod timings;
 mod trace;
 
 pub use blob::{BlobHash, ParseBlobHashError};
@@ -45,4 +46,5 @@ pub use random::SplitMix;
 pub use signals::{Fitness, OwnHealth, Signals};
 pub use status::{Abort, EndStatus, FailureCause, JobState, Outcome, OutcomeCounts, Verdict};
 pub use time::{JobClock, Time, WallTime};
+pub use timings::Timings;
 pub use trace::TraceId;

@@ -15,6 +15,7 @@ use hyperscale_model::{Abort, extension_after};
 use hyperscale_net::clock;
 use hyperscale_plan::{LoadKind, ScriptPart};
 use hyperscale_protocol::pin_in_place;
+use hyperscale_runtime_support::K6Metric;
 use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown, ThrownCause};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
@@ -23,7 +24,6 @@ use crate::calls::call_protocol;
 use crate::cookies::use_cookies;
 use crate::host::{ScriptVu, VuHost};
 use crate::http::{Origin, TagSource, send_requests};
-use crate::meters::K6Metric;
 use crate::op::{ScriptOp, record_vus_max};
 use crate::operations::{Open, Operations, poll_alongside, wait_for_event};
 
@@ -39,7 +39,7 @@ const SETUP_NULL: &str = r#"{"hyperscale:setup":null}"#;
 /// # Errors
 ///
 /// If a function that a test file calls throws, or a result cannot be read.
-pub async fn call_script(
+pub(crate) async fn call_script(
     vu: &mut Vu,
     state: &mut Option<Box<ScriptVu>>,
     op: &ScriptOp,
@@ -155,7 +155,7 @@ fn on_thrown(vu: &mut Vu, op: &ScriptOp, thrown: &Thrown) -> Result<Flow, EvalEr
 
 /// Runs the VU's init code before the load starts. If that fails, a scenario ends its job; any
 /// other call runs the code again, and reports the failure as its own.
-pub async fn prepare_script(vu: &mut Vu, op: &ScriptOp) -> Option<Box<ScriptVu>> {
+pub(crate) async fn prepare_script(vu: &mut Vu, op: &ScriptOp) -> Option<Box<ScriptVu>> {
     let loaded = load_script(vu, op).await;
     if let (Err(thrown), ScriptPart::Iteration) = (&loaded, op.step.part) {
         abort_for_init(&vu.run, thrown);

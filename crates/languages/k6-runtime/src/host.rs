@@ -13,12 +13,12 @@ use hyperscale_metrics::{MetricKind, SCRIPT_WARNINGS, Screenshot};
 use hyperscale_model::{Abort, BlobHash};
 use hyperscale_net::clock;
 use hyperscale_plan::Load;
+use hyperscale_runtime_support::K6Metric;
 use hyperscale_script::{
     Difference, Differences, Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags, Thrown,
     Vu as JsVu,
 };
 
-use crate::meters::K6Metric;
 use crate::source::Source;
 
 /// Metric that counts exceptions.
@@ -27,7 +27,7 @@ const ERRORS: &str = "script_errors";
 const FAILS: &str = "test_failed";
 
 /// A VU's instance of a script.
-pub struct ScriptVu {
+pub(crate) struct ScriptVu {
     pub(crate) vu: JsVu,
     pub(crate) host: Rc<VuHost>,
     pub(crate) source: Rc<Source>,

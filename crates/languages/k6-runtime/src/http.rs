@@ -9,21 +9,22 @@ use hyperscale_engine::{
     CallOptions, Caller, Evaluation, InFlight, Role, TryResult, Vu, exchange, own_limit_of,
 };
 use hyperscale_expr::Unreadable;
-use hyperscale_model::Outcome;
+use hyperscale_model::{Outcome, Timings};
 use hyperscale_net::{Failure, FailureKind, Peer, clock};
 use hyperscale_plan::{Load, Workflow};
 use hyperscale_protocol::decode::encode;
 use hyperscale_protocol::{Keep, KeptResponse, whole_body};
 use hyperscale_protocol_http::{Address, PlainRequest};
+use hyperscale_runtime_support::request_timings;
 use hyperscale_script::{
     BodyAs, CallTags, Difference, Host, HttpOptions, HttpRequest, HttpResponse, Level, Reply, Tags,
-    Timings, Vu as JsVu,
+    Vu as JsVu,
 };
 use tokio::task::yield_now;
 
 use crate::cookies::{own_cookies, replaced_cookies, return_to_jar, sent_cookies, use_jar};
 use crate::host::VuHost;
-use crate::http_metrics::{Hop, is_expected, k6_error, timings};
+use crate::http_metrics::{Hop, is_expected, k6_error};
 use crate::op::ScriptOp;
 use crate::source::Source;
 use crate::urls::as_k6_shows;
@@ -363,7 +364,7 @@ impl Measurements {
         Self {
             due: Some(call.from),
             took: end.saturating_duration_since(start),
-            timings: timings(call, end, try_result.result.is_err()),
+            timings: request_timings(call, end, try_result.result.is_err()),
             traffic: (trace.bytes_in.get(), trace.bytes_out.get()),
             peer: trace.peer.take().map(|peer| *peer).unwrap_or_default(),
         }

@@ -1,45 +1,19 @@
-//! k6's metrics and error codes for an HTTP request, and the samples of request steps under the
-//! same names.
+//! k6's metrics and error codes for an HTTP request.
 
 use std::borrow::Cow;
-use std::time::{Duration, Instant};
 
-use hyperscale_engine::{InFlight, Sampler, Try, milliseconds};
-use hyperscale_metrics::{MetricKind, SampleMetric, SampleUnit};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind};
-use hyperscale_protocol_http::Ready;
-use hyperscale_script::{HttpOptions, HttpResponse, Tags, Timings};
+use hyperscale_runtime_support::{K6Metric, timing_metrics};
+use hyperscale_script::{HttpOptions, HttpResponse, Tags};
 
 use crate::host::VuHost;
-use crate::meters::K6Metric;
 
 /// One request of a redirect chain, sent or not.
 pub(crate) struct Hop<'a> {
     pub(crate) url: &'a str,
     pub(crate) method: &'a str,
     pub(crate) params: &'a HttpOptions,
-}
-
-pub(crate) fn timings(call: &InFlight, end: Instant, has_failed: bool) -> Timings {
-    let trace = &call.trace;
-    // A request that timed out has timings; one that was never sent has none.
-    if has_failed && trace.bytes_out.get() == 0 {
-        return Timings::default();
-    }
-    let connecting = trace.connect.get().unwrap_or_default();
-    let tls = trace.tls.get().unwrap_or_default();
-    let first = trace.first_byte.get().unwrap_or(end);
-    let connected = call.start + connecting + tls;
-    let sent = trace.sent_at.get().unwrap_or(connected).min(first).max(connected);
-    Timings {
-        blocked: connecting + tls,
-        connecting,
-        tls,
-        sending: sent - connected,
-        waiting: first.saturating_duration_since(sent),
-        receiving: end.saturating_duration_since(first),
-    }
 }
 
 pub(crate) fn is_expected(params: &HttpOptions, status: u16) -> bool {
@@ -102,7 +76,8 @@ impl VuHost {
             })
         };
         let [duration, blocked, connecting, tls, sending, waiting, receiving] =
-            times(&response.timings).map(|(metric, time)| (metric as usize, time.as_secs_f64()));
+            timing_metrics(&response.timings)
+                .map(|(metric, time)| (metric as usize, time.as_secs_f64()));
         #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
         let values = [
             (K6Metric::HttpReqs as usize, 1.0),
@@ -127,73 +102,4 @@ impl VuHost {
             None => self.count(counted, tags, system),
         }
     }
-}
-
-pub(crate) fn times(timings: &Timings) -> [(K6Metric, Duration); 7] {
-    [
-        (K6Metric::HttpReqDuration, timings.duration()),
-        (K6Metric::HttpReqBlocked, timings.blocked),
-        (K6Metric::HttpReqConnecting, timings.connecting),
-        (K6Metric::HttpReqTlsHandshaking, timings.tls),
-        (K6Metric::HttpReqSending, timings.sending),
-        (K6Metric::HttpReqWaiting, timings.waiting),
-        (K6Metric::HttpReqReceiving, timings.receiving),
-    ]
-}
-
-const LATENCY: SampleMetric<&str> = SampleMetric {
-    name: "latency",
-    kind: MetricKind::Distribution,
-    unit: SampleUnit::Milliseconds,
-};
-
-/// Adds the samples of a try of a test file's request, under k6's names.
-pub fn sample_step(
-    sampler: &Sampler,
-    call: &InFlight,
-    ready: &Ready,
-    ended: (Outcome, Instant),
-    which: Try,
-) {
-    sample_call(sampler, call, ready.method_and_url().map(|(method, _)| method), ended, which);
-}
-
-/// As [`sample_step`]. Only HTTP requests have a `method`.
-pub fn sample_call(
-    sampler: &Sampler,
-    call: &InFlight,
-    method: Option<&str>,
-    (outcome, end): (Outcome, Instant),
-    which: Try,
-) {
-    let trace = &call.trace;
-    #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
-    let whole = [
-        (LATENCY, milliseconds(end.saturating_duration_since(call.from))),
-        (K6Metric::DataSent.sampled(), trace.bytes_out.get() as f64),
-        (K6Metric::DataReceived.sampled(), trace.bytes_in.get() as f64),
-    ];
-    let whole = whole.into_iter().filter(|_| which == Try::Last);
-    let of_try = method.map(|_| samples_of_try(call, end, outcome)).into_iter().flatten();
-    let status = trace.status.get().unwrap_or(0).to_string();
-    sampler.record(of_try.chain(whole), |tags| {
-        method.iter().for_each(|method| tags.tag("method", method));
-        tags.tag("status", &status);
-        tags.tag("outcome", outcome.as_str());
-        tags.tag("expected_response", if outcome == Outcome::Ok { "true" } else { "false" });
-        sampler.request_tags(call.step, call.part_name().as_deref(), tags);
-    });
-}
-
-fn samples_of_try(
-    call: &InFlight,
-    end: Instant,
-    outcome: Outcome,
-) -> impl Iterator<Item = (SampleMetric<&'static str>, f64)> {
-    let times = times(&timings(call, end, outcome != Outcome::Ok));
-    let failed = (K6Metric::HttpReqFailed, f64::from(u8::from(outcome != Outcome::Ok)));
-    (std::iter::once((K6Metric::HttpReqs, 1.0)))
-        .chain(times.map(|(metric, time)| (metric, milliseconds(time))))
-        .chain([failed])
-        .map(|(metric, value)| (metric.sampled(), value))
 }

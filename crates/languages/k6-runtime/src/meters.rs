@@ -15,6 +15,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 use hyperscale_plan::{Plan, Secrets, Tags};
+use hyperscale_runtime_support::{K6_METRICS, K6Metric};
 
 /// Maximum number of check names, group names, and errors that a core caches, each.
 const CHECKS_MAX: usize = 1_000;
@@ -26,44 +27,6 @@ const URL_BYTES_MAX: usize = 1 << 10;
 const URLS_MAX: usize = 10_000;
 /// Only gauges use the time of a value, so the clock is not read for others.
 const ANY_TIME: Duration = Duration::ZERO;
-
-macro_rules! k6_metrics {
-    ($($variant:ident $name:literal $kind:ident $unit:ident,)*) => {
-        /// A metric that k6 records by itself.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum K6Metric { $($variant,)* }
-
-        const K6_METRICS: &[(&str, MetricKind, Unit)] =
-            &[$(($name, MetricKind::$kind, Unit::$unit),)*];
-    };
-}
-
-k6_metrics! {
-    HttpReqs "http_reqs" Counter NONE,
-    HttpReqDuration "http_req_duration" Distribution SECONDS,
-    HttpReqBlocked "http_req_blocked" Distribution SECONDS,
-    HttpReqConnecting "http_req_connecting" Distribution SECONDS,
-    HttpReqTlsHandshaking "http_req_tls_handshaking" Distribution SECONDS,
-    HttpReqSending "http_req_sending" Distribution SECONDS,
-    HttpReqWaiting "http_req_waiting" Distribution SECONDS,
-    HttpReqReceiving "http_req_receiving" Distribution SECONDS,
-    HttpReqFailed "http_req_failed" Rate SHARE,
-    DataSent "data_sent" Counter BYTES,
-    DataReceived "data_received" Counter BYTES,
-    Iterations "iterations" Counter NONE,
-    IterationDuration "iteration_duration" Distribution SECONDS,
-    GroupDuration "group_duration" Distribution SECONDS,
-    Checks "checks" Rate SHARE,
-    DroppedIterations "dropped_iterations" Counter NONE,
-    VusMax "vus_max" Gauge NONE,
-}
-
-impl K6Metric {
-    pub(crate) fn sampled(self) -> SampleMetric<&'static str> {
-        let (name, kind, unit) = &K6_METRICS[self as usize];
-        SampleMetric { name, kind: *kind, unit: sample_unit(unit) }
-    }
-}
 
 /// The submetric that exists even without a threshold.
 const EXPECTED: &str = "http_req_duration{expected_response:true}";

@@ -8,15 +8,15 @@ use hyperscale_engine::Run;
 use hyperscale_expr::EvalError;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, JsonTemplate, Load, LoadKind, ScriptPart, ScriptStep, Workflow};
+use hyperscale_runtime_support::K6Metric;
 
-use crate::meters::K6Metric;
 use crate::numbers::{Numbers, Vus};
 use crate::source::{Source, Sources};
 
 /// A call of a script function, with its loaded source and its argument.
-pub struct ScriptOp {
+pub(crate) struct ScriptOp {
     /// The call in the plan.
-    pub step: ScriptStep,
+    pub(crate) step: ScriptStep,
     pub(crate) source: Rc<Source>,
     argument: Argument,
     numbers: OnceCell<Numbers>,
@@ -40,7 +40,11 @@ impl ScriptOp {
     /// # Errors
     ///
     /// If the script is missing or invalid.
-    pub fn new(step: &ScriptStep, run: &Run, sources: &mut Sources) -> Result<Self, EvalError> {
+    pub(crate) fn new(
+        step: &ScriptStep,
+        run: &Run,
+        sources: &mut Sources,
+    ) -> Result<Self, EvalError> {
         let argument = match &step.argument {
             None => Argument::Constant(None),
             Some(JsonTemplate::Constant(json)) => Argument::Constant(Some(json.as_str().into())),
@@ -59,7 +63,7 @@ impl ScriptOp {
     /// # Errors
     ///
     /// If `render` fails.
-    pub fn argument(
+    pub(crate) fn argument(
         &self,
         render: impl FnOnce(&JsonTemplate) -> Result<String, EvalError>,
     ) -> Result<Option<Arc<str>>, EvalError> {
@@ -71,7 +75,7 @@ impl ScriptOp {
 
     /// The number of VUs of a core that exist from the start, and so run their init code before the
     /// load.
-    pub fn first_vus(&self, run: &Run) -> u64 {
+    pub(crate) fn first_vus(&self, run: &Run) -> u64 {
         match &run.workflow().load {
             Load::ExternallyControlled { vus, .. } => run.slice.count(u64::from(*vus)),
             load if load.kind() == LoadKind::Arrivals => {

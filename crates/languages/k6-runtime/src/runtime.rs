@@ -10,12 +10,12 @@ use hyperscale_engine::{
 };
 use hyperscale_expr::EvalError;
 use hyperscale_metrics::{SampledTest, SeriesKey};
-use hyperscale_plan::{ScriptPart, Workflow};
+use hyperscale_plan::{RuntimeName, ScriptPart, Workflow};
+use hyperscale_runtime_support::K6Metric;
 use tokio::task::coop::consume_budget;
 
 use crate::call::{call_script, prepare_script};
 use crate::host::ScriptVu;
-use crate::meters::K6Metric;
 use crate::op::ScriptOp;
 use crate::samples;
 use crate::samples::whole_script;
@@ -29,9 +29,14 @@ const ARRIVAL_VUS_PER_CORE_MIN: u64 = 16;
 pub struct K6Runtime;
 
 impl Runtime for K6Runtime {
-    fn policy(&self, workflow: &Workflow) -> Option<Policy> {
-        let is_scenario = whole_script(workflow)?.part == ScriptPart::Iteration;
-        Some(Policy {
+    fn name(&self) -> RuntimeName {
+        RuntimeName::K6
+    }
+
+    fn policy(&self, workflow: &Workflow) -> Policy {
+        let is_scenario =
+            whole_script(workflow).is_some_and(|call| call.part == ScriptPart::Iteration);
+        Policy {
             arrival_vus_per_core_min: is_scenario.then_some(ARRIVAL_VUS_PER_CORE_MIN),
             // Scripts index their data with `iterationInTest`.
             shares_iterations: is_scenario,
@@ -40,7 +45,7 @@ impl Runtime for K6Runtime {
             records_own_samples: true,
             deals_vus_in_turn: false,
             prints_undeclared_credentials: true,
-        })
+        }
     }
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {

@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use hyperscale_engine::{Run, Sampler};
 use hyperscale_metrics::{SampleMetric, SampledTest, TagWriter};
 use hyperscale_plan::{Action, ScriptPart, ScriptStep, Workflow};
+use hyperscale_runtime_support::K6Metric;
 use hyperscale_script::Tags;
 
 use crate::host::VuHost;
-use crate::meters::K6Metric;
 use crate::op::ScriptOp;
 
 fn traffic_samples([sent, received]: [f64; 2]) -> [(SampleMetric<&'static str>, f64); 2] {

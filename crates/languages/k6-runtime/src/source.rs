@@ -28,7 +28,7 @@ const MEMORY_MIB_MAX: usize = 4 << 10;
 
 /// What the scripts of all cores of an attempt share.
 #[derive(Debug, Default)]
-pub struct SharedByCores {
+pub(crate) struct SharedByCores {
     arrays: Arc<SharedArrays>,
     /// Finished iterations, if the load is a number of them. Nothing else is published with it.
     pub(crate) iterations: AtomicU64,
@@ -111,7 +111,7 @@ struct Own {
 }
 
 /// The scripts that the steps of a workflow call, each read once.
-pub struct Sources {
+pub(crate) struct Sources {
     by_index: BTreeMap<usize, Rc<Source>>,
     shared: Arc<SharedByCores>,
     meters: Rc<RefCell<Meters>>,
@@ -120,7 +120,7 @@ pub struct Sources {
 
 impl Sources {
     /// Adds k6's metrics to a run. `shared` is the same for all cores of the attempt.
-    pub fn new(run: &Run, shared: Arc<SharedByCores>) -> Self {
+    pub(crate) fn new(run: &Run, shared: Arc<SharedByCores>) -> Self {
         let (workflow, recorder) = (&run.workflow().name, &mut run.recorder.borrow_mut());
         let meters =
             Rc::new(RefCell::new(Meters::new(run.plan(), workflow, &run.work.secrets, recorder)));

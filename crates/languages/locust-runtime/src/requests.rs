@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_engine::{Deferred, Timeouts};
-use hyperscale_k6_runtime::sample_call;
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind};
 use hyperscale_protocol_http::{Address, Protocols, Ready};
+use hyperscale_runtime_support::sample_call;
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 

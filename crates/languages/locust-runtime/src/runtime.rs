@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyperscale_engine::{Lifecycle, Outpost, Policy, Program, Run, Runtime, SavedVu, Spawner, Vu};
 use hyperscale_locust::Place;
 use hyperscale_net::clock;
-use hyperscale_plan::{LocustStep, Workflow};
+use hyperscale_plan::{LocustStep, RuntimeName, Workflow};
 use hyperscale_protocol_http::{HttpSettings, HttpVersion};
 
 use crate::class::Class;
@@ -31,8 +31,12 @@ pub struct PythonRuntime {
 }
 
 impl Runtime for PythonRuntime {
-    fn policy(&self, workflow: &Workflow) -> Option<Policy> {
-        workflow.locust().map(|_| Policy { deals_vus_in_turn: true, ..Policy::default() })
+    fn name(&self) -> RuntimeName {
+        RuntimeName::Locust
+    }
+
+    fn policy(&self, _workflow: &Workflow) -> Policy {
+        Policy { deals_vus_in_turn: true, ..Policy::default() }
     }
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {

@@ -52,7 +52,7 @@ impl StepVu {
                         Flow::Next
                     }
                     // These are boxed, so that they do not make every VU's task larger.
-                    OpKind::Script(call) => match Box::pin(self.script(call)).await {
+                    OpKind::Script(call) => match Box::pin(self.script(&**call)).await {
                         Ok(flow) => flow,
                         Err(error) => Box::pin(self.on_missing_value(op, error.0)).await,
                     },

@@ -14,12 +14,12 @@ use hyperscale_engine::{
     exchange,
 };
 use hyperscale_expr::EvalError;
-use hyperscale_k6_runtime::sample_step;
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
 use hyperscale_protocol_http::{OAuth2, Ready, Token, retry_after};
+use hyperscale_runtime_support::sample_step;
 
 use crate::steps::Request;
 use crate::tokens::{Cooldown, Slot};

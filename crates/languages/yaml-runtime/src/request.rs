@@ -7,12 +7,12 @@ use hyperscale_engine::{
     CallOptions, Caller, Evaluation, InFlight, Role, Run, Sampler, Try, TryResult, UNSENT_PAUSE,
     exchange,
 };
-use hyperscale_k6_runtime::sample_step;
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::Retry;
 use hyperscale_protocol::{Answer, Trace};
 use hyperscale_protocol_http::{Like, Planned, Ready};
+use hyperscale_runtime_support::sample_step;
 use tokio::task::yield_now;
 
 use crate::steps::Request;

@@ -6,29 +6,32 @@ use std::rc::Rc;
 use hyperscale_engine::{
     Behavior, Flow, Lifecycle, Policy, Program, Run, Runtime, SavedVu, Spawner, Vu,
 };
-use hyperscale_k6_runtime::{ScriptOp, prepare_script};
-use hyperscale_plan::Workflow;
+use hyperscale_plan::RuntimeName;
+use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage};
 
 use crate::steps::{Op, OpKind, Steps};
 use crate::vu::{StepState, StepVu};
 
-/// The runtime for test files. It accepts every workflow, so it must be the last in the list.
+/// The runtime for YAML tests.
 #[derive(Debug)]
-pub struct StepRuntime;
+pub struct StepRuntime {
+    /// The language of `script` steps. Without one, a workflow with such a step is refused.
+    pub scripts: Option<&'static dyn ScriptLanguage>,
+}
 
 impl Runtime for StepRuntime {
-    fn policy(&self, _workflow: &Workflow) -> Option<Policy> {
-        Some(Policy::default())
+    fn name(&self) -> RuntimeName {
+        RuntimeName::Yaml
     }
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {
-        Ok(Rc::new(Steps::new(run)?))
+        Ok(Rc::new(Steps::new(run, self.scripts)?))
     }
 }
 
 impl Steps {
     /// The script whose init code runs before the load.
-    fn first_script(&self) -> Option<&ScriptOp> {
+    fn first_script(&self) -> Option<&dyn ScriptFunction> {
         self.setup.iter().chain(&self.steps).find_map(|op| match &op.kind {
             OpKind::Script(script) => Some(&**script),
             _ => None,
@@ -39,7 +42,7 @@ impl Steps {
 impl Program for Steps {
     fn spawn(self: Rc<Self>, vu: Vu, saved: Option<SavedVu>, spawner: Spawner<'_>) {
         let mut state = StepState::new(&vu);
-        state.script = saved.and_then(|saved| saved.downcast().ok());
+        state.script = saved;
         spawner.spawn(StepVu { vu, program: self, state });
     }
 
@@ -54,13 +57,11 @@ impl Program for Steps {
     }
 
     fn vus_to_prepare(&self, run: &Run) -> u64 {
-        self.first_script().map_or(0, |script| script.first_vus(run))
+        self.first_script().map_or(0, |script| script.initial_vus(run))
     }
 
     fn prepare_vu(&self, mut vu: Vu) -> Pin<Box<dyn Future<Output = Option<SavedVu>> + '_>> {
-        Box::pin(
-            async move { Some(prepare_script(&mut vu, self.first_script()?).await? as SavedVu) },
-        )
+        Box::pin(async move { self.first_script()?.instantiate(&mut vu).await })
     }
 }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use hyperscale_engine::{Run, flow_series};
 use hyperscale_expr::{CompiledCapture, EvalError};
-use hyperscale_k6_runtime::{ScriptOp, SharedByCores, Sources};
 use hyperscale_metrics::{Exchange, FlowMetric, SeriesIndex, SeriesKey};
 use hyperscale_plan::expr::{Expr, Template};
 use hyperscale_plan::{
@@ -18,6 +17,7 @@ use hyperscale_plan::{
 use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
 use hyperscale_protocol_http::{Caching, HttpCall, Like, OAuth2, PageCall, Planned, metrics_of};
+use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage, ScriptLoader, SharedScriptState};
 
 use crate::rows::{LastRows, Rows};
 use crate::sequences::Sequences;
@@ -30,7 +30,7 @@ struct Shared {
     /// Read by the first core that needs them.
     rows: OnceLock<Result<Arc<Rows>, String>>,
     sequences: OnceLock<Arc<Sequences>>,
-    of_scripts: Arc<SharedByCores>,
+    of_scripts: SharedScriptState,
 }
 
 /// A compiled workflow.
@@ -100,7 +100,7 @@ pub(crate) enum OpKind {
         choices: Vec<(u64, Vec<Op>)>,
     },
     Parallel(Vec<Op>),
-    Script(Box<ScriptOp>),
+    Script(Box<dyn ScriptFunction>),
     Stop(StopScope),
     Clear(Vec<VuState>),
     Record {
@@ -155,7 +155,10 @@ pub(crate) struct Request {
 }
 
 impl Steps {
-    pub(crate) fn new(run: &Run) -> Result<Self, String> {
+    pub(crate) fn new(
+        run: &Run,
+        script_language: Option<&dyn ScriptLanguage>,
+    ) -> Result<Self, String> {
         let (work, plan, workflow) = (&run.work, run.plan(), run.workflow());
         let shared: Arc<Shared> = run.shared().unwrap_or_default();
         // One extra byte reveals that the text is truncated.
@@ -176,7 +179,8 @@ impl Steps {
             plan,
             workflow,
             sample_bytes,
-            sources: None,
+            script_language,
+            script_loader: None,
             recorded,
             reads_pages,
         };
@@ -260,12 +264,13 @@ impl Op {
 
 struct Compiler<'a> {
     run: &'a Run,
-    of_scripts: &'a Arc<SharedByCores>,
+    of_scripts: &'a SharedScriptState,
     plan: &'a Plan,
     workflow: &'a Workflow,
     sample_bytes: usize,
+    script_language: Option<&'a dyn ScriptLanguage>,
     /// Present once a step calls a script.
-    sources: Option<Sources>,
+    script_loader: Option<Box<dyn ScriptLoader>>,
     recorded: Vec<FlowMetric>,
     /// Whether any step takes its requests from the last page.
     reads_pages: bool,
@@ -307,12 +312,13 @@ impl Compiler<'_> {
                 ));
             }
             Action::Script(step) => {
-                let new = || Sources::new(self.run, Arc::clone(self.of_scripts));
-                OpKind::Script(Box::new(ScriptOp::new(
-                    step,
-                    self.run,
-                    self.sources.get_or_insert_with(new),
-                )?))
+                let language = self
+                    .script_language
+                    .ok_or_else(|| EvalError("this worker cannot run scripts".to_owned()))?;
+                let loader = self
+                    .script_loader
+                    .get_or_insert_with(|| language.loader(self.run, self.of_scripts));
+                OpKind::Script(loader.load(step, self.run)?)
             }
             Action::Pause(pause) => OpKind::Pause(*pause),
             Action::Log(text) => OpKind::Log(text.clone()),
@@ -444,7 +450,7 @@ fn assign_requests(ops: &mut [Op], mut next: Option<StepIndex>) -> Option<StepIn
         };
         op.request = match &op.kind {
             // A script may or may not send requests, so its own step stands for them.
-            OpKind::Script(op) => Some(op.step.step),
+            OpKind::Script(function) => Some(function.step_index()),
             _ => next,
         };
     }

@@ -4,9 +4,9 @@ use std::cell::OnceCell;
 use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
-use hyperscale_engine::{Flow, Vu};
+use hyperscale_engine::{Flow, SavedVu, Vu};
 use hyperscale_expr::{EvalError, Render as _, Scope};
-use hyperscale_k6_runtime::{ScriptOp, ScriptVu, call_script};
+use hyperscale_runtime_support::ScriptFunction;
 
 use crate::captured::CapturedMemory;
 use crate::scope::VuScope;
@@ -25,7 +25,7 @@ pub(crate) struct StepState {
     /// Its page, cache, and tokens; allocated on first use.
     pub(crate) visit: Option<Box<Visit>>,
     /// Its script instance, from the first call on.
-    pub(crate) script: Option<Box<ScriptVu>>,
+    pub(crate) script: Option<SavedVu>,
     /// The states of its helpers.
     helpers: Box<[Self]>,
 }
@@ -69,12 +69,15 @@ impl StepVu {
         })
     }
 
-    pub(crate) async fn script(&mut self, op: &ScriptOp) -> Result<Flow, EvalError> {
-        let argument = op.argument(|template| {
+    pub(crate) async fn script(
+        &mut self,
+        function: &dyn ScriptFunction,
+    ) -> Result<Flow, EvalError> {
+        let argument = function.next_argument(&mut |template| {
             let mut json = String::new();
             self.evaluate(|scope| template.render(scope, &mut json)).map(|()| json)
         })?;
-        call_script(&mut self.vu, &mut self.state.script, op, argument).await
+        function.call(&mut self.vu, &mut self.state.script, argument).await
     }
 
     /// See [`Vu::lend_helpers`]. They also get this VU's page, cache, and tokens.

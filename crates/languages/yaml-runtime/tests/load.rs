@@ -78,7 +78,8 @@ struct Observed {
 }
 
 fn engine_config(cores: u32) -> EngineConfig {
-    let (runtimes, protocols): (&[&dyn Runtime], _) = (&[&StepRuntime], hyperscale_protocols::ALL);
+    let (runtimes, protocols): (&[&dyn Runtime], _) =
+        (&[&StepRuntime { scripts: None }], hyperscale_protocols::ALL);
     EngineConfig { runtimes, protocols, ..EngineConfig::new(cores) }
 }
 

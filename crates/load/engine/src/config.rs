@@ -20,7 +20,7 @@ pub struct EngineConfig {
     pub body_bytes: usize,
     /// Targets that tests can connect to.
     pub targets: Targets,
-    /// The test languages. A workflow goes to the first one that accepts it.
+    /// The test languages.
     pub runtimes: Runtimes,
     /// The protocols that are available in addition to the built-in one.
     pub protocols: Registry,

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_metrics::{SampledTest, SeriesKey};
-use hyperscale_plan::Workflow;
+use hyperscale_plan::{RuntimeName, Workflow};
 
 use crate::policy::{Lifecycle, Policy};
 use crate::record::sampler::Sampler;
@@ -20,8 +20,13 @@ pub type Runtimes = &'static [&'static dyn Runtime];
 
 /// A test language.
 pub trait Runtime: Debug + Sync {
-    /// The engine options for a workflow; `None` if the workflow is in another language.
-    fn policy(&self, workflow: &Workflow) -> Option<Policy>;
+    /// The name by which workflows ask for this runtime.
+    fn name(&self) -> RuntimeName;
+
+    /// The engine options for one of its workflows.
+    fn policy(&self, _workflow: &Workflow) -> Policy {
+        Policy::default()
+    }
 
     /// Prepares the workflow of a run, once on each core.
     ///
@@ -99,10 +104,11 @@ pub trait Outpost {
     fn deliver(&self, letter: &[u8]);
 }
 
-/// The first runtime that accepts a workflow.
+/// Returns the runtime that a workflow names, with its options.
 pub(crate) fn runtime_for(
     all: Runtimes,
     workflow: &Workflow,
 ) -> Option<(&'static dyn Runtime, Policy)> {
-    all.iter().find_map(|&runtime| Some((runtime, runtime.policy(workflow)?)))
+    let runtime = *all.iter().find(|runtime| runtime.name() == workflow.runtime())?;
+    Some((runtime, runtime.policy(workflow)))
 }

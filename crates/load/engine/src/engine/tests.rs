@@ -9,7 +9,8 @@ use hyperscale_metrics::{LoadCause, LoadCounts, WindowFigures};
 use hyperscale_model::{AttemptNumber, JobId, PartIndex, ShardId, ShardIndex, WorkflowIndex};
 use hyperscale_net::clock;
 use hyperscale_plan::{
-    Action, Distribution, Load, LoadSteering, Pause, RowLease, Slice, Stage, Step, Workflow,
+    Action, Distribution, Load, LoadSteering, Pause, RowLease, RuntimeName, Slice, Stage, Step,
+    Workflow,
 };
 use tokio::runtime::LocalOptions;
 
@@ -159,8 +160,8 @@ struct Loaded(Lifecycle);
 struct Sleeper(Vu);
 
 impl Runtime for Pauses {
-    fn policy(&self, _: &Workflow) -> Option<Policy> {
-        Some(Policy::default())
+    fn name(&self) -> RuntimeName {
+        RuntimeName::Yaml
     }
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {

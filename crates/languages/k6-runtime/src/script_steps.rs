@@ -1,0 +1,70 @@
+//! Lets the steps of YAML tests call JavaScript functions.
+
+use std::sync::Arc;
+
+use hyperscale_engine::{Flow, Run, SavedVu, Vu};
+use hyperscale_expr::EvalError;
+use hyperscale_plan::{ScriptStep, StepIndex};
+use hyperscale_runtime_support::{
+    LocalFuture, RenderJson, ScriptFunction, ScriptLanguage, ScriptLoader, SharedScriptState,
+};
+
+use crate::call::{call_script, prepare_script};
+use crate::host::ScriptVu;
+use crate::op::ScriptOp;
+use crate::runtime::K6Runtime;
+use crate::source::{SharedByCores, Sources};
+
+/// What a VU keeps between calls. It is empty until the init code has run.
+type Instance = Option<Box<ScriptVu>>;
+
+impl ScriptLanguage for K6Runtime {
+    fn loader(&self, run: &Run, shared: &SharedScriptState) -> Box<dyn ScriptLoader> {
+        let shared = shared.get_or_init(|| Arc::new(SharedByCores::default()));
+        // Only this function fills the place, so the downcast succeeds.
+        let shared = Arc::clone(shared).downcast().unwrap_or_default();
+        Box::new(Sources::new(run, shared))
+    }
+}
+
+impl ScriptLoader for Sources {
+    fn load(&mut self, step: &ScriptStep, run: &Run) -> Result<Box<dyn ScriptFunction>, EvalError> {
+        Ok(Box::new(ScriptOp::new(step, run, self)?))
+    }
+}
+
+impl ScriptFunction for ScriptOp {
+    fn step_index(&self) -> StepIndex {
+        self.step.step
+    }
+
+    fn initial_vus(&self, run: &Run) -> u64 {
+        self.first_vus(run)
+    }
+
+    fn instantiate<'a>(&'a self, vu: &'a mut Vu) -> LocalFuture<'a, Option<SavedVu>> {
+        Box::pin(async move {
+            let instance: Instance = Some(prepare_script(vu, self).await?);
+            Some(Box::new(instance) as SavedVu)
+        })
+    }
+
+    fn next_argument(&self, render: RenderJson<'_>) -> Result<Option<Arc<str>>, EvalError> {
+        self.argument(render)
+    }
+
+    fn call<'a>(
+        &'a self,
+        vu: &'a mut Vu,
+        instance: &'a mut Option<SavedVu>,
+        argument: Option<Arc<str>>,
+    ) -> LocalFuture<'a, Result<Flow, EvalError>> {
+        Box::pin(async move {
+            let saved = instance.get_or_insert_with(|| Box::new(Instance::None));
+            let Some(instance) = saved.downcast_mut::<Instance>() else {
+                return Err(EvalError("the VU has the state of another language".to_owned()));
+            };
+            call_script(vu, instance, self, argument).await
+        })
+    }
+}
