@@ -286,7 +286,8 @@ impl Api {
         }
         let status = response.status();
         // A proxy may send the header too, with a body in another format.
-        let retry_after = control::retry_after(response.headers()).map(|delay| delay.as_secs());
+        let retry_after = control::retry_after(response.headers())
+            .map(|delay| delay.as_secs().saturating_add(u64::from(delay.subsec_nanos() > 0)));
         let bytes = read(response).await?;
         let mut problem: Problem = serde_json::from_slice(&bytes).unwrap_or_else(|_not_ours| {
             let text = String::from_utf8_lossy(&bytes).trim().to_owned();

@@ -20,6 +20,7 @@ mod electorate;
 mod extension;
 mod format;
 mod health;
+mod http_date;
 mod id;
 mod load;
 mod order;
@@ -36,6 +37,7 @@ pub use electorate::{Electorate, ElectorateChange, VOTERS_MAX, WantedVoters};
 pub use extension::{SlowWork, extension_after, extensions_max};
 pub use format::{Format, NewerFormat, RELEASE, Unreadable, release_needed};
 pub use health::{DatacenterCounts, DatacenterHealth};
+pub use http_date::parse_http_date;
 pub use id::{
     AttemptId, AttemptNumber, ClientId, DatacenterId, JobId, NodeId, ParseIdError, PartId,
     PartIndex, Role, ShardId, ShardIndex, WorkflowIndex,

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::RETRY_AFTER;
+use hyper::header::{DATE, RETRY_AFTER};
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::TokioIo;
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Secrets, Tls};
 
 use crate::failure::Failure;
+use crate::retry_after::parse_retry_after;
 use crate::stream::{self, Origin, Stream};
 use crate::{clock, race, tls};
 
@@ -61,8 +62,9 @@ pub async fn read(body: Incoming, bytes_max: usize) -> Result<Bytes, Box<dyn Err
     Ok(Limited::new(body, bytes_max).collect().await?.to_bytes())
 }
 
-/// The delay that `retry-after` asks for, if it is given in seconds.
+/// The delay that `retry-after` asks for.
 #[must_use]
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok().map(Duration::from_secs)
+    let header = |name| headers.get(name)?.to_str().ok();
+    parse_retry_after(header(RETRY_AFTER)?, header(DATE))
 }

@@ -14,6 +14,7 @@ mod proxy;
 mod quic;
 mod race;
 mod resolve;
+mod retry_after;
 mod stream;
 mod targets;
 mod tls;
@@ -26,6 +27,7 @@ pub use crate::dial::{AlpnProtocols, Dialer, Psk, TlsOverride, Traffic, Verify};
 pub use crate::dtls::Dtls;
 pub use crate::failure::{Failure, FailureKind};
 pub use crate::proxy::{ParseProxyError, ProxyServer};
+pub use crate::retry_after::parse_retry_after;
 pub use crate::stream::{ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, Stream};
 pub use crate::targets::{Addresses, Targets};
 pub use crate::tls::{

@@ -18,7 +18,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
-use hyperscale_protocol_http::{OAuth2, Ready, Token, retry_after};
+use hyperscale_protocol_http::{OAuth2, Ready, Token};
 use hyperscale_runtime_support::sample_step;
 
 use crate::steps::Request;
@@ -88,7 +88,7 @@ impl Caller for TokenRequest {
             }
             (outcome, message) => {
                 // Throttling applies to the whole client, whatever the credentials of a VU are.
-                let asked = retry_after(&vu.net.kept);
+                let asked = vu.net.kept.retry_delay();
                 if asked.is_some() || call.trace.status.get() == Some(429) {
                     vu.program.throttled.borrow_mut().entry(self.step).or_default().start(asked);
                 }

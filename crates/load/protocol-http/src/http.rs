@@ -19,7 +19,6 @@ pub(crate) mod render;
 pub(crate) mod request;
 pub(crate) mod resend;
 pub(crate) mod response;
-pub(crate) mod retry_after;
 pub(crate) mod session;
 pub(crate) mod settings;
 pub(crate) mod timing;

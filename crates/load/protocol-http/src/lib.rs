@@ -56,7 +56,6 @@ pub use crate::http::options::{Caching, Like, RequestOptions};
 pub use crate::http::page::{Page, PageCall};
 pub use crate::http::redirect::Redirect;
 pub use crate::http::request::{Address, PlainRequest};
-pub use crate::http::retry_after::retry_after;
 pub use crate::http::settings::{Connections, Cookies, HttpSettings, HttpVersion, POOL_MAX};
 pub use crate::http::timing::server_times;
 pub use crate::http::traceparent::{check_trace_link, sampled};

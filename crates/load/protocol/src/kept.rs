@@ -72,6 +72,15 @@ impl Keep {
 }
 
 impl KeptResponse {
+    /// Returns the time that the server asks the client to wait before it tries again.
+    #[must_use]
+    pub fn retry_delay(&self) -> Option<std::time::Duration> {
+        hyperscale_net::parse_retry_after(
+            &self.header("retry-after")?,
+            self.header("date").as_deref(),
+        )
+    }
+
     /// Whether this is an HTTP response.
     #[must_use]
     pub fn has_status_line(&self) -> bool {

@@ -8,7 +8,6 @@ use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Retry, StepIndex};
 use hyperscale_protocol::contract::{Binding, Effect, Ending};
 use hyperscale_protocol::{KeptResponse, Trace};
-use hyperscale_protocol_http::retry_after;
 
 use crate::vu::Vu;
 use crate::vu::in_flight::InFlight;
@@ -52,7 +51,7 @@ impl FailedTry<'_> {
 
     /// A try before the time that the server has named would only be refused again.
     fn delay(self, retry: &Retry, tries: u32) -> Result<Duration, String> {
-        match retry.retry_after.and_then(|max| Some((retry_after(self.response)?, max))) {
+        match retry.retry_after.and_then(|max| Some((self.response.retry_delay()?, max))) {
             Some((asked, max)) if asked > max => Err(format!(
                 "not retried: the server asks to wait {}, and `retry_after` allows {}",
                 show_duration(asked),

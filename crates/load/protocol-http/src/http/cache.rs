@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hyperscale_expr::ResponseFields as _;
+use hyperscale_model::parse_http_date;
 use hyperscale_net::clock;
 use hyperscale_plan::expr::Template;
 use hyperscale_protocol::{KeptResponse, ResponseView};
 
 use crate::http::call::HttpCall;
-use crate::http::cookie::date;
 use crate::http::options::{Caching, Like};
 use crate::ready::Ready;
 
@@ -51,7 +51,7 @@ fn lifetime(control: &str, header: impl Fn(&str) -> Option<String>, now: i64) ->
     if let Some(seconds) = directives().find_map(|directive| directive.strip_prefix("max-age=")) {
         return Some(seconds.trim_matches('"').parse().unwrap_or(0));
     }
-    let time = |name| date(header(name)?.as_bytes());
+    let time = |name| parse_http_date(header(name)?.as_bytes());
     let sent = time("date").unwrap_or(now);
     match header("expires") {
         Some(_) => Some(time("expires").map_or(0, |end| end - sent)),

@@ -3,11 +3,8 @@
 
 use std::net::IpAddr;
 
+use hyperscale_model::parse_http_date;
 use url::Url;
-
-const MONTHS: [&[u8]; 12] = [
-    b"jan", b"feb", b"mar", b"apr", b"may", b"jun", b"jul", b"aug", b"sep", b"oct", b"nov", b"dec",
-];
 
 /// The way in which a cookie is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +50,7 @@ impl Cookie {
         for (attribute, value) in parts {
             let value = value.unwrap_or_default();
             match &attribute.to_ascii_lowercase()[..] {
-                b"expires" => expires = date(value).or(expires),
+                b"expires" => expires = parse_http_date(value).or(expires),
                 b"max-age" => max_age = seconds(value).or(max_age),
                 b"domain" if !value.is_empty() => {
                     domain = Some(value.strip_prefix(b".").unwrap_or(value));
@@ -146,60 +143,15 @@ fn is_below(host: &str, domain: &str) -> bool {
 /// The value of `max-age`.
 fn seconds(text: &[u8]) -> Option<i64> {
     let (sign, digits) = text.strip_prefix(b"-").map_or((1, text), |digits| (-1, digits));
-    let (value, rest) = number(digits, 1, usize::MAX)?;
-    rest.is_empty().then_some(sign * value)
-}
-
-/// The number at the start, if it has `min` to `max` digits, and what follows it.
-fn number(text: &[u8], min: usize, max: usize) -> Option<(i64, &[u8])> {
-    let (digits, rest) = text.split_at(text.iter().take_while(|b| b.is_ascii_digit()).count());
-    let add = |all: i64, digit: &u8| all.saturating_mul(10).saturating_add(i64::from(digit - b'0'));
-    (min..=max).contains(&digits.len()).then(|| (digits.iter().fold(0, add), rest))
-}
-
-fn time_of_day(token: &[u8]) -> Option<(i64, i64, i64)> {
-    let (hour, rest) = number(token, 1, 2)?;
-    let (minute, rest) = number(rest.strip_prefix(b":")?, 1, 2)?;
-    let (second, _) = number(rest.strip_prefix(b":")?, 1, 2)?;
-    Some((hour, minute, second))
-}
-
-/// Seconds since the Unix epoch (section 5.1.1). Fields can have any order; a time zone is ignored.
-pub(super) fn date(text: &[u8]) -> Option<i64> {
-    let is_delimiter =
-        |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b':';
-    let month_of = |token: &[u8]| {
-        let start = token.get(..3)?;
-        MONTHS.iter().position(|month| month.eq_ignore_ascii_case(start))
-    };
-    let (mut time, mut day, mut month, mut year) = (None, None, None, None);
-    for token in text.split(is_delimiter) {
-        if let (None, Some(found)) = (time, time_of_day(token)) {
-            time = Some(found);
-        } else if let (None, Some((found, _))) = (day, number(token, 1, 2)) {
-            day = Some(found);
-        } else if let (None, Some(found)) = (month, month_of(token)) {
-            month = Some(found);
-        } else if let (None, Some((found, _))) = (year, number(token, 2, 4)) {
-            year = Some(found);
-        }
+    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
+        return None;
     }
-    let ((hour, minute, second), day, month) = (time?, day?, month?);
-    let year = match year? {
-        year @ 0..70 => year + 2000,
-        year @ 70..100 => year + 1900,
-        year => year,
-    };
-    let leap_years = |until: i64| until / 4 - until / 100 + until / 400;
-    let february = 28 + leap_years(year) - leap_years(year - 1);
-    let lengths = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let days = (year - 1970) * 365 + leap_years(year - 1) - leap_years(1969)
-        + lengths[..month].iter().sum::<i64>()
-        + (day - 1);
-    // The RFC also ignores years before 1601, but .NET deletes cookies with the year 1, which curl
-    // and Go take as the past.
-    let is_valid = (1..=lengths[month]).contains(&day) && hour < 24 && minute < 60 && second < 60;
-    is_valid.then_some(((days * 24 + hour) * 60 + minute) * 60 + second)
+
+    let mut value = 0_i64;
+    for digit in digits {
+        value = value.saturating_mul(10).saturating_add(i64::from(digit - b'0'));
+    }
+    Some(sign * value)
 }
 
 /// The parts of a request URL that cookie matching uses.
@@ -255,13 +207,13 @@ mod tests {
             "Sun Nov 06 1994 08:49:37 GMT+0000 (Coordinated Universal Time)",
             "\"06 NOVEMBER 1994 08:49:37\"",
         ] {
-            assert_eq!(date(text.as_bytes()), Some(784_111_777), "{text}");
+            assert_eq!(parse_http_date(text.as_bytes()), Some(784_111_777), "{text}");
         }
-        assert_eq!(date(b"29 Feb 2000 00:00:00"), Some(951_782_400));
-        assert_eq!(date(b"1 Mar 2100 00:00:00"), Some(4_107_542_400));
-        assert_eq!(date(b"1 Jan 69 00:00:00"), Some(3_124_224_000));
+        assert_eq!(parse_http_date(b"29 Feb 2000 00:00:00"), Some(951_782_400));
+        assert_eq!(parse_http_date(b"1 Mar 2100 00:00:00"), Some(4_107_542_400));
+        assert_eq!(parse_http_date(b"1 Jan 69 00:00:00"), Some(3_124_224_000));
         for text in ["", "0", "29 Feb 2100 00:00:00", "6 Nov 1994", "6 Nov 1994 24:00:00"] {
-            assert_eq!(date(text.as_bytes()), None, "{text}");
+            assert_eq!(parse_http_date(text.as_bytes()), None, "{text}");
         }
     }
 

@@ -1,11 +1,10 @@
 //! Interprets a receiver's HTTP response. Status 200 does not always mean that everything was
 //! stored.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
-use hyper::header::{DATE, RETRY_AFTER};
 use hyper::{HeaderMap, StatusCode};
-use hyperscale_net::clock;
+use hyperscale_net::control;
 use serde_json::Value;
 
 use crate::delivery::failure::Failure;
@@ -101,16 +100,9 @@ pub(crate) fn detail(text: &str) -> String {
     if text.is_empty() { text } else { format!(": {}", hyperscale_results::plain(&text)) }
 }
 
-/// Seconds or a date (RFC 9110, 10.2.3). A date is relative to the receiver's `date` header, if
-/// any.
+/// Returns the delay that the backend asks for. If it asks for none, the usual backoff applies.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = |name| headers.get(name)?.to_str().ok();
-    let date = |name| httpdate::parse_http_date(text(name)?).ok();
-    let wait = text(RETRY_AFTER)?.trim().parse().ok().map(Duration::from_secs).or_else(|| {
-        let now = date(DATE).unwrap_or(UNIX_EPOCH + Duration::from_millis(clock::wall_millis()));
-        date(RETRY_AFTER)?.duration_since(now).ok()
-    });
-    wait.map(|wait| wait.min(WAIT_MAX))
+    control::retry_after(headers).filter(|wait| !wait.is_zero()).map(|wait| wait.min(WAIT_MAX))
 }
 
 #[cfg(test)]
