@@ -581,6 +581,7 @@ impl Roles {
                 plugins: config.plugins.clone(),
                 runtimes: config.runtimes,
                 protocols: config.protocols,
+                scraper: Some(hyperscale_protocol_http::prometheus_scraper),
                 core_silence: timers.core_silence,
                 transcript: config.transcript.clone(),
             };

@@ -6,6 +6,7 @@ use hyperscale_net::Targets;
 use hyperscale_plan::Transcript;
 use hyperscale_protocol::{PluginRule, Registry};
 
+use crate::run::NewScraper;
 use crate::runtime::Runtimes;
 
 /// Settings of an engine.
@@ -24,6 +25,8 @@ pub struct EngineConfig {
     pub runtimes: Runtimes,
     /// The protocols that are available in addition to the built-in one.
     pub protocols: Registry,
+    /// Without it, a test that scrapes its target gets a warning instead of metrics.
+    pub scraper: Option<NewScraper>,
     /// Plug-ins that tests may run.
     pub plugins: Vec<PluginRule>,
     /// Time without a heartbeat after which a core thread counts as hung.
@@ -43,6 +46,7 @@ impl EngineConfig {
             targets: Targets::default(),
             runtimes: &[],
             protocols: Registry::default(),
+            scraper: None,
             plugins: Vec::new(),
             core_silence: Duration::from_secs(10),
             transcript: None,

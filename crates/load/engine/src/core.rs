@@ -115,6 +115,7 @@ pub(crate) async fn serve(
         core,
         events: events.clone(),
         protocols: config.protocols,
+        scraper: config.scraper,
         scratch: Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice())),
         lease: Rc::default(),
         stop_limit: config.stop_limit,

@@ -12,6 +12,10 @@
 //! A runtime whose VUs live in another process has an [`Outpost`], and sends their requests as
 //! [`Deferred`] ones.
 //!
+//! Protocols are behind a trait, except for HTTP. It is the hot path, so the engine uses three types
+//! of `hyperscale-protocol-http` directly, which saves a virtual call and an allocation for each
+//! request. The engine reads no header itself.
+//!
 //! A request on a reused connection costs one write, one read, a few clock reads, an in-place
 //! parse, and some counters: it allocates nothing, takes no lock, and sets no timer unless the
 //! previous one has fired.
@@ -44,10 +48,10 @@ pub use crate::policy::{Lifecycle, Policy};
 pub use crate::progress::Progress;
 pub use crate::record::iteration_series::{FailedBy, flow_series};
 pub use crate::record::sampler::{Sampler, Try, in_sample_unit, milliseconds, sample_unit};
-pub use crate::run::Run;
 pub use crate::run::load_clock::LoadClock;
 pub use crate::run::unique_rows::RowDraws;
 pub use crate::run::vu_counts::VuCounts;
+pub use crate::run::{NewScraper, Run};
 pub use crate::runtime::{Outpost, Program, Runtime, Runtimes};
 pub use crate::vu::behavior::{Behavior, SavedVu};
 pub use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult, own_limit_of};

@@ -18,10 +18,10 @@ use hyperscale_net::{Dialer, Targets, clock};
 use hyperscale_plan::credentials::Redactor;
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
-    Batch, CheckIndex, Load, LoadKind, LoadSteering, LocalIndex, Plan, Slice, StepIndex, Supply,
-    Transcript, Workflow,
+    Batch, CheckIndex, Load, LoadKind, LoadSteering, LocalIndex, Plan, Scrape, Slice, StepIndex,
+    Supply, Transcript, Workflow,
 };
-use hyperscale_protocol::{BodyBudget, Context, Notes, PluginRule, Registry};
+use hyperscale_protocol::{BodyBudget, Context, Notes, PluginRule, Registry, Scraper};
 use hyperscale_protocol_http::Protocols;
 use tokio::sync::{Notify, mpsc};
 
@@ -44,6 +44,9 @@ use crate::schedule::lease::Lease;
 use crate::vu::control::Control;
 use crate::work::{Stop, Work};
 
+/// Creates the scraper for an endpoint, with the clients of a core.
+pub type NewScraper = fn(&Scrape, &Protocols) -> Box<dyn Scraper>;
+
 /// State shared by all attempts on a core.
 #[derive(Debug)]
 pub(crate) struct CoreState {
@@ -54,6 +57,7 @@ pub(crate) struct CoreState {
     pub(crate) stop_limit: Duration,
     pub(crate) targets: Rc<Targets>,
     pub(crate) protocols: Registry,
+    pub(crate) scraper: Option<NewScraper>,
     pub(crate) plugins: Rc<[PluginRule]>,
     pub(crate) bodies: Arc<BodyBudget>,
     pub(crate) transcript: Option<Transcript>,
@@ -194,6 +198,14 @@ impl Run {
     /// The worker's memory for large responses.
     pub fn bodies(&self) -> &Arc<BodyBudget> {
         &self.common.bodies
+    }
+
+    pub(crate) fn registry(&self) -> Registry {
+        self.common.protocols
+    }
+
+    pub(crate) fn scraper(&self) -> Option<NewScraper> {
+        self.common.scraper
     }
 
     pub(crate) fn stop_limit(&self) -> Duration {

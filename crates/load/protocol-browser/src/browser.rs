@@ -220,6 +220,10 @@ impl Protocol for Browser {
         }
     }
 
+    fn child_cpu_share(quota: Option<f64>) -> Option<u16> {
+        cpu::cpu_share(quota)
+    }
+
     fn session(core: &Rc<Core>) -> Session {
         Session { core: Rc::clone(core), visit: None }
     }

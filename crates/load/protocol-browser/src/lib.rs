@@ -6,5 +6,4 @@ use hyperscale_protocol::Registered;
 
 /// The entry for the registry.
 pub static BROWSER: Registered = Registered::of::<browser::Browser>();
-pub use crate::browser::cpu::cpu_share;
 pub use crate::browser::setup::{Setup, set_up};

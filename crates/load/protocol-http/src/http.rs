@@ -21,6 +21,5 @@ pub(crate) mod resend;
 pub(crate) mod response;
 pub(crate) mod session;
 pub(crate) mod settings;
-pub(crate) mod timing;
 pub(crate) mod traceparent;
 pub(crate) mod upload;

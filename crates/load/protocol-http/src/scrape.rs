@@ -3,11 +3,12 @@
 mod exposition;
 mod tracker;
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use hyperscale_metrics::Reading;
 use hyperscale_plan::Scrape;
-use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace, whole_body};
+use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Scraper, Trace, whole_body};
 
 use crate::client::{Protocols, Sessions};
 use crate::http::request::{Address, PlainRequest};
@@ -16,7 +17,7 @@ use crate::scrape::tracker::Tracker;
 
 /// The scrapes of one endpoint.
 #[derive(Debug)]
-pub struct Scraper {
+struct PrometheusScraper {
     scrape: Scrape,
     protocols: Protocols,
     sessions: Sessions,
@@ -38,19 +39,37 @@ pub fn check_scrape_url(url: &str) -> Result<(), String> {
     }
 }
 
-impl Scraper {
-    /// Creates a scraper with the network settings of `protocols`, and default HTTP settings.
-    #[must_use]
-    pub fn new(scrape: &Scrape, protocols: &Protocols) -> Self {
-        let (protocols, sessions) = (protocols.with_default_settings(), Sessions::default());
-        Self { scrape: scrape.clone(), protocols, sessions, tracker: None }
+/// Creates a scraper with the network settings of `protocols`, and default HTTP settings.
+#[must_use]
+pub fn prometheus_scraper(scrape: &Scrape, protocols: &Protocols) -> Box<dyn Scraper> {
+    Box::new(PrometheusScraper {
+        scrape: scrape.clone(),
+        protocols: protocols.with_default_settings(),
+        sessions: Sessions::default(),
+        tracker: None,
+    })
+}
+
+impl Scraper for PrometheusScraper {
+    fn fetch(&mut self) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + '_>> {
+        Box::pin(self.download())
     }
 
+    fn read(
+        &mut self,
+        at: Duration,
+        fetched: Result<Vec<u8>, String>,
+    ) -> Pin<Box<dyn Future<Output = Vec<Reading>> + '_>> {
+        Box::pin(self.parse(at, fetched))
+    }
+}
+
+impl PrometheusScraper {
     /// Fetches the metrics. The future may be dropped at any moment.
     ///
     /// # Errors
     /// If the token is missing, the request fails, or the response is not a readable 200.
-    pub async fn fetch(&mut self) -> Result<Vec<u8>, String> {
+    async fn download(&mut self) -> Result<Vec<u8>, String> {
         let secrets = &self.protocols.secrets;
         let mut headers = vec![("accept".to_owned(), "text/plain;version=0.0.4".to_owned())];
         if let Some(name) = &self.scrape.bearer {
@@ -84,7 +103,7 @@ impl Scraper {
 
     /// Parses a scrape that was fetched at job time `at`. Parsing runs on another thread, so that
     /// it does not delay the load.
-    pub async fn read(&mut self, at: Duration, fetched: Result<Vec<u8>, String>) -> Vec<Reading> {
+    async fn parse(&mut self, at: Duration, fetched: Result<Vec<u8>, String>) -> Vec<Reading> {
         let problem =
             |why: &str| Reading::Problem(format!("cannot scrape {}: {why}", self.scrape.url));
         let body = match fetched {

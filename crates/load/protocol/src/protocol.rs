@@ -102,6 +102,12 @@ pub trait Protocol: 'static {
         None
     }
 
+    /// Returns the CPU usage of the processes that send this protocol's load, such as browsers, in
+    /// thousandths of the machine or of a quota in cores. `None` if the system does not report it.
+    fn child_cpu_share(_quota: Option<f64>) -> Option<u16> {
+        Some(0)
+    }
+
     /// Creates the state of a VU, at its first call.
     fn session(core: &Rc<Self::Core>) -> Self::Session;
 

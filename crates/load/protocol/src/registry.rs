@@ -31,6 +31,7 @@ pub struct Registered {
     prepare: Prepare,
     ping: fn(&Url) -> Option<Value>,
     counts: fn(&Value) -> Counts,
+    child_cpu_share: fn(Option<f64>) -> Option<u16>,
 }
 
 /// Defines `PROTOCOL`, the entry of a protocol that needs a feature. Its `Spec` is in every build.
@@ -67,6 +68,12 @@ impl Registry {
         self.0.iter().map(|protocol| protocol.spec)
     }
 
+    /// Returns the sum of [`Protocol::child_cpu_share`] over all protocols.
+    #[must_use]
+    pub fn child_cpu_share(self, quota: Option<f64>) -> Option<u16> {
+        self.0.iter().map(|protocol| (protocol.child_cpu_share)(quota)).sum()
+    }
+
     /// A step that shows whether the server of a URL responds; `None` if no protocol supports the
     /// URL.
     ///
@@ -89,6 +96,7 @@ impl Registered {
             prepare: |keys, files| Ok(Rc::new(TypedCall::<P>(P::prepare(keys, files)?))),
             ping: P::ping,
             counts: P::counts,
+            child_cpu_share: P::child_cpu_share,
         }
     }
 
@@ -101,6 +109,7 @@ impl Registered {
             prepare: |_, _| Err(String::new()), // `Self::prepare` refuses first.
             ping: |_| Some(Value::Null),
             counts: |_| Counts::Message,
+            child_cpu_share: |_| Some(0),
         }
     }
 

@@ -121,6 +121,20 @@ pub struct Spec {
 }
 
 impl Spec {
+    /// Returns the index under which a call reports the metric with this name.
+    ///
+    /// # Panics
+    ///
+    /// If the protocol has no such metric. Call it in a constant, so that a wrong name fails the build.
+    #[must_use]
+    pub const fn metric_index(&self, name: &str) -> usize {
+        let mut index = 0;
+        while !self.metrics[index].name.eq_ignore_ascii_case(name) {
+            index += 1;
+        }
+        index
+    }
+
     /// The defaults of all but `key`, `section` and `example`.
     pub const USUAL: Self = Self {
         key: key("", Kind::Json, "", ""),

@@ -152,7 +152,7 @@ impl Protocol for Redis {
         schemes: &["redis", "rediss"],
         ..Spec::USUAL
     };
-    const UNKNOWN: Option<usize> = Some(0);
+    const UNKNOWN: Option<usize> = Some(Self::SPEC.metric_index(CALLS_UNKNOWN.name));
     type Core = Core;
     type Session = Session;
     type Call = Call;
@@ -230,7 +230,9 @@ impl Protocol for Redis {
         let tools = Tools { shared: &core.shared, vu, trace };
         let replies = client(clients, core, &call.server).run(&call.commands, tools).await?;
         #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-        answer.values.push((1, replies.len() as f64));
+        answer
+            .values
+            .push((const { Redis::SPEC.metric_index("redis_commands") }, replies.len() as f64));
         call.keep(&replies, answer).map_err(broken)?;
         let Some((code, message)) = call.error(&replies) else {
             trace.effect.set(Some(Effect::Done));

@@ -28,7 +28,8 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     pub(crate) fn new(run: Rc<Run>, program: Rc<dyn Program>, windows: OpenWindow) -> Self {
-        Self { run, program, windows, strain: StrainMeter::new() }
+        let strain = StrainMeter::new(run.registry());
+        Self { run, program, windows, strain }
     }
 
     pub(crate) async fn report_each(mut self) {

@@ -7,7 +7,6 @@ use hyperscale_metrics::Reading;
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, Scrape, Workflow};
 use hyperscale_protocol::Pump;
-use hyperscale_protocol_http::Scraper;
 
 use crate::run::Run;
 
@@ -35,7 +34,13 @@ fn is_longest(run: &Run) -> bool {
 }
 
 async fn repeat(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
-    let mut scraper = Scraper::new(&scrape, &run.protocols);
+    let Some(new_scraper) = run.scraper() else {
+        let problem = format!("cannot scrape {}: this worker has no scraper", scrape.url);
+        run.extras.readings.borrow_mut().push(Reading::Problem(problem));
+        return;
+    };
+
+    let mut scraper = new_scraper(&scrape, &run.protocols);
     let timeout = scrape.every.max(TIMEOUT_MIN);
     loop {
         run.lease.held().await;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use hyperscale_metrics::{PartIndex, Phases, Recorder, SlowRequest, StepIndex};
 use hyperscale_model::Outcome;
 use hyperscale_plan::Secrets;
-use hyperscale_protocol::{Trace, TraceId};
-use hyperscale_protocol_http::{Ready, server_times};
+use hyperscale_protocol::{Trace, TraceId, server_times};
+use hyperscale_protocol_http::Ready;
 
 /// Maximum number of server timings per request.
 const SERVER_TIMES_MAX: usize = 10;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use hyperscale_metrics::{Strain, Unmeasured};
 use hyperscale_net::clock;
+use hyperscale_protocol::Registry;
 use hyperscale_system::memory::MemoryGauge;
 use hyperscale_system::usage::thread_waiting;
 use hyperscale_system::{CpuQuota, Throttling};
@@ -21,6 +22,7 @@ pub(crate) fn note_init(time: Duration) {
 
 /// Measures the calling thread, a window at a time.
 pub(crate) struct StrainMeter {
+    protocols: Registry,
     quota: CpuQuota,
     knows_memory: bool,
     last: Reading,
@@ -49,10 +51,10 @@ struct TimeBreakdown {
 }
 
 impl StrainMeter {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(protocols: Registry) -> Self {
         let quota = CpuQuota::of_this_process();
         let knows_memory = MemoryGauge::new(None).read().is_some();
-        Self { last: Reading::now(&quota), quota, knows_memory }
+        Self { last: Reading::now(&quota), protocols, quota, knows_memory }
     }
 
     /// The busy share since the last call, in thousandths of what the quota allows, and the strain.
@@ -60,7 +62,7 @@ impl StrainMeter {
         let from = std::mem::replace(&mut self.last, Reading::now(&self.quota));
         let to = &self.last;
         let waiting = to.waiting.zip(from.waiting).map(|(to, from)| to.saturating_sub(from));
-        let browsers = hyperscale_protocol_browser::cpu_share(self.quota.cores());
+        let browsers = self.protocols.child_cpu_share(self.quota.cores());
         let spent = TimeBreakdown {
             wall: to.at.saturating_duration_since(from.at),
             busy: to.busy.saturating_sub(from.busy),
@@ -133,7 +135,7 @@ mod tests {
 
     #[test]
     fn init_code_counts_in_one_window_only() {
-        let mut meter = StrainMeter::new();
+        let mut meter = StrainMeter::new(Registry::default());
 
         note_init(Duration::from_secs(3_600));
 

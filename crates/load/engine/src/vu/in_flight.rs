@@ -8,9 +8,10 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{
-    KeptResponse, Trace, page_text, readable_body, with_response_version, without_credentials,
+    KeptResponse, Trace, page_text, readable_body, server_times, with_response_version,
+    without_credentials,
 };
-use hyperscale_protocol_http::{Ready, server_times};
+use hyperscale_protocol_http::Ready;
 
 use crate::record::open_requests::Ticket;
 use crate::record::sampler::Unmeasured;

@@ -34,7 +34,7 @@ fn usage() -> MutexGuard<'static, Usage> {
 /// `quota` is in cores. `None` if browsers run, and the system does not tell.
 #[must_use]
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "thousandths")]
-pub fn cpu_share(quota: Option<f64>) -> Option<u16> {
+pub(crate) fn cpu_share(quota: Option<f64>) -> Option<u16> {
     let Usage { used, available, .. } = *usage();
     let all = available.min(quota.unwrap_or(f64::MAX));
     Some(((used? / all).min(1.0) * 1_000.0).round() as u16)

@@ -1,5 +1,6 @@
 //! The head of a response, and the framing of its body.
 
+use hyperscale_protocol::SERVER_TIMING_BYTES_MAX;
 use hyperscale_protocol::verify::Codings;
 
 use crate::http::redirect::Redirect;
@@ -58,7 +59,7 @@ impl Response {
             self.codings.add(value);
         } else if name.eq_ignore_ascii_case(b"server-timing") {
             let timing = &mut self.rare.get_or_insert_default().timing;
-            if timing.len() + value.len() < crate::http::timing::BYTES_MAX {
+            if timing.len() + value.len() < SERVER_TIMING_BYTES_MAX {
                 timing.reserve(value.len() + 1);
                 timing.extend_from_slice(value);
                 timing.push(b'\n');

@@ -7,7 +7,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, Origin, ProxyServer, Tickets, Traffic};
 use hyperscale_plan::Secrets;
 use hyperscale_protocol::sse::Events;
-use hyperscale_protocol::{Answer, Keep, Trace, VuContext};
+use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace, VuContext};
 
 use crate::http::connection::Connection;
 use crate::http::digest::Realms;
@@ -334,7 +334,7 @@ async fn exchange(
     session.on_response(http, prepared, &response);
     if !response.timing().is_empty() {
         let mut known = answer.trace.rare().server_timing.borrow_mut();
-        if known.len() < crate::http::timing::BYTES_MAX {
+        if known.len() < SERVER_TIMING_BYTES_MAX {
             known.extend_from_slice(response.timing());
         }
     }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
-use hyperscale_protocol::contract::{Marks, Transactional};
+use hyperscale_protocol::contract::{CALLS_UNKNOWN, Marks, Transactional};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::{Answer, Counts, Files, Keep, Keys, Protocol, Shared, VuContext};
 use serde_json::value::RawValue;
@@ -55,7 +55,7 @@ fn params(text: &str) -> Result<Vec<Param>, String> {
 
 impl Protocol for Sql {
     const SPEC: Spec = crate::sql::spec::SPEC;
-    const UNKNOWN: Option<usize> = Some(1);
+    const UNKNOWN: Option<usize> = Some(Self::SPEC.metric_index(CALLS_UNKNOWN.name));
     type Core = Core;
     type Session = Session;
     type Call = Call;
@@ -147,7 +147,7 @@ impl Protocol for Sql {
         }
         let Some(error) = error else {
             #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-            answer.values.push((0, count as f64));
+            answer.values.push((const { Sql::SPEC.metric_index("sql_rows") }, count as f64));
             return Ok(Outcome::Ok);
         };
         trace.rare().error_code.replace(error.state);

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::http::call::is_token;
+use hyperscale_charset::cookie::is_token;
 
 /// Longer names are left out.
 const NAME_BYTES_MAX: usize = 64;
 /// What is kept of the headers of one request.
-pub(crate) const BYTES_MAX: usize = 4 << 10;
+pub const SERVER_TIMING_BYTES_MAX: usize = 4 << 10;
 /// One day. A larger value is a timestamp or a counter, not a duration.
 const MILLIS_MAX: f64 = 86_400_000.0;
 
@@ -19,7 +19,8 @@ pub fn server_times(header: &[u8]) -> impl Iterator<Item = (&str, Duration)> {
         let mut fields = split_unquoted(metric, b';');
         // A malformed metric is skipped: the header is advice, and must not fail the request.
         let name = str::from_utf8(fields.next()?).ok();
-        let name = name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()) && is_token(it))?;
+        let name =
+            name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()) && is_token(it.as_bytes()))?;
         // Only the first `dur` counts.
         let value = fields.find_map(|field| {
             let (key, value) = str::from_utf8(field).ok()?.split_once('=')?;
@@ -69,7 +70,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_header_gives_only_tokens(header in "(dur=|[a;,\"\\\\ =0-9.e\n-]|é){0,40}") {
-            prop_assert!(server_times(header.as_bytes()).all(|(name, _)| is_token(name)));
+            prop_assert!(server_times(header.as_bytes()).all(|(name, _)| is_token(name.as_bytes())));
         }
     }
 }
