@@ -1,11 +1,13 @@
 //! Shared by the commands that start nodes or create their certificates.
 
 use std::io::Write as _;
+use std::sync::LazyLock;
 
 use hyperscale_k6_runtime::K6Runtime;
 use hyperscale_locust_runtime::PythonRuntime;
 use hyperscale_model::Role;
 use hyperscale_node::{NodeError, Runtimes};
+use hyperscale_plan::Capabilities;
 use hyperscale_yaml_runtime::StepRuntime;
 
 use crate::exit::{Exit, Failure};
@@ -18,6 +20,31 @@ pub(crate) const RUNTIMES: Runtimes =
 /// The same for a worker without `--allow-python`.
 pub(crate) const CONFINED_RUNTIMES: Runtimes =
     &[&K6Runtime, &PythonRuntime { is_allowed: false }, &YAML_RUNTIME];
+
+/// Returns what a worker with [`RUNTIMES`] can run at this moment.
+pub(crate) fn capabilities() -> Capabilities {
+    let mut capabilities = confined_capabilities();
+    capabilities.insert(Capabilities::PYTHON);
+    capabilities
+}
+
+/// Returns what a worker with [`CONFINED_RUNTIMES`] can run at this moment.
+pub(crate) fn confined_capabilities() -> Capabilities {
+    static OF_BUILD: LazyLock<Capabilities> = LazyLock::new(|| {
+        let mut supported = hyperscale_yaml::supported_capabilities(hyperscale_protocols::ALL);
+        supported.merge(&hyperscale_k6::supported_capabilities());
+        if !cfg!(feature = "http3") {
+            supported.remove("http.version=3");
+        }
+        supported
+    });
+
+    let mut capabilities = OF_BUILD.clone();
+    if !hyperscale_protocol_browser::Setup::exists() {
+        capabilities.remove(Capabilities::BROWSER);
+    }
+    capabilities
+}
 
 pub(crate) fn failed(error: &NodeError) -> Failure {
     Failure::caused(exit_of(error), "cannot start the node", error)
@@ -57,5 +84,18 @@ pub(crate) fn role(name: &str) -> Option<Role> {
         "manager" => Some(Role::Manager),
         "worker" => Some(Role::Worker),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_entries_that_earlier_releases_lack_keep_tests_from_their_workers() {
+        let supported = capabilities();
+
+        // A new key, choice, function, or module appears here by itself. Add its name.
+        assert_eq!(Vec::from_iter(supported.newer_than_baseline()), [""; 0]);
     }
 }

@@ -46,7 +46,7 @@ pub use dialect::Dialect;
 pub use differences::{Difference, Differences};
 #[cfg(fuzzing)]
 pub use json_path::compare_with_libraries;
-pub use library::is_built_in;
+pub use library::{built_in_modules, is_built_in};
 pub use program::{Limits, LoadError, Next, Program, Thrown, ThrownCause, Vu};
 pub use realm::RealmError;
 pub use shared_arrays::{ARRAYS_KEY, SharedArray, SharedArrays};

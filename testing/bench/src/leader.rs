@@ -175,6 +175,7 @@ impl Leader {
             }
         });
         let report = WorkerReport {
+            capabilities: None,
             version: Version(self.version),
             cores: 1,
             is_draining: false,

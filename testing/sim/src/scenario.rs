@@ -420,6 +420,7 @@ impl Test {
             thresholds,
             run: RunSettings { deadline, priority, datacenters, split, ..RunSettings::default() },
             stated_policies: None,
+            needs: Default::default(),
             source: None,
         };
         let latest = if kind == Kind::Local { 120_000 } else { 360_000 };

@@ -40,6 +40,8 @@ pub(crate) fn test(number: usize, submit_at: u64, load: Load) -> Test {
         ceiling: None,
     };
     let plan = Plan {
+        stated_policies: None,
+        needs: Default::default(),
         format: PLAN_FORMAT,
         name: format!("test-{number}"),
         description: None,

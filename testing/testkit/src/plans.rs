@@ -47,6 +47,7 @@ pub fn plan(workflows: Vec<Workflow>) -> Plan {
         thresholds: Vec::new(),
         run: Default::default(),
         stated_policies: None,
+        needs: Default::default(),
         source: None,
     }
 }

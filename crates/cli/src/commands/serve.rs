@@ -27,7 +27,10 @@ use self::exports::export_all_jobs;
 use crate::console::print::{UNOPTIMIZED_BUILD, say};
 use crate::exit::{Exit, Failure};
 use crate::input::drafts::COMPILER;
-use crate::nodes::{CONFINED_RUNTIMES, RUNTIMES, announce, failed, role, stopped};
+use crate::nodes::{
+    CONFINED_RUNTIMES, RUNTIMES, announce, capabilities, confined_capabilities, failed, role,
+    stopped,
+};
 use crate::outputs::files::Out;
 use crate::outputs::{files, worker_samples};
 use crate::running::cores;
@@ -76,6 +79,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     };
     let mut config = NodeConfig {
         runtimes: if args.allow_python { RUNTIMES } else { CONFINED_RUNTIMES },
+        capabilities: if args.allow_python { capabilities } else { confined_capabilities },
         protocols: hyperscale_protocols::ALL,
         name: args.name.clone().unwrap_or_else(host_name),
         roles: roles.clone(),

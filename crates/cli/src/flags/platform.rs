@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hyperscale_plan::{Datacenters, RunSettings, RuntimeName, Split};
+use hyperscale_plan::{Capabilities, Datacenters, RunSettings, Split};
 use hyperscale_provision::ClusterSpec;
 use hyperscale_provision::kubernetes::{Context, Cpu, Memory, Patch, Settings};
 use hyperscale_yaml::Compiled;
@@ -84,7 +84,7 @@ impl PlatformArgs {
             image: image(
                 self.image.as_deref(),
                 REPOSITORY,
-                test.plan.uses_runtime(RuntimeName::Locust),
+                test.plan.needs.contains(Capabilities::PYTHON),
             )
             .map_err(invalid)?,
             workers,

@@ -24,7 +24,7 @@ use crate::gate::{self, refused};
 use crate::input::drafts::COMPILER;
 use crate::input::source;
 use crate::locust::Relay;
-use crate::nodes::RUNTIMES;
+use crate::nodes::{RUNTIMES, capabilities};
 use crate::outputs::files::Out;
 use crate::outputs::samples;
 use crate::outputs::stream::Streaming;
@@ -55,6 +55,7 @@ impl Local {
         let sampling = crate::outputs::worker_samples::sampling(None);
         let config = NodeConfig {
             runtimes: RUNTIMES,
+            capabilities,
             protocols: hyperscale_protocols::ALL,
             history,
             transcript,

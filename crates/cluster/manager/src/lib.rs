@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{
     AttemptId, BlobHash, Class, DatacenterId, Decision, Electorate, ElectorateChange, EndStatus,
     Fence, Incarnation, JobClock, JobId, NodeId, OwnHealth, PartId, ProposalId, Time, Unreadable,
@@ -363,7 +364,7 @@ pub struct Manager {
     blobs: Blobs,
     plans: BTreeMap<BlobHash, Arc<Plan>>,
     /// The release of workers that each plan needs.
-    releases: BTreeMap<BlobHash, placement::Release>,
+    releases: BTreeMap<BlobHash, WorkerRelease>,
     /// Secrets never enter the ledger: a new leader gets them from the gate's repeated offer.
     secrets: BTreeMap<PartId, Secrets>,
     /// Offers whose plan or data has not reached this manager or a majority yet.
@@ -604,7 +605,7 @@ impl Manager {
             return Some(Arc::clone(plan));
         }
         let plan = Arc::new(Plan::from_bytes(self.blobs.get(hash)?).ok()?);
-        self.releases.insert(hash, placement::Release::for_plan(&plan));
+        self.releases.insert(hash, WorkerRelease::for_plan(&plan));
         self.plans.insert(hash, Arc::clone(&plan));
         Some(plan)
     }

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
+use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, Fitness, Incarnation, NodeId};
-use hyperscale_plan::{Load, RuntimeName, Slice};
-use hyperscale_wire::{Revision, WorkerReport, is_current};
+use hyperscale_plan::{Load, Slice};
 
 use crate::state::Placement;
 
@@ -16,44 +16,7 @@ pub(crate) struct Candidate {
     pub(crate) incarnation: Incarnation,
     pub(crate) free: u32,
     pub(crate) fitness: Fitness,
-    pub(crate) release: Release,
-}
-
-/// The releases of workers, as far as they differ in the load that they can run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(crate) enum Release {
-    #[default]
-    First,
-    Second,
-    /// Draws from stocks, and reads the arrays that travel with a script.
-    Recovery,
-    /// Knows all of the test language.
-    Language,
-    /// Knows locustfiles.
-    Python,
-}
-
-impl Release {
-    pub(crate) fn of(report: &WorkerReport) -> Self {
-        match is_current(&report.software) {
-            _ if report.revision >= Revision::PYTHON => Self::Python,
-            _ if report.revision >= Revision::LANGUAGE => Self::Language,
-            _ if report.revision >= Revision::RECOVERY => Self::Recovery,
-            true => Self::Second,
-            false => Self::First,
-        }
-    }
-
-    /// The earliest release that reads all of a plan.
-    pub(crate) fn for_plan(plan: &hyperscale_plan::Plan) -> Self {
-        match () {
-            () if plan.uses_runtime(RuntimeName::Locust) => Self::Python,
-            () if hyperscale_migrate::later_addition_in(plan).is_some() => Self::Language,
-            () if plan.scripts.iter().any(|script| script.has_additions) => Self::Recovery,
-            () if hyperscale_migrate::addition_in(plan).is_some() => Self::Second,
-            () => Self::First,
-        }
-    }
+    pub(crate) release: WorkerRelease,
 }
 
 impl Candidate {

@@ -6,9 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, ClientId, NodeId, PartId};
+use hyperscale_plan::Capabilities;
 
-use crate::placement::{Allocation, Candidate, Release, take};
+use crate::placement::{Allocation, Candidate, take};
 use crate::state::Placement;
 
 /// Maximum estimated and measured utilization, in thousandths, up to which small jobs share a core.
@@ -74,13 +76,16 @@ pub(crate) struct Claimant<'a> {
     /// Core limit of the client.
     pub(crate) allowance: Option<u32>,
     /// Older workers would ignore or misread some of its load.
-    pub(crate) needs: Release,
+    pub(crate) release_min: WorkerRelease,
+    pub(crate) needs: &'a Capabilities,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pool {
     /// Sorted by worker.
     pub(crate) candidates: Vec<Candidate>,
+    /// What each worker has advertised, including the workers that take no load at the moment.
+    pub(crate) capabilities: BTreeMap<NodeId, Option<Capabilities>>,
     pub(crate) allocations: BTreeMap<AttemptId, HeldAllocation>,
 }
 
@@ -131,8 +136,30 @@ impl Pool {
 
     /// The workers with free cores that can run the load of a part.
     pub(crate) fn able(&self, claimant: Claimant<'_>) -> Vec<Candidate> {
-        let is_able = |it: &&Candidate| it.free > 0 && it.release >= claimant.needs;
-        self.candidates.iter().filter(is_able).copied().collect()
+        let can_run = self.worker_filter(claimant);
+        self.candidates
+            .iter()
+            .filter(|worker| worker.free > 0 && can_run(worker))
+            .copied()
+            .collect()
+    }
+
+    /// Returns a predicate for the workers that may be offered the load of a part.
+    ///
+    /// If no worker has the capabilities, waiting would not help. The load is then offered anyway, so
+    /// that the job fails at once with the worker's explanation, such as a missing `--allow-python`.
+    fn worker_filter(&self, claimant: Claimant<'_>) -> impl Fn(&Candidate) -> bool {
+        // A worker that advertises nothing is chosen by its release alone.
+        let is_capable = move |advertised: &Option<Capabilities>| {
+            advertised.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
+        };
+        let is_any_capable = self.capabilities.values().any(is_capable);
+
+        move |candidate| {
+            candidate.release >= claimant.release_min
+                && (!is_any_capable
+                    || self.capabilities.get(&candidate.worker).is_none_or(is_capable))
+        }
     }
 
     /// Selects up to `cores` free cores without taking them. If the job limits its workers, the
@@ -160,9 +187,10 @@ impl Pool {
     ) -> Option<Allocation> {
         let may_add = self.allowance(claimant) > 0;
         let open = self.open_allocations().filter(|it| it.has_headroom);
+        let can_run = self.worker_filter(claimant);
         let ranked = open.filter_map(|taken| {
             let at = self.candidates.binary_search_by_key(&taken.allocation.worker, |it| it.worker);
-            (self.candidates[at.ok()?].release >= claimant.needs).then_some(())?;
+            can_run(&self.candidates[at.ok()?]).then_some(())?;
             let used = taken.portions().filter(|used| used + portion <= SHARED_MAX)?;
             let is_own = taken.has_client(claimant.client);
             let rank = (!taken.has_part(claimant.part), !is_own, used, taken.allocation.id);

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, Incarnation, JobId, NodeId, OwnHealth, Role, Time, Version};
 use hyperscale_wire::{
     AttemptPhase, Message, NodeLoad, NodeState, NodeStatus, Process, SeatLoad, WorkerReport,
 };
 
 use crate::gap::longest_gaps;
-use crate::placement::{Candidate, Release};
+use crate::placement::Candidate;
 use crate::pool::Pool;
 use crate::state::{Entry, State};
 use crate::{Event, Leadership, Manager};
@@ -214,7 +215,7 @@ impl Manager {
                 let report = view.report.as_ref().filter(|report| !report.is_draining)?;
                 let fitness = view.health.1.fitness()?;
                 let free = report.cores.saturating_sub(self.assigned_cores(worker));
-                let (incarnation, release) = (view.incarnation, Release::of(report));
+                let (incarnation, release) = (view.incarnation, WorkerRelease::of(report));
                 Some(Candidate { worker, incarnation, free, fitness, release })
             })
             .collect()

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use hyperscale_model::{DeltaSeq, JobId, OverloadState, PartIndex, Pressure};
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{
-    Action, After, DataIndex, DataSource, Load, LoadSteering, OnEnd, Pause, Pick, RunSettings,
-    Slice, Step, Workflow,
+    Action, After, Capabilities, DataIndex, DataSource, Load, LoadSteering, OnEnd, Pause, Pick,
+    RunSettings, Slice, Step, Workflow,
 };
 pub(crate) use hyperscale_testkit::plan;
 use hyperscale_wire::{
@@ -73,6 +73,8 @@ struct Bench {
     holds_proposals: bool,
     /// The release that workers report.
     software: &'static str,
+    /// What workers advertise. With `None`, they have revision 0.
+    capabilities: Option<Capabilities>,
 }
 
 impl Bench {
@@ -90,6 +92,7 @@ impl Bench {
             is_shared: false,
             tenant: Default::default(),
             holds_proposals: false,
+            capabilities: None,
             software: "",
         };
         bench.input(Input::Leadership { leads: true, leader: Some(MANAGER) });
@@ -157,6 +160,7 @@ impl Bench {
         self.version += 1;
         let version = Version(self.version);
         let report = WorkerReport {
+            capabilities: self.capabilities.clone(),
             version,
             cores: 2,
             is_draining: false,
@@ -166,7 +170,7 @@ impl Bench {
             health: Default::default(),
             leaves_in: None,
             process: None,
-            revision: Default::default(),
+            revision: if self.capabilities.is_some() { Revision::CURRENT } else { Revision(0) },
             silent_leader: None,
         };
         self.message(

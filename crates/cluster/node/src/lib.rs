@@ -31,7 +31,7 @@ pub use hyperscale_history::{History, HistoryError, Retention};
 use hyperscale_manager::ManagerConfig;
 pub use hyperscale_manager::Sizing;
 use hyperscale_model::{DatacenterId, Incarnation, NodeId, Role};
-use hyperscale_plan::Transcript;
+use hyperscale_plan::{Capabilities, Transcript};
 use hyperscale_system::memory::MemoryGauge;
 use hyperscale_wire::{Hello, PROTOCOL_MAX, PROTOCOL_MIN};
 use hyperscale_worker::WorkerConfig;
@@ -127,6 +127,8 @@ pub struct NodeConfig {
     pub plugins: Vec<PluginRule>,
     /// The test languages of its worker.
     pub runtimes: Runtimes,
+    /// Returns what its worker can run. An operator may set up a browser while the node runs.
+    pub capabilities: fn() -> Capabilities,
     /// The protocols of its worker, beside HTTP.
     pub protocols: Registry,
     /// Leases, windows, and timeouts.
@@ -175,6 +177,7 @@ impl NodeConfig {
             // The user who starts a local test can run any program anyway.
             plugins: vec![PluginRule::All],
             runtimes: &[],
+            capabilities: Capabilities::default,
             protocols: Registry::default(),
             timers: Timers { window: Duration::from_millis(250), ..Timers::DEFAULT },
             // In-process links have no latency.
@@ -590,6 +593,7 @@ impl Roles {
             settings.name.clone_from(&config.name);
             (settings.renewal, settings.drain_limit) = (timers.renewal, timers.drain);
             settings.stop_limit = timers.stop_limit;
+            settings.capabilities = (config.capabilities)();
             // The worker of a local run dies with its only manager.
             let mut vital_sign = None;
             if config.certificates.is_some() {
@@ -601,6 +605,7 @@ impl Roles {
             let mut host =
                 WorkerHost::new(settings, engine, writers, memory, shared_blobs, observer);
             host.traces = traces(Role::Worker, identity);
+            host.read_capabilities = config.capabilities;
             (host.links.cluster, host.vital_sign) = (cluster, vital_sign);
             host.directory_lock = lock;
             Some((host, identity, cores))

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hyperscale_plan::Capabilities;
 use hyperscale_wire::Process;
 
 /// Settings of a worker.
@@ -13,6 +14,8 @@ pub struct WorkerConfig {
     pub process: Option<Process>,
     /// Number of cores for load.
     pub cores: u32,
+    /// What it can run, and advertises to its leader.
+    pub capabilities: Capabilities,
     /// Interval at which it renews its lease. A longer one saves messages, a shorter one tolerates
     /// more losses.
     pub renewal: Duration,
@@ -31,11 +34,12 @@ pub struct WorkerConfig {
 impl WorkerConfig {
     /// Default settings for a number of cores.
     #[must_use]
-    pub const fn new(cores: u32) -> Self {
+    pub fn new(cores: u32) -> Self {
         Self {
             name: String::new(),
             process: None,
             cores,
+            capabilities: Capabilities::default(),
             renewal: Duration::from_secs(1),
             resend: Duration::from_secs(2),
             drain_limit: Duration::from_secs(60),

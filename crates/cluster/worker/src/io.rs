@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hyperscale_metrics::WindowFigures;
 use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, OverloadState, Time};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Batch, LoadSteering, Plan, Supply};
+use hyperscale_plan::{Batch, Capabilities, LoadSteering, Plan, Supply};
 use hyperscale_wire::{Assignment, AttemptEnd, Message, Process, RefuseAttempt, StopMode};
 
 /// Input of a worker.
@@ -25,6 +25,8 @@ pub enum Input {
     BlobShared { hash: BlobHash, bytes: Bytes },
     /// An event of the load engine.
     Engine(EngineEvent),
+    /// What the worker can run now.
+    Capabilities(Capabilities),
     /// Current memory usage and its limit.
     Memory {
         /// Memory usage in bytes.

@@ -67,6 +67,7 @@ impl Worker {
                 .collect(),
             health: self.health(),
             revision: Revision::CURRENT,
+            capabilities: Some(self.config.capabilities.clone()),
             process: self.config.process.clone(),
             silent_leader: (self.leader.filter(|_| !self.holds_lease(now)))
                 .map(|leader| (leader.node, leader.fence)),

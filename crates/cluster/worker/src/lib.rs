@@ -156,6 +156,7 @@ impl Worker {
                 }
             }
             Input::Engine(event) => self.on_engine(now, event),
+            Input::Capabilities(capabilities) => self.config.capabilities = capabilities,
             Input::Memory { used, limit } => self.on_memory(now, Memory { used, limit }),
             Input::Overload(state) => self.overload = state,
             Input::Drain => self.on_drain(now),

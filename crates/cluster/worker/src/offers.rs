@@ -138,6 +138,15 @@ impl Worker {
         let Some(workflow) = plan.workflow(id.shard.workflow) else {
             return self.give_up(id, bad_plan("the plan does not contain the workflow"));
         };
+        let supported = &self.config.capabilities;
+        if let Some(unknown) =
+            plan.needs.newer_than_baseline().find(|name| !supported.contains(name))
+        {
+            let message =
+                format!("the test uses `{unknown}`, which the worker does not support; upgrade it");
+            return self.give_up(id, bad_plan(message));
+        }
+
         let needed = plan.blobs();
         let missing: Vec<BlobHash> =
             needed.iter().copied().filter(|&hash| self.blobs.get(hash).is_none()).collect();

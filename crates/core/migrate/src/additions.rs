@@ -1,5 +1,7 @@
 //! The parts of plans that 0.2.0 added. A worker of 0.1.0 reads the same format, so it would ignore
 //! some of them, and fail on others.
+//!
+//! This list is frozen. Later additions are capabilities, which the compilers derive.
 
 use hyperscale_plan::expr::{Expr, Function, Value, Var};
 use hyperscale_plan::{

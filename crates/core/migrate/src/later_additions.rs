@@ -1,5 +1,7 @@
 //! The parts of plans that need a worker of revision 2. An earlier one would ignore some of them,
 //! and fail on the others.
+//!
+//! This list is frozen. Later additions are capabilities, which the compilers derive.
 
 use hyperscale_plan::expr::{Expr, Function, Value};
 use hyperscale_plan::{Action, Call, CaptureFrom, JsonTemplate, Plan, Step, walk};

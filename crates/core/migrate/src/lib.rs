@@ -10,6 +10,7 @@ mod later_additions;
 mod plan_1;
 mod result_1;
 mod untyped;
+mod worker_release;
 
 use hyperscale_model::NewerFormat;
 use hyperscale_plan::{PLAN_BYTES_MAX, Plan};
@@ -22,6 +23,7 @@ use serde_json::Value;
 pub use crate::additions::addition_in;
 pub use crate::later_additions::later_addition_in;
 use crate::untyped::Untyped;
+pub use crate::worker_release::{WorkerRelease, unknown_at_revision};
 
 /// Untyped JSON takes many times its size in memory. A plan of format 1 has up to 1 MiB, and
 /// indentation can make it eight times as long.

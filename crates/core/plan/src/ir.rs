@@ -15,6 +15,7 @@ pub use hyperscale_metrics::{
 use hyperscale_model::{BlobHash, Format, JobId, NewerFormat, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
+use crate::capabilities::Capabilities;
 pub use crate::data::*;
 use crate::expr::{Expr, Template, Value};
 pub use crate::index::*;
@@ -83,6 +84,9 @@ pub struct Plan {
     /// Absent in the plans of earlier releases, so read them with [`Self::policies`].
     #[serde(default, rename = "policies", skip_serializing_if = "Option::is_none")]
     pub stated_policies: Option<Policies>,
+    /// What a worker must support to run the test.
+    #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
+    pub needs: Capabilities,
     /// The test file as it was written, for the report. Absent if the test came from a URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
@@ -151,6 +155,7 @@ impl Plan {
             thresholds: Vec::new(),
             run: RunSettings::default(),
             stated_policies: None,
+            needs: Capabilities::default(),
             source: None,
         }
     }
@@ -265,7 +270,8 @@ pub struct Script {
     /// Files that it opens, and the chunks of its `SharedArray`s.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<BlobHash>,
-    /// Set if its bundle has parts that a worker of 0.2.0 would ignore, such as arrays.
+    /// Set if its bundle has parts that a worker of 0.2.0 would ignore, such as arrays. Later
+    /// additions belong in [`Plan::needs`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_additions: bool,
 }

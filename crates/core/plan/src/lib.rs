@@ -17,6 +17,7 @@
 //! ```
 
 mod address;
+mod capabilities;
 mod clock;
 mod context;
 pub mod credentials;
@@ -52,6 +53,7 @@ pub mod walk;
 mod warmup;
 
 pub use address::redact_credentials;
+pub use capabilities::Capabilities;
 pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
 pub use flow::failed_step_reason;

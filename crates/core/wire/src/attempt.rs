@@ -7,7 +7,7 @@ use hyperscale_model::{
     Abort, AttemptId, BlobHash, DatacenterId, DeltaSeq, Fence, NodeId, OwnHealth, Version,
 };
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Context, LoadSteering, RowLease, Secrets, Slice};
+use hyperscale_plan::{Capabilities, Context, LoadSteering, RowLease, Secrets, Slice};
 use serde::{Deserialize, Serialize};
 
 use crate::{DrawReport, Process, Revision, Usage};
@@ -38,6 +38,9 @@ pub struct WorkerReport {
     /// What it understands.
     #[serde(default)]
     pub revision: Revision,
+    /// What it can run. Workers before [`Revision::CAPABILITIES`] do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capabilities: Option<Capabilities>,
     /// Set if others can tell when it has ended.
     #[serde(default)]
     pub process: Option<Process>,

@@ -17,6 +17,8 @@ impl Revision {
     pub const LANGUAGE: Self = Self(2);
     /// Locustfiles, and letters to their coordinators.
     pub const PYTHON: Self = Self(3);
+    /// Workers advertise their capabilities, so later additions to plans need no revision.
+    pub const CAPABILITIES: Self = Self(4);
     /// The revision of this node.
-    pub const CURRENT: Self = Self::PYTHON;
+    pub const CURRENT: Self = Self::CAPABILITIES;
 }

@@ -6,6 +6,7 @@
 
 mod archive;
 mod bundle;
+mod capabilities;
 mod describe;
 mod environment;
 mod files;
@@ -29,6 +30,7 @@ mod travel;
 pub use crate::secrets::is_secret;
 pub use crate::travel::bundled_files;
 pub use archive::K6_VERSION;
+pub use capabilities::supported_capabilities;
 pub use files::Files;
 pub use form::{Form, stages};
 pub use hyperscale_script::{Dialect, HttpOptions, HttpRequest, HttpResponse, Level};

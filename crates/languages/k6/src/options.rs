@@ -21,6 +21,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use crate::bundle::{ComputedImports, Fetch, bundle};
+use crate::capabilities::needs_of;
 use crate::files::Files;
 use crate::inspect::{Disk, Inspection, inspect, try_vus};
 use crate::load::{Scenario, time};
@@ -233,6 +234,7 @@ pub fn compile(
     let (mut plan, mut secrets) = base_plan(&name, &options, sets, &settings.files)?;
     plan.scripts = vec![script];
     plan.stated_policies = Some(script_policies());
+    plan.needs.merge(&needs_of(&made, settings.files.protocols));
     let all = Value::Object(options.clone());
     let no_thresholds = settings.is_on("noThresholds");
     notices.extend(refusals(&all, no_thresholds).into_iter().map(Notice::Refusal));
@@ -408,6 +410,7 @@ pub fn code(
         bundle: serde_json::to_vec(&made).map_err(|error| error.to_string())?,
         files: blobs.into_values().collect(),
         has_additions: !made.arrays.is_empty(),
+        needs: needs_of(&made, files.protocols),
         functions: inspected.functions,
     })
 }

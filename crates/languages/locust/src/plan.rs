@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_model::BlobHash;
-use hyperscale_plan::{Action, CoreSpread, Load, LocustStep, Policies, Step, TimeBase};
+use hyperscale_plan::{
+    Action, Capabilities, CoreSpread, Load, LocustStep, Policies, Step, TimeBase,
+};
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{CompileOptions, Compiled, no_scripts};
 use serde_json::{Map, Value, json};
@@ -87,6 +89,7 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
         }
     }
     plan.stated_policies = Some(locustfile_policies());
+    plan.needs.insert(Capabilities::PYTHON);
     plan.run.warmup = plan.run.warmup.max(Duration::from_secs_f64(test.warmup_seconds));
     // Each request has its own timeouts. Without any, Python waits about as long as the kernel.
     plan.net.connect_timeout = Duration::from_secs(130);

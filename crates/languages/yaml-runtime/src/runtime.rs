@@ -3,9 +3,7 @@
 use std::pin::Pin;
 use std::rc::Rc;
 
-use hyperscale_engine::{
-    Behavior, Flow, Lifecycle, Policy, Program, Run, Runtime, SavedVu, Spawner, Vu,
-};
+use hyperscale_engine::{Behavior, Flow, Lifecycle, Program, Run, Runtime, SavedVu, Spawner, Vu};
 use hyperscale_plan::RuntimeName;
 use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage};
 

@@ -44,12 +44,13 @@ use hyperscale_model::BlobHash;
 use hyperscale_plan::limits::{DATA_BYTES_MAX, METRICS_MAX, NAME_CHARS_MAX, is_name};
 use hyperscale_plan::units::shorten;
 use hyperscale_plan::{
-    BuiltIn, CheckIndex, CheckName, DataSource, Metric, MetricKind, NetSettings, PLAN_BYTES_MAX,
-    PLAN_FORMAT, Plan, Secrets, StepIndex, StepName, Tags, Unit,
+    BuiltIn, Capabilities, CheckIndex, CheckName, DataSource, Metric, MetricKind, NetSettings,
+    PLAN_BYTES_MAX, PLAN_FORMAT, Plan, Secrets, StepIndex, StepName, Tags, Unit,
 };
 use hyperscale_protocol::Registry;
 use sha2::{Digest as _, Sha256};
 
+use crate::capabilities::add_functions;
 use crate::diagnostics::{Collector, Diagnostic, Diagnostics, Draft, SourceText, Span};
 use crate::shape::{Consts, Shape, expected};
 use crate::yaml::{FILE_BYTES_MAX, Kind, Node};
@@ -111,6 +112,8 @@ pub struct ScriptCode {
     pub files: Vec<Vec<u8>>,
     /// As in [`hyperscale_plan::Script`].
     pub has_additions: bool,
+    /// The modules and protocols that it imports.
+    pub needs: Capabilities,
     /// Names of the functions that it exports.
     pub functions: Vec<String>,
 }
@@ -355,6 +358,7 @@ struct Compiler<'n> {
     step_indexes: BTreeMap<(u16, String), (StepIndex, Span)>,
     scripts: Vec<hyperscale_plan::Script>,
     known_scripts: BTreeMap<String, script::KnownScript>,
+    needs: Capabilities,
     checks: Vec<CheckName>,
     check_indexes: BTreeMap<(StepIndex, String), CheckIndex>,
     /// Number of steps so far, with blocks expanded.
@@ -405,6 +409,7 @@ impl<'n> Compiler<'n> {
             step_indexes: BTreeMap::new(),
             scripts: Vec::new(),
             known_scripts: BTreeMap::new(),
+            needs: Capabilities::default(),
             checks: Vec::new(),
             check_indexes: BTreeMap::new(),
             step_count: 0,
@@ -511,6 +516,7 @@ impl<'n> Compiler<'n> {
             protocols: self.options.protocols,
             consts: &self.consts,
             collector: &mut self.collector,
+            needs: &mut self.needs,
         }
         .section(root, &keys::TEST, start);
         if self.collector.is_full() {
@@ -553,6 +559,8 @@ impl<'n> Compiler<'n> {
         let workflows = self.workflows(file);
         self.unused_blocks(file);
         self.outputs(file);
+        add_functions(&mut self.needs, &workflows);
+
         let mut plan = Plan {
             name,
             description,
@@ -568,6 +576,7 @@ impl<'n> Compiler<'n> {
             steps: std::mem::take(&mut self.steps),
             checks: std::mem::take(&mut self.checks),
             metrics: std::mem::take(&mut self.metrics),
+            needs: std::mem::take(&mut self.needs),
             ..self.empty_plan()
         };
         plan.run = self.run(file, &plan);
@@ -601,6 +610,7 @@ impl<'n> Compiler<'n> {
             thresholds: Vec::new(),
             run: hyperscale_plan::RunSettings::default(),
             stated_policies: Some(hyperscale_plan::Policies::default()),
+            needs: Capabilities::default(),
             source: None,
         }
     }

@@ -20,6 +20,7 @@
 //! assert!(errors.to_string().contains("shop.yaml:3:32"));
 //! ```
 
+mod capabilities;
 mod compile;
 mod diagnostics;
 mod keys;
@@ -29,6 +30,7 @@ mod suggestions;
 mod templates;
 mod yaml;
 
+pub use capabilities::supported_capabilities;
 pub use compile::{
     CompileOptions, Compiled, ReadFile, ReadScript, ScriptCode, check, compile, is_library,
     no_scripts,

@@ -8,11 +8,12 @@ use std::time::Duration;
 use hyperscale_expr::{Budget, ExprError, Names, compile_template, nearest, one_of};
 use hyperscale_model::calendar;
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::units;
 use hyperscale_plan::units::{UnitError, shorten};
+use hyperscale_plan::{Capabilities, units};
 use hyperscale_protocol::Registry;
 use hyperscale_protocol::spec::{Kind, Section};
 
+use crate::capabilities::add_key;
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::keys::{has_key, keys_of, names_of, sections};
 use crate::yaml::{Node, Plain, Scalar};
@@ -186,6 +187,17 @@ impl Consts {
         })
     }
 
+    /// Returns whether a value, or any value nested in it, is this string.
+    fn has_text(&self, node: &Node, wanted: &str) -> bool {
+        match &node.kind {
+            yaml::Kind::Scalar(_) => self.text(node).is_ok_and(|text| text == wanted),
+            yaml::Kind::List(items) => items.iter().any(|item| self.has_text(item, wanted)),
+            yaml::Kind::Map(entries) => {
+                entries.iter().any(|(_, value)| self.has_text(value, wanted))
+            }
+        }
+    }
+
     /// One text or a list of texts, each with its node.
     pub(crate) fn texts<'n>(&self, node: &'n Node) -> Result<Vec<(String, &'n Node)>, Draft> {
         match &node.kind {
@@ -215,6 +227,8 @@ pub(crate) struct Shape<'a> {
     pub(crate) protocols: Registry,
     pub(crate) consts: &'a Consts,
     pub(crate) collector: &'a mut Collector,
+    /// Collects the keys and choices that the tree uses.
+    pub(crate) needs: &'a mut Capabilities,
 }
 
 impl Shape<'_> {
@@ -255,7 +269,12 @@ impl Shape<'_> {
         for (key, value) in entries {
             let name = key.as_text().unwrap_or_default();
             match keys_of(self.protocols, section).find(|known| known.name == name) {
-                Some(known) => self.value(value, &known.kind, key, section.anchor),
+                Some(known) => {
+                    add_key(self.needs, section, known, &|choice| {
+                        self.consts.has_text(value, choice)
+                    });
+                    self.value(value, &known.kind, key, section.anchor);
+                }
                 None => {
                     is_misspelled = true;
                     self.collector.push(unknown_key(self.protocols, key, name, section));

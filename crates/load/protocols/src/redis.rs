@@ -152,7 +152,7 @@ impl Protocol for Redis {
         schemes: &["redis", "rediss"],
         ..Spec::USUAL
     };
-    const UNKNOWN: Option<usize> = Some(Self::SPEC.metric_index(CALLS_UNKNOWN.name));
+    const UNKNOWN: Option<usize> = Some(Self::SPEC.metric_index("calls_unknown"));
     type Core = Core;
     type Session = Session;
     type Call = Call;

@@ -63,3 +63,18 @@ fn the_time_that_one_datacenter_needs_for_its_setup_is_granted_to_the_other() {
     assert_eq!(granted(Revision::RECOVERY), [(US, 30)].into());
     assert_eq!(granted(Revision::default()), [].into(), "an older leader cannot read it");
 }
+
+#[test]
+fn a_new_capability_needs_a_datacenter_that_checks_capabilities() {
+    let mut plan = both();
+    plan.needs.insert("step.teleport");
+    let mut old = cluster_of(("0.2.0", Revision::PYTHON));
+    let mut new = cluster_of(("0.2.0", Revision::CAPABILITIES));
+
+    let refused = old.submit(A, "k", &plan);
+    let accepted = new.submit(A, "k", &plan);
+
+    let Some(Reply::Error(error)) = old.replies.get(&refused) else { panic!("it was accepted") };
+    assert!(error.message.contains("the test uses `step.teleport`"), "{}", error.message);
+    new.accepted(accepted);
+}

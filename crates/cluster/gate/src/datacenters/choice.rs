@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_api::{RequestError, RequestErrorKind};
 use hyperscale_model::{DatacenterHealth, DatacenterId, JobId, PartId, PartIndex, Role, Time};
-use hyperscale_plan::{Datacenters, Plan, RunSettings, RuntimeName, Slice, Split, Stock};
+use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split, Stock};
 use hyperscale_wire::{NodeStatus, Revision, is_current};
 
 use crate::router::{
@@ -109,14 +109,8 @@ impl Gate {
     /// Why a datacenter cannot run a plan, if its workers would ignore or misread a part of it.
     fn too_old(&self, plan: &Plan, datacenter: &DatacenterId) -> Option<String> {
         let nodes = &self.datacenters.status_of(datacenter)?.nodes;
-        let unknown = match self.datacenters.revision(datacenter) {
-            known if known < Revision::PYTHON && plan.uses_runtime(RuntimeName::Locust) => {
-                Some("Python".to_owned())
-            }
-            known if known < Revision::LANGUAGE => hyperscale_migrate::later_addition_in(plan),
-            _ => None,
-        };
-        if let Some(addition) = unknown {
+        let revision = self.datacenters.revision(datacenter);
+        if let Some(addition) = hyperscale_migrate::unknown_at_revision(plan, revision) {
             return Some(format!(
                 "datacenter `{datacenter}` cannot run the job: the test uses {addition}, which the \
                  release of some of its workers or managers does not know; upgrade them"

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{
     AttemptId, AttemptNumber, ClientId, PartId, ShardIndex, Time, WorkflowIndex,
 };
@@ -11,7 +12,7 @@ use hyperscale_plan::{CoreSpread, Need, Plan, Slice, Workflow};
 use hyperscale_wire::{Demand, Lack, WaitingJob, is_current};
 
 use super::workflows::WorkflowView;
-use crate::placement::{Allocation, CoreRequest, Release, has_work, place, share};
+use crate::placement::{Allocation, CoreRequest, has_work, place, share};
 use crate::pool::{Claimant, HeldAllocation, Holder, Pool, SHARED_MAX};
 use crate::sizing::{Sizing, cores_at_start, is_small, portion};
 use crate::state::{Entry, Part, Placement, shard_id};
@@ -83,16 +84,17 @@ pub(super) fn place_small(
 }
 
 impl Manager {
-    pub(super) fn claimant<'a>(&self, id: PartId, part: &'a Part, plan: &Plan) -> Claimant<'a> {
+    pub(super) fn claimant<'a>(&self, id: PartId, part: &'a Part, plan: &'a Plan) -> Claimant<'a> {
         Claimant {
             part: id,
             client: part.tenant.client.as_ref(),
             cores_max: plan.run.cores,
             workers_max: plan.run.workers,
             allowance: part.tenant.cores_max,
-            needs: match self.releases.get(&part.plan).copied().unwrap_or_default() {
+            needs: &plan.needs,
+            release_min: match self.releases.get(&part.plan).copied().unwrap_or_default() {
                 of_plan if part.stocks.is_empty() => of_plan,
-                of_plan => of_plan.max(Release::Recovery),
+                of_plan => of_plan.max(WorkerRelease::Recovery),
             },
         }
     }
@@ -108,7 +110,12 @@ impl Manager {
     }
 
     pub(crate) fn pool(&self, now: Time) -> Pool {
-        let mut pool = Pool { candidates: self.candidates(now), ..Pool::default() };
+        let capabilities = self
+            .roster(now)
+            .filter(|(.., is_lost)| !is_lost)
+            .map(|(worker, _, report, _)| (worker, report.capabilities.clone()))
+            .collect();
+        let mut pool = Pool { candidates: self.candidates(now), capabilities, ..Pool::default() };
         for (id, attempt) in self.state.open_attempts() {
             let Some(part) = self.state.parts.get(&id.shard.part_id()) else { continue };
             let report = self.workers.get(&attempt.worker).and_then(|view| view.report.as_ref());

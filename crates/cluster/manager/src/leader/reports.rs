@@ -302,8 +302,8 @@ impl Manager {
             setup_extensions: self.setup_extensions(id),
             lacks: lacks.map(|it| it.lack),
             lacks_release: lacks.is_some() && {
-                let needs = self.claimant(id, part, &plan).needs;
-                self.candidates(now).iter().any(|it| it.free > 0 && it.release < needs)
+                let release_min = self.claimant(id, part, &plan).release_min;
+                self.candidates(now).iter().any(|it| it.free > 0 && it.release < release_min)
             },
             is_resuming: leading.resuming.contains_key(&id) && lacks.is_some(),
         };

@@ -28,6 +28,7 @@ impl Bench {
     fn drain(&mut self, attempt: AttemptReport) -> Vec<AttemptId> {
         self.version += 1;
         let report = WorkerReport {
+            capabilities: None,
             version: Version(self.version),
             cores: 2,
             is_draining: true,

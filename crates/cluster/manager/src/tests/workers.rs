@@ -119,6 +119,7 @@ fn reg_02_a_worker_that_comes_back_is_a_new_one_in_every_way() {
     assert_eq!(bench.manager.workers[&WORKER].incarnation, incarnation);
     // Its report versions start again, and it has a different number of cores.
     let report = WorkerReport {
+        capabilities: None,
         version: Version(1),
         cores: 1,
         is_draining: false,
@@ -513,4 +514,39 @@ fn a_worker_of_0_2_0_gets_no_script_with_additions() {
     };
 
     assert_eq!([placed(false), placed(true)], [1, 0]);
+}
+
+/// Offers a plan with one need to workers that advertise these capabilities, and returns the
+/// positions of the workers that get its load.
+fn chosen_workers(need: &str, advertised: &[Option<&str>]) -> Vec<u64> {
+    let mut bench = Bench::new();
+    bench.connect_gate();
+    for (position, capability) in (0..).zip(advertised) {
+        bench.capabilities = capability.map(|name| Capabilities::from_iter([name]));
+        bench.connect_worker(NodeId(WORKER.0 + position));
+    }
+    let mut plan = plan(vec![workflow("a", After::default())]);
+    plan.needs.insert(need);
+
+    bench.offer(&plan);
+    bench.start();
+
+    bench.open().iter().map(|(_, worker)| worker.0 - WORKER.0).collect()
+}
+
+#[test]
+fn load_goes_only_to_the_workers_that_support_it() {
+    assert_eq!(chosen_workers("step.sql", &[Some("step.ftp"), Some("step.sql")]), [1]);
+    assert_eq!(chosen_workers("step.sql", &[Some("step.sql"), Some("step.ftp")]), [0]);
+}
+
+#[test]
+fn load_that_no_worker_supports_is_offered_so_that_the_refusal_explains_it() {
+    assert_eq!(chosen_workers("step.sql", &[Some("step.ftp")]), [0]);
+}
+
+#[test]
+fn a_worker_that_advertises_nothing_gets_no_load_with_a_new_capability() {
+    assert_eq!(chosen_workers("step.sql", &[None]), [0]);
+    assert!(chosen_workers("step.teleport", &[None]).is_empty());
 }

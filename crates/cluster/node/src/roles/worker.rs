@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyperscale_engine::{AttemptUpdate, CoreEvent, Engine, RunEnd, Stop, Work};
 use hyperscale_model::{AttemptId, JobId, OwnHealth, Role, Time};
+use hyperscale_plan::Capabilities;
 use hyperscale_system::VitalSign;
 use hyperscale_system::memory::{Memory, MemoryGauge, release};
 use hyperscale_wire::{AttemptEnd, Letter, Message, StopMode, Witness};
@@ -29,6 +30,8 @@ use crate::transport::links::{Change, Links};
 const THREAD_CHECK: Duration = Duration::from_secs(1);
 /// Interval of the memory checks during load, which can allocate a lot within a second.
 const MEMORY_CHECK: Duration = Duration::from_millis(100);
+/// Interval at which the worker looks for new capabilities, which reads a small file.
+const CAPABILITY_CHECK: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) enum Command {
@@ -51,6 +54,8 @@ pub(crate) struct WorkerHost {
     next_check: Time,
     memory: MemoryGauge,
     next_memory_check: Time,
+    pub(crate) read_capabilities: fn() -> Capabilities,
+    next_capability_check: Time,
     /// Active attempts at the last check of memory.
     attempts: usize,
     /// The worker leaves once the samples of its last attempts are delivered.
@@ -82,6 +87,8 @@ impl WorkerHost {
             next_check: Time::ZERO,
             memory,
             next_memory_check: Time::ZERO,
+            read_capabilities: Capabilities::default,
+            next_capability_check: Time::ZERO,
             attempts: 0,
             is_drained: false,
             has_left: false,
@@ -374,6 +381,10 @@ impl Host for WorkerHost {
                 }
                 self.worker.handle(now, Input::Memory { used, limit });
             }
+        }
+        if now >= self.next_capability_check {
+            self.next_capability_check = now + CAPABILITY_CHECK;
+            self.worker.handle(now, Input::Capabilities((self.read_capabilities)()));
         }
         self.worker.handle(now, Input::Tick);
     }

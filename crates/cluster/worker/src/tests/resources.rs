@@ -148,3 +148,18 @@ fn tmo_02_a_lost_core_is_offered_no_more() {
     });
     assert_eq!(cores, Some(vec![1]));
 }
+
+#[test]
+fn a_plan_that_needs_an_unknown_capability_is_refused() {
+    let mut plan = plan();
+    plan.needs.insert("step.teleport");
+    let mut capable = Bench::new();
+    capable.input(Input::Capabilities(plan.needs.clone()));
+
+    let refused = format!("{:?}", Bench::new().offer(1, 1, &plan));
+    let accepted = format!("{:?}", capable.offer(1, 1, &plan));
+
+    assert!(refused.contains("`step.teleport`, which the worker does not support"), "{refused}");
+    assert!(!refused.contains("Prepare"), "{refused}");
+    assert!(accepted.contains("Prepare"), "{accepted}");
+}

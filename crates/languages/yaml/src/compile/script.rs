@@ -80,6 +80,7 @@ impl<'n> Compiler<'n> {
         let bundle = self.blob(node.span, code.bundle);
         let index = ScriptIndex(u16::try_from(self.scripts.len()).unwrap_or(u16::MAX));
         self.scripts.push(Script { bundle, files, has_additions: code.has_additions });
+        self.needs.merge(&code.needs);
         let known = KnownScript { index, functions: code.functions };
         self.known_scripts.insert(path.to_owned(), known.clone());
         Some(known)

@@ -17,7 +17,7 @@ use tokio::runtime::LocalOptions;
 use super::*;
 use crate::core::{COMMANDS_MAX, serve};
 use crate::engine::Engine;
-use crate::policy::{Lifecycle, Policy};
+use crate::policy::Lifecycle;
 use crate::run::Run;
 use crate::runtime::{Program, Runtime};
 use crate::vu::behavior::{Behavior, SavedVu};

@@ -51,6 +51,12 @@ fn directory() -> Result<PathBuf, String> {
 }
 
 impl Setup {
+    /// Returns whether this machine has a valid setup.
+    #[must_use]
+    pub fn exists() -> bool {
+        Self::read().is_ok()
+    }
+
     fn read() -> Result<Self, String> {
         let directory = directory()?;
         let path = directory.join(FILE);

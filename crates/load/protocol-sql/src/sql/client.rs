@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
-use hyperscale_protocol::contract::{CALLS_UNKNOWN, Marks, Transactional};
+use hyperscale_protocol::contract::{Marks, Transactional};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::{Answer, Counts, Files, Keep, Keys, Protocol, Shared, VuContext};
 use serde_json::value::RawValue;
@@ -55,7 +55,7 @@ fn params(text: &str) -> Result<Vec<Param>, String> {
 
 impl Protocol for Sql {
     const SPEC: Spec = crate::sql::spec::SPEC;
-    const UNKNOWN: Option<usize> = Some(Self::SPEC.metric_index(CALLS_UNKNOWN.name));
+    const UNKNOWN: Option<usize> = Some(Self::SPEC.metric_index("calls_unknown"));
     type Core = Core;
     type Session = Session;
     type Call = Call;

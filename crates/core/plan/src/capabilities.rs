@@ -1,0 +1,125 @@
+//! What a plan needs from its workers, and what a worker supports.
+//!
+//! A worker that does not know an option would ignore it, and send the wrong load. So each entry in
+//! the tables of the test languages is a capability, which is named after its table:
+//!
+//! | Entry | Capability |
+//! |---|---|
+//! | a key of a YAML section, or a protocol | `retry.times`, `step.sql` |
+//! | a choice for a key | `http.version=3` |
+//! | a function of expressions | `function.uuid` |
+//! | a built-in JavaScript module | `module.k6/crypto` |
+//!
+//! The compilers list the entries that a test uses, and a worker lists those in its own tables. A
+//! new entry therefore needs no further declaration. Both lists leave out the *baseline*, the
+//! entries that are older than capabilities, which keeps plans and heartbeats small.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+
+use serde::{Deserialize, Serialize};
+
+/// The table and the name of each entry in the baseline.
+static BASELINE: LazyLock<BTreeSet<(&str, &str)>> = LazyLock::new(|| {
+    include_str!("capabilities/baseline.txt")
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .filter_map(|line| line.split_once(": "))
+        .flat_map(|(table, entries)| entries.split(' ').map(move |entry| (table, entry)))
+        .collect()
+});
+
+/// Capabilities that are as old as the baseline, but that only some workers have; one in each line.
+const OPTIONAL: &str = include_str!("capabilities/optional.txt");
+
+/// A set of capabilities beyond the baseline. Clones share their memory.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Capabilities(Arc<BTreeSet<String>>);
+
+impl Capabilities {
+    /// A browser has been set up.
+    pub const BROWSER: &str = "step.browser";
+    /// The operator allows locustfiles.
+    pub const PYTHON: &str = "runtime.python";
+
+    /// Adds a capability, unless it is in the baseline.
+    pub fn insert(&mut self, name: &str) {
+        let is_in_baseline = name.split_once('.').is_some_and(|entry| BASELINE.contains(&entry));
+        if !is_in_baseline && !self.contains(name) {
+            Arc::make_mut(&mut self.0).insert(name.to_owned());
+        }
+    }
+
+    /// Adds the capability for an entry of a table, unless it is in the baseline.
+    pub fn insert_entry(&mut self, table: &str, entry: &str) {
+        self.insert(&format!("{table}.{entry}"));
+    }
+
+    /// Adds all capabilities of another set.
+    pub fn merge(&mut self, other: &Self) {
+        other.names().for_each(|name| self.insert(name));
+    }
+
+    /// Removes a capability.
+    pub fn remove(&mut self, name: &str) {
+        Arc::make_mut(&mut self.0).remove(name);
+    }
+
+    /// Returns whether the set lists this capability.
+    #[must_use]
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.contains(name)
+    }
+
+    /// Returns whether a worker with these capabilities can run a plan with those `needs`.
+    #[must_use]
+    pub fn covers(&self, needs: &Self) -> bool {
+        self.0.is_superset(&needs.0)
+    }
+
+    /// Returns whether the set has nothing beyond the baseline.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the names in alphabetical order.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    /// Returns the capabilities that are newer than the baseline. A worker that lacks one of these
+    /// might ignore it silently.
+    pub fn newer_than_baseline(&self) -> impl Iterator<Item = &str> {
+        self.names().filter(|name| OPTIONAL.lines().all(|optional| optional != *name))
+    }
+}
+
+impl<'a> FromIterator<&'a str> for Capabilities {
+    fn from_iter<Names: IntoIterator<Item = &'a str>>(names: Names) -> Self {
+        let mut capabilities = Self::default();
+        names.into_iter().for_each(|name| capabilities.insert(name));
+        capabilities
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_entries_outside_the_baseline_are_listed() {
+        let used = ["step.get", "function.uuid", "step.sql", "step.teleport", "retry.get"];
+
+        let needs = Capabilities::from_iter(used);
+
+        assert_eq!(Vec::from_iter(needs.names()), ["retry.get", "step.sql", "step.teleport"]);
+        assert_eq!(Vec::from_iter(needs.newer_than_baseline()), ["retry.get", "step.teleport"]);
+    }
+
+    #[test]
+    fn the_baseline_never_grows() {
+        assert_eq!(BASELINE.len(), 782, "workers of earlier releases would ignore a new entry");
+    }
+}
