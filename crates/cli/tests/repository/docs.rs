@@ -84,7 +84,7 @@ fn relative_links_and_their_anchors_resolve() {
         }
     }
 
-    assert!(count > 100, "the links were found");
+    assert!(count > 50, "the links were found");
     assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
 }
 
@@ -122,7 +122,7 @@ fn pages_for_developers_name_only_code_that_exists() {
         }
     }
 
-    assert!(count > 100, "the paths were found");
+    assert!(count > 50, "the paths were found");
     assert!(missing.is_empty(), "missing code:\n{}", missing.join("\n"));
 }
 

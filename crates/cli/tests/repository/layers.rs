@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::tree::{crate_directories, root};
+use crate::tree::{crate_directories, root, shown};
 
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
@@ -48,30 +48,78 @@ fn reachable<'a>(graph: &'a Graph, from: &str) -> BTreeSet<&'a str> {
     found
 }
 
-#[test]
-fn each_crate_is_in_the_picture_above_all_that_it_uses() {
-    let page = fs::read_to_string(root().join("docs/internals/architecture.md")).unwrap();
-    let picture = page.split("```").find(|block| block.contains("THE CLUSTER")).unwrap();
-    let (mut levels, mut level) = (BTreeMap::new(), 0_u32);
-    for word in picture.split_whitespace().filter(|word| !word.contains(char::is_uppercase)) {
-        match word.parse() {
-            Ok(number) => level = number,
-            Err(_) => assert_eq!(levels.insert(word, level), None, "`{word}` is there twice"),
+/// Returns the folder in `crates` that contains each product crate.
+fn groups() -> BTreeMap<String, String> {
+    let mut groups = BTreeMap::new();
+    for (name, directory) in crates() {
+        if let Some(inside) = shown(&directory).strip_prefix("crates/") {
+            groups.insert(name, inside.split('/').next().unwrap().to_owned());
         }
     }
+    groups
+}
+
+#[test]
+fn a_group_uses_only_the_groups_below_it_in_the_picture() {
+    let page = fs::read_to_string(root().join("docs/internals/architecture.md")).unwrap();
+    let picture = page.split("```").nth(1).unwrap();
+    let rows: Vec<(&str, &str)> =
+        picture.lines().filter_map(|line| line.trim().split_once("/ ")).collect();
+    let groups = groups();
+    let row_of = |name: &str| rows.iter().position(|(group, _)| *group == groups[name]).unwrap();
     let graph = dependencies();
 
-    assert_eq!(Vec::from_iter(levels.keys().copied()), Vec::from_iter(graph.keys()));
-    assert!(levels.values().all(|level| (1..=10).contains(level)), "a longer chain builds slowly");
-    for (name, used) in &graph {
-        let above = used.iter().find(|used| levels[used.as_str()] >= levels[name.as_str()]);
-        assert_eq!(above, None, "`{name}` may only use lower levels");
+    for (name, group) in &groups {
+        let (_, members) = rows[row_of(name)];
+        let is_listed = name == group || members.trim().split(", ").any(|member| member == name);
+        assert!(is_listed, "the picture lacks `{name}`");
+
+        let above = graph[name].iter().find(|used| row_of(used) < row_of(name));
+        assert_eq!(above, None, "`{name}` uses a group above its own");
     }
 }
 
 #[test]
-fn the_columns_stay_apart() {
-    let load = ["document", "engine", "expr", "net", "protocol", "script", "testfile"];
+fn in_the_cluster_only_node_uses_more_than_the_core() {
+    let groups = groups();
+    let graph = dependencies();
+
+    for name in groups.keys().filter(|name| groups[*name] == "cluster" && *name != "node") {
+        let is_allowed = |used: &&str| ["cluster", "core"].contains(&groups[*used].as_str());
+        let outside = reachable(&graph, name).into_iter().find(|used| !is_allowed(used));
+
+        assert_eq!(outside, None, "`{name}`");
+    }
+}
+
+#[test]
+fn no_chain_of_crates_is_longer_than_ten() {
+    let graph = dependencies();
+
+    let mut level: BTreeSet<&String> = graph.keys().collect();
+    for _ in 0..10 {
+        level = level.iter().flat_map(|name| &graph[*name]).collect();
+    }
+
+    assert!(level.is_empty(), "a longer chain builds slowly, and ends in {level:?}");
+}
+
+#[test]
+fn no_runtime_uses_another() {
+    let graph = dependencies();
+    let runtimes = Vec::from_iter(graph.keys().filter(|name| name.ends_with("-runtime")));
+    assert_eq!(runtimes.len(), 3);
+
+    for name in runtimes {
+        let other = reachable(&graph, name).into_iter().find(|used| used.ends_with("-runtime"));
+
+        assert_eq!(other, None, "`{name}`");
+    }
+}
+
+#[test]
+fn crates_do_not_use_what_they_must_not_know() {
+    let load = ["document", "engine", "expr", "net", "protocol", "script", "yaml"];
     let roles = ["gate", "manager", "worker", "sim"];
     let rules: [(&[&str], &[&str]); 8] = [
         (&roles, &load),
@@ -80,9 +128,9 @@ fn the_columns_stay_apart() {
             &["client", "provision", "playground"],
             &["api-server", "engine", "gate", "ledger", "node"],
         ),
-        (&["node", "engine"], &["protocols", "report", "script", "testfile"]),
-        (&["protocol-http", "protocol-brokers", "protocol-sql", "protocol-files"], &["engine"]),
-        (&["testfile", "k6", "import", "api-server"], &["protocols"]),
+        (&["node", "engine"], &["protocols", "protocol-browser", "report", "script", "yaml"]),
+        (&["protocol-http", "protocol-brokers", "protocol-sql", "protocols"], &["engine"]),
+        (&["yaml", "k6", "import", "api-server"], &["protocols"]),
         (&["plan", "metrics"], &["wire"]),
         (&["ledger", "resilience"], &["plan", "wire"]),
     ];
@@ -129,17 +177,45 @@ fn modules(name: &str) -> BTreeMap<String, String> {
     found
 }
 
-#[test]
-fn plans_metrics_and_the_engine_know_neither_http_nor_k6() {
-    for (name, words) in [("plan", "http"), ("metrics", "http"), ("engine", "http k6 script")] {
-        for (module, code) in modules(name) {
-            // The engine calls HTTP without a virtual call, through types that all protocols share.
-            let code = code.replace("hyperscale_protocol_http", "").to_lowercase();
-            let is_named = |word: &&str| {
-                code.split(|c: char| !c.is_alphanumeric()).any(|it| it.starts_with(word))
-            };
+/// Returns the first of these words with which any word in the code starts.
+fn find_word<'a>(code: &str, words: &[&'a str]) -> Option<&'a str> {
+    let code = code.to_lowercase();
+    words.iter().copied().find(|word| {
+        code.split(|c: char| !c.is_alphanumeric()).any(|found| found.starts_with(word))
+    })
+}
 
-            assert_eq!(words.split(' ').find(is_named), None, "in {module} of `{name}`");
+#[test]
+fn plans_and_metrics_do_not_know_http() {
+    for name in ["plan", "metrics"] {
+        for (module, code) in modules(name) {
+            assert_eq!(find_word(&code, &["http"]), None, "in {module} of `{name}`");
+        }
+    }
+}
+
+#[test]
+fn the_engine_knows_no_language_and_only_the_call_path_of_http() {
+    let mut imported = BTreeSet::new();
+
+    for (module, code) in modules("engine") {
+        for line in code.lines() {
+            match line.strip_prefix("use hyperscale_protocol_http::") {
+                Some(names) => imported
+                    .extend(names.trim_matches(['{', '}', ';']).split(", ").map(str::to_owned)),
+                None => assert_eq!(find_word(line, &["http", "k6", "script"]), None, "in {module}"),
+            }
+        }
+    }
+
+    assert_eq!(Vec::from_iter(imported), ["Protocols", "Ready", "Sessions"]);
+}
+
+#[test]
+fn the_cluster_and_the_reports_read_policies_instead_of_the_runtime() {
+    for name in ["gate", "manager", "worker", "results", "report", "terminal", "page"] {
+        for (module, code) in modules(name) {
+            assert!(!code.contains("RuntimeName"), "in {module} of `{name}`");
         }
     }
 }
@@ -181,7 +257,27 @@ fn imports(name: &str) -> Graph {
 }
 
 #[test]
-fn modules_form_no_cycles() {
+fn no_import_cycle_has_more_than_three_files() {
+    let mut large_cycles = BTreeMap::new();
+
+    for name in groups().into_keys() {
+        let imports = imports(&name);
+        let reached: BTreeMap<&str, _> =
+            imports.keys().map(|module| (module.as_str(), reachable(&imports, module))).collect();
+        for (module, others) in &reached {
+            let cycle: Vec<&str> =
+                others.iter().copied().filter(|other| reached[other].contains(module)).collect();
+            if cycle.len() > 3 {
+                large_cycles.insert(name.clone(), cycle.join(" "));
+            }
+        }
+    }
+
+    assert_eq!(large_cycles, BTreeMap::new());
+}
+
+#[test]
+fn the_request_path_and_the_program_have_no_import_cycles() {
     let graph = dependencies();
     let names = ["cli", "client", "document", "engine", "expr", "net", "outputs", "results"];
     let families =

@@ -88,7 +88,7 @@ fn a_login_test_is_written_debugged_and_run_on_a_cluster() {
     });
 }
 
-/// Mistakes in test files have a gallery of their own, in `testfile`.
+/// Mistakes in test files have a gallery of their own, in `hyperscale-yaml`.
 #[test]
 fn typical_mistakes_get_the_line_to_write() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! How searches against a simulated queue end. The crate `answers` scores their accuracy.
+//! How searches against a simulated queue end. The crate `accuracy-bench` scores their accuracy.
 
 use std::collections::VecDeque;
 use std::time::Duration;
