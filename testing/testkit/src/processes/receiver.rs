@@ -1,9 +1,8 @@
 //! An HTTP server that records each request with its headers and its body.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+
+use hyperscale_mock_server::{MockServer, Request, Response};
 
 #[derive(Debug, Clone)]
 pub struct Received {
@@ -13,9 +12,19 @@ pub struct Received {
     pub body: Vec<u8>,
 }
 
+impl From<&Request> for Received {
+    fn from(request: &Request) -> Self {
+        Self {
+            line: format!("{} {}", request.method, request.target),
+            headers: request.text_headers().collect(),
+            body: request.body.clone(),
+        }
+    }
+}
+
 pub struct Receiver {
     pub address: String,
-    received: Arc<Mutex<Vec<Received>>>,
+    server: MockServer,
 }
 
 impl Receiver {
@@ -29,24 +38,15 @@ impl Receiver {
 
     /// Writes what `respond` returns. If that is empty, it closes the connection instead.
     pub fn with(respond: impl Fn(&Received) -> String + Send + Sync + 'static) -> Self {
-        let respond = Arc::new(respond);
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let received = Arc::<Mutex<Vec<Received>>>::default();
-        let all = Arc::clone(&received);
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let (stream, all) = (stream.unwrap(), Arc::clone(&all));
-                let respond = Arc::clone(&respond);
-                // A client may close its connection at any time.
-                std::thread::spawn(move || drop(serve(&stream, &all, &*respond)));
-            }
+        let server = MockServer::http(move |request| {
+            let response = respond(&request.into());
+            if response.is_empty() { Response::close() } else { Response::raw(response) }
         });
-        Self { address, received }
+        Self { address: server.address().to_string(), server }
     }
 
     pub fn received(&self) -> Vec<Received> {
-        self.received.lock().unwrap().clone()
+        self.server.requests().iter().map(|request| request.as_ref().into()).collect()
     }
 
     /// The number of requests whose method and target begin with `prefix`.
@@ -58,32 +58,4 @@ impl Receiver {
 /// `head` is a status with its reason, which headers may follow.
 pub fn http_response(head: &str, body: &str) -> String {
     format!("HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
-}
-
-fn serve(
-    mut stream: &TcpStream,
-    all: &Mutex<Vec<Received>>,
-    respond: &dyn Fn(&Received) -> String,
-) -> std::io::Result<()> {
-    let mut reader = BufReader::new(stream);
-    loop {
-        let lines =
-            reader.by_ref().lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
-        let head: Vec<String> = lines.collect::<Result<_, _>>()?;
-        let Some((line, headers)) = head.split_first() else { return Ok(()) };
-        let headers = headers.iter().filter_map(|header| header.split_once(": "));
-        let headers: BTreeMap<_, _> =
-            headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
-        let mut body = vec![0; headers.get("content-length").map_or(0, |n| n.parse().unwrap())];
-        reader.read_exact(&mut body)?;
-        let line = line.trim_end_matches(" HTTP/1.1").to_owned();
-
-        let request = Received { line, headers, body };
-        let response = respond(&request);
-        all.lock().unwrap().push(request);
-        if response.is_empty() {
-            return Ok(());
-        }
-        stream.write_all(response.as_bytes())?;
-    }
 }

@@ -1,55 +1,63 @@
 //! A target that records the path of each request. Each login gets a new token.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Instant;
 
-use crate::{WITHIN, now, until};
+use hyperscale_mock_server::{MockServer, Response};
+
+use crate::{WITHIN, until};
 
 const LOGIN: &str = "/login";
 
 pub struct Recorder {
     pub url: String,
-    shared: Arc<(Mutex<Log>, Condvar)>,
+    server: MockServer,
+    stall: Arc<Stall>,
 }
 
 #[derive(Default)]
-struct Log {
-    requests: Vec<(Instant, String)>,
-    is_stalled: bool,
+struct Stall {
+    is_active: Mutex<bool>,
+    changed: Condvar,
 }
 
 impl Recorder {
-    /// Serves until the test is over.
+    /// Serves until it is dropped.
     pub fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let shared = Arc::<(Mutex<Log>, Condvar)>::default();
-        let log = Arc::clone(&shared);
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let (stream, log) = (stream.unwrap(), Arc::clone(&log));
-                // A killed client breaks its connection, which is not a failure here.
-                std::thread::spawn(move || drop(serve(&stream, &log)));
-            }
+        let stall = Arc::<Stall>::default();
+        let shared = Arc::clone(&stall);
+        let logins = AtomicUsize::new(0);
+
+        let server = MockServer::http(move |request| {
+            let body = if request.target == LOGIN {
+                let number = logins.fetch_add(1, Ordering::Relaxed) + 1;
+                format!("{{\"token\": \"token-{number}\"}}")
+            } else {
+                "ok".to_owned()
+            };
+
+            let is_active = shared.is_active.lock().unwrap();
+            drop(shared.changed.wait_while(is_active, |is_active| *is_active).unwrap());
+            Response::ok().body(body)
         });
-        Self { url, shared }
+        Self { url: server.url(), server, stall }
     }
 
     pub fn paths(&self) -> Vec<String> {
         self.requests().into_iter().map(|(_, path)| path).collect()
     }
 
-    /// Each path with the time of its arrival.
+    /// Each path with the time of its arrival, earliest first.
     pub fn requests(&self) -> Vec<(Instant, String)> {
-        self.shared.0.lock().unwrap().requests.clone()
+        let mut requests = self.server.requests();
+        requests.sort_by_key(|request| request.arrived);
+        requests.iter().map(|request| (request.arrived, request.target.clone())).collect()
     }
 
     /// The number of paths with a prefix.
     pub fn count(&self, prefix: &str) -> usize {
-        let log = self.shared.0.lock().unwrap();
-        log.requests.iter().filter(|(_, path)| path.starts_with(prefix)).count()
+        self.server.requests().iter().filter(|request| request.target.starts_with(prefix)).count()
     }
 
     #[track_caller]
@@ -61,32 +69,14 @@ impl Recorder {
 
     /// While stalled, it reads requests but does not respond.
     pub fn stall(&self, is_stalled: bool) {
-        self.shared.0.lock().unwrap().is_stalled = is_stalled;
-        self.shared.1.notify_all();
+        *self.stall.is_active.lock().unwrap() = is_stalled;
+        self.stall.changed.notify_all();
     }
 }
 
-fn serve(stream: &TcpStream, (log, changed): &(Mutex<Log>, Condvar)) -> std::io::Result<()> {
-    stream.set_nodelay(true)?;
-    let (mut writer, mut lines) = (stream, BufReader::new(stream).lines());
-    while let Some(request) = lines.next() {
-        let path = request?.split(' ').nth(1).unwrap_or_default().to_owned();
-        while !lines.next().transpose()?.unwrap_or_default().is_empty() {}
-        let mut log = log.lock().unwrap();
-        let is_login = path == LOGIN;
-        log.requests.push((now(), path));
-        let body = match is_login {
-            true => {
-                let logins = log.requests.iter().filter(|(_, known)| known == LOGIN).count();
-                format!("{{\"token\": \"token-{logins}\"}}")
-            }
-            false => "ok".to_owned(),
-        };
-        drop(changed.wait_while(log, |log| log.is_stalled).unwrap());
-        let length = body.len();
-        writer.write_all(
-            format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}").as_bytes(),
-        )?;
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        // The threads of stalled requests would otherwise never end.
+        self.stall(false);
     }
-    Ok(())
 }
